@@ -43,7 +43,8 @@ impl FileSystem {
         self.read_as(number, offset, len, false)
     }
 
-    /// The same for a program that may overwrite the blocks that it reads whole.
+    /// Reads up to `len` bytes. With `may_overwrite`, whole blocks are read so that overwriting them later logs only
+    /// what changes.
     pub fn read_as(&self, number: u64, offset: u64, len: usize, may_overwrite: bool) -> Result<Vec<u8>, CallError> {
         let (view, queued) = self.with_queued(Some(number))?;
         let file = self.contents(view, number)?;
@@ -51,7 +52,7 @@ impl FileSystem {
         let mut bytes = vec![0; left.min(len as u64) as usize];
         let volume = self.store.volume();
         let ahead = self.read_ahead.after(number, offset..offset + bytes.len() as u64, volume.page_size() as u64);
-        // The simulator knows no threads.
+        // A simulated volume has no threads to prefetch with.
         if !volume.is_driven() {
             file.start_prefetch(ahead);
         }
@@ -100,7 +101,8 @@ impl FileSystem {
         let file = self.contents(self.newest()?, number)?;
         let size = volume.page_size() as u64;
         if !self.redo_logs.has(number) {
-            // Under the store's lock all writers would wait for the disk.
+            // Load partly written blocks now. Reading them under the store's lock would make all writers wait for the
+            // disk.
             for end in [offset, offset + len as u64] {
                 if !end.is_multiple_of(size) {
                     file.load(end / size)?;
@@ -130,7 +132,7 @@ impl FileSystem {
         self.write_now(number, offset, bytes, drops_privileges)
     }
 
-    /// The same past the queue, for a write that is synced at once.
+    /// Like `write`, but bypasses the queue, for a write that is synced at once.
     pub fn write_now(&self, number: u64, offset: u64, bytes: &[u8], drops_privileges: bool) -> Result<(), CallError> {
         self.commit_queue()?;
         let new = self.prepare(number, offset, bytes.len())?;

@@ -97,7 +97,7 @@ pub enum Notice {
 /// Passes notices on, and limits those of failures.
 pub(super) struct MountNotices {
     notify: Box<dyn Fn(Notice) + Send + Sync>,
-    /// For calls, for the queue, and for parts of pages.
+    /// When `Failed`, `NotCommitted` and `PartOfPage` were last reported.
     last: [Mutex<Option<Instant>>; 3],
 }
 
@@ -156,7 +156,7 @@ impl fmt::Display for Notice {
 /// Why a call on a file failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
-    /// POSIX says so.
+    /// The call fails with this error number, as POSIX requires.
     #[error("{0:?}")]
     Refused(Errno),
     #[error("{0}")]

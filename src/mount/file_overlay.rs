@@ -9,7 +9,7 @@ use fuser::Errno;
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 
-/// Its calls are those of [`FileSystem`].
+/// The stored and the temporary files of a mount. Its methods mirror those of [`FileSystem`].
 pub(super) struct FileOverlay {
     pub stored: Arc<FileSystem>,
     pub temporary: OnceLock<TemporaryTree>,

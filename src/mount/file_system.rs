@@ -31,7 +31,7 @@ pub(crate) struct FileSystem {
     pub(super) queue: WriteQueue,
     pub(super) read_ahead: ReadAhead,
     pub(crate) redo_logs: RedoLogs,
-    /// As they are stored: without queued writes, and without the times in `written`.
+    /// A cache of inodes as they are stored: without queued writes, and without the times in `written`.
     inodes: LookupCache<Inode>,
     pub(super) block_maps: LookupCache<BlockMap>,
     /// The files that were written since they were last closed.
@@ -148,7 +148,7 @@ impl FileSystem {
         self.raw.sync()
     }
 
-    /// Gives a file or directory that has no attributes the plain ones.
+    /// Builds an inode, with the default attributes if none are stored.
     fn complete(&self, number: u64, stored: StoredInode) -> Inode {
         let mode = if stored.len.is_some() && number != TOP { libc::S_IFREG | 0o644 } else { libc::S_IFDIR | 0o755 };
         let umask = if number == TOP { 0 } else { self.umask.load(Ordering::Relaxed) };
@@ -177,7 +177,8 @@ impl FileSystem {
         Ok(self.after_writes(inode, len_after(queued, number, 0)))
     }
 
-    /// The kernel forgets a file's length with each write, so a program that appends may ask as often.
+    /// Returns a file's inode. It is cached, because the kernel forgets a file's length at each write, and may ask
+    /// again each time.
     pub fn stat(&self, number: u64) -> Result<Inode, CallError> {
         let (state, queued_len) = self.queue.queued_len(self.store.volume(), number);
         if let Some(inode) = self.inodes.get(number, state) {

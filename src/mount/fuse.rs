@@ -147,7 +147,8 @@ impl Fuse {
     }
 
     fn drop_references(&self, number: u64, count: u64) {
-        // Held to the end. Otherwise the file could be opened and removed in between, and would go while it is open.
+        // Hold the lock to the end. Otherwise the file could be opened and unlinked meanwhile, and be removed while it
+        // is open.
         let mut references = self.references.lock();
         let Entry::Occupied(mut left) = references.entry(number) else { return };
         *left.get_mut() = left.get().saturating_sub(count);
@@ -254,7 +255,8 @@ impl Fuse {
 
 impl fuser::Filesystem for Fuse {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
-        // With the first the kernel keeps its cache when a length changes. The second allows shared mappings.
+        // `EXPLICIT_INVAL_DATA` makes the kernel keep its cache when a length changes. `DIRECT_IO_ALLOW_MMAP` allows
+        // shared mappings.
         if kernel_is_coherent() {
             let wanted = InitFlags::FUSE_EXPLICIT_INVAL_DATA | InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP;
             config
@@ -281,7 +283,7 @@ impl fuser::Filesystem for Fuse {
     }
 
     fn forget(&self, _: &Request, inode: INodeNo, count: u64) {
-        // The kernel forgets many inodes in one request, so this thread cannot rest now.
+        // The kernel forgets many inodes in one request, so this thread must not park now.
         self.listeners.work_without_parking(|| self.drop_references(number(inode), count));
     }
 

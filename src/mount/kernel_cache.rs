@@ -25,7 +25,7 @@ pub(super) fn is_coherent(release: &str) -> bool {
     }
 }
 
-/// The same for the kernel that runs.
+/// Whether the running kernel [is coherent](is_coherent).
 pub(super) fn kernel_is_coherent() -> bool {
     is_coherent(&rustix::system::uname().release().to_string_lossy())
 }
@@ -64,11 +64,11 @@ pub(super) struct KernelCache(Mutex<CachedFiles>);
 #[derive(Default)]
 struct CachedFiles {
     page_size: Option<u64>,
-    /// Of the inodes that the kernel knows.
+    /// What the name of each inode that the kernel knows means to PostgreSQL.
     names: HashMap<u64, PostgresName>,
     files: HashMap<u64, CachedFile>,
     last_handle: u64,
-    /// The handles that have lost the part of a page, and whether they were told.
+    /// The handles whose partial page write was discarded, each with whether that was reported to it.
     handles_with_loss: HashMap<u64, bool>,
 }
 
@@ -108,14 +108,15 @@ impl CachedFiles {
         !part.is_refused
     }
 
-    /// A request has come by a handle.
+    /// Records a request through `handle`, and returns the file's state.
     fn used(&mut self, number: u64, handle: u64) -> Option<&mut CachedFile> {
         let file = self.files.get_mut(&number)?;
         file.emptied_by.take_if(|own| *own == handle);
         Some(file)
     }
 
-    /// If the handle has lost a part, it counts as told from now on. Returns whether it was told before.
+    /// Marks a handle's discarded partial write as reported. Returns whether it was reported before, or None if the
+    /// handle has lost nothing.
     fn mark_reported(&mut self, handle: u64) -> Option<bool> {
         self.handles_with_loss.get_mut(&handle).map(|is_reported| std::mem::replace(is_reported, true))
     }
@@ -221,7 +222,8 @@ impl KernelCache {
         Some(self.0.lock().used(number, handle)?.part.as_ref()?.written.clone())
     }
 
-    /// Another call holds the lock of the file, so no write through the cache is under way.
+    /// Discards the file's waiting partial page. The caller's request holds the kernel's lock of the file, so no write
+    /// through the cache is in progress.
     pub fn changes(&self, number: u64) {
         self.0.lock().drop_part(number, |_| true);
     }

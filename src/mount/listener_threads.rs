@@ -1,4 +1,4 @@
-//! Lets only two of the mount's threads wait for the kernel. The others rest until both have work.
+//! Lets only two of the mount's threads wait for the kernel. The others stay parked until both are busy.
 //!
 //! The kernel gives a request to the thread that has waited longest. So with all threads waiting, each request would meet
 //! a stack, a buffer and a heap that have left the processor's cache.
@@ -8,7 +8,7 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 use std::thread::Thread;
 
-/// One takes the next request. The other is there if that request takes long.
+/// The number of threads that wait for the kernel: one for the next request, and one in case that request takes long.
 const LISTENERS: usize = 2;
 
 thread_local! {
@@ -16,7 +16,8 @@ thread_local! {
     static ENDS: OnceCell<EndsWithThread> = const { OnceCell::new() };
 }
 
-/// Threads end when the kernel tells them that the mount is gone. Those that rest must go and hear it, too.
+/// Threads end when the kernel tells them that the mount is gone. Parked threads are woken then, so that they learn it
+/// too.
 struct EndsWithThread(Arc<Listeners>);
 
 impl Drop for EndsWithThread {
@@ -39,7 +40,7 @@ pub(super) struct Listeners {
 struct ListenerState {
     /// Threads that wait for the kernel, or are about to. One counts from its first answer on.
     listening: usize,
-    /// The last one has worked last, and is woken first.
+    /// The parked threads. The one that worked most recently is last, and is woken first.
     parked: Vec<Thread>,
     has_ended: bool,
 }
@@ -50,7 +51,7 @@ impl Listeners {
     pub fn work<R>(self: &Arc<Listeners>, work: impl FnOnce() -> R) -> (R, bool) {
         self.stop_listening();
         let result = work();
-        // Before the answer, because the next request may come before this thread runs again.
+        // Count this thread before it answers, because the next request may come before the thread runs again.
         let mut state = self.state.lock();
         let should_park = state.listening >= LISTENERS && !state.has_ended;
         if should_park {
@@ -61,7 +62,7 @@ impl Listeners {
         (result, should_park)
     }
 
-    /// The same for a part of a request.
+    /// Like `work`, for one part of a request, after which the thread must not park.
     pub fn work_without_parking(self: &Arc<Listeners>, work: impl FnOnce()) {
         self.stop_listening();
         work();
@@ -82,7 +83,7 @@ impl Listeners {
         }
     }
 
-    /// Returns when this thread is to listen again.
+    /// Parks this thread until it is needed to wait for the kernel again.
     pub fn park(&self) {
         let me = std::thread::current().id();
         while self.state.lock().parked.iter().any(|thread| thread.id() == me) {

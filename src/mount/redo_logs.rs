@@ -4,7 +4,7 @@
 use crate::base::locks::RwLock;
 use std::collections::BTreeSet;
 
-/// The numbers of those among the files that the kernel knows.
+/// The file numbers of the redo logs that the kernel knows.
 #[derive(Default)]
 pub(crate) struct RedoLogs(RwLock<BTreeSet<u64>>);
 

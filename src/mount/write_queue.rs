@@ -23,14 +23,14 @@ use std::time::Duration;
 const BATCH_BYTES: u64 = 512 << 10;
 /// The largest size of the queue.
 const QUEUED_MAX: u64 = 2 << 20;
-/// The most log that is set aside for it. That fits one MTR.
+/// The maximum bytes of log that are set aside for the queue. That much fits one MTR.
 const LOG_MAX: u64 = 6 << 20;
 /// The longest time that a write waits for others.
 const BATCH_DELAY: Duration = Duration::from_millis(10);
 /// The pause after a commit has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Some bytes of a file.
+/// A write to a file that has not been appended to the log yet.
 pub(super) struct PendingWrite {
     pub file: u64,
     pub offset: u64,
@@ -42,7 +42,7 @@ impl PendingWrite {
         self.offset + self.bytes.len() as u64
     }
 
-    /// Replaces its part of bytes that were read from `offset` on.
+    /// Copies this write into `read`, which holds the file's bytes from `offset` on, where the two overlap.
     pub fn copy_into(&self, offset: u64, read: &mut [u8]) {
         let from = self.offset.max(offset);
         let to = self.end().min(offset.saturating_add(read.len() as u64));
@@ -70,7 +70,7 @@ pub(super) struct WriteQueue {
 #[derive(Default)]
 struct WriteQueueState {
     writes: Vec<Arc<PendingWrite>>,
-    /// Its `log` is set aside.
+    /// The cost of `writes`. The volume has set aside `cost.log` bytes of log for them.
     cost: QueueCost,
     /// The blocks of the writes that no commit has taken yet.
     touched: TouchedBlocks,

@@ -30,7 +30,7 @@ const CHANGE_COUNTER: Range<u64> = 24..40;
 /// The state that all connections to a database share.
 pub(super) struct WriteLock {
     is_taken: bool,
-    /// The end of the last commit; the highest address while one is being appended.
+    /// The end LSN of the database's last commit, or `Lsn::MAX` while a commit is being appended.
     committed: Lsn,
 }
 
@@ -53,7 +53,7 @@ pub(super) struct HeldCommit {
     transaction: Option<FileTxn>,
     file: VersionedFile,
     write_lock: Arc<Mutex<WriteLock>>,
-    /// Set once they are appended.
+    /// The file's new version, once the changes have been appended.
     version: Option<FileVersion>,
 }
 
@@ -81,7 +81,7 @@ pub(super) fn commit_together(parts: &[Arc<Mutex<HeldCommit>>]) -> Result<(), Sq
 
 /// An open database.
 pub(super) struct Database {
-    /// There is one while the connection has a lock. After a commit there is none until the file is used again.
+    /// The open transaction, while the connection has a lock. After a commit it is None until the file is used again.
     transaction: Option<FileTxn>,
     /// The changes that SQLite has synced last, until the next call learns what has become of them.
     held: Option<Arc<Mutex<HeldCommit>>>,
@@ -146,7 +146,7 @@ impl Database {
         result.map_err(of_store)
     }
 
-    /// Takes note of the end of held changes.
+    /// Records the outcome of the changes in `held`: the file's new version if they were committed, or else an abort.
     fn end_held(&mut self) {
         match self.held.take().map(|held| held.lock().version) {
             Some(Some(version)) => self.cached = version,
@@ -231,7 +231,7 @@ impl Database {
         ParkedLock(Some(self.write_lock.clone()))
     }
 
-    /// Raises a shared lock to the parked one. It fails if the file is not as it was.
+    /// Upgrades a shared lock to the parked write lock. Fails if the file has changed since the lock was parked.
     pub fn unpark(&mut self, mut parked: ParkedLock) -> Result<(), SqliteError> {
         let is_same_lock = parked.0.as_ref().is_some_and(|lock| Arc::ptr_eq(lock, &self.write_lock));
         if self.is_cache_stale || !is_same_lock {
@@ -278,7 +278,7 @@ impl Database {
         self.with(|transaction, _| Ok(transaction.len()))
     }
 
-    /// Returns the number of bytes that there were.
+    /// Reads from `offset` on, and returns the number of bytes read.
     pub fn read_at(&mut self, offset: u64, out: &mut [u8]) -> Result<usize, SqliteError> {
         if invalidate_change_counter(&mut self.is_cache_stale, offset, out) {
             return Ok(out.len());
@@ -348,8 +348,8 @@ impl Database {
         Ok(())
     }
 
-    /// Ends a transaction that SQLite has committed. One that changed nothing is true only if this is still the writer,
-    /// and the file is still the one that it has read.
+    /// Ends a transaction that SQLite has committed. One without changes is valid only if this process is still the
+    /// writer, and the file is still the one that it has read.
     pub fn end_commit(&mut self) -> Result<(), SqliteError> {
         if let Err(e) = self.commit(None) {
             // No rollback follows. SQLite drops its cache, and the next transaction begins anew.
@@ -394,7 +394,7 @@ pub fn check_no_journal(txn: &ReadTxn, path: &str) -> Result<(), SqliteError> {
     Ok(())
 }
 
-/// Whether the change counter differs from that of the state. A rollback puts the old one back.
+/// Whether the transaction alters the database's change counter. A rollback restores the old counter.
 fn has_new_change_counter(transaction: &FileTxn) -> Result<bool, StoreError> {
     let mut old = [0; 4];
     let mut new = [0; 4];
@@ -403,7 +403,8 @@ fn has_new_change_counter(transaction: &FileTxn) -> Result<bool, StoreError> {
     Ok(old != new)
 }
 
-/// Cuts the file to the length that its header states. SQLite does so after its commit, which would be a second one.
+/// Truncates the file to the length in its header. SQLite would otherwise do that after its commit, which would take a
+/// second commit.
 fn cut_to_header(transaction: &mut FileTxn) -> Result<(), StoreError> {
     let mut header = [0; 100];
     transaction.read_at(0, &mut header)?;

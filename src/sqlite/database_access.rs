@@ -1,6 +1,7 @@
-//! A connection's way to its database: it writes where the store is written, and reads on other members. A connection
-//! of a member changes sides between two transactions. One of the extension also does so within a transaction that
-//! writes, if no writer takes what it sends.
+//! Routes a connection's reads and writes. In the process that writes the store, they go to a [`Database`]. On other
+//! members the connection only reads, or, in the loadable extension, sends its changes to the writer. A connection
+//! switches between these modes only between transactions. The exception is a connection of the extension, which makes
+//! its process the writer during a write transaction if no writer accepts its changes.
 
 use crate::base::clock;
 use crate::base::lsn::Lsn;
@@ -22,7 +23,7 @@ use std::ffi::c_int;
 use std::time::Duration;
 
 const HEADER_BYTES: usize = 100;
-/// A commit that has lost its writer searches this long for another one.
+/// How long a commit whose writer process is gone searches for another writer.
 const WRITER_SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct DatabaseAccess {
@@ -48,7 +49,8 @@ struct JoinedDatabase {
     /// The file while it is locked on a member that only reads, and the state that SQLite's cache was filled from.
     file: Option<ReadFile>,
     cached: FileVersion,
-    /// The writer of that state marks its commits, so the file's version tells all changes.
+    /// Whether the writer of the state `cached` gives the file's header a new version at each commit. If so, the file's
+    /// version reveals every change.
     is_marked: bool,
     is_cache_stale: bool,
     /// The write lock in another process, and the changes above `file` that will be sent there.
@@ -109,7 +111,8 @@ impl JoinedDatabase {
         }
     }
 
-    /// Leaves a store that this process has written.
+    /// Stops using the store that this process was writing, and remembers the state that SQLite's cache was filled
+    /// from.
     fn leave(&mut self, writing: &mut Option<Database>) {
         if let Some((cached, is_stale)) = writing.take().map(|database| database.cached()) {
             self.cached = cached;
@@ -124,7 +127,7 @@ impl JoinedDatabase {
         Ok(Database::open(store, &self.path, self.may_create)?.cached_from(self.cached))
     }
 
-    /// Chooses the side for the next transaction.
+    /// Begins a transaction: in the store if this process is the writer, or else in the member's newest state.
     fn begin(&mut self, writing: &mut Option<Database>) -> Result<(), SqliteError> {
         let store = match &mut self.sharing {
             Sharing::Member(member) => match member.writer() {
@@ -144,7 +147,7 @@ impl JoinedDatabase {
         }
         let joined = self.member()?;
         let marks = joined.member().reach_acknowledged().map_err(StoreError::from)?;
-        // The next writer may discard unsettled commits, and no version would tell that.
+        // The next writer may discard unsettled commits, which the file's version would not reveal.
         let marks = marks && joined.member().unsettled().is_none();
         let (file, lsn) = self.newest()?;
         self.check_not_rewound(joined.member().rewound_at())?;
@@ -175,8 +178,8 @@ impl JoinedDatabase {
         locked
     }
 
-    /// Takes the write lock, if the state that was read is still the database's newest one. That happens in the process
-    /// that writes the volume if it `may_send` there, and otherwise this one becomes the writer.
+    /// Takes the write lock, if the state that was read is still the database's newest one. With `may_send`, asks the
+    /// volume's writer process for the lock. Otherwise, or if no writer answers, this process becomes the writer.
     fn lock_at_writer(&mut self, writing: &mut Option<Database>, may_send: bool) -> Result<c_int, SqliteError> {
         self.writer_connection = None;
         let Sharing::Turns(connection) = &mut self.sharing else { return Err(SqliteError::NotWriter) };
@@ -224,7 +227,7 @@ impl JoinedDatabase {
         Ok(ffi::SQLITE_OK)
     }
 
-    /// Reads a state with the connection's last commit, unless it does already.
+    /// Moves `file` to a state that includes the connection's last commit, if it lacks that commit.
     fn catch_up(&mut self) -> Result<(), SqliteError> {
         if !self.is_behind {
             return Ok(());
@@ -242,7 +245,7 @@ impl JoinedDatabase {
         Ok(())
     }
 
-    /// The changes that will be sent, and the state below them.
+    /// The changes that will be sent to the writer, and the file that they apply to.
     fn changes(&mut self) -> Result<(&mut UnsentChanges, Option<&ReadFile>), SqliteError> {
         if self.level <= ffi::SQLITE_LOCK_SHARED {
             let has_turns = matches!(self.sharing, Sharing::Turns(_));
@@ -253,7 +256,7 @@ impl JoinedDatabase {
         Ok((self.changes.get_or_insert_with(|| UnsentChanges::new(base)), base))
     }
 
-    /// Whether the changes have another change counter than the state. A rollback puts the old one back.
+    /// Whether the changes alter the database's change counter. A rollback restores the old counter.
     fn has_new_change_counter(&mut self) -> Result<bool, SqliteError> {
         let mut old = [0; 4];
         let mut new = [0; 4];
@@ -311,7 +314,8 @@ impl JoinedDatabase {
                 }
             }
             let has_timed_out = clock::since(*lost_at.get_or_insert_with(clock::now)) >= WRITER_SEARCH_TIMEOUT;
-            // A writer answers only when the earlier attempt has ended, there or with an earlier writer.
+            // A writer grants the lock only after the earlier attempt to commit has ended, with this writer or an
+            // earlier one.
             match self.lock_at_writer(writing, may_send) {
                 Ok(ffi::SQLITE_OK) => {
                     *in_doubt = None;
@@ -332,8 +336,9 @@ impl JoinedDatabase {
         }
     }
 
-    /// The database has changed while the outcome was in doubt. It succeeds if those are this connection's changes, and
-    /// the writer of this epoch has committed them. A later one may have made the same bytes by a transaction of its own.
+    /// Resolves a commit whose outcome was in doubt while the database changed. Succeeds if the database has this
+    /// connection's changes, and the writer of `epoch` committed them. A later writer may have produced the same bytes
+    /// with another transaction.
     fn find_changes(&mut self, epoch: u64) -> Result<(), SqliteError> {
         self.member()?.member().reach_acknowledged().map_err(StoreError::from)?;
         let (file, lsn) = self.newest()?;
@@ -355,7 +360,7 @@ impl JoinedDatabase {
         Ok(())
     }
 
-    /// Gives back all that a lock above `level` has taken.
+    /// Releases everything that the connection holds for locks above `level`.
     fn lower(&mut self, level: c_int) {
         self.level = self.level.min(level);
         if level <= ffi::SQLITE_LOCK_SHARED {
@@ -429,7 +434,8 @@ impl DatabaseAccess {
         (!connection.is_here()).then_some((joined, connection))
     }
 
-    /// In a forked child it connects anew, unless a transaction is open. All that is the parent's is left as it is.
+    /// In a forked child, reconnects to the database. Fails if a transaction is open. The parent's connection is
+    /// leaked, so that its locks and files stay untouched.
     pub fn follow_fork(&mut self) -> Result<(), SqliteError> {
         let Some((joined, connection)) = self.inherited() else { return Ok(()) };
         if joined.level > ffi::SQLITE_LOCK_NONE {
@@ -505,7 +511,8 @@ impl DatabaseAccess {
 
     pub fn len(&mut self) -> Result<u64, SqliteError> {
         let Some(joined) = self.following_mut() else { return self.writing()?.len() };
-        // SQLite asks after a commit that has cut the file. That commit stands, so nothing may fail here.
+        // SQLite asks for the length after a commit that has truncated the file. That commit is durable, so this call
+        // must not fail.
         if joined.is_acknowledged && joined.changes.is_none() {
             return Ok(joined.cached.len());
         }
@@ -577,7 +584,8 @@ impl DatabaseAccess {
         if let Some(joined) = self.following_mut().filter(|joined| joined.level > ffi::SQLITE_LOCK_SHARED)
             && !joined.is_acknowledged
         {
-            // A transaction that has changed nothing is true only if the writer confirms the state that it has read.
+            // A transaction without changes is valid only if the writer confirms the state that it read, so send an
+            // empty set of changes.
             joined.changes()?;
         }
         if let Some(joined) = self.joined.as_mut().filter(|joined| joined.changes.is_some()) {

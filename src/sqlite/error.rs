@@ -143,7 +143,7 @@ impl SqliteError {
 
     /// Keeps the error for [`last_error`]. The error that has aborted a transaction tells more than those after it.
     pub(super) fn keep(self) {
-        // A thread that is ending has nobody left to ask.
+        // This fails only while the thread exits, when nobody can call `last_error` any more.
         let _ = LAST.try_with(|last| {
             let cause = match last.take() {
                 Some(earlier) if matches!(self, SqliteError::Aborted) => earlier,

@@ -23,7 +23,7 @@ pub(super) enum SentMessage {
     SetLen(u64),
     Write(u64, Vec<u8>),
     Commit,
-    /// Nothing is committed before this was sent.
+    /// The writer is about to commit. It commits nothing before it has sent this message.
     Begun,
     Committed(FileVersion),
     /// Nothing was committed, and the writer hangs up.
@@ -71,7 +71,7 @@ impl SentMessage {
         })
     }
 
-    /// It never waits.
+    /// Sends the message without blocking.
     pub fn send(&self, socket: &OwnedFd) -> io::Result<()> {
         os::socket::send(socket, &[io::IoSlice::new(&self.encode())], None)
     }

@@ -10,7 +10,7 @@ use crate::sqlite::lingering::PastOpens;
 use crate::sqlite::shared_store::SharedStore;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicUsize;
-// Their waiters are in no table of the process, so a fork leaves nothing of them to the child.
+// The standard library's locks keep no process-wide table of waiters, so a forked child inherits none.
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 #[derive(Default)]
@@ -30,7 +30,7 @@ pub(super) struct ProcessVolumes {
     pub transactions: AtomicUsize,
 }
 
-/// A forked child appends its own, and touches none of its parent's.
+/// The state of one process. A forked child appends its own state to the chain, and never touches its parent's.
 struct ProcessGeneration {
     opener: Opener,
     volumes: ProcessVolumes,

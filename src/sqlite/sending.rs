@@ -28,7 +28,7 @@ const BLOCK: u64 = BYTES_MAX as u64;
 const MEMORY_MAX: u64 = 16 << 20;
 /// A wait checks this often whether the writer is gone or stopped.
 const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
-/// The writer may take this long to answer for a lock, and this long for each step of a commit.
+/// How long to wait for the writer's answer to a lock request, and for each step of a commit.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -154,7 +154,8 @@ pub(super) struct WriterConnection {
 impl WriterConnection {
     /// Asks for a lock, and returns the writer's answer. None if there is no writer that takes transactions, and answers.
     pub fn lock(member: &Member, lock: &SentMessage) -> Result<Option<(WriterConnection, u8)>, SqliteError> {
-        // Without that, `receive` could miss that a commit has begun. The processes take turns with the volume then.
+        // If a shutdown discarded queued packets, `receive` could miss that a commit has begun. On such systems each
+        // process becomes the writer in turn instead.
         if !SHUTDOWN_KEEPS_PACKETS {
             return Ok(None);
         }
@@ -175,7 +176,8 @@ impl WriterConnection {
         }
     }
 
-    /// False after `timeout`, and once the writer is gone or stopped. A child of the writer may keep its socket open.
+    /// Waits until the socket is ready. Returns false after `timeout`, or once the writer is gone or stopped. A child
+    /// of the writer may keep the socket open, so a hang-up alone does not tell.
     fn wait(&self, flags: PollFlags, timeout: Duration) -> bool {
         let begun = clock::now();
         while !rustix::event::poll(&mut [PollFd::new(&self.socket, flags)], Some(&POLL_INTERVAL))

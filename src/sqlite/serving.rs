@@ -50,7 +50,8 @@ fn find(name: &str) -> Option<WeakStore> {
     stores.find(|store| store.volume().is_here() && store.volume().writer_name() == name).as_ref().map(WeakStore::of)
 }
 
-/// Without a store of that name or a thread it hangs up.
+/// Starts a thread that serves another process's transaction. Hangs up if no store has this name, or no thread can be
+/// started.
 fn admit(name: &str, socket: OwnedFd) {
     struct Counted;
     impl Drop for Counted {
@@ -92,7 +93,7 @@ struct ServedTransaction<'s> {
     version: FileVersion,
     /// The state in which its connection began.
     opened: Lsn,
-    /// The write lock is in one of these two.
+    /// The database's write lock is held by `parked` between commits, and by `changing` while changes arrive.
     parked: Option<ParkedLock>,
     changing: Option<Database>,
 }

@@ -26,7 +26,7 @@ use crate::volume::Volume;
 use crate::volume::requests::let_go::{LETS_GO, LetGo, ask_to_let_go};
 use std::cell::Cell;
 use std::path::PathBuf;
-// Their waiters are in no table of the process, so a fork leaves nothing of them to the child.
+// The standard library's locks keep no process-wide table of waiters, so a forked child inherits none.
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread::ThreadId;
 use std::time::{Duration, Instant};
@@ -70,11 +70,13 @@ pub(super) fn close_unused() {
     }
 }
 
-/// See `Options::on_let_go`. An open draws 36 bits of its epoch, so that tells the volume, and also its copies apart.
+/// Closes the volume for another process that wants to write it: see `Options::on_let_go`. `epoch` identifies the
+/// volume, even among its copies, because 36 bits of each epoch are random.
 fn close_on_request(epoch: u64, only_if_idle: bool) -> bool {
     let all = locked(&volumes().open).clone();
     let is_asked = |state: &SharedStoreState| state.store.as_ref().is_some_and(|store| store.volume().epoch() == epoch);
-    // The one that asks may be another of these, and holds its lock meanwhile.
+    // Try the locks first without waiting: the request may come from another store of this process, which holds its own
+    // lock meanwhile.
     let known = all.iter().find(|shared| shared.state.try_lock().is_ok_and(|state| is_asked(&state)));
     for shared in known.into_iter().chain(&all) {
         let mut state = locked(&shared.state);
@@ -113,7 +115,7 @@ impl SharedStoreState {
 /// A connection's hold on the volume.
 pub(super) struct SharedConnection {
     shared: Arc<SharedStore>,
-    /// The parameter of its URI.
+    /// The `linger` parameter of the connection's URI.
     linger: Option<bool>,
     is_user: bool,
     writer: Option<(ThreadId, String)>,
@@ -253,7 +255,7 @@ impl SharedConnection {
                 shared.end(state);
             }
         }
-        // This may be the place to which one of the others was moved.
+        // Close idle volumes whose directories are gone, because one of them may have been moved to `paths`.
         for shared in open.iter().filter(|shared| shared.paths != paths) {
             let state = locked(&shared.state);
             if state.connections == 0 && !shared.files.are_in_place() {
@@ -334,7 +336,8 @@ impl SharedConnection {
             || !shared.files.is_behind(wait) && (!state.writers.is_empty() || shared.files.take());
         if !has_turn {
             self.wait = Some(wait);
-            // A refusal that is still there tells that the busy handler pauses by other means than `pause`.
+            // If the previous refusal is still recorded, SQLite's busy handler does not call `pause`, so queue the
+            // ticket here.
             let unpaused = REFUSED.try_with(|refused| refused.replace(Some((Arc::downgrade(&shared), wait))));
             if wait.is_lasting() && unpaused.is_ok_and(|before| before.is_some()) {
                 shared.files.queue(wait);

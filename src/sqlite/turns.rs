@@ -166,7 +166,7 @@ impl TurnFiles {
         held.is_closed = true;
     }
 
-    /// Whether every other process has one of these files, too.
+    /// Whether the lock files of at least two AZs are open, so that any two such processes share a file.
     pub fn has_majority(&self) -> bool {
         locked(&self.held).files.iter().flatten().count() >= 2
     }

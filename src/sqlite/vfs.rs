@@ -31,7 +31,7 @@ struct Vfs {
     store: Option<ArcSwap<WeakDatabaseSource>>,
 }
 
-/// A forked child goes on with them, so they have no lock of their own.
+/// All registered VFSs. The list has no lock, because a forked child continues to use it.
 static REGISTERED: ArcSwapOption<Vec<&'static Vfs>> = ArcSwapOption::const_empty();
 
 fn registered() -> Vec<&'static Vfs> {

@@ -6,7 +6,7 @@ use std::collections::btree_map::Entry;
 use std::io;
 use std::ops::Range;
 
-/// It has no length: all that was not written reads as zeros.
+/// The extents of a temporary file, by index. The file's length is kept elsewhere, and unwritten bytes read as zeros.
 #[derive(Default)]
 pub struct TemporaryContents(BTreeMap<u64, TemporaryExtent>);
 

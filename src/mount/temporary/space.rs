@@ -25,7 +25,7 @@ const EXTENTS_IN_RESERVE: u64 = 128;
 pub struct TemporarySpace {
     /// In the order in which they are filled. A file is open only while it is in use.
     directories: Vec<(PathBuf, Mutex<Weak<BackingFile>>)>,
-    /// It exists only in this process's memory.
+    /// The encryption key, if the volume is encrypted. It exists only in this process's memory.
     key: Option<Secret>,
     nonces: AtomicU64,
 }

@@ -397,7 +397,7 @@ impl ChangedEntries {
             };
             let old = bytes(&self.old, old)?;
             let new = bytes(&self.new, new)?;
-            // A value may have been merged, or written again as it was.
+            // Skip a key whose value is unchanged: it may only have been merged, or rewritten with the same bytes.
             if old != new {
                 return Ok(Some(EncodedChange { key, old, new }));
             }

@@ -147,7 +147,7 @@ pub(crate) struct Freeing {
     is_running: AtomicBool,
     /// In a simulated volume, whether parts wait to be freed.
     is_wanted: AtomicBool,
-    /// In a simulated volume: the number of commits.
+    /// The number of commits, which schedules the freeing in a simulated volume.
     commits: AtomicU64,
     /// A channel that is disconnected when the freeing thread ends.
     ended: Mutex<Option<Receiver<()>>>,

@@ -68,7 +68,7 @@ pub(crate) struct JournalMerge {
     /// The LSN at which the journal was created.
     pub made_at: Lsn,
     keys: KeyRun,
-    /// The number of keys that are done.
+    /// The number of leading `keys` that have been merged or marked to be carried over.
     pub done: usize,
     rules: RunRules,
     /// How much the current merge step may append, and the bytes per leaf that the previous step logged.
@@ -367,7 +367,8 @@ impl MergeWorker {
             },
         };
         merge.pace = pace;
-        // Errors of freeing pages can be ignored here, because the code that frees them reports them.
+        // Free pages first if space is short. Errors can be ignored here, because the code that frees pages reports
+        // them.
         if !self.volume.has_space_for(SPACE_FOR_STEP) && matches!(self.freeing.free_some(), Ok(true)) {
             return Ok(MergeStep::Progressed);
         }

@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 /// The first pause after a merge step that failed or carried entries over. Each such step doubles the pause.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
-/// The longest pause on a full volume, where a step fails at little cost.
+/// The longest pause after a merge step found the volume full. Such a step fails at little cost.
 const RETRY_DELAY_IF_FULL_MAX: Duration = Duration::from_secs(4);
 /// A commit that waits for the merge checks again after this time, even without a notification.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -41,7 +41,7 @@ pub(crate) enum MergeDepth {
     IntoTrees,
 }
 
-/// The merges under way.
+/// The merges of journals and of sorted runs that are in progress.
 struct MergeWork {
     journal: Option<JournalMerge>,
     runs: RunMerger,
@@ -99,7 +99,7 @@ pub(crate) struct Merger {
     has_removed_keys: AtomicBool,
     /// Once a close has begun: whether it leaves the journals to the next writer.
     leaves_journals: OnceLock<bool>,
-    /// In a simulated volume: the number of commits.
+    /// The number of commits, which schedules the merges in a simulated volume.
     commits: AtomicU64,
 }
 
@@ -221,7 +221,8 @@ impl Merger {
         failure
     }
 
-    /// Gains space for a commit that has found the volume full: by freeing, by a merge that is not stuck, or by shrinking leaves.
+    /// Tries to gain space for a commit that has found the volume full: by freeing pages, by a merge that is not stuck,
+    /// or by shrinking leaves. Returns whether any was gained since the freeing step counter was `steps`.
     pub fn try_gain_space(&self, steps: u64) -> bool {
         self.freeing.reserve.resize_if_due();
         if self.freeing.try_free_space(steps) {
@@ -306,7 +307,7 @@ impl Merger {
         Ok(())
     }
 
-    /// Starts or wakes the merge thread. A simulated volume keeps its own schedule.
+    /// Starts or wakes the merge thread. Does nothing in a simulated volume, where commits trigger the merge steps.
     pub fn merge_soon(self: &Arc<Self>, state: &mut CommitState) {
         if self.volume.is_driven() || state.journals.as_ref().is_some_and(|journals| journals.is_empty()) {
             return;
@@ -357,7 +358,8 @@ impl Merger {
         }
     }
 
-    /// In a simulated volume makes a step after every other commit, and closes the journal now and then, as idle time would.
+    /// In a simulated volume, makes a merge step after every other commit. Every 32nd commit also closes the open
+    /// journal, as idle time would.
     pub fn merge_if_simulated(&self) {
         if !self.volume.is_driven() {
             return;

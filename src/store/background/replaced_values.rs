@@ -103,8 +103,8 @@ impl ReplacedValues {
     }
 }
 
-/// The next keys of the runs that have a long value in their tree, and the key at which the search goes on. Pages that cannot be
-/// read are passed over: the merge reports them.
+/// Returns the next keys of the sorted runs that have a long value in their table's tree, and the key at which the
+/// search continues. Skips unreadable pages, which the merge reports.
 fn find(
     pages: &TxnSnapshot,
     catalog: Catalog,

@@ -110,7 +110,7 @@ impl RunMerge {
     }
 }
 
-/// The merges of all tables since the last rewind.
+/// The merges of sorted runs that are planned or in progress. A rewind resets it.
 #[derive(Default)]
 struct RunSchedule {
     timeline: u64,
@@ -177,7 +177,7 @@ impl RunMerger {
         if !matches!(step, Ok(true)) {
             self.schedule.owed = 0;
         }
-        // After a rewind the next step begins anew.
+        // Ignore the result after a rewind: the next step plans the merges again.
         if mtr.check_timeline().is_err() { Ok(true) } else { step }
     }
 
@@ -266,7 +266,8 @@ impl RunMerger {
     fn step_of(&mut self, merge: &mut RunMerge, mtr: &Mtr) -> Result<bool, StoreError> {
         let freed = self.freeing.steps();
         let is_short = !self.volume.has_space_for(pace::SPACE_AFTER_SHRINKING);
-        // Freeing reports its own errors.
+        // Free pages first if space is short. Errors can be ignored here, because the code that frees pages reports
+        // them.
         if is_short && matches!(self.freeing.free_some(), Ok(true)) {
             return Ok(true);
         }

@@ -76,7 +76,8 @@ impl RunRules {
             return None;
         }
         if share.needs_reserve {
-            // In the tree each leaf may split, and take a page.
+            // Prefer a run, because each leaf of the tree that gets an entry may split, which takes a page of the
+            // reserve.
             return Some(share.pages / 8 + 2);
         }
         if self.is_eager {

@@ -285,7 +285,7 @@ impl Shrinker {
         Ok(all.into())
     }
 
-    /// The addresses of some leaves that have removed keys.
+    /// The LSNs of the images of the leaves that hold a sample of the removed keys.
     fn images_of_removed(&self) -> Result<BTreeSet<Lsn>, StoreError> {
         let pages = TxnSnapshot::new(self.volume.newest());
         let mut images = BTreeSet::new();

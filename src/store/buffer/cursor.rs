@@ -175,7 +175,7 @@ impl BufferCursor {
             Some((layer, version)) => {
                 PeekedVersion { layer, place: version.place, is_effective: self.layers.is_effective(layer, version) }
             }
-            // The key was added to the buffer after this state, so it does not count.
+            // The key was added to the buffer after this state, so this state does not see it.
             None => PeekedVersion { layer: next.0, place: next.1.first, is_effective: false },
         })
     }

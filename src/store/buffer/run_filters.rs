@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// One search in a filter tree takes longer than copying the filters of this many keys.
 const KEYS_PER_SEARCH: u64 = 64;
 
-/// The version of a run's filters. None if they cannot be read.
+/// The LSN of the last leaf of a sorted run's filter tree. None if that leaf cannot be read.
 pub(crate) type FilterVersion = Option<Lsn>;
 
 pub(crate) fn version(pages: &TxnSnapshot, run: &SortedRun) -> FilterVersion {

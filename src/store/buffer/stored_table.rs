@@ -98,7 +98,7 @@ impl StoredTable {
         Ok(BufferCursor::new(&layers, self.number, keys))
     }
 
-    /// Whether the tree alone has all entries.
+    /// Whether the table has no entries in the write buffer or in sorted runs.
     pub fn is_merged(&self, pages: &TxnSnapshot) -> Result<bool, StoreError> {
         let cursor = self.buffer_cursor(pages, &ranges::ALL_KEYS)?;
         Ok(self.runs(pages)?.is_empty() && cursor.is_none_or(|mut cursor| cursor.peek(RangeEnd::Front).is_none()))

@@ -53,9 +53,9 @@ const TREE: u8 = 5;
 const COMPRESSION: u8 = 6;
 const RUN: u8 = 7;
 
-/// The counter of tables: the last number that was given to one.
+/// The counter that holds the last table number that was assigned.
 const TABLES: u8 = 0;
-/// The counter of journals: the last number that was given to one.
+/// The counter that holds the last journal number that was assigned.
 const JOURNALS: u8 = 1;
 
 /// The first character in the names of the store's own tables.
@@ -340,7 +340,7 @@ impl Catalog {
         Ok(names)
     }
 
-    /// A number that no table ever had.
+    /// Allocates a table number that has never been used.
     pub fn new_number(&self, pages: &mut impl PagesMut) -> Result<u32, StoreError> {
         u32::try_from(self.increment_counter(pages, TABLES)?).map_err(|_| StoreError::TooManyTables)
     }
@@ -364,7 +364,7 @@ impl Catalog {
         self.put(pages, &table_key(name), &entry.encode())
     }
 
-    /// Removes a table's entry. Its pages stay.
+    /// Removes a table's entry from the catalog, without freeing the table's pages.
     pub fn remove_table(&self, pages: &mut impl PagesMut, name: &str) -> Result<(), StoreError> {
         seeded_bug!(TableEntryStays: return Ok(()));
         self.tree.remove(pages, &table_key(name)).map(drop)
@@ -425,7 +425,7 @@ impl Catalog {
         Ok(all)
     }
 
-    /// The parts that are to be freed, and those that are written ahead of a commit.
+    /// All detached parts, and all sets of staged pages.
     pub fn unused(&self, pages: &impl ReadPages) -> Result<Vec<Part>, StoreError> {
         let mut all = Vec::new();
         let mut entries = self.entries(DETACHED);

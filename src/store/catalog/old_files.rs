@@ -44,7 +44,7 @@ const ITEMS_AT: usize = 24;
 /// The highest level that an index page can have.
 const LEVEL_MAX: u32 = 6;
 
-/// The file of a `quorate bench` that was killed. It is not moved.
+/// The file that a killed `quorate bench` leaves behind. The migration discards it.
 const BENCH_FILE: &str = "quorate bench (temporary)";
 
 /// A file's entry.
@@ -214,7 +214,7 @@ impl OldFile {
 /// Unreferenced pages of the old layout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum OldPart {
-    /// A copy of the root. All files were moved.
+    /// A copy of the old root page, made after all files were migrated.
     Root,
     /// A chain of directory pages, with the index pages of their files.
     Directories,
@@ -253,7 +253,7 @@ impl OldPart {
     }
 }
 
-/// Frees the pages that an interrupted command or move has left.
+/// Frees the pages that an interrupted command or migration has left on one of the root's chains.
 fn free_chain(volume: &Volume, chain: usize) -> Result<(), StoreError> {
     loop {
         let mut edit = Edit::new(volume, volume.begin());
@@ -268,7 +268,7 @@ fn free_chain(volume: &Volume, chain: usize) -> Result<(), StoreError> {
     }
 }
 
-/// Writes new pages ahead of the MTR that leads to them.
+/// Writes the migration's new pages ahead of the MTR that refers to them.
 struct PendingPages<'v> {
     volume: &'v Volume,
     edit: Edit,
@@ -304,7 +304,7 @@ impl PendingPages<'_> {
         if self.edit.changed_bytes() < self.batch { Ok(()) } else { self.write() }
     }
 
-    /// A block map that leads to the pages of a file.
+    /// Builds a block map that refers to the existing pages of an old file.
     fn map(&mut self, file: OldFile) -> Result<Blocks, StoreError> {
         let mut map = Blocks::EMPTY;
         let mut block = 0;
@@ -319,7 +319,8 @@ impl PendingPages<'_> {
     }
 }
 
-/// Gives a file its path. `last` is the last number that was given to a file or directory.
+/// Adds each component of a file's path to `names`, and returns the file's number. `last` is the last number that was
+/// assigned to a file or directory.
 fn name(edit: &mut Edit, names: &TableEntry, path: &str, last: &mut u64) -> Result<u64, StoreError> {
     let mut above = TOP;
     for name in path.split('/') {
@@ -336,8 +337,8 @@ fn name(edit: &mut Edit, names: &TableEntry, path: &str, last: &mut u64) -> Resu
     Ok(above)
 }
 
-/// Moves all files into tables of a new store, or none. An MTR has about `batch` bytes of changed pages. The caller
-/// holds the tree lock.
+/// Atomically migrates all files into the tables of a new store. An MTR has about `batch` bytes of changed pages. The
+/// caller holds the tree lock.
 pub(crate) fn migrate(volume: &Volume, batch: usize) -> Result<Catalog, StoreError> {
     for chain in [PENDING_AT, GARBAGE_AT] {
         free_chain(volume, chain)?;

@@ -57,7 +57,7 @@ pub(crate) fn apply(
     if before == Some(entry) { Ok(()) } else { catalog.set_tree_entry(pages, table.number, entry) }
 }
 
-/// Takes the changed keys out of a table's sorted runs, which would hide the tree's values.
+/// Deletes the changed keys from a table's sorted runs, where older values would override the new ones in the tree.
 fn remove_from_runs(catalog: &Catalog, pages: &mut Edit, table: u32, changes: &TableChanges) -> Result<(), StoreError> {
     let runs = catalog.runs(pages, table)?;
     let is_cleared = || changes.removed().iter().any(|(from, to)| from.is_empty() && to.is_none());

@@ -1,5 +1,6 @@
-//! Commits that remove keys from a full volume. They go to a journal, where a key takes the fewest bytes, and get the reserve for
-//! that. The [`Shrinker`](crate::store::background::shrink_leaves::Shrinker) gives the space back.
+//! Commits that remove keys from a full volume. They go to a journal, where a key takes the fewest bytes, and may use
+//! the reserve. The [`Shrinker`](crate::store::background::shrink_leaves::Shrinker) then turns the removed keys into
+//! free space.
 
 use crate::engine::writer::append::content::ReserveUse;
 use crate::engine::writer::cleaner::rewrite::LogHolder;
@@ -37,7 +38,7 @@ impl StoreCommitter {
             return Ok(CommitStep::NeedsTurn);
         }
         self.check(&mut state, set)?;
-        // Files change only under the tree lock.
+        // The file pages that were read stay valid after this check, because files change only under the tree lock.
         check_versions(&set.mtr, &set.seen)?;
         let Some(batch) = key_by_key(&self.volume, set)? else { return Err(full) };
         let mut mtr = set.mtr.again();

@@ -27,7 +27,7 @@ use std::time::Instant;
 const CLOSED_MAX: usize = 4;
 /// The minimum write buffer size that is assumed when sizing a journal for removals from a full volume.
 const REMOVAL_MEMORY: u64 = 32 << 20;
-/// The bytes of log after which the space for a merge is checked again.
+/// The free space for merging the journals is checked again after this many bytes of log.
 const SPACE_CHECK_INTERVAL: u64 = 256 << 10;
 
 /// The journal that takes commits.

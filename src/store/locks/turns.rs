@@ -118,7 +118,8 @@ pub(crate) struct HeldTurn {
 }
 
 impl Turns {
-    /// Whether a commit that writes these tables may go on. The caller holds the commit lock.
+    /// Whether no other transaction's reservation blocks a commit that writes these tables. The caller holds the commit
+    /// lock.
     pub fn allows(&self, own: Option<&HeldTurn>, writes: impl FnOnce() -> TableScope) -> bool {
         if !self.is_used.load(Ordering::SeqCst) {
             return true;

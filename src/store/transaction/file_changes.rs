@@ -43,7 +43,7 @@ impl FileChanges {
         *self = FileChanges { is_new: true, unused, ..FileChanges::new(contents) };
     }
 
-    /// All contents that were written ahead.
+    /// All contents that the transaction has staged for this file, including replaced ones.
     pub fn staged(&self) -> impl Iterator<Item = Blocks> {
         self.unused.iter().copied().chain(self.is_new.then_some(self.base))
     }
@@ -52,7 +52,7 @@ impl FileChanges {
         self.len
     }
 
-    /// Whether the contents were written ahead, and are not those of the state in which the transaction began.
+    /// Whether staged contents have replaced those that the file had when the transaction began.
     pub fn is_new(&self) -> bool {
         self.is_new
     }

@@ -25,7 +25,7 @@ use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Bytes of pages in one MTR.
+/// The maximum bytes of staged pages in one MTR.
 pub(crate) const BATCH_BYTES: usize = 4 << 20;
 /// The maximum bytes of a file or value in one MTR. Longer values are staged ahead of their commit.
 pub(crate) const PART_BYTES: usize = BATCH_BYTES / 2;
@@ -94,7 +94,7 @@ impl Stager {
         }
     }
 
-    /// The guard of a transaction that is about to stage pages.
+    /// Creates the [`RefusalGuard`] for a transaction that is about to stage pages.
     pub fn guard(self: &Arc<Self>) -> RefusalGuard {
         RefusalGuard { stager: self.lifetime.pin(self), refusals: self.refusals.load(Ordering::Relaxed) }
     }
@@ -220,7 +220,7 @@ impl StagedPages {
         Ok(made)
     }
 
-    /// Writes contents of any length, in bounded memory.
+    /// Stages everything that `from` yields as a file or long value, in bounded memory.
     pub fn contents(&mut self, mut from: impl Read) -> Result<Blocks, StoreError> {
         let mut contents = Blocks::EMPTY;
         let mut part = Vec::with_capacity(PART_BYTES);

@@ -17,7 +17,7 @@ pub(crate) const READ_BATCH_BLOCKS: u64 = 16;
 /// The page id that stands for a hole. Page 0 is never a block.
 const HOLE: PageId = PageId(0);
 
-/// The longest contents: more than any volume can hold.
+/// The maximum length of a file or value. It is more than any volume can hold.
 pub(crate) const LEN_MAX: u64 = 1 << 60;
 
 /// The contents of a file or of a large value: their length, and the top page of their map.
@@ -39,7 +39,7 @@ fn fanout(page_size: usize) -> u64 {
     page_size as u64 / 8
 }
 
-/// The number of blocks that a page of this level leads to.
+/// The number of blocks below one page of this level of a block map.
 fn blocks_below(page_size: usize, level: u32) -> u64 {
     fanout(page_size).saturating_pow(level)
 }
@@ -190,7 +190,7 @@ impl Blocks {
         Ok(())
     }
 
-    /// Makes the contents longer, by a hole.
+    /// Extends the file or value to `len` bytes with a hole, unless it is already that long.
     pub fn grow(&mut self, pages: &mut impl PagesMut, len: u64) -> Result<(), StoreError> {
         if len > LEN_MAX {
             return Err(StoreError::TooLong { len, most: LEN_MAX });
@@ -262,7 +262,7 @@ impl Blocks {
         Ok((id, parent))
     }
 
-    /// The page of a block, made if it was a hole.
+    /// Returns the page to which a block must be written, and allocates one if the block is a hole.
     pub fn block_to_write(&mut self, pages: &mut impl PagesMut, block: u64) -> Result<PageId, StoreError> {
         let (id, parent) = self.page_at_level(pages, block, 0)?;
         if !pages.must_move(id) {
@@ -327,7 +327,7 @@ impl Blocks {
         }
         let within = (len % size as u64) as usize;
         if id != HOLE && within > 0 {
-            // Contents that grow again must not show old bytes.
+            // Zero the rest of the last block, so that the old bytes do not reappear if the contents grow again.
             pages.edit(id)?[within..].fill(0);
         }
         for _ in levels(size, len)..old {

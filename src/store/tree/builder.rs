@@ -1,4 +1,4 @@
-//! Makes a tree of entries that come in order, from the leaves up.
+//! Builds a tree from sorted entries, from the leaves up.
 
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
@@ -70,7 +70,7 @@ impl Builder {
         Ok(self.tree)
     }
 
-    /// Writes a level's page, and puts it into the page above.
+    /// Writes the page that is being filled at `level`, and adds it to its parent.
     fn write(&mut self, pages: &mut impl PagesMut, level: usize) -> Result<(), StoreError> {
         let page = pages.alloc()?;
         let full = std::mem::take(&mut self.levels[level]);

@@ -60,7 +60,7 @@ impl AsRef<[u8]> for SharedPage {
 }
 
 impl Edit {
-    /// Begins with an MTR that has no changes yet.
+    /// Begins an edit. `mtr` must have no changes yet.
     pub fn new(volume: &Volume, mtr: Mtr) -> Edit {
         Edit {
             volume: volume.clone(),
@@ -73,7 +73,7 @@ impl Edit {
         }
     }
 
-    /// An edit that writes many leaves anew.
+    /// An edit for a merge, which rewrites many leaves.
     pub fn of_merge(volume: &Volume, mut mtr: Mtr) -> Edit {
         mtr.hands_over_images();
         mtr.uses_reserve(ReserveUse::IfFreeingMuch);
@@ -140,7 +140,7 @@ impl Edit {
         }
     }
 
-    /// A page's bytes with the range that was overwritten unread, if there is one.
+    /// Returns the page's bytes `before`, with any pending [`PageChange::Unread`] range applied.
     fn with_unread(&self, page: PageId, before: &[u8]) -> Vec<u8> {
         let mut now = before.to_vec();
         if let Some(PageChange::Unread { offset, bytes, .. }) = self.changed.get(&page) {
@@ -159,7 +159,7 @@ impl Edit {
         &mut self.mtr
     }
 
-    /// The MTR with all changes.
+    /// Logs all changes in the edit's MTR, and returns that MTR.
     pub fn finish(self) -> Mtr {
         let Edit { mut mtr, changed, is_merge, .. } = self;
         for (page, changed) in changed {

@@ -166,7 +166,7 @@ impl Tree {
         }
     }
 
-    /// The steps to the leaf that covers the key, and the leaf.
+    /// Returns the path from the root to the leaf that covers `key`, and that leaf.
     fn descend(&self, pages: &impl ReadPages, key: &[u8]) -> Result<(Vec<Descent>, PageId), StoreError> {
         let mut page = self.root;
         let mut above = None;
@@ -361,7 +361,7 @@ fn split(
     Ok((left, separator, right))
 }
 
-/// The entry at which the bytes of a page are halved.
+/// The index of the entry that splits a page into two halves of about equal size.
 fn middle(entries: &[NodeEntry<'_>]) -> usize {
     let all: usize = entries.iter().map(|entry| entry.size(0)).sum();
     let mut before = 0;

@@ -1,4 +1,4 @@
-//! One page of a tree: its layout, the search in it, and the changes that it takes alone. Pure.
+//! One page of a tree: its layout, the search in it, and the changes that affect only that page. Pure.
 //!
 //! ```text
 //! kind u8 | level u8 | entries u16 | prefix u16 | cells u16 | holes u16 | 0 u16 | table u32 | first child u64
@@ -14,8 +14,8 @@
 //! A branch, a page above level 0, has one child more than keys. The first one lies in the header. Each other is the
 //! value of a separator, the lowest key that may lie below it.
 //!
-//! The log takes every byte that changes. So a change leaves in place what need not move, and a page is only written
-//! anew when an entry needs the holes.
+//! Every changed byte is logged, so a change moves as few bytes as possible. A page is compacted only when an entry
+//! needs the space of its holes.
 
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
@@ -24,7 +24,7 @@ use std::ops::Range;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The kind of all pages of trees.
+/// The first byte of every tree page.
 const KIND: u8 = b'T';
 /// The highest level. Each page holds at least four entries, so no volume has enough pages to reach it.
 pub(crate) const LEVEL_MAX: u8 = 40;
@@ -280,7 +280,7 @@ impl<'a> Node<'a> {
 
     /// Searches for a key. Returns `Ok` with its index, or `Err` with the index at which it would be inserted.
     pub fn find(&self, key: &[u8]) -> Result<Result<usize, usize>, Damage> {
-        // A prefix is short, and often empty: a loop is faster than a call.
+        // Compare the prefix in a loop: it is short and often empty, so that is faster than a call of `memcmp`.
         if common(self.prefix, key) < self.prefix.len() {
             return Ok(Err(if key < self.prefix { 0 } else { self.len() }));
         }
@@ -355,7 +355,7 @@ impl<'a> Node<'a> {
     }
 }
 
-/// Writes a page anew. The prefix is what all keys share, but at most `prefix_max` bytes.
+/// Writes a whole page. Its prefix is the common prefix of all keys, cut to `prefix_max` bytes.
 pub(crate) fn write(
     page: &mut [u8],
     place: NodePlace,

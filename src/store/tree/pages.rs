@@ -8,7 +8,7 @@ use bytes::Bytes;
 /// Enough zeros for the largest page.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
-/// Zeros, at most a page of them.
+/// Returns `len` zero bytes. `len` must not exceed the largest page size.
 pub(crate) fn zeros(len: usize) -> &'static [u8] {
     &ZEROS[..len]
 }

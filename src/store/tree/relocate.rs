@@ -1,4 +1,4 @@
-//! Gives pages of a tree new ids, so that they can be written ahead of the commit that shows them.
+//! Moves pages of a tree to new ids, so that they can be staged ahead of their commit.
 
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;

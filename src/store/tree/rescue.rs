@@ -1,4 +1,4 @@
-//! Lists the files of a volume of which parts are lost.
+//! Reads the remaining entries of a tree that has lost pages.
 
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;

@@ -80,7 +80,7 @@ struct RestOfStep {
     entries: Option<(EncodedChange, ChangedEntries)>,
 }
 
-/// The result of a step.
+/// The changes that one step of a watch has found.
 pub(super) struct WatchStep {
     pub changes: Vec<EncodedChange>,
     /// The LSN that the watch has reached, or `None` if more changes remain before the target state.
