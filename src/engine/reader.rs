@@ -76,13 +76,13 @@ enum ReaderSlots {
         azs: Box<Azs>,
     },
     #[cfg_attr(not(feature = "sim"), allow(dead_code, reason = "only the simulator constructs it"))]
-    Simulated(SlotsInTurn),
+    Simulated(SequentialSlots),
 }
 
 /// Slots that the calling thread reads one after the other.
-struct SlotsInTurn(SlotDirs);
+struct SequentialSlots(SlotDirs);
 
-impl Fleet for SlotsInTurn {
+impl Fleet for SequentialSlots {
     fn each<T: Send + 'static>(
         &self,
         set: SlotSet,
@@ -104,7 +104,7 @@ impl Fleet for SlotsInTurn {
     }
 }
 
-impl VolumeAccess for SlotsInTurn {}
+impl VolumeAccess for SequentialSlots {}
 
 /// The maximum number of attempts to open a volume for reading while new writers keep taking it over.
 const TRIES: usize = 8;
@@ -264,7 +264,7 @@ impl ReadOnlyVolume {
     ) -> Result<ReadOnlyVolume, OpenError> {
         let settled = settled(fleet, &recovered);
         let missing = missing(fleet, &recovered, recovered.survey.ours());
-        let slots = ReaderSlots::Simulated(SlotsInTurn(fleet.dirs()));
+        let slots = ReaderSlots::Simulated(SequentialSlots(fleet.dirs()));
         let mut volume = ReadOnlyVolume::new(recovered, settled, fleet.dirs(), slots, options)?;
         volume.note_missing(missing);
         Ok(volume)

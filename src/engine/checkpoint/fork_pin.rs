@@ -9,7 +9,7 @@ use uuid::{Builder, Uuid, Version};
 
 const PREFIX: char = '\u{1}';
 /// The number of pins that are reserved for snapshots and rewinds, and that forks cannot use.
-const PINS_LEFT: usize = 32;
+const PINS_RESERVED: usize = 32;
 
 /// Whether backups exclude the fork with this ID. The flag is stored as the UUID's version, so the pin and each of the
 /// fork's superblocks have it.
@@ -85,7 +85,7 @@ impl Retention {
         {
             return Err(HistoryError::Exists(name));
         }
-        if self.pins.len() >= PINS_MAX - PINS_LEFT {
+        if self.pins.len() >= PINS_MAX - PINS_RESERVED {
             return Err(HistoryError::TooManyForks(self.pins.len()));
         }
         self.pins.push(pin);

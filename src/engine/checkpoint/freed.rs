@@ -21,10 +21,10 @@ pub struct LogRange {
 impl FreedRanges {
     /// Returns `None` unless the ranges consist of whole frames, are sorted and not adjacent, and fit in a manifest.
     pub fn from_ranges(ranges: Vec<LogRange>) -> Option<FreedRanges> {
-        let whole = |l: Lsn| l.0.is_multiple_of(format::FRAME) && l.0 < format::NUMBER_LIMIT;
-        let valid = ranges.iter().all(|r| r.from < r.to && whole(r.from) && whole(r.to));
-        let apart = ranges.windows(2).all(|w| w[0].to < w[1].from);
-        (valid && apart && ranges.len() <= RANGES_MAX).then_some(FreedRanges(ranges))
+        let is_aligned = |l: Lsn| l.0.is_multiple_of(format::FRAME) && l.0 < format::NUMBER_LIMIT;
+        let valid = ranges.iter().all(|r| r.from < r.to && is_aligned(r.from) && is_aligned(r.to));
+        let are_separate = ranges.windows(2).all(|w| w[0].to < w[1].from);
+        (valid && are_separate && ranges.len() <= RANGES_MAX).then_some(FreedRanges(ranges))
     }
 
     pub fn ranges(&self) -> &[LogRange] {
@@ -33,14 +33,14 @@ impl FreedRanges {
 
     /// True if the address is freed.
     pub fn holds(&self, lsn: Lsn) -> bool {
-        let behind = self.0.partition_point(|r| r.from <= lsn);
-        self.0[..behind].last().is_some_and(|r| lsn < r.to)
+        let after = self.0.partition_point(|r| r.from <= lsn);
+        self.0[..after].last().is_some_and(|r| lsn < r.to)
     }
 
     /// True if any address in `[from, to)` lies in a freed range.
     pub fn touches(&self, from: Lsn, to: Lsn) -> bool {
-        let behind = self.0.partition_point(|r| r.from < to);
-        self.0[..behind].last().is_some_and(|r| from < r.to)
+        let after = self.0.partition_point(|r| r.from < to);
+        self.0[..after].last().is_some_and(|r| from < r.to)
     }
 
     /// Trims freed addresses from both ends of `[from, to)`. Returns `None` if nothing remains.
@@ -53,19 +53,19 @@ impl FreedRanges {
 
     /// The parts of `range` that are not freed.
     pub fn lacks(&self, range: LogRange) -> Vec<LogRange> {
-        let mut lacks = Vec::new();
+        let mut parts = Vec::new();
         let mut from = range.from;
         let first = self.0.partition_point(|r| r.to <= from);
         for r in self.0[first..].iter().take_while(|r| r.from < range.to) {
             if from < r.from {
-                lacks.push(LogRange { from, to: r.from });
+                parts.push(LogRange { from, to: r.from });
             }
             from = r.to;
         }
         if from < range.to {
-            lacks.push(LogRange { from, to: range.to });
+            parts.push(LogRange { from, to: range.to });
         }
-        lacks
+        parts
     }
 
     /// True if adding `range` would need one more entry than a manifest can list.
@@ -77,12 +77,12 @@ impl FreedRanges {
     /// Adds `range`, merging it with adjacent and overlapping ranges.
     pub fn add(&mut self, range: LogRange) {
         let first = self.0.partition_point(|r| r.to < range.from);
-        let behind = self.0.partition_point(|r| r.from <= range.to);
+        let after = self.0.partition_point(|r| r.from <= range.to);
         let mut joined = range;
-        for r in &self.0[first..behind] {
+        for r in &self.0[first..after] {
             joined = LogRange { from: joined.from.min(r.from), to: joined.to.max(r.to) };
         }
-        self.0.splice(first..behind, [joined]);
+        self.0.splice(first..after, [joined]);
     }
 
     /// Extends each range over neighbouring addresses that belong to no epoch. Nothing was ever written there, and two
@@ -93,8 +93,8 @@ impl FreedRanges {
         let extended = self.0.iter().map(|r| {
             let before = entries.partition_point(|e| e.begin < r.from);
             let from = before.checked_sub(1).map_or(Lsn::NONE, |i| entries[i].end.min(r.from).ceil(format::FRAME));
-            let behind = entries.partition_point(|e| e.end <= r.to);
-            let to = entries.get(behind).map_or(r.to, |e| e.begin.max(r.to).floor(format::FRAME));
+            let after = entries.partition_point(|e| e.end <= r.to);
+            let to = entries.get(after).map_or(r.to, |e| e.begin.max(r.to).floor(format::FRAME));
             LogRange { from: from.min(r.from), to: to.max(r.to) }
         });
         let extended: Vec<LogRange> = extended.collect();
@@ -103,13 +103,13 @@ impl FreedRanges {
         }
     }
 
-    /// The epochs to list in a manifest. If there are more than `most`, the oldest epochs that lie below `redo` and are
-    /// completely freed are omitted, until `most` remain. The newest `most / 2` always stay. See
+    /// The epochs to list in a manifest. If there are more than `limit`, the oldest epochs that lie below `redo` and are
+    /// completely freed are omitted, until `limit` remain. The newest `limit / 2` always stay. See
     /// [`EpochHistory::may_have_forgotten`].
-    pub fn listed_epochs(&self, history: &EpochHistory, redo: Lsn, most: usize) -> Vec<EpochEntry> {
+    pub fn listed_epochs(&self, history: &EpochHistory, redo: Lsn, limit: usize) -> Vec<EpochEntry> {
         let entries = history.entries();
-        let old = entries.len().saturating_sub(most / 2);
-        let mut excess = entries.len().saturating_sub(most);
+        let old = entries.len().saturating_sub(limit / 2);
+        let mut excess = entries.len().saturating_sub(limit);
         let mut is_listed = |i: usize, e: &EpochEntry| {
             let left_out = excess > 0 && i < old && e.end <= redo && self.trimmed(e.begin, e.end).is_none();
             excess -= usize::from(left_out);
@@ -202,7 +202,7 @@ mod tests {
         }));
         let mut f = FreedRanges::default();
         [extents(2, 3), extents(4, 5), extents(6, 7)].into_iter().for_each(|r| f.add(r));
-        for (most, redo, listed) in [
+        for (limit, redo, listed) in [
             (8, 7, vec![1, 2, 3, 4, 5, 6, 7, 8]),
             (7, 7, vec![1, 3, 4, 5, 6, 7, 8]),
             (6, 7, vec![1, 4, 5, 6, 7, 8]),
@@ -211,8 +211,8 @@ mod tests {
             (4, 4, vec![1, 4, 5, 6, 7, 8]),
             (2, 7, vec![1, 4, 8]),
         ] {
-            let epochs: Vec<u64> = f.listed_epochs(&h, Lsn(redo * E), most).iter().map(|e| e.epoch).collect();
-            assert_eq!(epochs, listed, "{most} {redo}");
+            let epochs: Vec<u64> = f.listed_epochs(&h, Lsn(redo * E), limit).iter().map(|e| e.epoch).collect();
+            assert_eq!(epochs, listed, "{limit} {redo}");
         }
     }
 

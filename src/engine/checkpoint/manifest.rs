@@ -193,14 +193,14 @@ mod tests {
     #[test]
     fn a_manifest_beyond_the_limits_or_with_unordered_epochs_is_refused() {
         let entry = |i: usize| EpochEntry { epoch: i as u64 + 1, begin: Lsn(4096), end: Lsn(4096) };
-        let most = format::NUMBER_LIMIT - 1;
+        let max = format::NUMBER_LIMIT - 1;
         let (epochs, top) = (ENTRIES_MAX, TOP_MAX as usize);
         let runs = RUNS_MAX;
         for (redo, next_page, pages, entries, top, runs, is_valid) in [
-            (most, most, most, epochs, top, runs, true),
-            (most + 1, 1, 1, 1, 1, 1, false),
-            (1, most + 1, 1, 1, 1, 1, false),
-            (1, 1, most + 1, 1, 1, 1, false),
+            (max, max, max, epochs, top, runs, true),
+            (max + 1, 1, 1, 1, 1, 1, false),
+            (1, max + 1, 1, 1, 1, 1, false),
+            (1, 1, max + 1, 1, 1, 1, false),
             (1, 1, 1, epochs + 1, 1, 1, false),
             (1, 1, 1, 1, top + 1, 1, false),
             (1, 1, 1, 1, 1, runs + 1, false),

@@ -142,15 +142,15 @@ pub struct LeafChoice {
 
 /// Chooses the leaves that a checkpoint writes for `changes`, which are sorted by page.
 ///
-/// If the changed leaves total at most `cheap` bytes, all are written. Otherwise the leaves with enough changes are
-/// written, and then the fullest others until the remaining changes fit in `most` bytes of memory. The leaves in
+/// If the changed leaves total at most `write_all_bytes_max` bytes, all are written. Otherwise the leaves with enough changes are
+/// written, and then the fullest others until the remaining changes fit in `memory_bytes_max` bytes of memory. The leaves in
 /// `relocating` are always written.
 pub fn leaves_to_write(
     pending: &PendingChanges,
     changes: &[EntryChange],
     relocating: &[u64],
-    cheap: u64,
-    most: u64,
+    write_all_bytes_max: u64,
+    memory_bytes_max: u64,
 ) -> LeafChoice {
     // For each leaf: its new changes, and the count of its new and pending changes.
     let mut changed: BTreeMap<u64, (&[EntryChange], u64)> = BTreeMap::new();
@@ -163,10 +163,10 @@ pub fn leaves_to_write(
     for leaf in relocating {
         changed.entry(*leaf).or_insert((&[], 0));
     }
-    let mut leaves: Vec<u64> = if changed.len() as u64 * LEAF_BYTES <= cheap {
+    let mut leaves: Vec<u64> = if changed.len() as u64 * LEAF_BYTES <= write_all_bytes_max {
         changed.keys().copied().collect()
     } else {
-        fullest_leaves(changed.iter().map(|(leaf, (_, count))| (*count, *leaf)).collect(), relocating, most)
+        fullest_leaves(changed.iter().map(|(leaf, (_, count))| (*count, *leaf)).collect(), relocating, memory_bytes_max)
     };
     let mut next = pending.clone();
     let mut run = Vec::new();
@@ -190,10 +190,10 @@ pub fn leaves_to_write(
 }
 
 /// Selects a sorted subset of leaves to write: those in `relocating`, those with enough changes, and the fullest others
-/// until the remaining changes fit in `most` bytes of memory. `counts` holds (number of changes, leaf) pairs.
-fn fullest_leaves(mut counts: Vec<(u64, u64)>, relocating: &[u64], most: u64) -> Vec<u64> {
+/// until the remaining changes fit in `memory_bytes_max` bytes of memory. `counts` holds (number of changes, leaf) pairs.
+fn fullest_leaves(mut counts: Vec<(u64, u64)>, relocating: &[u64], memory_bytes_max: u64) -> Vec<u64> {
     // All pending changes must fit into the runs that one manifest can list.
-    let most = most.min(memory(0, (RUNS_MAX * PART_CHANGES) as u64));
+    let memory_bytes_max = memory_bytes_max.min(memory(0, (RUNS_MAX * PART_CHANGES) as u64));
     let mut leaves_left = counts.len() as u64;
     let mut changes_left = counts.iter().map(|(count, _)| count).sum::<u64>();
     counts.sort_unstable_by(|a, b| b.cmp(a));
@@ -203,7 +203,10 @@ fn fullest_leaves(mut counts: Vec<(u64, u64)>, relocating: &[u64], most: u64) ->
     let always = relocated.len();
     let mut written = Vec::new();
     for (i, (count, leaf)) in relocated.into_iter().chain(others).enumerate() {
-        if i >= always && count * LEAF_BYTES_PER_CHANGE < LEAF_BYTES && memory(leaves_left, changes_left) <= most {
+        if i >= always
+            && count * LEAF_BYTES_PER_CHANGE < LEAF_BYTES
+            && memory(leaves_left, changes_left) <= memory_bytes_max
+        {
             break;
         }
         leaves_left = leaves_left - 1;
@@ -374,7 +377,7 @@ mod tests {
             let mut model: BTreeMap<PageId, PageEntry> = BTreeMap::new();
             let mut leaves: BTreeMap<u64, (Lsn, BTreeMap<usize, PageEntry>)> = BTreeMap::new();
             let (mut runs, mut pending, mut at) = (Vec::new(), PendingChanges::default(), 8);
-            for (changes, cheap, most, relocating, reload) in steps {
+            for (changes, cheap, memory_bytes_max, relocating, reload) in steps {
                 let relocating: Vec<u64> = relocating.into_iter().collect();
                 let changes: BTreeMap<PageId, PageEntry> =
                     changes.into_iter().map(|(leaf, i, n)| (PageId(leaf * FANOUT + i * 180), n)).map(|(page, n)| {
@@ -383,8 +386,8 @@ mod tests {
                     }).collect();
                 model.extend(&changes);
                 let changes: Vec<EntryChange> = changes.into_iter().collect();
-                let choice = leaves_to_write(&pending, &changes, &relocating, cheap * LEAF_BYTES, most);
-                prop_assert!(choice.pending.bytes() <= most.max(LEAF_OVERHEAD * 5 * u64::from(cheap > 0)) || choice.pending.changes() == 0);
+                let choice = leaves_to_write(&pending, &changes, &relocating, cheap * LEAF_BYTES, memory_bytes_max);
+                prop_assert!(choice.pending.bytes() <= memory_bytes_max.max(LEAF_OVERHEAD * 5 * u64::from(cheap > 0)) || choice.pending.changes() == 0);
                 prop_assert!(relocating.iter().all(|leaf| choice.leaves.binary_search(leaf).is_ok()));
                 for leaf in &choice.leaves {
                     at += 8;

@@ -27,7 +27,7 @@ pub const RETAINED_MAX: usize = 2048;
 /// How long a rewind can be undone, regardless of the history window.
 pub const UNDO_TIME: Duration = Duration::from_secs(24 * 3600);
 /// Downtime between writers ages the history window by at most half its length or this time, whichever is longer.
-const PAUSE_COUNTED: Duration = Duration::from_secs(60);
+const DOWNTIME_COUNTED: Duration = Duration::from_secs(60);
 /// The maximum number of rewinds that can be undone.
 const UNDO_MAX: usize = 16;
 /// The (lowest, highest) commit timestamps of a range that has no commits.
@@ -169,19 +169,19 @@ impl Retention {
 
     /// Returns the volume's monotonic time for a writer that opens at the wall-clock time `wall_us`. Only the wall
     /// clock tells how long the volume was closed, and it may be wrong. So the downtime ages the bases by at most half
-    /// the window or `PAUSE_COUNTED`, whichever is longer, and the states before rewinds by at most half of
+    /// the window or `DOWNTIME_COUNTED`, whichever is longer, and the states before rewinds by at most half of
     /// [`UNDO_TIME`].
     pub fn resume(&mut self, wall_us: u64) -> u64 {
         let Some(newest) = self.bases.last().copied().filter(|base| !base.lsn.is_none()) else { return 0 };
         // The last writer's wall clock may have been slow, so measure the downtime from the latest checkpoint time that
         // is not in the future.
         let latest_us = self.bases.iter().map(|base| base.wall_us).filter(|time| *time <= wall_us).max();
-        let pause = match latest_us {
+        let downtime = match latest_us {
             Some(latest_us) if newest.wall_us <= wall_us => wall_us - latest_us,
             _ => 0,
         };
-        let for_bases = pause.min((self.window.time_us / 2).max(PAUSE_COUNTED.as_micros() as u64));
-        let for_pins = pause.min(UNDO_TIME.as_micros() as u64 / 2);
+        let for_bases = downtime.min((self.window.time_us / 2).max(DOWNTIME_COUNTED.as_micros() as u64));
+        let for_pins = downtime.min(UNDO_TIME.as_micros() as u64 / 2);
         let step = for_bases.max(for_pins);
         for base in &mut self.bases {
             base.age_us = base.age_us.saturating_add(step - for_bases);
@@ -206,16 +206,16 @@ impl Retention {
     pub fn retain_unnamed(&mut self, freed: &FreedRanges, kept: &[EpochEntry]) {
         let since = self.newest_redo();
         // Addresses that belong to no epoch hold nothing, so they do not count as retained.
-        let mut unnamed = FreedRanges::default();
+        let mut unreferenced = FreedRanges::default();
         for entry in kept {
             let begin = entry.begin.floor(format::FRAME);
             let end = entry.end.ceil(format::FRAME);
             let within = freed.ranges().iter().map(|r| LogRange { from: r.from.max(begin), to: r.to.min(end) });
             for range in within.filter(|r| r.from < r.to) {
-                unnamed.add(range);
+                unreferenced.add(range);
             }
         }
-        self.retained.extend(unnamed.ranges().iter().map(|range| RetainedRange { range: *range, since }));
+        self.retained.extend(unreferenced.ranges().iter().map(|range| RetainedRange { range: *range, since }));
         // Drop the retained ranges that do not fit into a manifest. They become ordinary log, which the cleaner will
         // find dead again.
         self.retained.truncate(RETAINED_MAX);
@@ -264,8 +264,9 @@ impl Retention {
 
     /// The retained bytes that are needed by the pins of forks, and by no other pin.
     pub fn bytes_retained_by_forks(&self) -> u64 {
-        let is_theirs = |r: &&RetainedRange| self.pins_need(r) && self.pins.iter().all(|p| p.is_fork() || !p.needs(r));
-        self.retained.iter().filter(is_theirs).map(|r| r.range.to - r.range.from).sum()
+        let is_only_for_forks =
+            |r: &&RetainedRange| self.pins_need(r) && self.pins.iter().all(|p| p.is_fork() || !p.needs(r));
+        self.retained.iter().filter(is_only_for_forks).map(|r| r.range.to - r.range.from).sum()
     }
 
     /// The bytes of cleaned log that are kept because this pinned state needs them. Other states may need them, too.

@@ -131,8 +131,8 @@ impl Retention {
             if len > NAME_MAX || p.reserved.get() != 0 {
                 return None;
             }
-            let (name, behind) = names.split_at_checked(len)?;
-            names = behind;
+            let (name, after) = names.split_at_checked(len)?;
+            names = after;
             names_len = names_len + len;
             named_pins.push(Pin {
                 name: String::from_utf8(name.to_vec()).ok()?,
@@ -145,11 +145,11 @@ impl Retention {
         }
         let padding = names_len.next_multiple_of(8) - names_len;
         let (zeros, rest) = names.split_at_checked(padding)?;
-        let whole = |l: Lsn| l.0.is_multiple_of(format::FRAME);
+        let is_aligned = |l: Lsn| l.0.is_multiple_of(format::FRAME);
         let entry = |e: &RawRetainedRange| {
             let range = LogRange { from: lsn(e.from)?, to: lsn(e.to)? };
             let since = lsn(e.since)?;
-            let is_valid = range.from < range.to && whole(range.from) && whole(range.to);
+            let is_valid = range.from < range.to && is_aligned(range.from) && is_aligned(range.to);
             is_valid.then_some(RetainedRange { range, since })
         };
         let retained: Vec<RetainedRange> = retained.iter().map(entry).collect::<Option<_>>()?;

@@ -16,19 +16,19 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// Asks the process that has the control socket of `epoch` in an AZ, and waits up to `most` for its reply.
+/// Asks the process that has the control socket of `epoch` in an AZ, and waits up to `timeout` for its reply.
 pub(crate) fn ask<R: Reply>(
     az: &Path,
     epoch: u64,
     request: &Request,
-    most: Duration,
+    timeout: Duration,
 ) -> io::Result<Result<R, Refusal>> {
     let text = match request.encode() {
         Ok(text) => text,
         Err(refusal) => return Ok(Err(refusal)),
     };
     let unknown = || Refusal::new(ErrorKind::Other, "its response was not understood: it runs a different release");
-    Ok(match control_socket::ask(az, epoch, &text, most)? {
+    Ok(match control_socket::ask(az, epoch, &text, timeout)? {
         Ok(reply) => R::decode(&reply).ok_or_else(unknown),
         Err(refusal) => Err(Refusal::decode(&refusal)),
     })

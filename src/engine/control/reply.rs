@@ -211,9 +211,9 @@ impl UpkeepProgress {
         let [unavailable, without_holes, device_bytes] = self.disks;
         health.device_bytes = device_bytes;
         for slot in &mut health.slots {
-            let is_in = |set: u64| set & 1 << slot.slot.0 != 0;
-            slot.away = if is_in(unavailable) { Some(slot.away.unwrap_or(Away::Absent)) } else { None };
-            slot.punches_refused = is_in(without_holes).into();
+            let has_slot = |set: u64| set & 1 << slot.slot.0 != 0;
+            slot.away = if has_slot(unavailable) { Some(slot.away.unwrap_or(Away::Absent)) } else { None };
+            slot.punches_refused = has_slot(without_holes).into();
         }
         health.ended = self.ended;
     }

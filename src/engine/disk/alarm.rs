@@ -19,11 +19,11 @@ impl Alarm {
         self.0.set();
     }
 
-    /// Sleeps until the alarm rings, one of `others` is readable, or `most` has passed. May return early.
-    pub fn sleep<'a>(&'a self, others: impl IntoIterator<Item = BorrowedFd<'a>>, most: Option<Duration>) {
+    /// Sleeps until the alarm rings, one of `others` is readable, or `timeout` has passed. May return early.
+    pub fn sleep<'a>(&'a self, others: impl IntoIterator<Item = BorrowedFd<'a>>, timeout: Option<Duration>) {
         let all = others.into_iter().chain([self.0.descriptor()]);
         let mut all: Vec<_> = all.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
-        if rustix::event::poll(&mut all, most.and_then(|most| most.try_into().ok()).as_ref()).is_err() {
+        if rustix::event::poll(&mut all, timeout.and_then(|timeout| timeout.try_into().ok()).as_ref()).is_err() {
             clock::sleep(Duration::from_millis(1));
         }
         self.0.clear();

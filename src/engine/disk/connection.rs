@@ -34,18 +34,18 @@ pub fn send(socket: &OwnedFd, kind: Kind, text: &str, file: Option<BorrowedFd<'_
 }
 
 pub fn receive(socket: &OwnedFd, waits: bool) -> io::Result<(Kind, String, Option<OwnedFd>)> {
-    let wrong = |what| io::Error::new(io::ErrorKind::InvalidData, what);
+    let invalid = |what| io::Error::new(io::ErrorKind::InvalidData, what);
     let (message, file) = match os::socket::receive(socket, HEADER + TEXT_MAX, waits)? {
-        Some((message, _)) if message.is_empty() => return Err(wrong("the connection was closed")),
+        Some((message, _)) if message.is_empty() => return Err(invalid("the connection was closed")),
         Some(packet) if packet.0.len() >= HEADER => packet,
-        _ => return Err(wrong("the message has the wrong length")),
+        _ => return Err(invalid("the message has the wrong length")),
     };
     let number = |at: usize| u32::from_le_bytes([message[at], message[at + 1], message[at + 2], message[at + 3]]);
     let kind = [Kind::Request, Kind::Answer, Kind::Refusal, Kind::Member].into_iter().find(|k| *k as u32 == number(0));
     let (Some(kind), LAYOUT) = (kind, number(4)) else {
-        return Err(wrong("the message is from a different release"));
+        return Err(invalid("the message is from a different release"));
     };
-    let text = std::str::from_utf8(&message[HEADER..]).map_err(|_| wrong("the message is not valid text"))?;
+    let text = std::str::from_utf8(&message[HEADER..]).map_err(|_| invalid("the message is not valid text"))?;
     Ok((kind, text.to_string(), file))
 }
 

@@ -25,11 +25,11 @@ use std::time::Duration;
 /// The maximum number of connections that wait while another one is served.
 const WAITING_MAX: i32 = 32;
 /// How long a connected process may take to send its request.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause after a connection that could not be accepted, for example because this process has no descriptor left.
-const REST: Duration = Duration::from_millis(500);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How long closing waits until the sockets are removed. A disk may hang, and a request may be under way.
-const REMOVAL_MAX: Duration = Duration::from_millis(500);
+const REMOVAL_TIMEOUT: Duration = Duration::from_millis(500);
 const STACK: usize = 512 << 10;
 
 /// The prefix of a request whose connection carries a SQLite transaction. The writer's name follows.
@@ -141,7 +141,7 @@ impl Drop for ControlServer {
         // A request may hold the volume's last handle and close the volume on the server's thread, which must not wait
         // for itself.
         if self.thread != std::thread::current().id() {
-            let _ = self.closed.recv_timeout(REMOVAL_MAX);
+            let _ = self.closed.recv_timeout(REMOVAL_TIMEOUT);
         }
     }
 }
@@ -171,13 +171,13 @@ fn serve(
             },
             Ok(_) => (),
         }
-        let called: Vec<bool> = all[1..].iter().map(|fd| !fd.revents().is_empty()).collect();
-        for (socket, _) in sockets.iter().zip(called).filter(|(_, called)| *called) {
+        let is_ready: Vec<bool> = all[1..].iter().map(|fd| !fd.revents().is_empty()).collect();
+        for (socket, _) in sockets.iter().zip(is_ready).filter(|(_, is_ready)| *is_ready) {
             match os::socket::accept(&socket.socket) {
                 // A process that hangs up early gets no answer.
                 Ok(connection) => drop(serve_one(connection, socket.owner)),
                 Err(Errno::AGAIN | Errno::INTR | Errno::CONNABORTED) => (),
-                Err(_) => clock::sleep(REST),
+                Err(_) => clock::sleep(ACCEPT_RETRY_DELAY),
             }
         }
     }
@@ -189,7 +189,7 @@ fn serve_one(
     requests: &mut RequestQueue,
     admit: &impl Fn(&OwnedFd, &str) -> Result<(), String>,
 ) -> io::Result<()> {
-    set_socket_timeout(&connection, Timeout::Recv, Some(PATIENCE))?;
+    set_socket_timeout(&connection, Timeout::Recv, Some(REQUEST_TIMEOUT))?;
     let (kind, request, _) = receive(&connection, true)?;
     let refusal = match kind {
         Kind::Member => match panics::caught(|| admit(&connection, &request)).flatten() {
@@ -253,16 +253,16 @@ fn reply(answer: &Answerer, connection: &OwnedFd, request: &str) -> io::Result<(
     }
 }
 
-/// Connects to the control socket of `epoch` in an AZ. `most` is the timeout for connecting and for each received
+/// Connects to the control socket of `epoch` in an AZ. `timeout` is the timeout for connecting and for each received
 /// message.
-pub fn connect(az: &Path, epoch: u64, most: Duration) -> io::Result<OwnedFd> {
-    os::socket::connect(&open_directory(az)?, az, &name_of(epoch), most)
+pub fn connect(az: &Path, epoch: u64, timeout: Duration) -> io::Result<OwnedFd> {
+    os::socket::connect(&open_directory(az)?, az, &name_of(epoch), timeout)
 }
 
-/// Sends a request to the control socket of `epoch` in an AZ, and waits up to `most` for the answer. The inner error is
+/// Sends a request to the control socket of `epoch` in an AZ, and waits up to `timeout` for the answer. The inner error is
 /// the other process's refusal.
-pub fn ask(az: &Path, epoch: u64, request: &str, most: Duration) -> io::Result<Result<String, String>> {
-    let socket = connect(az, epoch, most)?;
+pub fn ask(az: &Path, epoch: u64, request: &str, timeout: Duration) -> io::Result<Result<String, String>> {
+    let socket = connect(az, epoch, timeout)?;
     send(&socket, Kind::Request, request, None)?;
     let (kind, text, _) = receive(&socket, true)?;
     Ok(if kind == Kind::Answer { Ok(text) } else { Err(text) })

@@ -54,9 +54,9 @@ pub struct FileDir {
     pub meter: IoMeter,
     reads: TimedReads,
     /// True once the volume is open. Jobs then wait indefinitely for a file descriptor.
-    pub patient: AtomicBool,
+    pub waits_for_descriptors: AtomicBool,
     /// When a wait for a file descriptor last timed out.
-    starved_at: Mutex<Option<Instant>>,
+    descriptor_timed_out_at: Mutex<Option<Instant>>,
     /// The moving average of a page read's duration, in nanoseconds. Each read has a weight of one eighth.
     pace: AtomicU64,
     /// A lock shared by the volume's slots, so that they take turns punching. An append needs four slots that are not
@@ -73,9 +73,9 @@ pub struct FileDir {
 }
 
 /// A punch waits this long for another slot's punch to end. After that it goes ahead, because the other slot may hang.
-const PUNCH_TURN: Duration = Duration::from_millis(20);
+const PUNCH_LOCK_TIMEOUT: Duration = Duration::from_millis(20);
 /// The longest pause after a punch. Without a bound a slow disk would never catch up.
-const PUNCH_REST: Duration = Duration::from_millis(20);
+const PUNCH_PAUSE_MAX: Duration = Duration::from_millis(20);
 /// A punch that took at most this long freed little or nothing, and is not followed by a pause.
 const PUNCH_SHORT: Duration = Duration::from_micros(100);
 
@@ -115,8 +115,8 @@ impl FileDir {
             files: Mutex::default(),
             meter: IoMeter::default(),
             reads,
-            patient: AtomicBool::new(false),
-            starved_at: Mutex::default(),
+            waits_for_descriptors: AtomicBool::new(false),
+            descriptor_timed_out_at: Mutex::default(),
             punching: Arc::default(),
             mode: AtomicU32::new(0o600),
             owner: OnceLock::new(),
@@ -205,13 +205,13 @@ impl FileDir {
             let len = chunk.len().next_multiple_of(self.block);
             self.meter.count_writes(1, len as u64);
             if self.is_aligned(chunk) {
-                write_whole(fd, chunk, at, mode)?;
+                write_all_at(fd, chunk, at, mode)?;
                 continue;
             }
             with_buffer(len, |aligned| {
                 aligned[..chunk.len()].copy_from_slice(chunk);
                 aligned[chunk.len()..].fill(0);
-                write_whole(fd, aligned, at, mode)
+                write_all_at(fd, aligned, at, mode)
             })?;
         }
         Ok(())
@@ -251,18 +251,18 @@ impl SlotDir for FileDir {
 
     fn create_new(&self, name: FileName) -> io::Result<()> {
         let dir = self.directory_or_new()?;
-        self.with_descriptor(self.patience(), || self.create_file(&dir, name, OFlags::WRONLY)).map(drop)
+        self.with_descriptor(self.descriptor_timeout(), || self.create_file(&dir, name, OFlags::WRONLY)).map(drop)
     }
 
-    fn read(&self, name: FileName, offset: u64, most: usize) -> io::Result<Vec<u8>> {
+    fn read(&self, name: FileName, offset: u64, len_max: usize) -> io::Result<Vec<u8>> {
         let fd = self.open(name, false)?;
-        let is_sector = most as u64 <= format::SMALL_BLOCK && os::file_system::direct_io(&fd) == sectors::SMALL;
+        let is_sector = len_max as u64 <= format::SMALL_BLOCK && os::file_system::direct_io(&fd) == sectors::SMALL;
         let block = if is_sector { format::SMALL_BLOCK as usize } else { self.block };
         let mut bytes = Vec::new();
-        while bytes.len() < most {
+        while bytes.len() < len_max {
             let at = offset + bytes.len() as u64;
             let head = (at % block as u64) as usize;
-            let want = (most - bytes.len()).min(CHUNK);
+            let want = (len_max - bytes.len()).min(CHUNK);
             let got = with_buffer((head + want).next_multiple_of(block), |aligned| {
                 let got = rustix::io::pread(&fd, &mut *aligned, at - head as u64)?.saturating_sub(head).min(want);
                 bytes.extend_from_slice(&aligned[head..head + got]);
@@ -321,31 +321,31 @@ impl SlotDir for FileDir {
         self.pace.load(Ordering::Relaxed)
     }
 
-    fn scan(&self, name: FileName, offset: u64, most: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
+    fn scan(&self, name: FileName, offset: u64, len_max: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
         let fd = self.open(name, false)?;
-        if is_hole(&fd, offset, most) {
+        if is_hole(&fd, offset, len_max) {
             f(&[]);
             return Ok(());
         }
-        self.drop_cached(&fd, offset, most)?;
+        self.drop_cached(&fd, offset, len_max)?;
         let head = (offset % self.block as u64) as usize;
-        with_buffer((head + most).next_multiple_of(self.block), |buffer| {
-            let got = rustix::io::pread(&fd, &mut *buffer, offset - head as u64)?.saturating_sub(head).min(most);
+        with_buffer((head + len_max).next_multiple_of(self.block), |buffer| {
+            let got = rustix::io::pread(&fd, &mut *buffer, offset - head as u64)?.saturating_sub(head).min(len_max);
             self.meter.bytes_read.fetch_add(got as u64, Ordering::Relaxed);
             f(&buffer[head..head + got]);
             Ok(())
         })
     }
 
-    fn read_owned(&self, name: FileName, offset: u64, most: usize) -> io::Result<Bytes> {
+    fn read_owned(&self, name: FileName, offset: u64, len_max: usize) -> io::Result<Bytes> {
         let fd = self.open(name, false)?;
-        if !offset.is_multiple_of(self.block as u64) || !most.is_multiple_of(self.block) {
-            return self.read(name, offset, most).map(Bytes::from);
+        if !offset.is_multiple_of(self.block as u64) || !len_max.is_multiple_of(self.block) {
+            return self.read(name, offset, len_max).map(Bytes::from);
         }
-        self.drop_cached(&fd, offset, most)?;
-        let small = || memmap2::MmapOptions::new().len(most).populate().map_anon();
-        let mut map = if most > CHUNK { in_huge_pages(most)? } else { small()? };
-        let got = rustix::io::pread(&fd, &mut map[..most], offset)?;
+        self.drop_cached(&fd, offset, len_max)?;
+        let small = || memmap2::MmapOptions::new().len(len_max).populate().map_anon();
+        let mut map = if len_max > CHUNK { in_huge_pages(len_max)? } else { small()? };
+        let got = rustix::io::pread(&fd, &mut map[..len_max], offset)?;
         self.meter.bytes_read.fetch_add(got as u64, Ordering::Relaxed);
         Ok(Bytes::from_owner(map).slice(..got))
     }
@@ -368,16 +368,16 @@ impl SlotDir for FileDir {
         (0..count).map(frame_at).collect()
     }
 
-    fn holes(&self, name: FileName, range: Range<u64>, most: usize) -> io::Result<Vec<Range<u64>>> {
+    fn holes(&self, name: FileName, range: Range<u64>, limit: usize) -> io::Result<Vec<Range<u64>>> {
         // An open checks all segments for holes, so a file opened for this check is not kept open.
         let open = self.files.lock().get(name);
         let fd = match open {
             Some(fd) => fd,
-            None => Arc::new(self.with_descriptor(self.patience(), || self.open_file(name, false))?),
+            None => Arc::new(self.with_descriptor(self.descriptor_timeout(), || self.open_file(name, false))?),
         };
         let mut holes = Vec::new();
         let mut at = range.start;
-        while holes.len() < most {
+        while holes.len() < limit {
             // The space past the end of the file counts as a hole.
             let from = os::file::next_hole(&fd, at)?.unwrap_or(at);
             if from >= range.end {
@@ -503,10 +503,10 @@ impl SlotDir for FileDir {
         let fd = self.open(name, false)?;
         self.meter.count_writes(1, 0);
         // A hung disk holds the punch lock forever, so after a timeout the other slots go on without it.
-        let turn = self.punching.try_lock_for(PUNCH_TURN);
+        let lock = self.punching.try_lock_for(PUNCH_LOCK_TIMEOUT);
         let begun = clock::now();
         let punched = os::file::punch(&fd, offset, len);
-        drop(turn);
+        drop(lock);
         if !punched? {
             // The space stays taken until the whole file is removed.
             self.meter.punches_refused.fetch_add(1, Ordering::Relaxed);
@@ -515,7 +515,7 @@ impl SlotDir for FileDir {
         // Pauses for as long as the punch took, so that log writes can take the file's lock.
         let took = clock::since(begun);
         if took > PUNCH_SHORT {
-            clock::sleep(took.min(PUNCH_REST));
+            clock::sleep(took.min(PUNCH_PAUSE_MAX));
         }
         Ok(())
     }
@@ -585,7 +585,7 @@ pub fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-fn write_whole(fd: impl AsFd, bytes: &[u8], offset: u64, mode: WriteMode) -> io::Result<()> {
+fn write_all_at(fd: impl AsFd, bytes: &[u8], offset: u64, mode: WriteMode) -> io::Result<()> {
     write_slices(fd, &mut [io::IoSlice::new(bytes)], offset, mode)
 }
 

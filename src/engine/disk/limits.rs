@@ -17,7 +17,8 @@ use std::time::Duration;
 pub(crate) struct ProcessLimits {
     /// One bit for each limit that currently applies.
     now: AtomicU8,
-    news: Mutex<Vec<Event>>,
+    /// The changes of `now` that have not been delivered yet.
+    events: Mutex<Vec<Event>>,
     /// Wakes the thread that delivers events. Set once the volume is open.
     pub bell: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
@@ -25,6 +26,7 @@ pub(crate) struct ProcessLimits {
 const ALL: [Limit; 5] = [Limit::Files, Limit::LockedMemory, Limit::Threads, Limit::IoUring, Limit::Inotify];
 
 impl ProcessLimits {
+    /// Records that the volume has hit `limit`.
     pub fn met(&self, limit: Limit) {
         if self.now.fetch_or(1 << limit as u8, Ordering::Relaxed) & 1 << limit as u8 == 0 {
             self.report(Event::LimitMet { limit });
@@ -48,11 +50,11 @@ impl ProcessLimits {
 
     /// Takes the limit events that were recorded since the last call.
     pub fn take_news(&self) -> Vec<Event> {
-        std::mem::take(&mut *self.news.lock())
+        std::mem::take(&mut *self.events.lock())
     }
 
     fn report(&self, event: Event) {
-        self.news.lock().push(event);
+        self.events.lock().push(event);
         if let Some(bell) = self.bell.get() {
             bell();
         }
@@ -82,16 +84,16 @@ impl<F> From<NoThread<F>> for io::Error {
     }
 }
 
-/// Starts a thread that is never joined. If the process may have no more threads, it tries again for at most `most`.
-pub(crate) fn start_thread<F>(name: &str, stack: usize, most: Duration, work: F) -> Result<Thread, NoThread<F>>
+/// Starts a thread that is never joined. If the process may have no more threads, it tries again for at most `timeout`.
+pub(crate) fn start_thread<F>(name: &str, stack: usize, timeout: Duration, work: F) -> Result<Thread, NoThread<F>>
 where
     F: FnOnce() + Send + 'static,
 {
     // A failed spawn drops its closure, so the work is kept in a shared cell for the next attempt.
-    let place = std::sync::Arc::new(Mutex::new(Some(work)));
+    let cell = std::sync::Arc::new(Mutex::new(Some(work)));
     let begun = clock::now();
     loop {
-        let own = place.clone();
+        let own = cell.clone();
         let run = move || {
             let work = own.lock().take();
             if let Some(work) = work {
@@ -102,8 +104,8 @@ where
             Ok(thread) => return Ok(thread.thread().clone()),
             Err(e) => e,
         };
-        if clock::since(begun) >= most {
-            let Some(work) = place.lock().take() else { unreachable!("no thread has taken the work") };
+        if clock::since(begun) >= timeout {
+            let Some(work) = cell.lock().take() else { unreachable!("no thread has taken the work") };
             return Err(NoThread { work, source });
         }
         clock::sleep(PAUSE);

@@ -48,8 +48,8 @@ fn blocks_of(range: Range<u64>) -> impl Iterator<Item = (u64, Range<usize>)> {
 }
 
 impl SparseFile {
-    fn read(&self, offset: u64, most: usize) -> Vec<u8> {
-        let len = self.len.saturating_sub(offset).min(most as u64);
+    fn read(&self, offset: u64, len_max: usize) -> Vec<u8> {
+        let len = self.len.saturating_sub(offset).min(len_max as u64);
         let mut bytes = vec![0; len as usize];
         let mut at = 0;
         for (number, part) in blocks_of(offset..offset + len) {
@@ -109,8 +109,8 @@ impl SlotDir for MemoryFiles {
         Ok(())
     }
 
-    fn read(&self, name: FileName, offset: u64, most: usize) -> io::Result<Vec<u8>> {
-        Ok(self.0.read().get(&name).ok_or(io::ErrorKind::NotFound)?.read(offset, most))
+    fn read(&self, name: FileName, offset: u64, len_max: usize) -> io::Result<Vec<u8>> {
+        Ok(self.0.read().get(&name).ok_or(io::ErrorKind::NotFound)?.read(offset, len_max))
     }
 
     fn write_at(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {

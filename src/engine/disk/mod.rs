@@ -76,8 +76,8 @@ pub(crate) trait SlotDir: Send + Sync {
     /// Creates an empty file, durably. An error if it exists.
     fn create_new(&self, name: FileName) -> io::Result<()>;
 
-    /// Reads at most `most` bytes; fewer only at the end of the file. Takes memory only for bytes that exist.
-    fn read(&self, name: FileName, offset: u64, most: usize) -> io::Result<Vec<u8>>;
+    /// Reads at most `len_max` bytes; fewer only at the end of the file. Takes memory only for bytes that exist.
+    fn read(&self, name: FileName, offset: u64, len_max: usize) -> io::Result<Vec<u8>>;
 
     /// Reads at most `len` bytes for a page read, with a timeout, and passes them to `f` without a copy.
     fn read_with(&self, name: FileName, offset: u64, len: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
@@ -106,20 +106,20 @@ pub(crate) trait SlotDir: Send + Sync {
     }
 
     /// Reads as [`SlotDir::read`] does. A directory in memory returns its own bytes without a copy.
-    fn read_shared(&self, name: FileName, offset: u64, most: usize) -> io::Result<std::sync::Arc<Vec<u8>>> {
-        self.read(name, offset, most).map(std::sync::Arc::new)
+    fn read_shared(&self, name: FileName, offset: u64, len_max: usize) -> io::Result<std::sync::Arc<Vec<u8>>> {
+        self.read(name, offset, len_max).map(std::sync::Arc::new)
     }
 
-    /// Reads at most `most` bytes in one call and passes them to `f`, without a time limit. May pass no bytes where all
+    /// Reads at most `len_max` bytes in one call and passes them to `f`, without a time limit. May pass no bytes where all
     /// are zeros.
-    fn scan(&self, name: FileName, offset: u64, most: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
-        f(&self.read_shared(name, offset, most)?);
+    fn scan(&self, name: FileName, offset: u64, len_max: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
+        f(&self.read_shared(name, offset, len_max)?);
         Ok(())
     }
 
     /// Reads as [`SlotDir::read`] does, into memory that can be written to another slot without a copy.
-    fn read_owned(&self, name: FileName, offset: u64, most: usize) -> io::Result<bytes::Bytes> {
-        self.read_shared(name, offset, most).map(owned)
+    fn read_owned(&self, name: FileName, offset: u64, len_max: usize) -> io::Result<bytes::Bytes> {
+        self.read_shared(name, offset, len_max).map(owned)
     }
 
     /// Reads `count` consecutive frames, in one call if possible, because each call waits long while the disk is
@@ -141,9 +141,9 @@ pub(crate) trait SlotDir: Send + Sync {
         tail_file::verified_groups(bytes, of)
     }
 
-    /// The first `most` holes in a range of a file: nothing was written there, or the file ends before. Holes read as
+    /// The first `limit` holes in a range of a file: nothing was written there, or the file ends before. Holes read as
     /// zeros. A directory that cannot tell reports none.
-    fn holes(&self, _name: FileName, _range: Range<u64>, _most: usize) -> io::Result<Vec<Range<u64>>> {
+    fn holes(&self, _name: FileName, _range: Range<u64>, _limit: usize) -> io::Result<Vec<Range<u64>>> {
         Ok(Vec::new())
     }
 

@@ -45,10 +45,10 @@ pub(crate) fn is_mount_point(dir: impl AsFd) -> bool {
 
 /// Whether an open directory is the root of a mounted file system that is empty and survives a restart.
 pub(crate) fn is_new_disk(dir: &OwnedFd) -> bool {
-    let keeps = || os::file_system::name(dir).is_ok_and(|kind| !file_system::is_volatile(kind));
+    let is_persistent = || os::file_system::name(dir).is_ok_and(|kind| !file_system::is_volatile(kind));
     let is_expected = |name: &[u8]| matches!(name, b"." | b"..") || is_litter(OsStr::from_bytes(name));
     let is_empty = |entries: Dir| {
         entries.into_iter().all(|entry| entry.is_ok_and(|entry| is_expected(entry.file_name().to_bytes())))
     };
-    is_mount_point(dir) && keeps() && Dir::read_from(dir).is_ok_and(is_empty)
+    is_mount_point(dir) && is_persistent() && Dir::read_from(dir).is_ok_and(is_empty)
 }

@@ -10,18 +10,18 @@ use std::ops::{Deref, DerefMut};
 pub(crate) struct OwnRing {
     /// The ring; `None` only while it is being dropped in a forked child.
     ring: Option<Ring>,
-    maker: Opener,
+    creator: Opener,
 }
 
 impl OwnRing {
     /// Fails if the kernel has no io_uring, denies it, or does not support waiting with a timeout.
     pub fn new(entries: u32) -> io::Result<OwnRing> {
-        Ok(OwnRing { ring: Some(Ring::new(entries)?), maker: Opener::new() })
+        Ok(OwnRing { ring: Some(Ring::new(entries)?), creator: Opener::new() })
     }
 
     /// Whether this process made the ring, so that its memory is there.
     pub fn is_here(&self) -> bool {
-        self.maker.is_here()
+        self.creator.is_here()
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// The timeout for the lock on the shared values. A lock held for longer was held when this process was forked, or its
 /// holder is waiting for a thread.
-const LOCK_MAX: Duration = Duration::from_millis(50);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 
 pub(crate) struct ProcessWide<K, V>(Mutex<Vec<(K, Opener, Weak<V>)>>);
 
@@ -20,7 +20,7 @@ impl<K: PartialEq, V> ProcessWide<K, V> {
     /// The value that is in use for `key`, or else a new one. Without a key the value is not shared. A forked child does not
     /// get its parent's values, because it does not have their threads.
     pub fn get_or_make(&self, key: Option<K>, make: impl FnOnce() -> io::Result<V>) -> io::Result<Arc<V>> {
-        let (Some(key), Some(mut all)) = (key, self.0.try_lock_for(LOCK_MAX)) else { return make().map(Arc::new) };
+        let (Some(key), Some(mut all)) = (key, self.0.try_lock_for(LOCK_TIMEOUT)) else { return make().map(Arc::new) };
         all.retain(|(_, opener, value)| opener.is_here() && value.strong_count() > 0);
         if let Some(value) = all.iter().filter(|(other, ..)| *other == key).find_map(|(.., value)| value.upgrade()) {
             return Ok(value);

@@ -52,7 +52,7 @@ struct ReadRing {
     /// The files of reads that timed out, kept open until the reads complete.
     files: Vec<Arc<OwnedFd>>,
     /// The number of reads that were submitted and have not completed.
-    under_way: usize,
+    in_flight: usize,
 }
 
 /// The maximum number of rings with stuck reads per slot. At the limit, each read of the slot fails at once with
@@ -83,12 +83,12 @@ impl ReadRings {
         ReadRings { idle, limits, stuck: Mutex::default(), stuck_count: AtomicUsize::new(0), may_wait: false }
     }
 
-    /// See [`TimedReads::read`](crate::engine::disk::timed_reads::TimedReads::read). `most` is the time limit. Returns the
+    /// See [`TimedReads::read`](crate::engine::disk::timed_reads::TimedReads::read). `timeout` is the time limit. Returns the
     /// reads that another thread has to do: nothing of them was passed to `f`.
     pub fn read(
         &self,
         reads: &[FileRead],
-        most: Duration,
+        timeout: Duration,
         f: &mut dyn FnMut(usize, io::Result<&[u8]>),
     ) -> Vec<FileRead> {
         let timed_out = || io::Error::from(io::ErrorKind::TimedOut);
@@ -114,7 +114,7 @@ impl ReadRings {
             },
         };
         let mut results = [0; READS_MAX];
-        match ring.read(reads, most, self.may_wait, &mut results) {
+        match ring.read(reads, timeout, self.may_wait, &mut results) {
             ReadsEnd::Ended => (),
             // Drop the io_uring instance, because its queue may hold entries that were never submitted.
             ReadsEnd::Refused(e) => {
@@ -193,12 +193,18 @@ impl ReadRing {
         // because `ReadRing` drops the ring first. The kernel writes to the buffer only during a read: then
         // `ReadRing::read` has it borrowed, or the ring is among the stuck ones, whose buffers are not used.
         let registered = unsafe { ring.register_buffer(&mut buffer) }.is_ok();
-        Ok(ReadRing { ring, buffer, registered, files: Vec::new(), under_way: 0 })
+        Ok(ReadRing { ring, buffer, registered, files: Vec::new(), in_flight: 0 })
     }
 
     /// Reads into the buffer, back to back, and puts the number of bytes of each read, or its negative error, into
     /// `results`. If reads are stuck the caller must keep the ring, with the descriptors, until [`ReadRing::has_ended`].
-    fn read(&mut self, reads: &[FileRead], most: Duration, may_wait: bool, results: &mut [i32; READS_MAX]) -> ReadsEnd {
+    fn read(
+        &mut self,
+        reads: &[FileRead],
+        timeout: Duration,
+        may_wait: bool,
+        results: &mut [i32; READS_MAX],
+    ) -> ReadsEnd {
         let mut at = 0;
         for (i, read) in reads.iter().enumerate() {
             let call = RingCall::Read {
@@ -230,11 +236,11 @@ impl ReadRing {
             if missing == 0 {
                 return ReadsEnd::Ended;
             }
-            let left = most.saturating_sub(clock::since(begun));
+            let left = timeout.saturating_sub(clock::since(begun));
             if failed.is_some() || left.is_zero() {
                 // Entries that are still in the queue were never submitted, so the kernel does not use their memory.
-                self.under_way = missing - self.ring.unsubmitted();
-                return match self.under_way {
+                self.in_flight = missing - self.ring.unsubmitted();
+                return match self.in_flight {
                     0 => ReadsEnd::Refused(failed.unwrap_or_else(|| io::ErrorKind::TimedOut.into())),
                     _ => ReadsEnd::Stuck,
                 };
@@ -248,8 +254,8 @@ impl ReadRing {
         if !self.ring.is_here() {
             return false;
         }
-        self.under_way -= self.ring.completions().count();
-        self.under_way == 0
+        self.in_flight -= self.ring.completions().count();
+        self.in_flight == 0
     }
 }
 
@@ -296,14 +302,14 @@ mod tests {
         let hangs = Arc::new(OwnedFd::from(from));
         let file =
             Arc::new(OwnedFd::from(std::fs::File::open(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")).unwrap()));
-        let most = Duration::from_millis(20);
+        let timeout = Duration::from_millis(20);
         let mut got = Vec::new();
         let begun = Instant::now();
         for _ in 0..3 * STUCK_MAX {
             // A read that could end goes with those that cannot.
             let reads = [read(&file, 0, 0, 9), read(&hangs, 1, 0, 4096), read(&hangs, 2, 0, 4096)];
             let mut failed = Vec::new();
-            let left = hung.read(&reads, most, &mut |part, bytes| failed.push((part, bytes.unwrap_err().kind())));
+            let left = hung.read(&reads, timeout, &mut |part, bytes| failed.push((part, bytes.unwrap_err().kind())));
             assert_eq!(failed, [0, 1, 2].map(|part| (part, io::ErrorKind::TimedOut)));
             let file = [read(&file, 0, 0, 9)];
             let more = healthy.read(&file, Duration::from_secs(60), &mut |_, bytes| got = bytes.unwrap().to_vec());
@@ -311,11 +317,11 @@ mod tests {
             assert_eq!(got, b"[package]");
         }
         assert_eq!(hung.stuck.lock().len(), STUCK_MAX, "no more reads are started");
-        assert!(begun.elapsed() >= most * STUCK_MAX as u32);
+        assert!(begun.elapsed() >= timeout * STUCK_MAX as u32);
         to.write_all(&[7; 4096]).unwrap();
         drop(to);
         // The stuck reads end, and the slot is read again. Its pipe is closed, so it has no bytes.
-        while hung.read(&[read(&hangs, 0, 0, 4096)], most, &mut |_, bytes| assert!(bytes.is_err())).is_empty() {
+        while hung.read(&[read(&hangs, 0, 0, 4096)], timeout, &mut |_, bytes| assert!(bytes.is_err())).is_empty() {
             assert!(begun.elapsed() < Duration::from_secs(120));
         }
         assert_eq!(hung.stuck.lock().len(), 0);

@@ -14,19 +14,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A copy is slow if a call takes longer than this. Writes then fail, and reads switch to the other copy.
-const SLOW: Duration = Duration::from_secs(2);
+/// The timeout of a call on one copy. After it, writes fail, and reads switch to the other copy.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The free disk space that a scratch file leaves to the volume.
-const LEFT_FREE: u64 = 64 << 20;
+const FREE_SPACE_MIN: u64 = 64 << 20;
 
 /// A call on one copy. It receives the file, or the error that prevented the file's creation.
-type Call = Box<dyn FnOnce(Result<&File, &io::Error>) + Send>;
+type FileCall = Box<dyn FnOnce(Result<&File, &io::Error>) + Send>;
 
-struct FileCopy(Sender<Call>);
+struct FileCopy(Sender<FileCall>);
 
 impl FileCopy {
     fn start(directory: PathBuf) -> io::Result<FileCopy> {
-        let (calls, queue) = bounded::<Call>(1);
+        let (calls, queue) = bounded::<FileCall>(1);
         start_thread("quorate-scratch", 256 << 10, Duration::ZERO, move || {
             os::standard_streams::reserve();
             let file = os::file::unnamed_in(&directory).and_then(|file| file.ok_or(io::ErrorKind::Unsupported.into()));
@@ -45,7 +45,7 @@ impl FileCopy {
         call: impl FnOnce(&File) -> io::Result<T> + Send + 'static,
     ) -> Receiver<io::Result<T>> {
         let (answer, answered) = bounded(1);
-        let call: Call = Box::new(move |file| {
+        let call: FileCall = Box::new(move |file| {
             let result = file.map_err(|e| io::Error::new(e.kind(), e.to_string())).and_then(call);
             // The caller may have given up.
             drop(answer.send(result));
@@ -75,12 +75,12 @@ impl ScratchFile {
     /// Writes both copies. After an error the earlier writes can still be read.
     pub fn write(&self, offset: u64, bytes: Vec<u8>) -> io::Result<()> {
         let bytes = Arc::new(bytes);
-        let deadline = clock::now() + SLOW;
+        let deadline = clock::now() + CALL_TIMEOUT;
         let answers = self.copies.each_ref().map(|copy| {
             let bytes = bytes.clone();
             copy.begin(deadline, move |file| {
                 let disk = rustix::fs::fstatvfs(file)?;
-                if disk.f_bavail.saturating_mul(disk.f_frsize) < LEFT_FREE {
+                if disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_SPACE_MIN {
                     return Err(io::ErrorKind::StorageFull.into());
                 }
                 file.write_all_at(&bytes, offset)
@@ -113,8 +113,9 @@ impl ScratchFile {
             Ok::<_, io::Error>((copy, bytes))
         };
         let first = self.preferred;
-        let read =
-            read_from(first, SLOW).or_else(|_| read_from(1 - first, timeout)).or_else(|_| read_from(first, timeout));
+        let read = read_from(first, CALL_TIMEOUT)
+            .or_else(|_| read_from(1 - first, timeout))
+            .or_else(|_| read_from(first, timeout));
         let (copy, bytes) = read?;
         self.preferred = copy;
         Ok(bytes)
@@ -123,7 +124,7 @@ impl ScratchFile {
     /// Runs a call on one copy, and does not wait for it.
     #[cfg(test)]
     pub fn tamper(&self, copy: usize, call: impl FnOnce(&File) -> io::Result<()> + Send + 'static) {
-        self.copies[copy].begin(clock::now() + SLOW, call);
+        self.copies[copy].begin(clock::now() + CALL_TIMEOUT, call);
     }
 }
 
@@ -142,9 +143,9 @@ mod tests {
         file.write(0, vec![7; 10]).unwrap();
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
         file.tamper(0, |file| file.write_all_at(&[0], 3));
-        assert_eq!(file.read(0, 10, SLOW, is_sevens).unwrap(), [7; 10]);
+        assert_eq!(file.read(0, 10, CALL_TIMEOUT, is_sevens).unwrap(), [7; 10]);
         file.tamper(1, |file| file.set_len(0));
-        assert_eq!(file.read(0, 10, SLOW, is_sevens).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+        assert_eq!(file.read(0, 10, CALL_TIMEOUT, is_sevens).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
 
         let file = ScratchFile::new([dir.path(), &dir.path().join("missing")]).unwrap();
         assert_eq!(file.write(0, vec![7]).unwrap_err().kind(), io::ErrorKind::NotFound);
@@ -159,6 +160,6 @@ mod tests {
         let (_release, released) = bounded::<()>(0);
         file.tamper(0, move |_| released.recv().map_err(io::Error::other));
         assert_eq!(file.write(10, vec![8]).unwrap_err().kind(), io::ErrorKind::TimedOut);
-        assert_eq!(file.read(0, 10, 30 * SLOW, is_sevens).unwrap(), [7; 10]);
+        assert_eq!(file.read(0, 10, 30 * CALL_TIMEOUT, is_sevens).unwrap(), [7; 10]);
     }
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 const GRACE: Duration = Duration::from_millis(50);
 
 /// How long `AnswerDeadline::long` waits for the required number of disks. The remaining disks then get `LONG_GRACE`.
-const LONG_MAX: Duration = Duration::from_secs(30);
+const LONG_TIMEOUT: Duration = Duration::from_secs(30);
 const LONG_GRACE: Duration = Duration::from_secs(1);
 
 thread_local! {
@@ -53,14 +53,14 @@ impl AnswerDeadline {
     /// A longer deadline, for flushes on disks that may be busy.
     pub fn long(enough: usize) -> AnswerDeadline {
         let usual = AnswerDeadline::new(enough);
-        let most = if enough == 0 {
+        let timeout = if enough == 0 {
             LONG_GRACE
         } else if is_on() {
             ANSWER_MAX
         } else {
-            LONG_MAX
+            LONG_TIMEOUT
         };
-        AnswerDeadline { at: usual.asked + most, grace: LONG_GRACE, ..usual }
+        AnswerDeadline { at: usual.asked + timeout, grace: LONG_GRACE, ..usual }
     }
 
     pub fn left(&self) -> Duration {

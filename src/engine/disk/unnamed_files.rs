@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The free disk space that a scratch fork leaves to its parent.
-const LEFT_FREE: u64 = 16 << 20;
+const FREE_SPACE_MIN: u64 = 16 << 20;
 
 pub(crate) struct UnnamedFiles {
     /// The directory on whose file system the segments are created.
@@ -94,12 +94,12 @@ impl SlotDir for UnnamedFiles {
         if is_segment(name) { self.segment_or_new(name).map(drop) } else { self.others.create_new(name) }
     }
 
-    fn read(&self, name: FileName, offset: u64, most: usize) -> io::Result<Vec<u8>> {
+    fn read(&self, name: FileName, offset: u64, len_max: usize) -> io::Result<Vec<u8>> {
         if !is_segment(name) {
-            return self.others.read(name, offset, most);
+            return self.others.read(name, offset, len_max);
         }
         let file = self.segment(name)?;
-        let mut bytes = vec![0; file.metadata()?.len().saturating_sub(offset).min(most as u64) as usize];
+        let mut bytes = vec![0; file.metadata()?.len().saturating_sub(offset).min(len_max as u64) as usize];
         file.read_exact_at(&mut bytes, offset)?;
         Ok(bytes)
     }
@@ -119,7 +119,7 @@ impl SlotDir for UnnamedFiles {
         let file = self.segment_or_new(name)?;
         let disk = rustix::fs::fstatvfs(&file)?;
         // Require several times `len`, because the other five slots may allocate on the same disk.
-        if disk.f_bavail.saturating_mul(disk.f_frsize) < LEFT_FREE.saturating_add(len.saturating_mul(8)) {
+        if disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_SPACE_MIN.saturating_add(len.saturating_mul(8)) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         Ok(os::file::allocate(&file, offset, len)?)

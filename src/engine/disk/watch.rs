@@ -35,27 +35,27 @@ pub struct DirectoryWatch {
     /// The active watcher; `None` until one could be created, and after its queue has overflowed.
     events: Option<Arc<Watcher>>,
     /// A new instance that another thread has made.
-    next: Arc<Mutex<Option<Instance>>>,
-    is_beginning: Arc<AtomicBool>,
+    next: Arc<Mutex<Option<WatchInstance>>>,
+    is_restarting: Arc<AtomicBool>,
     /// When another thread was last asked for a new instance.
-    asked_at: Option<Instant>,
+    restart_requested_at: Option<Instant>,
     /// The subscription that calls `wake`. Dropping it ends those calls.
     pub listener: Arc<Mutex<Option<Subscription>>>,
-    doubt: Doubt,
+    trust: WatchTrust,
     /// The highest claim that an event has reported. All later fence checks return it.
     claimed: Option<u64>,
-    seen: Seen,
+    seen: ObservedSlots,
 }
 
 /// Whether the watch can be trusted to have seen every claim.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Doubt {
+enum WatchTrust {
     /// No claim was missed.
-    No,
+    Trusted,
     /// A claim may have been missed, so the claims must be read from disk.
-    Yes,
+    Untrusted,
     /// The claims are being read from disk. If they show no successor, the watch is trusted.
-    Asked,
+    ReadingClaims,
 }
 
 /// Everything needed to create a new watcher.
@@ -67,14 +67,14 @@ struct WatchPlan {
 }
 
 /// One file system watcher (inotify on Linux), and its watches on the directories of each slot.
-struct Instance {
+struct WatchInstance {
     events: Arc<Watcher>,
     slots: [SlotWatch; SLOTS],
     listener: Option<Subscription>,
 }
 
 /// The state of the slots as far as events have reported it.
-struct Seen {
+struct ObservedSlots {
     slots: [SlotWatch; SLOTS],
     epoch: u64,
     /// True if the kernel has dropped events, because its queue overflowed.
@@ -97,7 +97,7 @@ struct SlotWatch {
 }
 
 /// The time between two attempts to create a new watcher.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The maximum number of removed segments that are remembered individually. Beyond it, the segment's slot counts as
 /// lost.
@@ -116,17 +116,17 @@ impl DirectoryWatch {
         let mut watch = DirectoryWatch {
             events: None,
             next: Arc::default(),
-            is_beginning: Arc::default(),
-            asked_at: None,
+            is_restarting: Arc::default(),
+            restart_requested_at: None,
             listener: Arc::default(),
-            doubt: Doubt::Yes,
+            trust: WatchTrust::Untrusted,
             claimed: None,
-            seen: Seen { slots, epoch, overflowed: false, lost: SlotSet::NONE, removed: Vec::new() },
+            seen: ObservedSlots { slots, epoch, overflowed: false, lost: SlotSet::NONE, removed: Vec::new() },
             plan,
         };
-        if let Ok(instance) = Instance::new(&watch.plan) {
-            watch.take(instance);
-            watch.doubt = Doubt::No;
+        if let Ok(instance) = WatchInstance::new(&watch.plan) {
+            watch.activate(instance);
+            watch.trust = WatchTrust::Trusted;
         }
         watch
     }
@@ -150,17 +150,17 @@ impl DirectoryWatch {
         if std::mem::take(&mut self.seen.overflowed) {
             // The lost events may include the removal of a watched directory, so start a new watcher.
             self.events = None;
-            self.doubt = Doubt::Yes;
+            self.trust = WatchTrust::Untrusted;
             self.plan.limits.met(Limit::Inotify);
         }
         if self.events.is_none() {
-            self.begin_anew();
+            self.restart();
         }
         let watched = self.seen.slots.iter().filter(|slot| slot.directory.is_some()).count();
-        if IS_IMMEDIATE && self.doubt == Doubt::No && watched >= READ_QUORUM {
+        if IS_IMMEDIATE && self.trust == WatchTrust::Trusted && watched >= READ_QUORUM {
             return FenceCheck::Clear;
         }
-        self.doubt = Doubt::Asked;
+        self.trust = WatchTrust::ReadingClaims;
         FenceCheck::Unsure
     }
 
@@ -177,37 +177,37 @@ impl DirectoryWatch {
 
     /// Records that the slots' claims were read from disk since the last fence check, and show no successor.
     pub fn claims_read(&mut self) {
-        if self.events.is_some() && self.doubt == Doubt::Asked {
-            self.doubt = Doubt::No;
+        if self.events.is_some() && self.trust == WatchTrust::ReadingClaims {
+            self.trust = WatchTrust::Trusted;
         }
     }
 
     /// Switches to a new watcher if one is ready. Otherwise has another thread create one, because a directory may
     /// hang.
-    fn begin_anew(&mut self) {
+    fn restart(&mut self) {
         let next = self.next.lock().take();
         if let Some(instance) = next {
-            return self.take(instance);
+            return self.activate(instance);
         }
-        let is_early = self.asked_at.is_some_and(|at| clock::since(at) < AGAIN);
-        if is_early || self.is_beginning.swap(true, Ordering::SeqCst) {
+        let is_early = self.restart_requested_at.is_some_and(|at| clock::since(at) < RETRY_DELAY);
+        if is_early || self.is_restarting.swap(true, Ordering::SeqCst) {
             return;
         }
-        self.asked_at = Some(clock::now());
+        self.restart_requested_at = Some(clock::now());
         let plan = self.plan.clone();
         let next = self.next.clone();
-        let is_beginning = self.is_beginning.clone();
+        let is_restarting = self.is_restarting.clone();
         let begin = move || {
-            *next.lock() = Instance::new(&plan).ok();
-            is_beginning.store(false, Ordering::SeqCst);
+            *next.lock() = WatchInstance::new(&plan).ok();
+            is_restarting.store(false, Ordering::SeqCst);
         };
         if start_thread("quorate-watch", 256 << 10, Duration::ZERO, begin).is_err() {
-            self.is_beginning.store(false, Ordering::SeqCst);
+            self.is_restarting.store(false, Ordering::SeqCst);
         }
     }
 
     /// Makes `instance` the active watcher.
-    fn take(&mut self, instance: Instance) {
+    fn activate(&mut self, instance: WatchInstance) {
         for slot in Slot::ALL {
             let old = self.seen.slots[slot.index()].identity;
             let new = instance.slots[slot.index()].identity;
@@ -217,7 +217,7 @@ impl DirectoryWatch {
         }
         self.seen.slots = instance.slots;
         self.events = Some(instance.events);
-        self.doubt = Doubt::Yes;
+        self.trust = WatchTrust::Untrusted;
         *self.listener.lock() = instance.listener;
     }
 
@@ -235,7 +235,7 @@ impl DirectoryWatch {
     }
 }
 
-impl Seen {
+impl ObservedSlots {
     /// Records one directory event. If it names a claim or a superblock of a higher epoch than ours, returns that
     /// epoch.
     fn note(&mut self, change: Change<'_>) -> Option<u64> {
@@ -297,10 +297,10 @@ impl Seen {
     }
 }
 
-impl Instance {
+impl WatchInstance {
     /// Creates a watcher for all slots. Fails if the kernel has no inotify, or is out of instances or watches.
-    fn new(plan: &Arc<WatchPlan>) -> io::Result<Instance> {
-        let instance = Instance::watch_all(plan);
+    fn new(plan: &Arc<WatchPlan>) -> io::Result<WatchInstance> {
+        let instance = WatchInstance::watch_all(plan);
         match &instance {
             Ok(_) => plan.limits.over(Limit::Inotify),
             Err(_) => plan.limits.met(Limit::Inotify),
@@ -308,14 +308,14 @@ impl Instance {
         instance
     }
 
-    fn watch_all(plan: &Arc<WatchPlan>) -> io::Result<Instance> {
+    fn watch_all(plan: &Arc<WatchPlan>) -> io::Result<WatchInstance> {
         let events = Arc::new(Watcher::new()?);
         let mut slots = [SlotWatch::default(); SLOTS];
         for (slot, directory) in slots.iter_mut().zip(&plan.directories) {
             *slot = watch_slot(&events, directory)?;
         }
         let plan = plan.clone();
-        Ok(Instance { listener: subscribe(events.clone(), move || (plan.wake)()).ok(), events, slots })
+        Ok(WatchInstance { listener: subscribe(events.clone(), move || (plan.wake)()).ok(), events, slots })
     }
 }
 
@@ -352,11 +352,12 @@ mod tests {
         let dir = |s: Slot| temp.path().join(format!("slot-{s}"));
         Slot::ALL.iter().for_each(|&s| fs::create_dir(dir(s)).unwrap());
         let mut watch = begin(5, dir);
-        let most: usize = fs::read_to_string("/proc/sys/fs/inotify/max_queued_events").unwrap().trim().parse().unwrap();
+        let events_max: usize =
+            fs::read_to_string("/proc/sys/fs/inotify/max_queued_events").unwrap().trim().parse().unwrap();
         // Each round makes two events. Equal ones that follow each other would count once.
         let (one, other) = (dir(Slot(0)).join("one"), dir(Slot(0)).join("other"));
         File::create(&one).unwrap();
-        for _ in 0..most {
+        for _ in 0..events_max {
             fs::rename(&one, &other).unwrap();
             fs::rename(&other, &one).unwrap();
         }

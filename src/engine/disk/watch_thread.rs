@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The pause after a volume was woken, because many events may come at once.
-const REST: Duration = Duration::from_millis(100);
+const WAKE_PAUSE: Duration = Duration::from_millis(100);
 
 static THREAD: ProcessWide<(), WatchThread> = ProcessWide::new();
 
@@ -87,14 +87,14 @@ fn run(subscribers: &Mutex<Subscribers>, mut pipe: &PipeReader) {
         let all = subscribers.lock().all.clone();
         let ready = wait(&all, pipe);
         let has_events = ready.as_ref().is_ok_and(|ready| !ready.is_empty());
-        let must_rest = has_events || ready.is_err();
+        let must_pause = has_events || ready.is_err();
         for subscriber in ready.into_iter().flatten() {
             // A panic becomes a condition, and the other volumes keep their thread.
             drop(panics::caught(&subscriber.wake));
         }
         drop(all);
-        if must_rest {
-            clock::sleep(REST);
+        if must_pause {
+            clock::sleep(WAKE_PAUSE);
         }
         if is_readable(pipe) {
             let mut subscribers = subscribers.lock();

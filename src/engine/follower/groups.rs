@@ -36,9 +36,9 @@ impl GroupSource {
         let verify =
             |bytes: &[u8]| check(&pages.reader.key_store, bytes, at, seed, epoch).map_err(|broken| broken.fault);
         let len_of = |bytes: &[u8]| group::decode_header(bytes, at, seed).ok().map(|header| header.len as usize);
-        let posted = pages.board.load().as_ref().and_then(|b| b.read(at, len_of(&b.read(at, group::HEADER)?)?));
+        let in_log_tail = pages.board.load().as_ref().and_then(|b| b.read(at, len_of(&b.read(at, group::HEADER)?)?));
         let ahead = at.0.checked_sub(self.ahead.0.0).and_then(|from| self.ahead.1.get(from as usize..));
-        if let Some(found) = posted.as_deref().into_iter().chain(ahead).find_map(|bytes| verify(bytes).ok()) {
+        if let Some(found) = in_log_tail.as_deref().into_iter().chain(ahead).find_map(|bytes| verify(bytes).ok()) {
             return Ok(Some(found));
         }
         let (name, offset) = FileName::segment_of(at, self.geometry.pg_size);
@@ -50,12 +50,12 @@ impl GroupSource {
                 let read = |len: usize| read_in_time(&**dir, name, offset, len.min(frame_rest));
                 let bytes = read(len).and_then(|bytes| match len_of(&bytes) {
                     // More groups are likely to follow, so read ahead.
-                    Some(whole) if whole > len || at >= exists => read(whole + (64 << 10)),
+                    Some(group_len) if group_len > len || at >= exists => read(group_len + (64 << 10)),
                     _ => Ok(bytes),
                 });
                 // A permission error on one slot does not mean that the log ends here.
                 let is_refused = bytes.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::PermissionDenied);
-                let (is_sealed, fault) = match bytes.map(|bytes| (verify(&bytes), bytes)) {
+                let (has_unknown_key, fault) = match bytes.map(|bytes| (verify(&bytes), bytes)) {
                     Ok((Ok(found), bytes)) => {
                         self.ahead = (at, bytes);
                         return Ok(Some(found));
@@ -66,7 +66,7 @@ impl GroupSource {
                 faults.push((Slot(self.slot as u8), fault));
                 // A hole in a segment does not mean that the log ends here if the slot has the fragment.
                 let is_coded = || pages.reader.source.lookup().has_fragment(Slot(self.slot as u8), at);
-                if at >= exists && !is_sealed && !is_refused && !is_coded() {
+                if at >= exists && !has_unknown_key && !is_refused && !is_coded() {
                     self.slot = (self.slot + 1) % SLOTS;
                     return Ok(None);
                 }

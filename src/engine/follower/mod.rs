@@ -179,10 +179,10 @@ impl Follower {
         self.reads.pages.board.load().as_ref().map(|board| board.vdl())
     }
 
-    /// Applies the log below the address `acknowledged`. Waits at most `most` if another thread is applying log.
-    pub fn reach(&self, acknowledged: Lsn, most: Duration) -> Result<(), FollowError> {
+    /// Applies the log below the address `acknowledged`. Waits at most `timeout` if another thread is applying log.
+    pub fn reach(&self, acknowledged: Lsn, timeout: Duration) -> Result<(), FollowError> {
         if self.seen() < acknowledged
-            && let Some(mut replay) = self.replay.try_lock_for(most)
+            && let Some(mut replay) = self.replay.try_lock_for(timeout)
         {
             replay.advance(self, acknowledged, false)?;
         }
@@ -244,11 +244,12 @@ impl Follower {
     pub fn outcome(&self, commit: CommitId) -> Result<bool, ReadError> {
         let seen = self.seen();
         let history = self.history();
-        let told = self.options.epochs_told;
-        if commit.epoch < history.last().epoch && history.may_have_forgotten(commit.epoch, told) {
+        let epochs_listed = self.options.epochs_told;
+        if commit.epoch < history.last().epoch && history.may_have_forgotten(commit.epoch, epochs_listed) {
             return Err(ReadError::Forgotten(commit.epoch));
         }
-        crate::engine::reader::outcome(&history, seen, true, told, commit).ok_or(ReadError::NotKnownYet(commit.lsn))
+        crate::engine::reader::outcome(&history, seen, true, epochs_listed, commit)
+            .ok_or(ReadError::NotKnownYet(commit.lsn))
     }
 
     /// Calls `find` with a finder of past states.

@@ -142,14 +142,14 @@ impl Replay {
         let pages = &follower.reads.pages;
         let pins = follower.reads.views.lock().pins();
         // An old version stays cached until its successor has been built from it, and while a view reads it.
-        let is_needless =
+        let is_obsolete =
             |(old, new): &(Lsn, Lsn)| pages.is_cached(*new) && !pins.iter().any(|pin| old < pin && pin <= new);
-        for (old, _) in self.replaced.drain(..).filter(is_needless) {
+        for (old, _) in self.replaced.drain(..).filter(is_obsolete) {
             pages.evict(old);
         }
         while let Some(change) = self.changes.get(self.applied).copied().filter(|change| change.end <= end) {
             if change.kind == RecordKind::Manifest {
-                self.take_up(pages, change)?;
+                self.apply_manifest(pages, change)?;
             } else if !self.has_skipped {
                 let old = self.state.index.current.newest(change.page).filter(|old| pages.is_cached(old.lsn));
                 self.replaced.extend(old.map(|old| (old.lsn, change.lsn)));
@@ -166,7 +166,7 @@ impl Replay {
     }
 
     /// Begins a new page index from the manifest that `change` locates.
-    fn take_up(&mut self, pages: &Pages, change: LoggedChange) -> Result<(), ReadError> {
+    fn apply_manifest(&mut self, pages: &Pages, change: LoggedChange) -> Result<(), ReadError> {
         let mut manifest = decode_manifest(change.lsn, &pages.record(PageId::ROOT, change.lsn, 4096)?)?;
         if manifest.redo < self.from {
             return Ok(());

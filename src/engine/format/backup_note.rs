@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// The length of the backup note's file. The file is rewritten in place, so that no directory entry changes in the AZ.
 pub const FILE_BYTES: usize = 4096;
-const TROUBLE_MAX: usize = 500;
+const ERROR_CHARS_MAX: usize = 500;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct BackupNote {
@@ -88,7 +88,7 @@ impl BackupNote {
         };
         let numbers: Vec<String> = numbers.iter().chain(&flags).chain(optional).map(u64::to_string).collect();
         let trouble = self.trouble.iter().flat_map(|text| text.chars().filter(|c| !c.is_control()));
-        format!("{}\n{}\n{}", numbers.join(" "), self.bucket, trouble.take(TROUBLE_MAX).collect::<String>())
+        format!("{}\n{}\n{}", numbers.join(" "), self.bucket, trouble.take(ERROR_CHARS_MAX).collect::<String>())
     }
 
     pub fn decode(text: &str) -> Option<BackupNote> {
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_note_returns_from_its_file_unless_that_is_torn() {
-        let (bucket, trouble) = ("ä".repeat(512), Some("𝄞".repeat(TROUBLE_MAX)));
+        let (bucket, trouble) = ("ä".repeat(512), Some("𝄞".repeat(ERROR_CHARS_MAX)));
         let note = BackupNote { bucket, trouble, hold: u64::MAX, late: Late::Hold, ..BackupNote::default() };
         let mut file = note.to_file().unwrap();
         assert_eq!(BackupNote::of_file(&file), Some(note));

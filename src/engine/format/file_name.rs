@@ -188,9 +188,9 @@ mod tests {
 
     #[test]
     fn every_address_has_one_segment_and_one_offset() {
-        let (small, usual, odd, most) = (64 << 20, format::PG_DEFAULT, 192 << 20, format::PG_MAX);
+        let (small, usual, odd, largest) = (64 << 20, format::PG_DEFAULT, 192 << 20, format::PG_MAX);
         let far = [0, 1 << 46, 1 << 58, 1 << 62, 1 << 63, format::NUMBER_LIMIT - 1];
-        for pg_size in [small, usual, odd, most] {
+        for pg_size in [small, usual, odd, largest] {
             let borders = far.iter().map(|at| at / pg_size * pg_size);
             for border in borders {
                 for at in [border.saturating_sub(1), border, border + 1, border + pg_size - 1, border + pg_size] {

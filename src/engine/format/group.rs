@@ -116,7 +116,7 @@ pub fn verify<'a>(
             Ok(_) => return Err(broken(summary.vdl, RecordFault::Epoch, here)),
             Err(fault) => {
                 seeded_bug!(SkipGroupCheck: return Ok(summary));
-                summary.vdl = summary.vdl.max(vdl_behind(group, pos, &header, seed));
+                summary.vdl = summary.vdl.max(vdl_after(group, pos, &header, seed));
                 return Err(broken(summary.vdl, fault, here));
             }
         };
@@ -131,7 +131,7 @@ pub fn verify<'a>(
 }
 
 /// The highest VDL in the valid records after the damaged record at `from`.
-fn vdl_behind(group: &[u8], from: usize, header: &GroupHeader, seed: u32) -> Lsn {
+fn vdl_after(group: &[u8], from: usize, header: &GroupHeader, seed: u32) -> Lsn {
     let mut pos = from;
     let mut vdl = Lsn::NONE;
     while pos + record::HEADER <= group.len() {

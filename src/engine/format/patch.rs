@@ -107,8 +107,8 @@ impl Patch {
             return page[at..at + self.payload.len()].copy_from_slice(&self.payload);
         };
         for range in ranges {
-            let (now, rest) = bytes.split_at(range.len());
-            page[range.offset.get() as usize..range.end()].copy_from_slice(now);
+            let (own, rest) = bytes.split_at(range.len());
+            page[range.offset.get() as usize..range.end()].copy_from_slice(own);
             bytes = rest;
         }
     }

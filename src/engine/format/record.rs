@@ -370,8 +370,8 @@ pub fn claimed_page(header: &[u8], at: Lsn, epoch: u64, frame_rest: usize) -> Op
     let of_a_page =
         matches!(RecordKind::from_byte(raw.kind), Some(RecordKind::Image | RecordKind::Delta | RecordKind::Free));
     let fits = claimed_len(header).is_some_and(|len| len <= frame_rest as u64);
-    let is_it = raw.lsn.get() == at.0 && raw.epoch.get() == epoch && of_a_page && fits;
-    (is_it && raw.page.get() < PageId::LIMIT).then(|| PageId(raw.page.get()))
+    let is_plausible = raw.lsn.get() == at.0 && raw.epoch.get() == epoch && of_a_page && fits;
+    (is_plausible && raw.page.get() < PageId::LIMIT).then(|| PageId(raw.page.get()))
 }
 
 /// The CRC over all of a record but the checksum's own four bytes.

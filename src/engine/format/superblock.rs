@@ -190,9 +190,9 @@ impl Superblock {
         };
         let numbers = [raw.number, raw.version, raw.incarnation, raw.join_at, raw.clean_end, raw.manifest, raw.redo];
         let marks = [raw.unchecked_from, raw.unchecked_to, raw.scrub_at, raw.scrub_begun];
-        let gaps_are_sane =
+        let gaps_are_valid =
             gaps.iter().all(|g| (g.slot as usize) < SLOTS && g.from.get() <= g.to.get() && in_range(g.to));
-        if !geometry_is_sane(&geometry) || !gaps_are_sane || !numbers.into_iter().chain(marks).all(in_range) {
+        if !geometry_is_sane(&geometry) || !gaps_are_valid || !numbers.into_iter().chain(marks).all(in_range) {
             return Err(SuperFault::Damaged);
         }
         let history = EpochHistory::from_entries(entries.collect()).map_err(|_| SuperFault::Damaged)?;
@@ -712,12 +712,12 @@ mod tests {
 
     #[test]
     fn a_history_that_is_too_long_is_refused() {
-        let most = long(ENTRIES_MAX);
-        let bytes = most.to_place().unwrap();
-        assert_eq!(Superblock::decode(&bytes), Ok(most.clone()));
+        let longest = long(ENTRIES_MAX);
+        let bytes = longest.to_place().unwrap();
+        assert_eq!(Superblock::decode(&bytes), Ok(longest.clone()));
         assert_eq!(long(ENTRIES_MAX + 1).to_place(), Err(HistoryTooLong(ENTRIES_MAX + 1)));
         // One more entry, added in the encoded bytes: the last one is closed, and another follows it.
-        let last = most.history.last();
+        let last = longest.history.last();
         let end = U64::new(last.begin.0);
         let another = RawEpoch { epoch: U64::new(last.epoch + 1), begin: end, end: U64::new(u64::MAX) };
         let behind = size_of::<RawSuper>() + ENTRIES_MAX * size_of::<RawEpoch>();

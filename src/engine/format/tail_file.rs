@@ -87,13 +87,13 @@ pub fn decode(bytes: &[u8], volume: uuid::Uuid) -> Option<Vec<(Lsn, &[u8])>> {
 
 /// The groups of a tail file that verify.
 pub fn verified_groups(bytes: &[u8], (volume, seed): Seeds) -> Stretches {
-    let is_whole =
+    let is_valid =
         |at, group: &[u8]| group::verify(group, at, seed, |_| ()).is_ok_and(|s| s.header.len == group.len() as u64);
-    let stretch = |(at, group): (Lsn, &[u8])| {
+    let locate = |(at, group): (Lsn, &[u8])| {
         let from = group.as_ptr().addr() - bytes.as_ptr().addr();
-        is_whole(at, group).then_some((at, from..from + group.len()))
+        is_valid(at, group).then_some((at, from..from + group.len()))
     };
-    decode(bytes, volume).unwrap_or_default().into_iter().filter_map(stretch).collect()
+    decode(bytes, volume).unwrap_or_default().into_iter().filter_map(locate).collect()
 }
 
 fn checksum(head: &[u8]) -> u32 {

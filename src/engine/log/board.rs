@@ -42,9 +42,9 @@ impl Board {
     /// The words that hold `len` bytes from `at`, as two slices: before and after the ring wraps around.
     fn ring(&self, at: Lsn, len: usize) -> [&[AtomicU64]; 2] {
         let ring = &self.words()[HEADER_WORDS..];
-        let (before, behind) = ring.split_at((at.0 / 8 % ring.len() as u64) as usize);
-        let first = behind.len().min(len / 8);
-        [&behind[..first], &before[..before.len().min(len / 8 - first)]]
+        let (before, after) = ring.split_at((at.0 / 8 % ring.len() as u64) as usize);
+        let first = after.len().min(len / 8);
+        [&after[..first], &before[..before.len().min(len / 8 - first)]]
     }
 
     fn load(&self, word: usize) -> Lsn {

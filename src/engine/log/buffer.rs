@@ -197,8 +197,8 @@ impl LogBuffer {
     /// them are filled, too.
     pub fn publish(&self, reservation: Reservation) {
         let mut state = self.state.lock();
-        if let Some(mine) = state.pending.iter_mut().find(|p| p.ticket == reservation.ticket) {
-            mine.filled = true;
+        if let Some(own) = state.pending.iter_mut().find(|p| p.ticket == reservation.ticket) {
+            own.filled = true;
         }
         while state.pending.front().is_some_and(|p| p.filled) {
             state.pending.pop_front();
@@ -215,16 +215,16 @@ impl LogBuffer {
         Lsn(self.published.load(Ordering::Acquire))
     }
 
-    /// Waits until the log below `end` is published. Returns false if no MTR is published for the time `most`. The wait
+    /// Waits until the log below `end` is published. Returns false if no MTR is published for the time `timeout`. The wait
     /// is short, because other threads only have to finish encoding.
-    pub fn wait_published(&self, end: Lsn, most: Duration) -> bool {
+    pub fn wait_published(&self, end: Lsn, timeout: Duration) -> bool {
         if self.published() >= end {
             return true;
         }
         let mut state = self.state.lock();
         state.waiting += 1;
         while self.published() < end {
-            if self.filled.wait_for(&mut state, most).timed_out() {
+            if self.filled.wait_for(&mut state, timeout).timed_out() {
                 break;
             }
         }
@@ -426,7 +426,7 @@ impl AppendGuard<'_> {
         self.state.padded_to = sector;
         let next = self.state.group.unwrap_or(OpenGroup { begin: self.state.tail, cpl: None });
         if !next.begin.0.is_multiple_of(sector) && !self.state.shut {
-            self.state.tail = Layout::of(&self.state).next_begin();
+            self.state.tail = RecordLayout::of(&self.state).next_begin();
             self.state.group = Some(next);
             self.close_group();
         }
@@ -450,7 +450,7 @@ impl AppendGuard<'_> {
         let log = self.log;
         let block = self.log.block;
         let state = &mut *self.state;
-        let mut layout = Layout::of(state);
+        let mut layout = RecordLayout::of(state);
         let mut records = Vec::with_capacity(lengths.len());
         let begin = state.tail;
         for (i, &len) in lengths.iter().enumerate() {
@@ -486,7 +486,7 @@ impl AppendGuard<'_> {
         if state.shut {
             return Err(ReserveError::Shut);
         }
-        let mut layout = Layout::of(state);
+        let mut layout = RecordLayout::of(state);
         // The MTR spans from its first frame, which may get only a filler, to the frame of its last record.
         let mut base = layout.next_begin().floor(format::FRAME);
         let mut last = base;
@@ -524,7 +524,7 @@ impl AppendGuard<'_> {
 
 /// Computes where records will lie, without changing the log.
 #[derive(Clone, Copy)]
-struct Layout {
+struct RecordLayout {
     tail: Lsn,
     has_open_group: bool,
 }
@@ -539,9 +539,9 @@ struct PlacedRecord {
     ends_frame: bool,
 }
 
-impl Layout {
-    fn of(state: &BufferState) -> Layout {
-        Layout { tail: state.tail, has_open_group: state.group.is_some() }
+impl RecordLayout {
+    fn of(state: &BufferState) -> RecordLayout {
+        RecordLayout { tail: state.tail, has_open_group: state.group.is_some() }
     }
 
     /// Where the next record or filler begins.

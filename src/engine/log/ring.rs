@@ -27,12 +27,12 @@ struct FrameTable {
     /// Frames that were replaced in the table. Each is reused once nothing else holds it.
     held: Vec<Arc<Frame>>,
     /// The number of frames allocated so far. Frames are freed only with the ring.
-    made: usize,
+    allocated: usize,
 }
 
 impl Ring {
     pub fn new() -> Ring {
-        Ring { table: Mutex::new(FrameTable { frames: vec![None; FRAMES], held: Vec::new(), made: 0 }) }
+        Ring { table: Mutex::new(FrameTable { frames: vec![None; FRAMES], held: Vec::new(), allocated: 0 }) }
     }
 
     /// Puts a frame for the addresses from `base` on into the table. It replaces the frame one whole ring below, which
@@ -46,9 +46,9 @@ impl Ring {
         }
         let frame = match table.reuse(base) {
             Some(frame) => frame,
-            None if table.made < FRAMES + SPARES => {
+            None if table.allocated < FRAMES + SPARES => {
                 let memory = memory::Memory::new().map_err(|_| NoFrame)?;
-                table.made += 1;
+                table.allocated += 1;
                 Arc::new(Frame { base, memory })
             }
             None => return Err(NoFrame),
@@ -66,7 +66,7 @@ impl Ring {
 
     /// The memory that the frames use, in bytes.
     pub fn bytes(&self) -> u64 {
-        self.table.lock().made as u64 * format::FRAME
+        self.table.lock().allocated as u64 * format::FRAME
     }
 
     fn index(base: Lsn) -> usize {

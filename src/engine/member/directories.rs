@@ -16,7 +16,7 @@ pub(super) struct Directories {
     /// The watcher of the directories; `None` if the kernel does not report changes.
     pub events: Option<Arc<Watcher>>,
     /// One lock per AZ, held while a check accesses that AZ, so that threads do not pile up on a hung disk.
-    turns: Arc<[crate::base::locks::Mutex<()>; 3]>,
+    az_locks: Arc<[crate::base::locks::Mutex<()>; 3]>,
 }
 
 /// The writer, as found in the directories: the process that holds the lock file with the highest epoch.
@@ -33,7 +33,7 @@ pub(super) struct FoundWriter {
 impl Directories {
     pub fn new() -> Directories {
         let events = Watcher::new().ok().filter(|watcher| watcher.descriptor().is_some()).map(Arc::new);
-        Directories { events, turns: Arc::default() }
+        Directories { events, az_locks: Arc::default() }
     }
 
     /// Whether a file was created or removed, or a lock file was closed, since the last call.
@@ -49,14 +49,14 @@ impl Directories {
     /// missed.
     pub fn check(&self, m: &Membership) -> (u64, Option<FoundWriter>) {
         let events = self.events.clone();
-        let turns = self.turns.clone();
+        let az_locks = self.az_locks.clone();
         let paths = m.azs.paths.clone();
         let slots = m.azs.slots();
         let is_ours = |az: usize| m.follower.claimable.iter().any(|slot| slot.az() == az);
-        let free = [0, 1, 2].map(|az| (is_ours(az) && !turns[az].is_locked()).then_some(&m.azs.paths[az]));
+        let free = [0, 1, 2].map(|az| (is_ours(az) && !az_locks[az].is_locked()).then_some(&m.azs.paths[az]));
         let in_az = move |az: &Path| {
             let i = paths.iter().position(|path| path == az)?;
-            let _turn = turns[i].lock();
+            let _lock = az_locks[i].lock();
             let of_slots = slots[2 * i..2 * i + 2].iter().map(|slot| (slot.as_path(), Interest::Entries));
             for (path, interest) in [(az, Interest::EntriesAndWrites)].into_iter().chain(of_slots) {
                 // If a directory is missing, a later check adds its watch.

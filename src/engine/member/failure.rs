@@ -6,17 +6,17 @@ use crate::engine::format::record::RecordFault;
 use crate::error::{FollowError, KeyError, OpenError, ReadError, Stuck, StuckKind, older_releases};
 use std::time::Duration;
 
-/// A follower's error is persistent once it has occurred this many times, and has lasted for `PASSING`.
+/// A follower's error is persistent once it has occurred this many times, and has lasted for `TRANSIENT_MAX`.
 const ERRORS_MIN: u32 = 4;
-pub(super) const PASSING: Duration = Duration::from_secs(1);
+pub(super) const TRANSIENT_MAX: Duration = Duration::from_secs(1);
 /// After this time an error is persistent, even if no further attempt has finished.
-const UNDECIDED_MAX: Duration = Duration::from_secs(30);
+const UNDECIDED_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A follower's errors since it last followed the log successfully. Times are by the member's clock.
 pub(super) struct FollowFailure {
     pub began: Duration,
     errors: u32,
-    is_lasting: bool,
+    is_persistent: bool,
     /// One of the member's threads has panicked, so the failure is permanent.
     pub is_final: bool,
     /// Set if the member has shown a state that the log does not contain: that state's LSN, and the LSN at which its
@@ -34,7 +34,7 @@ impl FollowFailure {
     pub fn new(now: Duration, seen: Lsn) -> FollowFailure {
         let newest =
             Stuck { kind: StuckKind::Unreadable, since: crate::base::time::wall_now(), seen, cause: String::new() };
-        FollowFailure { began: now, errors: 0, is_lasting: false, is_final: false, diverged: None, newest }
+        FollowFailure { began: now, errors: 0, is_persistent: false, is_final: false, diverged: None, newest }
     }
 
     pub fn add(&mut self, now: Duration, error: &FollowError) {
@@ -58,13 +58,13 @@ impl FollowFailure {
             _ => StuckKind::Unreadable,
         };
         self.errors = self.errors.saturating_add(1);
-        self.is_lasting |= self.newest.kind != StuckKind::Unreadable;
-        self.is_lasting |= self.errors >= ERRORS_MIN && now >= self.began + PASSING;
+        self.is_persistent |= self.newest.kind != StuckKind::Unreadable;
+        self.is_persistent |= self.errors >= ERRORS_MIN && now >= self.began + TRANSIENT_MAX;
     }
 
     /// Marks the failure as permanent.
     pub fn give_up(&mut self) {
-        self.is_lasting = true;
+        self.is_persistent = true;
         self.is_final = true;
     }
 
@@ -73,7 +73,7 @@ impl FollowFailure {
     }
 
     pub fn stuck(&self, now: Duration) -> Option<&Stuck> {
-        (self.is_lasting || now >= self.began + UNDECIDED_MAX).then_some(&self.newest)
+        (self.is_persistent || now >= self.began + UNDECIDED_TIMEOUT).then_some(&self.newest)
     }
 }
 

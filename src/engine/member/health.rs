@@ -1,7 +1,7 @@
 //! Reports a member's health and conditions.
 
 use crate::base::lsn::Lsn;
-use crate::engine::member::{Membership, Role};
+use crate::engine::member::{MemberRole, Membership};
 use crate::health::condition::{Condition, in_order};
 use crate::health::facts::Facts;
 use crate::health::members::{MemberHealth, Via};
@@ -51,7 +51,7 @@ impl Membership {
             health.trouble = Some(format!("{unsettled}; the member excludes them, and `view_visible` shows them"));
         }
         let via = match self.role() {
-            Role::Writer(v) => {
+            MemberRole::Writer(v) => {
                 return MemberHealth {
                     conditions: in_order(v.conditions().into_iter().chain(self.conditions())),
                     via: Via::Itself,
@@ -61,7 +61,7 @@ impl Membership {
                     ..health
                 };
             }
-            Role::Linked(link) if link.is_attached() => Via::Board,
+            MemberRole::Linked(link) if link.is_attached() => Via::Board,
             _ => Via::Files,
         };
         let shown = self.follower.shown();

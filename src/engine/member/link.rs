@@ -23,16 +23,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, fence};
 use std::time::Duration;
 
 /// The timeout for the writer's `Welcome` message.
-const WELCOME_MAX: Duration = Duration::from_secs(1);
+const WELCOME_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between two batches in which a member applies the log. There is no pause while an async task waits for an
 /// LSN.
-const BATCH: Duration = Duration::from_millis(50);
+const BATCH_PAUSE: Duration = Duration::from_millis(50);
 /// The minimum time between two reports to the writer.
-const REPORT: Duration = Duration::from_millis(100);
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// The time between two reports of a member that is stuck.
-const STUCK_REPORT: Duration = Duration::from_millis(500);
+const STUCK_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a failover candidate pauses after failing to update its `SharedStructure`.
-const STRUCTURE_PAUSE: Duration = Duration::from_secs(5);
+const STRUCTURE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// How far a failover candidate has updated its `SharedStructure` (in-memory data derived from the pages), and the
 /// earliest time of the next update.
@@ -52,13 +52,13 @@ impl FollowedStructure {
         if !left.is_zero() {
             return left;
         }
-        let pause = if m.follow_structure() { BATCH } else { STRUCTURE_PAUSE };
+        let pause = if m.follow_structure() { BATCH_PAUSE } else { STRUCTURE_RETRY_DELAY };
         *self = FollowedStructure { seen, next_at: m.now() + pause };
         NEVER
     }
 }
 
-pub(super) struct Link {
+pub(super) struct WriterLink {
     pub epoch: u64,
     pub address: String,
     pub socket: OwnedFd,
@@ -71,11 +71,11 @@ pub(super) struct Link {
     sleepers: AtomicUsize,
 }
 
-impl Link {
-    pub fn connect(m: &Membership, writer: &FoundWriter) -> io::Result<(Arc<Link>, EpochHistory)> {
+impl WriterLink {
+    pub fn connect(m: &Membership, writer: &FoundWriter) -> io::Result<(Arc<WriterLink>, EpochHistory)> {
         let mut connected = Err(io::ErrorKind::NotFound.into());
         for az in &writer.azs {
-            connected = control_socket::connect(az, writer.epoch, WELCOME_MAX);
+            connected = control_socket::connect(az, writer.epoch, WELCOME_TIMEOUT);
             if connected.is_ok() {
                 break;
             }
@@ -91,7 +91,7 @@ impl Link {
         let board = Arc::new(Board::over(SharedMemory::open(&memory, BOARD_BYTES)?));
         let epoch = history.last().epoch;
         let address = writer.address.clone();
-        let link = Link {
+        let link = WriterLink {
             epoch,
             address,
             socket,
@@ -102,8 +102,8 @@ impl Link {
         };
         send_message(&link.socket, &MemberMessage::ReadsFragments);
         if m.options.tier.is_some() {
-            let most = m.options.silent_after.max(DOUBLED_MAX).as_micros();
-            send_message(&link.socket, &MemberMessage::Stays(most.try_into().unwrap_or(u64::MAX)));
+            let timeout_us = m.options.silent_after.max(DOUBLED_MAX).as_micros();
+            send_message(&link.socket, &MemberMessage::Stays(timeout_us.try_into().unwrap_or(u64::MAX)));
         }
         Ok((Arc::new(link), history))
     }
@@ -116,7 +116,7 @@ impl Link {
         self.is_attached.store(true, SeqCst);
     }
 
-    /// Starts the threads that follow the log and detect the writer's exit. They run until [`Link::end`].
+    /// Starts the threads that follow the log and detect the writer's exit. They run until [`WriterLink::end`].
     pub fn start(self: &Arc<Self>, m: &Arc<Membership>) -> io::Result<()> {
         let link = self.clone();
         let member = m.clone();
@@ -149,15 +149,15 @@ impl Link {
         bell
     }
 
-    /// Sleeps until the futex that changes with VDL differs from `seen`, the link ends, or `most` has passed.
-    pub fn sleep(&self, seen: u64, most: Duration) {
-        self.sleep_on(self.board.bell(), seen, most);
+    /// Sleeps until the futex that changes with VDL differs from `seen`, the link ends, or `timeout` has passed.
+    pub fn sleep(&self, seen: u64, timeout: Duration) {
+        self.sleep_on(self.board.bell(), seen, timeout);
     }
 
-    fn sleep_on(&self, word: &AtomicU64, seen: u64, most: Duration) {
+    fn sleep_on(&self, word: &AtomicU64, seen: u64, timeout: Duration) {
         self.sleepers.fetch_add(1, SeqCst);
         if !self.has_ended.load(SeqCst) {
-            sleep_on(word, seen, most);
+            sleep_on(word, seen, timeout);
         }
         self.sleepers.fetch_sub(1, SeqCst);
     }
@@ -178,8 +178,8 @@ impl Link {
 
     /// Keeps up with the log, and tells the writer which page tables this member still reads.
     fn follow(&self, m: &Membership) {
-        let mut said = None;
-        let mut said_at = clock::now();
+        let mut reported = None;
+        let mut reported_at = clock::now();
         let mut last_bell = self.bell();
         let mut structure = FollowedStructure::default();
         while !self.has_ended.load(SeqCst) {
@@ -191,29 +191,29 @@ impl Link {
             let (redo, newest) = m.follower.hold();
             let stuck = m.stuck();
             let redo = if stuck.is_some() { Lsn::MAX } else { redo };
-            let pause = |said| {
-                let is_up_to_date = said == Some((redo, seen)) && seen >= self.board.vdl() && !m.is_failing();
+            let pause = |reported| {
+                let is_up_to_date = reported == Some((redo, seen)) && seen >= self.board.vdl() && !m.is_failing();
                 if is_up_to_date && redo == newest {
                     NEVER
                 } else if is_up_to_date {
                     HOLD_TIME / 10
-                } else if said == Some((Lsn::MAX, seen)) {
-                    STUCK_REPORT
+                } else if reported == Some((Lsn::MAX, seen)) {
+                    STUCK_REPORT_INTERVAL
                 } else {
-                    REPORT
+                    REPORT_INTERVAL
                 }
             };
-            if said.is_none() || clock::since(said_at) >= pause(said) {
+            if reported.is_none() || clock::since(reported_at) >= pause(reported) {
                 send_message(&self.socket, &MemberMessage::Hold { redo, seen, stuck });
-                said = Some((redo, seen));
-                said_at = clock::now();
+                reported = Some((redo, seen));
+                reported_at = clock::now();
             }
             let turn = m.progress.turn();
             let structure_due = structure.step(m, seen);
             if std::mem::replace(&mut last_bell, bell) != bell && m.tasks.lock().is_empty() {
-                m.progress.wait(turn, BATCH);
+                m.progress.wait(turn, BATCH_PAUSE);
             } else {
-                self.sleep(bell, pause(said).saturating_sub(clock::since(said_at)).min(structure_due));
+                self.sleep(bell, pause(reported).saturating_sub(clock::since(reported_at)).min(structure_due));
             }
         }
     }

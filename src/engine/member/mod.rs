@@ -22,8 +22,8 @@ use crate::engine::disk::limits::{PATIENCE, start_thread};
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::disk::work_end::FILES_CLOSED_MAX;
 use crate::engine::follower::Follower;
-use crate::engine::member::failure::{FollowFailure, PASSING};
-use crate::engine::member::link::Link;
+use crate::engine::member::failure::{FollowFailure, TRANSIENT_MAX};
+use crate::engine::member::link::WriterLink;
 use crate::engine::member::supervisor::Supervisor;
 use crate::engine::page::views::{ReadPoint, SharedStructure};
 use crate::engine::reader::parent::base_of;
@@ -46,7 +46,7 @@ use std::task::Waker;
 use std::time::{Duration, Instant};
 
 /// How long a caller waits for another thread that is applying the log.
-const APPLYING: Duration = Duration::from_millis(100);
+const APPLY_TIMEOUT: Duration = Duration::from_millis(100);
 /// A later record usually proves a commit durable within this time.
 const PROOF_MAX: Duration = Duration::from_millis(500);
 /// The number of attempts to read the volume when joining. A writer that opens or frees log can make one fail.
@@ -90,7 +90,7 @@ impl Opener {
 }
 
 struct Status {
-    role: Role,
+    role: MemberRole,
     /// True if a fresh view should wait for a shared log tail, because the writer is expected to provide one.
     expects_board: bool,
     /// The last epoch whose slots were read after its writer was killed.
@@ -102,11 +102,11 @@ struct Status {
 }
 
 #[derive(Clone)]
-enum Role {
+enum MemberRole {
     /// This member is the writer. After the volume has ended, the role stays until the follower has reached its last
     /// state.
     Writer(Arc<OpenVolume>),
-    Linked(Arc<Link>),
+    Linked(Arc<WriterLink>),
     /// The member follows the writer with this epoch and address by reading the slots' files.
     Files(u64, String),
     Vacant(Instant),
@@ -174,7 +174,7 @@ impl Membership {
         let woken = alarm.clone();
         follower.reads.pages.reader.source.on_bad_copy(move || woken.ring());
         let expects_board = options.door && !follower.is_of_standby();
-        let role = Role::Vacant(joined);
+        let role = MemberRole::Vacant(joined);
         let status = Status { role, expects_board, read_after_kill: None, error: None, failure: None };
         let member = Arc::new(Membership {
             supervisor: Mutex::new(Supervisor::new(&options)),
@@ -195,23 +195,23 @@ impl Membership {
         });
         member.supervisor.lock().step(&member);
         let own = member.clone();
-        if let Err(none) = start_thread("quorate-member", 2 << 20, PATIENCE, move || supervisor::run(&own)) {
+        if let Err(error) = start_thread("quorate-member", 2 << 20, PATIENCE, move || supervisor::run(&own)) {
             drop(member.leave());
-            return Err(OpenError::no_thread(none));
+            return Err(OpenError::no_thread(error));
         }
         Ok(member)
     }
 
-    fn role(&self) -> Role {
-        if self.follower.reads.is_here() { self.status.lock().role.clone() } else { Role::Vacant(self.joined) }
+    fn role(&self) -> MemberRole {
+        if self.follower.reads.is_here() { self.status.lock().role.clone() } else { MemberRole::Vacant(self.joined) }
     }
 
-    fn set_role(&self, role: Role) {
+    fn set_role(&self, role: MemberRole) {
         let before = std::mem::replace(&mut self.status.lock().role, role);
         self.announce(Lsn::MAX);
         match before {
-            Role::Linked(link) => link.end(),
-            Role::Writer(volume) => volume.writer.progress.moved(),
+            MemberRole::Linked(link) => link.end(),
+            MemberRole::Writer(volume) => volume.writer.progress.moved(),
             _ => (),
         }
     }
@@ -284,16 +284,16 @@ impl Membership {
         Err(stuck.into())
     }
 
-    /// Waits until a follower's error has cleared or become persistent, for at most `most` after it first occurred.
-    pub fn await_outcome_of_error(&self, most: Duration) {
+    /// Waits until a follower's error has cleared or become persistent, for at most `timeout` after it first occurred.
+    pub fn await_outcome_of_error(&self, timeout: Duration) {
         while self.is_failing() && self.check_open().is_ok() {
             let turn = self.progress.turn();
             let began = self.status.lock().failure.as_ref().map(|failure| failure.began);
-            let left = began.map_or(Duration::ZERO, |began| (began + most).saturating_sub(self.now()));
+            let left = began.map_or(Duration::ZERO, |began| (began + timeout).saturating_sub(self.now()));
             if left.is_zero() || self.stuck().is_some() {
                 return;
             }
-            self.progress.wait(turn, left.min(PASSING));
+            self.progress.wait(turn, left.min(TRANSIENT_MAX));
         }
     }
 
@@ -333,7 +333,7 @@ impl Membership {
     #[cfg(feature = "backup")]
     pub fn reach_applied(&self, epoch: u64, lsn: Lsn) {
         if self.check_open().is_ok() && !self.is_failing() && self.follower.history().last().epoch == epoch {
-            self.note(self.follower.reach(lsn, APPLYING));
+            self.note(self.follower.reach(lsn, APPLY_TIMEOUT));
             self.announce(self.follower.seen());
         }
     }
@@ -343,7 +343,7 @@ impl Membership {
         if let Some(vdl) = self.follower.board_vdl()
             && !self.is_failing()
         {
-            self.note(self.follower.reach(vdl, APPLYING));
+            self.note(self.follower.reach(vdl, APPLY_TIMEOUT));
         }
     }
 
@@ -379,7 +379,7 @@ impl Membership {
     /// The open volume that has this member's newest state, or `None` if the follower has that state.
     pub fn source(&self) -> Option<Arc<OpenVolume>> {
         self.follower.reads.check_open().ok()?;
-        let Role::Writer(volume) = self.role() else {
+        let MemberRole::Writer(volume) = self.role() else {
             self.catch_up();
             return None;
         };
@@ -396,7 +396,7 @@ impl Membership {
     pub fn view(&self) -> (ReadPoint, Option<Arc<OpenVolume>>) {
         let source = self.source();
         if source.is_none() && self.is_failing() && self.follower.reads.is_here() {
-            self.await_outcome_of_error(PASSING);
+            self.await_outcome_of_error(TRANSIENT_MAX);
             self.catch_up();
         }
         match self.stuck() {
@@ -446,7 +446,7 @@ impl Membership {
     /// The `Writer`, if that is this member's role. It may have ended. Dropping the result does not close the volume.
     pub fn own_writer(&self) -> Option<Arc<Writer>> {
         match &self.status.lock().role {
-            Role::Writer(volume) => Some(volume.writer.clone()),
+            MemberRole::Writer(volume) => Some(volume.writer.clone()),
             _ => None,
         }
     }
@@ -467,7 +467,7 @@ impl Membership {
     /// Calls `check` whenever the state or the role has changed, until it has a result.
     pub fn wait<T>(
         &self,
-        most: Duration,
+        timeout: Duration,
         check: impl Fn() -> Result<Option<T>, FollowError>,
     ) -> Result<T, FollowError> {
         let begun = clock::now();
@@ -475,22 +475,22 @@ impl Membership {
             let turn = self.progress.turn();
             let role = self.role();
             let own_turn = match &role {
-                Role::Linked(link) => link.bell(),
-                Role::Writer(volume) => volume.writer.progress.turn(),
+                MemberRole::Linked(link) => link.bell(),
+                MemberRole::Writer(volume) => volume.writer.progress.turn(),
                 _ => 0,
             };
             self.check_open()?;
-            let was_level = self.follower.board_vdl() <= Some(self.follower.seen()) && !self.is_failing();
+            let was_caught_up = self.follower.board_vdl() <= Some(self.follower.seen()) && !self.is_failing();
             if let Some(result) = check()? {
                 return Ok(result);
             }
-            let left = most.min(NEVER).saturating_sub(clock::since(begun));
+            let left = timeout.min(NEVER).saturating_sub(clock::since(begun));
             match role {
                 _ if left.is_zero() => return Err(FollowError::Late { seen: self.seen() }),
-                Role::Linked(link) if was_level => link.sleep(own_turn, left),
+                MemberRole::Linked(link) if was_caught_up => link.sleep(own_turn, left),
                 // Poll, because another thread may still be applying the log, and does not signal the futex.
-                Role::Linked(link) => link.sleep(own_turn, left.min(Duration::from_millis(10))),
-                Role::Writer(v) if !v.writer.tickets.is_over() => v.writer.progress.wait(own_turn, left),
+                MemberRole::Linked(link) => link.sleep(own_turn, left.min(Duration::from_millis(10))),
+                MemberRole::Writer(v) if !v.writer.tickets.is_over() => v.writer.progress.wait(own_turn, left),
                 _ => self.progress.wait(turn, left),
             }
         }
@@ -498,15 +498,15 @@ impl Membership {
 
     /// Waits until the member shows the state at `lsn`. No later record shows that the log's last commit is durable, so
     /// after a while this reads the slots again to count that commit's copies (I27).
-    pub fn wait_until(&self, lsn: Lsn, most: Duration) -> Result<Lsn, FollowError> {
+    pub fn wait_until(&self, lsn: Lsn, timeout: Duration) -> Result<Lsn, FollowError> {
         let begun = clock::now();
         loop {
-            let pause = clock::since(begun).max(PROOF_MAX).min(most.saturating_sub(clock::since(begun)));
+            let pause = clock::since(begun).max(PROOF_MAX).min(timeout.saturating_sub(clock::since(begun)));
             match self.wait(pause, || self.reached(lsn)) {
-                Err(FollowError::Late { .. }) if clock::since(begun) < most => (),
+                Err(FollowError::Late { .. }) if clock::since(begun) < timeout => (),
                 result => return result,
             }
-            if matches!(self.role(), Role::Files(..)) && self.note(self.refresh()) {
+            if matches!(self.role(), MemberRole::Files(..)) && self.note(self.refresh()) {
                 self.announce(self.follower.seen());
             }
         }
@@ -546,16 +546,16 @@ impl Membership {
 
     /// Waits until a live writer's shared log tail has reached `lsn`. A member that has read the slots may be ahead of
     /// that tail, and other members see only the tail.
-    pub fn wait_for_board(&self, lsn: Lsn, most: Duration) -> Result<(), FollowError> {
+    pub fn wait_for_board(&self, lsn: Lsn, timeout: Duration) -> Result<(), FollowError> {
         let is_behind =
-            || self.follower.board_vdl().is_some_and(|vdl| vdl < lsn) && matches!(self.role(), Role::Linked(_));
-        if is_behind() { self.wait(most, || Ok((!is_behind()).then_some(()))) } else { Ok(()) }
+            || self.follower.board_vdl().is_some_and(|vdl| vdl < lsn) && matches!(self.role(), MemberRole::Linked(_));
+        if is_behind() { self.wait(timeout, || Ok((!is_behind()).then_some(()))) } else { Ok(()) }
     }
 
     /// Applies every commit that was acknowledged before this call, without waiting for a writer. Without the newest
-    /// shared log tail it reads the slots, which can fail during an open or a close, and is retried for `most`.
+    /// shared log tail it reads the slots, which can fail during an open or a close, and is retried for `timeout`.
     #[cfg(feature = "sqlite")]
-    pub fn reach_acknowledged(&self, most: Duration) -> Result<(), FollowError> {
+    pub fn reach_acknowledged(&self, timeout: Duration) -> Result<(), FollowError> {
         let begun = clock::now();
         loop {
             self.check_open()?;
@@ -567,7 +567,7 @@ impl Membership {
                 Ok(Some(vdl)) if !self.is_failing() => self.follower.reach(vdl, NEVER),
                 _ => self.refresh(),
             };
-            if reached.is_ok() || clock::since(begun) >= most {
+            if reached.is_ok() || clock::since(begun) >= timeout {
                 return reached;
             }
             clock::sleep(Duration::from_millis(5));
@@ -582,20 +582,20 @@ impl Membership {
         let (last, seen) = (*self.follower.last_changes.lock(), self.follower.seen());
         match self.role() {
             _ if self.follower.board_vdl().is_some() => None,
-            Role::Vacant(_) => last.above(seen),
-            Role::Files(..) => last.with_quorum_above(seen),
-            Role::Writer(_) | Role::Linked(_) => None,
+            MemberRole::Vacant(_) => last.above(seen),
+            MemberRole::Files(..) => last.with_quorum_above(seen),
+            MemberRole::Writer(_) | MemberRole::Linked(_) => None,
         }
     }
 
     pub fn writer(&self) -> Result<Arc<OpenVolume>, NotHere> {
         match self.role() {
-            Role::Writer(volume) if volume.writer.check_open().is_ok() => Ok(volume),
-            Role::Linked(link) if !link.is_writer_gone() => {
+            MemberRole::Writer(volume) if volume.writer.check_open().is_ok() => Ok(volume),
+            MemberRole::Linked(link) if !link.is_writer_gone() => {
                 Err(NotHere::Elsewhere { epoch: link.epoch, address: link.address.clone() })
             }
-            Role::Files(epoch, address) => Err(NotHere::Elsewhere { epoch, address }),
-            Role::Vacant(since) => Err(NotHere::Vacant { since: clock::since(since) }),
+            MemberRole::Files(epoch, address) => Err(NotHere::Elsewhere { epoch, address }),
+            MemberRole::Vacant(since) => Err(NotHere::Vacant { since: clock::since(since) }),
             _ => Err(NotHere::Vacant { since: Duration::ZERO }),
         }
     }
@@ -603,14 +603,14 @@ impl Membership {
     /// True if this member is the writer, or has the shared log tail of a live writer.
     #[cfg(feature = "backup")]
     pub fn knows_living_writer(&self) -> bool {
-        matches!(self.role(), Role::Linked(link) if !link.is_writer_gone()) || self.writer().is_ok()
+        matches!(self.role(), MemberRole::Linked(link) if !link.is_writer_gone()) || self.writer().is_ok()
     }
 
-    pub fn wait_writer(&self, most: Duration) -> Result<Arc<OpenVolume>, NotHere> {
+    pub fn wait_writer(&self, timeout: Duration) -> Result<Arc<OpenVolume>, NotHere> {
         let begun = clock::now();
         loop {
             let turn = self.progress.turn();
-            let left = most.min(NEVER).saturating_sub(clock::since(begun));
+            let left = timeout.min(NEVER).saturating_sub(clock::since(begun));
             match self.writer() {
                 Err(_) if !left.is_zero() && self.check_open().is_ok() => self.progress.wait(turn, left),
                 result => return result,
@@ -636,8 +636,8 @@ impl Membership {
     pub fn adopt(&self, volume: &Arc<OpenVolume>) -> bool {
         let mut supervisor = self.supervisor.lock();
         self.alarm.ring();
-        let is_fit = self.options.tier.is_some() && self.check_open().is_ok() && self.own_writer().is_none();
-        is_fit && self.check_not_stuck().is_ok() && supervisor.write(self, volume.clone()).is_ok()
+        let is_eligible = self.options.tier.is_some() && self.check_open().is_ok() && self.own_writer().is_none();
+        is_eligible && self.check_not_stuck().is_ok() && supervisor.write(self, volume.clone()).is_ok()
     }
 
     /// Runs a thread's work. After a panic the member is permanently stuck, so that nobody waits for that work.
@@ -659,7 +659,7 @@ impl Membership {
         let _supervisor = if is_supervisor { None } else { Some(self.supervisor.lock()) };
         self.follower.reads.closed.store(true, Ordering::SeqCst);
         let volume = self.writer().ok();
-        self.set_role(Role::Vacant(clock::now()));
+        self.set_role(MemberRole::Vacant(clock::now()));
         self.alarm.ring();
         self.workers.close(clock::now() + FILES_CLOSED_MAX);
         volume

@@ -42,12 +42,12 @@ impl Silence {
 
     /// Records one ping interval. Unless VDL `has_moved`, the caller then sends a ping.
     pub fn turn(&mut self, now: Duration, has_moved: bool) {
-        let pause = self.limit(now) / PINGS;
+        let interval = self.limit(now) / PINGS;
         // Do not count a ping as missed if this process itself ran late: the writer may have been stalled too.
-        let is_late = now > self.next_turn + pause / 2;
+        let is_late = now > self.next_turn + interval / 2;
         seeded_bug!(LateTurnCounts: is_late = false);
         self.unanswered = if has_moved { 0 } else { self.unanswered.saturating_add(u32::from(!is_late)) };
-        self.next_turn = now + pause;
+        self.next_turn = now + interval;
     }
 
     pub fn is_silent(&self) -> bool {

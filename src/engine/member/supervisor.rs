@@ -11,9 +11,9 @@ use crate::engine::disk::connection::{next_message, send_message};
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::member_message::MemberMessage;
 use crate::engine::member::directories::{Directories, FoundWriter};
-use crate::engine::member::link::Link;
+use crate::engine::member::link::WriterLink;
 use crate::engine::member::silence::Silence;
-use crate::engine::member::{Membership, Role};
+use crate::engine::member::{MemberRole, Membership};
 use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{FollowError, OpenError};
@@ -32,12 +32,12 @@ const TIER_WAIT: Duration = Duration::from_millis(20);
 const POLL_MAX: Duration = Duration::from_millis(100);
 /// After a writer ends, other members delay their disk reads for this long, so that the failover candidate opens
 /// faster.
-const HEIR_FIRST: Duration = Duration::from_millis(250);
+const CANDIDATE_HEAD_START: Duration = Duration::from_millis(250);
 /// If an opener has no control socket after this time, and after `silent_after`, a failover candidate tries to replace
 /// it. The timeout doubles each time, until the member connects to a writer.
-const OPENER_MAX: Duration = Duration::from_secs(2);
+const OPENER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The opener of a synchronous volume gets this much extra time, because it waits for the bucket.
-const BUCKET_MAX: Duration = Duration::from_secs(10);
+const BUCKET_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time of the next attempt, with exponential backoff.
 struct Retry {
@@ -55,8 +55,8 @@ impl Retry {
         Retry { at: Duration::ZERO, pauses: Backoff::new(MILLISECOND, POLL_MAX) }
     }
 
-    fn later(&mut self, now: Duration, most: Duration) {
-        self.pauses.set_limit(most);
+    fn later(&mut self, now: Duration, pause_max: Duration) {
+        self.pauses.set_limit(pause_max);
         self.at = now + self.pauses.advance();
     }
 }
@@ -77,10 +77,10 @@ pub(super) struct Supervisor {
     seen: Lsn,
     /// True once a writer of this volume was seen to have a control socket. From then on, a writer without a socket is
     /// assumed to be still opening the volume.
-    knows_doors: bool,
+    has_seen_control_socket: bool,
     /// The volume that this member had open as the writer. It is kept until the follower has reached its last commit.
     unreached: Option<Arc<OpenVolume>>,
-    opener_max: Duration,
+    opener_timeout: Duration,
     check: Retry,
     poll: Retry,
     refresh: Retry,
@@ -100,7 +100,7 @@ fn supervise(m: &Arc<Membership>) {
         let mut supervisor = m.supervisor.lock();
         if m.check_open().is_err() {
             supervisor.unreached = None;
-            return m.set_role(Role::Vacant(clock::now()));
+            return m.set_role(MemberRole::Vacant(clock::now()));
         }
         let next = supervisor.step(m);
         let events = supervisor.directories.events.clone();
@@ -108,7 +108,7 @@ fn supervise(m: &Arc<Membership>) {
         for event in conditions.update(m.conditions()) {
             m.options.deliver(event);
         }
-        let link = if let Role::Linked(link) = m.role() { Some(link) } else { None };
+        let link = if let MemberRole::Linked(link) = m.role() { Some(link) } else { None };
         let watched =
             events.iter().filter_map(|events| events.descriptor()).chain(link.iter().map(|link| link.socket.as_fd()));
         m.alarm.sleep(watched, Some(next.saturating_sub(m.now())));
@@ -126,9 +126,9 @@ impl Supervisor {
             refreshed: None,
             found_at: Duration::ZERO,
             seen: Lsn::NONE,
-            knows_doors: false,
+            has_seen_control_socket: false,
             unreached: None,
-            opener_max: OPENER_MAX,
+            opener_timeout: OPENER_TIMEOUT,
             check: Retry::at(Duration::ZERO),
             poll: Retry::poll(),
             refresh: Retry::at(Duration::ZERO),
@@ -143,15 +143,15 @@ impl Supervisor {
             self.check = Retry::at(self.check.at.min(m.now() + 5 * MILLISECOND));
         }
         let next = match m.role() {
-            Role::Writer(volume) => return self.as_writer(m, &volume),
-            Role::Linked(link) => self.with_link(m, &link),
-            Role::Files(..) | Role::Vacant(_) => self.without_link(m),
+            MemberRole::Writer(volume) => return self.as_writer(m, &volume),
+            MemberRole::Linked(link) => self.with_link(m, &link),
+            MemberRole::Files(..) | MemberRole::Vacant(_) => self.without_link(m),
         };
         let is_stuck = m.stuck().is_some();
         if is_stuck {
             m.announce(Lsn::MAX);
         } else if self.attempt.as_ref().is_some_and(|attempt| attempt.at <= m.now()) {
-            let overrules = if let Role::Linked(link) = m.role() { link.epoch } else { self.gone };
+            let overrules = if let MemberRole::Linked(link) = m.role() { link.epoch } else { self.gone };
             if self.promote(m, overrules, None).is_err() {
                 self.attempt.get_or_insert(Retry::at(Duration::ZERO)).later(m.now() + jitter(), 5 * SECOND);
             }
@@ -164,8 +164,8 @@ impl Supervisor {
         next.min(self.refresh_if_needed(m)).min(self.check.at).min(attempt)
     }
 
-    /// The pause between two checks while nothing changes.
-    fn calm(&self) -> Duration {
+    /// The pause between two checks of the directories while nothing changes.
+    fn idle_interval(&self) -> Duration {
         if self.directories.events.is_some() { MINUTE } else { SECOND }
     }
 
@@ -175,7 +175,7 @@ impl Supervisor {
         if !w.tickets.is_over() {
             if self.check.at <= m.now() {
                 let is_claimed = self.directories.check(m).0 > w.epoch;
-                self.check.at = m.now() + if is_claimed { POLL_MAX } else { self.calm() };
+                self.check.at = m.now() + if is_claimed { POLL_MAX } else { self.idle_interval() };
                 if is_claimed {
                     w.replication.check_fence();
                 }
@@ -198,15 +198,15 @@ impl Supervisor {
         Duration::ZERO
     }
 
-    fn with_link(&mut self, m: &Membership, link: &Link) -> Duration {
+    fn with_link(&mut self, m: &Membership, link: &WriterLink) -> Duration {
         let is_connected = self.listen(m, link).is_ok();
-        if !matches!(m.role(), Role::Linked(_)) {
+        if !matches!(m.role(), MemberRole::Linked(_)) {
             return Duration::ZERO;
         }
         let mut is_claimed = false;
         if self.check.at <= m.now() && !link.is_writer_gone() {
             is_claimed = self.directories.check(m).0 > link.epoch;
-            self.check.at = m.now() + self.calm();
+            self.check.at = m.now() + self.idle_interval();
         }
         // A member that has stopped being stuck reconnects to get the shared log tail.
         if link.is_writer_gone() || is_claimed || !is_connected || !link.is_attached() && !m.is_failing() {
@@ -238,7 +238,8 @@ impl Supervisor {
         self.silence.next_turn
     }
 
-    fn listen(&mut self, m: &Membership, link: &Link) -> io::Result<()> {
+    /// Handles the messages that the writer has sent. Fails if the connection is broken.
+    fn listen(&mut self, m: &Membership, link: &WriterLink) -> io::Result<()> {
         while let Some(message) = next_message(&link.socket)? {
             self.silence.heard();
             match message {
@@ -259,16 +260,18 @@ impl Supervisor {
         Ok(())
     }
 
+    /// Makes the role vacant, because the writer has ended or cannot be reached.
     fn lose_writer(&mut self, m: &Membership) {
         m.catch_up();
-        m.set_role(Role::Vacant(clock::now()));
+        m.set_role(MemberRole::Vacant(clock::now()));
         self.silence.replaced(m.now());
         self.check = Retry::at(Duration::ZERO);
         self.attempt = None;
         self.found_at = m.now();
-        self.refresh = Retry::at(m.now() + HEIR_FIRST);
+        self.refresh = Retry::at(m.now() + CANDIDATE_HEAD_START);
     }
 
+    /// Schedules an attempt to become the writer if this failover candidate `wants` to, and otherwise cancels it.
     fn want_volume(&mut self, m: &Membership, wants: bool) {
         match m.options.tier {
             Some(tier) if wants => {
@@ -283,8 +286,8 @@ impl Supervisor {
             self.find_writer(m);
         }
         match m.role() {
-            Role::Linked(_) => return Duration::ZERO,
-            Role::Files(epoch, _) if epoch == m.follower.history().last().epoch && !m.is_failing() => (),
+            MemberRole::Linked(_) => return Duration::ZERO,
+            MemberRole::Files(epoch, _) if epoch == m.follower.history().last().epoch && !m.is_failing() => (),
             _ => return NEVER,
         }
         if self.poll.at <= m.now() {
@@ -312,19 +315,20 @@ impl Supervisor {
         if std::mem::replace(&mut self.found, found) != found {
             self.found_at = m.now();
         }
-        self.check.later(m.now(), if writer.is_some() { SECOND } else { self.calm() });
+        self.check.later(m.now(), if writer.is_some() { SECOND } else { self.idle_interval() });
         self.want_volume(m, writer.is_none());
         let Some(writer) = writer else {
-            if let Role::Files(..) = m.role() {
-                m.set_role(Role::Vacant(clock::now()));
+            if let MemberRole::Files(..) = m.role() {
+                m.set_role(MemberRole::Vacant(clock::now()));
             }
             return;
         };
         m.writer_marks.store(writer.marks, std::sync::atomic::Ordering::SeqCst);
         let Err(e) = self.link(m, &writer, claim) else { return };
         self.without_board(m, writer.epoch, claim, &e);
-        if !matches!(m.role(), Role::Files(epoch, address) if epoch == writer.epoch && address == writer.address) {
-            m.set_role(Role::Files(writer.epoch, writer.address));
+        if !matches!(m.role(), MemberRole::Files(epoch, address) if epoch == writer.epoch && address == writer.address)
+        {
+            m.set_role(MemberRole::Files(writer.epoch, writer.address));
         }
         // Log that was freed or damaged before this member read it looks like the end of the log. Detect that case from
         // the newest manifest.
@@ -340,35 +344,35 @@ impl Supervisor {
 
     /// Handles a writer that provides no shared log tail, because it hangs or is still opening. After a timeout, a
     /// failover candidate treats that writer as gone.
-    fn without_board(&mut self, m: &Membership, epoch: u64, claim: u64, why: &io::Error) {
+    fn without_board(&mut self, m: &Membership, epoch: u64, claim: u64, error: &io::Error) {
         let last = m.follower.history().last();
         let seen = m.follower.seen();
-        let is_mute = why.kind() == ErrorKind::WouldBlock;
-        self.knows_doors |= is_mute;
-        let has_no_socket = matches!(why.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused);
+        let is_unresponsive = error.kind() == ErrorKind::WouldBlock;
+        self.has_seen_control_socket |= is_unresponsive;
+        let has_no_socket = matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused);
         // A control socket that is busy with a long request does not answer either, so progress in the log also shows
         // that the writer is alive.
-        if !has_no_socket && (!is_mute || seen != self.seen) {
+        if !has_no_socket && (!is_unresponsive || seen != self.seen) {
             self.found_at = m.now();
         }
         // A writer without a socket has finished opening once it has written log. If no writer has had a socket yet,
         // sockets may not work here, and a recorded decision is enough.
-        let works = has_no_socket && last.epoch == claim && (seen > last.begin || !self.knows_doors);
-        let is_overdue = |most| m.now() > self.found_at + most;
+        let has_opened = has_no_socket && last.epoch == claim && (seen > last.begin || !self.has_seen_control_socket);
+        let is_overdue = |timeout| m.now() > self.found_at + timeout;
         let mut status = m.status.lock();
-        status.expects_board = is_mute || has_no_socket && !(works && is_overdue(OPENER_MAX));
-        status.error = Some(if is_mute {
+        status.expects_board = is_unresponsive || has_no_socket && !(has_opened && is_overdue(OPENER_TIMEOUT));
+        status.error = Some(if is_unresponsive {
             "the writer is not sharing its log tail: it is not responding".into()
         } else {
-            format!("the writer is not sharing its log tail: {why}")
+            format!("the writer is not sharing its log tail: {error}")
         });
         drop(status);
         m.progress.moved();
-        let for_bucket = if m.follower.is_synchronous() { BUCKET_MAX } else { Duration::ZERO };
-        let may_overrule = !works && m.options.tier.is_some() && !m.follower.is_of_standby();
-        if may_overrule && is_overdue(self.opener_max.max(m.options.silent_after) + for_bucket) {
+        let for_bucket = if m.follower.is_synchronous() { BUCKET_TIMEOUT } else { Duration::ZERO };
+        let may_overrule = !has_opened && m.options.tier.is_some() && !m.follower.is_of_standby();
+        if may_overrule && is_overdue(self.opener_timeout.max(m.options.silent_after) + for_bucket) {
             self.gone = epoch;
-            self.opener_max = (self.opener_max * 2).min(MINUTE);
+            self.opener_timeout = (self.opener_timeout * 2).min(MINUTE);
             self.check = Retry::at(Duration::ZERO);
         }
     }
@@ -380,7 +384,7 @@ impl Supervisor {
         if !writer.has_control_socket || !m.options.door {
             return Err(io::Error::other("its control socket is off (`Options::door`), or it runs an older release"));
         }
-        let (link, history) = Link::connect(m, writer)?;
+        let (link, history) = WriterLink::connect(m, writer)?;
         let attach = || m.follower.attach(history.clone(), Some(link.board.clone()));
         // A stuck member keeps the connection without using the shared log tail, so that the writer knows about it.
         if m.stuck().is_none() {
@@ -401,19 +405,19 @@ impl Supervisor {
             link.end();
             return Err(e);
         }
-        self.opener_max = OPENER_MAX;
+        self.opener_timeout = OPENER_TIMEOUT;
         self.refresh = Retry::at(Duration::ZERO);
-        self.knows_doors = true;
+        self.has_seen_control_socket = true;
         self.silence.heard();
-        settle(m, Role::Linked(link));
+        settle(m, MemberRole::Linked(link));
         Ok(())
     }
 
     /// Reads the superblocks if the follower fails, or may have missed the end of an epoch.
     fn refresh_if_needed(&mut self, m: &Membership) -> Duration {
         let is_needed = match m.role() {
-            Role::Writer(_) => return NEVER,
-            Role::Linked(_) => false,
+            MemberRole::Writer(_) => return NEVER,
+            MemberRole::Linked(_) => false,
             _ if m.is_unread_after_kill() => true,
             _ => self.refreshed != Some(self.found) || self.found.1 > Some(m.follower.history().last().epoch),
         };
@@ -452,7 +456,7 @@ impl Supervisor {
         m.refresh()?;
         match (m.role(), m.follower.board_vdl()) {
             (_, Some(vdl)) => m.follower.reach(vdl, NEVER),
-            (Role::Files(epoch, _), _) if epoch == m.follower.history().last().epoch => m.follower.read_files(),
+            (MemberRole::Files(epoch, _), _) if epoch == m.follower.history().last().epoch => m.follower.read_files(),
             _ => Ok(()),
         }
     }
@@ -464,7 +468,7 @@ impl Supervisor {
         overrules: u64,
         claim_by: Option<SystemTime>,
     ) -> Result<Arc<OpenVolume>, OpenError> {
-        if let Role::Writer(ended) = m.role() {
+        if let MemberRole::Writer(ended) = m.role() {
             ended.retire();
         }
         seeded_bug!(LockAwaited: overrules = 0);
@@ -494,12 +498,12 @@ impl Supervisor {
         }
         m.end_failure();
         self.unreached = None;
-        self.knows_doors = true;
+        self.has_seen_control_socket = true;
         let alarm = m.alarm.clone();
         volume.writer.members.on_end(move || alarm.ring());
         self.silence.replaced(m.now());
         self.attempt = None;
-        settle(m, Role::Writer(volume.clone()));
+        settle(m, MemberRole::Writer(volume.clone()));
         Ok(volume)
     }
 }
@@ -511,7 +515,7 @@ pub(super) fn is_on_all_slots(lsn: Lsn, vdl: Lsn) -> bool {
 }
 
 /// Sets a role in which the member has a shared log tail or needs none, and clears its last error.
-fn settle(m: &Membership, role: Role) {
+fn settle(m: &Membership, role: MemberRole) {
     let mut status = m.status.lock();
     status.expects_board = true;
     status.error = None;

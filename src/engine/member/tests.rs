@@ -9,7 +9,7 @@ use crate::health::members::Via;
 use crate::os::shared_memory::{SharedMemory, wake_all};
 use crate::{Cold, ColdError, PageId, Volume, WriteError};
 
-const MOST: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 struct Leaves(Arc<Membership>);
 
@@ -21,7 +21,7 @@ impl Drop for Leaves {
 
 /// A hand-over may take half of `stall_max`.
 fn options() -> Options {
-    Options::default().stall_max(2 * MOST)
+    Options::default().stall_max(2 * TIMEOUT)
 }
 
 /// An heir with a board. As the writer it admits members, and answers no requests.
@@ -32,9 +32,9 @@ fn linked(at: Placement) -> Leaves {
         volume
     };
     let heir = Leaves(
-        Membership::join(at, &options().heir(0).silent_after(MOST), Opener { publish, ..Opener::PLAIN }).unwrap(),
+        Membership::join(at, &options().heir(0).silent_after(TIMEOUT), Opener { publish, ..Opener::PLAIN }).unwrap(),
     );
-    heir.0.wait(MOST, || Ok((heir.0.health().via == Via::Board).then_some(()))).unwrap();
+    heir.0.wait(TIMEOUT, || Ok((heir.0.health().via == Via::Board).then_some(()))).unwrap();
     heir
 }
 
@@ -58,7 +58,7 @@ fn a_panic_in_a_thread_of_a_member_ends_its_reads_and_is_a_condition() {
             heir.or_give_up(|| panic!("a seeded panic"));
             let names: Vec<_> = heir.health().conditions.into_iter().map(|condition| condition.name).collect();
             assert_eq!(names, ["thread_panicked", "member_stuck"]);
-            assert!(heir.wait_until(Lsn::MAX, MOST).is_err_and(|e| e.to_string().contains("a seeded panic")));
+            assert!(heir.wait_until(Lsn::MAX, TIMEOUT).is_err_and(|e| e.to_string().contains("a seeded panic")));
         });
     }
 }
@@ -66,20 +66,20 @@ fn a_panic_in_a_thread_of_a_member_ends_its_reads_and_is_a_condition() {
 #[test]
 fn a_fresh_view_waits_for_a_board_that_is_behind_its_member() {
     let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-    let volume = OpenVolume::create(&dir.path().into(), &options().idle_after(MOST)).unwrap();
+    let volume = OpenVolume::create(&dir.path().into(), &options().idle_after(TIMEOUT)).unwrap();
     let writer = &volume.writer.clone();
     let volume = Volume::from(volume);
     let member = Volume::join(dir.path(), &options()).unwrap();
-    let before = member.view_fresh(MOST).unwrap().lsn();
+    let before = member.view_fresh(TIMEOUT).unwrap().lsn();
     append(&volume).unwrap().wait().unwrap();
-    let seen = member.view_fresh(MOST).unwrap().lsn();
+    let seen = member.view_fresh(TIMEOUT).unwrap().lsn();
     let board = writer.replication.board(|| unreachable!("the member has a board"));
     let engine = writer.replicator();
     board.set_vdl(before);
     assert!(matches!(member.view_fresh(Duration::from_millis(50)), Err(FollowError::Late { .. })));
     drop(engine);
     append(&volume).unwrap().wait().unwrap();
-    assert!(member.view_fresh(MOST).unwrap().lsn() > seen);
+    assert!(member.view_fresh(TIMEOUT).unwrap().lsn() > seen);
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn a_fresh_view_after_a_kill_has_what_only_the_slots_have() {
     let writer = &volume.writer.clone();
     let volume = Volume::from(volume);
     let member = Volume::join(dir.path(), &options()).unwrap();
-    member.view_fresh(MOST).unwrap();
+    member.view_fresh(TIMEOUT).unwrap();
     let board = writer.replication.board(|| unreachable!("the member has a board"));
     // The member sees a writer that dies between the writes of a commit and its place on the board.
     writer.replicator().post_to(Arc::new(Board::over(SharedMemory::create(BOARD_BYTES).unwrap().0)));
@@ -97,18 +97,18 @@ fn a_fresh_view_after_a_kill_has_what_only_the_slots_have() {
     commit.wait().unwrap();
     board.liveness_futex().fetch_or(libc::FUTEX_OWNER_DIED.into(), Ordering::SeqCst);
     wake_all(board.liveness_futex());
-    assert!(board.vdl() < commit.lsn() && member.view_fresh(MOST).unwrap().lsn() >= commit.lsn());
+    assert!(board.vdl() < commit.lsn() && member.view_fresh(TIMEOUT).unwrap().lsn() >= commit.lsn());
 }
 
 #[test]
 fn a_commit_during_a_hand_over_is_acknowledged_or_not_logged() {
     with_heir(|volume, heir| {
         let (own, begun) = (volume.clone(), Instant::now());
-        let turns = (0..).take_while(move |_| begun.elapsed() < MOST);
+        let turns = (0..).take_while(move |_| begun.elapsed() < TIMEOUT);
         let client =
             std::thread::spawn(move || turns.into_iter().find_map(|_| append(&own).and_then(|c| c.wait()).err()));
-        heir.wait_until(volume.view().lsn() + 20_000, MOST).unwrap();
-        volume.hand_over(MOST).unwrap();
+        heir.wait_until(volume.view().lsn() + 20_000, TIMEOUT).unwrap();
+        volume.hand_over(TIMEOUT).unwrap();
         assert!(matches!(client.join().unwrap(), Some(WriteError::Moved)));
     });
 }
@@ -126,7 +126,7 @@ fn an_heir_that_has_missed_a_writer_opens_with_the_long_timeout_and_beside_its_l
 }
 
 /// Plays the heir of a hand-over: answers pings until it is told to take the volume. False if `is_over` comes first.
-fn is_told_to_take(link: &Link, is_over: impl Fn() -> bool) -> bool {
+fn is_told_to_take(link: &WriterLink, is_over: impl Fn() -> bool) -> bool {
     while !is_over() {
         match receive(&link.socket, true).ok().and_then(|message| MemberMessage::decode(&message.1)) {
             Some(MemberMessage::Ping) => send_message(&link.socket, &MemberMessage::Pong),
@@ -145,7 +145,9 @@ fn the_gate_is_closed_when_the_heir_is_told_to_claim() {
         drop(first.clone().close());
         let next = linked(heir.at.clone());
         let is_over = AtomicBool::new(false);
-        let (_hangs, Role::Linked(link)) = (next.0.supervisor.lock(), next.0.role()) else { panic!("it has no link") };
+        let (_hangs, MemberRole::Linked(link)) = (next.0.supervisor.lock(), next.0.role()) else {
+            panic!("it has no link")
+        };
         let was_closed = std::thread::scope(|scope| {
             let played = scope.spawn(|| {
                 let is_told = is_told_to_take(&link, || is_over.load(Ordering::SeqCst));
@@ -153,7 +155,7 @@ fn the_gate_is_closed_when_the_heir_is_told_to_claim() {
                 send_message(&link.socket, &MemberMessage::Failed("it is a test".into()));
                 is_closed
             });
-            drop(writer.hand_over(None, MOST));
+            drop(writer.hand_over(None, TIMEOUT));
             is_over.store(true, Ordering::SeqCst);
             played.join().unwrap()
         });
@@ -164,11 +166,13 @@ fn the_gate_is_closed_when_the_heir_is_told_to_claim() {
 #[test]
 fn the_gate_opens_again_if_a_ready_heir_makes_no_claim() {
     with_heir(|volume, heir| {
-        let (_hangs, Role::Linked(link)) = (heir.supervisor.lock(), heir.role()) else { panic!("it has no link") };
+        let (_hangs, MemberRole::Linked(link)) = (heir.supervisor.lock(), heir.role()) else {
+            panic!("it has no link")
+        };
         // On a busy machine the time may be over before the gate is closed.
-        let closes_gate = |most| {
+        let closes_gate = |timeout| {
             let own = volume.clone();
-            let handing = std::thread::spawn(move || own.hand_over(most));
+            let handing = std::thread::spawn(move || own.hand_over(timeout));
             let is_told = is_told_to_take(&link, || handing.is_finished());
             append(volume).unwrap().wait().unwrap();
             assert!(matches!(handing.join().unwrap(), Err(crate::HandOverError::Late)));
@@ -186,7 +190,7 @@ fn fragments_are_refused_beside_a_member_that_cannot_read_them() {
         commit.wait().unwrap();
         let seen = commit.lsn();
         // This is all that release 0.2.0 says.
-        let older = control_socket::connect(&volume.health().azs[0].path, commit.id().epoch, MOST).unwrap();
+        let older = control_socket::connect(&volume.health().azs[0].path, commit.id().epoch, TIMEOUT).unwrap();
         let identity = heir.follower.reads.pages.reader.volume();
         send_message(&older, &MemberMessage::Hello { volume: identity, tier: None, address: String::new() });
         receive(&older, true).unwrap();

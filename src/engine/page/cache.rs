@@ -93,7 +93,7 @@ type PageCache = Cache<Lsn, CachedPage, ByLength, foldhash::fast::FixedState>;
 const DELTA: usize = 1024;
 
 /// The maximum size of an image record apart from its payload and padding.
-const BESIDE_PAYLOAD: u64 = 128;
+const IMAGE_OVERHEAD: u64 = 128;
 
 /// The maximum size of a cumulative delta, which replaces all deltas above an image.
 pub(crate) const fn merged_max(page_size: usize) -> usize {
@@ -115,14 +115,14 @@ const FOLDS_AFTER_READ: u8 = 3;
 const CACHE_STEPS: u64 = 64;
 
 /// The bytes of the smallest cache, for pages of this size.
-const fn least_cache(page: u64) -> u64 {
+const fn cache_bytes_min(page: u64) -> u64 {
     64 * (page + 64)
 }
 
 impl Pages {
     pub fn new(reader: LogReader, log_buffer: Option<Arc<LogBuffer>>, cache_bytes: u64, map: PageIndex) -> Pages {
         let page = u64::from(reader.page_size());
-        let cache_bytes = cache_bytes.max(least_cache(page));
+        let cache_bytes = cache_bytes.max(cache_bytes_min(page));
         let options = OptionsBuilder::new()
             .shards(if cache_bytes >= 64 << 20 { 8 } else { 1 })
             .estimated_items_capacity((cache_bytes / page) as usize)
@@ -145,7 +145,7 @@ impl Pages {
             cache,
             summaries: Summaries::default(),
             cache_max: AtomicU64::new(cache_bytes),
-            image_len: AtomicU64::new(page + BESIDE_PAYLOAD),
+            image_len: AtomicU64::new(page + IMAGE_OVERHEAD),
             superseded: SupersededVersions::default(),
             map: ArcSwap::from_pointee(map),
         }
@@ -178,7 +178,7 @@ impl Pages {
 
     /// Changes the cache's memory limit, and evicts what exceeds it.
     pub fn resize_cache(&self, bytes: u64) {
-        self.cache_max.store(bytes.max(least_cache(self.reader.page_size().into())), Ordering::Relaxed);
+        self.cache_max.store(bytes.max(cache_bytes_min(self.reader.page_size().into())), Ordering::Relaxed);
         self.share_memory();
     }
 
@@ -192,10 +192,10 @@ impl Pages {
     /// rest.
     fn share_memory(&self) {
         let all = self.cache_max();
-        let pages_least = (all / 4).max(least_cache(self.reader.page_size().into()) / 2);
-        self.summaries.shrink_to(all - pages_least);
+        let pages_bytes_min = (all / 4).max(cache_bytes_min(self.reader.page_size().into()) / 2);
+        self.summaries.shrink_to(all - pages_bytes_min);
         let for_pages =
-            all.saturating_sub(self.summaries.memory().next_multiple_of(all / CACHE_STEPS)).max(pages_least);
+            all.saturating_sub(self.summaries.memory().next_multiple_of(all / CACHE_STEPS)).max(pages_bytes_min);
         if for_pages != self.cache.capacity() {
             self.cache.set_capacity(for_pages);
         }
@@ -217,7 +217,7 @@ impl Pages {
     pub fn keep_digest(&self, page: PageId, head: PageHead, is_cold: bool) -> Result<Bytes, ReadError> {
         let cached = match self.cached(head.lsn) {
             Some(cached) => cached,
-            None => self.put_together(page, head, &mut Vec::new())?,
+            None => self.rebuild_and_cache(page, head, &mut Vec::new())?,
         };
         let bytes = cached.contents.clone().into_bytes();
         let (digest, folds_left) = match self.summaries.get(head.lsn).map(|known| known.contents) {
@@ -276,9 +276,9 @@ impl Pages {
         head
     }
 
-    /// Drops up to `most` cached versions whose successors are durable, except those that are `needed` by a view.
-    pub fn drop_stale(&self, vdl: Lsn, most: usize, needed: impl Fn(&SupersededVersion) -> bool) {
-        for replaced in self.superseded.take(vdl, most).iter().filter(|r| !needed(r)) {
+    /// Drops up to `limit` cached versions whose successors are durable, except those that are `needed` by a view.
+    pub fn drop_stale(&self, vdl: Lsn, limit: usize, needed: impl Fn(&SupersededVersion) -> bool) {
+        for replaced in self.superseded.take(vdl, limit).iter().filter(|r| !needed(r)) {
             self.cache.remove(&replaced.old);
         }
     }
@@ -402,8 +402,8 @@ impl Pages {
     /// second read costs more than a longer one.
     fn note_image(&self, len: u64) {
         let guess = self.probable_len(0) as u64;
-        let most = u64::from(self.reader.page_size()) + BESIDE_PAYLOAD;
-        self.image_len.store((len + len / 8).max(guess - guess / 512).min(most), Ordering::Relaxed);
+        let len_max = u64::from(self.reader.page_size()) + IMAGE_OVERHEAD;
+        self.image_len.store((len + len / 8).max(guess - guess / 512).min(len_max), Ordering::Relaxed);
     }
 
     /// The records below a delta that must be read from the slots: down to the image or to a version that is cached.
@@ -427,12 +427,12 @@ impl Pages {
     /// Caches pages with two rounds of reads: their newest records, and then the rest of their chains.
     pub fn prefetch(&self, heads: impl Iterator<Item = (PageId, PageHead)>) {
         let cold: Vec<_> = heads.filter(|(_, h)| !self.is_cached(h.lsn) && !self.is_in_buffer(h.lsn)).collect();
-        let read = |wanted: Vec<_>| wanted.chunks(PREFETCH_MAX).flat_map(|some| self.reader.records(some)).collect();
+        let read = |wanted: Vec<_>| wanted.chunks(PREFETCH_MAX).flat_map(|batch| self.reader.records(batch)).collect();
         let mut ahead: Vec<_> = read(cold.iter().map(|(_, h)| (h.lsn, self.probable_len(h.depth.into()))).collect());
         ahead.extend(read(ahead.iter().flat_map(|(_, record)| self.below(&record.fields)).collect()));
         for (page, head) in cold {
             // Ignore errors: the caller's own read of the page will report them.
-            drop(self.put_together(page, head, &mut ahead));
+            drop(self.rebuild_and_cache(page, head, &mut ahead));
         }
     }
 
@@ -450,7 +450,7 @@ impl Pages {
                 self.keep(head.lsn, applied.clone());
                 applied
             }
-            None => self.put_together(page, head, &mut Vec::new())?,
+            None => self.rebuild_and_cache(page, head, &mut Vec::new())?,
         };
         Ok((cached.contents.into_bytes(), if cached.original_lsn.is_none() { head.lsn } else { cached.original_lsn }))
     }
@@ -474,22 +474,22 @@ impl Pages {
         self.read_uncached(page, head, chain)
     }
 
-    /// Reads the page version at `head` without caching it. The records in `at_hand` are not read again.
+    /// Reads the page version at `head` without caching it. The records in `already_read` are not read again.
     pub fn read_uncached(
         &self,
         page: PageId,
         head: PageHead,
-        mut at_hand: Vec<(Lsn, OwnedRecord)>,
+        mut already_read: Vec<(Lsn, OwnedRecord)>,
     ) -> Result<Bytes, ReadError> {
         let version = match self.cached(head.lsn) {
             Some(cached) => cached,
-            None => self.apply_chain(page, head, &mut at_hand)?,
+            None => self.apply_chain(page, head, &mut already_read)?,
         };
         Ok(version.contents.into_bytes())
     }
 
     /// Rebuilds a page from its chain, and caches it.
-    fn put_together(
+    fn rebuild_and_cache(
         &self,
         page: PageId,
         head: PageHead,
@@ -518,7 +518,7 @@ impl Pages {
         let mut original_lsn = Lsn::NONE;
         let mut at = head.lsn;
         let mut depth = head.depth;
-        let mut made = loop {
+        let mut version = loop {
             if at != head.lsn
                 && let Some(cached) = self.cached(at)
             {
@@ -559,7 +559,7 @@ impl Pages {
             at = fields.prev;
             depth = fields.depth.saturating_sub(1);
         };
-        let mut bytes = made.contents.into_bytes();
+        let mut bytes = version.contents.into_bytes();
         if bytes.len() != page_size {
             return Err(corrupt(at, "its image does not match the page size"));
         }
@@ -567,14 +567,14 @@ impl Pages {
             let mut page = BytesMut::from(bytes);
             for (lsn, delta) in deltas.iter().rev() {
                 delta.apply(&mut page);
-                made.changed.add(delta, page_size);
-                made.steps = made.steps.above(made.depth.into(), *lsn - at);
-                made.depth = made.depth.saturating_add(1);
+                version.changed.add(delta, page_size);
+                version.steps = version.steps.above(version.depth.into(), *lsn - at);
+                version.depth = version.depth.saturating_add(1);
                 at = *lsn;
             }
             bytes = page.freeze();
         }
-        Ok(CachedPage { contents: bytes.into(), original_lsn, ..made })
+        Ok(CachedPage { contents: bytes.into(), original_lsn, ..version })
     }
 }
 
@@ -610,9 +610,9 @@ mod tests {
         fn list(&self) -> io::Result<Vec<FileName>> {
             Ok(Vec::new())
         }
-        fn read(&self, _: FileName, offset: u64, most: usize) -> io::Result<Vec<u8>> {
+        fn read(&self, _: FileName, offset: u64, len_max: usize) -> io::Result<Vec<u8>> {
             self.reads.lock().push(vec![offset]);
-            Ok(self.bytes[offset as usize..][..most].to_vec())
+            Ok(self.bytes[offset as usize..][..len_max].to_vec())
         }
         fn read_parts(&self, parts: &[FilePart], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
             self.reads.lock().push(parts.iter().map(|part| part.offset).collect());

@@ -160,14 +160,14 @@ mod tests {
         fn late_and_merged_patches_give_the_same_page(all in prop::collection::vec((0..4096usize, 0..300usize, any::<u8>()), 0..40)) {
             let mut image = vec![7; 4096];
             let (mut want, mut contents) = (image.clone(), PageContents::from(Bytes::from(image.clone())));
-            let (mut changed, mut most) = (ChangedParts::default(), 0);
+            let (mut changed, mut bytes_max) = (ChangedParts::default(), 0);
             for (at, len, byte) in all {
                 let patch = Patch::one(at as u32, &vec![byte; len.min(4096 - at)]);
                 patch.apply(&mut want);
                 changed.add(&patch, 4096);
                 contents = contents.patched(patch);
-                most += len + 16;
-                prop_assert!(contents.memory() <= 5120 && changed.bytes(4096) <= most);
+                bytes_max += len + 16;
+                prop_assert!(contents.memory() <= 5120 && changed.bytes(4096) <= bytes_max);
             }
             changed.patch(&want).unwrap().apply(&mut image);
             prop_assert!(contents.into_bytes() == want && image == want);

@@ -50,8 +50,8 @@ impl EntryCache {
         let entry = slot.entry.load(Ordering::Relaxed);
         // The two values belong together if no thread has begun to write since the first load of `sequence`.
         fence(Ordering::Acquire);
-        let whole = sequence.is_multiple_of(2) && slot.sequence.load(Ordering::Relaxed) == sequence;
-        (whole && cached_page == page.0).then_some(entry)
+        let is_consistent = sequence.is_multiple_of(2) && slot.sequence.load(Ordering::Relaxed) == sequence;
+        (is_consistent && cached_page == page.0).then_some(entry)
     }
 
     /// Caches a page's entry in place of another page's. Does nothing while another thread is writing there.

@@ -72,9 +72,9 @@ impl ForkBase {
     /// The inherited pages that the fork has freed in only one of two states. It compares only the page `marks`, which
     /// has a "freed" byte for each page of one range of ids.
     pub fn differing(&self, marks: PageId, one: &ReadPoint, other: &ReadPoint) -> Result<Vec<PageId>, ReadError> {
-        let both = [found(one.read(marks))?, found(other.read(marks))?];
+        let pages = [found(one.read(marks))?, found(other.read(marks))?];
         let differs = |at: &u64| {
-            let [one, other] = both.each_ref().map(|page| page.as_ref().map_or(0, |page| page[*at as usize]));
+            let [one, other] = pages.each_ref().map(|page| page.as_ref().map_or(0, |page| page[*at as usize]));
             one != other
         };
         let first = (marks.0 - self.end) * self.page_size;

@@ -234,8 +234,8 @@ impl LogReader {
             }
         }
         if faults.iter().all(|(_, fault)| matches!(fault, SlotFault::NoCopy)) {
-            let lack = self.fallback.as_ref().and_then(|fallback| fallback.lack());
-            faults.extend(lack.map(|e| (Slot(0), SlotFault::Bucket(e))));
+            let problem = self.fallback.as_ref().and_then(|fallback| fallback.lack());
+            faults.extend(problem.map(|e| (Slot(0), SlotFault::Bucket(e))));
         }
         sort_few_by_key(&mut faults, |(slot, _)| *slot);
         Err(faults)

@@ -9,19 +9,19 @@ use std::time::Duration;
 /// The maximum number of read batches that are queued for the prefetch thread.
 const WAITING_MAX: usize = 64;
 /// The thread ends after this time without a batch.
-const IDLE_MAX: Duration = Duration::from_millis(100);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
 
 type ReadBatch = Box<dyn FnOnce() + Send>;
 
 /// The queue of the prefetch thread.
 #[derive(Default)]
 pub struct ReadAhead {
-    queue: Mutex<Queue>,
+    queue: Mutex<PrefetchQueue>,
     added: Condvar,
 }
 
 #[derive(Default)]
-struct Queue {
+struct PrefetchQueue {
     batches: VecDeque<ReadBatch>,
     has_thread: bool,
 }
@@ -34,12 +34,12 @@ impl ReadAhead {
             let own = self.clone();
             queue.has_thread = start_thread("quorate-prefetch", 512 << 10, Duration::ZERO, move || own.run()).is_ok();
         }
-        let has_room = queue.has_thread && queue.batches.len() < WAITING_MAX;
-        if has_room {
+        let is_accepted = queue.has_thread && queue.batches.len() < WAITING_MAX;
+        if is_accepted {
             queue.batches.push_back(Box::new(batch));
             self.added.notify_one();
         }
-        has_room
+        is_accepted
     }
 
     fn run(&self) {
@@ -50,7 +50,7 @@ impl ReadAhead {
 
     fn next(&self) -> Option<ReadBatch> {
         let mut queue = self.queue.lock();
-        self.added.wait_while_for(&mut queue, |queue| queue.batches.is_empty(), IDLE_MAX);
+        self.added.wait_while_for(&mut queue, |queue| queue.batches.is_empty(), IDLE_TIMEOUT);
         queue.has_thread = !queue.batches.is_empty();
         queue.batches.pop_front()
     }
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn a_caller_does_not_wait_for_a_batch_that_hangs_and_a_new_thread_follows_an_idle_one() {
-        let (ahead, patience) = (Arc::new(ReadAhead::default()), Duration::from_secs(120));
+        let (ahead, descriptor_timeout) = (Arc::new(ReadAhead::default()), Duration::from_secs(120));
         let ((release, released), (tell, told)) = (channel::<()>(), channel());
         let add = |n: usize| {
             let tell = tell.clone();
@@ -71,11 +71,11 @@ mod tests {
         };
         let begins = tell.clone();
         assert!(ahead.add(move || begins.send(0).map(|()| _ = released.recv()).unwrap()));
-        assert_eq!(told.recv_timeout(patience), Ok(0));
+        assert_eq!(told.recv_timeout(descriptor_timeout), Ok(0));
         assert_eq!((1..100).filter(|n| add(*n)).count(), WAITING_MAX);
         drop(release);
-        (1..=WAITING_MAX).for_each(|n| assert_eq!(told.recv_timeout(patience), Ok(n)));
+        (1..=WAITING_MAX).for_each(|n| assert_eq!(told.recv_timeout(descriptor_timeout), Ok(n)));
         crate::waits::until(|| !ahead.queue.lock().has_thread);
-        assert!(add(7) && told.recv_timeout(patience) == Ok(7));
+        assert!(add(7) && told.recv_timeout(descriptor_timeout) == Ok(7));
     }
 }

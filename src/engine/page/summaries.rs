@@ -29,30 +29,30 @@ pub enum PageSummary {
     Start(Bytes),
 }
 
-type Entry = CachedPage<PageSummary>;
+type SummaryEntry = CachedPage<PageSummary>;
 
 /// The most recently created page summaries.
 #[derive(Default)]
 pub struct Summaries {
-    entries: Mutex<Entries>,
+    entries: Mutex<SummaryIndex>,
     /// The bytes that all summaries use. Changed only under the lock of `entries`.
     memory: AtomicU64,
     key: OnceLock<Option<DigestKey>>,
 }
 
 #[derive(Default)]
-struct Entries {
+struct SummaryIndex {
     /// The summaries by address, each with its key in `by_age`.
-    by_lsn: HashMap<Lsn, (u64, Box<Entry>), foldhash::fast::FixedState>,
+    by_lsn: HashMap<Lsn, (u64, Box<SummaryEntry>), foldhash::fast::FixedState>,
     by_age: BTreeMap<u64, Lsn>,
 }
 
-fn memory_of(entry: &Entry) -> u64 {
+fn memory_of(entry: &SummaryEntry) -> u64 {
     let contents = match &entry.contents {
         PageSummary::Digest { digest, .. } => digest.memory(),
         PageSummary::Start(bytes) => bytes.len(),
     };
-    (contents + size_of::<Entry>() + ENTRY_OVERHEAD) as u64
+    (contents + size_of::<SummaryEntry>() + ENTRY_OVERHEAD) as u64
 }
 
 impl Summaries {
@@ -65,14 +65,14 @@ impl Summaries {
         self.memory.load(Ordering::Relaxed)
     }
 
-    pub fn get(&self, lsn: Lsn) -> Option<Entry> {
+    pub fn get(&self, lsn: Lsn) -> Option<SummaryEntry> {
         if self.memory() == 0 {
             return None;
         }
-        self.entries.lock().by_lsn.get(&lsn).map(|(_, entry)| Entry::clone(entry))
+        self.entries.lock().by_lsn.get(&lsn).map(|(_, entry)| SummaryEntry::clone(entry))
     }
 
-    pub fn insert(&self, lsn: Lsn, entry: Entry) {
+    pub fn insert(&self, lsn: Lsn, entry: SummaryEntry) {
         let mut entries = self.entries.lock();
         self.take(&mut entries, lsn);
         let age = entries.by_age.last_key_value().map_or(0, |(last, _)| last + 1);
@@ -86,7 +86,7 @@ impl Summaries {
     }
 
     /// Moves a summary to the new address of a relocated version. The summary keeps its age.
-    pub fn relocate(&self, from: Lsn, to: Lsn, change: impl FnOnce(Entry) -> Entry) {
+    pub fn relocate(&self, from: Lsn, to: Lsn, change: impl FnOnce(SummaryEntry) -> SummaryEntry) {
         let mut entries = self.entries.lock();
         if let Some((age, entry)) = self.take(&mut entries, from) {
             self.take(&mut entries, to);
@@ -104,13 +104,13 @@ impl Summaries {
         }
     }
 
-    fn add(&self, entries: &mut Entries, lsn: Lsn, age: u64, entry: Entry) {
+    fn add(&self, entries: &mut SummaryIndex, lsn: Lsn, age: u64, entry: SummaryEntry) {
         self.memory.fetch_add(memory_of(&entry), Ordering::Relaxed);
         entries.by_age.insert(age, lsn);
         entries.by_lsn.insert(lsn, (age, Box::new(entry)));
     }
 
-    fn take(&self, entries: &mut Entries, lsn: Lsn) -> Option<(u64, Entry)> {
+    fn take(&self, entries: &mut SummaryIndex, lsn: Lsn) -> Option<(u64, SummaryEntry)> {
         let (age, entry) = entries.by_lsn.remove(&lsn)?;
         entries.by_age.remove(&age);
         self.memory.fetch_sub(memory_of(&entry), Ordering::Relaxed);

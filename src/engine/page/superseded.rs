@@ -6,7 +6,7 @@ use crate::base::lsn::Lsn;
 use std::collections::VecDeque;
 
 /// The maximum number of remembered versions. The oldest are forgotten, and the cache evicts them once they go unread.
-const MOST: usize = 4096;
+const VERSIONS_MAX: usize = 4096;
 
 /// Replaced versions whose successors are not known to be durable yet, oldest first. A view that is taken now still
 /// reads them.
@@ -24,14 +24,14 @@ impl SupersededVersions {
     pub fn add(&self, replaced: impl IntoIterator<Item = SupersededVersion>) {
         let mut all = self.0.lock();
         all.extend(replaced);
-        let excess = all.len().saturating_sub(MOST);
+        let excess = all.len().saturating_sub(VERSIONS_MAX);
         all.drain(..excess);
     }
 
-    /// Removes and returns up to `most` entries whose successors lie below `vdl`.
-    pub fn take(&self, vdl: Lsn, most: usize) -> Vec<SupersededVersion> {
+    /// Removes and returns up to `limit` entries whose successors lie below `vdl`.
+    pub fn take(&self, vdl: Lsn, limit: usize) -> Vec<SupersededVersion> {
         let mut all = self.0.lock();
-        let durable = all.iter().take(most).take_while(|r| r.new < vdl).count();
+        let durable = all.iter().take(limit).take_while(|r| r.new < vdl).count();
         all.drain(..durable).collect()
     }
 }
@@ -57,7 +57,7 @@ mod tests {
     #[test]
     fn the_number_of_remembered_versions_is_bounded() {
         let superseded = SupersededVersions::default();
-        superseded.add((1..2 * MOST as u64).map(|i| replaced(8 * i)));
-        assert_eq!(superseded.take(Lsn::MAX, usize::MAX).len(), MOST);
+        superseded.add((1..2 * VERSIONS_MAX as u64).map(|i| replaced(8 * i)));
+        assert_eq!(superseded.take(Lsn::MAX, usize::MAX).len(), VERSIONS_MAX);
     }
 }

@@ -23,9 +23,9 @@ use std::time::Duration;
 
 /// An unchanging state of the whole volume, pinned until it is dropped or revoked.
 #[derive(Clone)]
-pub(crate) struct ReadPoint(Arc<Pinned>);
+pub(crate) struct ReadPoint(Arc<ViewState>);
 
-pub(crate) struct Pinned {
+pub(crate) struct ViewState {
     reads: Arc<Reads>,
     lsn: Lsn,
     /// When the view was taken, by the volume's clock.
@@ -148,7 +148,7 @@ impl Reads {
     /// retains no log itself, and is never revoked.
     pub fn kept_state(self: &Arc<Self>, map: PageIndex, lsn: Lsn) -> ReadPoint {
         let map = Mutex::new(Some(Arc::new(map)));
-        ReadPoint(Arc::new(Pinned { reads: self.clone(), lsn, since: Duration::ZERO, map, is_listed: false }))
+        ReadPoint(Arc::new(ViewState { reads: self.clone(), lsn, since: Duration::ZERO, map, is_listed: false }))
     }
 
     /// Pins the state below `lsn`. `since` is the time now by the volume's clock.
@@ -159,7 +159,8 @@ impl Reads {
     /// Opens a view that reads the records below `lsn` through the page index `map`.
     pub fn view_of(self: &Arc<Self>, map: Arc<PageIndex>, lsn: Lsn, since: Duration) -> ReadPoint {
         let is_here = self.is_here();
-        let pinned = Arc::new(Pinned { reads: self.clone(), lsn, since, map: Mutex::new(Some(map)), is_listed: true });
+        let pinned =
+            Arc::new(ViewState { reads: self.clone(), lsn, since, map: Mutex::new(Some(map)), is_listed: true });
         if is_here {
             self.views.lock().add(&pinned);
         }
@@ -168,7 +169,7 @@ impl Reads {
 
     /// A view whose reads fail, because the member is stuck.
     pub fn refusing_view(self: &Arc<Self>, stuck: Stuck) -> ReadPoint {
-        let pinned = Pinned {
+        let pinned = ViewState {
             reads: self.clone(),
             lsn: stuck.seen,
             since: Duration::ZERO,
@@ -180,12 +181,12 @@ impl Reads {
     }
 
     #[cold]
-    fn why_gone(&self, lsn: Lsn) -> ReadError {
+    fn revoked_error(&self, lsn: Lsn) -> ReadError {
         self.stuck.lock().clone().map_or(ReadError::ReadPointGone(lsn), |stuck| ReadError::Stuck(Box::new(stuck)))
     }
 
     /// Ends a view: its reads fail from now on, and what it pinned can be freed.
-    pub fn revoke(&self, pinned: &Pinned) {
+    pub fn revoke(&self, pinned: &ViewState) {
         if pinned.map.lock().take().is_some() {
             self.views.lock().remove(pinned.lsn);
         }
@@ -197,7 +198,7 @@ impl Reads {
 pub(crate) struct OpenViews {
     /// Number of views at each read point.
     at: BTreeMap<Lsn, usize>,
-    all: Vec<Weak<Pinned>>,
+    all: Vec<Weak<ViewState>>,
 }
 
 impl OpenViews {
@@ -211,7 +212,7 @@ impl OpenViews {
         old < new && self.at.range((Bound::Excluded(old), Bound::Included(new))).next().is_some()
     }
 
-    fn add(&mut self, pinned: &Arc<Pinned>) {
+    fn add(&mut self, pinned: &Arc<ViewState>) {
         *self.at.entry(pinned.lsn).or_default() += 1;
         self.all.retain(|w| w.strong_count() > 0);
         self.all.push(Arc::downgrade(pinned));
@@ -231,15 +232,15 @@ impl OpenViews {
     }
 
     /// The views that are not revoked, oldest first.
-    pub fn oldest(&self) -> Vec<Arc<Pinned>> {
-        let mut all: Vec<Arc<Pinned>> =
+    pub fn oldest(&self) -> Vec<Arc<ViewState>> {
+        let mut all: Vec<Arc<ViewState>> =
             self.all.iter().filter_map(Weak::upgrade).filter(|p| p.map.lock().is_some()).collect();
         all.sort_by_key(|p| p.lsn);
         all
     }
 }
 
-impl Pinned {
+impl ViewState {
     /// The page index through which the view reads; `None` once the view is revoked.
     pub fn map(&self) -> Option<Arc<PageIndex>> {
         self.map.lock().clone()
@@ -305,8 +306,8 @@ impl ReadPoint {
 
     /// See [`View::prefetch`](crate::View::prefetch).
     pub fn prefetch(&self, pages: &[PageId]) {
-        for some in pages.chunks(PREFETCH_MAX) {
-            self.0.reads.pages.prefetch(some.iter().filter_map(|page| Some((*page, self.head(*page)?))));
+        for batch in pages.chunks(PREFETCH_MAX) {
+            self.0.reads.pages.prefetch(batch.iter().filter_map(|page| Some((*page, self.head(*page)?))));
         }
         self.prefetch_inherited(pages);
     }
@@ -383,9 +384,10 @@ impl ReadPoint {
         let numbers = changed.keys().map(|page| page.0 / page_table::FANOUT).chain(pending.leaves(0, u64::MAX));
         let numbers: Vec<u64> = numbers.collect::<BTreeSet<_>>().into_iter().collect();
         let mut count = map.pages;
-        for some in numbers.chunks(PREFETCH_MAX) {
+        for batch in numbers.chunks(PREFETCH_MAX) {
             let first = |number: &u64| PageId(number * page_table::FANOUT);
-            for (number, leaf) in some.iter().zip(pages.leaves(&map.root, &some.iter().map(first).collect::<Vec<_>>())?)
+            for (number, leaf) in
+                batch.iter().zip(pages.leaves(&map.root, &batch.iter().map(first).collect::<Vec<_>>())?)
             {
                 let newest =
                     changed.range(first(number)..).take_while(|(page, _)| page.0 / page_table::FANOUT == *number);
@@ -473,18 +475,18 @@ impl ReadPoint {
     pub fn check(&self) -> Result<(), ReadError> {
         self.0.reads.check_open()?;
         self.0.reads.pages.reader.key_store.check_key()?;
-        self.check_not_revoked().map_err(|_| self.0.reads.why_gone(self.0.lsn))
+        self.check_not_revoked().map_err(|_| self.0.reads.revoked_error(self.0.lsn))
     }
 
     /// The index that the view reads, or the reason why it cannot be read.
     pub fn map(&self) -> Result<Arc<PageIndex>, ReadError> {
         self.0.reads.check_open()?;
         self.0.reads.pages.reader.key_store.check_key()?;
-        self.0.map().ok_or_else(|| self.0.reads.why_gone(self.0.lsn))
+        self.0.map().ok_or_else(|| self.0.reads.revoked_error(self.0.lsn))
     }
 }
 
-impl Drop for Pinned {
+impl Drop for ViewState {
     fn drop(&mut self) {
         if self.is_listed && self.reads.is_here() && self.map.lock().take().is_some() {
             self.reads.views.lock().remove(self.lsn);

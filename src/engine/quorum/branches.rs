@@ -131,10 +131,10 @@ pub fn choose_history(
         decisions.iter().map(|(number, h)| branch(*number, h, slot_evidence)).collect();
     sort_few_by_key(&mut branches, |b| std::cmp::Reverse(b.number));
     branches.dedup_by_key(|b| b.number);
-    let whole = branches.iter().find(|b| b.apart == SlotSet::NONE).cloned();
-    seeded_bug!(HighestGoesOn: whole = branches.first().map(|b| PossibleHistory { apart: SlotSet::NONE, ..b.clone() }));
-    if let Some(whole) = whole {
-        return ChosenHistory { all: vec![whole.clone()], chosen: Some(whole) };
+    let undisputed = branches.iter().find(|b| b.apart == SlotSet::NONE).cloned();
+    seeded_bug!(HighestGoesOn: undisputed = branches.first().map(|b| PossibleHistory { apart: SlotSet::NONE, ..b.clone() }));
+    if let Some(undisputed) = undisputed {
+        return ChosenHistory { all: vec![undisputed.clone()], chosen: Some(undisputed) };
     }
     // Keep a branch unless another one covers its slots and more. Of branches with the same slots, keep the highest.
     let exceeds = |a: &PossibleHistory, b: &PossibleHistory| {
@@ -144,14 +144,14 @@ pub fn choose_history(
         branches.iter().filter(|b| !branches.iter().any(|a| exceeds(a, b))).cloned().collect();
     let shared = all.iter().fold(SlotSet::ALL, |shared, b| shared.and(b.slots));
     // The number of slots that must have been lost or restored if this branch is the active one.
-    let amiss = |b: &PossibleHistory| {
+    let faults_implied = |b: &PossibleHistory| {
         let own = b.slots.minus(shared).len();
         (SLOTS - voters.len() + b.apart.len()).max(WRITE_QUORUM.saturating_sub(own))
     };
-    let with = |most: usize| all.iter().filter(|b| amiss(b) <= most).collect::<Vec<_>>();
-    let mut likely = with(SLOTS - WRITE_QUORUM);
+    let within = |faults_max: usize| all.iter().filter(|b| faults_implied(b) <= faults_max).collect::<Vec<_>>();
+    let mut likely = within(SLOTS - WRITE_QUORUM);
     if likely.is_empty() {
-        likely = with(SLOTS - READ_QUORUM);
+        likely = within(SLOTS - READ_QUORUM);
     }
     seeded_bug!(TieGoesOn: likely.truncate(1););
     let chosen = if let [one] = likely[..] { Some(one.clone()) } else { None };
@@ -265,7 +265,7 @@ mod tests {
         // Manifests that list four epochs have dropped epoch 2, or epochs 1 and 2, but never 5 or 6.
         let listed = history(&[1, 3, 5, 6]);
         let later = EpochHistory::from_entries(history(&[1, 2, 3, 4, 5, 6]).entries()[2..].to_vec()).unwrap();
-        for (epochs, most, history, is_apart) in [
+        for (epochs, limit, history, has_diverged) in [
             (&[1, 2][..], 4, &listed, false),
             (&[1, 2], 5, &listed, true),
             (&[1, 4], 4, &listed, false),
@@ -273,7 +273,7 @@ mod tests {
             (&[1, 2], 4, &later, false),
             (&[1, 2], 5, &later, true),
         ] {
-            assert_eq!(own(epochs, most).is_apart_from(history), is_apart, "{epochs:?} {most} {history:?}");
+            assert_eq!(own(epochs, limit).is_apart_from(history), has_diverged, "{epochs:?} {limit} {history:?}");
         }
     }
 

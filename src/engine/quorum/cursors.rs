@@ -433,9 +433,9 @@ impl QuorumState {
         self.slots[slot.index()].gaps.add(gap);
     }
 
-    /// Removes `stretch` from the slot's gaps. Every group that begins in it must be valid and durable on the slot.
-    pub fn repaired(&mut self, slot: Slot, stretch: Gap) {
-        self.slots[slot.index()].gaps.remove(stretch);
+    /// Removes `range` from the slot's gaps. Every group that begins in it must be valid and durable on the slot.
+    pub fn repaired(&mut self, slot: Slot, range: Gap) {
+        self.slots[slot.index()].gaps.remove(range);
     }
 }
 

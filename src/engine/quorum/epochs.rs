@@ -38,17 +38,17 @@ impl EpochHistory {
         // Only the last entry can be open, because an entry after an open one would begin above the limit.
         let ordered = entries.windows(2).all(|w| w[0].epoch < w[1].epoch && w[0].end <= w[1].begin);
         let numbers = |e: &EpochEntry| e.epoch > 0 && e.epoch < limit && !e.begin.is_none() && e.begin.0 < limit;
-        let sane = entries.iter().all(|e| e.begin <= e.end && numbers(e));
+        let are_valid = entries.iter().all(|e| e.begin <= e.end && numbers(e));
         match entries.last() {
-            Some(last) if ordered && sane && last.end == Lsn::MAX => Ok(EpochHistory(entries.into())),
+            Some(last) if ordered && are_valid && last.end == Lsn::MAX => Ok(EpochHistory(entries.into())),
             _ => Err(InvalidHistory),
         }
     }
 
     /// Whether the entries are in order and do not overlap. A manifest's entries need no open one.
     pub fn are_ordered(entries: &[EpochEntry]) -> bool {
-        let apart = entries.windows(2).all(|w| w[0].epoch < w[1].epoch && w[0].end <= w[1].begin);
-        apart && entries.iter().all(|e| e.epoch > 0 && !e.begin.is_none() && e.begin <= e.end)
+        let are_disjoint = entries.windows(2).all(|w| w[0].epoch < w[1].epoch && w[0].end <= w[1].begin);
+        are_disjoint && entries.iter().all(|e| e.epoch > 0 && !e.begin.is_none() && e.begin <= e.end)
     }
 
     pub fn entries(&self) -> &[EpochEntry] {
@@ -73,12 +73,12 @@ impl EpochHistory {
     }
 
     /// Whether manifests may have dropped `epoch` from this history. They drop the oldest entries when there are more
-    /// than `most`, and always keep the newest `most / 2`.
-    pub fn may_have_forgotten(&self, epoch: u64, most: usize) -> bool {
-        if self.0.len() < most {
+    /// than `limit`, and always keep the newest `limit / 2`.
+    pub fn may_have_forgotten(&self, epoch: u64, limit: usize) -> bool {
+        if self.0.len() < limit {
             return false;
         }
-        let Some(first_kept) = self.0.len().checked_sub((most / 2).max(1)) else { return false };
+        let Some(first_kept) = self.0.len().checked_sub((limit / 2).max(1)) else { return false };
         epoch < self.0[first_kept].epoch && !self.contains_epoch(epoch)
     }
 
@@ -145,21 +145,21 @@ pub fn extent_count(kept: &[EpochEntry], to: Lsn) -> u64 {
         let end = e.end.min(to);
         if e.begin < end {
             let first = (e.begin.0 / format::EXTENT).max(next);
-            let behind = end.0.div_ceil(format::EXTENT);
-            count += behind.saturating_sub(first);
-            next = behind;
+            let after = end.0.div_ceil(format::EXTENT);
+            count += after.saturating_sub(first);
+            next = after;
         }
     }
     count
 }
 
-/// The address up to which the log may grow before it takes more than `most` extents. `kept` lists the ranges that are
+/// The address up to which the log may grow before it takes more than `extents_max` extents. `kept` lists the ranges that are
 /// not freed, and the log grows at the end of the last one.
-pub fn log_limit(kept: &[EpochEntry], most: u64) -> Lsn {
+pub fn log_limit(kept: &[EpochEntry], extents_max: u64) -> Lsn {
     let Some((open, closed)) = kept.split_last() else { return Lsn::NONE };
     // The extent in which the last range begins is counted for that range, and not for the earlier ones.
     let base = open.begin.floor(format::EXTENT);
-    let left = most.saturating_sub(extent_count(closed, base));
+    let left = extents_max.saturating_sub(extent_count(closed, base));
     Lsn(base.0.saturating_add(left.saturating_mul(format::EXTENT)).min(format::LOG_END))
 }
 
@@ -225,10 +225,10 @@ mod tests {
     #[test]
     fn a_dropped_epoch_is_older_than_the_newest_half() {
         let h = three_epochs();
-        for (epoch, most, may) in
+        for (epoch, max, may) in
             [(2, 3, true), (5, 3, true), (8, 3, false), (3, 3, false), (2, 4, false), (2, 2, true), (1, 2, false)]
         {
-            assert_eq!(h.may_have_forgotten(epoch, most), may, "{epoch} {most}");
+            assert_eq!(h.may_have_forgotten(epoch, max), may, "{epoch} {max}");
         }
     }
 
@@ -255,8 +255,8 @@ mod tests {
             assert!(EpochHistory::from_entries(bad.clone()).is_err(), "{bad:?}");
         }
         // An epoch without a record, and the highest numbers, are right.
-        let most = format::NUMBER_LIMIT - 1;
-        for good in [vec![e(1, 8, 8), e(2, 8, open)], vec![e(1, 8, most), e(most, most, open)]] {
+        let max = format::NUMBER_LIMIT - 1;
+        for good in [vec![e(1, 8, 8), e(2, 8, open)], vec![e(1, 8, max), e(max, max, open)]] {
             assert_eq!(EpochHistory::from_entries(good.clone()).unwrap().entries(), good);
         }
     }
@@ -309,7 +309,7 @@ mod tests {
         // The limit is reached, or exceeded: then not even the rest of the extent in which the open stretch begins can
         // be used.
         let kept = [e(4096, 3 * X), e(4 * X, open)];
-        assert_eq!([4, 3, 2, 0].map(|most| log_limit(&kept, most)), [5 * X, 4 * X, 4 * X, 4 * X].map(Lsn));
+        assert_eq!([4, 3, 2, 0].map(|max| log_limit(&kept, max)), [5 * X, 4 * X, 4 * X, 4 * X].map(Lsn));
         // 64 TiB in one stretch from the beginning, and the end of all addresses.
         assert_eq!(log_limit(&[e(4096, open)], format::EXTENTS_MAX), Lsn(1 << 46));
         let last = format::LOG_END - X;

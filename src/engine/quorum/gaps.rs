@@ -23,7 +23,7 @@ impl Gaps {
         self.0.is_empty()
     }
 
-    /// Adds a stretch that may be missing.
+    /// Adds a range that may be missing.
     pub fn add(&mut self, mut gap: Gap) {
         if gap.is_empty() {
             return;
@@ -44,15 +44,15 @@ impl Gaps {
         }
     }
 
-    /// Removes a stretch that is present.
+    /// Removes a range that is present.
     pub fn remove(&mut self, present: Gap) {
         if present.is_empty() {
             return;
         }
         let rest = self.0.iter().flat_map(|g| {
             let before = Gap { from: g.from, to: g.to.min(present.from) };
-            let behind = Gap { from: g.from.max(present.to), to: g.to };
-            [before, behind]
+            let after = Gap { from: g.from.max(present.to), to: g.to };
+            [before, after]
         });
         self.0 = rest.filter(|g| !g.is_empty()).collect();
         while self.0.len() > GAPS_MAX {

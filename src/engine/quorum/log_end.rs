@@ -32,7 +32,7 @@ pub type FoundGroups = BTreeMap<Lsn, GroupCopies>;
 pub struct GroupCopies {
     /// The end of the group; `Lsn::NONE` if no slot has a complete copy.
     pub end: Lsn,
-    /// Slots on which the whole group verifies, in the segment or in a tail file.
+    /// The slots on which the entire group verifies, in the segment or in a tail file.
     pub whole: SlotSet,
     /// The end of the last record in the group that ends an MTR.
     pub cpl: Option<Lsn>,

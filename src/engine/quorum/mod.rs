@@ -36,7 +36,7 @@ pub(crate) mod closed_group;
 pub(crate) mod cursors;
 /// The epoch history: which range of log addresses belongs to each epoch.
 pub(crate) mod epochs;
-/// The stretches of the log that a slot may lack.
+/// The ranges of the log that a slot may lack.
 pub(crate) mod gaps;
 /// Recovery's decision: where the log ends.
 pub(crate) mod log_end;

@@ -38,10 +38,10 @@ pub fn judge_blank(slot: Slot, known: &SlotMounts, now: Option<SlotMount>, exist
             Slot::ALL.into_iter().filter(|s| *s != slot).filter_map(|s| Some((s.az() == slot.az(), known[s.index()]?)));
         peers.filter(|(same_az, mount)| *same_az || mount.own).max_by_key(|(same_az, mount)| (*same_az, mount.depth))
     };
-    let own_word = known[slot.index()];
-    match own_word.or_else(|| like_others().map(|(_, mount)| mount)) {
+    let recorded = known[slot.index()];
+    match recorded.or_else(|| like_others().map(|(_, mount)| mount)) {
         Some(was) if was.own && !exists && is_above(now, was) => BlankSlot::NotMounted,
-        Some(was) if own_word.is_some() && !was.own && now.own => BlankSlot::Covers,
+        Some(was) if recorded.is_some() && !was.own && now.own => BlankSlot::Covers,
         _ => BlankSlot::New,
     }
 }

@@ -197,8 +197,8 @@ mod tests {
     #[test]
     fn a_join_point_older_than_the_superblocks_is_judged_by_the_whole_history() {
         // Decision 2 is in the history, and 3 was passed over. The superblocks keep only 5.
-        let whole = first().succeed(Lsn(5000), 2, Lsn(8192)).succeed(Lsn(9000), 5, Lsn(12288));
-        let kept = EpochHistory::from_entries(whole.since(Lsn(12288)).to_vec()).unwrap();
+        let full_history = first().succeed(Lsn(5000), 2, Lsn(8192)).succeed(Lsn(9000), 5, Lsn(12288));
+        let kept = EpochHistory::from_entries(full_history.since(Lsn(12288)).to_vec()).unwrap();
         let votes = six(|s| match s {
             0 | 1 => vote(5, &kept, 5, Join::Full),
             2 => vote(5, &kept, 5, Join::At { at: Lsn(4500), by: 2 }),
@@ -206,7 +206,7 @@ mod tests {
             _ => None,
         });
         let mut choice = choose_decision(&votes).unwrap();
-        choice.recount(&votes, &whole).unwrap();
+        choice.recount(&votes, &full_history).unwrap();
         assert_eq!((choice.voters.contains(Slot(2)), choice.voters.contains(Slot(3))), (true, false));
         assert_eq!((choice.voters.len(), choice.join), (3, Lsn(4500)));
     }
@@ -237,8 +237,8 @@ mod tests {
     fn the_whole_history_may_leave_too_few_voters() {
         // Two full members, and a slot whose join point is older than the superblocks' history. Its decision is in the
         // whole history, or was passed over.
-        let whole = first().succeed(Lsn(5000), 2, Lsn(8192)).succeed(Lsn(9000), 5, Lsn(12288));
-        let kept = EpochHistory::from_entries(whole.since(Lsn(12288)).to_vec()).unwrap();
+        let full_history = first().succeed(Lsn(5000), 2, Lsn(8192)).succeed(Lsn(9000), 5, Lsn(12288));
+        let kept = EpochHistory::from_entries(full_history.since(Lsn(12288)).to_vec()).unwrap();
         for (by, at_first, at_last) in [(2, Ok(3), Ok(3)), (3, Ok(3), Err(2)), (5, Ok(3), Ok(3)), (6, Err(2), Err(2))] {
             let votes = six(|s| match s {
                 0 | 1 => vote(5, &kept, 5, Join::Full),
@@ -253,7 +253,7 @@ mod tests {
                 Err(NoDecision::TooFewVoters(n)) => Err(*n),
             };
             assert_eq!(count(&choice), at_first, "{by}");
-            let whole_counts = choice.and_then(|mut c| c.recount(&votes, &whole).map(|()| c));
+            let whole_counts = choice.and_then(|mut c| c.recount(&votes, &full_history).map(|()| c));
             assert_eq!(count(&whole_counts), at_last, "{by}");
         }
     }

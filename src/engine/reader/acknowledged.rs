@@ -12,7 +12,7 @@ use crate::engine::slot::side::backup_files;
 use std::time::Duration;
 
 /// How long a reader waits for a running writer to record an acknowledged commit in the backup note.
-const NOTED_MAX: Duration = Duration::from_secs(1);
+const NOTE_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Limits a result of [`settled`](super::settled) to the log that is known to be acknowledged. Under synchronous
@@ -43,7 +43,7 @@ pub(super) fn awaited(fleet: &impl VolumeAccess, azs: &Azs, r: &Recovered, settl
     loop {
         let found = acknowledged(fleet, r, settled);
         if found.0 == settled.0
-            || clock::since(begun) >= NOTED_MAX
+            || clock::since(begun) >= NOTE_TIMEOUT
             || locks::holder(&azs.only(r.survey.ours())).0.is_none()
         {
             return found;

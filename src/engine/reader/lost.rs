@@ -30,10 +30,10 @@ impl ReadOnlyVolume {
         let usable: Vec<&[Gap]> = slots.iter().filter(|slot| slot.fault.is_none()).map(|slot| &slot.gaps[..]).collect();
         let needed = self.recovered.survey.cold().present.number().max(1);
         let kept = self.recovered.kept();
-        let frames = |stretch: Gap| {
-            let at = |from| part_at(&kept, from, stretch.to, 1);
-            let first = std::iter::successors(at(stretch.from), |part| at(part.to)).take(FIRST_FRAMES);
-            first.chain(at(Lsn(stretch.to.0 - 1).floor(format::FRAME))).collect::<Vec<_>>()
+        let frames = |range: Gap| {
+            let at = |from| part_at(&kept, from, range.to, 1);
+            let first = std::iter::successors(at(range.from), |part| at(part.to)).take(FIRST_FRAMES);
+            first.chain(at(Lsn(range.to.0 - 1).floor(format::FRAME))).collect::<Vec<_>>()
         };
         let doubtful = held_by_too_few(&usable, needed.into(), self.settled);
         doubtful.into_iter().flat_map(frames).take(FRAMES_MAX).find_map(|part| {

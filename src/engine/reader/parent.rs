@@ -39,11 +39,11 @@ pub(crate) fn base_of(
         || refuse("it is not in its parent's directories; move it back, and open it through the parent".into());
     let parent = fork_places::parent_of(&azs.paths).ok_or_else(elsewhere)?;
     let present = std::array::from_fn(|az| azs.probes[az].as_ref().map(|_| &parent[az]));
-    // The lock `turn` keeps the fork from being removed while this marks it as in use. If the fork was removed earlier,
+    // The lock `opening_lock` keeps the fork from being removed while this marks it as in use. If the fork was removed earlier,
     // this open finds no state pinned for it. A later removal finds the fork in use.
-    let turn = DirectoryLocks::of_opening(present)?;
+    let opening_lock = DirectoryLocks::of_opening(present)?;
     let locks = DirectoryLocks::of_fork(present, geometry.log)?;
-    drop(turn);
+    drop(opening_lock);
     let volume = open_holder(&Placement::from(parent), geometry.log, options).map_err(|e| match e {
         OpenError::Key(_) => e,
         other => refuse(format!("its parent cannot be read: {other}")),
@@ -77,10 +77,11 @@ pub(crate) fn base_of(
 pub(crate) fn place_after_reset(at: &Placement, options: &Options) -> Result<Placement, OpenError> {
     let Some((parent, name)) = with_short_timeout(|| fork_swap::pending(at)) else { return Ok(at.clone()) };
     let azs = Azs::open(&parent, options.allow_volatile, options.allow_remote)?;
-    let _turn = DirectoryLocks::of_opening(azs.present())?;
+    let _lock = DirectoryLocks::of_opening(azs.present())?;
     let swap = ForkSwap { tree: ForkTree::of(&azs), name: &name };
     // An unreadable parent is ignored here, and reported when the fork is opened.
-    let is_held = |id| open_holder(&parent, id, options).is_ok_and(|it| it.past.forks().any(|(pin, _)| pin.id == id));
+    let is_held =
+        |id| open_holder(&parent, id, options).is_ok_and(|volume| volume.past.forks().any(|(pin, _)| pin.id == id));
     // If a disk fails, the open continues with the other disks. The open itself refuses a fork without a pin.
     match swap.place_to_read(is_held) {
         Ok(azs) => Ok(Placement::from(azs)),
@@ -92,9 +93,9 @@ pub(crate) fn place_after_reset(at: &Placement, options: &Options) -> Result<Pla
 fn open_holder(parent: &Placement, fork: Uuid, options: &Options) -> Result<ReadOnlyVolume, OpenError> {
     let holds = |volume: &ReadOnlyVolume| volume.past.forks().any(|(pin, _)| pin.id == fork);
     let options = Options { branch: None, ..options.clone() };
-    let in_work = open(parent, &options);
-    if !options.rescue || in_work.as_ref().is_ok_and(holds) {
-        return in_work;
+    let active = open(parent, &options);
+    if !options.rescue || active.as_ref().is_ok_and(holds) {
+        return active;
     }
     for branch in branches(parent, &options)? {
         if let Ok(volume) = open(parent, &options.clone().branch(branch.epoch))
@@ -103,7 +104,7 @@ fn open_holder(parent: &Placement, fork: Uuid, options: &Options) -> Result<Read
             return Ok(volume);
         }
     }
-    in_work
+    active
 }
 
 impl ReadOnlyVolume {

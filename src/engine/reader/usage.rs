@@ -18,7 +18,7 @@ use std::time::Duration;
 const SAMPLES_MAX: u64 = 256;
 const SAMPLE_BYTES: u64 = 32 << 10;
 /// The time limit for sampling, so slow disks yield fewer samples.
-const SAMPLING_MAX: Duration = Duration::from_secs(1);
+const SAMPLING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The log that is not freed, and the part of it that can be erasure coded.
 struct LogLayout {
@@ -67,9 +67,10 @@ impl LogLayout {
         let for_fragments = if is_coded { reserve::cold_size(self.bytes()) } else { 0 };
         let reserve_bytes = SLOTS as u64 * (reserve::full_size(self.bytes()) + for_fragments);
         let codable = if is_coded { bytes_in(&self.codable, Lsn::NONE, self.end) } else { 0 };
-        let theirs = samples.iter().filter(|(range, _)| bytes_in(&self.codable, range.from, range.to) > 0);
+        let codable_samples = samples.iter().filter(|(range, _)| bytes_in(&self.codable, range.from, range.to) > 0);
         // A stripe with less than a sixteenth of padding is coded flat, which means with its padding.
-        let left_out = Some(padding_in(codable, theirs)).filter(|padding| *padding >= codable / 16).unwrap_or(0);
+        let left_out =
+            Some(padding_in(codable, codable_samples)).filter(|padding| *padding >= codable / 16).unwrap_or(0);
         let fragments = (codable - left_out) * form.cost();
         let copies = SLOTS as u64 * (self.bytes() - codable);
         FormSpace { form, bytes: copies + fragments + reserve_bytes, reserve_bytes }
@@ -93,7 +94,7 @@ impl ReadOnlyVolume {
         let layout = LogLayout::new(self.recovered.kept(), &self.recovered.freed, self.recovered.log_end.end);
         let begun = clock::now();
         let samples: Vec<(LogRange, f64)> = (0..layout.bytes().div_ceil(CELL as u64).min(SAMPLES_MAX))
-            .take_while(|_| self.reads.is_here() && clock::since(begun) < SAMPLING_MAX)
+            .take_while(|_| self.reads.is_here() && clock::since(begun) < SAMPLING_TIMEOUT)
             .filter_map(|number| layout.sample(number))
             .filter_map(|range| Some((range, self.share_of_padding(range)?)))
             .collect();
@@ -114,7 +115,7 @@ impl ReadOnlyVolume {
         // Sample no pages during a restore, because the reads would wait for the bucket.
         let count = if self.reads.pages.reader.is_restoring() { 0 } else { manifest.next_page.min(SAMPLES_MAX) };
         let lengths: Vec<u64> = (0..count)
-            .take_while(|_| self.reads.is_here() && clock::since(begun) < SAMPLING_MAX)
+            .take_while(|_| self.reads.is_here() && clock::since(begun) < SAMPLING_TIMEOUT)
             .map(|number| PageId(spread(number, manifest.next_page)))
             .filter_map(|page| self.chain_len(page, view.head(page)?.lsn))
             .collect();

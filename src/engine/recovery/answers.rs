@@ -19,7 +19,7 @@ pub fn succeeded<T>(answers: &Answers<T>) -> SlotSet {
 
 /// Makes a call that must succeed on four of `slots`. If full disks prevent that, the slots give up their reserves, and
 /// the full ones retry. Slots that succeeded give theirs up too, because two slots share a disk.
-pub fn each_with_last_space<F: Fleet>(
+pub fn each_with_reserve<F: Fleet>(
     fleet: &F,
     slots: SlotSet,
     call: impl Fn(Slot, &dyn SlotDir) -> io::Result<()> + Clone + Send + Sync + 'static,
@@ -30,9 +30,9 @@ pub fn each_with_last_space<F: Fleet>(
     if done.len() < WRITE_QUORUM && done.len() + full.len() >= WRITE_QUORUM {
         // Ignore errors: a reserve that cannot be removed makes the retry fail.
         fleet.each(done.union(full), |_, dir| reserve::give_up(dir));
-        let mut again = fleet.each(full, call);
+        let mut retried = fleet.each(full, call);
         for slot in full.iter() {
-            answers[slot.index()] = again[slot.index()].take();
+            answers[slot.index()] = retried[slot.index()].take();
         }
     }
     answers
@@ -64,7 +64,7 @@ mod tests {
         for (full, failed, stay, done) in [(2, 0, true, 4), (3, 0, false, 6), (1, 2, false, 4), (1, 3, true, 2)] {
             let slots = Slots::default();
             slots.0.iter().for_each(|dir| dir.create_new(FileName::Reserve).unwrap());
-            let answers = each_with_last_space(&slots, SlotSet::ALL, move |slot: Slot, dir| match slot.index() {
+            let answers = each_with_reserve(&slots, SlotSet::ALL, move |slot: Slot, dir| match slot.index() {
                 i if i < full && dir.list()?.contains(&FileName::Reserve) => Err(io::ErrorKind::StorageFull.into()),
                 i if (full..full + failed).contains(&i) => Err(io::ErrorKind::NotFound.into()),
                 _ => Ok(()),

@@ -21,7 +21,7 @@ pub struct Judgement {
     /// The number of the branch's newest decision.
     pub number: u64,
     /// The slots that have diverged from the branch.
-    pub apart: Vec<(Slot, SlotFault)>,
+    pub diverged: Vec<(Slot, SlotFault)>,
 }
 
 /// The newest superblock of each slot that belongs to the volume, all superblocks, and the directories to read from.
@@ -56,11 +56,11 @@ impl<'a> Evidence<'a> {
                 wanted.cloned().ok_or(OpenError::Options(what))
             }
         }?;
-        let apart = |slot: Slot| {
+        let diverged = |slot: Slot| {
             let own = found.all.iter().find(|b| b.slots.contains(slot)).map_or(chosen.number, |b| b.number);
             (slot, SlotFault::Apart { epoch: own, volume: chosen.number })
         };
-        Ok(Some(Judgement { number: chosen.number, apart: chosen.apart.iter().map(apart).collect() }))
+        Ok(Some(Judgement { number: chosen.number, diverged: chosen.apart.iter().map(diverged).collect() }))
     }
 
     /// All branches, the active one first.

@@ -79,8 +79,8 @@ pub(crate) fn set_other_branches_aside(
         return Err(OpenError::Options(what));
     }
     // Leave out unreachable AZs, so that no file is created at the mount point of a missing disk.
-    let in_reach = branch.slots.iter().chain(&branch.apart).copied().collect();
-    let azs = Azs::open(at, options.allow_volatile, options.allow_remote)?.only(in_reach);
+    let reachable = branch.slots.iter().chain(&branch.apart).copied().collect();
+    let azs = Azs::open(at, options.allow_volatile, options.allow_remote)?.only(reachable);
     if let (Some(holder), _) = locks::holder(&azs) {
         return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
     }

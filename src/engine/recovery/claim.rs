@@ -57,7 +57,7 @@ pub fn claim<F: Fleet>(fleet: &F, survey: &Survey, writable: SlotSet, number: u6
     if claimed.len() >= WRITE_QUORUM {
         return Ok(claimed);
     }
-    take_back(fleet, claimed, number);
+    withdraw_claims(fleet, claimed, number);
     let is_taken = |a: &Option<io::Result<()>>| matches!(a, Some(Err(e)) if e.kind() == io::ErrorKind::AlreadyExists);
     if answers.iter().any(is_taken) {
         return Err(OpenError::Outbid { epoch: number });
@@ -67,7 +67,7 @@ pub fn claim<F: Fleet>(fleet: &F, survey: &Survey, writable: SlotSet, number: u6
 
 /// Withdraws the claims of epoch `number`, whose opener gives up before its decision, so that a failed open leaves no
 /// files. A claim that cannot be removed is harmless, like that of a killed opener.
-pub fn take_back<F: Fleet>(fleet: &F, claimed: SlotSet, number: u64) {
+pub fn withdraw_claims<F: Fleet>(fleet: &F, claimed: SlotSet, number: u64) {
     seeded_bug!(ClaimStays: return);
     fleet.each(claimed, move |_, dir| {
         // Keep the claim if the slot has this epoch's tail file. Another opener may rely on the groups in that file, so

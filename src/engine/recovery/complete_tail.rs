@@ -1,4 +1,4 @@
-//! The step of an open that completes the tail: each group between the VDL floor and the log's end must be whole and
+//! The step of an open that completes the tail: each group between the VDL floor and the log's end must be complete and
 //! durable on four slots before the decision (I22 to I24: see the protocol page).
 
 use crate::base::bugs::seeded_bug;
@@ -9,7 +9,7 @@ use crate::engine::format::superblock::Geometry;
 use crate::engine::format::tail_file;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::log_end::{self, LogEnd};
-use crate::engine::recovery::answers::{each_with_last_space, succeeded, too_few};
+use crate::engine::recovery::answers::{each_with_reserve, succeeded, too_few};
 use crate::engine::recovery::recover::Recovered;
 use crate::engine::slot::reserve;
 use crate::error::OpenError;
@@ -38,7 +38,7 @@ pub fn complete_tail<F: Fleet>(
             let Some(bytes) = recovered.groups.get(&begin).cloned() else {
                 return Err(recovered.survey.quorum_error(format!("the group at LSN {begin} could not be read")));
             };
-            seeded_bug!(Reseal: bytes = fill_behind_end(bytes, begin, recovered));
+            seeded_bug!(Reseal: bytes = fill_after_end(bytes, begin, recovered));
             groups.push((begin, bytes));
         }
         if !groups.is_empty() {
@@ -48,7 +48,7 @@ pub fn complete_tail<F: Fleet>(
     }
     let segments = tail_segments(log_end, &geometry);
     let files = Arc::new(files);
-    let answers = each_with_last_space(fleet, took_part, move |slot, dir| {
+    let answers = each_with_reserve(fleet, took_part, move |slot, dir| {
         if let Some(bytes) = &files[slot.index()] {
             seeded_bug!(TailInPlace: return write_in_place(dir, bytes, &geometry));
             write_tail(dir, FileName::Tail(number), bytes)?;
@@ -121,7 +121,7 @@ fn flush_copies(dir: &dyn SlotDir, files: &[FileName]) -> io::Result<()> {
 
 /// For a bug that tests inject: overwrites the part of a group beyond the log's end with padding.
 #[cfg(quorate_bugs)]
-fn fill_behind_end(group: bytes::Bytes, at: crate::base::lsn::Lsn, recovered: &Recovered) -> bytes::Bytes {
+fn fill_after_end(group: bytes::Bytes, at: crate::base::lsn::Lsn, recovered: &Recovered) -> bytes::Bytes {
     use crate::engine::format::record;
     let end = recovered.log_end.end;
     let epoch = recovered.history.last().epoch;

@@ -7,7 +7,7 @@ use crate::engine::format::superblock::{ColdSetting, CommitSetting, Superblock};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::vote::Join;
-use crate::engine::recovery::answers::{each_with_last_space, succeeded, too_few};
+use crate::engine::recovery::answers::{each_with_reserve, succeeded, too_few};
 use crate::engine::recovery::missing::possibly_missing;
 use crate::engine::recovery::open::Opened;
 use crate::engine::recovery::recover::Recovered;
@@ -32,7 +32,7 @@ pub fn write_decision<F: Fleet>(
     let missing = possibly_missing(fleet, &recovered, took_part);
     let superblocks = superblocks(&recovered, &missing, &history, took_part, number);
     let write = superblocks.clone();
-    let answers = each_with_last_space(fleet, took_part, move |slot, dir| match &write[slot.index()] {
+    let answers = each_with_reserve(fleet, took_part, move |slot, dir| match &write[slot.index()] {
         Some(superblock) => reserve::with_reserve(dir, || superblock_io::write_super(dir, superblock)),
         None => Ok(()),
     });

@@ -10,10 +10,10 @@ use crate::engine::slot::workers::start;
 use crate::error::OpenError;
 use uuid::Uuid;
 
-/// Fails if a fork has a directory in these AZs, but no pin in `goes_on`, the history to continue with.
-pub(crate) fn check(azs: &Azs, goes_on: &Retention, options: &Options) -> Result<(), OpenError> {
+/// Fails if a fork has a directory in these AZs, but no pin in `retention`, the history to continue with.
+pub(crate) fn check(azs: &Azs, retention: &Retention, options: &Options) -> Result<(), OpenError> {
     let is_held = |name: &String| {
-        let pin = goes_on.forks().find(|(fork, _)| fork.name.as_ref() == Some(name));
+        let pin = retention.forks().find(|(fork, _)| fork.name.as_ref() == Some(name));
         // Compare identities, because each branch may have created a fork of this name.
         pin.is_some_and(|(fork, _)| identity(azs, name, options).is_none_or(|id| id == fork.id))
     };

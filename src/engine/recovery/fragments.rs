@@ -12,8 +12,8 @@ use crate::health::verification::{Difference, DifferenceKind};
 
 pub struct CheckedFragments {
     solved: SolvedStripe,
-    /// The slots whose fragments are whole.
-    pub whole: SlotSet,
+    /// The slots whose fragments are intact.
+    pub intact: SlotSet,
     /// What is wrong on each other slot.
     faults: [Option<(DifferenceKind, String)>; SLOTS],
     pub bytes_read: u64,
@@ -37,8 +37,8 @@ impl CheckedFragments {
         }
         let solved = assembly.solve(false).ok()?;
         let faults = Slot::ALL.map(|slot| fault_of(slot, &assembly, &solved));
-        let whole = slots.iter().filter(|slot| faults[slot.index()].is_none()).collect();
-        Some(CheckedFragments { solved, whole, faults, bytes_read })
+        let intact = slots.iter().filter(|slot| faults[slot.index()].is_none()).collect();
+        Some(CheckedFragments { solved, intact, faults, bytes_read })
     }
 
     /// The group of `epoch` at `at`, if it could be decoded.
@@ -50,8 +50,8 @@ impl CheckedFragments {
 
     /// The `Difference` to report for a slot that can supply a group neither from its copy nor from its fragment.
     pub fn difference(&self, slot: Slot, lsn: Lsn, end: Lsn) -> Difference {
-        let useless = || (DifferenceKind::Missing, "its fragment is valid, but too few others are".into());
-        let (kind, what) = self.faults[slot.index()].clone().unwrap_or_else(useless);
+        let too_few_others = || (DifferenceKind::Missing, "its fragment is valid, but too few others are".into());
+        let (kind, what) = self.faults[slot.index()].clone().unwrap_or_else(too_few_others);
         let file = FileName::fragment_of(lsn, self.solved.spec.geometry.pg_size).0.to_string();
         Difference { slot, file, lsn, end, kind, page: None, what, unfinished: false }
     }

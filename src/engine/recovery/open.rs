@@ -13,7 +13,7 @@ use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM};
 use crate::engine::recovery::answers::{succeeded, too_few};
-use crate::engine::recovery::claim::{claim, next_epoch, take_back};
+use crate::engine::recovery::claim::{claim, next_epoch, withdraw_claims};
 use crate::engine::recovery::complete_tail::complete_tail;
 use crate::engine::recovery::decision::write_decision;
 use crate::engine::recovery::recover::{Witness, recover_any};
@@ -82,11 +82,11 @@ pub fn open<F: VolumeAccess>(
     open_warm(fleet, &|| None, lock)
 }
 
-/// Like `open`, for a process that has followed the last writer. `witness` is called after the claim, and returns what
+/// Like `open`, for a process that has followed the last writer. `followed` is called after the claim, and returns what
 /// the process knows of that writer's epoch.
 pub fn open_warm<F: VolumeAccess>(
     fleet: &F,
-    witness: &dyn Fn() -> Option<Witness>,
+    followed: &dyn Fn() -> Option<Witness>,
     lock: impl FnMut(LockStep) -> Result<(), OpenError>,
 ) -> Result<Opened, OpenError> {
     let before = Survey::take(fleet)?;
@@ -96,7 +96,7 @@ pub fn open_warm<F: VolumeAccess>(
     if let Some(upstream) = before.upstream().filter(|upstream| upstream.follows) {
         return Err(OpenError::Standby(if upstream.url.is_empty() { "a bucket" } else { &upstream.url }.into()));
     }
-    open_any(fleet, before, witness, lock)
+    open_any(fleet, before, followed, lock)
 }
 
 /// Opens an unfinished clone in order to finish it, or a standby in order to promote it.
@@ -110,7 +110,7 @@ pub fn open_clone<F: VolumeAccess>(
 fn open_any<F: VolumeAccess>(
     fleet: &F,
     before: Survey,
-    witness: &dyn Fn() -> Option<Witness>,
+    followed: &dyn Fn() -> Option<Witness>,
     mut lock: impl FnMut(LockStep) -> Result<(), OpenError>,
 ) -> Result<Opened, OpenError> {
     let writable: SlotSet = before.ours().iter().chain(before.blank().iter()).collect();
@@ -126,32 +126,32 @@ fn open_any<F: VolumeAccess>(
     lock(LockStep::Claim { epoch: number, slots: writable, synchronous })?;
     seeded_bug!(ClaimAfterReading: return claim_after_reading(fleet, &before, writable, number));
     let claimed = claim(fleet, &before, writable, number)?;
-    seeded_bug!(WarmUnclaimed: witness().inspect(|_| take_back(fleet, claimed, number)););
+    seeded_bug!(WarmUnclaimed: followed().inspect(|_| withdraw_claims(fleet, claimed, number)););
     let covering = before.covering;
     let recovered =
-        Survey::take(fleet).and_then(|survey| recover_any(fleet, survey, witness().as_ref())).map_err(|e| match e {
+        Survey::take(fleet).and_then(|survey| recover_any(fleet, survey, followed().as_ref())).map_err(|e| match e {
             // Another opener claimed a higher epoch, and decided after the superblocks were read.
             OpenError::UnknownEpoch { epoch, .. } if epoch > number => OpenError::Outbid { epoch },
             other => other,
         });
     if recovered.is_err() {
-        take_back(fleet, claimed, number);
+        withdraw_claims(fleet, claimed, number);
     }
     let recovered = recovered?;
     let previous = recovered.choice.decision.number;
-    lock(LockStep::Decide { previous, whole: was_left_whole(&recovered) })?;
+    lock(LockStep::Decide { previous, whole: was_left_complete(&recovered) })?;
     let opened = begin_epoch(fleet, recovered, claimed, number)?;
     Ok(Opened { covering: covering.and(opened.took_part), ..opened })
 }
 
 /// Whether the last writer closed the volume cleanly, and left nothing to merge, compare or copy on any slot.
-fn was_left_whole(recovered: &Recovered) -> bool {
+fn was_left_complete(recovered: &Recovered) -> bool {
     let survey = &recovered.survey;
-    let is_whole = |slot: Slot| {
+    let is_complete = |slot: Slot| {
         let newest = survey.files(slot).and_then(|files| files.newest());
         newest.is_some_and(|newest| newest.gaps.is_empty() && newest.unchecked.is_empty())
     };
-    recovered.clean && !survey.has_tails() && Slot::ALL.into_iter().all(is_whole)
+    recovered.clean && !survey.has_tails() && Slot::ALL.into_iter().all(is_complete)
 }
 
 /// Completes the log's tail and decides, so that epoch `number` begins. `claimed` are the slots that have its claim.
@@ -160,20 +160,20 @@ fn begin_epoch<F: Fleet>(fleet: &F, recovered: Recovered, claimed: SlotSet, numb
     seeded_bug!(DecisionBeforeTail: return decision_before_tail(fleet, recovered, took_part, number));
     // Withdraw the claims only if the open fails before the decision. After that, another opener may build on it.
     if let Err(e) = prepare(fleet, &recovered, took_part, number) {
-        take_back(fleet, claimed, number);
+        withdraw_claims(fleet, claimed, number);
         return Err(e);
     }
     let opened = write_decision(fleet, recovered, took_part, number)?;
     seeded_bug!(DecisionUnfenced: return Ok(opened));
     fence_check(fleet, number, opened.recovered.survey.claimable())?;
     let opened = raise_format(fleet, opened)?;
-    remove_left_epochs(fleet, &opened);
+    remove_leftover_epochs(fleet, &opened);
     Ok(opened)
 }
 
 /// Removes obsolete epochs right away from slots where killed openers have left some. A writer would remove them only
 /// after replaying the log, so each process killed before that would use up more of a full disk's reserve.
-fn remove_left_epochs<F: Fleet>(fleet: &F, opened: &Opened) {
+fn remove_leftover_epochs<F: Fleet>(fleet: &F, opened: &Opened) {
     let has_many =
         |slot: &Slot| opened.recovered.survey.files(*slot).is_some_and(|f| f.superblocks.len() > EPOCHS_KEPT);
     let slots = opened.took_part.iter().filter(has_many).collect::<SlotSet>();
@@ -197,7 +197,7 @@ fn raise_format<F: Fleet>(fleet: &F, opened: Opened) -> Result<Opened, OpenError
     seeded_bug!(OldFormatStays: return Ok(opened));
     let number = opened.number;
     let answers = fleet.each(opened.took_part, move |_, dir| {
-        reserve::with_reserve(dir, || superblock_io::remove_old_epochs_for_good(dir, number))
+        reserve::with_reserve(dir, || superblock_io::erase_old_epochs(dir, number))
     });
     let took_part = succeeded(&answers);
     if took_part.len() < WRITE_QUORUM {

@@ -156,25 +156,25 @@ pub fn recover<F: VolumeAccess>(fleet: &F) -> Result<Recovered, OpenError> {
 pub fn recover_any<F: VolumeAccess>(
     fleet: &F,
     mut survey: Survey,
-    witness: Option<&Witness>,
+    followed: Option<&Witness>,
 ) -> Result<Recovered, OpenError> {
     let newest_manifest = |survey: &Survey| survey.manifests().last().map(|(lsn, ..)| *lsn);
     for _ in 1..TRIES {
         let before = newest_manifest(&survey);
-        let error = match recover_from(fleet, survey, witness) {
+        let error = match recover_from(fleet, survey, followed) {
             Err(error) => error,
             recovered => return recovered,
         };
         // A running writer may have freed log that its newest manifest does not need, so retry with that manifest.
         match Survey::take(fleet) {
-            Ok(again) if newest_manifest(&again) > before => survey = again,
+            Ok(newer) if newest_manifest(&newer) > before => survey = newer,
             _ => return Err(error),
         }
     }
-    recover_from(fleet, survey, witness)
+    recover_from(fleet, survey, followed)
 }
 
-fn recover_from<F: Fleet>(fleet: &F, survey: Survey, witness: Option<&Witness>) -> Result<Recovered, OpenError> {
+fn recover_from<F: Fleet>(fleet: &F, survey: Survey, followed: Option<&Witness>) -> Result<Recovered, OpenError> {
     let votes = survey.votes();
     let unreadable = |e: vote::NoDecision| survey.quorum_error(format!("the volume cannot be read: {e}"));
     let mut choice = vote::choose_decision(&votes).map_err(unreadable)?;
@@ -184,14 +184,14 @@ fn recover_from<F: Fleet>(fleet: &F, survey: Survey, witness: Option<&Witness>) 
     let redo = manifest.redo.max(history.entries()[0].begin);
     let log = match choice.decision.clean {
         Some(end) => closed_log(fleet, &survey, &choice, end)?,
-        None => scan_log(fleet, &survey, &history, redo, manifest_end.max(choice.join), witness)?,
+        None => scan_log(fleet, &survey, &history, redo, manifest_end.max(choice.join), followed)?,
     };
     let named = NamedManifest { manifest, lsn, end: manifest_end, history };
-    put_together(survey, choice, dirs, named, log)
+    build_recovered(survey, choice, dirs, named, log)
 }
 
 /// Builds the result of a recovery, and reads the manifests in the log that are newer than the referenced one.
-pub(super) fn put_together(
+pub(super) fn build_recovered(
     survey: Survey,
     choice: ChosenDecision,
     dirs: SlotDirs,
@@ -355,16 +355,17 @@ fn scan_log<F: Fleet>(
     history: &EpochHistory,
     redo: Lsn,
     vdl_floor: Lsn,
-    witness: Option<&Witness>,
+    followed: Option<&Witness>,
 ) -> Result<ScannedLog, OpenError> {
-    let witness = witness.filter(|witness| witness.epoch == history.last().epoch);
-    seeded_bug!(WitnessForgotten: witness = None);
-    let vdl_floor = witness.map_or(vdl_floor, |witness| witness.acknowledged.max(vdl_floor));
+    let followed = followed.filter(|followed| followed.epoch == history.last().epoch);
+    seeded_bug!(WitnessForgotten: followed = None);
+    let vdl_floor = followed.map_or(vdl_floor, |followed| followed.acknowledged.max(vdl_floor));
     let mut changes = Vec::new();
     let mut from = redo;
     let mut scanner = Scanner::new(fleet, survey);
-    scanner.has_witness = witness.is_some();
-    if let Some(known) = witness.and_then(|w| w.read.as_ref()).filter(|known| (known.from..=known.to).contains(&redo)) {
+    scanner.has_followed_vdl = followed.is_some();
+    if let Some(known) = followed.and_then(|w| w.read.as_ref()).filter(|known| (known.from..=known.to).contains(&redo))
+    {
         changes = known.changes.clone();
         from = known.to;
         scanner.stamps = known.stamps;

@@ -44,7 +44,7 @@ pub fn rescue<F: VolumeAccess>(fleet: &F) -> Result<Recovered, OpenError> {
     };
     let proven_by_superblocks = choice.join.max(choice.decision.clean.unwrap_or(Lsn::NONE));
     let log = scan(fleet, &survey, &named, proven_by_superblocks);
-    recover::put_together(survey, choice, dirs, named, log)
+    recover::build_recovered(survey, choice, dirs, named, log)
 }
 
 /// The decision with the highest number, even if too few slots have a vote for an open.

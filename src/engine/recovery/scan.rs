@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::Arc;
 
-/// Reads the groups of one volume from a set of slots. A group counts as found if any slot has it whole.
+/// Reads the groups of one volume from a set of slots. A group counts as found if any slot has a complete copy.
 pub struct Scanner<'a, F> {
     fleet: &'a F,
     geometry: Geometry,
@@ -45,8 +45,8 @@ pub struct Scanner<'a, F> {
     pub bytes_read: u64,
     /// The lowest and highest timestamps of the commits that were found.
     pub stamps: (u64, u64),
-    /// The VDL floor comes from the last writer's shared log tail, so no record can prove a higher one.
-    pub has_witness: bool,
+    /// True if the VDL floor comes from the last writer's shared log tail, so no record can prove a higher one.
+    pub has_followed_vdl: bool,
 }
 
 /// A change of a page, which redo puts into the overlay; or a manifest.
@@ -61,7 +61,7 @@ pub struct LoggedChange {
     pub depth: u8,
 }
 
-/// Whole groups by their addresses.
+/// Complete groups by their addresses.
 pub type Groups = BTreeMap<Lsn, Bytes>;
 
 /// The bytes of a frame on one slot; shorter at the file's end.
@@ -97,7 +97,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
             last_source,
             bytes_read: 0,
             stamps: NO_STAMPS,
-            has_witness: false,
+            has_followed_vdl: false,
         }
     }
 
@@ -178,7 +178,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
     /// if a slot has a group of a newer epoch.
     fn scan_beyond(&mut self, history: &EpochHistory, end: Lsn, seen: &mut FoundGroups) -> Result<(), OpenError> {
         let open = history.last();
-        if self.has_witness {
+        if self.has_followed_vdl {
             let after_close = end.ceil(self.geometry.block());
             return self.check_no_successor(open.epoch, [after_close, reach(end), reach(end) + format::EXTENT]);
         }
@@ -245,7 +245,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         }
     }
 
-    /// Reads the tail's groups, and notes in `seen` which slots have them whole. The bytes are kept, because an opener
+    /// Reads the tail's groups, and notes in `seen` which slots have complete copies. The bytes are kept, because an opener
     /// copies them to slots that lack them.
     fn read_tail(&mut self, log_end: &LogEnd, epoch: u64, seen: &mut FoundGroups) -> Groups {
         let mut groups = Groups::new();
@@ -288,8 +288,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
     /// log. A scan can meet one if a rescue starts at an older checkpoint, or if a running writer overtakes a reader.
     fn in_fragments(&mut self, at: Lsn, epoch: u64) -> Option<ScannedGroup> {
         let verify = |bytes: &[u8]| check(&self.key_store, bytes, at, self.seed, epoch).ok();
-        let at_hand = at.0.checked_sub(self.decoded.0.0).and_then(|from| self.decoded.1.get(from as usize..));
-        if let Some(found) = at_hand.and_then(verify) {
+        let cached = at.0.checked_sub(self.decoded.0.0).and_then(|from| self.decoded.1.get(from as usize..));
+        if let Some(found) = cached.and_then(verify) {
             return Some(found);
         }
         let attempt = |place: &LogPlace<'_>| {
@@ -314,7 +314,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         check(&key_store, frame.get((at.0 % format::FRAME) as usize..).unwrap_or_default(), at, seed, epoch)
     }
 
-    /// The bytes of the group of `epoch` at `at` on one slot, if it is whole there.
+    /// The bytes of the group of `epoch` at `at` on one slot, if that copy is complete.
     fn group_bytes(&mut self, slot: Slot, at: Lsn, epoch: u64) -> Option<Bytes> {
         let seed = self.seed;
         let key_store = self.key_store.clone();
@@ -329,18 +329,18 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         bytes.get(..found.sum.header.len as usize).map(Bytes::copy_from_slice)
     }
 
-    /// Whether a slot has the group at `at` whole. `group` is another slot's copy: most copies are equal, and comparing
+    /// Whether a slot has a complete copy of the group at `at`. `group` is another slot's copy: most copies are equal, and comparing
     /// them is cheaper than verifying.
     fn has_group(&mut self, slot: Slot, at: Lsn, epoch: u64, group: &[u8]) -> bool {
         let seed = self.seed;
         let key_store = self.key_store.clone();
-        let is_whole =
+        let is_valid =
             |bytes: &[u8]| bytes.get(..group.len()) == Some(group) || check(&key_store, bytes, at, seed, epoch).is_ok();
-        if self.tails[slot.index()].get(&at).is_some_and(|bytes| is_whole(bytes)) {
+        if self.tails[slot.index()].get(&at).is_some_and(|bytes| is_valid(bytes)) {
             return true;
         }
         let frame = self.frame(slot, at).unwrap_or_default();
-        is_whole(frame.get((at.0 % format::FRAME) as usize..).unwrap_or_default())
+        is_valid(frame.get((at.0 % format::FRAME) as usize..).unwrap_or_default())
     }
 
     /// The frame that holds `at` on one slot.
@@ -396,7 +396,7 @@ pub struct ScannedGroup {
     pub stamps: (u64, u64),
 }
 
-/// The group at the start of `bytes`, if it is whole and of `epoch`.
+/// The group at the start of `bytes`, if it is complete and of `epoch`.
 pub fn check(key_store: &KeyStore, bytes: &[u8], at: Lsn, seed: u32, epoch: u64) -> Result<ScannedGroup, GroupFault> {
     let mut changes = Vec::new();
     let mut stamps = NO_STAMPS;

@@ -60,14 +60,14 @@ impl Survey {
     /// [`OpenError::Diverged`] if the slots do not tell which branch is active.
     pub fn take(fleet: &impl VolumeAccess) -> Result<Survey, OpenError> {
         let mut survey = Survey::take_all(fleet)?;
-        survey.leave_out_apart(fleet)?;
+        survey.exclude_diverged(fleet)?;
         Ok(survey)
     }
 
     /// Like [`Survey::take`], but does not exclude diverged slots.
     pub fn take_all(fleet: &impl VolumeAccess) -> Result<Survey, OpenError> {
         // If a superblock cannot be read, take the slot's highest claim from the names of its files.
-        let both = fleet.each(SlotSet::ALL, |_, dir| {
+        let answer_with_claim = fleet.each(SlotSet::ALL, |_, dir| {
             let files = read_files(dir);
             let claim = match &files {
                 Ok(files) => files.claim,
@@ -75,8 +75,12 @@ impl Survey {
             };
             Ok((claim, files))
         });
-        let claims = both.each_ref().map(|both| both.as_ref().and_then(|b| b.as_ref().ok()).map_or(0, |both| both.0));
-        let answers = both.map(|both| both.map(|both| both.and_then(|(_, files)| files)));
+        let claims = answer_with_claim.each_ref().map(|answer_with_claim| {
+            answer_with_claim.as_ref().and_then(|b| b.as_ref().ok()).map_or(0, |answer_with_claim| answer_with_claim.0)
+        });
+        let answers = answer_with_claim.map(|answer_with_claim| {
+            answer_with_claim.map(|answer_with_claim| answer_with_claim.and_then(|(_, files)| files))
+        });
         let files = answers.each_ref().map(|answer| answer.as_ref().and_then(|a| a.as_ref().ok()));
         let sites = files.map(|files| files.map(|f| f.site.clone()).unwrap_or_default());
         let mut statuses = answers.map(status);
@@ -158,7 +162,7 @@ impl Survey {
     }
 
     /// Excludes diverged slots, and ignores decisions above that of the chosen branch.
-    fn leave_out_apart(&mut self, fleet: &impl VolumeAccess) -> Result<(), OpenError> {
+    fn exclude_diverged(&mut self, fleet: &impl VolumeAccess) -> Result<(), OpenError> {
         let Some(judgement) = self.evidence(fleet).judge(fleet, fleet.branch())? else { return Ok(()) };
         for status in &mut self.statuses {
             if let SlotStatus::Ours(files) = status {
@@ -168,7 +172,7 @@ impl Survey {
                 }
             }
         }
-        for (slot, fault) in judgement.apart {
+        for (slot, fault) in judgement.diverged {
             self.statuses[slot.index()] = SlotStatus::Fault(fault);
         }
         Ok(())
@@ -183,15 +187,15 @@ impl Survey {
     /// The directories from which an open reads records. Diverged slots are excluded, and so are slots that timed out,
     /// so that the open does not wait for them twice.
     pub fn answering_dirs(&self, fleet: &impl Fleet) -> SlotDirs {
-        self.dirs_but(fleet, |fault| matches!(fault, SlotFault::TimedOut(_) | SlotFault::Apart { .. }))
+        self.dirs_except(fleet, |fault| matches!(fault, SlotFault::TimedOut(_) | SlotFault::Apart { .. }))
     }
 
     /// The directories from which an open volume reads: all except those of diverged slots.
     pub fn own_dirs(&self, fleet: &impl Fleet) -> SlotDirs {
-        self.dirs_but(fleet, |fault| matches!(fault, SlotFault::Apart { .. }))
+        self.dirs_except(fleet, |fault| matches!(fault, SlotFault::Apart { .. }))
     }
 
-    fn dirs_but(&self, fleet: &impl Fleet, is_left_out: impl Fn(&SlotFault) -> bool) -> SlotDirs {
+    fn dirs_except(&self, fleet: &impl Fleet, is_left_out: impl Fn(&SlotFault) -> bool) -> SlotDirs {
         let mut dirs = fleet.dirs();
         for (dir, status) in dirs.iter_mut().zip(&self.statuses) {
             if let SlotStatus::Fault(fault) = status
@@ -213,7 +217,7 @@ impl Survey {
 
     /// A log source for callers that read the segments themselves, and need it only to decode fragments.
     pub fn source(&self, fleet: &impl Fleet) -> LogSource {
-        LogSource::new(self.geometry, self.dirs_but(fleet, |_| true))
+        LogSource::new(self.geometry, self.dirs_except(fleet, |_| true))
     }
 
     /// The files of a slot that belongs to this volume.

@@ -17,7 +17,7 @@ use crate::engine::page::log_source::ReadFaults;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::recovery::recover::Recovered;
-use crate::engine::recovery::walk::{BadCopy, Walk, WholeCopy};
+use crate::engine::recovery::walk::{BadCopy, ValidCopy, Walk};
 use crate::engine::slot::read_around;
 use crate::error::{ReadError, SlotFault, SlotFaults};
 use crate::health::Gap;
@@ -36,7 +36,7 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
     let mut found = Verification { settled, ..Verification::default() };
     for slot in Slot::ALL {
         if let Some(what) = recovered.survey.fault_text(slot) {
-            found.add(whole_file(slot, String::new(), DifferenceKind::Missing, what));
+            found.add(file_difference(slot, String::new(), DifferenceKind::Missing, what));
         }
     }
     let slots = recovered.survey.ours();
@@ -74,14 +74,14 @@ fn last_writes(recovered: &Recovered) -> Gap {
     recovered.survey.newest_superblock().map_or(own, |newest| newest.unchecked.hull(own))
 }
 
-/// Whether `found` could be a torn write of `whole` into empty space: each sector is correct, zeros or absent.
-fn is_part_of(found: &[u8], whole: &[u8]) -> bool {
-    let mut sectors = found.chunks(SECTOR).zip(whole.chunks(SECTOR));
+/// Whether `found` could be a torn write of `expected` into empty space: each sector is correct, zeros or absent.
+fn is_part_of(found: &[u8], expected: &[u8]) -> bool {
+    let mut sectors = found.chunks(SECTOR).zip(expected.chunks(SECTOR));
     sectors.all(|(found, right)| right.starts_with(found) || found.iter().all(|byte| *byte == 0))
 }
 
 /// A difference that concerns a whole file, or the whole slot if `file` is empty.
-fn whole_file(slot: Slot, file: String, kind: DifferenceKind, what: String) -> Difference {
+fn file_difference(slot: Slot, file: String, kind: DifferenceKind, what: String) -> Difference {
     Difference { slot, file, lsn: Lsn::NONE, end: Lsn::NONE, kind, page: None, what, unfinished: false }
 }
 
@@ -105,7 +105,7 @@ fn verify_superblocks<F: Fleet>(fleet: &F, slots: SlotSet, number: u64, is_unclo
             }
             Some(Err(e)) => {
                 let file = FileName::Epoch(number).to_string();
-                found.add(whole_file(slot, file, DifferenceKind::Missing, e.to_string()));
+                found.add(file_difference(slot, file, DifferenceKind::Missing, e.to_string()));
             }
             None => (),
         }
@@ -124,7 +124,7 @@ fn superblock_faults(slot: Slot, dir: &dyn SlotDir, number: u64, is_unclosed: bo
     }
     let missing = |name: FileName, what: String, unfinished: bool| Difference {
         unfinished,
-        ..whole_file(slot, name.to_string(), DifferenceKind::Missing, what)
+        ..file_difference(slot, name.to_string(), DifferenceKind::Missing, what)
     };
     // An opener claims before it writes its superblock. A slot without the claim has not taken part.
     let has_claim = names.contains(&claim);
@@ -143,7 +143,7 @@ fn superblock_faults(slot: Slot, dir: &dyn SlotDir, number: u64, is_unclosed: bo
         if is_unclosed && (is_empty || Superblock::decode(other).is_ok() && is_part_of(own, other)) {
             wrong.push(missing(epoch, format!("copy {copy} of two: its write was not finished"), true));
         } else {
-            wrong.push(whole_file(
+            wrong.push(file_difference(
                 slot,
                 epoch.to_string(),
                 DifferenceKind::Damaged,
@@ -203,9 +203,9 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
         found.bytes += self.walk.load(slots, at);
         let fragments = self.walk.fragments(at);
         let copies: Vec<_> = slots.iter().map(|s| (s, self.walk.copy(s, at, entry.epoch))).collect();
-        let whole: Vec<&[u8]> = copies.iter().filter_map(|(_, c)| c.as_ref().ok()).map(|w| &*w.bytes).collect();
-        // The bytes that most of the whole copies have.
-        let best = whole.iter().max_by_key(|a| whole.iter().filter(|b| *b == *a).count()).copied();
+        let valid: Vec<&[u8]> = copies.iter().filter_map(|(_, c)| c.as_ref().ok()).map(|w| &*w.bytes).collect();
+        // The bytes that most of the valid copies have.
+        let best = valid.iter().max_by_key(|a| valid.iter().filter(|b| *b == *a).count()).copied();
         let best = fragments.and_then(|fragments| fragments.group(at, entry.epoch)).or(best);
         let len = match best {
             Some(best) => best.len() as u64,
@@ -220,11 +220,11 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
         if let Some(fragments) = fragments
             && best.is_none()
         {
-            for slot in fragments.whole.iter() {
+            for slot in fragments.intact.iter() {
                 found.add(fragments.difference(slot, at, end));
             }
         }
-        let is_last_write = whole.len() >= WRITE_QUORUM && (self.last_writes.from..self.last_writes.to).contains(&at);
+        let is_last_write = valid.len() >= WRITE_QUORUM && (self.last_writes.from..self.last_writes.to).contains(&at);
         for (slot, copy) in &copies {
             if let Some(fragments) = fragments
                 && copy.as_ref().is_err_and(|bad| !bad.damaged)
@@ -234,7 +234,7 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
             }
             // A slot is written in order, so a valid group shows that earlier writes were finished. A group in a tail
             // file does not, because an opener wrote it.
-            if self.lagging.contains(*slot) && matches!(copy, Ok(WholeCopy { name: FileName::Segment(_), .. })) {
+            if self.lagging.contains(*slot) && matches!(copy, Ok(ValidCopy { name: FileName::Segment(_), .. })) {
                 self.lagging = self.lagging.without(*slot);
                 let earlier = found.differences.iter_mut().filter(|d| d.slot == *slot && d.lsn >= entry.begin);
                 for d in earlier {
@@ -247,11 +247,11 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
                 self.lagging.insert(*slot);
             }
             let (kind, name, from, what) = match copy {
-                Ok(whole) if Some(&*whole.bytes) == best => continue,
-                Ok(whole) => {
-                    let same = whole.bytes.iter().zip(best.unwrap_or_default()).take_while(|(a, b)| a == b).count();
+                Ok(valid) if Some(&*valid.bytes) == best => continue,
+                Ok(valid) => {
+                    let same = valid.bytes.iter().zip(best.unwrap_or_default()).take_while(|(a, b)| a == b).count();
                     let what = "it is valid, but other slots have different bytes".to_string();
-                    (DifferenceKind::Differs, whole.name, at + same as u64, what)
+                    (DifferenceKind::Differs, valid.name, at + same as u64, what)
                 }
                 Err(BadCopy { damaged: true, .. }) if unfinished => {
                     self.torn.push((*slot, at));
@@ -287,7 +287,7 @@ fn mark_finished(difference: &mut Difference, looked_torn: bool) {
     }
 }
 
-/// The address and the page of the record that holds `lsn`, in a whole group.
+/// The address and the page of the record that holds `lsn`, in a valid group.
 fn record_at(group: &[u8], at: Lsn, seed: u32, lsn: Lsn) -> Option<(Lsn, Option<PageId>)> {
     let mut found = None;
     let each = |r: record::Record<'_>| {
@@ -353,7 +353,7 @@ fn any_copy<F: Fleet>(walk: &mut Walk<'_, F>, slots: SlotSet, at: Lsn, epoch: u6
         }
         walk.load(SlotSet::NONE.with(slot), at);
         match walk.copy(slot, at, epoch) {
-            Ok(whole) => return Ok(whole.bytes.into_owned()),
+            Ok(copy) => return Ok(copy.bytes.into_owned()),
             Err(bad) if bad.damaged => faults.push((slot, SlotFault::Damaged(bad.what))),
             Err(_) => faults.push((slot, SlotFault::NoCopy)),
         }

@@ -68,8 +68,8 @@ impl BadCopy {
     }
 }
 
-/// A whole copy of a group, and the file that it came from.
-pub struct WholeCopy<'a> {
+/// A valid copy of a group, and the file that it came from.
+pub struct ValidCopy<'a> {
     pub bytes: Cow<'a, [u8]>,
     pub name: FileName,
 }
@@ -131,7 +131,7 @@ impl<'a, F: Fleet> Walk<'a, F> {
 
     /// The slots that must have a copy at `at`, because they are not known to have an intact fragment.
     pub fn with_copies(&self, at: Lsn) -> SlotSet {
-        self.slots.minus(self.fragments(at).map_or(SlotSet::NONE, |fragments| fragments.whole))
+        self.slots.minus(self.fragments(at).map_or(SlotSet::NONE, |fragments| fragments.intact))
     }
 
     /// Reads the frame that holds `at` on all `slots` at the same time, except where it is in memory already. Returns
@@ -176,17 +176,17 @@ impl<'a, F: Fleet> Walk<'a, F> {
     }
 
     /// The slot's copy of the group of `epoch` at `at`. The frame must have been loaded.
-    pub fn copy(&self, slot: Slot, at: Lsn, epoch: u64) -> Result<WholeCopy<'_>, BadCopy> {
+    pub fn copy(&self, slot: Slot, at: Lsn, epoch: u64) -> Result<ValidCopy<'_>, BadCopy> {
         let in_segment = self.in_segment(slot, at, epoch);
         if in_segment.is_err()
-            && let Some(whole) = self.in_tail(slot, at, epoch)
+            && let Some(copy) = self.in_tail(slot, at, epoch)
         {
-            return Ok(whole);
+            return Ok(copy);
         }
         in_segment
     }
 
-    fn in_segment(&self, slot: Slot, at: Lsn, epoch: u64) -> Result<WholeCopy<'_>, BadCopy> {
+    fn in_segment(&self, slot: Slot, at: Lsn, epoch: u64) -> Result<ValidCopy<'_>, BadCopy> {
         let (name, _) = FileName::segment_of(at, self.geometry.pg_size);
         let frame = match &self.frames[slot.index()] {
             Some((base, frame)) if *base == at.floor(format::FRAME) => frame,
@@ -198,7 +198,7 @@ impl<'a, F: Fleet> Walk<'a, F> {
         let Some(bytes) = bytes else { return Err(BadCopy::missing(at, "the file ends before it")) };
         match group::verify(bytes, at, self.seed, |_| ()) {
             Ok(sum) if sum.header.epoch == epoch => {
-                Ok(WholeCopy { bytes: Cow::Borrowed(&bytes[..sum.header.len as usize]), name })
+                Ok(ValidCopy { bytes: Cow::Borrowed(&bytes[..sum.header.len as usize]), name })
             }
             Ok(sum) => {
                 let what =
@@ -222,13 +222,13 @@ impl<'a, F: Fleet> Walk<'a, F> {
         }
     }
 
-    fn in_tail(&self, slot: Slot, at: Lsn, epoch: u64) -> Option<WholeCopy<'_>> {
+    fn in_tail(&self, slot: Slot, at: Lsn, epoch: u64) -> Option<ValidCopy<'_>> {
         let position = *self.tails[slot.index()].get(&(at, epoch))?;
         let mut answers = self.fleet.each(SlotSet::NONE.with(slot), move |_, dir| {
             dir.read(position.name, position.offset, position.len as usize)
         });
         let bytes = answers[slot.index()].take()?.ok()?;
-        let whole = group::verify(&bytes, at, self.seed, |_| ()).is_ok_and(|s| s.header.epoch == epoch);
-        whole.then_some(WholeCopy { bytes: Cow::Owned(bytes), name: position.name })
+        let is_valid = group::verify(&bytes, at, self.seed, |_| ()).is_ok_and(|s| s.header.epoch == epoch);
+        is_valid.then_some(ValidCopy { bytes: Cow::Owned(bytes), name: position.name })
     }
 }

@@ -18,8 +18,8 @@ const SURVEY_MAX: u64 = 1024;
 /// The delay before skipped stripes are retried. It doubles until a swap succeeds.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));
 /// Log is coded once it has been cold for one to two times this duration. Much of it is obsolete by then.
-const AGE: Duration = Duration::from_secs(60);
-/// Log younger than `AGE` is coded too, as far as it exceeds both this size and a sixteenth of the entire log.
+const CODING_AGE: Duration = Duration::from_secs(60);
+/// Log younger than `CODING_AGE` is coded too, as far as it exceeds both this size and a sixteenth of the entire log.
 const YOUNG_MAX: u64 = 256 << 20;
 
 /// What a slot has of a stripe, in its segment and in its fragment file. The data may be damaged or incomplete.
@@ -30,20 +30,20 @@ pub struct StripePlace {
 }
 
 /// The advice in messages about a stripe that cannot be converted because of damage or a gap.
-const REPAIR: &str = "`quorate repair` fixes it, or reports why it cannot";
+const REPAIR_ADVICE: &str = "`quorate repair` fixes it, or reports why it cannot";
 
 /// Why a stripe cannot change its form now.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CodingTrouble {
     #[error("slot {0} is unavailable, and all six are needed; `quorate info --check` shows what to do")]
     Away(Slot),
-    #[error("slot {0} is missing part of the log; {REPAIR}")]
+    #[error("slot {0} is missing part of the log; {REPAIR_ADVICE}")]
     Incomplete(Slot),
     #[error("the disk of slot {0} is full; free 20 MiB there")]
     Full(Slot),
     #[error("slot {0} has failed: {1}")]
     Failed(Slot, String),
-    #[error("the log at LSN {0} is damaged; {REPAIR}")]
+    #[error("the log at LSN {0} is damaged; {REPAIR_ADVICE}")]
     Damaged(Lsn),
     #[error("an open view is reading freed log at LSN {0}; close it")]
     Held(Lsn),
@@ -77,10 +77,10 @@ pub struct CodingFacts<'a> {
 
 impl CodingFacts<'_> {
     /// Why a range cannot be swapped, if a slot is unavailable or has a gap in it (K4).
-    fn obstacle(&self, stretch: Gap) -> Option<CodingTrouble> {
+    fn obstacle(&self, range: Gap) -> Option<CodingTrouble> {
         let away = SlotSet::ALL.minus(self.usable).iter().next().map(CodingTrouble::Away);
         seeded_bug!(SwapBesideGap: return away);
-        away.or_else(|| Slot::ALL.into_iter().find(|slot| (self.lacks)(*slot, stretch)).map(CodingTrouble::Incomplete))
+        away.or_else(|| Slot::ALL.into_iter().find(|slot| (self.lacks)(*slot, range)).map(CodingTrouble::Incomplete))
     }
 
     /// Whether converting a stripe back to copies must wait for a view. The conversion omits freed groups, which the
@@ -117,7 +117,7 @@ pub struct CodingPass {
     skipped: Option<SkippedStripes>,
     backoff: Backoff,
     /// After a slot's failure, no step starts before this time.
-    rests_until: Duration,
+    paused_until: Duration,
     /// The end of the highest stripe that was seen with a fragment.
     pub coded_below: Lsn,
 }
@@ -142,7 +142,7 @@ impl Default for CodingPass {
             queue: VecDeque::new(),
             skipped: None,
             backoff: BACKOFF,
-            rests_until: Duration::ZERO,
+            paused_until: Duration::ZERO,
             coded_below: Lsn::default(),
         }
     }
@@ -160,7 +160,7 @@ impl CodingPass {
             self.begun_with = (facts.usable, facts.setting);
         }
         if let Some(skipped) = &self.skipped
-            && facts.now < self.rests_until
+            && facts.now < self.paused_until
         {
             return PassStep::Stuck(skipped.why.clone());
         }
@@ -254,7 +254,7 @@ impl CodingPass {
         }
         let retry_at = now + self.backoff.last();
         if is_of_slot {
-            self.rests_until = retry_at;
+            self.paused_until = retry_at;
         }
         let skipped = self.skipped.get_or_insert(SkippedStripes { first: at, count: 0, why, retry_at });
         skipped.first = skipped.first.min(at);
@@ -280,7 +280,7 @@ impl CodingPass {
 
     /// Retries skipped stripes at once, because the cause of their failure may be gone.
     pub fn end_pause(&mut self) {
-        self.rests_until = Duration::ZERO;
+        self.paused_until = Duration::ZERO;
         self.backoff.reset();
         if let Some(skipped) = &mut self.skipped {
             skipped.retry_at = Duration::ZERO;
@@ -290,7 +290,7 @@ impl CodingPass {
     /// When skipped stripes are retried. None if they wait for an unavailable slot, whose return starts a new pass.
     pub fn retry_at(&self, now: Duration) -> Option<Duration> {
         let skipped = self.skipped.as_ref().filter(|skipped| !matches!(skipped.why, CodingTrouble::Away(_)))?;
-        Some(if now < self.rests_until { self.rests_until } else { skipped.retry_at })
+        Some(if now < self.paused_until { self.paused_until } else { skipped.retry_at })
     }
 
     /// Whether all stripes below `to` are stored as the setting demands: as full copies, or as fragments.
@@ -348,7 +348,7 @@ impl LogAge {
             self.hurry(to);
         }
         if self.aging.is_none() && self.old_below < settled.floor(STRIPE) {
-            self.aging = Some((settled, now + AGE));
+            self.aging = Some((settled, now + CODING_AGE));
         }
         self.old_below.min(settled).floor(STRIPE)
     }
@@ -446,8 +446,8 @@ mod tests {
     fn young_log_waits_unless_there_is_much_of_it() {
         let mut age = LogAge::new(Lsn(STRIPE));
         assert_eq!(age.due(Lsn(3 * STRIPE), &KEPT, Duration::ZERO), Lsn(STRIPE));
-        assert_eq!(age.due(Lsn(3 * STRIPE), &KEPT, AGE), Lsn(3 * STRIPE));
+        assert_eq!(age.due(Lsn(3 * STRIPE), &KEPT, CODING_AGE), Lsn(3 * STRIPE));
         assert_eq!(age.next_at(), None);
-        assert_eq!(age.due(Lsn(5 * STRIPE + YOUNG_MAX), &KEPT, AGE), Lsn(5 * STRIPE));
+        assert_eq!(age.due(Lsn(5 * STRIPE + YOUNG_MAX), &KEPT, CODING_AGE), Lsn(5 * STRIPE));
     }
 }

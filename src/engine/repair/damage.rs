@@ -8,7 +8,7 @@ use crate::health::Gap;
 
 /// The maximum number of ranges that are listed for each kind of damage. The last range grows to cover any further
 /// damage.
-const STRETCHES_MAX: usize = 256;
+const RANGES_MAX: usize = 256;
 /// The number of slots that must answer to prove a loss, because an acknowledged record is on four.
 const ANSWERS_NEEDED: usize = 3;
 
@@ -31,9 +31,9 @@ impl KnownDamage {
     }
 
     /// Records the verdict on a range that was compared on `answers` slots.
-    pub fn compared(&mut self, stretch: Gap, verdict: &Verdict, answers: usize, is_scrub: bool) {
+    pub fn compared(&mut self, range: Gap, verdict: &Verdict, answers: usize, is_scrub: bool) {
         if answers >= ANSWERS_NEEDED || verdict.nowhere.is_empty() {
-            forget(&mut self.no_copy, stretch);
+            forget(&mut self.no_copy, range);
             for gap in &verdict.nowhere {
                 add(&mut self.no_copy, *gap);
             }
@@ -42,7 +42,7 @@ impl KnownDamage {
         }
         // A scrub need not reach all slots: a slot that it misses gets a gap, and is compared when it returns.
         if answers == SLOTS || is_scrub && answers >= ANSWERS_NEEDED {
-            forget(&mut self.differing, stretch);
+            forget(&mut self.differing, range);
         }
         for group in &verdict.differs {
             add(&mut self.differing, Gap { from: group.at, to: group.at + 1 });
@@ -77,9 +77,9 @@ pub fn held_by_too_few(gaps: &[&[Gap]], needed: usize, end: Lsn) -> Vec<Gap> {
     bounds.windows(2).filter(|two| holders(two[0]) < needed).map(|two| Gap { from: two[0], to: two[1] }).collect()
 }
 
-fn forget(known: &mut Vec<Gap>, stretch: Gap) {
-    for gap in known.iter_mut().filter(|gap| stretch.from <= gap.from && gap.from < stretch.to) {
-        gap.from = stretch.to;
+fn forget(known: &mut Vec<Gap>, range: Gap) {
+    for gap in known.iter_mut().filter(|gap| range.from <= gap.from && gap.from < range.to) {
+        gap.from = range.to;
     }
     known.retain(|gap| gap.from < gap.to);
 }
@@ -88,7 +88,7 @@ fn add(known: &mut Vec<Gap>, gap: Gap) {
     if known.contains(&gap) {
         return;
     }
-    match known.get_mut(STRETCHES_MAX - 1) {
+    match known.get_mut(RANGES_MAX - 1) {
         Some(last) => *last = last.hull(gap),
         None => known.push(gap),
     }

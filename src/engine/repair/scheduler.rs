@@ -24,7 +24,7 @@ const BAD_COPIES_MAX: usize = 1024;
 /// The maximum number of frames that are remembered as unrepairable.
 const UNREPAIRABLE_MAX: usize = 4096;
 /// Repair limits itself for this time after a commit.
-const ACTIVE: Duration = Duration::from_millis(100);
+const ACTIVE_AFTER_COMMIT: Duration = Duration::from_millis(100);
 /// The longest pause between two jobs.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The number of frames in a job while no commits are running.
@@ -136,7 +136,7 @@ pub struct RepairInputs<'a> {
 impl RepairInputs<'_> {
     /// Where to continue a range that begins at `from`: after the job being written, if that job has the same reason
     /// and covers `from`.
-    fn behind(&self, why: RepairReason, from: Lsn) -> Lsn {
+    fn resume_at(&self, why: RepairReason, from: Lsn) -> Lsn {
         match self.in_hand {
             Some(job) if job.why == why && job.stretch.from <= from && from < job.stretch.to => job.stretch.to,
             _ => from,
@@ -145,7 +145,7 @@ impl RepairInputs<'_> {
 }
 
 /// A choice of what to compare, from which a [`RepairJob`] is made.
-struct Choice {
+struct JobChoice {
     why: RepairReason,
     stretch: Gap,
     part: LogPart,
@@ -186,46 +186,46 @@ impl RepairScheduler {
             None if !inputs.unchecked.is_empty() => self.next_unchecked(inputs, to),
             None => self.next_gap(inputs, to, without_log).or_else(|| self.next_scrub(inputs, to))?,
         };
-        let Choice { why, stretch, part, targets, read, keep } = choice;
+        let JobChoice { why, stretch, part, targets, read, keep } = choice;
         let begun = inputs.now;
         let scrubs_requested = self.scrubs_requested;
         Some(RepairJob { why, stretch, part, targets, read, keep, limits, begun, scrubs_requested })
     }
 
     /// The first frame with a reported bad copy that still has log.
-    fn next_bad_copy(&mut self, inputs: &RepairInputs<'_>, to: Lsn) -> Option<Choice> {
+    fn next_bad_copy(&mut self, inputs: &RepairInputs<'_>, to: Lsn) -> Option<JobChoice> {
         while let Some(base) = self.bad_copies.pop_front() {
             let Some(part) = part_at(inputs.history, base, (base + format::FRAME).min(to), 1) else { continue };
             let stretch = Gap { from: part.from, to: part.to };
             let targets = inputs.able;
             let read = inputs.able;
             let keep = SlotSet::ALL;
-            return Some(Choice { why: RepairReason::BadCopy, stretch, part, targets, read, keep });
+            return Some(JobChoice { why: RepairReason::BadCopy, stretch, part, targets, read, keep });
         }
         None
     }
 
-    /// The next part of the unchecked stretch. If no log is left in it, the part is empty and no slot is read.
-    fn next_unchecked(&self, inputs: &RepairInputs<'_>, to: Lsn) -> Choice {
+    /// The next part of the unchecked range. If no log is left in it, the part is empty and no slot is read.
+    fn next_unchecked(&self, inputs: &RepairInputs<'_>, to: Lsn) -> JobChoice {
         let why = RepairReason::Check;
         let end = inputs.unchecked.to;
-        let from = inputs.behind(why, inputs.unchecked.from);
+        let from = inputs.resume_at(why, inputs.unchecked.from);
         let (frames, survey) = self.width(from, inputs.now);
         let (part, slots, keep) = match part_at(inputs.history, from, end.min(to), frames) {
             Some(part) => (part, inputs.able, kept_of_all(survey)),
             None => (LogPart { from: end, to: end, entries: [].into() }, SlotSet::NONE, SlotSet::ALL),
         };
-        Choice { why, stretch: Gap { from, to: part.to }, part, targets: slots, read: slots, keep }
+        JobChoice { why, stretch: Gap { from, to: part.to }, part, targets: slots, read: slots, keep }
     }
 
     /// The lowest part of the log that a slot lacks. All slots that lack this part are repaired in the same job.
-    fn next_gap(&self, inputs: &RepairInputs<'_>, to: Lsn, without_log: &mut Vec<(Slot, Gap)>) -> Option<Choice> {
+    fn next_gap(&self, inputs: &RepairInputs<'_>, to: Lsn, without_log: &mut Vec<(Slot, Gap)>) -> Option<JobChoice> {
         let why = RepairReason::Gap;
         let sources: Vec<Slot> = inputs.able.iter().filter(|slot| inputs.writer.past_gaps(*slot).is_empty()).collect();
         let mut lowest: Option<(Gap, LogPart, bool)> = None;
         for slot in inputs.with_space.iter() {
             'gaps: for gap in inputs.writer.past_gaps(slot).as_slice() {
-                let mut from = inputs.behind(why, gap.from);
+                let mut from = inputs.resume_at(why, gap.from);
                 let (part, survey) = loop {
                     let (wide, survey) = self.width(from, inputs.now);
                     // If no other slot or bucket is known to have this log, the bytes of all slots are held in memory,
@@ -260,11 +260,11 @@ impl RepairScheduler {
             Some(source) => (targets.with(*source), SlotSet::NONE.with(*source)),
             None => (inputs.able, kept_of_all(inputs.has_bucket)),
         };
-        Some(Choice { why, stretch, part, targets, read, keep: if survey { keep } else { SlotSet::ALL } })
+        Some(JobChoice { why, stretch, part, targets, read, keep: if survey { keep } else { SlotSet::ALL } })
     }
 
     /// Chooses the next range of log for the scrub to compare. Ends the scrub if it has read everything.
-    fn next_scrub(&mut self, inputs: &RepairInputs<'_>, to: Lsn) -> Option<Choice> {
+    fn next_scrub(&mut self, inputs: &RepairInputs<'_>, to: Lsn) -> Option<JobChoice> {
         let why = RepairReason::Scrub;
         // A job of an earlier scrub must end first, because its part is read again.
         let of_earlier = |job: &RepairJob| job.why == why && job.scrubs_requested != self.scrubs_requested;
@@ -273,13 +273,13 @@ impl RepairScheduler {
             return None;
         }
         let end = round.burst.min(to);
-        let from = inputs.behind(why, self.mark.at);
+        let from = inputs.resume_at(why, self.mark.at);
         let (frames, survey) = self.width(from, inputs.now);
         if let Some(part) = part_at(inputs.history, from, end, frames) {
             let targets = inputs.able;
             let read = inputs.able;
             let keep = kept_of_all(survey);
-            return Some(Choice { why, stretch: Gap { from, to: part.to }, part, targets, read, keep });
+            return Some(JobChoice { why, stretch: Gap { from, to: part.to }, part, targets, read, keep });
         }
         // Advance the scrub to `end` only once the repairs of its previous job have been written.
         if from <= self.mark.at {
@@ -334,7 +334,7 @@ impl RepairScheduler {
 
     /// True while commits are being made.
     pub fn gives_way(&self, now: Duration) -> bool {
-        self.active_at.is_some_and(|at| now < at + ACTIVE)
+        self.active_at.is_some_and(|at| now < at + ACTIVE_AFTER_COMMIT)
     }
 
     /// Notes that a read met a bad copy at `lsn`.
@@ -386,7 +386,7 @@ impl RepairScheduler {
         self.scrub.is_some_and(|r| r.urgent)
     }
 
-    /// The stretch that the scrub has still to read; none if no scrub is under way.
+    /// The range that the scrub has still to read; none if no scrub is under way.
     pub fn scrub_left(&self) -> Option<Gap> {
         self.scrub.map(|r| Gap { from: self.mark.at, to: r.to })
     }
@@ -710,7 +710,7 @@ mod tests {
         };
         assert_eq!(survey(&mut s, MIB, 4 * MIB), Some((2, true)), "commits are made");
         s.busy = false;
-        s.now += ACTIVE;
+        s.now += ACTIVE_AFTER_COMMIT;
         assert_eq!(survey(&mut s, MIB, 4 * MIB), Some((4, true)));
         assert_eq!(survey(&mut s, 0, OPEN.0), Some((IDLE_FRAMES, true)));
         s.unchecked = gap(MIB, 3 * MIB);
@@ -811,14 +811,16 @@ mod tests {
         s.scheduler.scrub_now(OPEN, 1);
         let job = s.next().unwrap();
         s.scheduler.saw_tail(OPEN, s.now);
-        let moved = s.now + ACTIVE;
+        let moved = s.now + ACTIVE_AFTER_COMMIT;
         s.scheduler.saw_tail(OPEN + 1, moved);
         // The same tail again, or a lower one that is reported late, changes nothing.
-        s.scheduler.saw_tail(OPEN + 1, moved + ACTIVE / 2);
-        s.scheduler.saw_tail(OPEN, moved + ACTIVE / 2);
-        for (now, gives_way) in
-            [(moved, true), (moved + ACTIVE - Duration::from_nanos(1), true), (moved + ACTIVE, false)]
-        {
+        s.scheduler.saw_tail(OPEN + 1, moved + ACTIVE_AFTER_COMMIT / 2);
+        s.scheduler.saw_tail(OPEN, moved + ACTIVE_AFTER_COMMIT / 2);
+        for (now, gives_way) in [
+            (moved, true),
+            (moved + ACTIVE_AFTER_COMMIT - Duration::from_nanos(1), true),
+            (moved + ACTIVE_AFTER_COMMIT, false),
+        ] {
             assert_eq!(s.scheduler.gives_way(now), gives_way, "{now:?}");
             s.scheduler.ended(&job, now);
             assert_eq!(s.scheduler.due(now).is_some(), gives_way, "{now:?}");

@@ -24,7 +24,7 @@ const OUTPUT_MAX: usize = WRAPPED_MAX - DATA_KEY_BYTES;
 /// The most intermediate keys that are cached for a program. Each takes a page of memory.
 const CACHED_MAX: usize = 256;
 /// A failed unwrap is not repeated within this time. A command opens a volume several times, and a member retries.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The key programs and their cached keys. All handles share them, so that a process can reopen a volume while the key
 /// service is down.
@@ -111,7 +111,7 @@ impl KeyProgram {
 
     /// Asks the service for an intermediate key.
     fn fetch(&self, wrapped: &[u8]) -> Result<Arc<dyn KeyProvider>, KeyFault> {
-        let is_recent = |failed: &&FailedUnwrap| failed.wrapped == wrapped && clock::since(failed.at) < RETRY_AFTER;
+        let is_recent = |failed: &&FailedUnwrap| failed.wrapped == wrapped && clock::since(failed.at) < RETRY_DELAY;
         if let Some(failed) = self.failed.lock().as_ref().filter(is_recent) {
             return Err(failed.fault.clone());
         }

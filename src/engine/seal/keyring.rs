@@ -161,9 +161,9 @@ impl Keyring {
         let secret = derive_for_fork(&self.newest, log);
         seeded_bug!(ForkKeyUnrelated: secret = derive_for_fork(&secret, log));
         let newest = KeyUse { log, number: self.list.newest.number };
-        let at_hand: Vec<_> = keys.iter().flat_map(|keys| &keys.0).filter_map(|source| source().ok()).collect();
+        let available: Vec<_> = keys.iter().flat_map(|keys| &keys.0).filter_map(|source| source().ok()).collect();
         let wrap = |(id, of_root): &(String, Vec<u8>)| {
-            let key = at_hand.iter().find(|key| key.id() == *id && key.unwrap(&self.list.newest, of_root).is_ok());
+            let key = available.iter().find(|key| key.id() == *id && key.unwrap(&self.list.newest, of_root).is_ok());
             let wrapped = key.and_then(|key| key.wrap(&newest, secret.key()).ok());
             (id.clone(), wrapped.filter(|wrapped| wrapped.len() <= WRAPPED_MAX).unwrap_or_default())
         };
@@ -268,18 +268,18 @@ impl Keyring {
         Ok(Keyring { list, newest, older })
     }
 
-    /// Encodes a new keyring as a message to the writer. Only a process that has the `present` keyring can create it.
-    pub fn to_message(&self, present: Option<&Keyring>) -> Vec<u8> {
+    /// Encodes a new keyring as a message to the writer. Only a process that has the `current` keyring can create it.
+    pub fn to_message(&self, current: Option<&Keyring>) -> Vec<u8> {
         let list = self.list.encode();
-        let key = cipher::wrap(&for_messages(present), &list, Secret::new(self.newest.key()));
+        let key = cipher::wrap(&for_messages(current), &list, Secret::new(self.newest.key()));
         [list, key].concat()
     }
 
-    pub fn from_message(log: Uuid, message: &[u8], present: Option<&Keyring>) -> Option<Keyring> {
+    pub fn from_message(log: Uuid, message: &[u8], current: Option<&Keyring>) -> Option<Keyring> {
         let is_new = |list: &KeyList| list.older.is_empty() && list.wrapped.iter().all(|w| w.1.len() <= WRAPPED_MAX);
         let (list, key) =
             KeyList::decode(log, message).filter(|(list, _)| cfg!(feature = "encrypt") && is_new(list))?;
-        let newest = Arc::new(cipher::unwrap(&for_messages(present), &list.encode(), key, 1)?);
+        let newest = Arc::new(cipher::unwrap(&for_messages(current), &list.encode(), key, 1)?);
         Some(Keyring { list, newest, older: Vec::new() })
     }
 }
@@ -292,8 +292,8 @@ fn derive_for_fork(of_root: &Secret, log: Uuid) -> Secret {
     cipher::derive(of_root, &[], &[b"quorate fork 1", log.as_bytes()])
 }
 
-fn for_messages(present: Option<&Keyring>) -> Secret {
-    match present {
+fn for_messages(current: Option<&Keyring>) -> Secret {
+    match current {
         Some(ring) => cipher::derive(&ring.newest, &[], &[b"quorate rekey 1"]),
         None => Secret::zeroed(32),
     }

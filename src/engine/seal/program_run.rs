@@ -16,7 +16,7 @@ const STDERR_MAX: usize = 64 << 10;
 const QUOTED_MAX: usize = 600;
 /// Error messages hide runs of this many hexadecimal digits, which may be part of a key that `set -x` printed.
 const HIDDEN_DIGITS: usize = 16;
-const POLL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A failure of a key program. Each message is printed after the program's command line.
 #[derive(Debug, thiserror::Error)]
@@ -64,7 +64,7 @@ pub(super) fn run(program: &Path, operation: &str, input: &[u8], output_max: usi
             None if clock::since(begun) >= ANSWER_MAX => {
                 return Err(ProgramFault::TimedOut { stderr: quote(errors.bytes()) });
             }
-            None => clock::sleep(POLL),
+            None => clock::sleep(POLL_INTERVAL),
         }
     }
 }

@@ -35,9 +35,9 @@ impl RawKey {
         }
         let digits = without_mark(bytes).trim_ascii();
         let mut key = Secret::zeroed(32);
-        let wrong = "it is neither 64 hexadecimal digits nor 32 random bytes; `quorate key new` generates a key";
-        for (i, digit) in <&[u8; 64]>::try_from(digits).map_err(|_| wrong)?.iter().enumerate() {
-            key.bytes_mut()[i / 2] |= (char::from(*digit).to_digit(16).ok_or(wrong)? as u8) << (4 - i % 2 * 4);
+        let invalid = "it is neither 64 hexadecimal digits nor 32 random bytes; `quorate key new` generates a key";
+        for (i, digit) in <&[u8; 64]>::try_from(digits).map_err(|_| invalid)?.iter().enumerate() {
+            key.bytes_mut()[i / 2] |= (char::from(*digit).to_digit(16).ok_or(invalid)? as u8) << (4 - i % 2 * 4);
         }
         Ok(Arc::new(RawKey(key)))
     }

@@ -62,8 +62,8 @@ impl Keys {
     /// or a key file. The name can start a program, so take it only from a source that you trust.
     pub fn named(name: impl Into<PathBuf>) -> Keys {
         let name = name.into();
-        let behind = |kind: &[u8]| name.as_os_str().as_bytes().strip_prefix(kind).map(OsStr::from_bytes);
-        match (behind(b"env:").and_then(OsStr::to_str), behind(b"passphrase:")) {
+        let after_prefix = |kind: &[u8]| name.as_os_str().as_bytes().strip_prefix(kind).map(OsStr::from_bytes);
+        match (after_prefix(b"env:").and_then(OsStr::to_str), after_prefix(b"passphrase:")) {
             (Some(variable), _) => Keys::env(variable),
             (_, Some(path)) => Keys::in_file(path.into(), |text| {
                 Passphrase::parse(without_mark(text).split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default())
@@ -71,7 +71,7 @@ impl Keys {
             // An existing key file takes precedence, because earlier releases accept file names that start with
             // `program:`.
             _ if name.is_file() => Keys::file(&name),
-            _ => match behind(b"program:") {
+            _ => match after_prefix(b"program:") {
                 Some(program) => Keys::program(program),
                 None => Keys::file(&name),
             },

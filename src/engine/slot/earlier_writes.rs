@@ -30,10 +30,10 @@ pub(crate) trait EarlierWriters: Send + Sync {
     fn remember_quiet(&self) {}
 }
 
-/// How often an open checks for writes in flight, [`PAUSE`] apart. After a kill, the kernel needs a moment to finish
+/// How often an open checks for writes in flight, [`CHECK_INTERVAL`] apart. After a kill, the kernel needs a moment to finish
 /// them.
-const ASKS: usize = 5;
-const PAUSE: Duration = Duration::from_millis(2);
+const CHECKS_MAX: usize = 5;
+const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The state of earlier processes' writes, as their lock files tell it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -51,21 +51,21 @@ fn lock_evidence(azs: &Azs, previous: u64, own: u64) -> LockEvidence {
     answers.into_iter().flatten().max().unwrap_or(LockEvidence::Unknown)
 }
 
-/// Whether all earlier writes have ended. For use in an open, so it waits only briefly. `whole` says that the last
+/// Whether all earlier writes have ended. For use in an open, so it waits only briefly. `was_complete` says that the last
 /// writer closed the volume with nothing left to compare, and so knew of no write in flight.
-pub(crate) fn have_ended(azs: &Azs, previous: u64, own: u64, whole: bool) -> bool {
-    for _ in 0..ASKS {
+pub(crate) fn have_ended(azs: &Azs, previous: u64, own: u64, was_complete: bool) -> bool {
+    for _ in 0..CHECKS_MAX {
         match lock_evidence(azs, previous, own) {
-            LockEvidence::InFlight => clock::sleep(PAUSE),
+            LockEvidence::InFlight => clock::sleep(CHECK_INTERVAL),
             LockEvidence::Ended => return true,
-            LockEvidence::Unknown => return whole,
+            LockEvidence::Unknown => return was_complete,
         }
     }
     false
 }
 
 fn in_az(az: &Path, previous: u64, own: u64) -> LockEvidence {
-    let told = |(epoch, path)| {
+    let evidence_of = |(epoch, path)| {
         let Ok(mut file) = File::open(path) else { return LockEvidence::Unknown };
         match os::lock::is_free(&file) {
             Ok(false) => LockEvidence::InFlight,
@@ -81,7 +81,7 @@ fn in_az(az: &Path, previous: u64, own: u64) -> LockEvidence {
         }
     };
     let others = lock_files(az).into_iter().filter(|(epoch, _)| *epoch != own);
-    others.map(told).max().unwrap_or(LockEvidence::Unknown)
+    others.map(evidence_of).max().unwrap_or(LockEvidence::Unknown)
 }
 
 /// Whether a writer before epoch `own` has a job running on a slot, or may have, because an AZ does not answer. Its lock

@@ -55,10 +55,10 @@ pub fn read(dir: &dyn SlotDir, newest: &Superblock, ends: &EpochEnds) -> SlotEvi
 }
 
 /// The fault of a slot that has diverged from `history`, given its newest superblock. None if the slot may rejoin.
-pub fn apart(dir: &dyn SlotDir, newest: &Superblock, history: &EpochHistory) -> Option<SlotFault> {
-    let is_apart = read(dir, newest, &ends([history])).is_apart_from(history);
-    seeded_bug!(ApartRejoins: is_apart = false);
-    is_apart.then(|| SlotFault::Apart { epoch: newest.number, volume: history.last().epoch })
+pub fn divergence(dir: &dyn SlotDir, newest: &Superblock, history: &EpochHistory) -> Option<SlotFault> {
+    let has_diverged = read(dir, newest, &ends([history])).is_apart_from(history);
+    seeded_bug!(ApartRejoins: has_diverged = false);
+    has_diverged.then(|| SlotFault::Apart { epoch: newest.number, volume: history.last().epoch })
 }
 
 /// The highest VDL recorded in the slot's groups of `epoch` beyond `end`. The search stops after one LAL plus one MTR,

@@ -84,10 +84,10 @@ fn read_ahead(dir: &dyn SlotDir, part: &LogPart, geometry: &Geometry) -> Vec<Byt
 /// Reads a frame, around bad sectors if it has any; empty if nothing can be read.
 fn read_frame(dir: &dyn SlotDir, base: Lsn, geometry: &Geometry) -> Bytes {
     let (name, offset) = FileName::segment_of(base, geometry.pg_size);
-    let most = format::FRAME as usize;
-    dir.read_owned(name, offset, most).unwrap_or_else(|_| {
+    let len = format::FRAME as usize;
+    dir.read_owned(name, offset, len).unwrap_or_else(|_| {
         // No error is reported here: if the device is dead, the repair's write fails.
-        read_around::read_or_empty(dir, name, offset, most).map(disk::owned).unwrap_or_default()
+        read_around::read_or_empty(dir, name, offset, len).map(disk::owned).unwrap_or_default()
     })
 }
 
@@ -202,10 +202,10 @@ pub fn write(
     for piece in pieces {
         let bytes = &piece.bytes[piece.range.clone()];
         let (name, offset) = FileName::segment_of(piece.at, geometry.pg_size);
-        let compare = |there: &[u8]| bad_runs(there, bytes, piece.at, geometry.seed());
+        let compare = |existing: &[u8]| bad_runs(existing, bytes, piece.at, geometry.seed());
         let mut bad = None;
         // Blocks that cannot be read are written again, which repairs a bad sector.
-        if dir.scan(name, offset, bytes.len(), &mut |there| bad = Some(compare(there))).is_err() {
+        if dir.scan(name, offset, bytes.len(), &mut |existing| bad = Some(compare(existing))).is_err() {
             bad = Some(compare(&read_around::read_or_empty(dir, name, offset, bytes.len()).unwrap_or_default()));
         }
         let bad = bad.unwrap_or_default();
@@ -246,9 +246,9 @@ pub fn write(
     Ok(runs.iter().map(|(_, _, bytes)| bytes.len() as u64).sum())
 }
 
-/// Returns the runs of groups in `bytes`, which belong at address `at`, that do not verify in `there`. Groups that
+/// Returns the runs of groups in `bytes`, which belong at address `at`, that do not verify in `existing`. Groups that
 /// verify must not be rewritten (I4).
-fn bad_runs(there: &[u8], bytes: &[u8], at: Lsn, seed: u32) -> Vec<Range<usize>> {
+fn bad_runs(existing: &[u8], bytes: &[u8], at: Lsn, seed: u32) -> Vec<Range<usize>> {
     let mut runs: Vec<Range<usize>> = Vec::new();
     let mut pos = 0;
     loop {
@@ -258,11 +258,11 @@ fn bad_runs(there: &[u8], bytes: &[u8], at: Lsn, seed: u32) -> Vec<Range<usize>>
         seeded_bug!(RepairMisdirected: header = misdirected_header(source, lsn, seed));
         let Ok(group) = header else { break };
         let end = pos + group.len as usize;
-        let verifies = group::verify(there.get(pos..).unwrap_or_default(), lsn, seed, |_| ())
+        let verifies = group::verify(existing.get(pos..).unwrap_or_default(), lsn, seed, |_| ())
             .is_ok_and(|s| s.header.epoch == group.epoch);
         seeded_bug!(RepairGood: verifies = false);
-        seeded_bug!(DifferingRepaired: verifies = verifies && there.get(pos..end) == bytes.get(pos..end));
-        seeded_bug!(WorseCopyAsSource: verifies = verifies && there.get(pos..end) == bytes.get(pos..end));
+        seeded_bug!(DifferingRepaired: verifies = verifies && existing.get(pos..end) == bytes.get(pos..end));
+        seeded_bug!(WorseCopyAsSource: verifies = verifies && existing.get(pos..end) == bytes.get(pos..end));
         if !verifies {
             match runs.last_mut().filter(|run| run.end == pos) {
                 Some(run) => run.end = end,

@@ -240,10 +240,10 @@ fn allocate(
         }
         Ok(())
     };
-    let call = || reserve::allocate_beside_removals(dir, need, reserved.removals, call);
+    let call = || reserve::allocate_log_with_removals(dir, need, reserved.removals, call);
     let call = || match reserved.fragments {
-        0 => reserve::allocate_beside(dir, reserved.written, frees_space, call),
-        size => reserve::allocate_beside_fragments(dir, reserved.written, need, size, call),
+        0 => reserve::allocate_log(dir, reserved.written, frees_space, call),
+        size => reserve::allocate_log_with_fragments(dir, reserved.written, need, size, call),
     };
     if need == SpaceNeed::Merge { reserve::with_part_for_merges(dir, reserved, call) } else { call() }?;
     let next = FileName::segment_of(to + CREATE_AHEAD, pg_size).0;

@@ -61,8 +61,8 @@ pub(crate) fn examine(slots: &[PathBuf; SLOTS]) -> Option<LeftOver> {
     }
     // A creation makes all six directories first. If one is missing, the rest of a volume may be on a disk that is
     // away.
-    let is_cut_short = found == LeftOver::Formatting && slots.iter().all(|slot| slot.is_dir());
-    if first_superblocks >= if is_cut_short { READ_QUORUM } else { 1 } {
+    let is_interrupted = found == LeftOver::Formatting && slots.iter().all(|slot| slot.is_dir());
+    if first_superblocks >= if is_interrupted { READ_QUORUM } else { 1 } {
         return None;
     }
     // Log without a superblock may be a damaged volume.

@@ -49,7 +49,7 @@ impl LockText {
 
     pub fn encode(&self, epoch: u64) -> String {
         let words = [(self.takes_requests, TAKES_REQUESTS), (self.marks, MARKS), (self.quiet, QUIET)];
-        let words: String = words.iter().filter(|(said, _)| *said).map(|(_, word)| format!(" {word}")).collect();
+        let words: String = words.iter().filter(|(is_set, _)| *is_set).map(|(_, word)| format!(" {word}")).collect();
         let line = format!("{} {epoch} {} {}{words}\n", self.pid, self.boot, self.namespace);
         if self.address.is_empty() { line } else { format!("{line}{}\n", self.address) }
     }

@@ -54,7 +54,7 @@ const GIVE_WAY_TRIES: usize = 50;
 
 /// A close waits this long for its lock files to be removed. After that they are removed in the background, or by the
 /// next writer.
-const REMOVAL_MAX: Duration = Duration::from_millis(500);
+const REMOVAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Locks {
     /// Takes the locks of `epoch` in every AZ that is present. Their text tells whether this process `takes_requests`.
@@ -96,14 +96,14 @@ impl Locks {
         };
         // Overwrite the lock file in place. Its new text only adds a word, so no process reads half a line. If the
         // write fails, the next writer merely has to wait.
-        let tell = move |az: &Path| {
+        let rewrite = move |az: &Path| {
             let write = || File::options().write(true).open(lock_path(az, epoch))?.write_all(line.as_bytes());
             let Err(e) = write() else { return Ok(()) };
             // On a full disk, make space by removing earlier lock files, which are obsolete.
             remove_unused(az, |number| number < epoch && is_out_of_space(&e));
             write()
         };
-        each_az(paths.each_ref().map(Option::as_ref), tell);
+        each_az(paths.each_ref().map(Option::as_ref), rewrite);
     }
 
     /// Takes the lock in an AZ again if its directory was replaced, by a new disk or by a move. The disk may hang, so
@@ -147,12 +147,12 @@ impl Locks {
     }
 
     /// Removes lock files of epochs below `epoch` that no process holds, and whose processes have no write in flight.
-    /// That of epoch `but` stays. Returns at once.
-    pub fn remove_old(&mut self, epoch: u64, but: Option<u64>) {
+    /// That of epoch `except` stays. Returns at once.
+    pub fn remove_old(&mut self, epoch: u64, except: Option<u64>) {
         let azs = self.azs();
         let remove = move || {
             for az in &azs {
-                remove_unused(az, |number| number < epoch && Some(number) != but);
+                remove_unused(az, |number| number < epoch && Some(number) != except);
             }
         };
         let (guard, end) = WorkEnd::new();
@@ -166,9 +166,9 @@ impl Locks {
     }
 
     /// Releases the locks. Closing the files is not enough, because a child between fork and exec has a copy of the
-    /// descriptors. `stay` says that no write of this process is in flight, and keeps the files as proof for the next
+    /// descriptors. `keep_files` says that no write of this process is in flight, and keeps the files as proof for the next
     /// writer.
-    pub fn release(&mut self, stay: bool) {
+    pub fn release(&mut self, keep_files: bool) {
         let held = std::mem::take(&mut self.held);
         self.is_released = true;
         if !self.opener.is_here() {
@@ -178,7 +178,7 @@ impl Locks {
         for lock in &held {
             let _ = lock.file.unlock();
         }
-        if stay && self.text.quiet {
+        if keep_files && self.text.quiet {
             for file in held.iter().filter_map(|lock| lock.writes.as_ref()) {
                 os::lock::unlock(file);
             }
@@ -196,7 +196,7 @@ impl Locks {
             }
             drop(send);
         });
-        let _ = done.recv_timeout(REMOVAL_MAX);
+        let _ = done.recv_timeout(REMOVAL_TIMEOUT);
     }
 }
 
@@ -278,10 +278,10 @@ pub(crate) fn promised_socket(az: &Path, epoch: u64) -> Option<Duration> {
     if LockText::decode(&text)?.takes_requests { taken.elapsed().ok() } else { None }
 }
 
-/// The process that holds the lock with the highest epoch in an AZ, among the epochs that `counts` accepts.
-fn holder_in(az: &Path, counts: impl Fn(u64) -> bool) -> Option<Holder> {
+/// The process that holds the lock with the highest epoch in an AZ, among the epochs that `is_relevant` accepts.
+fn holder_in(az: &Path, is_relevant: impl Fn(u64) -> bool) -> Option<Holder> {
     let mut highest: Option<Holder> = None;
-    for (epoch, path) in lock_files(az).into_iter().filter(|(epoch, _)| counts(*epoch)) {
+    for (epoch, path) in lock_files(az).into_iter().filter(|(epoch, _)| is_relevant(*epoch)) {
         let Ok(mut file) = File::open(&path) else { continue };
         if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
             let mut text = String::new();
@@ -365,8 +365,8 @@ fn open_or_make(path: &Path) -> io::Result<File> {
 
 /// Runs `call` on its own thread, because a disk may hang. If no thread can be started, runs it on the calling thread.
 fn in_background(call: impl FnOnce() + Send + 'static) {
-    if let Err(none) = start_thread("quorate-az", 256 << 10, Duration::ZERO, call) {
-        (none.work)();
+    if let Err(not_started) = start_thread("quorate-az", 256 << 10, Duration::ZERO, call) {
+        (not_started.work)();
     }
 }
 

@@ -79,10 +79,10 @@ pub fn merge_tail_files(
             let (segment, offset) = FileName::segment_of(at, geometry.pg_size);
             drain(segment)?;
             // A group that verifies is not written again (I4).
-            let there = read_or_empty(dir, segment, offset, bytes.len()).unwrap_or_default();
-            let is_there = is_valid(&there);
-            seeded_bug!(MergeRewrites: is_there = false);
-            if !is_there {
+            let existing = read_or_empty(dir, segment, offset, bytes.len()).unwrap_or_default();
+            let is_present = is_valid(&existing);
+            seeded_bug!(MergeRewrites: is_present = false);
+            if !is_present {
                 with_reserve_of_tails(dir, || dir.write_at(segment, offset, bytes))?;
             }
             dir.flush(segment)?;

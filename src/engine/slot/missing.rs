@@ -26,7 +26,7 @@ const ZEROED_MAX: u64 = 2 * (format::EXTENT + format::LAL) / format::FRAME;
 /// descriptor open.
 const SEGMENTS_MAX: usize = 16;
 /// Bytes that are read at a time while groups are verified. A longer group is read again, as a whole.
-const PIECE: u64 = 64 << 10;
+const READ_BYTES: u64 = 64 << 10;
 /// The maximum number of attempts to examine the files, while a running writer keeps swapping stripes.
 const TRIES: usize = 8;
 
@@ -65,7 +65,7 @@ fn missing_copies(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &G
         let (name, offset) = FileName::segment_of(part.begin, geometry.pg_size);
         let range = offset..offset + (part.end - part.begin);
         let holes = match names.binary_search(&name) {
-            Ok(_) => or_whole(dir.holes(name, range.clone(), holes_left), &range)?,
+            Ok(_) => or_one_hole(dir.holes(name, range.clone(), holes_left), &range)?,
             Err(_) => vec![range],
         };
         holes_left -= holes.len().min(holes_left);
@@ -114,7 +114,7 @@ fn zeroed_before(dir: &dyn SlotDir, gaps: &[Gap], parts: &[EpochEntry], geometry
             let from = Lsn(to.0 - 1).floor(format::FRAME).max(part.begin);
             let (name, offset) = FileName::segment_of(from, geometry.pg_size);
             let all = offset..offset + (to - from);
-            let is_hole = or_whole(dir.holes(name, all.clone(), 1), &all).is_ok_and(|holes| holes.contains(&all));
+            let is_hole = or_one_hole(dir.holes(name, all.clone(), 1), &all).is_ok_and(|holes| holes.contains(&all));
             if is_hole
                 || has_group(dir, at, own.epoch, geometry)
                 || verified_end(dir, from, to, geometry, part.epoch) >= to
@@ -148,7 +148,7 @@ fn segment(part: &EpochEntry, geometry: &Geometry) -> FileName {
 }
 
 /// Treats a file that was removed since the directory was listed as one hole.
-fn or_whole(
+fn or_one_hole(
     holes: io::Result<Vec<std::ops::Range<u64>>>,
     all: &std::ops::Range<u64>,
 ) -> io::Result<Vec<std::ops::Range<u64>>> {
@@ -204,12 +204,12 @@ fn unverified(dir: &dyn SlotDir, within: Gap, part: &EpochEntry, geometry: &Geom
 /// The end of the slot's groups of `epoch` from `from` on that verify without a break, up to the one that holds `to`.
 pub fn verified_end(dir: &dyn SlotDir, from: Lsn, to: Lsn, geometry: &Geometry, epoch: u64) -> Lsn {
     let mut at = from;
-    let mut most = PIECE;
+    let mut len = READ_BYTES;
     while at < to {
         let (name, offset) = FileName::segment_of(at, geometry.pg_size);
         let frame_rest = format::FRAME - at.0 % format::FRAME;
         // Treat unreadable groups like groups that do not verify.
-        let bytes = read_or_empty(dir, name, offset, most.min(frame_rest) as usize).unwrap_or_default();
+        let bytes = read_or_empty(dir, name, offset, len.min(frame_rest) as usize).unwrap_or_default();
         let mut pos = 0;
         while let Ok(sum) = group::verify(&bytes[pos..], at, geometry.seed(), |_| ())
             && sum.header.epoch == epoch
@@ -218,11 +218,11 @@ pub fn verified_end(dir: &dyn SlotDir, from: Lsn, to: Lsn, geometry: &Geometry, 
             pos += sum.header.len as usize;
         }
         if pos > 0 {
-            most = PIECE;
+            len = READ_BYTES;
             continue;
         }
         match group::decode_header(&bytes, at, geometry.seed()) {
-            Ok(header) if (most + 1..=frame_rest).contains(&header.len) && header.epoch == epoch => most = header.len,
+            Ok(header) if (len + 1..=frame_rest).contains(&header.len) && header.epoch == epoch => len = header.len,
             _ => break,
         }
     }

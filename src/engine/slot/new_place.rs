@@ -57,14 +57,14 @@ fn decide(contents: SlotContents, unmounted: Option<MountPoint>) -> PlaceVerdict
 pub(crate) fn judge(at: &Placement) -> Result<PlaceVerdict, OpenError> {
     let azs = az_paths(at)?;
     let slots = Slot::ALL.map(|slot| slot_path(&azs, slot));
-    let was_writers = |(_, lock): (u64, PathBuf)| {
+    let is_of_writer = |(_, lock): (u64, PathBuf)| {
         let text = File::open(lock).and_then(|lock| io::read_to_string(lock.take(4096)));
         text.ok().and_then(|text| LockText::decode(&text)).is_some_and(|text| text.quiet)
     };
     let has_reserve = |slot: &PathBuf| slot.join(FileName::Reserve.to_string()).exists();
     let contents = if left_over::examine(&slots) != Some(LeftOver::Formatting) {
         SlotContents::Something
-    } else if azs.iter().flat_map(|az| lock_files(az)).any(was_writers) || slots.iter().any(has_reserve) {
+    } else if azs.iter().flat_map(|az| lock_files(az)).any(is_of_writer) || slots.iter().any(has_reserve) {
         SlotContents::Emptied
     } else {
         SlotContents::Nothing
@@ -149,12 +149,12 @@ pub(crate) fn sync_name(directory: &Path) -> io::Result<()> {
 pub(crate) struct CreationTurn(Option<File>);
 
 impl CreationTurn {
-    /// Waits at most `most` for the lock. Proceeds without the lock after that, or if locking is not possible.
-    pub fn take(at: &Placement, most: Duration) -> CreationTurn {
+    /// Waits at most `timeout` for the lock. Proceeds without the lock after that, or if locking is not possible.
+    pub fn take(at: &Placement, timeout: Duration) -> CreationTurn {
         let directory = at.paths().first().and_then(|first| open_directory(first).ok());
         let begun = clock::now();
         let is_taken = |directory: &File| matches!(directory.try_lock(), Err(TryLockError::WouldBlock));
-        while directory.as_ref().is_some_and(is_taken) && clock::since(begun) < most {
+        while directory.as_ref().is_some_and(is_taken) && clock::since(begun) < timeout {
             clock::sleep(PAUSE);
         }
         CreationTurn(directory)

@@ -35,7 +35,7 @@ pub fn free(dir: &dyn SlotDir, runs: &[LogRange], all: &[LogRange], geometry: &G
         let Some(begin) = FileName::begin_of(pg, geometry.pg_size) else { continue };
         let end = begin + geometry.pg_size;
         let mut within = runs.iter().filter(|r| r.from < end && begin < r.to).peekable();
-        let is_freed_whole = within.peek().is_some() && all.iter().any(|r| r.from <= begin && end <= r.to);
+        let is_entirely_freed = within.peek().is_some() && all.iter().any(|r| r.from <= begin && end <= r.to);
         for run in within {
             let run = if let FileName::Cold(_) = name { whole_stripes(*run, all) } else { *run };
             let [from, to] = [run.from, run.to].map(|at| at.clamp(begin, end));
@@ -43,7 +43,7 @@ pub fn free(dir: &dyn SlotDir, runs: &[LogRange], all: &[LogRange], geometry: &G
             // space.
             punch(dir, name, from - begin, to - begin, piece)?;
         }
-        if is_freed_whole {
+        if is_entirely_freed {
             dir.remove(name)?;
         }
     }

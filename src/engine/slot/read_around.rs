@@ -24,23 +24,23 @@ const UNREADABLE: Block = {
 
 const ZEROS: Block = [0; format::BLOCK_MIN as usize];
 
-/// Reads at most `most` bytes of the log from `offset` on. A group with an unreadable block will not verify.
+/// Reads at most `len_max` bytes of the log from `offset` on. A group with an unreadable block will not verify.
 ///
 /// An error if the file does not exist, or if nothing of it can be read.
-pub fn read_around(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize) -> io::Result<Arc<Vec<u8>>> {
-    seeded_bug!(UnreadableIsZero: return read_filled(dir, name, offset, most, &ZEROS));
-    read_filled(dir, name, offset, most, &UNREADABLE)
+pub fn read_around(dir: &dyn SlotDir, name: FileName, offset: u64, len_max: usize) -> io::Result<Arc<Vec<u8>>> {
+    seeded_bug!(UnreadableIsZero: return read_filled(dir, name, offset, len_max, &ZEROS));
+    read_filled(dir, name, offset, len_max, &UNREADABLE)
 }
 
 /// Reads as [`read_around`] does. A missing file counts as empty.
-pub fn read_or_empty(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize) -> io::Result<Arc<Vec<u8>>> {
-    or_empty(read_around(dir, name, offset, most))
+pub fn read_or_empty(dir: &dyn SlotDir, name: FileName, offset: u64, len_max: usize) -> io::Result<Arc<Vec<u8>>> {
+    or_empty(read_around(dir, name, offset, len_max))
 }
 
-/// Reads the first `most` bytes of a superblock's file or a tail file; empty if it is missing. Unreadable blocks are
+/// Reads the first `len_max` bytes of a superblock's file or a tail file; empty if it is missing. Unreadable blocks are
 /// filled with zeros: either they lie beyond the bytes in use, or checksums reveal the damage.
-pub fn read_whole(dir: &dyn SlotDir, name: FileName, most: usize) -> io::Result<Arc<Vec<u8>>> {
-    or_empty(read_filled(dir, name, 0, most, &ZEROS))
+pub fn read_whole(dir: &dyn SlotDir, name: FileName, len_max: usize) -> io::Result<Arc<Vec<u8>>> {
+    or_empty(read_filled(dir, name, 0, len_max, &ZEROS))
 }
 
 fn or_empty(read: io::Result<Arc<Vec<u8>>>) -> io::Result<Arc<Vec<u8>>> {
@@ -51,8 +51,14 @@ fn or_empty(read: io::Result<Arc<Vec<u8>>>) -> io::Result<Arc<Vec<u8>>> {
 }
 
 /// Reads in one call. If that fails it reads block by block, and puts `fill` where a block cannot be read.
-fn read_filled(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize, fill: &Block) -> io::Result<Arc<Vec<u8>>> {
-    let failed = match dir.read_shared(name, offset, most) {
+fn read_filled(
+    dir: &dyn SlotDir,
+    name: FileName,
+    offset: u64,
+    len_max: usize,
+    fill: &Block,
+) -> io::Result<Arc<Vec<u8>>> {
+    let failed = match dir.read_shared(name, offset, len_max) {
         Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::TimedOut) => return Err(e),
         Err(e) => e,
         read => return read,
@@ -69,8 +75,8 @@ fn read_filled(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize, fill
             bytes.extend_from_slice(&fill[..block.min(to - bytes.len())]);
         }
     };
-    for at in (0..most).step_by(block) {
-        let read = || dir.read(name, offset + at as u64, block.min(most - at));
+    for at in (0..len_max).step_by(block) {
+        let read = || dir.read(name, offset + at as u64, block.min(len_max - at));
         // Try twice, because repair would rewrite a good block that a transient error had hidden.
         match read().or_else(|_| read()) {
             Ok(read) => {
@@ -83,7 +89,7 @@ fn read_filled(dir: &dyn SlotDir, name: FileName, offset: u64, most: usize, fill
             }
             // If an entire frame is unreadable, give up: the device is dead, not just one sector.
             Err(_) if !any_read && at >= format::FRAME as usize => break,
-            Err(_) => bad_end = at + block.min(most - at),
+            Err(_) => bad_end = at + block.min(len_max - at),
         }
     }
     if !any_read {

@@ -68,7 +68,7 @@ pub fn rejoin(
         return Err(refused(SlotFault::NoSuperblock));
     }
     // Check for divergence before writing anything, because the slot may hold the only copy of some commits.
-    if let Some(fault) = own.as_ref().and_then(|own| evidence::apart(dir, own, &superblock.history)) {
+    if let Some(fault) = own.as_ref().and_then(|own| evidence::divergence(dir, own, &superblock.history)) {
         return Err(refused(fault));
     }
     let (mount, covers) = check_site(dir, superblock.slot, own.is_none(), &superblock.mounts)?;
@@ -189,8 +189,8 @@ fn is_zero(block: Option<Arc<Vec<u8>>>) -> bool {
 pub fn frames_back(history: &EpochHistory, end: Lsn) -> impl Iterator<Item = (Lsn, u64)> {
     history.entries().iter().rev().flat_map(move |e| {
         let first = e.begin.0 / format::FRAME;
-        let behind = e.end.min(end).0.div_ceil(format::FRAME);
-        (first..behind).rev().map(|frame| (Lsn(frame * format::FRAME).max(e.begin), e.epoch))
+        let after = e.end.min(end).0.div_ceil(format::FRAME);
+        (first..after).rev().map(|frame| (Lsn(frame * format::FRAME).max(e.begin), e.epoch))
     })
 }
 

@@ -159,7 +159,7 @@ impl Replacement {
     /// directory, if there was one.
     pub fn carry_out(&self) -> Result<Option<PathBuf>, ReplaceError> {
         let place = &self.place;
-        let link = beside(&self.place, "new");
+        let link = with_suffix(&self.place, "new");
         let az = place.parent().unwrap_or(place);
         if self.target.is_dir() {
             self.owner.take_directory(&self.target).map_err(io_at(&self.target))?;
@@ -188,7 +188,7 @@ impl Replacement {
 
     /// Renames the old directory to the first name `<old>.replaced-<n>` that is free.
     fn move_aside(&self) -> Result<Option<PathBuf>, ReplaceError> {
-        let name = |n: u32| beside(&self.place, &format!("replaced-{n}"));
+        let name = |n: u32| with_suffix(&self.place, &format!("replaced-{n}"));
         for old in (0..).map(name) {
             match move_directory(&self.place, &old) {
                 Ok(()) => return Ok(Some(old)),
@@ -202,7 +202,7 @@ impl Replacement {
 }
 
 /// Appends a dot and `end` to the path's name.
-fn beside(path: &Path, end: &str) -> PathBuf {
+fn with_suffix(path: &Path, end: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".");
     name.push(end);

@@ -39,16 +39,23 @@ const REST_MAX: u64 = 2 << 20;
 /// The bytes that are given up at a time.
 const STEP: u64 = 64 << 10;
 
-/// The offset in the reserve file of the parts that are kept for erasure coding. The next constants are their sizes.
+/// The offset in the reserve file of the parts that are kept for erasure coding.
 const COLD_AT: u64 = FIRST + REST_MAX;
+/// The size of the part for the fragment of a swap.
 const FOR_SWAPS: u64 = 5 << 20;
+/// The size of the part for checkpoints and relocated pages.
 const FOR_RECLAIMING: u64 = 12 << 20;
+/// The largest total size of the parts for erasure coding.
+
 pub const COLD_MAX: u64 = FOR_SWAPS + FOR_RECLAIMING + (8 << 20);
 const COLD_STEP: u64 = 1 << 20;
 
-/// Where the part for removals begins, its largest size, and the steps in which it is allocated.
+/// The offset in the reserve file of the part for key removals.
 const REMOVALS_AT: u64 = 32 << 20;
+/// The largest size of the part for key removals.
 const REMOVALS_MAX: u64 = 512 << 20;
+/// The step in which the part for key removals is allocated.
+
 const REMOVALS_STEP: u64 = 2 << 20;
 /// The disk space that must stay free when the reserve's part for key removals is allocated, and therefore before each
 /// commit. A slot refuses to allocate more than an eighth of the free space at once. So no slot takes the space that
@@ -173,7 +180,7 @@ fn refill_for_removals(dir: &dyn SlotDir, size: u64) -> io::Result<()> {
 
 /// Allocates space for the log with `call`, in a volume whose reserve has `size` bytes for key removals. A commit gets
 /// space only if those bytes are fully allocated.
-pub fn allocate_beside_removals(
+pub fn allocate_log_with_removals(
     dir: &dyn SlotDir,
     need: SpaceNeed,
     size: u64,
@@ -260,7 +267,7 @@ pub fn give_up(dir: &dyn SlotDir) -> io::Result<()> {
 
 /// Allocates space for the log with `call`. `urgent` log will free space, so on a full disk it may use the reserve
 /// above `FIRST`. Other log gets space only once the reserve is fully allocated.
-pub fn allocate_beside(
+pub fn allocate_log(
     dir: &dyn SlotDir,
     written: u64,
     urgent: bool,
@@ -278,28 +285,28 @@ pub fn allocate_beside(
     call()
 }
 
-/// Like `allocate_beside`, in a volume whose parts for fragments should have `cold_size` bytes. The parts that are
+/// Like `allocate_log`, in a volume whose parts for fragments should have `cold_size` bytes. The parts that are
 /// withheld from `need` are allocated first, so that freed space goes to them.
-pub fn allocate_beside_fragments(
+pub fn allocate_log_with_fragments(
     dir: &dyn SlotDir,
     written: u64,
     need: SpaceNeed,
     cold_size: u64,
     call: impl Fn() -> io::Result<()>,
 ) -> io::Result<()> {
-    let beside_kept = || {
+    let after_refill = || {
         allocate_in_steps(dir, FileName::Reserve, COLD_AT..COLD_AT + cold_size.min(kept_from(need)))?;
         call()
     };
     if need <= SpaceNeed::Merge {
-        return allocate_beside(dir, written, false, beside_kept);
+        return allocate_log(dir, written, false, after_refill);
     }
     let result = with_cold_parts(dir, need, || {
         unless_full(refill_first(dir))?;
-        beside_kept()
+        after_refill()
     });
     match result {
-        Err(e) if is_out_of_space(&e) => allocate_beside(dir, written, true, call),
+        Err(e) if is_out_of_space(&e) => allocate_log(dir, written, true, call),
         other => other,
     }
 }
@@ -369,7 +376,7 @@ mod tests {
         }
 
         fn log(&self, at: u64, urgent: bool) -> io::Result<()> {
-            allocate_beside(self, OLD, urgent, || self.allocate(LOG, at, SPACE_LEAST))
+            allocate_log(self, OLD, urgent, || self.allocate(LOG, at, SPACE_LEAST))
         }
     }
 
@@ -436,13 +443,13 @@ mod tests {
         refill_for_removals(&disk, SIZE).unwrap();
         let mut end = 0;
         for (need, reached) in [(SpaceNeed::Commit, 0), (SpaceNeed::Removal, 3 << 20), (SpaceNeed::Upkeep, SIZE)] {
-            while allocate_beside_removals(&disk, need, SIZE, || disk.allocate(LOG, end, SPACE_LEAST)).is_ok() {
+            while allocate_log_with_removals(&disk, need, SIZE, || disk.allocate(LOG, end, SPACE_LEAST)).is_ok() {
                 end += SPACE_LEAST;
             }
             assert_eq!(end, reached, "{need:?}");
         }
         disk.punch(LOG, 0, 1 << 20).unwrap();
-        assert!(allocate_beside_removals(&disk, SpaceNeed::Commit, SIZE, || Ok(())).is_err());
+        assert!(allocate_log_with_removals(&disk, SpaceNeed::Commit, SIZE, || Ok(())).is_err());
         assert_eq!(disk.reserve(), 1 << 20);
     }
 

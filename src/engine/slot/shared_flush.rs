@@ -9,9 +9,9 @@ use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
 /// A shared flush waits for another slot's write only until that write has taken this long.
-const WRITE_MAX: Duration = Duration::from_millis(1);
+const WRITE_TIMEOUT: Duration = Duration::from_millis(1);
 /// A slot waits this long for another slot's flush. Then it flushes its own file.
-const FLUSH_MAX: Duration = Duration::from_millis(50);
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The device number of a file system on which a flush can be shared.
 pub type FlushDevice = NonZeroU64;
@@ -37,7 +37,7 @@ impl SharedFlushes {
     /// which would commit the file system's journal for the zeros that its file is getting meanwhile.
     pub fn begin(&mut self, devices: [Option<FlushDevice>; SLOTS], now: Instant) {
         for (i, device) in devices.iter().enumerate().filter_map(|(i, device)| Some((i, (*device)?))) {
-            self.0[i] = Some((device, FlushStage::Writing { until: now + WRITE_MAX }));
+            self.0[i] = Some((device, FlushStage::Writing { until: now + WRITE_TIMEOUT }));
         }
     }
 
@@ -59,7 +59,7 @@ impl SharedFlushes {
             _ => None,
         })?;
         for (_, stage) in self.0.iter_mut().flatten().filter(|other| **other == (device, FlushStage::Written)) {
-            *stage = FlushStage::Covered { by: slot, until: now + FLUSH_MAX };
+            *stage = FlushStage::Covered { by: slot, until: now + FLUSH_TIMEOUT };
         }
         self.set(slot, FlushStage::Flushing);
         Some(slot)
@@ -137,7 +137,7 @@ mod tests {
         let now = Instant::now();
         let mut flushes = begun([1, 1, 2, 0, 3, 3], now);
         assert_eq!(Slot::ALL.map(|slot| flushes.shares(slot)), [true, true, true, false, true, true]);
-        assert_eq!(flushes.wake_after(now), Some((1, Some(now + WRITE_MAX))));
+        assert_eq!(flushes.wake_after(now), Some((1, Some(now + WRITE_TIMEOUT))));
         [1, 4].into_iter().for_each(|slot| flushes.written(Slot(slot)));
         assert_eq!(flushes.next_flush(now), None);
         flushes.written(Slot(0));
@@ -150,19 +150,19 @@ mod tests {
         let now = Instant::now();
         let mut flushes = begun([1, 1, 0, 0, 0, 0], now);
         flushes.written(Slot(1));
-        assert_eq!(flushes.wake_after(now), Some((1, Some(now + WRITE_MAX))));
-        assert_eq!(flushes.next_flush(now + WRITE_MAX), Some(Slot(1)));
+        assert_eq!(flushes.wake_after(now), Some((1, Some(now + WRITE_TIMEOUT))));
+        assert_eq!(flushes.next_flush(now + WRITE_TIMEOUT), Some(Slot(1)));
         assert_eq!(flushes.flushed(Slot(1)), set(&[1]));
-        flushes.begin([0, 1, 0, 0, 0, 0].map(FlushDevice::new), now + WRITE_MAX);
+        flushes.begin([0, 1, 0, 0, 0, 0].map(FlushDevice::new), now + WRITE_TIMEOUT);
         flushes.written(Slot(1));
-        assert_eq!(flushes.next_flush(now + WRITE_MAX), Some(Slot(1)));
-        assert_eq!(flushes.wake_after(now + WRITE_MAX), Some((1, None)), "nothing spins");
+        assert_eq!(flushes.next_flush(now + WRITE_TIMEOUT), Some(Slot(1)));
+        assert_eq!(flushes.wake_after(now + WRITE_TIMEOUT), Some((1, None)), "nothing spins");
 
         let mut flushes = begun([1, 1, 0, 0, 0, 0], now);
         [0, 1].into_iter().for_each(|slot| flushes.written(Slot(slot)));
         assert_eq!(flushes.next_flush(now), Some(Slot(0)));
-        assert_eq!(flushes.wake_after(now), Some((1, Some(now + FLUSH_MAX))));
-        assert_eq!(flushes.next_flush(now + FLUSH_MAX), Some(Slot(1)));
+        assert_eq!(flushes.wake_after(now), Some((1, Some(now + FLUSH_TIMEOUT))));
+        assert_eq!(flushes.next_flush(now + FLUSH_TIMEOUT), Some(Slot(1)));
         assert_eq!((flushes.flushed(Slot(0)), flushes.flushed(Slot(1))), (set(&[0]), set(&[1])));
     }
 

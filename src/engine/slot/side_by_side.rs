@@ -38,8 +38,8 @@ fn gather(
             // An answer that comes too late is dropped, and with it a lock that it holds.
             drop(send.send((i, answer)));
         };
-        if let Err(none) = start_thread("quorate-az", 256 << 10, Duration::ZERO, ask) {
-            (none.work)();
+        if let Err(not_started) = start_thread("quorate-az", 256 << 10, Duration::ZERO, ask) {
+            (not_started.work)();
         }
     }
     drop(send);

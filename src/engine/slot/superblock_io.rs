@@ -34,18 +34,18 @@ pub fn write_super(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()>
 }
 
 /// Writes the next version of an epoch's superblock. The slot keeps its own count of formattings (`incarnation`). It
-/// also keeps its join point, unless `whole` says that it has the entire log.
-pub fn next_version(dir: &dyn SlotDir, superblock: Superblock, whole: bool) -> io::Result<()> {
+/// also keeps its join point, unless `is_complete` says that it has the entire log.
+pub fn next_version(dir: &dyn SlotDir, superblock: Superblock, is_complete: bool) -> io::Result<()> {
     let copies = read_super(dir, FileName::Epoch(superblock.number))?;
     // A blank directory in the slot's place must not become a full member: a rejoin formats it.
     let own = Superblock::newest_of(copies)
         .map_err(|_| io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"))?;
-    let join = if whole { Join::Full } else { own.join };
+    let join = if is_complete { Join::Full } else { own.join };
     let superblock = Superblock { join, incarnation: own.incarnation, ..superblock };
     write_super(dir, &superblock)?;
     if own.commit.lease.is_none() && superblock.commit.lease.is_some() {
         // Remove the older superblocks, which earlier releases would otherwise use (I65).
-        reserve::with_reserve(dir, || remove_old_epochs_for_good(dir, superblock.number))?;
+        reserve::with_reserve(dir, || erase_old_epochs(dir, superblock.number))?;
     }
     if own.cold.present != superblock.cold.present { after_change_of_code(dir, &superblock) } else { Ok(()) }
 }
@@ -53,7 +53,7 @@ pub fn next_version(dir: &dyn SlotDir, superblock: Superblock, whole: bool) -> i
 /// Cleans up after the erasure code has changed. Removes the superblocks that earlier releases would use (I65). If the
 /// volume has no fragments any more, also removes their empty files and their parts of the reserve.
 pub fn after_change_of_code(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()> {
-    reserve::with_reserve(dir, || remove_old_epochs_for_good(dir, superblock.number))?;
+    reserve::with_reserve(dir, || erase_old_epochs(dir, superblock.number))?;
     let _lock = EpochLock::take(dir, superblock.number)?;
     if !superblock.cold.is_on() && highest_claim(dir)? == superblock.number {
         places::remove_empty_files(dir, superblock.geometry.pg_size)?;
@@ -111,8 +111,8 @@ pub fn claim_of(dir: &dyn SlotDir, volume: Uuid, history: &EpochHistory) -> io::
     {
         let is_successors = newest.history.contains_epoch(own);
         seeded_bug!(SuccessorPassedOver: is_successors = false);
-        let is_apart = || highest > own && !is_successors && evidence::apart(dir, &newest, history).is_some();
-        if newest.geometry.volume != volume || is_apart() {
+        let has_diverged = || highest > own && !is_successors && evidence::divergence(dir, &newest, history).is_some();
+        if newest.geometry.volume != volume || has_diverged() {
             return Ok(0);
         }
     }
@@ -151,7 +151,7 @@ fn has_newer(dir: &dyn SlotDir, names: &[FileName], below: u64) -> io::Result<bo
 
 /// Like [`remove_old_epochs`], but first overwrites the superblocks, so that a power cut cannot bring them back. Fails
 /// if the slot has no newer superblock.
-pub fn remove_old_epochs_for_good(dir: &dyn SlotDir, below: u64) -> io::Result<()> {
+pub fn erase_old_epochs(dir: &dyn SlotDir, below: u64) -> io::Result<()> {
     let names = dir.list()?;
     if !has_newer(dir, &names, below)? {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"));

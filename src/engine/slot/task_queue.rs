@@ -21,10 +21,10 @@ use std::time::Duration;
 /// The tasks that may wait in one queue. One more is refused, because the slot must be hanging.
 const TASKS_MAX: usize = 16;
 /// A thread ends after this time without work, unless it is the last one of its pool.
-const IDLE_MAX: Duration = Duration::from_secs(2);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const STACK: usize = 256 << 10;
 
-pub(super) type Task = Box<dyn FnOnce() + Send>;
+pub(super) type QueuedTask = Box<dyn FnOnce() + Send>;
 
 /// The pools, by the number of the file system and of the slot.
 static POOLS: ProcessWide<(u64, Slot), PoolHandle> = ProcessWide::new();
@@ -37,21 +37,21 @@ pub(super) struct TaskQueue {
 }
 
 /// A handle on a pool. Dropping it ends the pool's threads, once they have run all tasks.
-struct PoolHandle(Arc<Pool>);
+struct PoolHandle(Arc<SlotPool>);
 
-struct Pool {
+struct SlotPool {
     slot: Slot,
     opener: Opener,
-    state: Mutex<PoolState>,
+    state: Mutex<SlotPoolState>,
     /// Wakes idle threads. A crossbeam channel would yield before sleeping, and beside a busy process each yield costs
     /// milliseconds.
     has_work: Condvar,
 }
 
 #[derive(Default)]
-struct PoolState {
+struct SlotPoolState {
     /// The queues that have a waiting or a running task, by their numbers.
-    queues: BTreeMap<u64, QueueState>,
+    queues: BTreeMap<u64, TaskQueueState>,
     /// The numbers of the queues that wait for a thread, in order.
     ready: VecDeque<u64>,
     last_number: u64,
@@ -62,8 +62,8 @@ struct PoolState {
 }
 
 #[derive(Default)]
-struct QueueState {
-    tasks: VecDeque<Task>,
+struct TaskQueueState {
+    tasks: VecDeque<QueuedTask>,
     running_in: Option<ThreadId>,
     /// Set if the queue had to wait because no thread could be started.
     short_of_threads: Option<Arc<ProcessLimits>>,
@@ -81,7 +81,7 @@ impl TaskQueue {
     }
 
     /// Adds a task. False if the queue is full.
-    pub fn push(&self, task: Task) -> bool {
+    pub fn push(&self, task: QueuedTask) -> bool {
         let pool = &self.handle.0;
         let mut state = pool.state.lock();
         if !state.queues.contains_key(&self.number) {
@@ -140,10 +140,10 @@ impl TaskQueue {
 
 impl PoolHandle {
     fn start(slot: Slot) -> io::Result<PoolHandle> {
-        let pool = Arc::new(Pool {
+        let pool = Arc::new(SlotPool {
             slot,
             opener: Opener::new(),
-            state: Mutex::new(PoolState { threads: 1, ..PoolState::default() }),
+            state: Mutex::new(SlotPoolState { threads: 1, ..SlotPoolState::default() }),
             has_work: Condvar::new(),
         });
         pool.add_thread(PATIENCE)?;
@@ -161,10 +161,10 @@ impl Drop for PoolHandle {
     }
 }
 
-impl Pool {
-    fn add_thread(self: &Arc<Pool>, patience: Duration) -> io::Result<()> {
+impl SlotPool {
+    fn add_thread(self: &Arc<SlotPool>, timeout: Duration) -> io::Result<()> {
         let pool = self.clone();
-        start_thread(&format!("quorate-{}", self.slot), STACK, patience, move || pool.serve())?;
+        start_thread(&format!("quorate-{}", self.slot), STACK, timeout, move || pool.serve())?;
         Ok(())
     }
 
@@ -178,7 +178,7 @@ impl Pool {
             } else if state.threads == 1 {
                 self.has_work.wait(&mut state);
             } else {
-                let is_idle = self.has_work.wait_for(&mut state, IDLE_MAX).timed_out() && state.ready.is_empty();
+                let is_idle = self.has_work.wait_for(&mut state, IDLE_TIMEOUT).timed_out() && state.ready.is_empty();
                 // Keep one idle thread in addition to the busy ones, which may hang.
                 if is_idle && state.threads > state.busy + 1 {
                     break;
@@ -191,7 +191,7 @@ impl Pool {
         state.threads -= 1;
     }
 
-    fn run_next(&self, state: &mut MutexGuard<'_, PoolState>, number: u64) {
+    fn run_next(&self, state: &mut MutexGuard<'_, SlotPoolState>, number: u64) {
         state.busy += 1;
         let queue = state.queues.entry(number).or_default();
         queue.running_in = Some(std::thread::current().id());

@@ -54,14 +54,14 @@ const WOKEN: u64 = u64::MAX;
 
 /// The bounds on a wait for several completions, which lasts as long as the newest write has taken so far. The thread
 /// then reports the completions that it has, so that a hung write does not hold up the others.
-const SEVERAL_MIN: Duration = Duration::from_millis(1);
-const SEVERAL_MAX: Duration = Duration::from_millis(100);
+const BATCH_WAIT_MIN: Duration = Duration::from_millis(1);
+const BATCH_WAIT_MAX: Duration = Duration::from_millis(100);
 /// A write that VCL does not need is waited for this long. After that the thread reports the others without it.
 const TRAILING_MAX: Duration = Duration::from_millis(1);
 /// The ring's thread ends after this time without a write, because the kernel keeps a worker for it that wakes up every
 /// five seconds. The next write wakes a successor thread, which is started in advance because starting one later could
 /// fail.
-const IDLE_MAX: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The writer's side: hands log writes to the ring's thread.
 pub struct UringWriter {
@@ -246,8 +246,8 @@ impl RingState {
         self.signal();
         while ring.reads_eventfd {
             ring.submit(1, None)?;
-            let (done, again) = ring.reap();
-            debug_assert!(done.is_empty() && again.is_empty(), "no write is in flight");
+            let (done, to_resubmit) = ring.reap();
+            debug_assert!(done.is_empty() && to_resubmit.is_empty(), "no write is in flight");
         }
         Ok(())
     }
@@ -266,7 +266,7 @@ impl RingState {
     }
 
     /// Hands a write, or its flush, to the slot's worker instead of the ring.
-    fn write_plainly(&self, write: RingWrite) {
+    fn hand_to_worker(&self, write: RingWrite) {
         match write.left() {
             0 => self.workers.write(write.write.slot, move |_| Ok(os::file::sync_data(&write.fd)?)),
             _ => self.write_by_worker(write.write),
@@ -303,8 +303,8 @@ impl RingThread {
             if self.wait(busy).is_err_and(|e| is_refused(&e)) {
                 return self.forward();
             }
-            let (done, again) = self.ring.reap();
-            for i in again {
+            let (done, to_resubmit) = self.ring.reap();
+            for i in to_resubmit {
                 self.ring.push(i);
             }
             self.write_cancelled();
@@ -315,7 +315,7 @@ impl RingThread {
                 self.shared.queue.must_wake();
                 self.shared.workers.completions.push_all(done);
             } else if busy == 0 && self.ring.reads_eventfd {
-                // The thread was idle for `IDLE_MAX` and was not woken, so it tries to end.
+                // The thread was idle for `IDLE_TIMEOUT` and was not woken, so it tries to end.
                 let RingThread { ring, shared } = self;
                 match shared.leave(ring) {
                     Some(ring) => self = RingThread { ring, shared },
@@ -339,7 +339,7 @@ impl RingThread {
     fn write_cancelled(&mut self) {
         for write in std::mem::take(&mut self.ring.cancelled) {
             self.shared.workers.limits().met(Limit::Threads);
-            self.shared.write_plainly(write);
+            self.shared.hand_to_worker(write);
         }
     }
 
@@ -351,18 +351,18 @@ impl RingThread {
             if i == WOKEN {
                 self.ring.reads_eventfd = false;
             } else if let Some(write) = self.ring.take(i as usize) {
-                self.shared.write_plainly(write);
+                self.shared.hand_to_worker(write);
             }
         }
         while !self.shared.closed.load(Ordering::SeqCst) {
             for write in self.shared.queue.take() {
-                self.shared.write_plainly(write);
+                self.shared.hand_to_worker(write);
             }
             // Writes that the kernel has already accepted still complete, and reaping them needs no system call.
-            let (done, again) = self.ring.reap();
-            for i in again {
+            let (done, to_resubmit) = self.ring.reap();
+            for i in to_resubmit {
                 if let Some(write) = self.ring.take(i) {
-                    self.shared.write_plainly(write);
+                    self.shared.hand_to_worker(write);
                 }
             }
             self.write_cancelled();
@@ -371,9 +371,9 @@ impl RingThread {
                 continue;
             }
             let in_kernel = self.ring.reads_eventfd || self.ring.in_flight.iter().any(Option::is_some);
-            let most = rustix::event::Timespec { tv_sec: 0, tv_nsec: 1_000_000 };
+            let timeout = rustix::event::Timespec { tv_sec: 0, tv_nsec: 1_000_000 };
             let woken = &mut [PollFd::new(&self.shared.eventfd, PollFlags::IN)];
-            if poll(woken, in_kernel.then_some(&most)).is_ok_and(|n| n > 0) && !self.ring.reads_eventfd {
+            if poll(woken, in_kernel.then_some(&timeout)).is_ok_and(|n| n > 0) && !self.ring.reads_eventfd {
                 let _ = rustix::io::read(&self.shared.eventfd, &mut *self.ring.wakes);
             }
         }
@@ -389,23 +389,23 @@ impl RingThread {
         let needed = (self.shared.needed.load(Ordering::Relaxed) + trailing).clamp(1, busy.max(1));
         let idle = busy == 0;
         let newest = self.ring.in_flight.iter().flatten().map(|f| f.begun).max();
-        let time = match trailing {
-            _ if idle => IDLE_MAX,
-            0 => newest.map_or(SEVERAL_MAX, |begun| clock::since(begun).clamp(SEVERAL_MIN, SEVERAL_MAX)),
+        let timeout = match trailing {
+            _ if idle => IDLE_TIMEOUT,
+            0 => newest.map_or(BATCH_WAIT_MAX, |begun| clock::since(begun).clamp(BATCH_WAIT_MIN, BATCH_WAIT_MAX)),
             _ => TRAILING_MAX,
         };
         let now = clock::now();
-        let (most, due) = self.ring.flushes.wake_after(now).unwrap_or((needed, None));
-        let needed = needed.min(most);
+        let (completions_max, due) = self.ring.flushes.wake_after(now).unwrap_or((needed, None));
+        let needed = needed.min(completions_max);
         // A wait for one completion needs no limit, because a wake-up is a completion, too.
         let has_limit = idle || needed > 1;
-        let time = match due {
-            Some(due) if has_limit => Some(time.min(due - now)),
+        let timeout = match due {
+            Some(due) if has_limit => Some(timeout.min(due - now)),
             Some(due) => Some(due - now),
-            None => has_limit.then_some(time),
+            None => has_limit.then_some(timeout),
         };
         // Entries that the kernel did not take stay queued, and go with the next call.
-        let submitted = self.ring.submit(needed, time);
+        let submitted = self.ring.submit(needed, timeout);
         if submitted.is_err() {
             clock::sleep(Duration::from_millis(1));
         }
@@ -465,8 +465,8 @@ impl WriteRing {
     }
 
     /// Submits what is queued, and waits for `completions`.
-    fn submit(&mut self, completions: usize, most: Option<Duration>) -> io::Result<()> {
-        let submitted = self.ring.submit_and_wait(completions, most);
+    fn submit(&mut self, completions: usize, timeout: Option<Duration>) -> io::Result<()> {
+        let submitted = self.ring.submit_and_wait(completions, timeout);
         let left = self.ring.unsubmitted();
         self.queued.drain(..self.queued.len().saturating_sub(left));
         submitted
@@ -519,7 +519,7 @@ impl WriteRing {
     /// their file is to be flushed.
     fn reap(&mut self) -> (Vec<Completion>, Vec<usize>) {
         let mut done = Vec::new();
-        let mut again = Vec::new();
+        let mut to_resubmit = Vec::new();
         for (tag, result) in self.ring.completions() {
             if tag == WOKEN {
                 self.reads_eventfd = false;
@@ -537,7 +537,7 @@ impl WriteRing {
                     continue;
                 }
                 n if -n == EINTR || -n == EAGAIN || n > 0 && f.left() > 0 => {
-                    again.push(i);
+                    to_resubmit.push(i);
                     continue;
                 }
                 _ if was_flush => self.flushes.flushed(slot),
@@ -545,7 +545,7 @@ impl WriteRing {
                 1.. if self.flushes.shares(slot) && os::file_system::direct_io(&f.fd) == os::DirectIo::Cached => {
                     f.device = None;
                     self.flushes.leave(slot);
-                    again.push(i);
+                    to_resubmit.push(i);
                     continue;
                 }
                 1.. if self.flushes.shares(slot) => {
@@ -568,7 +568,7 @@ impl WriteRing {
             }
         }
         let now = clock::now();
-        again.extend(std::iter::from_fn(|| self.flushes.next_flush(now)).map(Slot::index));
-        (done, again)
+        to_resubmit.extend(std::iter::from_fn(|| self.flushes.next_flush(now)).map(Slot::index));
+        (done, to_resubmit)
     }
 }

@@ -37,7 +37,7 @@ use std::time::Instant;
 type SlotHook = Box<dyn Fn(Slot) + Send + Sync>;
 type SlotCall = Arc<dyn Fn(Slot, &dyn SlotDir) -> io::Result<BoxedAnswer> + Send + Sync>;
 type SlotAnswer = Option<io::Result<BoxedAnswer>>;
-type Task = Box<dyn FnOnce(&Arc<FileDir>) + Send>;
+type SlotTask = Box<dyn FnOnce(&Arc<FileDir>) + Send>;
 
 /// The workers of the six slots.
 pub struct Workers {
@@ -67,7 +67,7 @@ struct Worker {
 
 impl Worker {
     /// Queues a task. False if too many tasks are waiting, which means that the slot hangs.
-    fn send(&self, task: Task) -> bool {
+    fn send(&self, task: SlotTask) -> bool {
         let dir = self.dir.clone();
         let hangs = self.hangs.clone();
         self.tasks.push(Box::new(move || {
@@ -117,7 +117,7 @@ impl Workers {
     /// event, and failing the slot instead would cost the volume one of its copies.
     pub fn wait_for_descriptors(&self) {
         for slot in &self.slots {
-            slot.dir.patient.store(true, Ordering::Relaxed);
+            slot.dir.waits_for_descriptors.store(true, Ordering::Relaxed);
         }
     }
 
@@ -126,7 +126,7 @@ impl Workers {
     pub fn close(&self, deadline: Instant) {
         let mut closing = Vec::new();
         for worker in &self.slots {
-            worker.dir.patient.store(false, Ordering::Relaxed);
+            worker.dir.waits_for_descriptors.store(false, Ordering::Relaxed);
             if worker.tasks.is_own() {
                 worker.dir.close(deadline);
                 continue;
@@ -159,7 +159,7 @@ impl Workers {
     /// Hands a log write, or what is left of it, to the slot's thread, which does it without io_uring.
     pub fn write(&self, slot: Slot, write: impl FnOnce(&FileDir) -> io::Result<()> + Send + 'static) {
         let completions = self.completions.clone();
-        let task: Task = Box::new(move |dir| {
+        let task: SlotTask = Box::new(move |dir| {
             let result = write(dir);
             completions.push(Completion::Wrote { slot, result });
         });
@@ -179,7 +179,7 @@ impl Workers {
         let completions = self.completions.clone();
         let rejoined = self.rejoined.clone();
         let kind = job.kind();
-        let task: Task = Box::new(move |dir| {
+        let task: SlotTask = Box::new(move |dir| {
             let output = job::run(&**dir, job);
             if let (Ok(JobOutput::Rejoined(_)), Some(rejoined)) = (&output, rejoined.get()) {
                 rejoined(slot);
@@ -205,7 +205,7 @@ impl Workers {
         for slot in set.iter() {
             let call = call.clone();
             let send = send.clone();
-            let task: Task = Box::new(move |dir| {
+            let task: SlotTask = Box::new(move |dir| {
                 // Ignore a failed send, because the caller may have stopped waiting for the answer.
                 let _ = send.send((slot, call(slot, &**dir)));
             });
@@ -243,7 +243,7 @@ impl Workers {
 impl Drop for Workers {
     fn drop(&mut self) {
         for slot in &self.slots {
-            slot.dir.patient.store(false, Ordering::Relaxed);
+            slot.dir.waits_for_descriptors.store(false, Ordering::Relaxed);
         }
         if !self.opener.is_here() {
             // A thread of the parent may have held a queue's lock when this process was forked.

@@ -81,16 +81,16 @@ impl StateFinder<'_> {
                 clock.saw(end, stamp);
                 search.saw((end, stamp));
             })?;
-            let behind = lowest;
+            let lowest_after = lowest;
             lowest = lowest.into_iter().chain(clock.lowest).min_by_key(|(_, stamp)| *stamp);
             if let Some(state) = search.found.filter(|own| best.as_ref().is_none_or(|best| outranks(own.1, best.0.1))) {
-                best = Some((state, base, ClockWatch { lowest: behind, ..clock }));
+                best = Some((state, base, ClockWatch { lowest: lowest_after, ..clock }));
             }
         }
         let ((lsn, wall_us), base, clock) =
             best.ok_or_else(|| self.not_kept(format!("the state of {}", utc(wanted))))?;
         let within = Some(clock.anomaly).filter(|anomaly| *anomaly != Clock::Steady);
-        let clock = within.or_else(|| self.step_before(&base, wall_us)).or_else(|| self.step_behind(&base, &clock));
+        let clock = within.or_else(|| self.step_before(&base, wall_us)).or_else(|| self.step_after(&base, &clock));
         Ok(FoundState { moment: Moment { lsn, time: time_of(wall_us), clock: clock.unwrap_or_default() }, base })
     }
 
@@ -105,7 +105,7 @@ impl StateFinder<'_> {
     /// Detects that the clock went back after a found state, so that later commits may really have been made before the
     /// state's time. `clock` has the highest commit timestamp for the checkpoint `base`, and the lowest one read after
     /// it.
-    fn step_behind(&self, base: &RestoreBase, clock: &ClockWatch) -> Option<Clock> {
+    fn step_after(&self, base: &RestoreBase, clock: &ClockWatch) -> Option<Clock> {
         let later = self.past.bases.iter().filter(|b| b.redo > base.redo).map(|b| (b.redo, b.wall_us));
         let highest = later.clone().next().map_or(0, |(_, next)| next).max(clock.highest);
         step_back(highest, later.chain(clock.lowest).min_by_key(|(_, stamp)| *stamp)?)

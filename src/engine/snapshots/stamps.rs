@@ -11,21 +11,21 @@ pub type Stamped = (Lsn, u64);
 
 /// If the clock goes back by more than this many microseconds, it is taken to be wrong. A search by time skips the
 /// commits with such early timestamps, which would otherwise match all earlier times.
-const FAR: u64 = 24 * 3600 * 1_000_000;
+const WRONG_CLOCK_STEP_US: u64 = 24 * 3600 * 1_000_000;
 /// Smaller steps back are ignored: threads take their stamps before their addresses, and a log object records whole
 /// seconds.
-const ROUGH: u64 = 2_000_000;
+const STEP_MIN_US: u64 = 2_000_000;
 
 /// Whether the clock went far back between two commits, given their timestamps in log order. A search by time then
 /// prefers the `earlier` commit.
 pub fn outranks(earlier: u64, later: u64) -> bool {
-    earlier > later.saturating_add(FAR)
+    earlier > later.saturating_add(WRONG_CLOCK_STEP_US)
 }
 
 /// The step back between two stamps that are in the order of the log. `at` ends the later commit.
 pub fn step_back(earlier: u64, (at, later): Stamped) -> Option<Clock> {
     let by = earlier.saturating_sub(later);
-    (by >= ROUGH).then(|| Clock::WentBack { by: Duration::from_micros(by), at })
+    (by >= STEP_MIN_US).then(|| Clock::WentBack { by: Duration::from_micros(by), at })
 }
 
 /// Detects a backward jump of the clock that makes `state` doubtful as the result of a search by time. `known` is in
@@ -33,10 +33,10 @@ pub fn step_back(earlier: u64, (at, later): Stamped) -> Option<Clock> {
 /// than a commit after it.
 #[cfg(any(test, feature = "backup"))]
 pub fn doubt(known: &[Stamped], state: Stamped) -> Clock {
-    let (before, behind) = known.split_at(known.partition_point(|(end, _)| *end <= state.0));
+    let (before, after) = known.split_at(known.partition_point(|(end, _)| *end <= state.0));
     let highest = before.iter().map(|(_, stamp)| *stamp).max().unwrap_or(0);
-    let next = behind.first().map_or(0, |(_, stamp)| *stamp).max(state.1);
-    let lowest = behind.iter().min_by_key(|(_, stamp)| *stamp);
+    let next = after.first().map_or(0, |(_, stamp)| *stamp).max(state.1);
+    let lowest = after.iter().min_by_key(|(_, stamp)| *stamp);
     step_back(highest, state).or_else(|| step_back(next, *lowest?)).unwrap_or_default()
 }
 
@@ -69,7 +69,7 @@ impl TimeSearch {
 mod tests {
     use super::*;
 
-    const HOUR: u64 = FAR / 24;
+    const HOUR: u64 = WRONG_CLOCK_STEP_US / 24;
 
     #[test]
     fn a_time_means_the_right_commit_or_leaves_a_doubt() {

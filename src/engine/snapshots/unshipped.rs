@@ -10,7 +10,7 @@ use crate::error::older_releases;
 use crate::health::BackupHealth;
 use std::time::Duration;
 
-/// The first stretch of log in `[from, to)`. It lies in one epoch.
+/// The first range of log in `[from, to)`. It lies in one epoch.
 pub fn next_stretch(history: &EpochHistory, from: Lsn, to: Lsn) -> Option<EpochEntry> {
     let clipped = |e: &EpochEntry| EpochEntry { begin: e.begin.max(from), end: e.end.min(to), ..*e };
     history.since(from).iter().map(clipped).find(|e| e.begin < e.end)

@@ -45,7 +45,7 @@ impl FileDir {
 
     pub(super) fn open_directory(&self) -> io::Result<OwnedFd> {
         self.check_not_closed()?;
-        self.with_descriptor(self.patience(), || Ok(open_dir(&self.path)?))
+        self.with_descriptor(self.descriptor_timeout(), || Ok(open_dir(&self.path)?))
     }
 
     /// The slot's directory. If it is missing but its AZ exists, a blank disk has replaced a lost one, and the
@@ -213,15 +213,15 @@ impl FileDir {
             let path = entry?.path();
             let name = path.file_name().and_then(|n| n.to_str()).unwrap_or_default();
             if path == self.path.with_extension("new") {
-                let what = format!("{}: replacing the slot was interrupted; run it again", path.display());
-                return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+                let message = format!("{}: replacing the slot was interrupted; run it again", path.display());
+                return Err(io::Error::new(io::ErrorKind::InvalidData, message));
             }
             let same_az = slot(&path).is_some_and(|s| Some(s / 2) == slot(&self.path).map(|s| s / 2));
             let is_expected = same_az || name == FORKS || is_litter(name) || is_beside_slots(name) && !path.is_dir();
             if !is_expected {
-                let what =
+                let message =
                     format!("{} exists but the slot's directory does not: is the right disk mounted?", path.display());
-                return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+                return Err(io::Error::new(io::ErrorKind::InvalidData, message));
             }
         }
         self.check_owner_will_have_access()

@@ -107,11 +107,11 @@ impl FileDir {
 
     /// Opens a file for direct reads and writes, or returns the descriptor that is open already.
     pub fn open(&self, name: FileName, create: bool) -> io::Result<Arc<OwnedFd>> {
-        self.open_within(name, create, self.patience())
+        self.open_within(name, create, self.descriptor_timeout())
     }
 
-    /// Opens a file as [`FileDir::open`] does. Waits for a free descriptor for at most `most`.
-    pub fn open_within(&self, name: FileName, create: bool, most: Duration) -> io::Result<Arc<OwnedFd>> {
+    /// Opens a file as [`FileDir::open`] does. Waits for a free descriptor for at most `timeout`.
+    pub fn open_within(&self, name: FileName, create: bool, timeout: Duration) -> io::Result<Arc<OwnedFd>> {
         let forgotten = {
             let mut files = self.files.lock();
             if let Some(fd) = files.get(name) {
@@ -120,7 +120,7 @@ impl FileDir {
             files.forgotten
         };
         // Open the file without holding the lock, because a disk may hang, and threads that use open files must go on.
-        let fd = Arc::new(self.with_descriptor(most, || self.open_file(name, create))?);
+        let fd = Arc::new(self.with_descriptor(timeout, || self.open_file(name, create))?);
         let mut files = self.files.lock();
         if files.forgotten != forgotten {
             // The name may refer to another file by now, so do not cache this descriptor.
@@ -168,7 +168,7 @@ impl FileDir {
 
     /// Makes a call that opens a file. If the process or the system has no descriptor left, which is not a fault of the
     /// slot, it closes a file that is not in use, or waits.
-    pub(super) fn with_descriptor<T>(&self, most: Duration, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    pub(super) fn with_descriptor<T>(&self, timeout: Duration, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         os::standard_streams::reserve();
         let begun = clock::now();
         let mut result = open();
@@ -179,8 +179,8 @@ impl FileDir {
         self.reads.limits.met(Limit::Files);
         while result.as_ref().is_err_and(is_out_of_files) {
             if !self.files.lock().close_one() {
-                if clock::since(begun) >= most.min(self.patience()) {
-                    *self.starved_at.lock() = Some(clock::now());
+                if clock::since(begun) >= timeout.min(self.descriptor_timeout()) {
+                    *self.descriptor_timed_out_at.lock() = Some(clock::now());
                     break;
                 }
                 clock::sleep(limits::PAUSE);
@@ -192,12 +192,12 @@ impl FileDir {
 
     /// How long the slot's worker waits for a file descriptor. It waits indefinitely while a writer has the volume
     /// open. Otherwise only the first of several calls waits, because their sum would look like a hung disk.
-    pub(super) fn patience(&self) -> Duration {
-        if self.patient.load(Ordering::Relaxed) {
+    pub(super) fn descriptor_timeout(&self) -> Duration {
+        if self.waits_for_descriptors.load(Ordering::Relaxed) {
             return NEVER;
         }
-        let is_starved = self.starved_at.lock().is_some_and(|at| clock::since(at) < ANSWER_MAX);
-        if is_starved { Duration::ZERO } else { limits::PATIENCE }
+        let has_timed_out = self.descriptor_timed_out_at.lock().is_some_and(|at| clock::since(at) < ANSWER_MAX);
+        if has_timed_out { Duration::ZERO } else { limits::PATIENCE }
     }
 
     pub(super) fn open_file(&self, name: FileName, create: bool) -> io::Result<OwnedFd> {

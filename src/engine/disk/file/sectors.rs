@@ -4,7 +4,7 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::format::SMALL_BLOCK;
 use crate::engine::disk::block_size::StorageStack;
 use crate::engine::disk::buffers::{CHUNK, with_buffer};
-use crate::engine::disk::file::{FileDir, write_whole};
+use crate::engine::disk::file::{FileDir, write_all_at};
 use crate::engine::disk::timed_reads::{FileRead, READ_MAX};
 use crate::engine::format::file_name::FileName;
 use crate::os::{self, DirectIo, WriteMode};
@@ -66,9 +66,9 @@ impl FileDir {
     /// Writes groups from the log buffer, durably.
     pub fn write_log(&self, fd: &OwnedFd, offset: u64, bytes: &[u8]) -> io::Result<()> {
         if self.splits_sector(offset, bytes.len()) {
-            self.write_sectors(fd, (offset, bytes), WriteMode::Durable, self.least_write(fd), Err)
+            self.write_sectors(fd, (offset, bytes), WriteMode::Durable, self.write_size_min(fd), Err)
         } else {
-            write_whole(fd, bytes, offset, WriteMode::Durable)
+            write_all_at(fd, bytes, offset, WriteMode::Durable)
         }
     }
 
@@ -82,7 +82,7 @@ impl FileDir {
         mode: WriteMode,
     ) -> io::Result<()> {
         let is_bad_sector = |e: &io::Error| matches!(Errno::from_io_error(e), Some(Errno::IO | Errno::NODATA));
-        match self.write_sectors(fd, (offset, bytes), mode, self.least_write(fd), Err) {
+        match self.write_sectors(fd, (offset, bytes), mode, self.write_size_min(fd), Err) {
             Err(e) if is_bad_sector(&e) && !self.appends_small_blocks() => {
                 self.write_sectors(fd, (offset, bytes), mode, self.block, |e| {
                     if is_bad_sector(&e) { Ok(0) } else { Err(e) }
@@ -92,7 +92,7 @@ impl FileDir {
         }
     }
 
-    fn least_write(&self, fd: &OwnedFd) -> usize {
+    fn write_size_min(&self, fd: &OwnedFd) -> usize {
         let takes_small = self.appends_small_blocks() || os::file_system::direct_io(fd) == SMALL;
         if takes_small { SMALL_BLOCK as usize } else { self.block }
     }
@@ -107,23 +107,23 @@ impl FileDir {
         sector: usize,
         on_error: impl Fn(io::Error) -> io::Result<usize>,
     ) -> io::Result<()> {
-        let _alone = self.sectors.rewriting.lock();
+        let _lock = self.sectors.rewriting.lock();
         while !bytes.is_empty() {
             let head = (offset % sector as u64) as usize;
             let begin = offset - head as u64;
-            let (now, later) = bytes.split_at(bytes.len().min(CHUNK - head));
-            let end = head + now.len();
+            let (chunk, rest) = bytes.split_at(bytes.len().min(CHUNK - head));
+            let end = head + chunk.len();
             with_buffer(end.next_multiple_of(sector), |buffer| {
                 for at in [head, end].into_iter().filter(|edge| edge % sector > 0).map(|edge| edge / sector * sector) {
                     let old = &mut buffer[at..at + sector];
                     let len = rustix::io::pread(fd, &mut *old, begin + at as u64).or_else(|e| on_error(e.into()))?;
                     old[len..].fill(0);
                 }
-                buffer[head..end].copy_from_slice(now);
-                write_whole(fd, buffer, begin, mode)
+                buffer[head..end].copy_from_slice(chunk);
+                write_all_at(fd, buffer, begin, mode)
             })?;
-            offset += now.len() as u64;
-            bytes = later;
+            offset += chunk.len() as u64;
+            bytes = rest;
         }
         Ok(())
     }
@@ -139,9 +139,9 @@ impl FileDir {
     ) -> io::Result<()> {
         let head = (offset % SMALL_BLOCK) as usize;
         let fd = self.open_within(name, false, READ_MAX)?;
-        let whole = (head + len).next_multiple_of(SMALL_BLOCK as usize);
+        let aligned_len = (head + len).next_multiple_of(SMALL_BLOCK as usize);
         let mut done = Ok(());
-        self.reads.read(&[FileRead { part: 0, fd, offset: offset - head as u64, len: whole }], &mut |_, read| {
+        self.reads.read(&[FileRead { part: 0, fd, offset: offset - head as u64, len: aligned_len }], &mut |_, read| {
             done = read.map(|bytes| f(bytes.get(head..bytes.len().min(head + len)).unwrap_or_default()));
         });
         done

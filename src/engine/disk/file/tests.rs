@@ -95,7 +95,7 @@ fn open_descriptors_are_bounded_whatever_the_number_of_files() {
         let links = std::fs::read_dir("/proc/self/fd").unwrap().map(|fd| std::fs::read_link(fd.unwrap().path()));
         links.flatten().filter(|to| to.starts_with(temp.path())).count()
     };
-    let mut most = 0;
+    let mut peak = 0;
     for pg in 0..PGS {
         std::fs::write(temp.path().join(FileName::Segment(pg).to_string()), (pg + 1).to_le_bytes()).unwrap();
     }
@@ -106,11 +106,11 @@ fn open_descriptors_are_bounded_whatever_the_number_of_files() {
         let pg = i * 4099 % PGS;
         assert_eq!(dir.read(FileName::Segment(pg), 0, 8).unwrap(), (pg + 1).to_le_bytes());
         if i % 64 == 0 {
-            most = most.max(open());
+            peak = peak.max(open());
         }
     }
     // Two more than the limit: the one in use, and the directory.
-    assert!(most > FILES_MAX / 2 && most <= FILES_MAX + 2, "{most} descriptors");
+    assert!(peak > FILES_MAX / 2 && peak <= FILES_MAX + 2, "{peak} descriptors");
     assert_eq!(rustix::fs::fstat(&held).unwrap().st_size, 8);
 }
 

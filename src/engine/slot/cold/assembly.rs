@@ -68,8 +68,8 @@ impl StripeSpec {
         self.at + STRIPE
     }
 
-    fn offsets(&self, stretch: Gap) -> Range<usize> {
-        (stretch.from - self.at) as usize..(stretch.to - self.at) as usize
+    fn offsets(&self, range: Gap) -> Range<usize> {
+        (range.from - self.at) as usize..(range.to - self.at) as usize
     }
 
     /// Looks for the groups in `bytes`, which are whole frames from `base` on, or end with their file.
@@ -231,12 +231,12 @@ impl StripeAssembly {
                 Some(copied) => copied,
                 none => none.insert(in_huge_pages(BUFFER)?),
             };
-            let there = &mut copied[self.spec.offsets(group)];
+            let existing = &mut copied[self.spec.offsets(group)];
             match self.groups.get_mut(&group.from) {
-                Some((_, known)) if there == new => *known = known.union(holders),
+                Some((_, known)) if existing == new => *known = known.union(holders),
                 Some((_, known)) => self.differs.extend(differing(group.from, *known, holders)),
                 None => {
-                    there.copy_from_slice(new);
+                    existing.copy_from_slice(new);
                     self.groups.insert(group.from, (group.to, holders));
                 }
             }
@@ -288,10 +288,10 @@ impl StripeAssembly {
         let fragments = Slot::ALL.map(|slot| if Some(slot) == left_out { None } else { self.fragment(slot) });
         let mut input = in_huge_pages(BUFFER)?;
         let lost = header.decode_all(&fragments, &mut input);
-        let mut is_whole = header.is_of(&input);
-        if !is_whole && self.copied.is_some() {
+        let mut is_complete = header.is_of(&input);
+        if !is_complete && self.copied.is_some() {
             self.fill_from_copies(&mut input);
-            is_whole = header.is_of(&input);
+            is_complete = header.is_of(&input);
         }
         let header = header.clone();
         seeded_bug!(EncodedOtherwise: input[STRIPE as usize - 1] = 1;);
@@ -299,8 +299,8 @@ impl StripeAssembly {
         let mut solved = self.solved(input);
         // If only some columns are lost, the remaining columns are still worth repairing.
         let is_partial = left_out.is_none() && (1..header.columns).contains(&lost.len()) && !solved.nowhere.is_empty();
-        if Some(header.code) == self.spec.code && (is_whole || is_partial) {
-            let lost = if is_whole { Vec::new() } else { lost };
+        if Some(header.code) == self.spec.code && (is_complete || is_partial) {
+            let lost = if is_complete { Vec::new() } else { lost };
             solved.coded = Some(CodedStripe::new(header, &solved.input, lost)?);
         }
         Ok(solved)

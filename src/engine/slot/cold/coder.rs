@@ -11,14 +11,14 @@ use std::io;
 
 /// The bytes per call while commits are running. A log write may have to wait for such a call, so calls are kept short,
 /// at the cost of more CPU time.
-const CALL_BESIDE_COMMITS: usize = crate::base::lsn::format::BLOCK_MAX as usize;
+const CALL_BYTES_DURING_COMMITS: usize = crate::base::lsn::format::BLOCK_MAX as usize;
 
 /// A step of a coding pass that is in progress.
 pub struct CodingTask {
     /// The address of the stripe, or of a survey's first stripe.
     pub at: Lsn,
     stage: CodingStage,
-    trouble: Option<CodingTrouble>,
+    error: Option<CodingTrouble>,
 }
 
 enum CodingStage {
@@ -57,7 +57,7 @@ impl CodingTask {
                 let mut spec =
                     StripeSpec::new(at, facts.kept, facts.geometry, facts.epoch, facts.setting.present.code());
                 if facts.gives_way {
-                    spec.call_bytes = CALL_BESIDE_COMMITS;
+                    spec.call_bytes = CALL_BYTES_DURING_COMMITS;
                 }
                 let purpose = if facts.setting.goes_back() {
                     SearchPurpose::ToCopies
@@ -68,14 +68,14 @@ impl CodingTask {
             }
             _ => return None,
         };
-        Some(CodingTask { at, stage, trouble: None })
+        Some(CodingTask { at, stage, error: None })
     }
 
     pub fn answered(&mut self, slot: Slot, answer: Result<StripeAnswer, &io::Error>) {
         match (answer, &mut self.stage) {
-            (Err(e), _) if is_out_of_space(e) => drop(self.trouble.get_or_insert(CodingTrouble::Full(slot))),
-            (Err(e), _) => self.trouble = Some(CodingTrouble::Failed(slot, e.to_string())),
-            (Ok(StripeAnswer::Differs), _) => self.trouble = Some(CodingTrouble::Damaged(self.at)),
+            (Err(e), _) if is_out_of_space(e) => drop(self.error.get_or_insert(CodingTrouble::Full(slot))),
+            (Err(e), _) => self.error = Some(CodingTrouble::Failed(slot, e.to_string())),
+            (Ok(StripeAnswer::Differs), _) => self.error = Some(CodingTrouble::Damaged(self.at)),
             (Ok(StripeAnswer::Places(found)), CodingStage::Survey { places, .. }) => places[slot.index()] = found,
             (Ok(answer), CodingStage::Search(search)) => search.answered(slot, answer),
             _ => (),
@@ -86,8 +86,8 @@ impl CodingTask {
     pub fn next(&mut self, pass: &mut CodingPass, facts: &CodingFacts<'_>) -> TaskStep {
         let at = self.at;
         // If one disk is full, still swap the remaining AZs, so that their disks get space back.
-        let goes_on = matches!(&self.stage, CodingStage::Swap { azs, .. } if !azs.is_empty());
-        if let Some(why) = self.trouble.take_if(|why| !(goes_on && matches!(why, CodingTrouble::Full(_)))) {
+        let has_azs_left = matches!(&self.stage, CodingStage::Swap { azs, .. } if !azs.is_empty());
+        if let Some(why) = self.error.take_if(|why| !(has_azs_left && matches!(why, CodingTrouble::Full(_)))) {
             pass.skip(at, why, facts.now);
             return TaskStep::Ended(Vec::new());
         }

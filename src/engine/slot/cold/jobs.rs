@@ -193,7 +193,7 @@ fn wrong_cells(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec, coded: &CodedSt
     wrong
 }
 
-fn has_whole_copy(dir: &dyn SlotDir, spec: &StripeSpec, pieces: &[RepairPiece]) -> bool {
+fn has_complete_copy(dir: &dyn SlotDir, spec: &StripeSpec, pieces: &[RepairPiece]) -> bool {
     pieces.iter().all(|piece| {
         let expected = &piece.bytes[piece.range.clone()];
         scan(dir, FileName::segment_of(piece.at, spec.geometry.pg_size), expected.len(), |read| read == expected)
@@ -220,7 +220,7 @@ fn write_cells(
     for run in runs() {
         reserve::allocate_for(need, dir, name, offset + (run[0] * block_len) as u64, (run.len() * block_len) as u64)?;
     }
-    punch_behind(dir, spec, coded)?;
+    punch_after_fragment(dir, spec, coded)?;
     for piece in runs().flat_map(|run| run.chunks(spec.call_bytes / block_len)) {
         with_buffer(piece.len() * block_len, |buffer| {
             for (number, cell) in (piece[0] * per_block..).zip(buffer.as_chunks_mut().0) {
@@ -243,7 +243,7 @@ fn write_cells(
 
 /// Punches any data after the end of the fragment: the rest of a fragment in another code, a stray write, or zeros in a
 /// file that was copied without holes.
-fn punch_behind(dir: &dyn SlotDir, spec: &StripeSpec, coded: &CodedStripe) -> io::Result<()> {
+fn punch_after_fragment(dir: &dyn SlotDir, spec: &StripeSpec, coded: &CodedStripe) -> io::Result<()> {
     let (name, offset) = FileName::fragment_of(spec.at, spec.geometry.pg_size);
     let end = (coded.header.fragment_len() as u64).next_multiple_of(spec.geometry.block());
     let has_more = places::fragment_end(dir, spec.at, spec.geometry.pg_size)? > end;
@@ -266,13 +266,13 @@ fn repair(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe, flush: bool) -> 
         }
         if wrong.bad.is_empty() {
             // Punch stray data after the fragment, or every open would report the stripe as a gap.
-            punch_behind(dir, spec, coded)?;
+            punch_after_fragment(dir, spec, coded)?;
             if flush {
                 dir.flush(FileName::fragment_of(spec.at, pg_size).0)?;
             }
             return Ok(StripeAnswer::Repaired { bytes: 0, has_copy });
         }
-        if !has_copy || !has_whole_copy(dir, spec, &pieces) {
+        if !has_copy || !has_complete_copy(dir, spec, &pieces) {
             let bytes = write_cells(dir, slot, (spec, coded), &wrong.bad, SpaceNeed::Upkeep)?;
             return Ok(StripeAnswer::Repaired { bytes, has_copy });
         }
@@ -303,7 +303,7 @@ fn swap_to_fragment(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io:
     }
     if wrong.bad.is_empty() {
         seeded_bug!(SwapUnflushed: return punch_copy(dir, spec));
-        punch_behind(dir, spec, coded)?;
+        punch_after_fragment(dir, spec, coded)?;
         // Flush the existing fragment, because a killed process may have left it in the device's cache.
         dir.flush(name)?;
     } else if let Err(e) = write_cells(dir, slot, (spec, coded), &wrong.bad, SpaceNeed::Swap) {
@@ -339,7 +339,7 @@ fn swap_to_copy(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io::Res
     let pieces = stripe.pieces();
     unless_missing(dir.drain(FileName::segment_of(spec.at, pg_size).0))?;
     let written = frames::write(dir, &pieces, &spec.geometry, spec.epoch, false)?;
-    if !has_whole_copy(dir, spec, &pieces) {
+    if !has_complete_copy(dir, spec, &pieces) {
         if written == 0 {
             return Ok(StripeAnswer::Differs);
         }

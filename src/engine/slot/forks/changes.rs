@@ -136,7 +136,7 @@ impl<'a> ForkChange<'a> {
         match self.parent.release(leftover.log) {
             // Ignore a parent that cannot be written, or whose writer accepts no requests: it cannot be in the middle
             // of adding a pin.
-            Err(e) if is_given_up(&e) || is_unasked(&e) => Ok(()),
+            Err(e) if is_given_up(&e) || is_writer_unreachable(&e) => Ok(()),
             released => released,
         }
     }
@@ -172,7 +172,7 @@ impl<'a> ForkChange<'a> {
             }
             Err(e) if is_given_up(&e) && tree.delete(name, &pins.others)? => Ok(Removed::Files),
             Err(e) => {
-                if is_unasked(&e) {
+                if is_writer_unreachable(&e) {
                     // Report the first error. The fork's next writer deletes anything that is left.
                     let _ = self.swap().delete_new();
                 }
@@ -220,7 +220,7 @@ impl<'a> ForkChange<'a> {
         seeded_bug!(ResetInTwoSteps: self.parent.release(old)?;);
         seeded_bug!(RenameBeforePin: swap.finish()?;);
         let Err(e) = new.hold(id) else { return swap.finish().map_err(|e| unfinished(name, &e.into())) };
-        let settled = if is_unasked(&e) { self.follow_pin() } else { self.settle() };
+        let settled = if is_writer_unreachable(&e) { self.follow_pin() } else { self.settle() };
         match settled.and_then(|()| Ok(swap.is_current(id)?)) {
             Ok(true) => Ok(()),
             Ok(false) => Err(e),
@@ -269,6 +269,6 @@ pub(crate) fn is_given_up(e: &ForkError) -> bool {
 }
 
 /// Whether the error says that the parent has a writer to which this process cannot send requests.
-fn is_unasked(e: &ForkError) -> bool {
+fn is_writer_unreachable(e: &ForkError) -> bool {
     matches!(e, ForkError::Ask(e) if e.cause_of_refusal().is_none() && e.kind() == ErrorKind::Unavailable)
 }

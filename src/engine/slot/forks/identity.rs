@@ -80,8 +80,8 @@ impl ForkTree<'_> {
         let directories = self.existing(name)?;
         for own in &directories {
             let names = self.files.names(own).map_err(io_at(own))?;
-            if let Some(stranger) = names.iter().find(|name| !may_be_in_az(name)) {
-                return refuse(&own.join(stranger), "is not a file of a fork");
+            if let Some(unexpected) = names.iter().find(|name| !may_be_in_az(name)) {
+                return refuse(&own.join(unexpected), "is not a file of a fork");
             }
         }
         for slot in directories.iter().flat_map(|own| slots_in(own)) {

@@ -23,7 +23,7 @@ use uuid::Uuid;
 /// The number of AZs that must answer a check for locks. A fork's user locks at least as many, so the two sets overlap.
 const AZS_NEEDED: usize = 2;
 /// How long an open, creation, reset or removal of a fork waits for another process's conflicting lock.
-const TURN_MAX: Duration = Duration::from_secs(60);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -72,24 +72,24 @@ impl DirectoryLocks {
     /// Takes the exclusive lock for changing the volume's named forks. Waits until no other process changes or opens
     /// one.
     pub fn of_change(parent: &Azs) -> Result<DirectoryLocks, OpenError> {
-        DirectoryLocks::in_turn(parent.present(), File::try_lock, TURN_MAX)
+        DirectoryLocks::lock_each(parent.present(), File::try_lock, LOCK_TIMEOUT)
     }
 
     /// Like `of_change`, but fails instead of waiting.
     pub fn of_change_at_once(parent: &Azs) -> Result<DirectoryLocks, OpenError> {
-        DirectoryLocks::in_turn(parent.present(), File::try_lock, Duration::ZERO)
+        DirectoryLocks::lock_each(parent.present(), File::try_lock, Duration::ZERO)
     }
 
     /// Takes the shared lock for opening a fork. Waits until no process creates, resets or removes a fork of the
     /// volume.
     pub fn of_opening(parent: [Option<&PathBuf>; 3]) -> Result<DirectoryLocks, OpenError> {
-        DirectoryLocks::in_turn(parent, File::try_lock_shared, TURN_MAX)
+        DirectoryLocks::lock_each(parent, File::try_lock_shared, LOCK_TIMEOUT)
     }
 
-    fn in_turn(
+    fn lock_each(
         parent: [Option<&PathBuf>; 3],
         try_lock: fn(&File) -> Result<(), TryLockError>,
-        most: Duration,
+        timeout: Duration,
     ) -> Result<DirectoryLocks, OpenError> {
         let mut locks = DirectoryLocks::none();
         let begun = clock::now();
@@ -97,7 +97,9 @@ impl DirectoryLocks {
             let directory = File::open(az).map_err(io_at(az))?;
             while let Err(e) = try_lock(&directory) {
                 match e {
-                    TryLockError::WouldBlock if clock::since(begun) < most => clock::sleep(Duration::from_millis(10)),
+                    TryLockError::WouldBlock if clock::since(begun) < timeout => {
+                        clock::sleep(Duration::from_millis(10))
+                    }
                     TryLockError::WouldBlock => {
                         return Err(io_at(az)(io::Error::new(io::ErrorKind::TimedOut, ForksBusy)));
                     }
@@ -131,7 +133,7 @@ impl Drop for DirectoryLocks {
 pub(crate) fn wait_for_change(parent: &[PathBuf; 3], timeout: Duration) -> Result<(), OpenError> {
     let (readable, _) = with_short_timeout(|| each_az(parent.each_ref().map(Some), |az| fs::read_dir(az).is_ok()));
     let azs = [0, 1, 2].map(|az| (readable[az] == Some(true)).then(|| &parent[az]));
-    match DirectoryLocks::in_turn(azs, File::try_lock_shared, timeout) {
+    match DirectoryLocks::lock_each(azs, File::try_lock_shared, timeout) {
         Err(e) if is_busy(&e) => Err(e),
         // A failing disk is ignored here, and reported by the open that follows.
         _ => Ok(()),

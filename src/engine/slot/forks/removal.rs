@@ -23,7 +23,7 @@ pub(crate) fn finish(parent: &Azs) -> Result<(), OpenError> {
     if tree.partly_removed()?.is_empty() && tree.superseded()?.is_empty() {
         return Ok(());
     }
-    let _alone = DirectoryLocks::of_change_at_once(parent)?;
+    let _lock = DirectoryLocks::of_change_at_once(parent)?;
     tree.finish_removals()
 }
 

@@ -37,10 +37,10 @@ impl BreakFiles {
     }
 
     /// Records a break in the history, such as a rewind, replacing the last one of its kind. Its number is at least
-    /// `least`.
-    pub fn add(self, dirs: &SideDirs, kind: HistoryBreak, least: u64) -> Result<(), SideError> {
+    /// `number_min`.
+    pub fn add(self, dirs: &SideDirs, kind: HistoryBreak, number_min: u64) -> Result<(), SideError> {
         let earlier = with_short_timeout(|| self.read(dirs)).into_iter().flatten().flatten().max();
-        let number = earlier.unwrap_or(0).saturating_add(1).max(least);
+        let number = earlier.unwrap_or(0).saturating_add(1).max(number_min);
         self.write(dirs, KINDS.map(|(known, _)| (known == kind).then_some(number)))
     }
 }

@@ -135,8 +135,12 @@ pub(crate) fn is_backup_running(azs: &Azs) -> bool {
 fn copies_of(dirs: &SideDirs, files: &[ConditionFile]) -> Vec<Vec<SideCopy<Recorded>>> {
     let asked = files.to_vec();
     let answers = dirs.each(move |dir| Ok(Vec::from_iter(asked.iter().map(|file| file.load(&**dir)))));
-    let copies =
-        |i: usize| answers.iter().map(|of_az| of_az.as_ref().map_or(SideCopy::Away, |it| it[i].clone())).collect();
+    let copies = |i: usize| {
+        answers
+            .iter()
+            .map(|of_az| of_az.as_ref().map_or(SideCopy::Away, |copies_in_az| copies_in_az[i].clone()))
+            .collect()
+    };
     (0..files.len()).map(copies).collect()
 }
 

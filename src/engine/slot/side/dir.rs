@@ -47,8 +47,8 @@ pub(crate) trait SideDir: Send + Sync {
 
     fn names(&self) -> io::Result<Vec<String>>;
 
-    /// Reads at most `most` bytes. None if there is no such file.
-    fn read(&self, name: &str, most: usize) -> io::Result<Option<Contents>>;
+    /// Reads at most `len_max` bytes. None if there is no such file.
+    fn read(&self, name: &str, len_max: usize) -> io::Result<Option<Contents>>;
 
     fn write(&self, name: &str, bytes: &[u8], access: Access, mode: WriteMode) -> io::Result<()>;
 
@@ -227,7 +227,7 @@ impl SideDir for DiskDir {
         self.path.read_dir()?.map(|entry| Ok(entry?.file_name().to_string_lossy().into())).collect()
     }
 
-    fn read(&self, name: &str, most: usize) -> io::Result<Option<Contents>> {
+    fn read(&self, name: &str, len_max: usize) -> io::Result<Option<Contents>> {
         let file = match self.open_file(name, OFlags::RDONLY) {
             Err(Errno::NOENT) => return Ok(None),
             opened => opened?,
@@ -240,7 +240,7 @@ impl SideDir for DiskDir {
         let metadata = file.metadata()?;
         let mut bytes = Vec::new();
         Ok(Some(Contents {
-            bytes: file.take(most as u64).read_to_end(&mut bytes).map(|_| bytes),
+            bytes: file.take(len_max as u64).read_to_end(&mut bytes).map(|_| bytes),
             modified: metadata.modified()?,
             locker: locker.map(|pid| (pid, metadata)),
         }))

@@ -25,7 +25,7 @@ impl From<SideError> for OpenError {
 }
 
 #[derive(Clone)]
-enum Place {
+enum SideLocation {
     /// A directory that is opened anew for each call.
     Path(PathBuf),
     Open(Arc<dyn SideDir>),
@@ -45,7 +45,7 @@ enum Waiting {
 #[derive(Clone)]
 pub(crate) struct SideDirs {
     /// The directories. `None` for one that calls skip.
-    places: Vec<Option<Place>>,
+    places: Vec<Option<SideLocation>>,
     /// The number of directories in which a change must succeed.
     needed: usize,
     /// Only a directory with slots is changed.
@@ -57,7 +57,7 @@ pub(crate) struct SideDirs {
 impl SideDirs {
     fn new(paths: impl IntoIterator<Item = Option<PathBuf>>, needed: usize, waiting: Waiting) -> SideDirs {
         SideDirs {
-            places: paths.into_iter().map(|path| path.map(Place::Path)).collect(),
+            places: paths.into_iter().map(|path| path.map(SideLocation::Path)).collect(),
             needed,
             needs_slots: true,
             waiting,
@@ -83,7 +83,7 @@ impl SideDirs {
     /// Directories that never hang.
     #[cfg(test)]
     pub fn simulated(dirs: impl IntoIterator<Item = Arc<dyn SideDir>>, needed: usize) -> SideDirs {
-        let places = dirs.into_iter().map(|dir| Some(Place::Open(dir))).collect();
+        let places = dirs.into_iter().map(|dir| Some(SideLocation::Open(dir))).collect();
         SideDirs { places, needed, needs_slots: false, waiting: Waiting::InTurn, writer: None }
     }
 
@@ -129,8 +129,8 @@ impl SideDirs {
         let places = self.places.clone();
         let writer = self.writer.clone();
         let run = move |i: usize| match &places[i] {
-            Some(Place::Path(path)) => call(&(Arc::new(DiskDir::open(path)?.of_writer(writer.clone())) as _)),
-            Some(Place::Open(dir)) => call(dir),
+            Some(SideLocation::Path(path)) => call(&(Arc::new(DiskDir::open(path)?.of_writer(writer.clone())) as _)),
+            Some(SideLocation::Open(dir)) => call(dir),
             None => Err(io::ErrorKind::NotFound.into()),
         };
         let deadline = match self.waiting {
@@ -165,7 +165,7 @@ impl SideDirs {
             .filter_map(|(answer, place)| Some(SideError { path: place.as_ref()?.path(), source: answer.err()? }));
         // Prefer to report a busy lock, which may be free at the next attempt.
         let failure = failures.min_by_key(|failure| failure.source.kind() != io::ErrorKind::WouldBlock);
-        let path = self.places.iter().flatten().next().map(Place::path).unwrap_or_default();
+        let path = self.places.iter().flatten().next().map(SideLocation::path).unwrap_or_default();
         Err(failure.unwrap_or(SideError { path, source: io::ErrorKind::TimedOut.into() }))
     }
 
@@ -176,17 +176,17 @@ impl SideDirs {
     ) -> Result<SideDirs, SideError> {
         let changed = self.change(move |dir| {
             change(&**dir)?;
-            Ok(Place::Open(dir.clone()))
+            Ok(SideLocation::Open(dir.clone()))
         })?;
         Ok(SideDirs { places: changed, writer: self.writer.clone(), ..*self })
     }
 }
 
-impl Place {
+impl SideLocation {
     fn path(&self) -> PathBuf {
         match self {
-            Place::Path(path) => path.clone(),
-            Place::Open(dir) => dir.path().into(),
+            SideLocation::Path(path) => path.clone(),
+            SideLocation::Open(dir) => dir.path().into(),
         }
     }
 }

@@ -41,9 +41,14 @@ pub(crate) enum SideCopy<T> {
 }
 
 impl<T> SideCopy<T> {
-    /// Reads and decodes a file of at most `most` bytes.
-    fn of(dir: &dyn SideDir, name: &str, most: usize, decode: impl FnOnce(dir::Contents) -> Option<T>) -> SideCopy<T> {
-        match dir.read(name, most) {
+    /// Reads and decodes a file of at most `len_max` bytes.
+    fn of(
+        dir: &dyn SideDir,
+        name: &str,
+        len_max: usize,
+        decode: impl FnOnce(dir::Contents) -> Option<T>,
+    ) -> SideCopy<T> {
+        match dir.read(name, len_max) {
             Ok(Some(contents)) => decode(contents).map_or(SideCopy::Damaged, SideCopy::Good),
             Ok(None) => SideCopy::Absent,
             Err(e) if matches!(e.raw_os_error(), Some(libc::EACCES | libc::ELOOP)) => SideCopy::Damaged,

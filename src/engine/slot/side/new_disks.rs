@@ -28,7 +28,7 @@ pub(crate) fn fill(
 ) -> Result<(), SideError> {
     let paths = [0, 2, 4].map(|slot| slots[slot].parent().map(PathBuf::from).unwrap_or_default());
     let azs_of =
-        |set: SlotSet| SideDirs::of_azs(paths.each_ref().map(Some)).only(|az| set.iter().any(|it| it.az() == az));
+        |set: SlotSet| SideDirs::of_azs(paths.each_ref().map(Some)).only(|az| set.iter().any(|slot| slot.az() == az));
     let from = azs_of(sources);
     let to = azs_of(own).needing(1);
     let slots = SideDirs::of_slots(slots.clone());

@@ -27,7 +27,7 @@ const WRITTEN_MIN: usize = 4;
 const ACCESS: Access = Access::Mode(0o644);
 /// The longest wait for another change.
 #[cfg(feature = "cli")]
-const LOCK_MAX: Duration = Duration::from_secs(10);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) type SettingsCopy = SideCopy<SettingsRecord>;
 
@@ -92,14 +92,14 @@ impl SettingsFile {
 }
 
 /// Changes the settings durably in the slots of `own`, and returns the new settings. Slots that already have the result
-/// are not written. The version is at least `least`, a timestamp, so that it outranks any change that a crash left only
+/// are not written. The version is at least `version_min`, a timestamp, so that it outranks any change that a crash left only
 /// on a disk that is away.
 #[cfg(feature = "cli")]
 pub(crate) fn change<E>(
     slots: &SideDirs,
     own: SlotSet,
     volume: Uuid,
-    least: u64,
+    version_min: u64,
     edit: impl FnOnce(&mut SettingValues) -> Result<(), E>,
 ) -> Result<Result<SettingValues, E>, SettingsError> {
     let file = SettingsFile { volume: Some(volume) };
@@ -113,9 +113,11 @@ pub(crate) fn change<E>(
     let record = match old {
         None if settings.is_empty() => return Ok(Ok(settings)),
         Some(old) if old.settings == settings => old,
-        _ => {
-            SettingsRecord { volume, version: old.map_or(0, |old| old.version).saturating_add(1).max(least), settings }
-        }
+        _ => SettingsRecord {
+            volume,
+            version: old.map_or(0, |old| old.version).saturating_add(1).max(version_min),
+            settings,
+        },
     };
     let text = record.encode().ok_or(SettingsError::Undecodable)?;
     let left = locked.only(|slot| copies[slot].good() != Some(&record));
@@ -134,7 +136,7 @@ fn lock(slots: &SideDirs) -> Result<SideDirs, SettingsError> {
     let begun = clock::now();
     loop {
         match slots.after(|dir| dir.try_lock()) {
-            Err(e) if e.source.kind() == io::ErrorKind::WouldBlock && clock::since(begun) < LOCK_MAX => {
+            Err(e) if e.source.kind() == io::ErrorKind::WouldBlock && clock::since(begun) < LOCK_TIMEOUT => {
                 // Add jitter, so that two processes with three locks each do not retry at the same time.
                 clock::sleep(Duration::from_millis(u64::from(5 + clock::since(begun).subsec_nanos() % 31)));
             }
