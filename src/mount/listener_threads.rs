@@ -47,7 +47,7 @@ struct ListenerState {
 
 impl Listeners {
     /// Runs the work of a request. Another thread listens meanwhile, unless all have work. Returns whether the caller is to
-    /// [rest](Listeners::park) after its answer.
+    /// [park](Listeners::park) after its answer.
     pub fn work<R>(self: &Arc<Listeners>, work: impl FnOnce() -> R) -> (R, bool) {
         self.stop_listening();
         let result = work();

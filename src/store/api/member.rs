@@ -115,8 +115,7 @@ impl StoreMember {
 
     /// Waits until this member is the writer, and returns the store.
     ///
-    /// # Errors
-    /// [`StoreError::NotHere`] once the timeout `timeout` has passed.
+    /// # Errors [`StoreError::NotHere`] once `timeout` has passed.
     pub fn wait_writer(&self, timeout: Duration) -> Result<Store, StoreError> {
         let volume = match self.member().wait_writer(timeout) {
             Ok(volume) => volume,

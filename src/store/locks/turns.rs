@@ -132,8 +132,8 @@ impl Turns {
             || !queue.iter().any(|turn| turn.has_begun && turn.blocks(&scope, TurnKind::Commit, now))
     }
 
-    /// Queues a turn, and waits until it may begin. Fails with `Busy` if, for the time `timeout`, no earlier turn ends and
-    /// no timed reservation is running.
+    /// Queues a turn, and waits until it may begin. Fails with `Busy` if, within `timeout`, no earlier turn ends and no
+    /// timed reservation is running.
     pub fn wait(
         self: &Arc<Turns>,
         scope: TableScope,
