@@ -103,8 +103,8 @@ impl FreedRanges {
         }
     }
 
-    /// The epochs to list in a manifest. If there are more than `limit`, the oldest epochs that lie below `redo` and are
-    /// completely freed are omitted, until `limit` remain. The newest `limit / 2` always stay. See
+    /// The epochs to list in a manifest. If there are more than `limit`, the oldest epochs that lie below `redo` and
+    /// are completely freed are omitted, until `limit` remain. The newest `limit / 2` always stay. See
     /// [`EpochHistory::may_have_forgotten`].
     pub fn listed_epochs(&self, history: &EpochHistory, redo: Lsn, limit: usize) -> Vec<EpochEntry> {
         let entries = history.entries();

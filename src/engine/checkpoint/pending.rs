@@ -142,9 +142,9 @@ pub struct LeafChoice {
 
 /// Chooses the leaves that a checkpoint writes for `changes`, which are sorted by page.
 ///
-/// If the changed leaves total at most `write_all_bytes_max` bytes, all are written. Otherwise the leaves with enough changes are
-/// written, and then the fullest others until the remaining changes fit in `memory_bytes_max` bytes of memory. The leaves in
-/// `relocating` are always written.
+/// If the changed leaves total at most `write_all_bytes_max` bytes, all are written. Otherwise the leaves with enough
+/// changes are written, and then the fullest others until the remaining changes fit in `memory_bytes_max` bytes of
+/// memory. The leaves in `relocating` are always written.
 pub fn leaves_to_write(
     pending: &PendingChanges,
     changes: &[EntryChange],
@@ -190,7 +190,8 @@ pub fn leaves_to_write(
 }
 
 /// Selects a sorted subset of leaves to write: those in `relocating`, those with enough changes, and the fullest others
-/// until the remaining changes fit in `memory_bytes_max` bytes of memory. `counts` holds (number of changes, leaf) pairs.
+/// until the remaining changes fit in `memory_bytes_max` bytes of memory. `counts` holds (number of changes, leaf)
+/// pairs.
 fn fullest_leaves(mut counts: Vec<(u64, u64)>, relocating: &[u64], memory_bytes_max: u64) -> Vec<u64> {
     // All pending changes must fit into the runs that one manifest can list.
     let memory_bytes_max = memory_bytes_max.min(memory(0, (RUNS_MAX * PART_CHANGES) as u64));
@@ -209,8 +210,8 @@ fn fullest_leaves(mut counts: Vec<(u64, u64)>, relocating: &[u64], memory_bytes_
         {
             break;
         }
-        leaves_left = leaves_left - 1;
-        changes_left = changes_left - count;
+        leaves_left -= 1;
+        changes_left -= count;
         written.push(leaf);
     }
     written.sort_unstable();

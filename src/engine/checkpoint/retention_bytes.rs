@@ -133,7 +133,7 @@ impl Retention {
             }
             let (name, after) = names.split_at_checked(len)?;
             names = after;
-            names_len = names_len + len;
+            names_len += len;
             named_pins.push(Pin {
                 name: String::from_utf8(name.to_vec()).ok()?,
                 lsn: lsn(p.lsn)?,

@@ -259,8 +259,8 @@ pub fn connect(az: &Path, epoch: u64, timeout: Duration) -> io::Result<OwnedFd> 
     os::socket::connect(&open_directory(az)?, az, &name_of(epoch), timeout)
 }
 
-/// Sends a request to the control socket of `epoch` in an AZ, and waits up to `timeout` for the answer. The inner error is
-/// the other process's refusal.
+/// Sends a request to the control socket of `epoch` in an AZ, and waits up to `timeout` for the answer. The inner error
+/// is the other process's refusal.
 pub fn ask(az: &Path, epoch: u64, request: &str, timeout: Duration) -> io::Result<Result<String, String>> {
     let socket = connect(az, epoch, timeout)?;
     send(&socket, Kind::Request, request, None)?;

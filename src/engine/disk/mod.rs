@@ -110,8 +110,8 @@ pub(crate) trait SlotDir: Send + Sync {
         self.read(name, offset, len_max).map(std::sync::Arc::new)
     }
 
-    /// Reads at most `len_max` bytes in one call and passes them to `f`, without a time limit. May pass no bytes where all
-    /// are zeros.
+    /// Reads at most `len_max` bytes in one call and passes them to `f`, without a time limit. May pass no bytes where
+    /// all are zeros.
     fn scan(&self, name: FileName, offset: u64, len_max: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
         f(&self.read_shared(name, offset, len_max)?);
         Ok(())

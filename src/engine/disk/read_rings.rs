@@ -83,8 +83,8 @@ impl ReadRings {
         ReadRings { idle, limits, stuck: Mutex::default(), stuck_count: AtomicUsize::new(0), may_wait: false }
     }
 
-    /// See [`TimedReads::read`](crate::engine::disk::timed_reads::TimedReads::read). `timeout` is the time limit. Returns the
-    /// reads that another thread has to do: nothing of them was passed to `f`.
+    /// See [`TimedReads::read`](crate::engine::disk::timed_reads::TimedReads::read). `timeout` is the time limit.
+    /// Returns the reads that another thread has to do: nothing of them was passed to `f`.
     pub fn read(
         &self,
         reads: &[FileRead],

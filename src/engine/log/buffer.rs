@@ -215,8 +215,8 @@ impl LogBuffer {
         Lsn(self.published.load(Ordering::Acquire))
     }
 
-    /// Waits until the log below `end` is published. Returns false if no MTR is published for the time `timeout`. The wait
-    /// is short, because other threads only have to finish encoding.
+    /// Waits until the log below `end` is published. Returns false if no MTR is published for the time `timeout`. The
+    /// wait is short, because other threads only have to finish encoding.
     pub fn wait_published(&self, end: Lsn, timeout: Duration) -> bool {
         if self.published() >= end {
             return true;

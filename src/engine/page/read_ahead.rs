@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn a_caller_does_not_wait_for_a_batch_that_hangs_and_a_new_thread_follows_an_idle_one() {
-        let (ahead, descriptor_timeout) = (Arc::new(ReadAhead::default()), Duration::from_secs(120));
+        let (ahead, timeout) = (Arc::new(ReadAhead::default()), Duration::from_secs(120));
         let ((release, released), (tell, told)) = (channel::<()>(), channel());
         let add = |n: usize| {
             let tell = tell.clone();
@@ -71,11 +71,11 @@ mod tests {
         };
         let begins = tell.clone();
         assert!(ahead.add(move || begins.send(0).map(|()| _ = released.recv()).unwrap()));
-        assert_eq!(told.recv_timeout(descriptor_timeout), Ok(0));
+        assert_eq!(told.recv_timeout(timeout), Ok(0));
         assert_eq!((1..100).filter(|n| add(*n)).count(), WAITING_MAX);
         drop(release);
-        (1..=WAITING_MAX).for_each(|n| assert_eq!(told.recv_timeout(descriptor_timeout), Ok(n)));
+        (1..=WAITING_MAX).for_each(|n| assert_eq!(told.recv_timeout(timeout), Ok(n)));
         crate::waits::until(|| !ahead.queue.lock().has_thread);
-        assert!(add(7) && told.recv_timeout(descriptor_timeout) == Ok(7));
+        assert!(add(7) && told.recv_timeout(timeout) == Ok(7));
     }
 }

@@ -153,8 +153,8 @@ pub fn extent_count(kept: &[EpochEntry], to: Lsn) -> u64 {
     count
 }
 
-/// The address up to which the log may grow before it takes more than `extents_max` extents. `kept` lists the ranges that are
-/// not freed, and the log grows at the end of the last one.
+/// The address up to which the log may grow before it takes more than `extents_max` extents. `kept` lists the ranges
+/// that are not freed, and the log grows at the end of the last one.
 pub fn log_limit(kept: &[EpochEntry], extents_max: u64) -> Lsn {
     let Some((open, closed)) = kept.split_last() else { return Lsn::NONE };
     // The extent in which the last range begins is counted for that range, and not for the earlier ones.

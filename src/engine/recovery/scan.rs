@@ -245,8 +245,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         }
     }
 
-    /// Reads the tail's groups, and notes in `seen` which slots have complete copies. The bytes are kept, because an opener
-    /// copies them to slots that lack them.
+    /// Reads the tail's groups, and notes in `seen` which slots have complete copies. The bytes are kept, because an
+    /// opener copies them to slots that lack them.
     fn read_tail(&mut self, log_end: &LogEnd, epoch: u64, seen: &mut FoundGroups) -> Groups {
         let mut groups = Groups::new();
         for &(begin, _) in &log_end.tail {
@@ -329,8 +329,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         bytes.get(..found.sum.header.len as usize).map(Bytes::copy_from_slice)
     }
 
-    /// Whether a slot has a complete copy of the group at `at`. `group` is another slot's copy: most copies are equal, and comparing
-    /// them is cheaper than verifying.
+    /// Whether a slot has a complete copy of the group at `at`. `group` is another slot's copy: most copies are equal,
+    /// and comparing them is cheaper than verifying.
     fn has_group(&mut self, slot: Slot, at: Lsn, epoch: u64, group: &[u8]) -> bool {
         let seed = self.seed;
         let key_store = self.key_store.clone();

@@ -30,8 +30,8 @@ pub(crate) trait EarlierWriters: Send + Sync {
     fn remember_quiet(&self) {}
 }
 
-/// How often an open checks for writes in flight, [`CHECK_INTERVAL`] apart. After a kill, the kernel needs a moment to finish
-/// them.
+/// How often an open checks for writes in flight, [`CHECK_INTERVAL`] apart. After a kill, the kernel needs a moment to
+/// finish them.
 const CHECKS_MAX: usize = 5;
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -51,8 +51,8 @@ fn lock_evidence(azs: &Azs, previous: u64, own: u64) -> LockEvidence {
     answers.into_iter().flatten().max().unwrap_or(LockEvidence::Unknown)
 }
 
-/// Whether all earlier writes have ended. For use in an open, so it waits only briefly. `was_complete` says that the last
-/// writer closed the volume with nothing left to compare, and so knew of no write in flight.
+/// Whether all earlier writes have ended. For use in an open, so it waits only briefly. `was_complete` says that the
+/// last writer closed the volume with nothing left to compare, and so knew of no write in flight.
 pub(crate) fn have_ended(azs: &Azs, previous: u64, own: u64, was_complete: bool) -> bool {
     for _ in 0..CHECKS_MAX {
         match lock_evidence(azs, previous, own) {

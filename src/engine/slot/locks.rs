@@ -166,8 +166,8 @@ impl Locks {
     }
 
     /// Releases the locks. Closing the files is not enough, because a child between fork and exec has a copy of the
-    /// descriptors. `keep_files` says that no write of this process is in flight, and keeps the files as proof for the next
-    /// writer.
+    /// descriptors. `keep_files` says that no write of this process is in flight, and keeps the files as proof for the
+    /// next writer.
     pub fn release(&mut self, keep_files: bool) {
         let held = std::mem::take(&mut self.held);
         self.is_released = true;

@@ -46,7 +46,6 @@ const FOR_SWAPS: u64 = 5 << 20;
 /// The size of the part for checkpoints and relocated pages.
 const FOR_RECLAIMING: u64 = 12 << 20;
 /// The largest total size of the parts for erasure coding.
-
 pub const COLD_MAX: u64 = FOR_SWAPS + FOR_RECLAIMING + (8 << 20);
 const COLD_STEP: u64 = 1 << 20;
 
@@ -55,7 +54,6 @@ const REMOVALS_AT: u64 = 32 << 20;
 /// The largest size of the part for key removals.
 const REMOVALS_MAX: u64 = 512 << 20;
 /// The step in which the part for key removals is allocated.
-
 const REMOVALS_STEP: u64 = 2 << 20;
 /// The disk space that must stay free when the reserve's part for key removals is allocated, and therefore before each
 /// commit. A slot refuses to allocate more than an eighth of the free space at once. So no slot takes the space that

@@ -92,8 +92,8 @@ impl SettingsFile {
 }
 
 /// Changes the settings durably in the slots of `own`, and returns the new settings. Slots that already have the result
-/// are not written. The version is at least `version_min`, a timestamp, so that it outranks any change that a crash left only
-/// on a disk that is away.
+/// are not written. The version is at least `version_min`, a timestamp, so that it outranks any change that a crash
+/// left only on a disk that is away.
 #[cfg(feature = "cli")]
 pub(crate) fn change<E>(
     slots: &SideDirs,
