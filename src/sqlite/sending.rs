@@ -154,12 +154,12 @@ pub(super) struct WriterConnection {
 impl WriterConnection {
     /// Asks for a lock, and returns the writer's answer. None if there is no writer that takes transactions, and answers.
     pub fn lock(member: &Member, lock: &SentMessage) -> Result<Option<(WriterConnection, u8)>, SqliteError> {
+        let Some((epoch, name, azs)) = member.other_writer() else { return Ok(None) };
         // If a shutdown discarded queued packets, `receive` could miss that a commit has begun. On such systems each
         // process becomes the writer in turn instead.
         if !SHUTDOWN_KEEPS_PACKETS {
             return Ok(None);
         }
-        let Some((epoch, name, azs)) = member.other_writer() else { return Ok(None) };
         let socket = azs.iter().find_map(|az| control_socket::connect(az, epoch, Duration::from_millis(20)).ok());
         let Some(socket) = socket else { return Ok(None) };
         if send(&socket, Kind::Request, &format!("{TRANSACTION}{name}"), None).is_err() {

@@ -238,11 +238,8 @@ impl WriteTxn {
         let removed = self.with(name, |now| Ok(std::mem::replace(now, CurrentTable::Missing)))?;
         let CurrentTable::Changed(entry, _, changes) = removed else { return Ok(false) };
         // A tree that this transaction has loaded is not in the catalog, so list it for freeing.
-        if let Some(entry) = entry
-            && changes.loaded.is_some()
-        {
-            self.unused.lock().push(Part::Tree(entry.root));
-        }
+        let loaded = if changes.loaded.is_some() { entry } else { None };
+        self.unused.lock().extend(loaded.map(|entry| Part::Tree(entry.root)));
         self.take_memory(-(changes.bytes() as isize))?;
         Ok(true)
     }

@@ -630,7 +630,7 @@ impl MergeWorker {
             self.recounter.count_soon(merge.catalog, table);
         }
         let must_free = edit.must_free;
-        let filtered = if merge.run_step_keys.is_none() { self.worth_filters(&edit) } else { None };
+        let filtered = self.worth_filters(&edit).filter(|_| merge.run_step_keys.is_none());
         let after = self.volume.appended();
         let mut mtr = edit.finish();
         if must_free {

@@ -359,7 +359,7 @@ impl WatchSubscription {
             let step = position.step(round, free_space);
             let is_caught_up = !was_within_step && !position.is_within_step();
             // If the store has ended, deliver its last changes before the error.
-            let end = if is_caught_up { round.feed_end() } else { None };
+            let end = round.feed_end().filter(|_| is_caught_up);
             self.deliver(|inbox| match step {
                 Ok(step) => {
                     inbox.unread.add(step.changes, step.reached);
