@@ -43,19 +43,20 @@ pub struct Archive {
     pub(super) states: Arc<StoredStates>,
     pub(super) options: Options,
     pub(super) damage: Option<RemoteError>,
-    /// The keys of the family's root. They open its forks.
+    /// The keys of the family's root, which also open its forks.
     pub(super) root_keys: Arc<KeyStore>,
-    /// The number of its parents.
+    /// The number of parents above this volume: 0 for a root.
     pub(super) depth: usize,
     pub(super) is_rescue: bool,
     pub(super) is_branch: bool,
 }
 
-/// The way to a state.
+/// Where an archive has found a requested state.
 pub(super) enum Way {
-    /// The bucket has the log up to it.
+    /// The bucket has the log up to the state. `None` stands for the newest state.
     Direct(Option<StoredState>),
-    /// It is older than the bucket's unbroken log, and the newest state keeps it as a snapshot or in its window.
+    /// The state is older than the bucket's unbroken log. The newest state keeps it as a snapshot or in its history
+    /// window.
     Kept(OpenState, FoundState),
 }
 
@@ -104,7 +105,7 @@ impl Archive {
         })
     }
 
-    /// The log that counts, and the damage before which a rescue ends it.
+    /// Opens the log in effect (I80). A rescue ends the log before any damage, and returns that damage too.
     pub(super) fn read_log(calls: &Calls, line: Line, is_rescue: bool) -> Outcome<(RemoteLog, Option<RemoteError>)> {
         let mut damage = None;
         let mut read = |line| {
@@ -114,7 +115,9 @@ impl Archive {
             Ok::<_, RemoteError>(log)
         };
         let log = read(line)?.or_stand_in(read)?;
-        if let Some(damage) = damage.as_ref().filter(|_| log.head.is_none()) {
+        if let Some(damage) = &damage
+            && log.head.is_none()
+        {
             return Err(damage.clone().into());
         }
         Ok((log, damage))
@@ -163,7 +166,8 @@ impl Archive {
     /// # Errors
     /// The errors of the bucket.
     pub fn sealing(&self) -> Result<Option<Sealing>, BackupError> {
-        let (log, newest) = (&self.states.log, &self.states.newest);
+        let log = &self.states.log;
+        let newest = &self.states.newest;
         let Some((outline, keyring)) = newest.outline.as_ref().zip(newest.keyring()) else { return Ok(None) };
         let key_store = KeyStore::default();
         key_store.unlock(log.line.geometry.log, keyring)?;
@@ -201,7 +205,8 @@ impl Archive {
     }
 
     pub(super) fn way_to(&self, at: Option<Point>) -> Outcome<Way> {
-        let (states, log) = (&self.states, &*self.states.log);
+        let states = &self.states;
+        let log = &*self.states.log;
         let Some(point) = at else { return Ok(Way::Direct(None)) };
         let point = if let Point::View(view) = &point { Point::Lsn(view.lsn()) } else { point };
         let (state, what) = match &point {
@@ -220,7 +225,7 @@ impl Archive {
             return Ok(Way::Direct(state));
         }
         let newest = states.open(&states.newest)?;
-        // The newest state's search takes any later time for its own.
+        // `find_state` returns the newest state for any later time, which the bucket may not cover.
         let is_later =
             matches!(point, Point::Time(time) if micros_of(time) / 1_000_000 >= states.newest.piece.position.stamp);
         match find_state(&newest.finder(), &point) {
@@ -246,12 +251,14 @@ impl Archive {
     }
 
     fn not_kept(&self, what: &str) -> Outcome<BackupError> {
-        let (oldest, newest) = (self.oldest()?, self.newest());
+        let oldest = self.oldest()?;
+        let newest = self.newest();
         let [from, to] =
             [oldest, newest].map(|state| format!("LSN {} ({})", state.lsn, utc_exact(micros_of(state.time))));
-        let gaps = match self.states.log.head.as_ref().is_some_and(|head| head.position.floor > oldest.lsn) {
-            true => ", except for gaps where the backup fell too far behind",
-            false => "",
+        let gaps = if self.states.log.head.as_ref().is_some_and(|head| head.position.floor > oldest.lsn) {
+            ", except for gaps where the backup fell too far behind"
+        } else {
+            ""
         };
         let bucket = self.states.log.calls.name();
         Ok(BackupError::NotKept(format!(

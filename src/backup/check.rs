@@ -59,7 +59,8 @@ pub struct Checked {
     pub bytes: u64,
 }
 
-/// Verifies each record of the piece that has `at`, and returns the piece's end. Those up to `until` are read ahead.
+/// Verifies each record of the log object that contains `at`, and returns that object's end. The log objects up to
+/// `until` are read ahead.
 pub(super) fn check_piece(log: &RemoteLog, at: Lsn, until: Lsn, checked: &mut Checked) -> Outcome<Lsn> {
     let piece = log.piece_at(at, until)?;
     each_commit(log, &piece, |_| ())?;
@@ -68,7 +69,8 @@ pub(super) fn check_piece(log: &RemoteLog, at: Lsn, until: Lsn, checked: &mut Ch
     Ok(piece.header.position.end)
 }
 
-/// Whether the oldest page in a log is plain. No plain page follows an encrypted one, so the search ends at the first.
+/// Whether the oldest page in a log is unencrypted. No unencrypted page follows an encrypted one, so only the first
+/// page is examined.
 fn begins_plain(log: &RemoteLog) -> Outcome<bool> {
     let mut at = Lsn::NONE;
     for range in Needed::at(log, log.line.horizon)?.ranges() {
@@ -106,16 +108,22 @@ impl Archive {
     }
 
     pub(super) fn oldest(&self) -> Outcome<Moment> {
-        let (log, mut first) = (&self.states.log, None);
+        let log = &self.states.log;
+        let mut first = None;
         let (header, base) = StoredState::oldest(log)?;
         let piece = log.piece_at(header.name.from, Lsn::NONE)?;
-        each_commit(log, &piece, |record| first = first.or(Some(record.end()).filter(|_| record.lsn >= base)))?;
+        each_commit(log, &piece, |record| {
+            if first.is_none() && record.lsn >= base {
+                first = Some(record.end());
+            }
+        })?;
         let exact = self.states.commits(&header).ok().and_then(|commits| Some(time_of(commits.first()?.1)));
-        let (lsn, time) = (first.unwrap_or(header.position.state), exact.unwrap_or(seconds(header.position.stamp)));
+        let lsn = first.unwrap_or(header.position.state);
+        let time = exact.unwrap_or(seconds(header.position.stamp));
         Ok(Moment { lsn, time, clock: Clock::Steady })
     }
 
-    /// Whether the log or a branch has a plain page, or damage hides that.
+    /// Whether the log or a branch has an unencrypted page. Also true if damage makes it impossible to tell.
     fn may_have_plain(&self) -> Outcome<bool> {
         let log = &self.states.log;
         let of_branch = |term| begins_plain(&RemoteLog::of(&log.calls, log::line_with_term(&log.calls, term)?)?);
@@ -131,16 +139,21 @@ impl Archive {
     /// # Errors
     /// The errors of the bucket.
     pub fn status(&self) -> Result<ArchiveStatus, BackupError> {
-        let (log, newest, (mut objects, mut bytes)) = (&self.states.log, &self.states.newest, (0, 0));
+        let log = &self.states.log;
+        let newest = &self.states.newest;
+        let mut objects = 0;
+        let mut bytes = 0;
         log.calls.list_on(PIECES, "", |name, len| {
             if PieceName::parse(name).is_some() {
-                (objects, bytes) = (objects + 1, len.saturating_add(bytes));
+                objects = objects + 1;
+                bytes = len.saturating_add(bytes);
             }
             Ok(true)
         })?;
-        let (oldest, proved) = (self.oldest()?, log::last_drill(&log.calls, wall_seconds())?);
-        let floor =
-            log.outline(Some(newest.piece.position.floor).filter(|floor| *floor > oldest.lsn).unwrap_or_default())?;
+        let oldest = self.oldest()?;
+        let proved = log::last_drill(&log.calls, wall_seconds())?;
+        let floor = newest.piece.position.floor;
+        let floor = if floor > oldest.lsn { log.outline(floor)? } else { None };
         let has_key = newest.keyring().is_some();
         let partly_encrypted = has_key && self.may_have_plain()?;
         Ok(ArchiveStatus {
@@ -166,11 +179,13 @@ impl Archive {
     /// # Errors
     /// [`BackupError::Mismatch`], and the errors of the bucket.
     pub fn check_volume(&self, volume: &Reader) -> Result<(), BackupError> {
-        self.check_own_volume(volume).and_then(|()| self.check_forks_of(volume))
+        self.check_own_volume(volume)?;
+        self.check_forks_of(volume)
     }
 
     fn check_own_volume(&self, volume: &Reader) -> Outcome<()> {
-        let (log, health) = (&self.states.log, volume.own_health());
+        let log = &self.states.log;
+        let health = volume.own_health();
         let bucket = log.calls.name();
         if log.line.geometry.log != volume.view().state().reads().pages.reader.geometry().log {
             return Err(BackupError::Mismatch(format!(
@@ -179,7 +194,7 @@ impl Archive {
                 log.line.geometry.volume
             )));
         }
-        // A standby may still have the note of its time as the writer.
+        // A standby may still have a backup note from when it was the primary.
         let is_standby = health.upstream.is_some_and(|upstream| upstream.follows);
         let is_own = log.line.geometry.volume == health.volume && !is_standby && log.unfinished.is_none();
         let history = volume.view().state().reads().pages.reader.history();
@@ -193,7 +208,7 @@ impl Archive {
             )));
         }
         let Some(noted) = health.backup.filter(|noted| noted.bucket == bucket && !is_standby) else { return Ok(()) };
-        // An adoption that has not caught up shows the line of the owner before it.
+        // While an adoption has not caught up, `log` is the previous owner's lineage, so read the new one.
         let unfinished = log.unfinished.map(|term| log::line_with_term(&log.calls, term)).transpose()?;
         let owner = unfinished.as_ref().unwrap_or(&log.line).geometry.volume;
         let newest = log.head.as_ref().map_or(Lsn::NONE, |head| head.position.whole);
@@ -222,8 +237,12 @@ impl Archive {
     /// [`RemoteError::Lost`](crate::RemoteError::Lost) or [`Damaged`](crate::RemoteError::Damaged) names the first bad
     /// object.
     pub fn verify(&self, all: bool) -> Result<Checked, BackupError> {
-        self.damage().map_or(Ok(()), |damage| Err(damage.clone()))?;
-        let (log, mut checked, mut at) = (&self.states.log, Checked::default(), Lsn::NONE);
+        if let Some(damage) = self.damage() {
+            return Err(damage.clone().into());
+        }
+        let log = &self.states.log;
+        let mut checked = Checked::default();
+        let mut at = Lsn::NONE;
         for range in Needed::at(log, StoredState::oldest(log)?.1)?.ranges() {
             at = at.max(range.begin);
             let end = range.end.min(log.end());
@@ -235,7 +254,7 @@ impl Archive {
                 };
             }
         }
-        // A rule of the store that deletes old objects shows first at the claims.
+        // Check that every claim exists: they are the oldest objects, so a lifecycle rule deletes them first.
         let mut expected = log.line.term;
         log.calls.list_on(CLAIMS, &numbered(CLAIMS, expected + 1), |name, _| {
             expected -= u64::from(objects::number_of(CLAIMS, name) == Some(expected) && expected > 0);

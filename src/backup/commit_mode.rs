@@ -13,7 +13,7 @@ use crate::error::{AskError, CloseError, ErrorKind, OpenError};
 use crate::volume::{Volume, shipping};
 use std::time::Duration;
 
-/// The pause while a writer comes or goes.
+/// The pause between attempts while a writer is opening or closing the volume.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Makes a volume [`synchronous`](Backup::synchronous) or [`asynchronous`](Backup::asynchronous), as `backup` says. A
@@ -62,11 +62,14 @@ fn lease_of(at: &Placement, options: &Options) -> Outcome<Option<Duration>> {
     Ok(health.synchronous)
 }
 
-/// Asks the running writer. Without one, an open in this mode does the same.
+/// Sends `request` to the running writer. If there is none, opens the volume in `mode`, which has the same effect.
 fn in_writer(at: &Placement, options: &Options, request: &Request, mode: OpenMode<'_>) -> Outcome<()> {
     let open = || {
         let opened = shipping::open(at, options, mode)?;
-        options.backup.iter().try_for_each(|backup| commit_mode::set(&opened, backup)).map(|()| opened)
+        if let Some(backup) = &options.backup {
+            commit_mode::set(&opened, backup)?;
+        }
+        Ok(opened)
     };
     let begun = clock::now();
     loop {
@@ -79,7 +82,7 @@ fn in_writer(at: &Placement, options: &Options, request: &Request, mode: OpenMod
             Some(answer) => return Ok(answer?),
             None => match open().map(|opened| Volume::from(opened).close()) {
                 Err(OpenError::Locked { .. } | OpenError::Outbid { .. }) if !is_late => (),
-                // The mode is stored, also if an heir has taken over since.
+                // The mode is stored, even if a failover candidate has taken over since.
                 Ok(Ok(()) | Err(CloseError::NotClean(_))) => return Ok(()),
                 closed => return Ok(closed??),
             },

@@ -1,4 +1,4 @@
-//! Records in a volume how a drill or a check of its backup has ended, so that a failure stays a condition.
+//! Records the result of a restore test or a backup verification in the volume, so that a failure stays a condition.
 
 use crate::config::options::Options;
 use crate::config::placement::Placement;

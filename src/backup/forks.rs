@@ -79,13 +79,14 @@ impl Archive {
 
     /// Calls `work` with the backup of each of the volume's own forks, which shows only that fork's own pages.
     pub(super) fn each_fork(&self, mut work: impl FnMut(&ListedFork, Archive) -> Outcome<()>) -> Outcome<()> {
-        self.stored_forks().try_for_each(|listed| {
+        for listed in self.stored_forks() {
             let done = self.open_fork(listed.id, false).and_then(|fork| work(listed, fork));
-            done.map_err(|e| e.into_loss().of_fork(&listed.name))
-        })
+            done.map_err(|e| e.into_loss().of_fork(&listed.name))?;
+        }
+        Ok(())
     }
 
-    /// With `inherits` its views also read the state that this backup's newest one holds for it.
+    /// Opens the backup of the fork `id`. With `inherits`, its views also show the pages that it shares with its parent.
     pub(super) fn open_fork(&self, id: Uuid, inherits: bool) -> Outcome<Archive> {
         if self.depth >= DEPTH_MAX {
             return Err(BackupError::too_deep());
@@ -109,7 +110,7 @@ impl Archive {
         })
     }
 
-    /// The newest of a fork's lines that the copy of this branch has written.
+    /// The newest of a fork's lineages that belongs to the same instance of the volume as this branch.
     fn matching_branch(&self, calls: &Calls, newest: Line) -> Outcome<Line> {
         let id = newest.geometry.log;
         let mut lines = vec![newest.clone()];
@@ -127,7 +128,7 @@ impl Archive {
         let options = self.options.clone().keys(None).caretaker(true).allow_volatile(azs.allow_volatile);
         for listed in self.stored_forks() {
             let place = FamilyPlace::root(azs).fork(&listed.name);
-            // The volume's own check reports a fork that cannot be opened. Its backup may well be in order.
+            // The volume's own check reports a fork that cannot be opened. Its backup may still be intact.
             let opened = open_without_parent(&place.placement(), &options);
             if let Some(inner) = opened.ok().filter(|fork| fork.geometry().log == listed.id) {
                 let fork = || self.open_fork(listed.id, false).map_err(BackupError::into_loss);

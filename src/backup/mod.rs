@@ -68,7 +68,7 @@ pub fn serve(bucket: &Bucket, mut stream: impl io::Read + io::Write, authority: 
     stream::answer_all(&**bucket.store(), &mut stream, |token, request, bytes| {
         let Some(authority) = authority else { return Ok(()) };
         let rights = if matches!(request, stream::CREATE | stream::REMOVE) { Rights::WRITE } else { Rights::READ };
-        // A bucket has all pages of all states.
+        // Require an unrestricted token, because a bucket has all pages of all states.
         let grant = authority.check_whole(token, rights).map_err(|e| e.to_string())?;
         clock::sleep(authority.charge(&grant.subject, Usage::Bytes(bytes)));
         Ok(())

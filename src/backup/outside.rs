@@ -1,4 +1,4 @@
-//! A backup from outside of the volume's writer: beside any process that has the volume open, or none.
+//! A backup that runs as a member, and so works whether or not another process has the volume open.
 
 use crate::base::clock;
 use crate::base::lsn::Lsn;
@@ -52,23 +52,29 @@ pub fn ship(
         return Err(OpenError::Options(why.into()).into());
     }
     let is_brief = is_done();
-    let own = FamilyPlace::root(&azs).superblock().filter(|_| !is_brief);
-    let site = own.map(|own| ReportedVolume {
-        azs: azs.clone(),
-        volume: own.geometry.volume,
-        bucket: backup.bucket.name().into(),
-        findings: FindingsFile::default(),
-    });
-    let reporter = site.map(|site| SiteReporter::start(Calls(backup.bucket.clone()), site)).transpose()?;
+    let reporter = match FamilyPlace::root(&azs).superblock() {
+        Some(own) if !is_brief => {
+            let site = ReportedVolume {
+                azs: azs.clone(),
+                volume: own.geometry.volume,
+                bucket: backup.bucket.name().into(),
+                findings: FindingsFile::default(),
+            };
+            Some(SiteReporter::start(Calls(backup.bucket.clone()), site)?)
+        }
+        _ => None,
+    };
     let died = format!("the process that was shipping the log to {} has died", backup.bucket.name());
     let earlier = condition_files::read(&azs).into_iter().find(|c| c.kind() == Some(ConditionKind::BackupStopped));
-    // Where these files cannot be written the note cannot either, and the shipper tells of that.
+    // Ignore a failure to write the condition files: the backup note cannot be written either, which the shipper reports.
     let armed = RefCell::new(Armed::new(&azs, ConditionKind::BackupStopped, died).ok());
     let checked = Cell::new(clock::now());
     let is_done = || {
         if clock::since(checked.get()) >= MOVE_CHECK {
-            // After a failure the copies stay unlocked and count as a stopped backup, until a later check succeeds.
-            drop(armed.borrow_mut().as_mut().map(|armed| armed.renew(&azs)));
+            if let Some(armed) = armed.borrow_mut().as_mut() {
+                // After a failure the condition files stay unlocked, and show a stopped backup until a renewal succeeds.
+                drop(armed.renew(&azs));
+            }
             checked.set(clock::now());
         }
         is_done()
@@ -77,22 +83,26 @@ pub fn ship(
         ship_up_to(at.clone(), &Backup { is_brief, ..backup.clone() }, options, &is_done, Lsn::NONE, BTreeMap::new());
     drop(reporter);
     if shipped.is_ok() {
-        // Nothing would end the condition. A backup that goes on beside this one records it again.
+        // Clear `site_not_ready`, since nothing else would. Another running backup records it again.
         FindingsFile::default().set(&azs, None);
     }
     let is_own = || {
         azs_of(&at, options).is_ok_and(|now| now.backup.note.is_some_and(|note| note.bucket == backup.bucket.name()))
     };
     let failure = match &shipped {
-        // The process that has outbid this one goes on.
+        // A process that has taken over the backup continues it.
         Ok(_) | Err(BackupError::Remote(RemoteError::Outbid { .. } | RemoteError::Synchronous { .. })) => None,
         Err(e) if is_own() => Some(format!("the backup has stopped: {e}")),
         // A run with a wrong URL changes nothing.
         Err(_) => earlier.map(|condition| condition.cause),
     };
-    let ended = armed.into_inner().map_or(Ok(()), |armed| armed.end(&azs, failure));
+    let ended = match armed.into_inner() {
+        Some(armed) => armed.end(&azs, failure),
+        None => Ok(()),
+    };
     let shipped = shipped?;
-    Ok(ended.map(|()| shipped)?)
+    ended?;
+    Ok(shipped)
 }
 
 fn shipped_by_writer(azs: &Azs) -> BackupError {
@@ -108,7 +118,7 @@ fn check_asynchronous(azs: &Azs) -> Outcome<()> {
     }
 }
 
-/// It refuses a fork.
+/// Opens the directories of a root volume. Fails for a fork, which has no backup of its own.
 pub(super) fn azs_of(at: &Placement, options: &Options) -> Outcome<Azs> {
     let azs = Azs::open(at, options.allow_volatile, options.allow_remote)?;
     if FamilyPlace::root(&azs).is_fork() {
@@ -131,10 +141,14 @@ pub(super) fn ship_up_to(
     let shipped = azs_of(&at, &options).and_then(|azs| {
         let note = BackupNote::of(backup, azs.backup.note.as_deref());
         let is_superseded = || member.follower.is_synchronous() && !options.sees_unshipped;
-        let order = || match is_superseded() {
-            true => Order::Quit,
-            false if is_done() => Order::Finish,
-            false => Order::GoOn,
+        let order = || {
+            if is_superseded() {
+                Order::Quit
+            } else if is_done() {
+                Order::Finish
+            } else {
+                Order::GoOn
+            }
         };
         let origin = JoinedOrigin::new(&member, azs, &order, None);
         let shipped = origin.ship_settled(least, || ship_family(&origin, backup, note, of_forks));

@@ -1,4 +1,4 @@
-//! The quick check of a backup: the headers of many pieces at once, and a sample of whole ones.
+//! The quick check of a backup: reads the headers of many log objects in parallel, and verifies a sample in full.
 
 use crate::backup::check::{Checked, check_piece};
 use crate::base::lsn::Lsn;
@@ -7,13 +7,13 @@ use crate::engine::shipping::Outcome;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// One piece in this many is read whole.
+/// One log object in this many is read in full.
 const SAMPLE: u32 = 100;
-/// The most pieces of one round, and the most requests at a time.
+/// The maximum number of log objects in one call of [`check`], and of concurrent requests.
 const ROUND: usize = 4096;
 const THREADS: usize = 48;
 
-/// Checks the next pieces from `at` on, up to `until` at most. Returns the end of the last one.
+/// Checks the next log objects from `at` on, up to `until` at most. Returns the end of the last one.
 pub fn check(log: &RemoteLog, mut at: Lsn, until: Lsn, checked: &mut Checked) -> Outcome<Lsn> {
     let pieces = log.pieces_from(at, until, ROUND)?;
     let results: Vec<OnceLock<_>> = pieces.iter().map(|_| OnceLock::new()).collect();
@@ -35,8 +35,11 @@ pub fn check(log: &RemoteLog, mut at: Lsn, until: Lsn, checked: &mut Checked) ->
         work();
     });
     for ((from, _), result) in pieces.iter().zip(results) {
-        // The next round begins where this chain ends, and names the piece that is missing there.
-        let Some(result) = result.into_inner().filter(|_| *from == at) else { break };
+        // Stop at a gap. The next call begins there, and reports the missing log object.
+        if *from != at {
+            break;
+        }
+        let Some(result) = result.into_inner() else { break };
         let (end, own) = result?;
         checked.pieces += own.pieces;
         checked.bytes += own.bytes;
@@ -45,7 +48,7 @@ pub fn check(log: &RemoteLog, mut at: Lsn, until: Lsn, checked: &mut Checked) ->
     Ok(at)
 }
 
-/// Checks the piece that has `at`, whose object is listed with `len` bytes. Returns its end.
+/// Checks the log object that contains `at`, and that is listed with `len` bytes. Returns its end.
 fn check_one(log: &RemoteLog, at: Lsn, len: u64) -> Outcome<(Lsn, Checked)> {
     let mut checked = Checked::default();
     if getrandom::u32().unwrap_or(0).is_multiple_of(SAMPLE) {

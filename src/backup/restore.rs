@@ -92,7 +92,7 @@ impl Archive {
         let w = &opened.writer;
         let mut forks = ForksRestore::default();
         let has_forks = w.timeline.retention().named_forks().next().is_some();
-        if let Some(azs) = opened.azs().filter(|_| has_forks) {
+        if has_forks && let Some(azs) = opened.azs() {
             forks.time = at.map(|point| self.time_of(point)).transpose()?;
             self.restore_forks(&opened, &FamilyPlace::root(azs), &mut forks)?;
         }
@@ -106,10 +106,15 @@ impl Archive {
     fn time_of(&self, point: Point) -> Outcome<SystemTime> {
         let named = match &point {
             Point::Time(time) => Some(*time),
-            Point::Snapshot(name) => self.snapshots()?.iter().find(|it| it.name == *name).map(|it| it.time),
+            Point::Snapshot(name) => {
+                self.snapshots()?.iter().find(|snapshot| snapshot.name == *name).map(|snapshot| snapshot.time)
+            }
             _ => None,
         };
-        named.map_or_else(|| Ok(self.find(Some(point))?.time), Ok)
+        match named {
+            Some(time) => Ok(time),
+            None => Ok(self.find(Some(point))?.time),
+        }
     }
 
     /// Restores the forks whose states `parent` holds, and releases the states of those that the backup lacks.
@@ -167,7 +172,7 @@ impl Archive {
         fork.restore_forks(&opened, place, forks)?;
         opened.writer.finish_clone()?;
         let volume = Volume::from(opened);
-        // All its log is here. If the copies are not compared in time, the check says so.
+        // All of the fork's log has arrived. If the copies are not compared in time, the health check reports that.
         volume.wait_repaired(self.options.stall_max);
         Ok(volume.close()?)
     }
@@ -181,14 +186,18 @@ impl Archive {
             && root.superblock().is_some_and(|own| !own.is_standby())
             && locks::holder(&azs).0.is_none()
         {
-            root.forks()?.iter().try_for_each(|fork| fork.delete(&self.options).map(drop))?;
-            // It may have been made just before the first fork's directory. If it has other files, the creation refuses.
-            azs.paths.iter().for_each(|az| drop(std::fs::remove_dir(az.join(FORKS))));
+            for fork in &root.forks()? {
+                fork.delete(&self.options)?;
+            }
+            // Remove the directory for forks, which may exist without any fork. If it has other files, the creation fails.
+            for az in &azs.paths {
+                drop(std::fs::remove_dir(az.join(FORKS)));
+            }
         }
         Ok(())
     }
 
-    /// Makes one volume, which is marked as unfinished. A fork has a `base`.
+    /// Creates one volume, marked as unfinished. `base` is the parent's state if the volume is a fork.
     fn open_unfinished(
         &self,
         way: Way,
@@ -201,7 +210,8 @@ impl Archive {
         let key_store = self.states.key_store(state.keyring())?;
         let keys = self.options.keys.clone();
         let options = Options { upstream: Some(log.calls.0.clone()), caretaker: false, ..self.options.clone() };
-        let options = Options { keys: keys.clone().filter(|_| state.keyring().is_some() || base.is_some()), ..options };
+        let needs_keys = state.keyring().is_some() || base.is_some();
+        let options = Options { keys: if needs_keys { keys.clone() } else { None }, ..options };
         options.check_limit()?;
         Volume::check_backup(&options, keys.is_some())?;
 
@@ -219,7 +229,7 @@ impl Archive {
             Mirror::new(start(&azs, &options)?, azs, Geometry { volume, ..log.line.geometry }, upstream, &options)?;
         mirror.choose_cold(self.states.newest.cold())?;
         mirror.show(target, Lsn::NONE, true, log)?;
-        // A fork may stay closed for longer than the bucket keeps its state.
+        // Fetch all of a fork's log now, because the fork may stay closed for longer than the bucket keeps its state.
         if base.is_some() {
             while mirror.fill(Lsn::NONE, log)? {}
             mirror.publish()?;
@@ -230,21 +240,29 @@ impl Archive {
         let opened = OpenVolume::open_as(to, &options, mode)?;
         let w = &opened.writer;
         if mirror.has_all_slots() {
-            // The directories were blank, and each write has ended. So repair need not wait for late ones.
+            // The directories were blank, and every write has completed, so repair need not wait for late writes.
             w.tail_merge.earlier().remember_quiet();
         }
         drop((mirror, first_locks));
 
-        // A past state must not bring a removed key back in place of a present one that was given.
+        // If the user has given a current key, a past state must not bring back a removed key in its place.
         let is_past = base.is_none() && state.keyring() != self.states.newest.keyring();
-        let present = match is_past.then(|| self.states.key_store.fitting_keys()) {
-            Some(Err(e @ crate::error::KeyError::Unavailable { .. })) => return Err(e.into()),
-            // Another error means that none was given.
-            fitting => fitting.and_then(Result::ok).flatten(),
+        let present = if is_past {
+            match self.states.key_store.fitting_keys() {
+                Ok(present) => present,
+                Err(e @ crate::error::KeyError::Unavailable { .. }) => return Err(e.into()),
+                // Any other error means that no current key was given.
+                Err(_) => None,
+            }
+        } else {
+            None
         };
         let keys = present.or(keys);
         let fits = |list: KeyList| list.unwrap(keys.as_ref()).is_ok();
-        if let Some(keys) = keys.as_ref().filter(|_| base.is_none() && !w.key_store().list().is_some_and(fits)) {
+        if let Some(keys) = &keys
+            && base.is_none()
+            && !w.key_store().list().is_some_and(fits)
+        {
             w.keys.rekey(keys)?;
         }
         if let Way::Kept(_, found) = way {
@@ -265,7 +283,10 @@ impl Volume {
         let w = &self.clone().into_handle().writer;
         let url = bucket.own_url();
         let is_needed = w.replicator().upstream().is_some();
-        let Some(fallback) = w.reads.pages.reader.fallback().filter(|_| is_needed) else { return Ok(()) };
+        let Some(fallback) = w.reads.pages.reader.fallback() else { return Ok(()) };
+        if !is_needed {
+            return Ok(());
+        }
         fallback.move_to(bucket)?;
         w.replication.set_fetch_trouble(None);
         w.replicator().upstream_moved(&url);

@@ -1,4 +1,4 @@
-//! Gives a volume and its forks up for a standby.
+//! A switchover: demotes a primary and its forks in favor of a standby, without losing commits.
 
 use crate::backup::outside::{azs_of, ship_up_to};
 use crate::base::clock;
@@ -23,11 +23,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// A switch ships this often, because the volume's own backup may take the term from it.
+/// How often a switchover tries to ship, because the volume's own backup may take the term from it.
 const SHIPS_MAX: usize = 4;
-/// It leaves the work to that backup until this has made no progress for so long.
+/// A switchover waits for the volume's own backup until that has made no progress for this long.
 const PROGRESS_MAX: Duration = Duration::from_secs(10);
-/// A writer gives up on the stop of its database server before this time.
+/// The longest wait for a writer to stop its database server. The writer itself gives up earlier.
 const SERVER_STOP_MAX: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -69,7 +69,7 @@ fn switch(at: &Placement, backup: &Backup, options: &Options, successor: Option<
     let is_unfinished = || azs_of(at, options).is_ok_and(|azs| azs.backup.fence.is_some_and(|fence| fence.is_paused));
     // Shipping needs the key, so a missing one must be refused before the commits stop.
     let lease = Volume::open_read_only(at.clone(), &options.clone().caretaker(false))?.inner.health().synchronous;
-    // It also ships what a synchronous writer has not acknowledged, because an upload of that may be under way.
+    // Also ship what a synchronous writer has not acknowledged, because its upload may be in progress.
     let options = &Options { sees_unshipped: lease.is_some(), ..options.clone() };
     let switch = Switch { at, backup, options, newly_fenced: Vec::new(), has_writer: false };
     switch
@@ -77,7 +77,7 @@ fn switch(at: &Placement, backup: &Backup, options: &Options, successor: Option<
         .map_err(|e| if is_unfinished() { BackupError::SwitchUnfinished(Box::new(e)) } else { e })
 }
 
-/// Ships while commits go on, also beside a running backup.
+/// Ships most of the log without stopping commits. Another backup of the volume may be running.
 #[doc(hidden)]
 pub fn ship_most(at: &Placement, backup: &Backup, options: &Options) -> Result<Lsn, BackupError> {
     Switch { at, backup, options, newly_fenced: Vec::new(), has_writer: false }.ship_most()
@@ -88,13 +88,13 @@ struct Switch<'a> {
     backup: &'a Backup,
     options: &'a Options,
     newly_fenced: Vec<Azs>,
-    /// A writer may have got the request to end.
+    /// Whether a writer may have received the request to stop its commits.
     has_writer: bool,
 }
 
 impl Switch<'_> {
     fn run(mut self, lease: Option<Duration>, successor: Option<Uuid>) -> Outcome<Lsn> {
-        // Most of the log goes while commits go on, and a bucket that does not work stops nothing.
+        // Ship most of the log before stopping commits, so that a failing bucket does not stop the volume.
         let shipped = if lease.is_some() { self.check_bucket()? } else { self.ship_most()? };
         let azs = azs_of(self.at, self.options)?;
         let root = FamilyPlace::root(&azs);
@@ -102,7 +102,7 @@ impl Switch<'_> {
         for (_, fork) in root.carried_forks()? {
             fork.named(|| check_answers(&fork.azs(self.options)?))?;
         }
-        // The volume's own server comes last, so that no fork keeps it stopped.
+        // Stop the root's database server last, so that its downtime does not include waiting for the forks.
         for (_, fork) in root.carried_forks()? {
             fork.named(|| stop_server_of(&fork.azs(self.options)?))?;
         }
@@ -112,7 +112,7 @@ impl Switch<'_> {
         let volume = root.superblock().map_or(Uuid::nil(), |own| own.geometry.volume);
         let renewal = Renewal { volume, term: fence.term, lease, address: String::new() };
         let renewing = Renewing::start(&calls, renewal);
-        // An open that began before the fence was there has its lock by the second round.
+        // Run two rounds: an open that began before the fence was written holds its lock by the second one.
         let switched = self.round(&root, &fence).and_then(|_| self.round(&root, &fence));
         match switched {
             Ok(shipped) => {
@@ -129,8 +129,12 @@ impl Switch<'_> {
             }
             // A standby was promoted meanwhile.
             Err(BackupError::Remote(RemoteError::Fenced { .. })) => (),
-            // The fences stay with a writer that has the request, because that one ends whenever it reads it.
-            Err(_) if !self.has_writer => self.newly_fenced.iter().rev().try_for_each(backup_files::remove_fence)?,
+            // Keep the fences if a writer has the request, because that writer stops whenever it reads the request.
+            Err(_) if !self.has_writer => {
+                for azs in self.newly_fenced.iter().rev() {
+                    backup_files::remove_fence(azs)?;
+                }
+            }
             Err(_) => (),
         }
         switched
@@ -158,13 +162,14 @@ impl Switch<'_> {
         ship()
     }
 
-    /// Ships while commits go on. A running backup that takes the term back does that as well.
+    /// Ships without stopping commits. If a running backup takes the term back, waits for that backup instead.
     fn ship_most(&self) -> Outcome<Lsn> {
         let durable = Volume::open_read_only(self.at.clone(), self.options)?.settled();
         match ship_up_to(self.at.clone(), self.backup, self.options, &|| true, Lsn::NONE, BTreeMap::new()) {
-            Err(BackupError::Remote(RemoteError::Outbid { term, .. })) => {
-                self.wait_for_backup(term, durable)?.map_or_else(|| self.ship(Lsn::NONE, BTreeMap::new()), Ok)
-            }
+            Err(BackupError::Remote(RemoteError::Outbid { term, .. })) => match self.wait_for_backup(term, durable)? {
+                Some(shipped) => Ok(shipped),
+                None => self.ship(Lsn::NONE, BTreeMap::new()),
+            },
             shipped => shipped,
         }
     }
@@ -192,10 +197,12 @@ impl Switch<'_> {
     fn round(&mut self, root: &FamilyPlace, fence: &BackupNote) -> Outcome<Lsn> {
         let end = self.stop_commits(root.azs(self.options)?, fence)?;
         let mut ends = BTreeMap::new();
-        // A fork can get forks until it is fenced.
-        while let Some(forks) =
-            Some(root.carried_forks()?).filter(|all| all.iter().any(|(id, _)| !ends.contains_key(id)))
-        {
+        // Repeat until no new fork appears, because a fork can get forks of its own until it is fenced.
+        loop {
+            let forks = root.carried_forks()?;
+            if forks.iter().all(|(id, _)| ends.contains_key(id)) {
+                break;
+            }
             for (id, fork) in forks {
                 let azs = fork.azs(self.options)?;
                 let fence = self.fence_of_fork(&azs, id);
@@ -205,7 +212,7 @@ impl Switch<'_> {
         self.ship(end, ends)
     }
 
-    /// Returns the end of the running writer's commits.
+    /// Fences one volume, and tells its running writer to stop. Returns the end of that writer's commits.
     fn stop_commits(&mut self, azs: Azs, fence: &BackupNote) -> Outcome<Lsn> {
         if azs.backup.fence.is_none() {
             self.newly_fenced.push(azs.clone());
@@ -227,7 +234,7 @@ fn fence_of(azs: &Azs, backup: &Backup) -> BackupNote {
     BackupNote { is_fenced: true, is_paused: true, ..BackupNote::of(backup, azs.backup.note.as_deref()) }
 }
 
-/// A request cannot be taken back, so a writer that does not answer gets none.
+/// Fails if the volume's writer does not answer. It must then get no request to stop, which could not be withdrawn.
 fn check_answers(azs: &Azs) -> Outcome<()> {
     let advice = "resume or terminate it, then run the switchover again: this one has not started";
     check_writer(azs).map_err(|why| OpenError::of_kind(ErrorKind::Unavailable, format!("{why}; {advice}")).into())
@@ -241,7 +248,7 @@ fn stop_server_of(azs: &Azs) -> Outcome<()> {
 fn finish(azs: &Azs, fence: BackupNote) -> Outcome<()> {
     let finished = BackupNote { is_paused: false, ..fence };
     backup_files::write(azs, &finished)?;
-    // A writer that misses this has ended all the same, and only advises one more switch.
+    // Ignore a failure: the writer has stopped anyway, and merely advises running the switchover again.
     drop(tell_writer(azs, Some(&finished)));
     Ok(())
 }

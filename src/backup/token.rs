@@ -26,7 +26,7 @@ const LIFE_USUAL: Duration = Duration::from_secs(15 * 60);
 const LIFE_MAX: Duration = Duration::from_secs(24 * 3600);
 const SUBJECT_MAX: usize = 255;
 const RESTRICTIONS_MAX: usize = 32;
-/// The most revoked tokens that have not expired, and the most subjects whose use is remembered.
+/// The maximum number of revoked tokens that have not expired, and of subjects whose usage is tracked.
 const REMEMBERED_MAX: usize = 4096;
 /// Version, key number, volume, id, and the subject's length.
 const HEADER: usize = 1 + 4 + 16 + 16 + 1;
@@ -79,7 +79,7 @@ impl Grant {
         Grant { subject: subject.into(), rights, state: None, pages: PageId(0)..PageId(u64::MAX), expires }
     }
 
-    /// The part that a restriction allows as well.
+    /// The intersection of this grant and an encoded restriction.
     fn narrowed(self, mut restriction: &[u8]) -> Grant {
         let [rights, state, from, to, expires] = [(); 5].map(|()| restriction.get_u64_le());
         let state = (state > 0).then_some(Lsn(state));
@@ -134,7 +134,9 @@ pub struct Token {
 
 fn mac(key: &[u8], parts: &[&[u8]]) -> Hmac<Sha256> {
     let mut mac = Hmac::new_from_slice(key).unwrap_or_else(|_| unreachable!("HMAC takes keys of any length"));
-    parts.iter().for_each(|part| mac.update(part));
+    for part in parts {
+        mac.update(part);
+    }
     mac
 }
 
@@ -157,7 +159,8 @@ impl Token {
         if self.parts().1.len() >= RESTRICTIONS_MAX * RESTRICTION {
             return Err(TokenError::Limit("a token can have at most 32 restrictions"));
         }
-        let (mut body, state) = (self.body.clone(), to.state.map_or(0, |lsn| lsn.0.max(1)));
+        let mut body = self.body.clone();
+        let state = to.state.map_or(0, |lsn| lsn.0.max(1));
         put_numbers(&mut body, &[to.rights.0, state, to.pages.start.0, to.pages.end.0, micros_of(to.expires)]);
         let tag = mac(&self.tag, &[&body[self.body.len()..]]).finalize().into_bytes().into();
         Ok(Token { body, tag })
@@ -243,8 +246,15 @@ pub struct Authority {
 impl Authority {
     /// Creates an authority. `number` identifies the server's `secret`, so that it can be replaced.
     pub fn new(volume: Uuid, number: u32, secret: &Secret) -> Authority {
-        let (keys, limits, revoked, spent) = Default::default();
-        Authority { volume, keys, limits, audit: None, revoked, spent }.also(number, secret)
+        Authority {
+            volume,
+            keys: Vec::new(),
+            limits: Limits::default(),
+            audit: None,
+            revoked: Mutex::default(),
+            spent: Mutex::default(),
+        }
+        .also(number, secret)
     }
 
     /// Accepts the tokens of an earlier secret as well. Leaving one out revokes all of its tokens.
@@ -269,7 +279,9 @@ impl Authority {
     /// # Errors
     /// [`TokenError::Limit`] if the subject or the lifetime is too long.
     pub fn issue(&self, grant: &Grant) -> Result<Token, TokenError> {
-        let (subject, (number, key), mut id) = (grant.subject.as_bytes(), &self.keys[0], [0; 16]);
+        let subject = grant.subject.as_bytes();
+        let (number, key) = &self.keys[0];
+        let mut id = [0; 16];
         if subject.len() > SUBJECT_MAX || grant.expires > SystemTime::now() + LIFE_MAX {
             return Err(TokenError::Limit(
                 "a subject can be at most 255 bytes long, and a token can be valid for at most 24 hours",
@@ -287,7 +299,8 @@ impl Authority {
     /// # Errors
     /// [`TokenError::Limit`] after 4,096 revocations in 24 hours.
     pub fn revoke(&self, id: Uuid) -> Result<(), TokenError> {
-        let (mut revoked, now) = (self.revoked.lock(), SystemTime::now());
+        let mut revoked = self.revoked.lock();
+        let now = SystemTime::now();
         revoked.retain(|_, at| *at + LIFE_MAX > now);
         if revoked.len() >= REMEMBERED_MAX {
             return Err(TokenError::Limit("4,096 tokens are already revoked; retire the secret instead"));
@@ -304,7 +317,7 @@ impl Authority {
         self.check_that(token, |grant| grant.rights.0 & rights.0 == rights.0)
     }
 
-    /// The same for a token that must allow all pages and states.
+    /// Like `check`, but the token must also allow all pages and states.
     pub(super) fn check_whole(&self, token: &str, rights: Rights) -> Result<Grant, TokenError> {
         let all = Grant::new("", rights);
         self.check_that(token, |grant| {
@@ -348,11 +361,12 @@ impl Authority {
             Usage::View => (2, self.limits.views, 1),
         };
         let Some(limit) = limit else { return Duration::ZERO };
-        let (mut spent, now) = (self.spent.lock(), clock::now());
+        let mut spent = self.spent.lock();
+        let now = clock::now();
         if spent.len() >= REMEMBERED_MAX {
             spent.retain(|_, until| *until > now);
         }
-        // Subjects beyond the bound have one share together.
+        // Subjects beyond `REMEMBERED_MAX` share one allowance.
         let own = (subject.to_string(), kind);
         let key = if spent.len() < REMEMBERED_MAX || spent.contains_key(&own) { own } else { (String::new(), kind) };
         let until = spent.entry(key).or_insert(now);
@@ -397,7 +411,8 @@ mod tests {
 
     #[test]
     fn restrictions_only_narrow() {
-        let (own, all) = (authority(1, 1, 7), Grant::new("ada", Rights::READ));
+        let own = authority(1, 1, 7);
+        let all = Grant::new("ada", Rights::READ);
         let token = own.issue(&Grant { pages: PageId(5)..PageId(20), state: Some(Lsn(64)), ..all.clone() }).unwrap();
         let check = |to: Grant| own.check(&token.narrow(&to).unwrap().to_string(), Rights::READ);
         let later = SystemTime::now() + LIFE_MAX * 2;

@@ -20,16 +20,16 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The most names of a list. Each store sends this many in one answer.
+/// The maximum number of names in a listing. Every cloud store returns this many in one response.
 const LIST_MAX: usize = 1000;
 
 struct Cloud<S> {
     store: Arc<S>,
     vendor: Vendor,
-    /// Empty, or it ends with `/`.
+    /// The prefix of all object names. It is empty, or ends with `/`.
     prefix: String,
     runtime: tokio::runtime::Handle,
-    /// Dropping it ends the thread.
+    /// Dropping this sender ends the runtime's thread.
     _stop: tokio::sync::oneshot::Sender<()>,
 }
 
@@ -135,7 +135,9 @@ impl<S> Cloud<S> {
 
 impl<S: object_store::ObjectStore + PaginatedListStore> ObjectStore for Cloud<S> {
     fn create(&self, name: &str, bytes: &[u8]) -> io::Result<bool> {
-        let (store, path, bytes) = (self.store.clone(), self.path(name)?, bytes.to_vec());
+        let store = self.store.clone();
+        let path = self.path(name)?;
+        let bytes = bytes.to_vec();
         self.wait(async move {
             match store.put_opts(&path, bytes.into(), PutMode::Create.into()).await {
                 Err(Error::AlreadyExists { .. }) => Ok(false),
@@ -145,7 +147,8 @@ impl<S: object_store::ObjectStore + PaginatedListStore> ObjectStore for Cloud<S>
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
-        let (store, path) = (self.store.clone(), self.path(name)?);
+        let store = self.store.clone();
+        let path = self.path(name)?;
         self.wait(async move {
             match store.get_opts(&path, GetOptions { range: Some(range.into()), ..GetOptions::default() }).await {
                 Err(e) if FailedRequest::of(&e).lacks_object() => Ok(None),
@@ -195,7 +198,8 @@ impl<S: object_store::ObjectStore + PaginatedListStore> ObjectStore for Cloud<S>
     }
 
     fn remove(&self, names: &[String]) -> io::Result<()> {
-        let (store, paths) = (self.store.clone(), names.iter().map(|name| self.path(name)));
+        let store = self.store.clone();
+        let paths = names.iter().map(|name| self.path(name));
         let paths = futures_util::stream::iter(paths.collect::<io::Result<Vec<_>>>()?).map(Ok).boxed();
         self.wait(async move {
             let is_wrong = |result: &Result<_, _>| std::future::ready(!result.as_ref().is_err_and(is_removed));

@@ -31,18 +31,23 @@ impl DirectoryStore {
     /// The path of an object. No name leads out of the root.
     fn path(&self, name: &str) -> io::Result<PathBuf> {
         let is_plain = |part: &str| !part.is_empty() && !part.starts_with('.');
-        match name.split('/').all(is_plain) {
-            true => Ok(self.root.join(name)),
-            false => Err(io::Error::new(ErrorKind::InvalidInput, "it is not a valid object name")),
+        if name.split('/').all(is_plain) {
+            Ok(self.root.join(name))
+        } else {
+            Err(io::Error::new(ErrorKind::InvalidInput, "it is not a valid object name"))
         }
     }
 
     /// Makes a directory below the root and those above it, durably.
     fn make(&self, path: &Path) -> io::Result<()> {
-        match path.parent() {
-            Some(above) if path != self.root && !path.is_dir() => self.make(above).and_then(|()| make_one(path)),
-            _ => Ok(()),
+        if let Some(above) = path.parent()
+            && path != self.root
+            && !path.is_dir()
+        {
+            self.make(above)?;
+            make_one(path)?;
         }
+        Ok(())
     }
 
     fn prepare(&self) -> io::Result<()> {
@@ -75,7 +80,10 @@ impl DirectoryStore {
             if found.len() >= most {
                 break;
             } else if name.ends_with('/') {
-                self.walk(&name, after, most, found).or_else(|e| if is_foreign(&name) { Ok(()) } else { Err(e) })?;
+                match self.walk(&name, after, most, found) {
+                    Err(_) if is_foreign(&name) => (),
+                    walked => walked?,
+                }
             } else {
                 match or_none(fs::metadata(self.root.join(&name))) {
                     Err(_) if is_foreign(&name) => (),
@@ -90,24 +98,32 @@ impl DirectoryStore {
         if !self.has_written.load(Ordering::Relaxed) {
             self.prepare()?;
         }
-        let (path, unfinished) = (self.path(name)?, self.root.join(UNFINISHED));
+        let path = self.path(name)?;
+        let unfinished = self.root.join(UNFINISHED);
         let above = path.parent().unwrap_or(&self.root);
-        self.make(&unfinished).and_then(|()| self.make(above))?;
+        self.make(&unfinished)?;
+        self.make(above)?;
         let own = unfinished.join(format!("{:016x}", getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?));
         crate::os::standard_streams::reserve();
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(&own)?;
-        let written = inherit(&file, &unfinished).and_then(|()| file.write_all(bytes)).and_then(|()| file.sync_all());
-        let linked = written.and_then(|()| fs::hard_link(&own, &path).map_err(link_trouble));
+        let mut write_and_link = || {
+            inherit(&file, &unfinished)?;
+            file.write_all(bytes)?;
+            file.sync_all()?;
+            fs::hard_link(&own, &path).map_err(link_trouble)
+        };
+        let linked = write_and_link();
         match fs::remove_file(&own) {
             // In a directory that lets nothing be deleted the second name stays. It takes no space.
             Err(e) if e.kind() == ErrorKind::PermissionDenied => (),
             removed => removed?,
         }
         let is_new = match linked {
+            Ok(()) => true,
             Err(e) if e.kind() == ErrorKind::AlreadyExists => false,
-            other => other.map(|()| true)?,
+            Err(e) => return Err(e),
         };
-        // Also if the name exists: the call that made it may have failed before this step.
+        // Sync even if the name existed: the call that made it may have failed before this step.
         File::open(above)?.sync_all()?;
         self.has_written.store(true, Ordering::Relaxed);
         Ok(is_new)
@@ -148,7 +164,8 @@ impl ObjectStore for DirectoryStore {
 
     fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>> {
         let mut found = Vec::new();
-        self.walk(prefix, after, most, &mut found).map(|()| found).map_err(explained)
+        self.walk(prefix, after, most, &mut found).map_err(explained)?;
+        Ok(found)
     }
 
     fn remove(&self, names: &[String]) -> io::Result<()> {
@@ -156,20 +173,21 @@ impl ObjectStore for DirectoryStore {
     }
 }
 
-/// Other files are not listed. A stream could not carry a name with a line break.
+/// Whether a file is listed. Hidden files are not, nor are names with a line break, which a stream could not carry.
 fn could_be_own(name: &str) -> bool {
     !name.starts_with('.') && !name.contains(char::is_control)
 }
 
-/// Below its first directory the name of a backup's object has hexadecimal digits only, and perhaps `.end`. Nothing
-/// else may fail a list.
+/// Whether a file cannot be an object of a backup, so that its errors must not fail a listing. Below its first
+/// directory, an object's name has only hexadecimal digits, and perhaps `.end`.
 fn is_foreign(name: &str) -> bool {
     let name = name.strip_prefix("forks/").and_then(|fork| fork.split_once('/')).map_or(name, |(_, own)| own);
     let below = name.split_once('/').map_or("", |(_, below)| below);
     !below.trim_end_matches(".end").chars().all(|c| c == '/' || c.is_ascii_hexdigit())
 }
 
-/// The file has just been made by this process, so `EPERM` is about links, and not about rights.
+/// Explains the error of a hard link. This process has just created the file, so `EPERM` means that the file system has
+/// no hard links.
 fn link_trouble(error: io::Error) -> io::Error {
     if !matches!(error.raw_os_error(), Some(libc::EPERM | libc::EOPNOTSUPP | libc::ENOSYS)) {
         return error;

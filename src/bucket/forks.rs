@@ -16,7 +16,10 @@ fn place(id: Uuid) -> String {
 
 /// The name of a fork's bucket. `parent` is that of its parent, which may be a fork, too.
 pub(crate) fn name_of_fork(parent: &str, is_parent_fork: bool, id: Uuid) -> String {
-    let root = parent.rsplit_once("/forks/").filter(|_| is_parent_fork).map_or(parent, |(root, _)| root);
+    let root = match parent.rsplit_once("/forks/") {
+        Some((root, _)) if is_parent_fork => root,
+        _ => parent,
+    };
     format!("{root}/{}", place(id))
 }
 

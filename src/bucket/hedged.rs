@@ -8,9 +8,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The most requests for one call.
+/// The maximum number of requests for one call.
 const REQUESTS_MAX: usize = 16;
-/// A larger object is sent twice at most, and after a longer time, because the line may just be slow.
+/// A larger object is sent twice at most, and after a longer time, because the network may just be slow.
 const BYTES_MAX: usize = 256 << 10;
 
 struct HedgedStore {
@@ -67,7 +67,7 @@ impl ObjectStore for HedgedStore {
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
-        // Only log is large.
+        // Only log objects are large.
         let is_large = name.contains("log/") && range.end.saturating_sub(range.start) > BYTES_MAX as u64;
         self.call(name, is_large, move |store, name| store.read(name, range.clone()))
     }

@@ -17,7 +17,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The most bytes of a bucket's URL. It must fit into a superblock.
+/// The maximum length of a bucket's URL, in bytes. It must fit into a superblock.
 pub(crate) const URL_MAX: usize = 1024;
 
 /// A store of named objects. Each call blocks, and must enforce its own timeout, typically 30 s.
@@ -46,7 +46,7 @@ pub trait ObjectStore: Send + Sync {
 pub struct Bucket {
     store: Arc<dyn ObjectStore>,
     name: Arc<str>,
-    /// [`Bucket::url`] makes the same bucket of the name.
+    /// Whether `name` is a URL from which [`Bucket::url`] makes the same bucket.
     is_url: bool,
     /// The bucket of the family, if this one is a fork's.
     #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only the backup of a fork has one"))]
@@ -152,7 +152,7 @@ impl Bucket {
 
     /// The directory, if this is a directory bucket.
     pub(crate) fn local_path(&self) -> Option<PathBuf> {
-        self.name.strip_prefix("file://").filter(|_| self.is_url).map(unescape)
+        if self.is_url { self.name.strip_prefix("file://").map(unescape) } else { None }
     }
 }
 
@@ -191,12 +191,19 @@ fn escape(path: &Path) -> String {
 }
 
 fn unescape(text: &str) -> PathBuf {
-    let (mut path, mut rest) = (Vec::new(), text.as_bytes());
+    let mut path = Vec::new();
+    let mut rest = text.as_bytes();
     while let Some((&first, behind)) = rest.split_first() {
         let digit = |i: usize| char::from(*behind.get(i)?).to_digit(16);
-        let escaped = digit(0).zip(digit(1)).filter(|_| first == b'%').map(|(high, low)| (high * 16 + low) as u8);
-        path.push(escaped.unwrap_or(first));
-        rest = &behind[if escaped.is_some() { 2 } else { 0 }..];
+        if first == b'%'
+            && let (Some(high), Some(low)) = (digit(0), digit(1))
+        {
+            path.push((high * 16 + low) as u8);
+            rest = &behind[2..];
+        } else {
+            path.push(first);
+            rest = behind;
+        }
     }
     std::ffi::OsString::from_vec(path).into()
 }

@@ -18,7 +18,7 @@ const PROGRAM: &str = "QUORATE_SSH";
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// The longest wait for the exit status of a program that has closed the stream.
 const EXIT_MAX: Duration = Duration::from_secs(2);
-/// The most bytes that are kept of the program's messages, and that are fetched at once.
+/// The maximum number of bytes of the program's standard error that are kept, and that are read at once.
 const MESSAGES_MAX: usize = 64 << 10;
 
 struct Session {
@@ -48,7 +48,8 @@ fn connect(arguments: &[String]) -> io::Result<Session> {
     let (socket, theirs) = UnixStream::pair()?;
     socket.set_read_timeout(Some(SILENCE_MAX))?;
     socket.set_write_timeout(Some(SILENCE_MAX))?;
-    let (input, output) = (Stdio::from(OwnedFd::from(theirs.try_clone()?)), Stdio::from(OwnedFd::from(theirs)));
+    let input = Stdio::from(OwnedFd::from(theirs.try_clone()?));
+    let output = Stdio::from(OwnedFd::from(theirs));
     let (stderr, their_stderr) = UnixStream::pair()?;
     stderr.set_nonblocking(true)?;
     let program = std::env::var_os(PROGRAM).unwrap_or_else(|| "ssh".into());
@@ -62,7 +63,7 @@ fn connect(arguments: &[String]) -> io::Result<Session> {
 }
 
 impl Session {
-    /// Fetches the messages, so that the program never waits for room to write more.
+    /// Drains the program's standard error, so that the program never blocks on writing to it.
     fn take_messages(&mut self) {
         // This fails with `WouldBlock` when all are read.
         let _ = (&self.stderr).take(MESSAGES_MAX as u64).read_to_end(&mut self.messages);
@@ -131,6 +132,8 @@ impl Write for Session {
 impl Drop for Session {
     fn drop(&mut self) {
         // Both fail only if the program has ended and was waited for.
-        let _ = self.child.kill().and_then(|()| self.child.wait());
+        if self.child.kill().is_ok() {
+            let _ = self.child.wait();
+        }
     }
 }

@@ -12,17 +12,18 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The most bytes of a frame: a piece, and its name.
+/// The maximum size of a frame: a log object and its name.
 const FRAME_MAX: usize = 12 << 20;
-/// The same before the other side has shown its token.
+/// The maximum size of the first frame, which carries the token.
 #[cfg(feature = "backup")]
 const HELLO_MAX: usize = 8 << 10;
-/// The same for the answer to the token. Text before that answer, even one byte, reads as a higher length.
+/// The maximum size of the answer to the first frame. Any stray text before that answer decodes as a greater length.
 const WELCOME_MAX: usize = 2 << 10;
-/// The most names of a list. Fewer are sent if they do not fit into a frame, which has room for a thousand paths.
+/// The maximum number of names in a listing. Fewer are sent if they do not fit into a frame, which holds at least a
+/// thousand paths.
 #[cfg(feature = "backup")]
 const LIST_MAX: usize = 128_000;
-/// The most bytes of a call that may delay the renewal of a lease.
+/// The maximum size of a small call. Only small calls may delay the renewal of a lease.
 const SMALL_MAX: u64 = 16 << 10;
 const VERSION: u64 = 1;
 
@@ -75,27 +76,38 @@ impl Message {
     fn send(&self, to: &mut impl Write) -> io::Result<()> {
         let mut out = vec![0; 8];
         out.put_u8(self.kind);
-        self.numbers.iter().for_each(|number| out.put_u64_le(*number));
+        for number in &self.numbers {
+            out.put_u64_le(*number);
+        }
         out.put_u32_le(self.text.len() as u32);
         out.put_slice(self.text.as_bytes());
         out.put_slice(&self.bytes);
         let front = [(out.len() - 8) as u32, crc32fast::hash(&out[8..])].map(u32::to_le_bytes);
         out[..8].copy_from_slice(front.as_flattened());
-        to.write_all(&out).and_then(|()| to.flush())
+        to.write_all(&out)?;
+        to.flush()
     }
 
     fn receive(from: &mut impl Read, most: usize) -> io::Result<Message> {
         let wrong = || io::Error::new(ErrorKind::InvalidData, "the remote side sent an invalid frame");
         let mut front = [0; 8];
         from.read_exact(&mut front)?;
-        let (len, crc) = ((&front[..4]).get_u32_le() as usize, (&front[4..]).get_u32_le());
-        let mut all = vec![0; Some(len).filter(|len| *len <= most).ok_or_else(wrong)?];
+        let len = (&front[..4]).get_u32_le() as usize;
+        let crc = (&front[4..]).get_u32_le();
+        if len > most {
+            return Err(wrong());
+        }
+        let mut all = vec![0; len];
         from.read_exact(&mut all)?;
-        Message::decode(&all).filter(|_| crc32fast::hash(&all) == crc).ok_or_else(wrong)
+        if crc32fast::hash(&all) != crc {
+            return Err(wrong());
+        }
+        Message::decode(&all).ok_or_else(wrong)
     }
 
     fn decode(mut bytes: &[u8]) -> Option<Message> {
-        let (kind, numbers) = (bytes.try_get_u8().ok()?, [bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?]);
+        let kind = bytes.try_get_u8().ok()?;
+        let numbers = [bytes.try_get_u64_le().ok()?, bytes.try_get_u64_le().ok()?];
         let len = bytes.try_get_u32_le().ok()? as usize;
         let text = str::from_utf8(bytes.split_off(..len)?).ok()?.into();
         Some(Message { kind, numbers, text, bytes: bytes.to_vec() })
@@ -110,7 +122,7 @@ impl<S: Read + Write + Send> Duplex for S {}
 pub(super) struct StreamStore {
     token: String,
     connect: Box<dyn Fn() -> io::Result<Box<dyn Duplex>> + Send + Sync>,
-    /// They take turns, so that a firewall does not drop one for being idle.
+    /// The open streams that are not in use. They are used in rotation, so that a firewall drops none for being idle.
     idle: Mutex<VecDeque<Box<dyn Duplex>>>,
     small: CallQueue,
     large: CallQueue,
@@ -146,21 +158,36 @@ impl StreamStore {
         if queue.timeouts.load(Ordering::Relaxed) != timeouts {
             return Err(timed_out());
         }
-        let kept = self.idle.lock().pop_front();
-        let answer = kept.map_or_else(|| self.open(), Ok).and_then(|mut stream| {
-            let answer = request.send(&mut stream).and_then(|()| Message::receive(&mut stream, FRAME_MAX));
-            // After an error the stream is dropped, because a late answer would be taken for the next one. An idle one has
-            // probably broken with it.
-            let answer = answer.inspect_err(|_| self.idle.lock().clear())?;
-            self.idle.lock().extend((answer.kind != REFUSED).then_some(stream));
-            Ok(answer)
-        });
-        match answer {
+        match self.exchange(request) {
             Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 queue.timeouts.fetch_add(1, Ordering::Relaxed);
                 Err(timed_out())
             }
             answer => accepted(answer?),
+        }
+    }
+
+    /// Sends a request on an idle stream or a new one, and receives the answer.
+    fn exchange(&self, request: &Message) -> io::Result<Message> {
+        let idle = self.idle.lock().pop_front();
+        let mut stream = match idle {
+            Some(stream) => stream,
+            None => self.open()?,
+        };
+        match request.send(&mut stream).and_then(|()| Message::receive(&mut stream, FRAME_MAX)) {
+            Ok(answer) => {
+                let mut idle = self.idle.lock();
+                if answer.kind != REFUSED {
+                    idle.push_back(stream);
+                }
+                Ok(answer)
+            }
+            Err(e) => {
+                // Drop the stream, because a late answer would be taken for the next one. The idle streams have probably
+                // broken too.
+                self.idle.lock().clear();
+                Err(e)
+            }
         }
     }
 
@@ -183,7 +210,7 @@ fn timed_out() -> io::Error {
     trouble(ErrorKind::TimedOut, cause, "check the network and that machine's disk")
 }
 
-/// The answer, or the error that it tells of.
+/// Returns the answer, or the error that it reports.
 fn accepted(answer: Message) -> io::Result<Message> {
     let kind = match answer.kind {
         YES | NO => return Ok(answer),
@@ -245,9 +272,13 @@ pub(crate) fn answer_all(
             other => other?,
         };
         let mut check = |bytes: usize| allow(&hello.text, request.kind, bytes as u64);
-        let answer = check(request.bytes.len()).map(|()| answer(store, &request).unwrap_or_else(failed));
-        let answer = answer.and_then(|answer| check(answer.bytes.len()).map(|()| answer));
-        answer.unwrap_or_else(|why| Message::new(REFUSED, &why)).send(stream)?;
+        let mut respond = || -> Result<Message, String> {
+            check(request.bytes.len())?;
+            let answer = answer(store, &request).unwrap_or_else(failed);
+            check(answer.bytes.len())?;
+            Ok(answer)
+        };
+        respond().unwrap_or_else(|why| Message::new(REFUSED, &why)).send(stream)?;
     }
 }
 
@@ -261,7 +292,8 @@ fn failed(error: io::Error) -> Message {
 
 #[cfg(feature = "backup")]
 fn answer(store: &dyn ObjectStore, request: &Message) -> io::Result<Message> {
-    let ([a, b], name) = (request.numbers, request.text.as_str());
+    let [a, b] = request.numbers;
+    let name = request.text.as_str();
     Ok(match request.kind {
         CREATE => Message::new(if store.create(name, &request.bytes)? { YES } else { NO }, ""),
         READ if a > b => Message::new(REFUSED, "the range ends before it begins"),
@@ -281,7 +313,10 @@ fn answer(store: &dyn ObjectStore, request: &Message) -> io::Result<Message> {
             }
             Message::new(YES, &text)
         }
-        REMOVE => store.remove(&name.lines().map(String::from).collect::<Vec<_>>()).map(|()| Message::new(YES, ""))?,
+        REMOVE => {
+            store.remove(&name.lines().map(String::from).collect::<Vec<_>>())?;
+            Message::new(YES, "")
+        }
         _ => Message::new(REFUSED, "the remote side does not support this request"),
     })
 }

@@ -1,8 +1,8 @@
-//! The error of a store that this crate brings: a cause, and what to do about it.
+//! The error type of the built-in object stores: a cause, and what to do about it.
 
 use std::io::{self, ErrorKind};
 
-/// Its text has no secret and no path, so it may be sent to the other end of a stream.
+/// The error's text has no secret and no path, so it may be sent to the other end of a stream.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct StoreTrouble(String);

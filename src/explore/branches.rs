@@ -1,4 +1,4 @@
-//! Copies of slots that are put back, so that a volume has several histories. The rule of witnessing is restated here;
+//! Copies of slots that are put back, so that a volume has several histories. How a slot's evidence is read is restated here;
 //! the choice between histories is the engine's own function.
 
 use crate::base::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet};
@@ -58,7 +58,7 @@ impl SearchState {
         }
     }
 
-    /// The slots in reach that went on apart. An error if the slots do not tell which history is in work.
+    /// The reachable slots that have diverged. Fails if the slots do not show which history is the current one.
     pub fn apart(&self, reach: SlotSet, setting: &Setting) -> Result<SlotSet, String> {
         if self.used.restores == 0 || setting.breaks(Rule::HistoriesAreCompared) {
             return Ok(SlotSet::NONE);
@@ -70,7 +70,7 @@ impl SearchState {
             supers.filter_map(|s| Some((engine_number(self.world.number(s.by)), history(s.by)?))).collect();
         let ends = evidence::ends(decisions.values());
         let slot_evidence: [Option<SlotEvidence>; SLOTS] =
-            Slot::ALL.map(|slot| ours.contains(slot).then(|| self.evidence(&self.slot(slot).disk, &ends)).flatten());
+            Slot::ALL.map(|slot| if ours.contains(slot) { self.evidence(&self.slot(slot).disk, &ends) } else { None });
         let decisions: Vec<_> = decisions.iter().map(|(number, history)| (*number, history)).collect();
         let chosen = branches::choose_history(&slot_evidence, &decisions).chosen;
         chosen.map(|b| b.apart).ok_or_else(|| "the volume has two histories".into())
@@ -97,7 +97,7 @@ impl SearchState {
         Some(SlotEvidence::new(engine_number(opener.number), history, EPOCHS_LISTED, known))
     }
 
-    /// Whether the slot witnesses something that `history` lacks.
+    /// Whether the slot's evidence shows something that `history` lacks.
     pub fn is_apart_from(&self, slot: Slot, history: &EpochHistory) -> bool {
         let disk = &self.slot(slot).disk;
         if self.used.restores == 0 {
@@ -107,7 +107,7 @@ impl SearchState {
         self.evidence(disk, &evidence::ends([&history])).is_some_and(|t| t.is_apart_from(&history))
     }
 
-    /// Whether a fence check of epoch `own` passes over the slot's claims: the slot went on apart, and not with a
+    /// Whether a fence check of epoch `own` passes over the slot's claims: the slot has diverged, and not with a
     /// successor.
     pub fn is_passed_over(&self, slot: Slot, own: u64) -> bool {
         if self.used.restores == 0 {
@@ -118,24 +118,26 @@ impl SearchState {
         newest.is_none_or(|h| !h.contains_epoch(own)) && history.is_some_and(|h| self.is_apart_from(slot, h))
     }
 
-    /// Whether the slot went on apart from the history in work.
+    /// Whether the slot has diverged from the current history.
     pub fn went_apart(&self, slot: Slot) -> bool {
         let work = self.world.openers[usize::from(self.world.work)].history.as_ref();
         work.is_some_and(|h| self.is_apart_from(slot, h))
     }
 
-    /// With more bad slots than promised an opener may have chosen another history, which is in work from now on.
+    /// With more bad slots than promised an opener may have chosen another history, which is the current one from now on.
     pub fn choose_anew(&mut self, history: &EpochHistory) {
         let world = self.world.clone();
         for m in &mut self.world_mut().mtrs {
-            match history.holds(world.number(m.by), m.begin) {
-                true => m.seen = SeenOutcome::Present,
-                false => (m.acked, m.seen) = (false, SeenOutcome::Absent),
+            if history.holds(world.number(m.by), m.begin) {
+                m.seen = SeenOutcome::Present;
+            } else {
+                m.acked = false;
+                m.seen = SeenOutcome::Absent;
             }
         }
     }
 
-    /// A slot that took part and has every MTR of the history in work is no longer bad.
+    /// A slot that took part and has every MTR of the current history is no longer bad.
     pub fn judge_slots(&mut self, took: SlotSet) {
         let world = self.world.clone();
         for slot in Slot::ALL {

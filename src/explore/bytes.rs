@@ -191,14 +191,17 @@ fn compare_opening(state: &SearchState, reach: SlotSet, setting: &Setting) -> bo
             // The model's writer may make this move at any time. The engine's opener makes it at once on these slots.
             let has_many =
                 |s: &Slot| real.recovered.survey.files(*s).is_some_and(|f| f.superblocks.len() > open::EPOCHS_KEPT);
-            real.took_part.iter().filter(has_many).for_each(|slot| ours.remove_old_epochs(0, slot));
+            for slot in real.took_part.iter().filter(has_many) {
+                ours.remove_old_epochs(0, slot);
+            }
         }
         (Err(_), ProcessState::Gone) => (),
         (real, _) => panic!("{reach:?}: {:?}: {state:#?}", real.as_ref().map(|r| r.number)),
     }
     let opened = fleet(&ours, reach);
     for slot in Slot::ALL {
-        let (real, ours) = (contents(&*world.0.0[slot.index()]), contents(&*opened.0.0[slot.index()]));
+        let real = contents(&*world.0.0[slot.index()]);
+        let ours = contents(&*opened.0.0[slot.index()]);
         assert_eq!(real, ours, "{slot}, {reach:?}: {state:#?}");
     }
     real.is_ok()
@@ -262,7 +265,10 @@ fn the_model_does_what_the_engine_does() {
     };
     let mut random = Random::new(1);
     let mut below = |n: usize| random.index(n);
-    let (mut read, mut opened, mut refused, mut jobs) = (0, 0, 0, 0);
+    let mut read = 0;
+    let mut opened = 0;
+    let mut refused = 0;
+    let mut jobs = 0;
     for n in 0..160 {
         let setting = Setting { bounds: MoveLimits { beyond: n % 2 == 1, ..bounds }, ..Setting::default() };
         let mut state = SearchState::new();

@@ -7,9 +7,9 @@ use crate::engine::quorum::vote::Join;
 use crate::explore::rules::{Rule, Setting};
 use crate::health::Gap;
 
-/// A group, by its index in [`World::groups`](super::state::World).
+/// A group, by its index in [`SharedState::groups`](super::state::SharedState).
 pub type GroupId = u8;
-/// An opener, by its index in [`World::openers`](super::state::World).
+/// An opener, by its index in [`SharedState::openers`](super::state::SharedState).
 pub type OpenerId = u8;
 
 /// The contents of a segment at a group's address.
@@ -92,7 +92,8 @@ impl Disk {
     /// A durable write.
     pub fn put_stable(&mut self, at: Lsn, what: GroupState) {
         let cell = self.cell_mut(at);
-        (cell.stable, cell.cached) = (what, None);
+        cell.stable = what;
+        cell.cached = None;
     }
 
     /// A write that is durable only after a flush.
@@ -113,9 +114,13 @@ impl Disk {
 
     /// Restates `flush_all` of the engine's recovery.
     pub fn flush_what_was_read(&mut self, ruling: &LogEnd, setting: &Setting) {
-        ruling.tail.iter().for_each(|(at, _)| self.flush(*at));
+        for (at, _) in &ruling.tail {
+            self.flush(*at);
+        }
         if !setting.breaks(Rule::FlushTailFiles) {
-            self.tails.iter_mut().for_each(|t| t.cached = false);
+            for t in &mut self.tails {
+                t.cached = false;
+            }
         }
     }
 

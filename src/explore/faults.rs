@@ -29,15 +29,19 @@ impl SearchState {
             }
             ProcessState::Running(r) => self.writers_in_flight(&r),
         };
-        for (slot, late) in late.into_iter().filter(|_| flight) {
-            self.slot_mut(slot).late.push(late);
+        if flight {
+            for (slot, late) in late {
+                self.slot_mut(slot).late.push(late);
+            }
         }
     }
 
     /// Ends all processes. Writes in flight or in caches become late writes, one for each group: a later move lands or
     /// tears each of them, and otherwise it never landed.
     pub fn power_cut(&mut self) {
-        (0..self.processes.len()).for_each(|p| self.kill(p, true));
+        for p in 0..self.processes.len() {
+            self.kill(p, true);
+        }
         self.cut = true;
         let world = self.world.clone();
         for slot in Slot::ALL {
@@ -64,7 +68,9 @@ impl SearchState {
                         }
                     }
                     LateWrite::Tail(TailFile { by, groups, cached }) => {
-                        groups.iter().for_each(|g| add(LateWrite::Tail(TailFile { by, groups: vec![*g], cached })));
+                        for g in &groups {
+                            add(LateWrite::Tail(TailFile { by, groups: vec![*g], cached }));
+                        }
                     }
                     LateWrite::EpochFile(_) | LateWrite::Zeros(_) => add(whole),
                 }
@@ -92,7 +98,8 @@ impl SearchState {
 
     /// A late write lands: in a cache, or, after a power cut, as what the disk has kept.
     pub fn land(&mut self, on: Slot, i: usize) -> Upheld {
-        let (world, cut) = (self.world.clone(), self.cut);
+        let world = self.world.clone();
+        let cut = self.cut;
         let slot = self.slot_mut(on);
         match slot.late.remove(i) {
             LateWrite::Groups { by, from, to } => {
@@ -153,7 +160,8 @@ impl SearchState {
         let s = self.slot_mut(slot);
         s.hurt = true;
         s.disk.log.clear();
-        (s.disk.segment, s.disk.zeroed) = (false, Gaps::default());
+        s.disk.segment = false;
+        s.disk.zeroed = Gaps::default();
         s.late.retain(|late| !late.is_to_a_segment());
     }
 
@@ -162,7 +170,9 @@ impl SearchState {
         let Some(old) = self.slot_mut(slot).old.take() else { return };
         self.lose_log(slot);
         let disk = &mut self.slot_mut(slot).disk;
-        (disk.segment, disk.log, disk.zeroed) = (old.segment, old.log, old.zeroed);
+        disk.segment = old.segment;
+        disk.log = old.log;
+        disk.zeroed = old.zeroed;
     }
 
     /// Damages a group in the segment, or in a tail file.
@@ -181,7 +191,9 @@ impl SearchState {
                 }
             }
         }
-        (0..self.processes.len()).for_each(|p| self.excuse_one(p));
+        for p in 0..self.processes.len() {
+            self.excuse_one(p);
+        }
     }
 
     /// Damages the newest superblock that verifies.
@@ -191,7 +203,9 @@ impl SearchState {
         if let Some(newest) = s.disk.supers.iter_mut().rfind(|s: &&mut EpochFile| !s.rotten) {
             newest.rotten = true;
         }
-        (0..self.processes.len()).for_each(|p| self.excuse_one(p));
+        for p in 0..self.processes.len() {
+            self.excuse_one(p);
+        }
     }
 
     fn excuse_one(&mut self, p: usize) {

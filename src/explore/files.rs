@@ -29,7 +29,9 @@ pub const GEOMETRY: Geometry = Geometry {
 /// The bytes of a group: a record, one that ends an MTR if the group has a CPL, and a filler. If the group is longer than
 /// `most` it cannot verify, and only its header is made.
 fn group_bytes(world: &SharedState, id: GroupId, most: usize) -> Vec<u8> {
-    let (g, epoch, seed) = (world.group(id), world.epoch(id), GEOMETRY.seed());
+    let g = world.group(id);
+    let epoch = world.epoch(id);
+    let seed = GEOMETRY.seed();
     let len = (g.end - g.begin) as usize;
     let mut bytes = vec![0; len.min(most)];
     group::encode_header(&mut bytes, seed, g.begin, epoch, len as u64);
@@ -144,8 +146,12 @@ impl SlotDir for ModelDir<'_> {
     fn holes(&self, name: FileName, range: Range<u64>, most: usize) -> io::Result<Vec<Range<u64>>> {
         let begin = self.begin_of(name)?;
         let mut holes = Gaps::from(vec![Gap { from: begin + range.start, to: begin + range.end }]);
-        self.disk.zeroed.as_slice().iter().for_each(|zeros| holes.remove(*zeros));
-        self.disk.log.iter().for_each(|cell| holes.remove(self.written(cell)));
+        for zeros in self.disk.zeroed.as_slice().iter() {
+            holes.remove(*zeros);
+        }
+        for cell in &self.disk.log {
+            holes.remove(self.written(cell));
+        }
         Ok(holes.as_slice().iter().take(most).map(|hole| hole.from - begin..hole.to - begin).collect())
     }
 

@@ -76,7 +76,8 @@ impl SearchState {
         }
         let world = self.world_mut();
         world.openers[usize::from(by)].opened = true;
-        (world.work, world.doubtful) = (by, false);
+        world.work = by;
+        world.doubtful = false;
         if self.used.restores > 0 {
             self.judge_slots(took);
         }
@@ -126,7 +127,8 @@ impl SearchState {
             }
             FenceCheck::judge(self.world.number(found.decision), &claims) == FenceCheck::Clear
         };
-        let (ruling, open) = (&found.ruling, found.history.last());
+        let ruling = &found.ruling;
+        let open = found.history.last();
         if found.clean || setting.breaks(Rule::SettledIsNotVisible) {
             return (ruling.end, true);
         }

@@ -105,7 +105,8 @@ pub fn explore(bounds: Bounds, only: Option<&str>, most: Option<Duration>, mut t
         let until = share(begun, all.len() - n);
         let setting = Setting { bounds: scenario.bounds, ..Setting::default() };
         let deep = bounds == Bounds::Full || most.is_some();
-        let (states, level) = (if deep { STATES_MAX } else { scenario.states }, LEVEL_MAX);
+        let states = if deep { STATES_MAX } else { scenario.states };
+        let level = LEVEL_MAX;
         let found = search::search(SearchState::new(), &[], &setting, SearchLimits { states, level, until });
         tell(&Report {
             scenario: scenario.name,

@@ -88,8 +88,8 @@ impl SearchState {
             Move::CheckFence(p, wide) => return self.fence_check(p.into(), wide, false, setting),
             Move::BeginFenceCheck(p) => return self.fence_check(p.into(), false, true, setting),
             Move::EndFenceCheck(p) => {
-                let quorum = self.running(p.into()).and_then(|r| r.checking_fence);
-                return quorum.map_or(Ok(()), |q| self.fence_checked(p.into(), q, FenceCheck::Clear, setting));
+                let Some(quorum) = self.running(p.into()).and_then(|r| r.checking_fence) else { return Ok(()) };
+                return self.fence_checked(p.into(), quorum, FenceCheck::Clear, setting);
             }
             Move::Rejoin(p, s) => {
                 self.used.rejoins += 1;
@@ -115,7 +115,9 @@ impl SearchState {
             }
             Move::CloseAtOnce(p) => {
                 self.apply(Move::Close(p), setting)?;
-                Slot::ALL.into_iter().for_each(|s| self.mark(p.into(), s));
+                for s in Slot::ALL {
+                    self.mark(p.into(), s);
+                }
                 self.end_process(p.into(), setting);
             }
             Move::MarkClean(p, s) => self.mark(p.into(), s),
@@ -226,14 +228,17 @@ impl SearchState {
         if self.used.cuts < setting.bounds.cuts && !self.cut && in_flight {
             out.push(Move::PowerCut);
         }
-        first.iter().for_each(|s| self.moves_of_slot(*s, setting, &mut out));
+        for s in &first {
+            self.moves_of_slot(*s, setting, &mut out);
+        }
         self.opens(&classes, setting, &mut out);
         self.restores(&classes, setting, &mut out);
         out
     }
 
     fn moves_of_writer(&self, p: u8, r: &Arc<WritingProcess>, first: &[Slot], setting: &Setting, out: &mut Vec<Move>) {
-        let (b, w) = (&setting.bounds, &r.writer);
+        let b = &setting.bounds;
+        let w = &r.writer;
         if let Some((todo, _)) = r.closing {
             out.extend(first.iter().filter(|s| todo.contains(**s)).map(|s| Move::MarkClean(p, *s)));
             if SearchState::is_closed(r) {
@@ -358,7 +363,8 @@ impl SearchState {
                 }
             }
             Phase::Claim | Phase::Tail | Phase::Decide => {
-                let (b, u) = (&setting.bounds, &self.used);
+                let b = &setting.bounds;
+                let u = &self.used;
                 let watched = self.alive() > 1 || b.zombies && (u.opens < b.opens || u.reads < b.reads);
                 if b.whole_phases || !watched && u.fails >= b.fails {
                     return self.steps_of_opener(p, o.todo, classes, setting, out);
@@ -387,7 +393,9 @@ impl SearchState {
 
     /// Faults of one slot.
     fn moves_of_slot(&self, s: Slot, setting: &Setting, out: &mut Vec<Move>) {
-        let (b, u, slot) = (&setting.bounds, &self.used, self.slot(s));
+        let b = &setting.bounds;
+        let u = &self.used;
+        let slot = self.slot(s);
         for (i, late) in slot.late.iter().enumerate() {
             out.push(Move::LandLate(s, i as u8));
             if self.cut && late.is_to_a_segment() {
@@ -441,7 +449,8 @@ impl SearchState {
 
     /// Copies of all slots, and sets of slots that are replaced by them while no process runs.
     fn restores(&self, classes: &[u64; SLOTS], setting: &Setting, out: &mut Vec<Move>) {
-        let (b, u) = (&setting.bounds, &self.used);
+        let b = &setting.bounds;
+        let u = &self.used;
         if u.copies < b.copies {
             out.push(Move::BackUp);
         }
@@ -455,7 +464,8 @@ impl SearchState {
     /// Opens with every set of slots for which the promises hold. If sets differ only in slots that are alike, one
     /// stands for all.
     fn opens(&self, classes: &[u64; SLOTS], setting: &Setting, out: &mut Vec<Move>) {
-        let (b, u) = (&setting.bounds, &self.used);
+        let b = &setting.bounds;
+        let u = &self.used;
         let may_open = u.opens < b.opens && (self.alive() == 0 || self.alive() == 1 && b.zombies);
         let may_read = u.reads < b.reads && (self.alive() == 0 || b.zombies);
         if !may_open && !may_read {

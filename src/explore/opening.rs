@@ -27,7 +27,8 @@ impl SearchState {
             Ok(apart) => reach.minus(apart),
             Err(why) => return self.judge_refusal(setting, excused, &why),
         };
-        let (blank, ours) = (self.blank(reach), self.ours(reach));
+        let blank = self.blank(reach);
+        let ours = self.ours(reach);
         let usable: SlotSet = ours.iter().chain(blank.iter()).collect();
         let newest = ours.iter().filter_map(|s| self.slot(s).disk.newest()).max_by_key(|s| s.by).copied();
         let choice = vote::choose_decision(&self.votes(reach));
@@ -43,7 +44,9 @@ impl SearchState {
         world.openers.push(OpenerState { number, history: None, opened: false });
         let by = (world.openers.len() - 1) as OpenerId;
         let phase = if setting.breaks(Rule::ClaimBeforeReading) { Phase::Read } else { Phase::Claim };
-        let (todo, done, took) = (usable, SlotSet::NONE, SlotSet::NONE);
+        let todo = usable;
+        let done = SlotSet::NONE;
+        let took = SlotSet::NONE;
         let opening = OpeningProcess {
             by,
             reach,
@@ -141,7 +144,8 @@ impl SearchState {
 
     fn next_phase(&mut self, p: usize, setting: &Setting) -> Upheld {
         let Some(o) = self.opening(p) else { return Ok(()) };
-        let (late, early) = (setting.breaks(Rule::ClaimBeforeReading), setting.breaks(Rule::TailBeforeDecision));
+        let late = setting.breaks(Rule::ClaimBeforeReading);
+        let early = setting.breaks(Rule::TailBeforeDecision);
         let next = match o.phase {
             Phase::Claim if !late => Phase::Read,
             Phase::Read if late && o.took == SlotSet::NONE => Phase::Claim,
@@ -152,7 +156,8 @@ impl SearchState {
             Phase::Decide if early => Phase::Tail,
             Phase::Decide | Phase::FenceCheck => Phase::FenceCheck,
         };
-        (o.phase, o.done) = (next, SlotSet::NONE);
+        o.phase = next;
+        o.done = SlotSet::NONE;
         if next != Phase::Claim {
             o.todo = o.took;
         }
@@ -165,7 +170,8 @@ impl SearchState {
 
     /// Claims the epoch on one slot. A blank slot is formatted before.
     fn claim_on(&mut self, o: &OpeningProcess, slot: Slot, setting: &Setting) -> bool {
-        let (number, newest) = (self.world.number(o.by), self.world.number(o.newest.by));
+        let number = self.world.number(o.by);
+        let newest = self.world.number(o.newest.by);
         let disk = &mut self.slot_mut(slot).disk;
         if o.blank.contains(slot) {
             let join = if setting.breaks(Rule::BlankHasNoVote) { Join::Full } else { Join::Unset };
@@ -182,7 +188,8 @@ impl SearchState {
     /// Reads the slots and decides where the log ends, all at one moment.
     pub fn read(&mut self, p: usize, setting: &Setting) -> Upheld {
         let ProcessState::Opening(o) = &self.processes[p] else { return Ok(()) };
-        let (reach, number) = (o.reach, self.world.number(o.by));
+        let reach = o.reach;
+        let number = self.world.number(o.by);
         let reach = reach.minus(self.apart(reach, setting).unwrap_or(reach));
         let found = match self.recover(reach, setting) {
             Ok(found) => found,
@@ -191,7 +198,8 @@ impl SearchState {
         if self.claim(reach) > number {
             return self.refuse(p, setting, "outbid");
         }
-        let (last, ruling) = (found.history.last(), &found.ruling);
+        let last = found.history.last();
+        let ruling = &found.ruling;
         if last.epoch >= number {
             return Err(format!("S1: two writers in epoch {number}"));
         }
@@ -230,7 +238,9 @@ impl SearchState {
         let world = self.world.clone();
         let disk = &mut self.slot_mut(slot).disk;
         if setting.breaks(Rule::TailInFilesOfItsOwn) {
-            groups.iter().for_each(|g| disk.put_stable(world.group(*g).begin, GroupState::Whole(*g)));
+            for g in groups {
+                disk.put_stable(world.group(*g).begin, GroupState::Whole(*g));
+            }
         } else if !groups.is_empty() {
             disk.put_tail(o.by, groups, false);
         }
@@ -252,8 +262,12 @@ impl SearchState {
     /// The fence check after the decision. If it is clear, the volume is open.
     pub fn last_fence_check(&mut self, p: usize, wide: bool, setting: &Setting) -> Upheld {
         let ProcessState::Opening(o) = &self.processes[p] else { return Ok(()) };
-        let (by, took, found, promised) = (o.by, o.took, o.found.clone(), o.promised);
-        let (number, reach) = (self.world.number(by), o.reach);
+        let by = o.by;
+        let took = o.took;
+        let found = o.found.clone();
+        let promised = o.promised;
+        let number = self.world.number(by);
+        let reach = o.reach;
         match self.judge(number, wide.then_some(reach), setting) {
             _ if setting.breaks(Rule::FenceCheckBeforeOpening) => (),
             FenceCheck::Clear => (),

@@ -26,21 +26,21 @@ use std::time::Instant;
 /// The actors, and how often each thing may happen. An actor without a part does not exist.
 #[derive(Clone, Copy, Default, Debug)]
 struct Actors {
-    /// The pieces that the owner has shipped in term 1 when the search begins. With none the bucket is blank.
+    /// The log objects that the owner has shipped in term 1 when the search begins. With none the bucket is blank.
     shipped: u8,
     owner: Allowance,
     /// A fork of the owner's machine, made at any step.
     twin: Option<Allowance>,
     /// An older copy of the owner's or the twin's volume, which adopts the backup.
     adopter: Option<Allowance>,
-    /// A standby that has all shipped pieces. With synchronous commit it takes over by itself.
+    /// A standby that has all shipped log objects. With synchronous commit it takes over by itself.
     standby: Option<Allowance>,
     /// A second standby, which is promoted by hand.
     rival: Option<Allowance>,
     /// The standbys start blank at any step.
     starts_late: bool,
     is_synchronous: bool,
-    /// Lines that move the horizon, or give up branches.
+    /// Lineages that move the horizon, or give up branches.
     prunes: u8,
     /// Creates that land late, and restarts.
     faults: u8,
@@ -67,7 +67,8 @@ pub struct BucketScenario {
 
 pub fn scenarios(bounds: Bounds) -> Vec<BucketScenario> {
     let pick = |small: u8, full: u8| if bounds == Bounds::Small { small } else { full };
-    let (more, some) = (pick(0, 1), |commits, claims| Some(part(commits, claims)));
+    let more = pick(0, 1);
+    let some = |commits, claims| Some(part(commits, claims));
     let base = Actors { shipped: 1, faults: more, ..Actors::default() };
     let synchronous = Actors { is_synchronous: true, ..base };
     let all = [

@@ -28,7 +28,9 @@ impl SearchState {
 
     /// An opener lists what each slot may lack. That must include all that a slot in reach does lack (I33).
     pub fn list_gaps(&mut self, reach: SlotSet, found: &OpenerFindings) -> Upheld {
-        let (ours, history, end) = (self.ours(reach), &found.history, found.ruling.end);
+        let ours = self.ours(reach);
+        let history = &found.history;
+        let end = found.ruling.end;
         let lacking =
             Slot::ALL.map(|slot| if ours.contains(slot) { self.lacking(slot, history, end) } else { Vec::new() });
         // After an unclean end the last epoch is unchecked, and its files are not looked at.

@@ -35,7 +35,7 @@ pub struct MoveLimits {
     pub only_segments: bool,
     /// Copies of all slots.
     pub copies: u8,
-    /// Sets of slots that change places with their copies. From then on two slots may be bad for the history in work,
+    /// Sets of slots that change places with their copies. From then on two slots may be bad for the current history,
     /// and more let an open choose another history.
     pub restores: u8,
     /// Of two openings with the same count the later one draws the lower number.
@@ -111,7 +111,7 @@ pub enum Rule {
     SettledIsNotVisible,
     /// A reader flushes the copies that it calls settled.
     ReaderFlushes,
-    /// Of two histories of the volume the one in work goes on, and not the one with the higher number.
+    /// Of two histories of the volume the current one continues, and not the one with the higher number.
     HistoriesAreCompared,
 }
 

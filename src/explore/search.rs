@@ -77,7 +77,9 @@ pub fn search(start: SearchState, prefix: &[Move], setting: &Setting, limits: Se
                 let mut to = state.clone();
                 if let Err(what) = to.apply(m, setting) {
                     found.broken = Some((path(&seen, prefix, at, m), what));
-                    (found.end, found.states, found.depth) = (End::Broken, seen.len(), found.depth + 1);
+                    found.end = End::Broken;
+                    found.states = seen.len();
+                    found.depth = found.depth + 1;
                     return found;
                 }
                 let key = to.key();
@@ -89,7 +91,8 @@ pub fn search(start: SearchState, prefix: &[Move], setting: &Setting, limits: Se
             let late = n % 256 == 0 && limits.until.is_some_and(|t| clock::now() >= t);
             if seen.len() > limits.states || late {
                 found.end = if late { End::Time } else { End::States };
-                (found.states, found.whole) = (seen.len(), trimmed.unwrap_or(found.depth));
+                found.states = seen.len();
+                found.whole = trimmed.unwrap_or(found.depth);
                 return found;
             }
         }
@@ -99,7 +102,8 @@ pub fn search(start: SearchState, prefix: &[Move], setting: &Setting, limits: Se
         found.depth += usize::from(!next.states.is_empty());
         level = next.states;
     }
-    (found.states, found.whole) = (seen.len(), trimmed.unwrap_or(found.depth));
+    found.states = seen.len();
+    found.whole = trimmed.unwrap_or(found.depth);
     found.end = if trimmed.is_some() { End::Trimmed } else { End::Exhausted };
     found
 }

@@ -259,7 +259,9 @@ impl SearchState {
         Slot::ALL.map(|slot| {
             let mut h = hasher();
             self.slot(slot).hash(&mut h);
-            self.processes.iter().for_each(|p| p.hash_slot(slot, &mut h));
+            for p in &self.processes {
+                p.hash_slot(slot, &mut h);
+            }
             h.finish()
         })
     }
@@ -270,7 +272,9 @@ impl SearchState {
         classes.sort_unstable();
         let mut h = hasher();
         (classes, &*self.world, self.used, self.cut).hash(&mut h);
-        self.processes.iter().for_each(|p| p.hash_rest(&mut h));
+        for p in &self.processes {
+            p.hash_rest(&mut h);
+        }
         h.finish()
     }
 }
@@ -284,7 +288,9 @@ impl WritingProcess {
     pub fn new(by: OpenerId, begin: Lsn, took_part: SlotSet) -> WritingProcess {
         let mut writer = QuorumState::new(begin, took_part);
         // The exploration has no limits of space.
-        Slot::ALL.iter().for_each(|s| writer.allocated(*s, Lsn(1 << 60)));
+        for s in &Slot::ALL {
+            writer.allocated(*s, Lsn(1 << 60));
+        }
         WritingProcess {
             by,
             writer,
@@ -308,7 +314,9 @@ impl ProcessState {
                 sets.hash(h);
                 if let Some(f) = &o.found {
                     (f.joins[slot.index()], f.holders.contains(slot)).hash(h);
-                    f.seen.values().for_each(|s| s.whole.contains(slot).hash(h));
+                    for s in f.seen.values() {
+                        s.whole.contains(slot).hash(h);
+                    }
                 }
             }
             ProcessState::Running(r) => {
@@ -327,7 +335,9 @@ impl ProcessState {
                 (1u8, o.by, o.newest, o.highest, o.phase, o.stuck, o.promised, o.excused).hash(h);
                 if let Some(f) = &o.found {
                     (&f.history, f.decision, &f.ruling, f.clean).hash(h);
-                    f.seen.iter().for_each(|(at, s)| (at, s.end, s.cpl, s.vdl).hash(h));
+                    for (at, s) in &f.seen {
+                        (at, s.end, s.cpl, s.vdl).hash(h);
+                    }
                 }
             }
             ProcessState::Running(r) => {

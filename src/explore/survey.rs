@@ -76,7 +76,8 @@ impl SearchState {
         let decided = |o: &_| matches!(o, crate::explore::state::OpenerState { number, history: Some(_), .. } if *number == choice.decision.number);
         let decision = self.world.openers.iter().position(decided).unwrap_or(0) as OpenerId;
         let joins = Slot::ALL.map(|s| votes[s.index()].as_ref().map(|v| v.join));
-        let (holders, clean) = (choice.holders, choice.decision.clean.is_some());
+        let holders = choice.holders;
+        let clean = choice.decision.clean.is_some();
         let (seen, ruling) = match choice.decision.clean {
             Some(end) => {
                 let next_begin = end.ceil(BLOCK);
@@ -131,7 +132,8 @@ impl SearchState {
         for slot in set.iter() {
             for cell in self.slot(slot).disk.log.iter() {
                 let (GroupState::Whole(id) | GroupState::Torn(id)) = cell.visible() else { continue };
-                let (g, epoch) = (self.world.group(id), self.world.epoch(id));
+                let g = self.world.group(id);
+                let epoch = self.world.epoch(id);
                 let near = cell.at >= end && cell.at < end + format::LAL;
                 let successor = cell.at == reach(end) || cell.at == reach(end) + format::EXTENT;
                 if epoch > open.epoch && (near || successor) {
@@ -143,7 +145,8 @@ impl SearchState {
                 let s = seen.entry(cell.at).or_default();
                 s.vdl = s.vdl.max(if g.cpl.is_some() { g.vdl } else { Lsn::NONE });
                 if cell.at > end && matches!(cell.visible(), GroupState::Whole(_)) {
-                    (s.end, s.cpl) = (g.end, g.cpl);
+                    s.end = g.end;
+                    s.cpl = g.cpl;
                     s.whole.insert(slot);
                 }
             }

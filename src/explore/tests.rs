@@ -61,7 +61,8 @@ fn broken_rules() -> Vec<BrokenRule> {
         let all = set(on);
         vec![Open(all), Steps(0, all), Read(0), Steps(0, all), Steps(0, all), LastFenceCheck(0, false)]
     };
-    let (all, four) = ("ABCDEF", "ABCD");
+    let all = "ABCDEF";
+    let four = "ABCD";
     let before = [commit(all), vec![BackUp], open(all), commit(all), vec![PutBack(set(four))]].concat();
     let restored = [before, open(four), commit(four)].concat();
     let mut blanks = acked();
@@ -130,7 +131,9 @@ fn a_broken_rule_is_found() {
         println!("{rule:?}: {} states, depth {}, {:?}, {:.1?}", found.states, found.depth, found.end, begun.elapsed());
         match &found.broken {
             Some((path, why)) => {
-                tell(path, &broken).iter().for_each(|line| println!("    {line}"));
+                for line in tell(path, &broken).iter() {
+                    println!("    {line}");
+                }
                 println!("    => {why}");
                 if !why.starts_with(what) {
                     missed.push(format!("{rule:?}: {why}"));

@@ -31,7 +31,9 @@ pub enum MtrPart {
 impl SearchState {
     pub fn append(&mut self, p: usize, piece: MtrPart, setting: &Setting) {
         let Some(r) = self.running(p) else { return };
-        let (by, begin, vdl) = (r.by, r.writer.closed_end(), r.writer.vdl());
+        let by = r.by;
+        let begin = r.writer.closed_end();
+        let vdl = r.writer.vdl();
         let end = setting.group_end(begin);
         let cpl = (piece != MtrPart::First).then_some(Lsn(end.0 - BLOCK + CPL));
         r.writer.close_group(ClosedGroup { begin, end, cpl });
@@ -39,7 +41,8 @@ impl SearchState {
         if piece == MtrPart::First {
             r.half = Some(begin);
         }
-        let (number, restored) = (self.world.number(by), self.used.restores > 0);
+        let number = self.world.number(by);
+        let restored = self.used.restores > 0;
         let world = self.world_mut();
         world.groups.push(LoggedGroup { by, begin, end, cpl, vdl });
         if let Some(end) = cpl {
@@ -77,7 +80,9 @@ impl SearchState {
         let by = r.by;
         r.writer.wrote(slot, None);
         let disk = &mut self.slot_mut(slot).disk;
-        world.groups_in(by, from, to).for_each(|g| disk.put_stable(world.group(g).begin, GroupState::Whole(g)));
+        for g in world.groups_in(by, from, to) {
+            disk.put_stable(world.group(g).begin, GroupState::Whole(g));
+        }
     }
 
     /// The write fails. With `landed` the data is there but not durable.
@@ -89,7 +94,9 @@ impl SearchState {
         r.writer.wrote(slot, Some(Away::Error));
         if landed {
             let disk = &mut self.slot_mut(slot).disk;
-            world.groups_in(by, from, to).for_each(|g| disk.put_cached(world.group(g).begin, g));
+            for g in world.groups_in(by, from, to) {
+                disk.put_cached(world.group(g).begin, g);
+            }
         }
     }
 
@@ -142,7 +149,9 @@ impl SearchState {
         let Some(r) = self.running(p) else { return Ok(()) };
         r.checking_fence = None;
         r.writer.fence_checked(quorum, fence_check);
-        let (by, vdl, fenced) = (r.by, r.writer.vdl(), r.writer.fenced());
+        let by = r.by;
+        let vdl = r.writer.vdl();
+        let fenced = r.writer.fenced();
         if fenced.is_some() {
             // An overtaken writer submits nothing more, so it can end here.
             self.end_process(p, setting);
@@ -164,8 +173,11 @@ impl SearchState {
     pub fn rejoin(&mut self, p: usize, slot: Slot, apart: bool, setting: &Setting) {
         let world = self.world.clone();
         let ProcessState::Running(r) = &self.processes[p] else { return };
-        let (by, read, tail) = (r.by, r.writer.rejoin_read(slot), r.writer.closed_end());
-        let (number, vdl) = (world.number(by), r.writer.vdl());
+        let by = r.by;
+        let read = r.writer.rejoin_read(slot);
+        let tail = r.writer.closed_end();
+        let number = world.number(by);
+        let vdl = r.writer.vdl();
         let Some(read) = read else { return };
         let Some(history) = &world.openers[usize::from(by)].history else { return };
         let disk = &mut self.slot_mut(slot).disk;
@@ -209,7 +221,8 @@ impl SearchState {
     /// The writer gives up a hung write as if it could no longer land, which `RejoinWithNothingOutstanding` forbids.
     pub fn forget_write(&mut self, p: usize, slot: Slot) {
         let Some(r) = self.running(p) else { return };
-        let (by, busy) = (r.by, r.writer.busy(slot));
+        let by = r.by;
+        let busy = r.writer.busy(slot);
         r.writer.wrote(slot, Some(Away::Behind));
         if let Some((from, to)) = busy {
             self.slot_mut(slot).late.push(LateWrite::Groups { by, from, to });
@@ -220,7 +233,8 @@ impl SearchState {
     pub fn merge(&mut self, p: usize, slot: Slot) {
         let world = self.world.clone();
         let ProcessState::Running(r) = &self.processes[p] else { return };
-        let (by, unused) = (r.by, r.unused);
+        let by = r.by;
+        let unused = r.unused;
         let Some(history) = &world.openers[usize::from(by)].history else { return };
         let disk = &mut self.slot_mut(slot).disk;
         for g in disk.in_tails().collect::<Vec<_>>() {
@@ -264,7 +278,8 @@ impl SearchState {
     /// Writes the clean mark to one slot.
     pub fn mark(&mut self, p: usize, slot: Slot) {
         let Some(r) = self.running(p) else { return };
-        let (by, clean) = (r.by, Some(r.writer.vdl()));
+        let by = r.by;
+        let clean = Some(r.writer.vdl());
         let Some((todo, mut done)) = r.closing else { return };
         let supers = &self.slot(slot).disk.supers;
         let own = supers.iter().find(|s| s.by == by && !s.rotten).copied();

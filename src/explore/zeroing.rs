@@ -26,7 +26,8 @@ impl ZeroedRange {
     pub const ALL: [ZeroedRange; 3] = [ZeroedRange::Near, ZeroedRange::Far, ZeroedRange::TooFar];
 
     fn of(self, r: &WritingProcess, setting: &Setting) -> Gap {
-        let (tail, most) = (r.writer.closed_end(), reach(r.writer.vcl()));
+        let tail = r.writer.closed_end();
+        let most = reach(r.writer.vcl());
         let second = setting.group_end(tail);
         match self {
             ZeroedRange::Near => Gap { from: tail, to: setting.group_end(second) },
@@ -48,7 +49,8 @@ impl SearchState {
     /// The worker has read the slot's claims, and sends the zeros.
     pub fn begin_zeroing(&mut self, p: usize, slot: Slot, range: ZeroedRange, setting: &Setting) -> Upheld {
         let Some(r) = self.running(p) else { return Ok(()) };
-        let (by, range) = (r.by, range.of(r, setting));
+        let by = r.by;
+        let range = range.of(r, setting);
         r.writer.zeroes(slot, range.from, range.to);
         let was_claimed = self.slot(slot).disk.highest_claim(&self.world) > self.world.number(by);
         let zeros = ZerosInFlight { by, range, was_claimed };

@@ -1,4 +1,4 @@
-//! The target for all that comes from a bucket: names, claims, lines, pieces, and the frames of a byte stream.
+//! The target for all that comes from a bucket: names, claims, lineages, log objects, and the frames of a byte stream.
 
 use crate::backup::{Archive, serve};
 use crate::base::lsn::{Lsn, PageId};
@@ -15,7 +15,8 @@ pub fn bucket(data: &[u8]) {
     frames(data);
     let store = SimulatedStore::new(0);
     let begins = (1..data.len()).filter(|at| data[*at..].starts_with(b"QUOR"));
-    let (mut from, mut claims) = (0, 0);
+    let mut from = 0;
+    let mut claims = 0;
     for to in begins.chain([data.len()]) {
         let mut object = data[std::mem::replace(&mut from, to)..to].to_vec();
         name_of(&object, &mut 0);
@@ -34,9 +35,9 @@ fn names(text: &str) {
     assert!(number_of(LINES, text).is_none_or(|term| numbered(LINES, term) == text));
 }
 
-/// Puts the checksum of an object right. That of a piece covers its header alone.
+/// Corrects the checksum of an object. That of a log object covers only its header.
 fn seal(object: &mut [u8]) {
-    let header = PieceHeader::claimed_len(object).filter(|_| object.starts_with(b"QUORPIEC"));
+    let header = if object.starts_with(b"QUORPIEC") { PieceHeader::claimed_len(object) } else { None };
     if let Some(checked) = object.get(12..header.map_or(object.len(), |len| len as usize)) {
         let checksum = crc32fast::hash(checked);
         object[8..12].copy_from_slice(&checksum.to_le_bytes());

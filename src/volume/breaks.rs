@@ -16,6 +16,8 @@ impl Volume {
 
     /// Records a break. Errors are ignored, because the event has already happened and must not appear to have failed.
     pub(crate) fn record_break(&self, kind: HistoryBreak) {
-        let _ = self.handle.azs().map(|azs| break_files::add(azs, self.handle.writer.geometry.volume, kind));
+        if let Some(azs) = self.handle.azs() {
+            let _ = break_files::add(azs, self.handle.writer.geometry.volume, kind);
+        }
     }
 }

@@ -86,9 +86,11 @@ impl View {
         if !options.keys.iter().flat_map(|keys| &keys.0).all(opens) {
             return Ok(None);
         }
-        let clone = origin.share(self.state(), &to.into(), &options)?;
-        clone.iter().try_for_each(super::shipping::set_commit_mode)?;
-        Ok(clone.map(Volume::from).inspect(|clone| self.record(clone)))
+        let Some(clone) = origin.share(self.state(), &to.into(), &options)? else { return Ok(None) };
+        super::shipping::set_commit_mode(&clone)?;
+        let clone = Volume::from(clone);
+        self.record(&clone);
+        Ok(Some(clone))
     }
 
     /// Records the cloning in the origin's audit trail, or in the clone's if the origin has none.
@@ -107,7 +109,7 @@ impl View {
         }
         let mut batch = Batch::default();
         let mut failed = None;
-        let each = self.state().each_page(|page| {
+        self.state().each_page(|page| {
             if failed.is_none() {
                 let bytes = self.read(page)?;
                 if let Some(full) = batch.add(page, &bytes) {
@@ -116,8 +118,7 @@ impl View {
                 writer.appender.mark_used(page);
             }
             Ok(())
-        });
-        each?;
+        })?;
         if let Some(error) = failed {
             return Err(error.into());
         }
@@ -143,15 +144,13 @@ impl Batch {
     fn add(&mut self, page: PageId, bytes: &[u8]) -> Option<MtrContent> {
         let zero = bytes.iter().all(|b| *b == 0);
         // Page 0 of the new volume exists already.
-        let what = match zero {
-            true => ChangeKind::Zero,
-            false => ChangeKind::Put(bytes.to_vec().into()),
-        };
+        let what = if zero { ChangeKind::Zero } else { ChangeKind::Put(bytes.to_vec().into()) };
         self.bytes += if zero { 64 } else { bytes.len() };
         self.content.changes.push(MtrChange { page, what, fresh: page != PageId::ROOT });
-        (self.bytes >= BATCH_BYTES).then(|| {
-            self.bytes = 0;
-            std::mem::take(&mut self.content)
-        })
+        if self.bytes < BATCH_BYTES {
+            return None;
+        }
+        self.bytes = 0;
+        Some(std::mem::take(&mut self.content))
     }
 }

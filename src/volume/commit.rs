@@ -119,7 +119,10 @@ impl Commit {
             return Ok(());
         }
         self.send();
-        in_flight.replace(self).map_or(Ok(()), |earlier| earlier.wait())
+        match in_flight.replace(self) {
+            Some(earlier) => earlier.wait(),
+            None => Ok(()),
+        }
     }
 
     /// Waits until the commit is acknowledged.
@@ -197,8 +200,10 @@ impl Commit {
         // the unacknowledged commits invisible yet, so do that here.
         self.writer.replication.hide_above_vdl();
         let is_certain = self.is_empty || self.writer.tickets.vdl() >= self.lsn();
-        let refusal = self.writer.check_open().err().filter(|_| is_certain);
-        refusal.unwrap_or_else(|| WriteError::Unknown { unknown: self.id(), why: ended.to_string() })
+        match self.writer.check_open() {
+            Err(refusal) if is_certain => refusal,
+            _ => WriteError::Unknown { unknown: self.id(), why: ended.to_string() },
+        }
     }
 }
 
@@ -228,7 +233,9 @@ impl Future for Commit {
 
 impl Drop for Commit {
     fn drop(&mut self) {
-        if let Some(key) = self.key.take().filter(|_| self.writer.reads.is_here()) {
+        if let Some(key) = self.key.take()
+            && self.writer.reads.is_here()
+        {
             self.writer.tickets.forget(key);
         }
     }

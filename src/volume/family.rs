@@ -123,24 +123,33 @@ impl Volume {
     #[doc(hidden)]
     pub fn check_parents_unlocked(at: &Placement, waits: bool) -> Result<(), OpenError> {
         let timeout = if waits { CHECK_WAIT_MAX } else { Duration::ZERO };
-        let mut parents = std::iter::successors(az_paths(at).ok(), fork_places::parent_of).skip(1);
-        parents.try_for_each(|parent| fork_places::wait_for_change(&parent, timeout))
+        for parent in std::iter::successors(az_paths(at).ok(), fork_places::parent_of).skip(1) {
+            fork_places::wait_for_change(&parent, timeout)?;
+        }
+        Ok(())
     }
 
     /// Creates the directory for the slots of the fork `name` in a new directory of its parent. `name` may be
     /// `PARENT/NAME`.
     #[doc(hidden)]
     pub fn make_fork_directory(parent: &Path, name: &str) -> Result<PathBuf, ForkError> {
-        name.split('/').try_fold(parent.to_path_buf(), |parent, name| {
-            let own = is_fork_name(name).then(|| parent.join(FORKS).join(name));
-            let own = own.ok_or_else(|| ForkError::Name(name.into()))?;
+        let mut parent = parent.to_path_buf();
+        for name in name.split('/') {
+            if !is_fork_name(name) {
+                return Err(ForkError::Name(name.into()));
+            }
+            let own = parent.join(FORKS).join(name);
             fork_places::make_in(&parent, &own)?;
-            Ok(own)
-        })
+            parent = own;
+        }
+        Ok(parent)
     }
 
     pub(super) fn add_relatives(&self, health: &mut Health) {
-        let Some(azs) = self.handle.azs().filter(|_| self.is_here()) else { return };
+        let Some(azs) = self.handle.azs() else { return };
+        if !self.is_here() {
+            return;
+        }
         let writer = &self.handle.writer;
         let kin = Kin::new(self.is_fork(), writer.key_store(), &writer.timeline.retention());
         if !kin.is_fork && kin.forks.as_ref().is_some_and(Vec::is_empty) {
@@ -158,7 +167,9 @@ impl Volume {
 impl Reader {
     pub(super) fn add_relatives(&self, health: &mut Health) {
         // In a forked child process, the health lists no slots.
-        if let Some(azs) = self.inner.azs().filter(|_| !health.slots.is_empty()) {
+        if let Some(azs) = self.inner.azs()
+            && !health.slots.is_empty()
+        {
             let access = Access::for_health(azs, self.inner.view().reads(), self.is_fork());
             relatives::add(&mut health.conditions, survey(azs, &access, Kin::of(&self.inner)));
             name_forks(&mut health.conditions, azs, self.is_fork());
@@ -187,7 +198,9 @@ fn name_forks(conditions: &mut [Condition], azs: &Azs, is_fork: bool) {
         Vec::from_iter(places.map(|azs| azs[0].file_name().unwrap_or_default().to_string_lossy().into_owned()));
     own.pop();
     own.reverse();
-    conditions.iter_mut().for_each(|condition| relatives::name_fork(condition, &own));
+    for condition in conditions {
+        relatives::name_fork(condition, &own);
+    }
 }
 
 /// Lists the family of the volume at `at`. `known` avoids opening that volume. Other volumes are opened only if their
@@ -247,8 +260,11 @@ impl Relative {
     ) -> Vec<(Relation, E)> {
         let mut failures = Vec::new();
         for relative in family {
-            let error = work(&relative).err().or(relative.forks_unknown.map(E::from));
-            failures.extend(error.map(|error| (relative.relation, error)));
+            if let Err(error) = work(&relative) {
+                failures.push((relative.relation, error));
+            } else if let Some(error) = relative.forks_unknown {
+                failures.push((relative.relation, error.into()));
+            }
         }
         failures
     }

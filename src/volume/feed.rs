@@ -83,7 +83,10 @@ impl Feed {
     /// so the member can read them as a follower.
     pub fn after_close(&self, view: &View) -> Option<View> {
         let Feed::Member(member) = self else { return None };
-        let index = view.state().layers().filter(|_| view.state().reads().check_open().is_err())?;
+        let index = view.state().layers()?;
+        if view.state().reads().check_open().is_ok() {
+            return None;
+        }
         Some(View::new(member.follower.reads.view_of(index, view.lsn(), member.now())))
     }
 
@@ -95,14 +98,20 @@ impl Feed {
             Feed::Writer(writer) => {
                 let key = writer.notices.register(writer, next, waker.clone());
                 let sleeps = writer.tickets.vdl() < next && !writer.tickets.is_over();
-                sleeps.then(sleep);
-                key.inspect(|key| writer.notices.forget(*key));
+                if sleeps {
+                    sleep();
+                }
+                if let Some(key) = key {
+                    writer.notices.forget(key);
+                }
                 sleeps
             }
             Feed::Member(member) => {
                 let mut news = News::new(member.clone(), after);
                 let sleeps = Pin::new(&mut news).poll(&mut Context::from_waker(waker)).is_pending();
-                sleeps.then(sleep);
+                if sleeps {
+                    sleep();
+                }
                 sleeps
             }
         }

@@ -176,15 +176,26 @@ impl Reader {
     /// The errors of [`Reader::find`]; no file can be created in the volume's directories.
     pub fn scratch_fork(&self, at: Option<Point>, options: &Options) -> Result<Volume, ForkError> {
         let azs = self.inner.azs().ok_or(ForkError::NoDirectories)?;
-        at.clone().map(|point| self.find(point)).transpose()?;
+        self.check_point(at.as_ref())?;
         let id = new_id()?;
-        let base = self.held_base(azs, id, at.clone(), options).or_else(|why| {
-            let point = at.unwrap_or_else(|| Point::Lsn(self.view().lsn()));
-            let mut base = self.inner.base_at(|finder| find_state(finder, &point), ())?;
-            base.unheld = Some(why.to_string());
-            Ok::<_, ForkError>(base)
-        })?;
+        let base = match self.held_base(azs, id, at.clone(), options) {
+            Ok(base) => base,
+            Err(why) => {
+                let point = at.unwrap_or_else(|| Point::Lsn(self.view().lsn()));
+                let mut base = self.inner.base_at(|finder| find_state(finder, &point), ())?;
+                base.unheld = Some(why.to_string());
+                base
+            }
+        };
         open_scratch(id, base, azs.present().into_iter().flatten().cloned().collect(), options)
+    }
+
+    /// Fails if `at` names a state that the volume does not keep.
+    fn check_point(&self, at: Option<&Point>) -> Result<(), HistoryError> {
+        if let Some(point) = at {
+            self.find(point.clone())?;
+        }
+        Ok(())
     }
 
     fn held_base(&self, azs: &Azs, id: Uuid, at: Option<Point>, options: &Options) -> Result<ForkBase, ForkError> {
@@ -201,7 +212,7 @@ impl Reader {
     /// # Errors
     /// The errors of `Volume::create_fork`; the writer cannot be reached.
     pub fn create_fork(&self, name: &str, at: Option<Point>, options: &Options) -> Result<Fork, ForkError> {
-        at.clone().map(|point| self.find(point)).transpose()?;
+        self.check_point(at.as_ref())?;
         Parent::Reader(self, options).with_present_keys(|parent| parent.create(name, at, false))
     }
 
@@ -215,7 +226,7 @@ impl Reader {
         at: Option<Point>,
         options: &Options,
     ) -> Result<Fork, ForkError> {
-        at.clone().map(|point| self.find(point)).transpose()?;
+        self.check_point(at.as_ref())?;
         Parent::Reader(self, options).with_present_keys(|parent| parent.create(name, at, true))
     }
 
@@ -231,7 +242,8 @@ impl Reader {
     /// The named forks, and the scratch forks that are in use, oldest first. Without an encrypted volume's key, the
     /// list is empty.
     pub fn forks(&self) -> Vec<Fork> {
-        let (past, azs) = (self.inner.past(), self.inner.azs());
+        let past = self.inner.past();
+        let azs = self.inner.azs();
         let scratch = past.forks().filter(|(fork, _)| fork.name.is_none()).map(|(fork, _)| fork.id).collect();
         list(past, azs, &azs.map(|azs| fork_places::unused(azs, scratch)).unwrap_or_default())
     }
@@ -261,8 +273,8 @@ fn open_scratch(
     options: &Options,
 ) -> Result<Volume, ForkError> {
     let reader = &base.state().reads().pages.reader;
-    let keys =
-        reader.key_store.list().map(|_| reader.key_store.drawn_keys()).transpose().map_err(HistoryError::from)?;
+    let is_encrypted = reader.key_store.list().is_some();
+    let keys = if is_encrypted { Some(reader.key_store.drawn_keys().map_err(HistoryError::from)?) } else { None };
     let options = Options { page_size: reader.page_size(), keys, ..options.of_fork() };
     Ok(OpenVolume::scratch_fork(id, base, &directories, &options)?.into())
 }

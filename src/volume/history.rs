@@ -204,7 +204,8 @@ impl Volume {
     /// [`HistoryError::Late`] if too few slots could be written.
     #[doc(alias = "rewind")]
     pub fn backtrack(&self, to: impl Into<Point>) -> Result<Backtrack, HistoryError> {
-        let (point, writer) = (to.into(), &self.handle.writer);
+        let point = to.into();
+        let writer = &self.handle.writer;
         writer.reads.check_here()?;
         if let Some(at) = self.mounted().lock().clone() {
             return Err(HistoryError::Mounted(at));

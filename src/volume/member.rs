@@ -164,8 +164,7 @@ impl Member {
     /// The errors of [`Member::reader`].
     pub fn view_visible(&self) -> Result<View, OpenError> {
         let Some(unsettled) = self.unsettled() else {
-            // Only try the lock, because in a forked child process it may be held forever.
-            drop(self.0.visible.try_lock().and_then(|mut kept| kept.take()));
+            self.drop_cached_view();
             return Ok(self.view());
         };
         let mut kept = self.0.visible.lock();
@@ -175,6 +174,12 @@ impl Member {
         let view = self.reader()?.view_visible();
         *kept = Some((unsettled.visible, view.clone()));
         Ok(view)
+    }
+
+    fn drop_cached_view(&self) {
+        // Only try the lock, because in a forked child process it may be held forever.
+        let cached = self.0.visible.try_lock().and_then(|mut cached| cached.take());
+        drop(cached);
     }
 
     /// A view at `lsn` or later. With the [`Commit::lsn`](crate::Commit::lsn) of an acknowledged commit of any process,
@@ -196,7 +201,10 @@ impl Member {
     pub fn view_fresh(&self, most: Duration) -> Result<View, FollowError> {
         let begun = clock::now();
         self.wait_for_confirmation(most)?;
-        let fresh = || Ok(self.inner().fresh()?.filter(|_| !self.inner().is_unread_after_kill()));
+        let fresh = || match self.inner().fresh()? {
+            Some(lsn) if !self.inner().is_unread_after_kill() => Ok(Some(lsn)),
+            _ => Ok(None),
+        };
         let lsn = self.inner().wait(most.saturating_sub(clock::since(begun)), fresh)?;
         let view = self.view_at_least(lsn, most.saturating_sub(clock::since(begun)))?;
         // Wait for the shared log tail, or another member's later fresh view could be older than this one.
@@ -294,10 +302,14 @@ impl Member {
             // At a standby site, the process that holds the volume only follows the bucket, so report the primary.
             #[cfg(feature = "backup")]
             Err(NotHere::Elsewhere { epoch, address }) => {
-                let site = self.site().filter(|site| site.role != SiteRole::Primary);
-                let address = site.map_or(Some(address), |site| site.primary);
-                Err(address
-                    .map_or(NotHere::Vacant { since: Duration::ZERO }, |address| NotHere::Elsewhere { epoch, address }))
+                let address = match self.site() {
+                    Some(site) if site.role != SiteRole::Primary => site.primary,
+                    _ => Some(address),
+                };
+                match address {
+                    Some(address) => Err(NotHere::Elsewhere { epoch, address }),
+                    None => Err(NotHere::Vacant { since: Duration::ZERO }),
+                }
             }
             Err(not_here) => Err(not_here),
         }
@@ -335,9 +347,15 @@ impl Member {
         let ask = || {
             member.follower.reads.check_open()?;
             member.check_not_stuck()?;
-            member.source().map_or_else(|| member.follower.outcome(commit), |handle| Volume { handle }.outcome(commit))
+            match member.source() {
+                Some(handle) => Volume { handle }.outcome(commit),
+                None => member.follower.outcome(commit),
+            }
         };
-        let known = || Ok(Some(ask()).filter(|outcome| !matches!(outcome, Err(ReadError::NotKnownYet(_)))));
+        let known = || match ask() {
+            Err(ReadError::NotKnownYet(_)) => Ok(None),
+            outcome => Ok(Some(outcome)),
+        };
         member.wait(most, known).unwrap_or_else(|_| ask())
     }
 
@@ -357,7 +375,7 @@ impl Member {
     /// # Errors
     /// The errors of [`Volume::close`].
     pub fn leave(self) -> Result<(), CloseError> {
-        drop(self.0.visible.try_lock().and_then(|mut kept| kept.take()));
+        self.drop_cached_view();
         #[cfg(feature = "backup")]
         if self.0.site.swap(None).is_some()
             && let Ok(volume) = self.writer()
@@ -460,7 +478,9 @@ impl News {
 
     fn forget(&mut self) {
         self.member.tasks.lock().remove(&self.key);
-        self.ticket.take().inspect(|(writer, key)| writer.notices.forget(*key));
+        if let Some((writer, key)) = self.ticket.take() {
+            writer.notices.forget(key);
+        }
     }
 }
 

@@ -387,7 +387,9 @@ impl Volume {
     pub fn own_health(&self) -> Health {
         self.notice_successor();
         let mut health = self.handle.health();
-        if let Some(azs) = self.handle.azs().filter(|_| self.is_here()) {
+        if let Some(azs) = self.handle.azs()
+            && self.is_here()
+        {
             let forks = self.handle.writer.timeline.retention().named_forks().collect();
             let forks = side_files::named_forks(azs, self.handle.writer.key_store(), forks);
             side_files::add_conditions(&mut health, azs, forks);
@@ -423,7 +425,9 @@ impl Volume {
     }
 
     pub(crate) fn scrub_forks(&self) {
-        if let Some(forks) = self.handle.writer.replication.fork_upkeep().filter(|_| self.is_here()) {
+        if let Some(forks) = self.handle.writer.replication.fork_upkeep()
+            && self.is_here()
+        {
             forks.scrub();
         }
     }
@@ -441,7 +445,9 @@ impl Volume {
         }
         side_files::fill_live_slots(&self.handle);
         // Finish the removal of forks. After a failure the removal marks stay, and the next scrub tries again.
-        drop(self.handle.azs().map(engine::slot::fork_removal::finish));
+        if let Some(azs) = self.handle.azs() {
+            drop(engine::slot::fork_removal::finish(azs));
+        }
         writer.replicator().scrub_now(writer.clock.wall_us());
         writer.poll();
         writer.background.wake_now();
@@ -453,7 +459,9 @@ impl Volume {
         if writer.reads.is_here() {
             writer.replicator().pause_repair(pause);
             writer.background.wake_now();
-            if let Some(forks) = writer.replication.fork_upkeep().filter(|_| !pause) {
+            if let Some(forks) = writer.replication.fork_upkeep()
+                && !pause
+            {
                 forks.check();
             }
         }

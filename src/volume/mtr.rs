@@ -196,7 +196,8 @@ impl Mtr {
                 ChangeKind::Put(image) => image.clone(),
                 ChangeKind::Packed(..) => unreachable!("only the cleaner makes such changes"),
                 ChangeKind::Free => {
-                    (freed, now) = (true, None);
+                    freed = true;
+                    now = None;
                     continue;
                 }
                 ChangeKind::Patch { patch, .. } => {
@@ -234,7 +235,8 @@ impl Mtr {
     /// Replaces `bytes.len()` bytes of the page, from `offset` on, without reading the page. If two MTRs patch the same
     /// bytes, the later commit wins.
     pub fn patch(&mut self, page: PageId, offset: u32, bytes: &[u8]) -> &mut Mtr {
-        let (len, page_size) = (bytes.len(), self.writer.geometry.page_size);
+        let len = bytes.len();
+        let page_size = self.writer.geometry.page_size;
         if offset as usize + len > page_size as usize {
             return self.is_wrong(WriteError::PatchRange { page, offset, len, page_size });
         }
@@ -313,7 +315,9 @@ impl Mtr {
 
     /// Transfers a page that this MTR has allocated, but not changed, to the MTR `to`.
     pub(crate) fn move_allocated(&mut self, page: PageId, to: &mut Mtr) {
-        to.allocated.extend(self.allocated.remove(&page).map(|changed| (page, changed)));
+        if let Some(is_changed) = self.allocated.remove(&page) {
+            to.allocated.insert(page, is_changed);
+        }
     }
 
     /// Marks the MTR as making pages unreachable, so that later MTRs can free them. A full volume still accepts it.
@@ -333,10 +337,11 @@ impl Mtr {
     /// change to the page. `is_last` means that the redo log has moved on to its next page.
     pub(crate) fn overwrite(&mut self, page: PageId, offset: usize, bytes: Vec<u8>, is_last: bool) {
         self.content.unread.insert(page, is_last);
-        match bytes.len() == self.writer.geometry.page_size as usize {
-            true => self.put(page, bytes),
-            false => self.patch(page, offset as u32, &bytes),
-        };
+        if bytes.len() == self.writer.geometry.page_size as usize {
+            self.put(page, bytes);
+        } else {
+            self.patch(page, offset as u32, &bytes);
+        }
     }
 
     /// Keeps the writer from combining the deltas of this MTR's pages unless it must: see [`MtrContent::never_folds`].

@@ -61,7 +61,9 @@ impl Volume {
         let _turn = super::sites::first::wait_for_turn(&at, options)?;
         let created = |volume: OpenVolume| {
             #[cfg(feature = "backup")]
-            if let Some(backup) = options.synchronous_bucket().and(options.backup.as_ref()) {
+            if options.synchronous_bucket().is_some()
+                && let Some(backup) = &options.backup
+            {
                 crate::engine::shipping::commit_mode::set(&volume, backup)?;
             }
             // Ignore a failed close: the new volume has no commits to lose, and a failover candidate may have taken it
@@ -71,7 +73,10 @@ impl Volume {
         };
         // Create the volume without a backup or control socket. The first member to become the writer starts both.
         let of_creation = Options { backup: None, door: false, ..options.clone() };
-        open_or_create(&at, &of_creation, options.backup.as_ref(), || join().map(Some), created)?.map_or_else(join, Ok)
+        match open_or_create(&at, &of_creation, options.backup.as_ref(), || join().map(Some), created)? {
+            Some(member) => Ok(member),
+            None => join(),
+        }
     }
 
     /// Calls `make`, which creates a volume at `at`, for the `quorate` command. A single missing directory is created

@@ -159,7 +159,9 @@ impl Reader {
     pub fn own_health(&self) -> Health {
         let mut health = self.health_of_log();
         // In a forked child process, the health lists no slots.
-        if let Some(azs) = self.inner.azs().filter(|_| !health.slots.is_empty()) {
+        if let Some(azs) = self.inner.azs()
+            && !health.slots.is_empty()
+        {
             #[cfg(feature = "backup")]
             super::sites::promotion::add_condition(&azs.paths.clone().into(), &mut health);
             let forks =

@@ -18,7 +18,9 @@ fn kept_log(options: Options) -> [u64; 2] {
     let again = (0..pages.len() * 3 / 4).map(|_| pages[random.index(pages.len())]);
     for some in pages.iter().copied().chain(again).collect::<Vec<_>>().chunks(32) {
         let mut mtr = volume.begin();
-        some.iter().for_each(|page| _ = mtr.put(*page, vec![7; PAGE]));
+        for page in some {
+            mtr.put(*page, vec![7; PAGE]);
+        }
         mtr.commit().unwrap().wait().unwrap();
     }
     let kept = || volume.health().space.allocated;

@@ -23,10 +23,13 @@ use std::sync::Arc;
 impl Volume {
     /// Refuses a backup that would ship unencrypted pages, unless the backup allows that.
     pub(crate) fn check_backup(options: &Options, is_sealed: bool) -> Result<(), OpenError> {
-        match options.backup.as_ref().filter(|backup| !is_sealed && !backup.allows_plain()) {
-            Some(backup) => Err(RemoteError::Plain { bucket: backup.bucket.name().into() }.into()),
-            None => Ok(()),
+        if let Some(backup) = &options.backup
+            && !is_sealed
+            && !backup.allows_plain()
+        {
+            return Err(RemoteError::Plain { bucket: backup.bucket.name().into() }.into());
         }
+        Ok(())
     }
 
     /// Makes a synchronous primary offer its role to a ready site when it closes, unless a failover candidate waits on
@@ -57,9 +60,13 @@ impl Volume {
     ) -> Result<Volume, OpenError> {
         // The options show whether the volume is encrypted: an open with keys refuses a plain volume, and an open
         // without keys refuses an encrypted one.
-        let opened = Volume::check_backup(options, options.keys.is_some() || options.caretaker).and_then(|()| open());
-        let opened = opened.and_then(|opened| set_commit_mode(&opened).map(|()| opened));
-        let opened = opened.inspect_err(|e| {
+        let checked_open = || {
+            Volume::check_backup(options, options.keys.is_some() || options.caretaker)?;
+            let opened = open()?;
+            set_commit_mode(&opened)?;
+            Ok(opened)
+        };
+        let opened = checked_open().inspect_err(|e| {
             let action = if matches!(e, OpenError::Key(_)) { Action::KeyRefused } else { action };
             options.record(action, (0, Lsn::NONE), "", Some(e.to_string()), |event| options.deliver(event));
         })?;
@@ -69,7 +76,9 @@ impl Volume {
     pub(super) fn recorded(action: Action, opened: OpenVolume) -> Volume {
         let w = &opened.writer;
         w.record(action, &w.geometry.volume.to_string(), None);
-        w.key_store().ring().inspect(|ring| w.record(Action::KeyUsed, &ring.list.ids().join(" "), None));
+        if let Some(ring) = w.key_store().ring() {
+            w.record(Action::KeyUsed, &ring.list.ids().join(" "), None);
+        }
         Volume::from(opened)
     }
 
@@ -138,7 +147,8 @@ pub(crate) fn open(at: &Placement, options: &Options, mode: OpenMode<'_>) -> Res
 /// Like `open`, but also applies the commit mode in the options.
 pub(crate) fn open_in_mode(at: &Placement, options: &Options, mode: OpenMode<'_>) -> Result<OpenVolume, OpenError> {
     let opened = open(at, options, mode)?;
-    set_commit_mode(&opened).map(|()| opened)
+    set_commit_mode(&opened)?;
+    Ok(opened)
 }
 
 /// Switches the volume to the commit mode in its options, if they specify one.
@@ -152,7 +162,10 @@ pub(crate) fn set_commit_mode(volume: &OpenVolume) -> Result<(), OpenError> {
         // Ignore bucket errors after the mode was forced off. Otherwise a program that always asks for synchronous
         // commit could not run until the bucket is back.
         let is_forced = volume.writer.replicator().commit_setting().is_forced;
-        return result.or_else(|e| if is_forced && matches!(e, OpenError::Backup(_)) { Ok(()) } else { Err(e) });
+        return match result {
+            Err(OpenError::Backup(_)) if is_forced => Ok(()),
+            result => result,
+        };
     }
     Ok(())
 }
@@ -160,7 +173,8 @@ pub(crate) fn set_commit_mode(volume: &OpenVolume) -> Result<(), OpenError> {
 /// Starts the backup in the options, or else resumes tracking a backup that another process runs.
 pub(super) fn begin(volume: &OpenVolume) {
     let none = volume.is_temporary().then(Azs::none);
-    let (w, Some(azs)) = (&volume.writer, volume.azs().or(none.as_ref())) else { return };
+    let w = &volume.writer;
+    let Some(azs) = volume.azs().or(none.as_ref()) else { return };
     // Copy the backup's progress record to all AZs. If that fails, another AZ still has it, and the next open or upload
     // retries.
     drop(backup_files::spread(azs));
@@ -171,7 +185,9 @@ pub(super) fn begin(volume: &OpenVolume) {
         return own_writer::start(volume, backup);
     }
     // Without a control socket, the writer would never learn of the backup's progress.
-    if let Some(note) = azs.backup.note.as_deref().cloned().filter(|_| w.options.door) {
+    if let Some(note) = azs.backup.note.as_deref().cloned()
+        && w.options.door
+    {
         w.backup.set(Some(crate::engine::format::backup_note::BackupNote { is_paused: false, ..note }));
     }
 }

@@ -130,7 +130,9 @@ pub(super) fn named_forks(azs: &Azs, key_store: &KeyStore, pinned: Vec<(Uuid, St
 
 /// Adds the conditions of the settings and the named forks.
 pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(Uuid, String)>>) {
-    health.conditions.extend(forks.is_none().then(of_unknown_forks));
+    if forks.is_none() {
+        health.conditions.push(of_unknown_forks());
+    }
     let mut forks = forks.unwrap_or_default();
     let file = SettingsFile { volume: Some(health.volume) };
     let own = own_slots(health);

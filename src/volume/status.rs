@@ -32,7 +32,10 @@ impl super::Volume {
 
     /// The debt of the newest state, if the volume is open as a store and its catalog can be read.
     pub(super) fn debt(&self) -> Option<Debt> {
-        let structure = self.is_here().then(|| self.handle.writer.reads.structure.lock().clone())??;
+        if !self.is_here() {
+            return None;
+        }
+        let structure = self.handle.writer.reads.structure.lock().clone()?;
         structure.debt(self.newest().state().clone())
     }
 

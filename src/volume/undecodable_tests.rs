@@ -48,7 +48,8 @@ fn list_bases_twice(volume: &Volume) {
 fn a_manifest_that_cannot_be_decoded_is_not_appended() {
     survives("a manifest", |volume| {
         list_bases_twice(volume);
-        let (w, begun) = (&*volume.handle.writer, Instant::now());
+        let w = &*volume.handle.writer;
+        let begun = Instant::now();
         let mut checkpoint = Checkpoint::begin(&w.checkpointer).unwrap();
         while checkpoint.step(&w.checkpointer).is_ok_and(|step| step != CheckpointStep::Done) {
             assert!(begun.elapsed() < PATIENCE);
@@ -69,7 +70,8 @@ fn a_call_that_waits_for_such_a_manifest_reports_it() {
 #[test]
 fn a_superblock_that_cannot_be_decoded_is_not_written() {
     survives("a superblock", |volume| {
-        let (w, begun) = (&*volume.handle.writer, Instant::now());
+        let w = &*volume.handle.writer;
+        let begun = Instant::now();
         while !w.tickets.is_over() {
             assert!(begun.elapsed() < PATIENCE);
             let mut replicator = w.replication.lock();

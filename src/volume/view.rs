@@ -173,13 +173,16 @@ mod tests {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let options = Options::default().page_size(4096).checkpoint_bytes(1 << 20);
         let mut volume = Volume::create(dir.path(), &options).unwrap();
-        let (mut pages, mut has_had_runs) = (Vec::new(), false);
+        let mut pages = Vec::new();
+        let mut has_had_runs = false;
         for round in 0..7 {
             let mut mtr = volume.begin();
             for i in 0..round * 5 {
                 mtr.free(pages.swap_remove(i * 7919 % pages.len()));
             }
-            pages.iter().step_by(1500).for_each(|page| _ = mtr.patch(*page, 0, b"changed"));
+            for page in pages.iter().step_by(1500) {
+                mtr.patch(*page, 0, b"changed");
+            }
             pages.extend((0..if round == 0 { 20_000 } else { 3 }).map(|_| mtr.alloc().unwrap()));
             mtr.commit().unwrap().wait().unwrap();
             assert_eq!(volume.view().page_count().unwrap(), pages.len() as u64 + 1);
@@ -201,7 +204,9 @@ mod tests {
         let volume = Volume::create(dir.path(), &Options::default()).unwrap();
         let mut mtr = volume.begin();
         let pages: Vec<_> = (0..40).map(|_| mtr.alloc().unwrap()).collect();
-        pages.iter().for_each(|page| _ = mtr.put(*page, vec![page.0 as u8; 16 << 10]));
+        for page in &pages {
+            mtr.put(*page, vec![page.0 as u8; 16 << 10]);
+        }
         mtr.commit().unwrap().wait().unwrap();
         volume.close().unwrap();
         let volume = Volume::open(dir.path(), &Options::default()).unwrap();

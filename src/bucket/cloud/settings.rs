@@ -7,9 +7,9 @@ use object_store::signer::Url;
 use std::ffi::OsString;
 use std::io::Read;
 
-/// The most bytes of a variable that goes into a URL.
+/// The maximum length of a variable that becomes part of a URL, in bytes.
 const ADDRESS_MAX: usize = 2048;
-/// The most bytes of any other one, and the most that are checked of a file. Escaped, they still fit into a request.
+/// The maximum length of any other variable, and of the checked part of a file. It fits into a request when escaped.
 const VALUE_MAX: usize = 20_000;
 /// The endings of variables that name a file, and of those that no request carries as they are.
 const FILES: [&str; 4] = ["_FILE", "SERVICE_ACCOUNT", "_ACCOUNT_PATH", "_APPLICATION_CREDENTIALS"];
@@ -18,7 +18,7 @@ const NOT_SENT: [&str; 4] = ["_SECRET_ACCESS_KEY", "_CLIENT_SECRET", "_PROXY_URL
 /// The names by which messages refer to the settings of one kind of store.
 #[derive(Clone, Copy)]
 pub struct Vendor {
-    /// The beginning of its variables.
+    /// The prefix of the store's environment variables.
     pub prefix: &'static str,
     pub endpoint: &'static str,
     pub credentials: &'static str,
@@ -61,7 +61,7 @@ impl StoreSettings {
         Ok(StoreSettings { vendor, all })
     }
 
-    /// An endpoint with `http://` is taken as the wish for it, unless `ALLOW_HTTP` is set.
+    /// Whether to allow plain HTTP because the endpoint starts with `http://`. An `ALLOW_HTTP` variable overrides this.
     #[cfg(any(feature = "backup-s3", feature = "backup-azure"))]
     pub fn implies_http(&self, endpoint: Option<String>) -> bool {
         let is_decided = self.all.iter().any(|(name, _)| name.ends_with("_ALLOW_HTTP"));
@@ -107,7 +107,7 @@ impl StoreSettings {
     }
 }
 
-/// The value, or the rest of a sentence that begins with the variable's name.
+/// Validates a variable's value. The error is the rest of a sentence that begins with the variable's name.
 fn checked(name: &str, value: OsString) -> Result<String, &'static str> {
     let value = value.into_string().map_err(|_| "is not UTF-8; set it again")?;
     let name = name.to_ascii_uppercase();
@@ -126,7 +126,9 @@ fn checked(name: &str, value: OsString) -> Result<String, &'static str> {
     } else if ends(&["_RELATIVE_URI"]) {
         let is_path = value.is_empty() || value.starts_with('/');
         let address = check_address(&format!("http://localhost/{}", value.replace('?', "/")));
-        address.ok().filter(|()| is_path).ok_or("is not a URL path; it must start with / and contain no spaces")?;
+        if address.is_err() || !is_path {
+            return Err("is not a URL path; it must start with / and contain no spaces");
+        }
     } else if ends(&["_FULL_URI"]) {
         check_address(&value.replace('?', "/"))?;
     } else if name.starts_with("GCE_") {
@@ -146,12 +148,14 @@ fn checked(name: &str, value: OsString) -> Result<String, &'static str> {
     Ok(value)
 }
 
-/// Checks those files whose text goes into requests. The client tells of a file that cannot be read.
+/// Checks those files whose text goes into requests. The client reports a file that cannot be read.
 fn check_file(name: &str, path: &str) -> Result<(), &'static str> {
     let text = || {
         let mut bytes = Vec::new();
         // A pipe can be read only once.
-        std::fs::metadata(path).ok().filter(|file| file.is_file())?;
+        if !std::fs::metadata(path).ok()?.is_file() {
+            return None;
+        }
         std::fs::File::open(path).ok()?.take(VALUE_MAX as u64).read_to_end(&mut bytes).ok()?;
         Some(String::from_utf8_lossy(&bytes).into_owned())
     };
@@ -169,8 +173,9 @@ fn check_file(name: &str, path: &str) -> Result<(), &'static str> {
 fn check_account(json: &str) -> Result<(), &'static str> {
     let value = json.split_once("\"gcs_base_url\"").and_then(|(_, rest)| rest.trim_start().strip_prefix(':'));
     let address = value.and_then(|value| value.trim_start().strip_prefix('"')?.split('"').next());
-    let checked = address.map_or(Ok(()), |address| check_address(&address.replace("\\/", "/")));
-    checked.map_err(|_| "has a gcs_base_url that is not a URL; use https://host[:port]")
+    let Some(address) = address else { return Ok(()) };
+    check_address(&address.replace("\\/", "/"))
+        .map_err(|_| "has a gcs_base_url that is not a URL; use https://host[:port]")
 }
 
 fn check_address(text: &str) -> Result<(), &'static str> {
@@ -182,11 +187,10 @@ fn check_address(text: &str) -> Result<(), &'static str> {
     let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
     let has_only = |text: &str, signs: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || signs.contains(c));
     let is_plain = !host.is_empty() && has_only(host, "-._:[]") && has_only(path, "-._~/%:@+=,;$!*'()&");
-    match is_plain && text.len() <= ADDRESS_MAX && Url::parse(text).is_ok() {
-        true => Ok(()),
-        false => {
-            Err("is not a valid URL; use https://host[:port][/path], without spaces, quotes, credentials or a query")
-        }
+    if is_plain && text.len() <= ADDRESS_MAX && Url::parse(text).is_ok() {
+        Ok(())
+    } else {
+        Err("is not a valid URL; use https://host[:port][/path], without spaces, quotes, credentials or a query")
     }
 }
 
@@ -198,11 +202,10 @@ fn is_label(text: &str) -> bool {
 pub fn check_bucket(name: &str) -> Result<(), RemoteError> {
     // Azure has containers such as `$root`.
     let name = name.strip_prefix('$').unwrap_or(name);
-    match name.starts_with(|c: char| c.is_ascii_alphanumeric()) && is_label(name) {
-        true => Ok(()),
-        false => Err(RemoteError::Url(
-            "a bucket name may contain only letters, digits, `-`, `.` and `_`; check the URL".into(),
-        )),
+    if name.starts_with(|c: char| c.is_ascii_alphanumeric()) && is_label(name) {
+        Ok(())
+    } else {
+        Err(RemoteError::Url("a bucket name may contain only letters, digits, `-`, `.` and `_`; check the URL".into()))
     }
 }
 

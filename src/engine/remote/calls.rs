@@ -71,8 +71,10 @@ impl Calls {
                 return Ok(true);
             }
             // S3 also answers "exists" during another upload of the same name, which may still fail.
-            let there = store.read(name, 0..bytes.len() as u64 + 1)?;
-            there.map(|there| there == bytes).ok_or_else(|| io::Error::other("it exists but cannot be read"))
+            match store.read(name, 0..bytes.len() as u64 + 1)? {
+                Some(existing) => Ok(existing == bytes),
+                None => Err(io::Error::other("it exists but cannot be read")),
+            }
         });
         match created {
             Ok(is_own) => Ok(Ok(is_own)),
@@ -114,16 +116,20 @@ impl Calls {
                     return Ok(());
                 }
             }
-            match page.pop().filter(|_| page.len() + 1 >= PAGE) {
-                Some((last, _)) => after = last,
-                None => return Ok(()),
+            let may_have_more = page.len() >= PAGE;
+            match page.pop() {
+                Some((last, _)) if may_have_more => after = last,
+                _ => return Ok(()),
             }
         }
     }
 
     #[cfg(feature = "backup")]
     pub fn remove(&self, names: &[String]) -> Remote<()> {
-        names.chunks(PAGE).try_for_each(|some| self.repeat("remove", &some[0], |store| store.remove(some)))
+        for batch in names.chunks(PAGE) {
+            self.repeat("remove", &batch[0], |store| store.remove(batch))?;
+        }
+        Ok(())
     }
 
     pub fn lost(&self, object: &str) -> RemoteError {

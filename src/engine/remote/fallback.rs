@@ -14,6 +14,10 @@ use crate::health::Upstream;
 use std::sync::{Arc, OnceLock};
 use uuid::Uuid;
 
+/// The indexes of `BucketFallback::logs`.
+const UPSTREAM: usize = 0;
+const BACKUP: usize = 1;
+
 #[derive(Default)]
 pub struct BucketFallback {
     /// The upstream bucket from the options, and the bucket of the volume's own backup.
@@ -53,7 +57,7 @@ impl BucketFallback {
     pub fn moved_to(&self, upstream: &Upstream) -> Option<String> {
         let url = self.given.lock().as_ref()?.own_url();
         // An error is ignored here, and reported when the bucket is needed.
-        (!url.is_empty() && url != upstream.url && matches!(self.log(0, Lsn::NONE), Ok(Some(_)))).then_some(url)
+        (!url.is_empty() && url != upstream.url && matches!(self.log(UPSTREAM, Lsn::NONE), Ok(Some(_)))).then_some(url)
     }
 
     /// Switches the upstream to `bucket`. Fails unless that bucket has the upstream's log.
@@ -62,7 +66,7 @@ impl BucketFallback {
         let Some(upstream) = self.upstream.lock().clone() else { return Ok(()) };
         let log = self.upstream_log(&Calls(bucket.clone()), &upstream, Lsn::NONE)?;
         *self.given.lock() = Some(bucket);
-        *self.logs[0].lock() = Some(Arc::new(log));
+        *self.logs[UPSTREAM].lock() = Some(Arc::new(log));
         Ok(())
     }
 
@@ -73,10 +77,13 @@ impl BucketFallback {
             return Err(RemoteError::Moved { bucket: calls.name() });
         }
         // The loss of later log does not affect a volume that was restored to an earlier state.
-        RemoteLog::of(calls, line.clone()).or_else(|e| {
-            let rescued = e.is_damage().then(|| RemoteLog::rescue(calls, line)).transpose()?;
-            rescued.map(|(log, _)| log).filter(|log| at < log.end()).ok_or(e)
-        })
+        match RemoteLog::of(calls, line.clone()) {
+            Err(e) if e.is_damage() => {
+                let (log, _) = RemoteLog::rescue(calls, line)?;
+                if at < log.end() { Ok(log) } else { Err(e) }
+            }
+            opened => opened,
+        }
     }
 
     /// Returns an error if the upstream is a directory that has lost the backup. Other object stores are not checked,
@@ -86,7 +93,13 @@ impl BucketFallback {
         let upstream = self.upstream.lock().clone()?;
         let given = self.given.lock().clone();
         let url = given.as_ref().map_or_else(|| upstream.url.clone(), Bucket::own_url);
-        let bucket = url.starts_with("file:").then(|| given.map_or_else(|| bucket_of(&upstream), Ok))?;
+        if !url.starts_with("file:") {
+            return None;
+        }
+        let bucket = match given {
+            Some(given) => Ok(given),
+            None => bucket_of(&upstream),
+        };
         let error = bucket.and_then(|bucket| self.upstream_log(&Calls(bucket), &upstream, Lsn::NONE)).err();
         error.filter(|e| e.is_damage() || matches!(e, RemoteError::Moved { .. }))
     }
@@ -98,26 +111,30 @@ impl BucketFallback {
     /// The error to report when the upstream lacks log that it should have, for example because its bucket is an older
     /// copy.
     pub fn lack(&self) -> Option<RemoteError> {
-        let log = self.logs[0].lock().clone().filter(|_| self.has_upstream())?;
-        Some(RemoteError::Moved { bucket: log.calls.name() })
+        let cached = self.logs[UPSTREAM].lock();
+        let log = cached.as_ref()?;
+        if self.has_upstream() { Some(RemoteError::Moved { bucket: log.calls.name() }) } else { None }
     }
 
     pub fn exists(&self) -> bool {
         self.backup.is_some() || self.has_upstream()
     }
 
-    /// The log of the upstream (`which` is 0) or of the backup (1). It is reopened if it ends at or below `at`.
+    /// The log of the [`UPSTREAM`] or of the [`BACKUP`]. It is reopened if it ends at or below `at`.
     fn log(&self, which: usize, at: Lsn) -> Remote<Option<Arc<RemoteLog>>> {
         let (upstream, mut log) = (self.upstream.lock().clone(), self.logs[which].lock());
         if log.as_ref().is_none_or(|log| log.end() <= at) {
             let known = log.as_ref().map(|log| log.calls.0.clone());
             *log = match (which, upstream, &self.backup) {
-                (0, Some(upstream), _) => {
+                (UPSTREAM, Some(upstream), _) => {
                     let given = self.given.lock().clone();
-                    let bucket = given.or(known).map_or_else(|| bucket_of(&upstream), Ok)?;
+                    let bucket = match given.or(known) {
+                        Some(bucket) => bucket,
+                        None => bucket_of(&upstream)?,
+                    };
                     Some(Arc::new(self.upstream_log(&Calls(bucket), &upstream, at)?))
                 }
-                (1, _, Some(backup)) => Some(Arc::new(RemoteLog::open(&Calls(backup.clone()))?)),
+                (BACKUP, _, Some(backup)) => Some(Arc::new(RemoteLog::open(&Calls(backup.clone()))?)),
                 _ => None,
             };
         }
@@ -129,14 +146,20 @@ impl BucketFallback {
     pub fn ask<T>(&self, at: Lsn, read: impl Fn(&RemoteLog) -> Remote<Option<T>>) -> Remote<Option<T>> {
         let mut result = Ok(None);
         for which in 0..self.logs.len() {
-            let read =
-                |log: Arc<RemoteLog>| read(&log).map_err(|e| if which == 0 { explain(&log.calls, e) } else { e });
-            match self.log(which, at).and_then(|log| log.map_or(Ok(None), read)) {
+            let answer = match self.log(which, at) {
+                Ok(Some(log)) if which == UPSTREAM => read(&log).map_err(|e| explain(&log.calls, e)),
+                Ok(Some(log)) => read(&log),
+                Ok(None) => Ok(None),
+                Err(e) => Err(e),
+            };
+            match answer {
                 Ok(None) => (),
                 Err(e) => {
                     // Drop the cached log, because a writer may change the upstream's URL.
                     self.logs[which].lock().take_if(|_| matches!(e, RemoteError::Moved { .. }));
-                    result = result.and(Err(e));
+                    if result.is_ok() {
+                        result = Err(e);
+                    }
                 }
                 found => return found,
             }
@@ -151,7 +174,9 @@ impl BucketFallback {
 
     /// Frees the log objects that were read ahead.
     pub fn rest(&self) {
-        self.logs.iter().filter_map(|log| log.lock().clone()).for_each(|log| log.forget_pieces());
+        for log in self.logs.iter().filter_map(|log| log.lock().clone()) {
+            log.forget_pieces();
+        }
     }
 }
 

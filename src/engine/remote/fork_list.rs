@@ -69,10 +69,12 @@ pub fn updated(
     next.drain(..next.len().saturating_sub(REMOVED_MAX));
     for (id, name) in held.iter().cloned() {
         let is_stored = has_state(id) || list.iter().any(|fork| fork.id == id && fork.state == ForkState::Stored);
-        let state = match is_stored {
-            _ if is_left_out(id) => ForkState::LeftOut,
-            true => ForkState::Stored,
-            false => ForkState::Pending,
+        let state = if is_left_out(id) {
+            ForkState::LeftOut
+        } else if is_stored {
+            ForkState::Stored
+        } else {
+            ForkState::Pending
         };
         next.push(ListedFork { id, name, state });
     }

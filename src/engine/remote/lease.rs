@@ -90,7 +90,10 @@ impl Renewer {
     /// Adds a renewal. Returns false if the newest one belongs to a later term (F6).
     pub fn renew(&mut self, renewal: &Renewal) -> Remote<bool> {
         let begun = lease_time();
-        let mut own = self.last.take().filter(|(_, until)| begun < *until).map(|(number, _)| number);
+        let mut own = match self.last.take() {
+            Some((number, until)) if begun < until => Some(number),
+            _ => None,
+        };
         let mut newest = own.unwrap_or(0);
         for _ in 0..TRIES {
             if own.take().is_none() {
@@ -148,9 +151,10 @@ pub fn test_races(calls: &Calls) -> Remote<()> {
         };
         let mut winners = 0;
         for thread in Vec::from_iter((0..RACERS).map(start)) {
-            let result = thread.ok().and_then(|thread| thread.join().ok());
-            winners +=
-                u8::from(result.ok_or_else(|| calls.unfit("this process cannot start the threads to test it"))??);
+            let Some(has_won) = thread.ok().and_then(|thread| thread.join().ok()) else {
+                return Err(calls.unfit("this process cannot start the threads to test it"));
+            };
+            winners += u8::from(has_won?);
         }
         // The credentials may not allow deletion.
         drop(calls.remove(&[name]));

@@ -27,7 +27,8 @@ use std::sync::{Arc, OnceLock};
 /// The size of the first read of a log object. It covers all of a small object, and the header of nearly every other.
 const FIRST_READ: u64 = 48 << 10;
 /// The maximum number of log objects, and of bytes, that are read ahead. Twice as much is cached.
-const AHEAD: (usize, u64) = (64, 24 << 20);
+const READ_AHEAD_OBJECTS_MAX: usize = 64;
+const READ_AHEAD_BYTES_MAX: u64 = 24 << 20;
 /// How much log is listed ahead of a sequential reader.
 const LISTED_AHEAD: u64 = 64 << 20;
 /// The maximum number of log objects whose names and headers are cached.
@@ -152,7 +153,9 @@ pub fn line_with_term(calls: &Calls, term: u64) -> Remote<Line> {
         let mut oldest = None;
         calls.list_on(LINES, "", |name, _| {
             let found = objects::number_of(LINES, name);
-            oldest = found.filter(|found| *found >= term).or(oldest);
+            if found.is_some_and(|found| found >= term) {
+                oldest = found;
+            }
             Ok(found.is_none_or(|found| found > term))
         })?;
         if let Some(line) = read_line(calls, oldest.unwrap_or(term))? {
@@ -165,7 +168,8 @@ pub fn line_with_term(calls: &Calls, term: u64) -> Remote<Line> {
 /// The newest lineage, or `None` if the bucket has no backup.
 pub fn newest_line(calls: &Calls) -> Remote<Option<Line>> {
     // List the log objects before the lineages, because a term gets its lineage before its first log object.
-    let (shipped, mut term) = (shipped_term(calls)?, 0);
+    let shipped = shipped_term(calls)?;
+    let mut term = 0;
     for _ in 0..TRIES {
         term = highest(calls, LINES)?;
         if term < shipped || term == 0 {
@@ -220,24 +224,40 @@ impl RemoteLog {
 
     /// The log that `line` inherits from earlier terms, without `head`.
     pub fn before_term(calls: &Calls, line: Line) -> RemoteLog {
-        let (spans, (listed, headers, pieces)) = (line.spans.clone(), Default::default());
-        RemoteLog { calls: calls.clone(), line, spans, head: None, unfinished: None, listed, headers, pieces }
+        RemoteLog {
+            calls: calls.clone(),
+            spans: line.spans.clone(),
+            line,
+            head: None,
+            unfinished: None,
+            listed: Mutex::default(),
+            headers: Mutex::default(),
+            pieces: Mutex::default(),
+        }
     }
 
     /// Opens the lineage's log up to the last readable log object. Also returns the error if later log objects are
     /// unreadable.
     pub fn rescue(calls: &Calls, line: Line) -> Remote<(RemoteLog, Option<RemoteError>)> {
-        let verified =
-            |log: RemoteLog| log.head.iter().try_for_each(|head| log.verified(head.name).map(drop)).map(|()| log);
+        let verified = |log: RemoteLog| {
+            if let Some(head) = &log.head {
+                log.verified(head.name)?;
+            }
+            Ok(log)
+        };
         let damage = match RemoteLog::of(calls, line.clone()).and_then(verified) {
             Err(e) if e.is_damage() => e,
             log => return Ok((log?, None)),
         };
-        let (first, mut log) = (line.first(), RemoteLog::before_term(calls, line));
-        let newest = newest_name(calls, first.term)?.filter(|name| name.from >= first.from);
-        log.spans.extend(newest.map(|name| Span { term: first.term, from: first.from, to: name.from + 1 }));
+        let first = line.first();
+        let mut log = RemoteLog::before_term(calls, line);
+        if let Some(newest) = newest_name(calls, first.term)?
+            && newest.from >= first.from
+        {
+            log.spans.push(Span { term: first.term, from: first.from, to: newest.from + 1 });
+        }
         for _ in 0..DAMAGED_MAX {
-            let Some(span) = log.spans.last().copied().filter(|_| log.head.is_none()) else {
+            let (None, Some(&span)) = (&log.head, log.spans.last()) else {
                 return Ok((log, Some(damage)));
             };
             let last = log.locate(Lsn(span.to.0 - 1), span.to).map(|listed| listed.name);
@@ -248,14 +268,17 @@ impl RemoteLog {
             };
             let to = log.head.as_ref().map_or(from, |head| head.position.end);
             log.spans.pop();
-            log.spans.extend((to > span.from).then_some(Span { to, ..span }));
+            if to > span.from {
+                log.spans.push(Span { to, ..span });
+            }
             log.listed.get_mut().clear();
         }
         Err(damage)
     }
 
     pub fn of(calls: &Calls, line: Line) -> Remote<RemoteLog> {
-        let (first, mut log) = (line.first(), RemoteLog::before_term(calls, line));
+        let first = line.first();
+        let mut log = RemoteLog::before_term(calls, line);
         let mut reached = first.from;
         let newest = first_listed(calls, &PieceName::prefix(first.term), "", |text, len| {
             let Some((name, is_end_marker)) = PieceName::parse(text) else { return Ok(None) };
@@ -263,7 +286,9 @@ impl RemoteLog {
             let is_mark = is_end_marker || len == MARK.len() as u64 && calls.need(text, 0..len)? == MARK;
             Ok((!is_mark && name.from >= first.from).then_some(name))
         })?;
-        log.head = newest.map(|name| log.header(name)).transpose()?;
+        if let Some(name) = newest {
+            log.head = Some(log.header(name)?);
+        }
         let end = log.head.as_ref().map_or(first.from, |head| head.position.end);
         if end < reached {
             return Err(calls.lost(&PieceName { from: end, ..first }.to_string()));
@@ -325,7 +350,8 @@ impl RemoteLog {
         let top = self.spans[..self.spans.partition_point(|span| span.from < until)].last().unwrap_or(span);
         let prefix = if top == span { PieceName::prefix(span.term) } else { PIECES.into() };
         let mut until = until.min(top.to);
-        let (after, mut found) = (PieceName { term: top.term, from: until }.to_string(), BTreeMap::new());
+        let after = PieceName { term: top.term, from: until }.to_string();
+        let mut found = BTreeMap::new();
         let mut left = PAGE;
         self.calls.list_on(&prefix, &after, |text, len| {
             if let Some((name, false)) = PieceName::parse(text)
@@ -338,7 +364,8 @@ impl RemoteLog {
             left = left.saturating_sub(1);
             Ok(until > at || left > 0)
         })?;
-        let (own, mut listed) = (known(&found), self.listed.lock());
+        let own = known(&found);
+        let mut listed = self.listed.lock();
         if listed.len() > NAMES_MAX {
             listed.clear();
         }
@@ -380,7 +407,8 @@ impl RemoteLog {
     /// Like `header_at`, for a reader that will continue up to `until`.
     pub fn header_on(&self, at: Lsn, until: Lsn) -> Remote<Arc<PieceHeader>> {
         let header = self.header(self.locate(at, until)?.name)?;
-        self.check_reaches(&header, at).map(|()| header)
+        self.check_reaches(&header, at)?;
+        Ok(header)
     }
 
     /// Lists up to `most` log objects from `at` up to `until` without reading them. Returns an address in each, and its
@@ -431,22 +459,27 @@ impl RemoteLog {
     pub fn piece_at(&self, at: Lsn, until: Lsn) -> Remote<Arc<Piece>> {
         let own = self.locate(at, until)?;
         let (fetch, _) = self.fetch_of(own);
-        let (mut next, mut bytes) = (own.until, 0);
-        for _ in 0..AHEAD.0 {
+        let mut next = own.until;
+        let mut bytes = 0;
+        for _ in 0..READ_AHEAD_OBJECTS_MAX {
+            if next >= until.min(self.end()) || bytes >= READ_AHEAD_BYTES_MAX {
+                break;
+            }
             // An error is ignored here, and reported when that log object is needed.
-            let is_wanted = next < until.min(self.end()) && bytes < AHEAD.1;
-            let Some(listed) = is_wanted.then(|| self.locate(next, until).ok()).flatten() else { break };
+            let Ok(listed) = self.locate(next, until) else { break };
             if let (ahead, true) = self.fetch_of(listed) {
                 let calls = self.calls.clone();
                 let read = move || drop(ahead.get_or_init(|| read_piece(&calls, listed.name)).clone());
                 // If no thread can be started, the log object is read when it is needed.
                 drop(panics::spawn("quorate-ahead", None, read));
             }
-            (next, bytes) = (listed.until, bytes + listed.len);
+            next = listed.until;
+            bytes = bytes + listed.len;
         }
         let piece = fetch.get_or_init(|| read_piece(&self.calls, own.name)).clone();
         let piece = piece.inspect_err(|_| self.forget_pieces())?;
-        self.check_reaches(&piece.header, at).map(|()| piece)
+        self.check_reaches(&piece.header, at)?;
+        Ok(piece)
     }
 
     /// Reads the log object that contains the address `at`, and a batch of the following ones.
@@ -454,7 +487,7 @@ impl RemoteLog {
     pub fn pieces_at(&self, mut at: Lsn) -> Remote<Vec<Arc<Piece>>> {
         let mut pieces = Vec::new();
         let mut bytes = 0;
-        while at < self.end() && pieces.len() < AHEAD.0 && bytes < AHEAD.1 / 4 {
+        while at < self.end() && pieces.len() < READ_AHEAD_OBJECTS_MAX && bytes < READ_AHEAD_BYTES_MAX / 4 {
             let piece = match self.piece_at(at, Lsn::MAX) {
                 // The error is reported by the call in which that log object comes first.
                 Err(_) if !pieces.is_empty() => break,
@@ -473,7 +506,9 @@ impl RemoteLog {
         if let Some((.., fetch)) = pieces.iter().find(|(name, ..)| *name == listed.name) {
             return (fetch.clone(), false);
         }
-        while pieces.len() > 2 * AHEAD.0 || pieces.iter().map(|(_, len, _)| len).sum::<u64>() > 2 * AHEAD.1 {
+        while pieces.len() > 2 * READ_AHEAD_OBJECTS_MAX
+            || pieces.iter().map(|(_, len, _)| len).sum::<u64>() > 2 * READ_AHEAD_BYTES_MAX
+        {
             pieces.pop_front();
         }
         let fetch = Fetch::default();
@@ -489,11 +524,14 @@ impl RemoteLog {
     /// The frame that contains `from`, with the groups that begin from `from` up to `to`, and zeros elsewhere.
     pub fn frame(&self, from: Lsn, to: Lsn, until: Lsn) -> Remote<Vec<u8>> {
         let base = from.floor(format::FRAME);
-        let (mut at, to, mut frame) = (from, to.min(base + format::FRAME), vec![0; format::FRAME as usize]);
+        let mut at = from;
+        let to = to.min(base + format::FRAME);
+        let mut frame = vec![0; format::FRAME as usize];
         while at < to.min(self.end()) {
             let piece = self.piece_at(at, until.max(to))?;
             for stored in piece.header.groups.iter().filter(|group| (from..to).contains(&group.at)) {
-                let (place, bytes) = (&mut frame[(stored.at - base) as usize..], piece.stored(stored));
+                let place = &mut frame[(stored.at - base) as usize..];
+                let bytes = piece.stored(stored);
                 place[..bytes.len()].copy_from_slice(bytes);
                 self.verify(&piece.header, stored.at, place, |_| ())?;
             }
@@ -524,7 +562,8 @@ impl RemoteLog {
         }
         let header = self.header_at(lsn)?;
         let Some(group) = header.group_at(lsn) else { return Ok(None) };
-        let (place, len) = (header.place_of(&group), len.min(group.end() - lsn));
+        let place = header.place_of(&group);
+        let len = len.min(group.end() - lsn);
         let begin = (place.start + (lsn - group.at)).min(place.end);
         let range = begin..(begin + len).min(place.end);
         let kept = self.pieces.lock().iter().find(|kept| kept.0 == header.name).and_then(|kept| kept.2.get().cloned());
@@ -550,8 +589,10 @@ impl RemoteLog {
     }
 
     fn damaged_at(&self, lsn: Lsn, why: impl std::fmt::Display) -> RemoteError {
-        let damaged = |l: Listed| self.calls.damaged(&l.name.to_string(), format!("at LSN {lsn}, {why}"));
-        self.locate(lsn, lsn).map_or_else(|e| e, damaged)
+        match self.locate(lsn, lsn) {
+            Ok(listed) => self.calls.damaged(&listed.name.to_string(), format!("at LSN {lsn}, {why}")),
+            Err(e) => e,
+        }
     }
 
     /// The outline of the manifest at `lsn`, or `None` for the address 0.
@@ -573,12 +614,16 @@ fn bisect(
     header_at: impl Fn(Lsn) -> Remote<Option<Arc<PieceHeader>>>,
     is_reached: impl Fn(&PieceHeader) -> bool,
 ) -> Remote<Option<Arc<PieceHeader>>> {
-    let Some(mut high) = is_reached(last).then(|| last.clone()) else { return Ok(None) };
+    if !is_reached(last) {
+        return Ok(None);
+    }
+    let mut high = last.clone();
     while low < high.name.from {
         let at = low + (high.name.from - low) / 2;
         match header_at(at)? {
             Some(middle) if is_reached(&middle) => high = middle,
-            middle => low = middle.map_or(at + 1, |middle| middle.position.end),
+            Some(middle) => low = middle.position.end,
+            None => low = at + 1,
         }
     }
     Ok(Some(high))

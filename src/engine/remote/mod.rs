@@ -1,5 +1,5 @@
 //! The log in a bucket: its objects, how they are read, and which process may add to them. The rules are I73 to I80 and
-//! F1 to F15 in the protocol. In identifiers, a `Piece` is a log object and a `Line` is a lineage.
+//! F1 to F15 in the protocol.
 
 pub(crate) mod calls;
 pub(crate) mod fallback;

@@ -125,7 +125,9 @@ pub fn take_numbers<const N: usize>(bytes: &mut &[u8]) -> Option<[u64; N]> {
 
 #[cfg(feature = "backup")]
 pub fn put_numbers(out: &mut Vec<u8>, all: &[u64]) {
-    all.iter().for_each(|number| out.put_u64_le(*number));
+    for number in all {
+        out.put_u64_le(*number);
+    }
 }
 
 pub fn uuid(bytes: &mut &[u8]) -> Option<Uuid> {
@@ -176,12 +178,15 @@ impl Claim {
         put_numbers(&mut out, &[self.epoch, self.purpose as u64]);
         out.put_slice(self.by.as_bytes());
         let bytes = framed(Claim::MAGIC, &out);
-        Undecodable::unless(Claim::decode(&bytes).is_ok(), "a backup ownership claim").map(|()| bytes)
+        Undecodable::unless(Claim::decode(&bytes).is_ok(), "a backup ownership claim")?;
+        Ok(bytes)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Claim, &'static str> {
         let fields = |mut rest: &[u8]| {
-            let (token, volume, [epoch, purpose]) = (uuid(&mut rest)?, uuid(&mut rest)?, take_numbers(&mut rest)?);
+            let token = uuid(&mut rest)?;
+            let volume = uuid(&mut rest)?;
+            let [epoch, purpose] = take_numbers(&mut rest)?;
             let by = str::from_utf8(rest).ok().filter(|by| by.len() < 256 && !by.contains(char::is_control))?;
             let purpose = *[Purpose::Ship, Purpose::Promote, Purpose::ShipOnce].get(purpose as usize)?;
             Some(Claim { token, volume, epoch, purpose, by: by.into() })
@@ -257,11 +262,21 @@ impl Line {
         put_numbers(&mut out, &[g.page_size.into(), g.block_size.into(), g.pg_size]);
         put_numbers(&mut out, &[self.term, self.promoted, self.horizon.0, self.pruned, self.begun]);
         put_numbers(&mut out, &[self.spans.len() as u64, self.branches.len() as u64]);
-        self.spans.iter().for_each(|span| put_numbers(&mut out, &[span.term, span.from.0, span.to.0]));
-        self.branches.iter().for_each(|(term, age)| put_numbers(&mut out, &[*term, *age]));
-        let version = if g.is_fork || g.has_small_blocks() || !self.forks.is_empty() { WITH_FORKS } else { VERSION };
-        let version = if self.lease.is_some() { WITH_LEASE } else { version };
-        let version = if self.must_be_closed { WITH_CLOSING } else { version };
+        for span in &self.spans {
+            put_numbers(&mut out, &[span.term, span.from.0, span.to.0]);
+        }
+        for (term, age) in &self.branches {
+            put_numbers(&mut out, &[*term, *age]);
+        }
+        let version = if self.must_be_closed {
+            WITH_CLOSING
+        } else if self.lease.is_some() {
+            WITH_LEASE
+        } else if g.is_fork || g.has_small_blocks() || !self.forks.is_empty() {
+            WITH_FORKS
+        } else {
+            VERSION
+        };
         if version >= WITH_FORKS {
             put_numbers(&mut out, &[g.is_fork.into()]);
             fork_list::encode(&self.forks, &mut out);
@@ -271,7 +286,8 @@ impl Line {
         }
         put_numbers(&mut out, self.keep.as_slice());
         let bytes = framed_as(version, Line::MAGIC, &out);
-        Undecodable::unless(Line::decode(&bytes).is_ok(), "the lineage of a backup").map(|()| bytes)
+        Undecodable::unless(Line::decode(&bytes).is_ok(), "the lineage of a backup")?;
+        Ok(bytes)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Line, &'static str> {
@@ -280,8 +296,11 @@ impl Line {
     }
 
     fn of(version: u32, mut rest: &[u8]) -> Option<Line> {
-        let (volume, log, [page, block, pg_size]) = (uuid(&mut rest)?, uuid(&mut rest)?, take_numbers(&mut rest)?);
-        let (page_size, block_size) = (page.try_into().ok()?, block.try_into().ok()?);
+        let volume = uuid(&mut rest)?;
+        let log = uuid(&mut rest)?;
+        let [page, block, pg_size] = take_numbers(&mut rest)?;
+        let page_size = page.try_into().ok()?;
+        let block_size = block.try_into().ok()?;
         let [term, promoted, horizon, pruned, begun, spans, branches] = take_numbers(&mut rest)?;
         let span = |[term, from, to]: [u64; 3]| Span { term, from: Lsn(from), to: Lsn(to) };
         let spans: Vec<Span> = (0..spans).map(|_| take_numbers(&mut rest).map(span)).collect::<Option<_>>()?;

@@ -84,8 +84,10 @@ pub fn replace_lost_claims(calls: &Calls, last: u64) -> Remote<()> {
         there.extend(objects::number_of(CLAIMS, name));
         Ok(true)
     })?;
-    let mut lost = (1..=last).rev().filter(|term| !there.contains(term)).take(LOST_CLAIMS_MAX);
-    lost.try_for_each(|term| calls.create(&numbered(CLAIMS, term), MARK).map(drop))
+    for term in (1..=last).rev().filter(|term| !there.contains(term)).take(LOST_CLAIMS_MAX) {
+        calls.create(&numbered(CLAIMS, term), MARK)?;
+    }
+    Ok(())
 }
 
 pub fn outbid(calls: &Calls, term: u64, claim: Option<Claim>) -> RemoteError {
@@ -128,7 +130,8 @@ impl Claimed {
         let host = rustix::system::uname().nodename().to_string_lossy().replace(char::is_control, "");
         let by = format!("process {} on {host}", std::process::id());
         let claim = Claim { token: token(calls)?, volume, epoch, purpose, by }.encode()?;
-        let (term, name) = (last + 1, numbered(CLAIMS, last + 1));
+        let term = last + 1;
+        let name = numbered(CLAIMS, last + 1);
         if !calls.create(&name, &claim)? {
             return Err(outbid(calls, term, read_claim(calls, term)?));
         }
@@ -144,8 +147,10 @@ impl Claimed {
     /// reread the log and call this again.
     pub fn close_earlier_terms(&mut self, log: Option<&RemoteLog>) -> Remote<bool> {
         let calls = &self.calls;
-        let unfinished = log.and_then(|log| log.unfinished);
-        let unfinished = unfinished.map(|term| RemoteLog::of(calls, log::line_with_term(calls, term)?)).transpose()?;
+        let unfinished = match log.and_then(|log| log.unfinished) {
+            Some(term) => Some(RemoteLog::of(calls, log::line_with_term(calls, term)?)?),
+            None => None,
+        };
         let newest = unfinished.as_ref().or(log);
         let known = newest.map_or(0, |log| log.line.term);
         if known >= self.term {
@@ -159,7 +164,10 @@ impl Claimed {
                 return if self.reads < READS_MAX { Ok(false) } else { Err(calls.lost(&numbered(LINES, term))) };
             }
         }
-        let is_complete = newest.map_or(Ok(true), |log| self.close_term(log))?;
+        let is_complete = match newest {
+            Some(log) => self.close_term(log)?,
+            None => true,
+        };
         seeded_bug!(LateObjectLeftOut: is_complete = true);
         self.has_closed = is_complete && unfinished.is_none_or(|log| log.stand_in().is_some());
         if !self.has_closed && self.reads >= READS_MAX {
@@ -201,16 +209,21 @@ impl Claimed {
         if let Some(log) = log {
             let below = log.spans.iter().filter(|span| span.from < end);
             line.spans = below.map(|span| Span { to: span.to.min(end), ..*span }).collect();
-            line.horizon = if end.is_none() { Lsn::NONE } else { line.horizon };
+            if end.is_none() {
+                line.horizon = Lsn::NONE;
+            }
             // A lineage that has not caught up has no state of its own, so its stand-in is kept.
-            let head = log.head.as_ref().filter(|_| log.stand_in().is_none());
-            let cut = head.filter(|head| head.position.end > end);
+            let head = if log.stand_in().is_none() { log.head.as_ref() } else { None };
             // A branch's retention period starts now, however long the bucket has been idle.
             let age = |head: Position| head.age + first.begun.saturating_sub(head.uploaded);
-            for (_, cut_at) in line.branches.iter_mut().filter(|(_, cut_at)| *cut_at == STANDS_IN) {
-                *cut_at = head.map_or(STANDS_IN, |head| age(head.position));
+            if let Some(head) = head {
+                for (_, cut_at) in line.branches.iter_mut().filter(|(_, cut_at)| *cut_at == STANDS_IN) {
+                    *cut_at = age(head.position);
+                }
+                if head.position.end > end {
+                    line.branches.push((log.line.term, age(head.position)));
+                }
             }
-            line.branches.extend(cut.map(|head| (log.line.term, age(head.position))));
             line.branches.drain(..line.branches.len().saturating_sub(BRANCHES_MAX));
         }
         Line {
@@ -260,7 +273,10 @@ impl Owner {
     /// Fails if the next term is claimed. Success confirms all objects that were created before the call (I74).
     pub fn check_fence(&self) -> Remote<()> {
         let next = self.line.term + 1;
-        read_claim(&self.calls, next)?.map_or(Ok(()), |claim| Err(outbid(&self.calls, next, Some(claim))))
+        match read_claim(&self.calls, next)? {
+            Some(claim) => Err(outbid(&self.calls, next, Some(claim))),
+            None => Ok(()),
+        }
     }
 
     /// Whether a log object is confirmed only by a fence check (I74), and not by its creation (F13).
@@ -294,10 +310,13 @@ impl Owner {
 
     /// Removes up to `OLD_LINES_MAX` earlier lineages, newest first. Those that are kept as branches stay.
     pub fn remove_old_lines(&self) -> Remote<()> {
-        let (own, mut old) = (numbered(LINES, self.line.term), Vec::new());
+        let own = numbered(LINES, self.line.term);
+        let mut old = Vec::new();
         let is_kept = |term: u64| self.line.branches.iter().any(|(kept, _)| *kept == term);
         self.calls.list_on(LINES, &own, |name, _| {
-            old.extend(objects::number_of(LINES, name).filter(|term| !is_kept(*term)).map(|_| name.to_string()));
+            if objects::number_of(LINES, name).is_some_and(|term| !is_kept(term)) {
+                old.push(name.to_string());
+            }
             Ok(old.len() < OLD_LINES_MAX)
         })?;
         self.calls.remove(&old)

@@ -1,4 +1,4 @@
-//! A log object (`Piece`): whole groups of the log, each without its trailing zeros. Its header has everything needed
+//! A log object: whole groups of the log, each without its trailing zeros. Its header has everything needed
 //! to continue from it, so a reader does not have to list earlier log objects.
 
 use crate::base::lsn::{Lsn, format};
@@ -88,7 +88,8 @@ pub struct PieceBody {
 impl PieceBody {
     pub fn add(&mut self, at: Lsn, group: &[u8]) {
         let kept = group.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-        let (len, offset) = (group.len() as u32, self.bytes.len() as u32);
+        let len = group.len() as u32;
+        let offset = self.bytes.len() as u32;
         self.groups.push(StoredGroup { at, len, offset, kept: kept as u32 });
         self.bytes.extend_from_slice(&group[..kept]);
         self.log_bytes += u64::from(len);
@@ -96,13 +97,16 @@ impl PieceBody {
 
     /// Encodes the log object. `header` must list this body's groups.
     pub fn encode(&self, header: &PieceHeader) -> Result<Vec<u8>, Undecodable> {
-        let (p, entries) = (&header.position, header.history.entries());
+        let p = &header.position;
+        let entries = header.history.entries();
         let mut out = Vec::new();
         put_numbers(&mut out, &[header.len(), header.name.term, header.name.from.0, header.base_before.0]);
         put_numbers(&mut out, &[p.end.0, p.state.0, p.base.0, p.floor.0, p.whole.0, p.stamp, p.uploaded, p.age]);
         put_numbers(&mut out, &[entries.len() as u64, header.groups.len() as u64]);
         out.put_slice(&header.audit);
-        entries.iter().for_each(|entry| out.put_slice(RawEpoch::from(entry).as_bytes()));
+        for entry in entries {
+            out.put_slice(RawEpoch::from(entry).as_bytes());
+        }
         for group in &header.groups {
             out.put_u64_le(group.at.0);
             out.put_u32_le(group.len);
@@ -111,7 +115,8 @@ impl PieceBody {
         let bytes = [&framed(MAGIC, &out)[..], &self.bytes].concat();
         let is_read =
             PieceHeader::decode(header.name, &bytes).is_ok_and(|read| read.object_len() == bytes.len() as u64);
-        Undecodable::unless(is_read && bytes.len() as u64 <= BYTES_MAX, "a log object of a backup").map(|()| bytes)
+        Undecodable::unless(is_read && bytes.len() as u64 <= BYTES_MAX, "a log object of a backup")?;
+        Ok(bytes)
     }
 }
 
@@ -140,16 +145,20 @@ impl PieceHeader {
         let audit = rest.split_off(..32)?.try_into().ok()?;
         let (entries, mut rest) = <[RawEpoch]>::ref_from_prefix_with_elems(rest, entries as usize).ok()?;
         let history = EpochHistory::from_entries(entries.iter().map(EpochEntry::from).collect()).ok()?;
-        let (mut groups, mut next, mut offset) = (Vec::new(), Lsn(from), 0);
+        let mut groups = Vec::new();
+        let mut next = Lsn(from);
+        let mut offset = 0;
         for _ in 0..count {
-            let ([at], len, kept) =
-                (take_numbers(&mut rest)?, rest.try_get_u32_le().ok()?, rest.try_get_u32_le().ok()?);
+            let [at] = take_numbers(&mut rest)?;
+            let len = rest.try_get_u32_le().ok()?;
+            let kept = rest.try_get_u32_le().ok()?;
             let fits = at % format::FRAME + u64::from(len) <= format::FRAME && u64::from(offset) <= BYTES_MAX;
             if Lsn(at) < next || kept == 0 || kept > len || !fits {
                 return None;
             }
             groups.push(StoredGroup { at: Lsn(at), len, offset, kept });
-            (next, offset) = (Lsn(at) + u64::from(len), offset + kept);
+            next = Lsn(at) + u64::from(len);
+            offset = offset + kept;
         }
         let position = Position { end, state, base, floor, whole, stamp, uploaded, age };
         let is_sane = count > 0 && next == end && whole <= state && state <= end && base <= state && rest.is_empty();

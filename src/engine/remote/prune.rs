@@ -48,19 +48,27 @@ impl Needed {
 /// Moves the horizon of `line`, which is not written yet, past the states that were shipped up to the age `cutoff`.
 /// `log` is the lineage's log. Returns the log that is still needed, or `None` if nothing has expired.
 pub fn move_horizon(log: &RemoteLog, line: &mut Line, cutoff: u64) -> Remote<Option<Needed>> {
-    let (end, branches) = (line.first().from, line.branches.len());
+    let end = line.first().from;
+    let branches = line.branches.len();
     line.branches.retain(|(_, age)| *age > cutoff);
     let is_young = |piece: &PieceHeader| piece.position.age > cutoff || piece.position.end > end;
     // In a full bucket, old log objects may have been deleted before a lineage recorded that (I77).
-    let young = log.head.as_ref().map_or(Ok(None), |head| log.search_past_losses(line.horizon, head, is_young))?;
+    let young = match &log.head {
+        Some(head) => log.search_past_losses(line.horizon, head, is_young)?,
+        None => None,
+    };
     let old = young.map_or(end, |young| young.name.from).min(end);
     // A branch that is still kept may need log that a later manifest frees.
-    let last = (old > line.horizon && line.branches.is_empty()).then(|| log.header_below(old)).transpose()?;
-    let horizon = last.map(|last| last.position).filter(|p| p.base >= p.floor && p.base > line.horizon);
-    if horizon.is_none() && line.branches.len() == branches {
+    let last =
+        if old > line.horizon && line.branches.is_empty() { Some(log.header_below(old)?.position) } else { None };
+    if let Some(last) = last
+        && last.base >= last.floor
+        && last.base > line.horizon
+    {
+        line.horizon = last.base;
+    } else if line.branches.len() == branches {
         return Ok(None);
     }
-    line.horizon = horizon.map_or(line.horizon, |position| position.base);
     let needed = Needed::at(log, line.horizon)?;
     needed.trim(line);
     Ok(Some(needed))
@@ -72,7 +80,9 @@ pub fn delete(calls: &Calls, line: &Line, needed: &Needed, spared: PieceName) ->
     assert!(spared.term <= line.term, "I77: log objects of a later term would be deleted");
     // The listing goes from newest to oldest, so each log object ends at or below the start of the one listed before
     // it.
-    let (mut above, mut unneeded, mut count) = (None::<PieceName>, Vec::new(), 0);
+    let mut above = None::<PieceName>;
+    let mut unneeded = Vec::new();
+    let mut count = 0;
     calls.list_on(PIECES, "", |text, len| {
         let Some((name, is_end_marker)) = PieceName::parse(text).filter(|(name, _)| name.term < line.term) else {
             return Ok(true);
@@ -123,9 +133,9 @@ pub fn delete_forks(calls: &Calls, list: &[ListedFork]) -> Remote<u64> {
         let fork = Calls(calls.0.of_fork(id));
         match log::newest_line(&fork) {
             Err(e) if e.is_damage() => (),
-            line => {
-                waiting.extend(line?.iter().flat_map(|line| &line.forks).map(|it| it.id).filter(|id| seen.insert(*id)))
-            }
+            line => waiting.extend(
+                line?.iter().flat_map(|line| &line.forks).map(|listed| listed.id).filter(|id| seen.insert(*id)),
+            ),
         }
         found.push(fork);
     }

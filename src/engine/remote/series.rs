@@ -34,7 +34,9 @@ pub fn delete_leftovers(calls: &Calls) -> Remote<()> {
         let Some(oldest) = log::highest(calls, prefix)?.checked_sub(2 * KEPT) else { continue };
         let mut old = Vec::new();
         calls.list_on(prefix, &numbered(prefix, oldest), |name, _| {
-            old.extend(number_of(prefix, name).map(|_| name.to_string()));
+            if number_of(prefix, name).is_some() {
+                old.push(name.to_string());
+            }
             if old.len() >= PAGE {
                 calls.remove(&std::mem::take(&mut old))?;
             }

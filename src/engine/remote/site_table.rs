@@ -142,7 +142,9 @@ impl Sites {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         put_numbers(&mut out, &[self.is_paused.into(), self.records.len() as u64]);
-        self.records.iter().for_each(|record| record.encode(&mut out));
+        for record in &self.records {
+            record.encode(&mut out);
+        }
         if !self.secrets.is_empty() {
             put_numbers(&mut out, &[self.secrets.len() as u64]);
             out.extend(&self.secrets);

@@ -74,7 +74,10 @@ impl Claimant<'_> {
     pub fn footing(&self) -> Outcome<Footing> {
         let bucket = self.calls.name();
         let line = match log::newest_line(self.calls) {
-            Err(e) if self.anew && e.is_damage() => self.check_last_claim().map(|()| None)?,
+            Err(e) if self.anew && e.is_damage() => {
+                self.check_last_claim()?;
+                None
+            }
             line => line?,
         };
         let Some(line) = line else {
@@ -98,16 +101,20 @@ impl Claimant<'_> {
         if is_replaced && !self.adopt {
             return Err(RemoteError::Fenced { bucket, shipped: self.shipped }.into());
         }
-        let log = match self.anew && (is_mine || self.adopt) {
+        let log = if self.anew && (is_mine || self.adopt) {
+            let (log, damage) = RemoteLog::rescue(self.calls, line)?;
             // If the bucket's log is damaged, ship the whole volume again, and keep the states before the damage as a
             // branch.
-            true => match RemoteLog::rescue(self.calls, line)? {
-                (log, Some(_)) => return Ok((Some(log), None)),
-                (log, None) => log,
-            },
-            false => RemoteLog::of(self.calls, line)?,
+            if damage.is_some() {
+                return Ok((Some(log), None));
+            }
+            log
+        } else {
+            RemoteLog::of(self.calls, line)?
         };
-        if let Some(term) = log.stand_in().filter(|_| !self.adopt) {
+        if let Some(term) = log.stand_in()
+            && !self.adopt
+        {
             self.check_stand_in(term, is_mine)?;
         }
         let Some(head) = log.head.clone() else { return Ok((Some(log), None)) };
@@ -117,22 +124,26 @@ impl Claimant<'_> {
         let holds = |piece: &PieceHeader| judge::holds((&history, durable), piece);
         let is_twin = holds(&head) && self.own.has_last_group(&log, &head)? == Some(false);
         seeded_bug!(TwinUnnoticed: is_twin = false);
-        let last = match (holds(&head) && !is_twin && is_mine, self.adopt) {
-            (false, false) if is_mine && !is_twin && durable < shipped => {
+        let continues_own_log = holds(&head) && !is_twin && is_mine;
+        if !continues_own_log && !self.adopt {
+            if is_mine && !is_twin && durable < shipped {
                 return Err(RemoteError::Behind { bucket, shipped, own: durable }.into());
             }
-            (false, false) if !is_mine && !holds(&head) && self.is_replaced_in_older_copy(&log.line)? => {
+            if !is_mine && !holds(&head) && self.is_replaced_in_older_copy(&log.line)? {
                 let shared = owner::last_common(&log, holds)?.map_or(Lsn::NONE, |last| last.position.whole);
                 return Err(RemoteError::Fenced { bucket, shipped: shared }.into());
             }
-            (false, false) => return Err(RemoteError::Diverged { bucket, shipped }.into()),
-            // Ship the whole volume again if that was requested, or after a machine was cloned: both machines have the
-            // same epochs, so nothing shows where their logs diverged.
-            _ if self.anew || is_twin => None,
-            _ => match owner::last_common(&log, holds)? {
+            return Err(RemoteError::Diverged { bucket, shipped }.into());
+        }
+        // Ship the whole volume again if that was requested, or after a machine was cloned: both machines have the
+        // same epochs, so nothing shows where their logs diverged.
+        let last = if self.anew || is_twin {
+            None
+        } else {
+            match owner::last_common(&log, holds)? {
                 Some(last) if last != head && self.own.has_last_group(&log, &last)? != Some(true) => None,
                 last => last,
-            },
+            }
         };
         assert!(self.adopt || self.anew || last == log.head, "I75: a volume would cut a log that it has not adopted");
         Ok((Some(log), last))
@@ -162,12 +173,14 @@ impl Claimant<'_> {
         let shipped = old.head.as_ref().map_or(Lsn::NONE, |head| head.position.state);
         let own = self.own.durable()?;
         let holds = old.head.as_ref().is_none_or(|head| judge::holds((&self.own.history(), own), head));
-        match is_mine {
-            // If the previous lineage belongs to another volume, the user told this volume to take over the backup, so
-            // the two logs need not match.
-            true if holds || old.line.geometry.volume != self.own.geometry().volume => Ok(()),
-            true if own < shipped => Err(RemoteError::Behind { bucket, shipped, own }.into()),
-            _ => Err(RemoteError::Diverged { bucket, shipped }.into()),
+        // If the previous lineage belongs to another volume, the user told this volume to take over the backup, so the
+        // two logs need not match.
+        if is_mine && (holds || old.line.geometry.volume != self.own.geometry().volume) {
+            Ok(())
+        } else if is_mine && own < shipped {
+            Err(RemoteError::Behind { bucket, shipped, own }.into())
+        } else {
+            Err(RemoteError::Diverged { bucket, shipped }.into())
         }
     }
 
@@ -175,10 +188,13 @@ impl Claimant<'_> {
     fn check_last_claim(&self) -> Outcome<()> {
         let term = log::highest(self.calls, LINES)?.max(log::shipped_term(self.calls)?);
         let owner = owner::read_claim(self.calls, term)?.map(|claim| claim.volume).filter(|volume| !volume.is_nil());
-        match owner.filter(|owner| *owner != self.own.geometry().volume && !self.adopt) {
-            Some(volume) => Err(RemoteError::OtherVolume { bucket: self.calls.name(), volume }.into()),
-            None => Ok(()),
+        if let Some(volume) = owner
+            && volume != self.own.geometry().volume
+            && !self.adopt
+        {
+            return Err(RemoteError::OtherVolume { bucket: self.calls.name(), volume }.into());
         }
+        Ok(())
     }
 
     /// Stops all earlier owners (I73), and returns the `footing` in the log that they have left.
@@ -198,10 +214,12 @@ impl Claimant<'_> {
     pub fn next_goal(&self, log: Option<&RemoteLog>, position: &Position) -> Outcome<Lsn> {
         let goes_on = log.is_some_and(|log| log.end() == position.end);
         let counts = !position.whole.is_none() && log.is_some_and(|log| log.stand_in().is_none());
-        match (goes_on, counts) {
-            (true, true) => Ok(Lsn::NONE),
-            (true, false) if self.goal > position.end => Ok(self.goal),
-            _ => self.own.durable(),
+        if goes_on && counts {
+            Ok(Lsn::NONE)
+        } else if goes_on && self.goal > position.end {
+            Ok(self.goal)
+        } else {
+            self.own.durable()
         }
     }
 
@@ -229,7 +247,9 @@ impl Claimant<'_> {
         let stand_in = log.stand_in().or((has_more && has_state).then_some(log.line.term));
         seeded_bug!(CutWithoutStandIn: stand_in = None);
         let mut replaced = None;
-        if let Some((term, shared)) = log.line.stand_in().filter(|_| log.stand_in().is_none()) {
+        if let Some((term, shared)) = log.line.stand_in()
+            && log.stand_in().is_none()
+        {
             match log.search(shared, |piece| piece.position.whole > shared) {
                 // If the search meets damage, the branch's retention period starts now.
                 Err(e) if e.is_damage() => (),
@@ -237,7 +257,10 @@ impl Claimant<'_> {
             }
         }
         for (term, cut_at) in &mut line.branches {
-            let age = replaced.filter(|(old, _)| old == term).map_or(*cut_at, |(_, age)| age);
+            let age = match replaced {
+                Some((old, age)) if old == *term => age,
+                _ => *cut_at,
+            };
             *cut_at = if stand_in == Some(*term) { STANDS_IN } else { age.min(now) };
         }
         Ok(())

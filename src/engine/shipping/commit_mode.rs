@@ -60,9 +60,9 @@ pub fn fence_if_replaced(
         note.bucket == calls.name() && line.geometry.volume != volume && (1..line.promoted).contains(&note.term)
     };
     let Some(note) = azs.backup.note.as_deref().filter(is_replaced) else { return Ok(()) };
-    let fenced = former_writer::fence(azs, &calls.0);
-    let fenced = fenced.and(former_writer::fence_all(&FamilyPlace::root(azs), &calls.0, options));
-    fenced.map_err(|e| {
+    let root_fenced = former_writer::fence(azs, &calls.0);
+    let forks_fenced = former_writer::fence_all(&FamilyPlace::root(azs), &calls.0, options);
+    root_fenced.and(forks_fenced).map_err(|e| {
         OpenError::failed("a standby has replaced the volume, but this cannot be recorded on its disks", e)
     })?;
     Err(RemoteError::Fenced { bucket: calls.name(), shipped: note.shipped }.into())
@@ -102,8 +102,8 @@ fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(),
 
 /// Records the error in the backup note, so that other processes can see why the volume has no writer.
 fn note_failure(azs: &Azs, error: &OpenError) {
-    if let Some(note) =
-        backup_files::read_note(&azs.paths).filter(|_| !matches!(error, OpenError::Backup(RemoteError::Fenced { .. })))
+    if let Some(note) = backup_files::read_note(&azs.paths)
+        && !matches!(error, OpenError::Backup(RemoteError::Fenced { .. }))
     {
         let told_us = micros_of(wall_now()).max(note.told_us + 1);
         let note = BackupNote { is_away: true, trouble: Some(error.to_string()), told_us, ..(*note).clone() };
@@ -117,7 +117,13 @@ fn start_shipping(volume: &OpenVolume) -> Result<(), OpenError> {
     let w = &volume.writer;
     own_writer::start(volume, backup_of(&w.options, volume.azs().and_then(|azs| azs.backup.note.as_deref()))?);
     seeded_bug!(OpenBeforeUpload: return Ok(()));
-    wait_for_plan(volume).inspect_err(|e| volume.azs().into_iter().for_each(|azs| note_failure(azs, e)))
+    let result = wait_for_plan(volume);
+    if let Err(e) = &result
+        && let Some(azs) = volume.azs()
+    {
+        note_failure(azs, e);
+    }
+    result
 }
 
 fn wait_for_plan(volume: &OpenVolume) -> Result<(), OpenError> {
@@ -146,19 +152,27 @@ pub fn set(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
         return Ok(());
     } else if w.geometry.is_fork {
         return Err(OpenError::Options(NO_BACKUP_OF_FORK.into()));
-    } else if let Some(own) = w.backup.note().filter(|own| w.backup.has_shipper() && own.bucket != backup.bucket.name())
+    } else if let Some(own) = w.backup.note()
+        && w.backup.has_shipper()
+        && own.bucket != backup.bucket.name()
     {
         return Err(OpenError::Options(format!("the writer ships its log to {}: specify that bucket", own.bucket)));
     }
-    if before.is_none() {
-        catch_up(volume, backup).inspect_err(|_| w.backup.dismiss_shipper())?;
+    if before.is_none()
+        && let Err(e) = catch_up(volume, backup)
+    {
+        w.backup.dismiss_shipper();
+        return Err(e);
     }
     if wanted.is_some() {
         mode.store(wanted, false)?;
     }
     seeded_bug!(LocalBeforeLine: mode.store(wanted, false)?;);
     mode.set_plan(wanted, backup.keep);
-    wait_for_plan(volume).inspect_err(|_| mode.set_plan(mode.lease(), None))?;
+    if let Err(e) = wait_for_plan(volume) {
+        mode.set_plan(mode.lease(), None);
+        return Err(e);
+    }
     if wanted.is_none() { switch_off(volume, false) } else { Ok(()) }
 }
 

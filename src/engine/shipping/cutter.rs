@@ -56,16 +56,21 @@ impl Cutter {
         label: &Label,
     ) -> Outcome<Option<CutPiece>> {
         let history = reader.history();
-        let (mut position, mut body, mut has_plain_pages) = (*before, PieceBody::default(), false);
+        let mut position = *before;
+        let mut body = PieceBody::default();
+        let mut has_plain_pages = false;
         let mut at = before.end;
-        while let Some(stretch) = next_stretch(&history, at, durable).filter(|_| body.log_bytes < most) {
+        while let Some(stretch) = next_stretch(&history, at, durable)
+            && body.log_bytes < most
+        {
             if let Some(freed) = self.skip.1.ranges().iter().find(|r| (r.from..r.to).contains(&stretch.begin)) {
                 // Skipping freed log raises the object's `floor`, below which no state can be restored. So end the
                 // object here, to keep the states before the skipped range.
                 if position.floor < self.skip.0 && body.log_bytes > 0 {
                     break;
                 }
-                (at, position.floor) = (freed.to, position.floor.max(self.skip.0));
+                at = freed.to;
+                position.floor = position.floor.max(self.skip.0);
                 continue;
             }
             let frame_end = stretch.begin.floor(format::FRAME) + format::FRAME;
@@ -94,7 +99,8 @@ impl Cutter {
             position.whole = before.whole;
         }
         let history = epochs_of(&history, before.base, last.at);
-        let (name, groups) = (PieceName { term: label.term, from: before.end }, body.groups.clone());
+        let name = PieceName { term: label.term, from: before.end };
+        let groups = body.groups.clone();
         // Without a key the commit's time is unreadable, so the upload's time is used instead.
         let stamp = if position.stamp == 0 { label.uploaded } else { position.stamp };
         let position = Position { stamp, uploaded: label.uploaded, age: label.age, ..position };
@@ -118,7 +124,9 @@ fn add(
     body: &mut PieceBody,
     position: &mut Position,
 ) -> bool {
-    let (mut at, mut has_plain_pages, mut last_commit) = (within.begin, false, None);
+    let mut at = within.begin;
+    let mut has_plain_pages = false;
+    let mut last_commit = None;
     loop {
         let each = |record| {
             let record: Record<'_> = record;
@@ -129,14 +137,17 @@ fn add(
                     position.base = record.lsn;
                 }
                 position.state = record.end();
-                position.whole = if position.base >= position.floor { position.state } else { position.whole };
+                if position.base >= position.floor {
+                    position.whole = position.state;
+                }
                 last_commit = Some(record);
             }
         };
         let Ok(sum) = group::verify(groups, at, reader.geometry().seed(), each) else { break };
         let (own, rest) = groups.split_at(sum.header.len as usize);
         body.add(at, own);
-        (at, groups) = (at + sum.header.len, rest);
+        at = at + sum.header.len;
+        groups = rest;
     }
     if let Some(record) = last_commit {
         let stamp = reader.key_store.open(&record, |plain| plain.cpl.map_or(0, |cpl| cpl.wall_us));

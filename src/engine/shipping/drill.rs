@@ -1,5 +1,4 @@
-//! A restore test (drill): reconstructs a state from the bucket alone, reads random pages of it, and records success
-//! there.
+//! A restore test: reconstructs a state from the bucket alone, reads random pages of it, and records success there.
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::base::page::Page;
@@ -34,7 +33,10 @@ pub fn against(calls: &Calls, own: &ReadPoint, options: &Options) -> Outcome<u64
     let state = StoredState::at(&states.log, own.lsn().min(states.log.end()))?.ok_or_else(gone)?;
     let drilled = run(&states, &state, Some(own))?;
     // A failure to record the result is an error here, because a process that ships must be able to write.
-    drilled.no_proof.map_or(Ok(drilled.pages), |refusal| Err(refusal.into()))
+    match drilled.no_proof {
+        Some(refusal) => Err(refusal.into()),
+        None => Ok(drilled.pages),
+    }
 }
 
 /// Reads random pages of a state, and compares them with `own` if that is given.
@@ -44,11 +46,14 @@ pub fn run(states: &StoredStates, state: &StoredState, own: Option<&ReadPoint>) 
     let changed = view.map()?.current.sorted(Lsn::MAX).last().map_or(0, |(page, _)| page.0 + 1);
     let ids = open.next_page.max(changed).max(view.reads().base().map_or(0, |base| base.marks().end));
     // Pick one ID from each thousandth of the range, so that a small volume is read completely.
-    let (step, mut count) = (ids.div_ceil(PAGES).max(1), 0);
+    let step = ids.div_ceil(PAGES).max(1);
+    let mut count = 0;
     for first in (0..ids).step_by(step as usize) {
         let page = PageId(first + getrandom::u64().unwrap_or(0) % step);
         let stored = read(&view, page)?;
-        if own.map(|own| read(own, page)).transpose()?.is_some_and(|own| own.as_deref() != stored.as_deref()) {
+        if let Some(own) = own
+            && read(own, page)?.as_deref() != stored.as_deref()
+        {
             return Err(BackupError::Differs { page, lsn: state.lsn });
         }
         count += u64::from(stored.is_some());

@@ -11,7 +11,8 @@ pub type LogExtent<'a> = (&'a EpochHistory, Lsn);
 
 /// Whether a log contains every MTR of a log object.
 pub fn holds((history, end): LogExtent<'_>, piece: &PieceHeader) -> bool {
-    let (last, state) = (piece.history.last(), piece.position.state);
+    let last = piece.history.last();
+    let state = piece.position.state;
     state <= end
         && (history.includes(last.epoch, state.max(last.begin))
             || history.may_have_forgotten(last.epoch, EPOCHS_LISTED))
@@ -32,7 +33,7 @@ pub fn have_diverged(a: LogExtent<'_>, b: LogExtent<'_>) -> bool {
 pub fn common_end((a, a_end): LogExtent<'_>, (b, b_end): LogExtent<'_>) -> Lsn {
     let both = a.entries().iter().rev().find_map(|own| {
         let other = b.at(own.begin).filter(|other| (other.epoch, other.begin) == (own.epoch, own.begin))?;
-        Some(own.end.min(other.end)).filter(|_| own.begin < own.end)
+        (own.begin < own.end).then_some(own.end.min(other.end))
     });
     both.map_or(Lsn::NONE, |end| end.min(a_end).min(b_end))
 }

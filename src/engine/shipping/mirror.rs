@@ -103,20 +103,18 @@ impl<F: VolumeAccess> Mirror<F> {
             cold: ColdSetting::default(),
             commit: Default::default(),
         };
-        let (freed, gaps, options) = (FreedRanges::default(), Default::default(), options.clone());
-        let (end, spans, shipped) = (Lsn::NONE, Vec::new(), Lsn::MAX);
         Ok(Mirror {
             azs,
             workers,
             lock: None,
             shown,
-            end,
-            spans,
-            shipped,
-            freed,
+            end: Lsn::NONE,
+            spans: Vec::new(),
+            shipped: Lsn::MAX,
+            freed: FreedRanges::default(),
             live: SlotSet::NONE,
-            gaps,
-            options,
+            gaps: Default::default(),
+            options: options.clone(),
             coding: cold::MirrorCoding::new(),
         })
     }
@@ -137,7 +135,9 @@ impl<F: VolumeAccess> Mirror<F> {
     }
 
     pub fn set_term(&mut self, term: u64) {
-        self.shown.upstream.iter_mut().for_each(|upstream| upstream.term = term);
+        if let Some(upstream) = &mut self.shown.upstream {
+            upstream.term = term;
+        }
     }
 
     /// Takes the locks of `epoch`, and releases those of the previous epoch.
@@ -154,7 +154,8 @@ impl<F: VolumeAccess> Mirror<F> {
         if let (Some(holder), _) = locks::holder(&self.azs) {
             return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
         }
-        self.lock(epoch).and_then(|()| locks::give_way(&self.azs, epoch, 0))
+        self.lock(epoch)?;
+        locks::give_way(&self.azs, epoch, 0)
     }
 
     /// Makes `target` the slots' current state, and fetches its log from the redo point on. The log already on the
@@ -165,10 +166,13 @@ impl<F: VolumeAccess> Mirror<F> {
         self.lock(history.last().epoch)?;
         let number = history.last().epoch;
         self.shown = Superblock { number, history, manifest, redo, unfinished: is_hidden, ..self.shown.clone() };
-        (self.freed, self.end, self.live) = (freed, end, SlotSet::NONE);
+        self.freed = freed;
+        self.end = end;
+        self.live = SlotSet::NONE;
         self.take_slots(common)?;
         while self.fill(redo, log)? {}
-        self.publish().and_then(|()| self.punch())
+        self.publish()?;
+        self.punch()
     }
 
     pub fn unhide(&mut self) -> Outcome<()> {
@@ -183,14 +187,20 @@ impl<F: VolumeAccess> Mirror<F> {
             dir.reopen();
             has(dir, name)
         }));
-        if self.live != SlotSet::ALL { self.take_slots(Lsn::NONE).and_then(|()| self.publish()) } else { Ok(()) }
+        if self.live != SlotSet::ALL {
+            self.take_slots(Lsn::NONE)?;
+            self.publish()?;
+        }
+        Ok(())
     }
 
     /// Updates the slots that are not live to the shown state, and makes them live.
     fn take_slots(&mut self, common: Lsn) -> Outcome<()> {
         let away = SlotSet::ALL.minus(self.live);
         let dirs = self.workers.dirs();
-        away.iter().flat_map(|slot| &dirs[slot.index()]).for_each(|dir| dir.reopen());
+        for dir in away.iter().flat_map(|slot| &dirs[slot.index()]) {
+            dir.reopen();
+        }
         let survey = match Survey::take_all(&*self.workers) {
             Err(OpenError::NoVolume(_)) => None,
             survey => Some(survey?),
@@ -210,8 +220,12 @@ impl<F: VolumeAccess> Mirror<F> {
             // Without a write quorum, update no slot, because an update might mark the last good copies as unfinished.
             plans = Default::default();
         }
-        self.shown.mounts = survey.as_ref().map_or(self.shown.mounts, |survey| survey.mounts);
-        let (kept, end, planned) = (self.kept(), self.end, plans.clone());
+        if let Some(survey) = &survey {
+            self.shown.mounts = survey.mounts;
+        }
+        let kept = self.kept();
+        let end = self.end;
+        let planned = plans.clone();
         let answers =
             self.workers.each(away.iter().filter(|s| plans[s.index()].is_some()).collect(), move |slot, dir| {
                 let Some(plan) = &planned[slot.index()] else { return Ok(Vec::new()) };
@@ -231,11 +245,14 @@ impl<F: VolumeAccess> Mirror<F> {
     }
 
     fn plan(&self, slot: Slot, own: Option<&Superblock>, survey: Option<&Survey>, common: Lsn) -> SlotPlan {
-        let (history, end) = (&self.shown.history, self.end);
+        let history = &self.shown.history;
+        let end = self.end;
         let mut gaps = Gaps::from(possible_gaps::of_slot(own, slot, history, end, true));
         let newest = survey.and_then(Survey::newest_superblock);
         let listed = newest.iter().flat_map(|newest| &newest.gaps).filter(|(of, _)| *of == slot).map(|(_, gap)| *gap);
-        listed.chain(own.map(|own| own.unchecked)).for_each(|gap| gaps.add(Gap { to: gap.to.min(end), ..gap }));
+        for gap in listed.chain(own.map(|own| own.unchecked)) {
+            gaps.add(Gap { to: gap.to.min(end), ..gap });
+        }
         let has_left = |own: &&Superblock| !own.is_standby() || !history.contains_epoch(own.history.last().epoch);
         let own_end = |own: &Superblock| common_end((&own.history, Lsn::MAX), (history, end)).max(common);
         let trusted = |own: &Superblock| match own.upstream.as_ref().filter(|upstream| upstream.follows) {
@@ -254,7 +271,9 @@ impl<F: VolumeAccess> Mirror<F> {
         let cuts = cuts.chain(coded.filter(|own| own.redo > self.shown.redo).map(|_| self.shown.redo));
         let unit = |at: Lsn| if coded.is_some_and(|own| at < own.redo.floor(STRIPE)) { STRIPE } else { format::FRAME };
         let cut = cuts.min().map(|at| at.floor(unit(at)));
-        cut.into_iter().for_each(|from| gaps.add(Gap { from, to: end }));
+        if let Some(from) = cut {
+            gaps.add(Gap { from, to: end });
+        }
         let gaps = gaps.as_slice().iter().map(|gap| (slot, *gap)).collect();
         let is_coded = own.is_some_and(|own| self.shown.cold.trusts(own.cold));
         SlotPlan { cut, is_coded, superblock: Superblock { slot, gaps, ..self.shown.clone() } }
@@ -262,9 +281,10 @@ impl<F: VolumeAccess> Mirror<F> {
 
     /// Fails unless four slots are live.
     fn check_quorum<T>(&self, answers: Answers<T>, survey: Option<&Survey>) -> Outcome<()> {
-        match self.live.len() >= WRITE_QUORUM {
-            true => Ok(()),
-            false => Err(too_few("the log from the bucket cannot be written to four slots", answers, survey).into()),
+        if self.live.len() >= WRITE_QUORUM {
+            Ok(())
+        } else {
+            Err(too_few("the log from the bucket cannot be written to four slots", answers, survey).into())
         }
     }
 
@@ -290,11 +310,16 @@ impl<F: VolumeAccess> Mirror<F> {
         let shown = Superblock { gaps, ..self.shown.clone() };
         // Check for the previous superblock first, so that a blank directory in a slot's place never appears to have
         // the log.
-        self.on_live(move |slot, dir| has(dir, had).and_then(|()| name(dir, &Superblock { slot, ..shown.clone() })))
+        self.on_live(move |slot, dir| {
+            has(dir, had)?;
+            name(dir, &Superblock { slot, ..shown.clone() })
+        })
     }
 
     fn punch(&mut self) -> Outcome<()> {
-        let (freed, geometry, number) = (self.freed.clone(), self.shown.geometry, self.shown.number);
+        let freed = self.freed.clone();
+        let geometry = self.shown.geometry;
+        let number = self.shown.number;
         self.on_live(move |_, dir| punch::free(dir, freed.ranges(), freed.ranges(), &geometry, number))
     }
 
@@ -312,37 +337,49 @@ impl<F: VolumeAccess> Mirror<F> {
     /// Fills the lowest frame at or after `from` that a slot lacks, from another slot or from the bucket. Returns false
     /// if there is no such frame.
     pub fn fill(&mut self, from: Lsn, log: &RemoteLog) -> Outcome<bool> {
-        let (kept, geometry, end) = (self.kept(), self.shown.geometry, self.end);
+        let kept = self.kept();
+        let geometry = self.shown.geometry;
+        let end = self.end;
         let gaps = self.live.iter().flat_map(|slot| self.gaps[slot.index()].as_slice());
         let parts = gaps.filter_map(|gap| Some((part_at(&kept, gap.from.max(from), gap.to.min(end), 1)?.from, gap.to)));
         let Some((begin, until, part)) = parts.min().and_then(|(at, to)| Some((at, to, part_at(&kept, at, end, 1)?)))
         else {
-            self.gaps.iter_mut().for_each(|gaps| gaps.remove(Gap { from, to: Lsn::MAX }));
+            for gaps in &mut self.gaps {
+                gaps.remove(Gap { from, to: Lsn::MAX });
+            }
             return Ok(false);
         };
         // Remove gaps that contain no log, because they would prevent the erasure coding of their stripe.
-        self.gaps.iter_mut().for_each(|gaps| gaps.remove(Gap { from, to: begin }));
+        for gaps in &mut self.gaps {
+            gaps.remove(Gap { from, to: begin });
+        }
         if self.fill_stripe(begin, log)? {
             return Ok(true);
         }
         let is_coded = self.shown.cold.is_on();
         let asked = part.clone();
         let read = self.workers.each(self.live, move |_, dir| frames::read(dir, &asked, &geometry, true, true));
-        let (mut copies, limits) = (read.map(|copy| copy?.ok()), [end; SLOTS]);
+        let mut copies = read.map(|copy| copy?.ok());
+        let limits = [end; SLOTS];
         self.live = self.live.iter().filter(|slot| copies[slot.index()].is_some()).collect();
         if !judge(&part, &copies, &limits).nowhere.is_empty() {
             let until = part.entries.last().map_or(until, |entry| entry.end.min(until));
             add_fetched(&mut copies, frames::from_bucket(log.frame(begin, part.to, until)?, &part, &geometry));
         }
         let verdict = judge(&part, &copies, &limits);
-        if let Some(gap) = verdict.nowhere.first().filter(|_| self.live.len() > 0) {
+        if let Some(gap) = verdict.nowhere.first()
+            && self.live.len() > 0
+        {
             return Err(log.calls.lost(&format!("with LSN {}", gap.from)).into());
         }
-        let (repairs, number) = (verdict.repairs, self.shown.number);
+        let repairs = verdict.repairs;
+        let number = self.shown.number;
         self.on_live(move |slot, dir| {
             frames::write(dir, &repairs[slot.index()], &geometry, number, is_coded).map(drop)
         })?;
-        self.gaps.iter_mut().for_each(|gaps| gaps.remove(Gap { from: begin, to: part.to }));
+        for gaps in &mut self.gaps {
+            gaps.remove(Gap { from: begin, to: part.to });
+        }
         self.keep_up_with_coding(0)?;
         Ok(true)
     }
@@ -352,7 +389,8 @@ impl<F: VolumeAccess> Mirror<F> {
     pub fn apply(&mut self, piece: &Piece, log: &RemoteLog) -> Outcome<()> {
         let history = &piece.header.history;
         for groups in piece.header.groups.chunk_by(|a, b| history.at(a.at) == history.at(b.at)) {
-            let (first, last) = (groups[0].at, groups[groups.len() - 1].end());
+            let first = groups[0].at;
+            let last = groups[groups.len() - 1].end();
             if last <= self.end {
                 continue;
             }
@@ -363,14 +401,16 @@ impl<F: VolumeAccess> Mirror<F> {
                 self.shown.history = longer;
                 self.publish()?;
             }
-            let (geometry, number) = (self.shown.geometry, self.shown.number);
+            let geometry = self.shown.geometry;
+            let number = self.shown.number;
             assert_eq!(number, self.shown.history.last().epoch, "I78: groups would be written before their epoch");
             let is_coded = self.shown.cold.is_on();
             self.on_live(move |_, dir| frames::write(dir, &pieces, &geometry, number, is_coded).map(drop))?;
             self.end = last;
             if let Some((lsn, outline)) = newest.filter(|(lsn, _)| *lsn > self.shown.manifest) {
                 let settled = bytes_in(self.shown.history.entries(), self.shown.redo, outline.manifest.redo);
-                (self.shown.manifest, self.shown.redo) = (lsn, outline.manifest.redo);
+                self.shown.manifest = lsn;
+                self.shown.redo = outline.manifest.redo;
                 self.publish()?;
                 // Readers cannot hold back log on a mirror, so punch only what the previous manifest has freed.
                 if self.freed != outline.manifest.freed {
@@ -394,13 +434,18 @@ fn verify_groups(
     log: &RemoteLog,
 ) -> Outcome<(Vec<RepairPiece>, Option<FoundManifest>)> {
     let end = piece.header.history.at(groups[0].at).map_or(Lsn::NONE, |entry| entry.end);
-    let (mut pieces, mut newest) = (Vec::new(), None);
+    let mut pieces = Vec::new();
+    let mut newest = None;
     for run in groups.chunk_by(|a, b| a.end() == b.at && !b.at.0.is_multiple_of(format::FRAME)) {
         let mut bytes = Vec::new();
         for group in run {
             let own = piece.group(group);
             log.verify(&piece.header, group.at, &own, |record| {
-                newest = Outline::of(&record).filter(|o| o.end <= end).map(|o| (record.lsn, o)).or(newest.take());
+                if let Some(outline) = Outline::of(&record)
+                    && outline.end <= end
+                {
+                    newest = Some((record.lsn, outline));
+                }
             })?;
             bytes.extend_from_slice(&own);
         }
@@ -424,8 +469,8 @@ impl SlotPlan {
     /// needed.
     fn carry_out(&self, dir: &dyn SlotDir) -> io::Result<()> {
         let pg_size = self.superblock.geometry.pg_size;
-        for (file, cut) in dir.list()?.into_iter().filter_map(|file| Some((file, self.cut?))) {
-            let Some(pg) = file.pg() else { continue };
+        for file in dir.list()? {
+            let (Some(cut), Some(pg)) = (self.cut, file.pg()) else { continue };
             let stays = FileName::begin_of(pg, pg_size).map_or(0, |begin| cut.0.saturating_sub(begin.0));
             // Punch a file even if it is then removed, because a power cut may undo the removal.
             if stays < pg_size {
@@ -442,7 +487,8 @@ impl SlotPlan {
 
 /// Writes a superblock, and removes those of other epochs with their claims and tail files.
 fn name(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()> {
-    let (files, own) = (dir.list()?, superblock.number);
+    let files = dir.list()?;
+    let own = superblock.number;
     if !files.contains(&FileName::Claim(own)) {
         dir.create_new(FileName::Claim(own))?;
     }
@@ -451,10 +497,15 @@ fn name(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()> {
         FileName::Claim(number) | FileName::Epoch(number) => number != own,
         other => matches!(other, FileName::Tail(_)),
     };
-    files.into_iter().filter(is_old).try_for_each(|file| dir.remove(file))
+    for file in files.into_iter().filter(is_old) {
+        dir.remove(file)?;
+    }
+    Ok(())
 }
 
 fn has(dir: &dyn SlotDir, file: FileName) -> io::Result<()> {
-    let lost = || io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock");
-    dir.list()?.contains(&file).then_some(()).ok_or_else(lost)
+    if !dir.list()?.contains(&file) {
+        return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"));
+    }
+    Ok(())
 }

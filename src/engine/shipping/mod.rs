@@ -1,7 +1,7 @@
 //! Moves log between a volume and a bucket: uploads it for a backup, and downloads it for a restore or a standby.
 //!
-//! A bucket holds a copy of the log as immutable *log objects* (`Piece`). Only one process, the *owner*, may add to
-//! them. Each period of ownership is a numbered *term*, and has a *lineage* (`Line`) that lists the earlier log objects
+//! A bucket holds a copy of the log as immutable *log objects*. Only one process, the *owner*, may add to
+//! them. Each period of ownership is a numbered *term*, and has a *lineage* that lists the earlier log objects
 //! it builds on. Objects are written only with create-if-absent, which decides every race. Clocks never decide which
 //! data is valid.
 //!

@@ -175,21 +175,28 @@ impl<'a> JoinedOrigin<'a> {
     pub fn ship_settled(&self, least: Lsn, ship: impl FnOnce() -> Outcome<Lsn>) -> Outcome<Lsn> {
         self.member.wait_until(least, SEEN_MAX)?;
         // A running writer soon proves that its last commits are durable. If not, they are reported below.
-        drop(self.member.unsettled().map(|unsettled| self.member.wait_until(unsettled.visible, PROVED_MAX)));
+        if let Some(unsettled) = self.member.unsettled() {
+            drop(self.member.wait_until(unsettled.visible, PROVED_MAX));
+        }
         let shipped = ship()?;
-        self.member.unsettled().map_or(Ok(shipped), |unsettled| Err(BackupError::Unsettled(unsettled)))
+        match self.member.unsettled() {
+            Some(unsettled) => Err(BackupError::Unsettled(unsettled)),
+            None => Ok(shipped),
+        }
     }
 
     /// Calls `work`, unless the volume is a fork that has been removed or reset.
     fn if_here<T>(&self, work: impl FnOnce() -> T) -> Outcome<Option<T>> {
         let Some(place) = self.fork else { return Ok(Some(work())) };
-        Ok(place.hold(self.reader().geometry().log)?.map(|_turn| work()))
+        let Some(_locks) = place.hold(self.reader().geometry().log)? else { return Ok(None) };
+        Ok(Some(work()))
     }
 
     /// Sends the last note to a new writer, which may have read the files just before that note was written.
     fn tell_new_writer(&self) {
         let epoch = self.member.follower.history().last().epoch;
-        if let Some((note, told)) = self.told.borrow_mut().as_mut().filter(|(_, told)| *told != epoch)
+        if let Some((note, told)) = self.told.borrow_mut().as_mut()
+            && *told != epoch
             && matches!(self.if_here(|| tell_writer(&self.azs, Some(note))), Ok(Some(Ok(_))))
         {
             *told = epoch;

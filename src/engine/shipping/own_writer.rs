@@ -149,7 +149,10 @@ struct ReportedWriter {
 impl ReportedSite for ReportedWriter {
     fn record(&mut self) -> Option<SiteRecord> {
         let w = &self.files.writer;
-        let note = w.backup.note().filter(|_| self.files.are_own())?;
+        let note = w.backup.note()?;
+        if !self.files.are_own() {
+            return None;
+        }
         let mut record = primary_record(&self.files.azs, w.geometry.volume, &note, &w.conditions.last_found())?;
         if self.lease().is_some() && w.backup.mode().succession(|succession| succession.has_slow_link) {
             record.error.get_or_insert(SLOW_LINK.into());
@@ -165,7 +168,7 @@ impl ReportedSite for ReportedWriter {
             w.backup.mode().succession(|succession| {
                 let keeps_role = is_of_server && succession.waits_for_server;
                 seeded_bug!(RecoveryGivesWay: keeps_role = false);
-                succession.relief = findings.relief.filter(|_| !keeps_role);
+                succession.relief = if keeps_role { None } else { findings.relief };
             });
             self.findings.set(&self.files.azs, findings.of_others);
         }
@@ -205,9 +208,12 @@ impl OwnWriter {
         }
         // Readers show a backup's conditions only if the volume has a note. An existing note for another bucket must
         // stay.
-        let first_note = self.writer.backup.note().filter(|_| self.azs().backup.note.is_none());
-        // If these writes fail, the writer's health and its close still report the error.
-        drop(first_note.map(|note| self.files.write(&note)));
+        if let Some(note) = self.writer.backup.note()
+            && self.azs().backup.note.is_none()
+        {
+            // If this write or the next one fails, the writer's health and its close still report the error.
+            drop(self.files.write(&note));
+        }
         drop(condition_files::set(self.azs(), ConditionKind::BackupStopped, Some(cause)));
     }
 
@@ -215,7 +221,10 @@ impl OwnWriter {
     /// expire.
     fn offer_at_close(&self) {
         let is_asked = self.writer.backup.mode().succession(|succession| succession.offers_at_close);
-        let Some(threads) = self.threads.borrow_mut().take_if(|_| is_asked) else { return };
+        if !is_asked {
+            return;
+        }
+        let Some(threads) = self.threads.borrow_mut().take() else { return };
         let Ok(table) = Sites::list(&Calls(self.bucket.hedged(threads.lease))) else { return };
         let Some(site) = site_watch::successor(&table, self.writer.geometry.volume) else { return };
         drop(threads.renewal);
@@ -228,8 +237,11 @@ impl OwnWriter {
     fn follow_mode(&self) -> Result<(), OpenError> {
         let lease = self.writer.backup.mode().lease();
         let mut threads = self.threads.borrow_mut();
-        threads.take_if(|threads| Some(threads.lease) != lease);
-        let Some(lease) = lease.filter(|_| threads.is_none()) else { return Ok(()) };
+        if threads.as_ref().is_some_and(|threads| Some(threads.lease) == lease) {
+            return Ok(());
+        }
+        *threads = None;
+        let Some(lease) = lease else { return Ok(()) };
         let (note, woken) = crossbeam_channel::bounded(1);
         let files = self.files.clone();
         panics::spawn("quorate-note", None, move || files.keep_up(&woken)).map_err(OpenError::no_thread)?;
@@ -274,10 +286,14 @@ impl Origin for OwnWriter {
     }
 
     fn order(&self) -> Order {
-        match (!self.files.are_own(), self.writer.backup.is_closing()) {
-            (true, _) => Order::Quit,
-            (_, true) => Order::Finish,
-            _ => Order::GoOn,
+        let is_own = self.files.are_own();
+        let is_closing = self.writer.backup.is_closing();
+        if !is_own {
+            Order::Quit
+        } else if is_closing {
+            Order::Finish
+        } else {
+            Order::GoOn
         }
     }
 
@@ -324,11 +340,16 @@ impl Origin for OwnWriter {
         watch.set(Some(before.filter(is_ahead).unwrap_or_else(|| note.clone())));
         // `try_send` may fail, because a full channel already holds a wake-up.
         if let Some(threads) = &*threads {
-            _ = (is_deferred && is_own).then(|| threads.note.try_send(()));
+            if is_deferred && is_own {
+                _ = threads.note.try_send(());
+            }
             let lacks_lease = watch.mode().lease_left().is_none_or(|left| left.is_zero());
-            _ = (lacks_lease && note.trouble.is_none()).then(|| threads.renewal.try_send(()));
+            if lacks_lease && note.trouble.is_none() {
+                _ = threads.renewal.try_send(());
+            }
         }
-        Ok(started.and(written)?)
+        started?;
+        Ok(written?)
     }
 
     fn append_filler(&self) -> bool {

@@ -41,7 +41,8 @@ use std::time::{Duration, Instant};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The first and the longest pause after a failure.
-const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 /// After this many log objects without a manifest, the writer is asked for a checkpoint, because a restore must read
 /// them all.
 const PIECES_MAX: u64 = 256;
@@ -106,16 +107,18 @@ impl<'a> Shipper<'a> {
 
     /// Ships until the origin orders an end. Returns the newest state in the bucket.
     pub fn run(mut self) -> Outcome<Lsn> {
-        let mut backoff = Backoff::new(RETRY.0, self.backup.rpo.min(RETRY.1));
+        let mut backoff = Backoff::new(RETRY_DELAY_MIN, self.backup.rpo.min(RETRY_DELAY_MAX));
         loop {
             let order = self.origin.order();
             if order == Order::Quit {
                 return Ok(self.note.shipped);
             }
             let turned = match self.turn(order) {
-                Err(BackupError::Remote(full)) if full.is_full() => {
-                    self.free_space().and_then(|has_space| if has_space { Ok(false) } else { Err(full.into()) })
-                }
+                Err(BackupError::Remote(full)) if full.is_full() => match self.free_space() {
+                    Ok(true) => Ok(false),
+                    Ok(false) => Err(full.into()),
+                    Err(e) => Err(e),
+                },
                 turned => turned,
             };
             match turned {
@@ -138,7 +141,10 @@ impl<'a> Shipper<'a> {
     fn turn(&mut self, order: Order) -> Outcome<bool> {
         self.read_plan();
         self.count_if_due()?;
-        let attached = self.stage.position().map_or_else(|| self.attach(), Ok)?;
+        let attached = match self.stage.position() {
+            Some(position) => position,
+            None => self.attach()?,
+        };
         self.follow_plan()?;
         let end = self.stage.position().unwrap_or(attached).end;
         // If a caller waits for the shipper to finish, let `finish` collect the results of pruning and restore tests,
@@ -152,7 +158,8 @@ impl<'a> Shipper<'a> {
         let wanted = self.origin.wanted();
         let durable = self.origin.durable()?;
         if order == Order::Finish {
-            return self.finish(durable).map(|()| true);
+            self.finish(durable)?;
+            return Ok(true);
         }
         let sent = self.stage.sent().map_or(end, |sent| sent.end);
         let bytes = bytes_in(self.origin.reader().history().entries(), sent, durable);
@@ -209,7 +216,10 @@ impl<'a> Shipper<'a> {
     }
 
     fn write_end_marker(&mut self) -> Outcome<()> {
-        if let (Some(_), Some(term), Some(position)) = (self.pace.unmarked, self.stage.term(), self.stage.position()) {
+        if self.pace.unmarked.is_some()
+            && let Some(term) = self.stage.term()
+            && let Some(position) = self.stage.position()
+        {
             self.check_piece(term.sent_piece)?;
             term.owner.write_end_marker(position.end)?;
         }
@@ -239,11 +249,13 @@ impl<'a> Shipper<'a> {
     /// later.
     fn ship(&mut self, durable: Lsn, all: bool) -> Outcome<()> {
         let period = self.backup.drill.as_secs();
-        let mut view = (all && self.chores.is_test_due(wall_seconds(), period)).then(|| self.origin.view());
+        let mut view =
+            if all && self.chores.is_test_due(wall_seconds(), period) { Some(self.origin.view()) } else { None };
         let mut durable = view.as_ref().map_or(durable, |view| view.lsn().max(durable));
-        let (history, mut has_shipped) = (self.origin.reader().history(), false);
-        while let Some(before) =
-            self.stage.sent().filter(|before| next_stretch(&history, before.end, durable).is_some())
+        let history = self.origin.reader().history();
+        let mut has_shipped = false;
+        while let Some(before) = self.stage.sent()
+            && next_stretch(&history, before.end, durable).is_some()
         {
             if self.origin.order() == Order::Quit || !all && bytes_in(history.entries(), before.end, durable) < LOG_MAX
             {
@@ -253,10 +265,13 @@ impl<'a> Shipper<'a> {
                 self.take_term()?;
                 // A new lineage cannot be restored until it reaches its goal, so that log must not wait for the RPO.
                 if self.cutter.goal > durable {
-                    // Take a new view for the restore test, because the old view's state may not be restorable from the
-                    // new lineage.
-                    view = view.map(|_| self.origin.view());
-                    durable = view.iter().map(|view| view.lsn()).fold(self.cutter.goal, Lsn::max);
+                    durable = self.cutter.goal;
+                    if let Some(view) = &mut view {
+                        // Take a new view for the restore test, because the old view's state may not be restorable from
+                        // the new lineage.
+                        *view = self.origin.view();
+                        durable = durable.max(view.lsn());
+                    }
                 }
             } else if self.ship_piece(&before, durable)? {
                 has_shipped = true;
@@ -267,8 +282,12 @@ impl<'a> Shipper<'a> {
         if all {
             self.count()?;
         }
-        if let Some(view) = view.filter(|_| has_shipped && self.stage.position().is_some_and(|p| p.whole == p.state)) {
-            let (calls, options) = (self.calls.clone(), self.origin.options().clone());
+        if let Some(view) = view
+            && has_shipped
+            && self.stage.position().is_some_and(|p| p.whole == p.state)
+        {
+            let calls = self.calls.clone();
+            let options = self.origin.options().clone();
             self.chores.next_test = wall_seconds() + period.min(3600);
             self.chores.start(Some(view.lsn()), move || drill::against(&calls, &view, &options).map(drop));
         }
@@ -329,7 +348,10 @@ impl<'a> Shipper<'a> {
         } else {
             // An earlier log object was not found. Check again to get the error. If this check passes, the next
             // iteration uploads the new log object again.
-            return earlier.into_iter().try_for_each(|piece| self.check_piece(piece)).map(|()| false);
+            for piece in earlier {
+                self.check_piece(piece)?;
+            }
+            return Ok(false);
         }
         // The upload was slow, so the bucket may have been replaced between its retries.
         if checks_beside && clock::since(begun) > 2 * self.pace.upload + pace::PAUSE {
@@ -350,7 +372,8 @@ impl<'a> Shipper<'a> {
         }
         self.since_manifest = if position.base > before.base { 0 } else { self.since_manifest + 1 };
         self.note.wants_checkpoint |= self.since_manifest % PIECES_MAX == PIECES_MAX - 1;
-        self.count_if_due().map(|()| true)
+        self.count_if_due()?;
+        Ok(true)
     }
 
     fn count_if_due(&mut self) -> Outcome<()> {
@@ -361,7 +384,8 @@ impl<'a> Shipper<'a> {
     /// Confirms the log objects that have been uploaded (I74, F13), and tells the writer.
     fn count(&mut self) -> Outcome<()> {
         let Some(term) = self.stage.term().filter(|term| term.unconfirmed.is_some()) else { return Ok(()) };
-        let (now, wall) = (clock::now(), wall_now());
+        let now = clock::now();
+        let wall = wall_now();
         let checks_fence = term.owner.needs_fence_check(self.trusts_lease() && !self.pace.may_be_resumed(now, wall));
         if checks_fence {
             term.owner.check_fence()?;
@@ -397,7 +421,8 @@ impl<'a> Shipper<'a> {
     /// Sends the backup's status to the writer. If `is_own`, the backup note is also written to the volume's files.
     fn tell_as(&mut self, is_own: bool) {
         if let Some(position) = self.stage.position() {
-            (self.note.position, self.note.shipped) = (position.end, position.whole);
+            self.note.position = position.end;
+            self.note.shipped = position.whole;
         }
         self.note.acknowledged = self.noted_acknowledged();
         self.note.told_us = micros_of(wall_now()).max(self.note.told_us + 1);
@@ -433,8 +458,8 @@ impl<'a> Shipper<'a> {
             _ => (),
         }
         let goes_on = pace::tries_again(&error, order, self.origin.is_awaited(), self.was_attached);
-        (self.note.is_fenced, self.note.is_paused) =
-            (matches!(error, BackupError::Remote(Fenced { .. })), self.note.is_paused && goes_on);
+        self.note.is_fenced = matches!(error, BackupError::Remote(Fenced { .. }));
+        self.note.is_paused &= goes_on;
         // `BackupFailed` is an event about the bucket. It is omitted if a waiting caller gets an error with another
         // cause.
         let is_told = !goes_on && self.origin.is_awaited() && !matches!(error, BackupError::Remote(_));

@@ -77,11 +77,8 @@ impl SiteReporter {
     pub fn stop(self) {
         let record = self.site.lock().as_mut().and_then(|site| site.record());
         let Some(record) = record else { return };
-        if self
-            .last_record
-            .send(SiteRecord { error: Some("it was stopped".into()), is_starting: false, ..record })
-            .is_ok()
-        {
+        let stopped = SiteRecord { error: Some("it was stopped".into()), is_starting: false, ..record };
+        if self.last_record.send(stopped).is_ok() {
             _ = self.ended.recv_timeout(STOP_MAX);
         }
     }
@@ -157,7 +154,10 @@ impl ReporterThread {
 
     fn report(&mut self) -> Remote<()> {
         for _ in 0..site_table::TRIES {
-            self.read().inspect_err(|_| self.watch.failed())?;
+            if let Err(e) = self.read() {
+                self.watch.failed();
+                return Err(e);
+            }
             let now = clock::now();
             let Some(next) = self.watch.step(now, &self.table) else { return Ok(()) };
             match next.store(&self.calls) {
@@ -198,18 +198,20 @@ pub const SLOW_LINK: &str = "its requests to the bucket take too long for the le
 /// The name under which the volume in these directories reports.
 pub fn site_name(azs: &Azs) -> String {
     let first = &azs.paths[0];
-    let common = first.parent().filter(|_| first.ends_with("az-0"));
+    let common = if first.ends_with("az-0") { first.parent() } else { None };
     format!("{}:{}", rustix::system::uname().nodename().to_string_lossy(), common.unwrap_or(first).display())
 }
 
 /// The condition that keeps a primary from serving. `ServerDown` comes last, because the other conditions may cause it.
 pub fn why_not_serving(conditions: &[Condition]) -> Option<&Condition> {
     use ConditionKind::*;
-    let find = |kind| conditions.iter().find(|it| it.kind() == Some(kind));
+    let find = |kind| conditions.iter().find(|condition| condition.kind() == Some(kind));
     // Lack of space is ignored if the log is near its size limit, because another site would have the same limit.
     let is_at_limit = find(LogNearLimit).is_some();
-    let of_space = [OutOfSpace, MountFull].into_iter().filter(|_| !is_at_limit);
-    of_space.chain([NoWriteQuorum, MountStuck, WriterSilent, ServerDown]).find_map(find)
+    if !is_at_limit && let Some(condition) = [OutOfSpace, MountFull].into_iter().find_map(find) {
+        return Some(condition);
+    }
+    [NoWriteQuorum, MountStuck, WriterSilent, ServerDown].into_iter().find_map(find)
 }
 
 /// The record of a primary whose writer has these conditions. `None` unless the volume owns the backup.

@@ -75,19 +75,18 @@ fn period(table: &Sites) -> Duration {
 
 impl SiteWatch {
     pub fn new(now: Instant, process: Uuid) -> SiteWatch {
-        let (own, stored, seen, replacements, duplicate_of) = Default::default();
         SiteWatch {
             process,
-            own,
+            own: SiteRecord::default(),
             state_since: now,
             primary_seen: now,
-            stored,
+            stored: None,
             failing_since: None,
-            seen,
+            seen: BTreeMap::new(),
             last_step: now,
-            replacements,
+            replacements: 0,
             uncontested_since: None,
-            duplicate_of,
+            duplicate_of: None,
             has_started: false,
         }
     }
@@ -97,7 +96,11 @@ impl SiteWatch {
         if (own.is_starting, own.error.is_some()) != (self.own.is_starting, self.own.error.is_some()) {
             self.state_since = now;
         }
-        self.failing_since = own.error.as_ref().map(|_| self.failing_since.unwrap_or(now));
+        if own.error.is_some() {
+            self.failing_since.get_or_insert(now);
+        } else {
+            self.failing_since = None;
+        }
         if knows_primary || own.lsn != self.own.lsn {
             self.primary_seen = now;
         }
@@ -115,7 +118,9 @@ impl SiteWatch {
     pub fn step(&mut self, now: Instant, table: &Sites) -> Option<Sites> {
         self.observe(now, table);
         let mut next = table.clone();
-        next.records.iter_mut().for_each(|record| record.is_silent = self.is_silent(record, table));
+        for record in &mut next.records {
+            record.is_silent = self.is_silent(record, table);
+        }
         let own = self.record(now);
         let is_same = |old: &SiteRecord| *old == SiteRecord { lsn: old.lsn, ..own.clone() };
         let is_current = self.stored.as_ref().is_some_and(|(old, at)| is_same(old) && now - *at < period(table));
@@ -129,7 +134,9 @@ impl SiteWatch {
         next.version += 1;
         let lasted = now - self.state_since;
         if own.is_primary && lasted >= if own.error.is_none() { STEADY_AFTER } else { RETRY_FAILED_AFTER } {
-            next.records.iter_mut().for_each(|record| record.has_failed = false);
+            for record in &mut next.records {
+                record.has_failed = false;
+            }
         }
         insert(&mut next, own);
         (next.records.len() <= SITES_MAX).then_some(next)
@@ -168,7 +175,7 @@ impl SiteWatch {
         let other = table.of(self.own.volume).filter(|other| other.process != self.process && !other.is_silent);
         let rank = |record: &SiteRecord| (record.tier.unwrap_or(u8::MAX), record.process);
         let is_preferred = |other: &&SiteRecord| other.is_primary || rank(other) < rank(&self.own);
-        let other = other.filter(|_| self.replacements > 0 && !self.own.is_primary).filter(is_preferred);
+        let other = if self.replacements > 0 && !self.own.is_primary { other.filter(is_preferred) } else { None };
         seeded_bug!(DuplicateUnnoticed: other = None);
         if let Some(other) = other {
             self.duplicate_of = Some(other.name.clone());
@@ -219,13 +226,14 @@ impl SiteWatch {
         seeded_bug!(FailingPrimaryStays: must_give_way = false);
         let relief = ready().filter(|record| must_give_way && !record.has_failed).min_by_key(|record| record.tier);
         let running = || others().filter(|record| record.is_running_standby());
+        // Report these problems only for a standby with a tier. One without a tier only reads, and need not be allowed
+        // to write to the table of sites.
+        let own_problem = if self.own.tier.is_some() { unreported.or(self.late_start(now)) } else { None };
         SiteFindings {
             awaits_promotion: running().next().is_some() && running().all(|record| record.tier.is_none()),
             of_others: (!faults.is_empty()).then(|| faults.join("; ")),
             is_duplicate: duplicate.is_some(),
-            // Report these problems only for a standby with a tier. One without a tier only reads, and need not be
-            // allowed to write to the table of sites.
-            of_own: duplicate.or(unreported.or(self.late_start(now)).filter(|_| self.own.tier.is_some())),
+            of_own: duplicate.or(own_problem),
             has_started: self.has_started,
             is_paused: table.is_paused,
             relief: relief.map(|record| record.volume),

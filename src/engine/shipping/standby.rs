@@ -123,8 +123,12 @@ impl Local {
         // superblock applies. Otherwise such a superblock is left over from before a promotion.
         let was_changing = azs.backup.fence.as_ref().is_some_and(|fence| fence.term == 0 && !fence.is_paused);
         let standby = all.filter(|s| s.is_standby() && was_changing).max_by_key(|s| s.number);
-        let (own, geometry) = (standby.unwrap_or(newest), survey.geometry);
-        let recovered = recover(workers).ok().filter(|_| own == newest);
+        let own = standby.unwrap_or(newest);
+        let geometry = survey.geometry;
+        let recovered = match recover(workers) {
+            Ok(recovered) if own == newest => Some(recovered),
+            _ => None,
+        };
         let end = (own.manifest + 1).max(own.history.last().begin);
         let state = match &recovered {
             Some(r) => {
@@ -134,7 +138,10 @@ impl Local {
                 Target { history: own.history.clone(), named: (own.manifest, own.redo), freed: Default::default(), end }
             }
         };
-        let followed = own.upstream.as_ref().filter(|_| own.is_standby()).map(|upstream| upstream.term);
+        let followed = match &own.upstream {
+            Some(upstream) if own.is_standby() => Some(upstream.term),
+            _ => None,
+        };
         Ok(Some(Local {
             geometry,
             state,
@@ -195,7 +202,10 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             let is_present = |slot: Slot| found.as_ref().is_some_and(|azs| azs.probes[slot.az()].is_some());
             fork.is_some() && local.geometry.log != log.line.geometry.log && !local.slots.iter().any(is_present)
         };
-        let local = found.as_ref().map(read).transpose()?.flatten().filter(|local| !is_remainder(local));
+        let local = match &found {
+            Some(azs) => read(azs)?.filter(|local| !is_remainder(local)),
+            None => None,
+        };
         let (azs, geometry) = match (found, &local, fork) {
             (Some(azs), Some(local), _) if local.geometry.log == log.line.geometry.log => (azs, local.geometry),
             (_, Some(_), _) => {
@@ -207,7 +217,13 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             _ => {
                 // Create no directories if the bucket has no complete state.
                 log.newest_whole()?;
-                let volume = fork.map_or_else(|| fork_places::check_outside(at).and_then(|()| new_id()), Ok)?;
+                let volume = match fork {
+                    Some(volume) => volume,
+                    None => {
+                        fork_places::check_outside(at)?;
+                        new_id()?
+                    }
+                };
                 (new_directories(at, &options, 1, true)?.0, Geometry { volume, ..log.line.geometry })
             }
         };
@@ -217,7 +233,8 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         mirror.spans = log.spans.clone();
         let mut following = Following::new(mirror, log);
         // Read the volume again, because a writer may have come and gone before the locks were taken.
-        match local.map(|_| read(&following.mirror.azs)).transpose()?.flatten() {
+        let local = if local.is_some() { read(&following.mirror.azs)? } else { None };
+        match local {
             Some(local) => {
                 let change = options.cold.filter(|wanted| *wanted != local.cold.wanted);
                 following.mirror.check_holes(local.slots, change.unwrap_or(Cold::Off))?;
@@ -241,15 +258,21 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
     /// Starts following with the volume that is already in the directories. Fails if that would discard log that must
     /// be kept.
     fn take_up(&mut self, local: Local) -> Outcome<()> {
-        let (own, bucket) = (&local.state, self.log.calls.name());
+        let own = &local.state;
+        let bucket = self.log.calls.name();
         let (common, is_bucket_behind) = self.compare((&own.history, own.end))?;
         let has_more = bytes_in(own.history.entries(), common, own.end) > 0;
-        self.dropped = has_more.then_some((common, own.end)).filter(|_| local.followed.is_none() || !is_bucket_behind);
-        if let Some(term) = local.followed.filter(|_| local.is_recovered && (!has_more || is_bucket_behind)) {
+        let drops_log = has_more && (local.followed.is_none() || !is_bucket_behind);
+        self.dropped = drops_log.then_some((common, own.end));
+        if let Some(term) = local.followed
+            && local.is_recovered
+            && (!has_more || is_bucket_behind)
+        {
             self.mirror.set_term(term);
             return self.mirror.show(local.state, common, false, &self.log);
         } else if local.followed.is_none() {
-            let (files, line) = (&self.mirror.azs.backup, &self.log.line);
+            let files = &self.mirror.azs.backup;
+            let line = &self.log.line;
             let note = files.note.as_ref().filter(|note| note.term > 0 && note.bucket == bucket);
             let is_replaced = note.is_some_and(|note| line.promoted > note.term);
             // A `fenced` file that is marked as paused means an interrupted switchover. The bucket may then lack the
@@ -267,8 +290,11 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             let Mirror { azs, options, .. } = &self.mirror;
             if options.keeps_acknowledged && !local.geometry.is_fork {
                 let noted = note.into_iter().chain(&files.fence).map(|note| note.acknowledged).max();
-                let acknowledged = noted.filter(|noted| local.is_synchronous && !noted.is_none());
-                let acknowledged = acknowledged.or(local.is_recovered.then_some(own.end));
+                let acknowledged = match noted {
+                    Some(noted) if local.is_synchronous && !noted.is_none() => Some(noted),
+                    _ if local.is_recovered => Some(own.end),
+                    _ => None,
+                };
                 seeded_bug!(RejoinDiscards: acknowledged = Some(common));
                 if !is_given_up && !is_replaced {
                     return Err(RemoteError::Ahead { bucket, common }.into());
@@ -300,8 +326,10 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         let filled = self.mirror.fill(Lsn::NONE, &self.log);
         if !matches!(filled, Ok(true)) {
             self.log.forget_pieces();
-            // Reread the lineage after an error, because a newer one may have replaced it and its objects.
-            self.next = self.next.filter(|_| filled.is_ok());
+        }
+        if filled.is_err() {
+            // Reread the lineage, because a newer one may have replaced it and its objects.
+            self.next = None;
         }
         filled
     }
@@ -309,8 +337,18 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
 
 impl<M: StandbyVolume> Following<M> {
     pub fn new(mirror: M, log: RemoteLog) -> Following<M> {
-        let (last, next, misses, hits, claimed, dropped, owned) = Default::default();
-        Following { mirror, log, last, next, misses, hits, asked: clock::now(), claimed, dropped, owned }
+        Following {
+            mirror,
+            log,
+            last: None,
+            next: None,
+            misses: 0,
+            hits: (0, Duration::ZERO),
+            asked: clock::now(),
+            claimed: None,
+            dropped: None,
+            owned: None,
+        }
     }
 
     /// The end of the log that a volume and the bucket share, and whether the bucket is behind the volume or has no
@@ -319,8 +357,7 @@ impl<M: StandbyVolume> Following<M> {
         let Some(head) = &self.log.head else { return Ok((Lsn::NONE, true)) };
         let position = head.position;
         let mut history = head.history.clone();
-        let outline =
-            self.log.outline(Some(position.base).filter(|base| *base >= position.floor).unwrap_or_default())?;
+        let outline = if position.base >= position.floor { self.log.outline(position.base)? } else { None };
         history.extend_back(outline.as_ref().map_or(&[], |outline| &outline.manifest.history));
         let is_behind = judge::holds(own, head) && bytes_in(own.0.entries(), position.end, own.1) > 0;
         Ok((judge::common_end(own, (&history, position.end)), is_behind || position.whole.is_none()))
@@ -338,7 +375,9 @@ impl<M: StandbyVolume> Following<M> {
         let (hits, waited) = std::mem::take(&mut self.hits);
         let is_behind = hits >= 3 && waited >= ONE_BY_ONE_MAX;
         seeded_bug!(FetchedOneByOne: is_behind = false);
-        if let Some(name) = self.next.take().filter(|_| !is_behind) {
+        if let Some(name) = self.next.take()
+            && !is_behind
+        {
             let text = name.to_string();
             let asked_before = std::mem::replace(&mut self.asked, clock::now());
             let found = calls.read(&text, 0..BYTES_MAX)?;
@@ -347,15 +386,18 @@ impl<M: StandbyVolume> Following<M> {
             // Apply a log object only after a fence check that began after it was read. The check is unnecessary if
             // every later owner must include that object in its own log (I76, F13).
             let is_due = is_late || self.misses.is_multiple_of(FENCE_CHECK_EVERY);
-            let needs_fence_check =
-                found.as_ref().map_or(is_due, |bytes| bytes != MARK && (is_late || !self.log.line.must_be_closed));
+            let needs_fence_check = match &found {
+                Some(bytes) => bytes != MARK && (is_late || !self.log.line.must_be_closed),
+                None => is_due,
+            };
             seeded_bug!(PollWithoutFenceCheck: needs_fence_check = false);
-            match (found, !needs_fence_check || log::is_newest(&calls, name.term)?) {
-                (None, true) if self.ends_at(name, needs_fence_check)? => {
+            let is_term_current = !needs_fence_check || log::is_newest(&calls, name.term)?;
+            match found {
+                None if is_term_current && self.ends_at(name, needs_fence_check)? => {
                     self.next = Some(name);
                     return Ok(false);
                 }
-                (Some(bytes), true) if bytes != MARK => {
+                Some(bytes) if is_term_current && bytes != MARK => {
                     self.hits = (hits + 1, waited + clock::since(self.asked));
                     let piece = Piece::decode(name, bytes).map_err(|why| calls.damaged(&text, why))?;
                     if self.apply(&piece)? {
@@ -369,7 +411,8 @@ impl<M: StandbyVolume> Following<M> {
         let log = RemoteLog::open(&calls)?;
         let term = log.line.term;
         if !log::is_newest(&calls, term)? {
-            return self.wait_for_claim(term + 1).map(|()| false);
+            self.wait_for_claim(term + 1)?;
+            return Ok(false);
         }
         self.log = log;
         if self.catch_up(term)? == CatchUp::Done {
@@ -402,8 +445,12 @@ impl<M: StandbyVolume> Following<M> {
     /// Records a wait for the claimed `term` to get a lineage that has caught up. No log can be trusted until then.
     /// Fails once the wait has lasted for `stall_max`.
     fn wait_for_claim(&mut self, term: u64) -> Outcome<()> {
-        let known = self.claimed.filter(|(known, _)| *known == term);
-        let (_, since) = *self.claimed.insert(known.unwrap_or((term, clock::now())));
+        let now = clock::now();
+        let since = match self.claimed {
+            Some((known, since)) if known == term => since,
+            _ => now,
+        };
+        self.claimed = Some((term, since));
         if clock::since(since) < self.mirror.state().options.stall_max {
             return Ok(());
         }
@@ -428,7 +475,8 @@ impl<M: StandbyVolume> Following<M> {
 
     /// Brings the slots up to the end of `self.log`. `claimed` is the highest known term.
     fn catch_up(&mut self, claimed: u64) -> Outcome<CatchUp> {
-        let (end, term) = (self.mirror.state().end, self.log.line.term);
+        let end = self.mirror.state().end;
+        let term = self.log.line.term;
         self.mirror.set_spans(&self.log.spans);
         let is_in = |last: &PieceHeader| {
             let mut spans = self.log.spans.iter();

@@ -42,7 +42,8 @@ pub struct StoredState {
 
 impl StoredState {
     pub fn of(log: &RemoteLog, piece: Arc<PieceHeader>, lsn: Lsn, base: Lsn) -> Outcome<StoredState> {
-        let (outline, mut history) = (log.outline(base)?, piece.history.up_to(lsn));
+        let outline = log.outline(base)?;
+        let mut history = piece.history.up_to(lsn);
         history.extend_back(outline.as_ref().map_or(&[], |outline| &outline.manifest.history));
         Ok(StoredState { lsn, base, outline, history, piece, clock: Clock::Steady })
     }
@@ -56,13 +57,18 @@ impl StoredState {
     pub fn at(log: &RemoteLog, mut at: Lsn) -> Outcome<Option<StoredState>> {
         while at > log.line.horizon && at <= log.end() {
             let header = log.header_below(at)?;
-            let (mut lsn, mut base) = (header.position.state, header.position.base);
+            let mut lsn = header.position.state;
+            let mut base = header.position.base;
             if at < lsn {
-                (lsn, base) = (Lsn::NONE, header.base_before);
+                lsn = Lsn::NONE;
+                base = header.base_before;
                 each_commit(log, &*log.piece_at(header.name.from, Lsn::NONE)?, |record| {
                     if record.end() <= at {
                         let is_manifest = sealed::without_key(&record).fields.kind == RecordKind::Manifest;
-                        (lsn, base) = (record.end(), if is_manifest { record.lsn } else { base });
+                        lsn = record.end();
+                        if is_manifest {
+                            base = record.lsn;
+                        }
                     }
                 })?;
             }
@@ -89,8 +95,10 @@ impl StoredState {
             Err(e) if !e.is_damage() => return Err(e.into()),
             _ => (),
         }
-        let first = log.search(horizon, |piece| piece.position.whole > horizon)?;
-        let first = first.map_or_else(|| log.newest_whole(), Ok)?;
+        let first = match log.search(horizon, |piece| piece.position.whole > horizon)? {
+            Some(first) => first,
+            None => log.newest_whole()?,
+        };
         // Log objects uploaded while a lineage was catching up also have states, although these were not declared
         // complete (I80).
         let floor = first.position.floor;
@@ -112,7 +120,8 @@ impl StoredState {
 /// Calls `each` with every record in a log object that ends an MTR within its epoch.
 pub fn each_commit(log: &RemoteLog, piece: &Piece, mut each: impl FnMut(Record<'_>)) -> Outcome<()> {
     for group in &piece.header.groups {
-        let (bytes, end) = (piece.group(group), piece.header.history.at(group.at).map_or(Lsn::NONE, |e| e.end));
+        let bytes = piece.group(group);
+        let end = piece.header.history.at(group.at).map_or(Lsn::NONE, |e| e.end);
         log.verify(&piece.header, group.at, &bytes, |record| {
             if record.cpl.is_some() && record.end() <= end {
                 each(record);
@@ -136,8 +145,11 @@ pub struct StoredStates {
 impl StoredStates {
     /// Opens the states of `log`. `known` has the data keys that the process already holds.
     pub fn new(log: RemoteLog, options: &Options, known: Option<&KeyStore>) -> Outcome<StoredStates> {
-        let (newest, key_store) = (Arc::new(StoredState::newest(&log)?), KeyStore::new(options));
-        known.inspect(|known| key_store.copy_keys(known));
+        let newest = Arc::new(StoredState::newest(&log)?);
+        let key_store = KeyStore::new(options);
+        if let Some(known) = known {
+            key_store.copy_keys(known);
+        }
         match newest.keyring() {
             // An error is ignored, because the user's keys may still open an older state. Opening a state checks its
             // own keys.
@@ -156,31 +168,45 @@ impl StoredStates {
             Some(keyring) => key_store.unlock(self.log.line.geometry.log, keyring)?,
             None => key_store.set_ring(None),
         }
-        Ok(key_store.check_key().map(|()| key_store)?)
+        key_store.check_key()?;
+        Ok(key_store)
     }
 
     /// The end and the time of each MTR in a log object.
     pub fn commits(&self, header: &PieceHeader) -> Outcome<Vec<(Lsn, u64)>> {
-        let (piece, mut commits) = (self.log.piece_at(header.name.from, Lsn::NONE)?, Vec::new());
+        let piece = self.log.piece_at(header.name.from, Lsn::NONE)?;
+        let mut commits = Vec::new();
         // Skip manifests below the object's `floor` or the retention horizon: they may be gone, and their states are
         // never requested.
         let oldest = header.position.floor.max(self.log.line.horizon);
-        let (mut base, mut key_store, mut failed) = (header.base_before, None, None);
+        let mut base = header.base_before;
+        let mut key_store = None;
+        let mut failed = None;
         each_commit(&self.log, &piece, |record| {
             if sealed::without_key(&record).fields.kind == RecordKind::Manifest {
-                (base, key_store) = (record.lsn, None);
+                base = record.lsn;
+                key_store = None;
             }
             if base < oldest || failed.is_some() {
                 return;
             }
-            let keys = || self.key_store(self.log.outline(base)?.and_then(|outline| outline.keyring).as_deref());
-            let stamp = key_store.take().map_or_else(keys, Ok).and_then(|keys| {
+            let mut read_stamp = || -> Outcome<u64> {
+                let keys = match key_store.take() {
+                    Some(keys) => keys,
+                    None => self.key_store(self.log.outline(base)?.and_then(|outline| outline.keyring).as_deref())?,
+                };
                 let stamp = key_store.insert(keys).open(&record, |plain| plain.cpl.map_or(0, |cpl| cpl.wall_us));
                 Ok(stamp.map_err(|fault| self.log.calls.damaged(&header.name.to_string(), fault))?)
-            });
-            stamp.map_or_else(|e| failed = Some(e), |stamp| commits.push((record.end(), stamp)));
+            };
+            match read_stamp() {
+                Ok(stamp) => commits.push((record.end(), stamp)),
+                Err(e) => failed = Some(e),
+            }
         })?;
-        failed.map_or(Ok(commits), Err)
+        match failed {
+            Some(e) => Err(e),
+            None => Ok(commits),
+        }
     }
 
     /// A state with its time, and whether the clock went back before it.
@@ -189,8 +215,8 @@ impl StoredStates {
         let stamp = commits.iter().find(|(end, _)| *end == state.lsn).map_or(0, |(_, stamp)| *stamp);
         let highest = commits.iter().filter(|(end, _)| *end < state.lsn).map(|(_, stamp)| *stamp).max().unwrap_or(0);
         // Ignore steps under a second: concurrent commits get their timestamps slightly before their addresses.
-        let by = Some(Duration::from_micros(highest.saturating_sub(stamp))).filter(|by| by.as_secs() > 0);
-        let clock = by.map_or(state.clock, |by| Clock::WentBack { by, at: state.lsn });
+        let by = Duration::from_micros(highest.saturating_sub(stamp));
+        let clock = if by.as_secs() > 0 { Clock::WentBack { by, at: state.lsn } } else { state.clock };
         Ok(Moment { lsn: state.lsn, time: time_of(stamp), clock })
     }
 
@@ -207,10 +233,12 @@ impl StoredStates {
         }
         let bases = self.open(&self.newest)?.past.bases;
         let rewind = bases.iter().find(|base| !base.rewound.is_none() && base.redo == redo && own.lsn() <= base.lsn);
-        match rewind.map(|base| self.log.outline(base.lsn)).transpose()?.flatten() {
-            Some(manifest) => StoredState::at(&self.log, manifest.end),
-            None => Ok(state),
+        if let Some(rewind) = rewind
+            && let Some(manifest) = self.log.outline(rewind.lsn)?
+        {
+            return StoredState::at(&self.log, manifest.end);
         }
+        Ok(state)
     }
 
     /// Opens a state for reading.
@@ -227,7 +255,8 @@ impl StoredStates {
         if let Some(parent) = &self.parent {
             reads.base.store(Some(parent.open(&parent.newest)?.held_base(self.log.line.geometry.log)?.into()));
         }
-        let (past, next_page) = (manifest.past_at(state.base), manifest.next_page);
+        let past = manifest.past_at(state.base);
+        let next_page = manifest.next_page;
         Ok(OpenState { reads, history: state.history.clone(), past, lsn: state.lsn, next_page })
     }
 }

@@ -43,7 +43,9 @@ impl StoredStates {
                 let piece = later.unwrap_or(last);
                 let commits = self.commits(&piece)?;
                 let mut search = TimeSearch::new(wall_us);
-                commits.iter().for_each(|commit| search.saw(*commit));
+                for commit in &commits {
+                    search.saw(*commit);
+                }
                 let floor = if piece.position.end == behind.0 { behind.1 } else { piece.position.floor };
                 if let Some(found) = search.found.filter(|(_, stamp)| is_better(*stamp)) {
                     best = Some((found, floor > piece.position.floor && found.0 == piece.position.state));
@@ -52,9 +54,12 @@ impl StoredStates {
                 from = piece.name.from;
                 behind = (from, floor);
             }
-            next = match (from > oldest).then(|| log.header_below(from)).transpose() {
+            if from <= oldest {
+                break;
+            }
+            next = match log.header_below(from) {
                 Err(e) if e.is_damage() && best.is_some() => None,
-                before => before?,
+                before => Some(before?),
             };
         }
         let Some((found, false)) = best else { return Ok(None) };

@@ -156,7 +156,10 @@ pub fn poll(watch: &mut LeaseWatch, calls: &Calls, tier: Option<u8>) -> Remote<O
             WatchAction::EndTurn => return Ok(None),
             WatchAction::TakeOver(vacancy) => return Ok(Some(vacancy)),
         };
-        event = answer.inspect_err(|_| watch.listed = None)?;
+        if answer.is_err() {
+            watch.listed = None;
+        }
+        event = answer?;
     }
 }
 
@@ -175,8 +178,17 @@ fn list(known: &LeaseWatch, calls: &Calls) -> Remote<WatchEvent> {
 
 impl LeaseWatch {
     pub fn new(now: Instant, own: Uuid) -> LeaseWatch {
-        let (seen, line, renewal, holder) = Default::default();
-        LeaseWatch { own, seen, line, renewal, holder, quiet_since: now, alive_at: now, listed: None, was_due: false }
+        LeaseWatch {
+            own,
+            seen: Vacancy::default(),
+            line: None,
+            renewal: None,
+            holder: None,
+            quiet_since: now,
+            alive_at: now,
+            listed: None,
+            was_due: false,
+        }
     }
 
     fn step(&mut self, now: Instant, tier: Option<u8>, event: WatchEvent) -> WatchAction {
@@ -189,7 +201,7 @@ impl LeaseWatch {
             WatchEvent::Turn | WatchEvent::NoRenewal(_) => (),
             WatchEvent::Renewed(renewal) => {
                 let is_usual =
-                    |it: &Renewal| it.term <= self.seen.line && it.lease.is_some() && it.lease == self.lease();
+                    |new: &Renewal| new.term <= self.seen.line && new.lease.is_some() && new.lease == self.lease();
                 // List after a pause: more renewals may have piled up, and each would look like a new sign of life.
                 must_list |= now - self.quiet_since > lease || !renewal.as_ref().is_some_and(is_usual);
                 self.seen.renewal += 1;
@@ -285,7 +297,10 @@ impl LeaseWatch {
     /// The time until the next poll.
     pub fn pause(&self, now: Instant, tier: Option<u8>) -> Duration {
         let usual = self.lease().map_or(TIER_WAIT / 2, |lease| (lease / 12).min(TIER_WAIT / 2));
-        self.left(now, tier).filter(|left| !left.is_zero()).map_or(usual, |left| left.min(usual))
+        match self.left(now, tier) {
+            Some(left) if !left.is_zero() => left.min(usual),
+            _ => usual,
+        }
     }
 
     fn left(&self, now: Instant, tier: Option<u8>) -> Option<Duration> {

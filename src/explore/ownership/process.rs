@@ -24,17 +24,17 @@ pub enum Task {
     Commit {
         author: u8,
     },
-    /// These pieces share a fence check.
+    /// Uploads this many log objects, which share a fence check.
     Ship {
         pieces: u8,
     },
-    /// With a horizon the line also gives up its branches.
+    /// With a horizon the lineage also gives up its branches.
     TakeTerm {
         horizon: Option<u8>,
     },
     Delete,
     Start,
-    /// A standby that has waited for long reads the line again.
+    /// A standby that has waited for long reads the lineage again.
     Poll {
         has_waited: bool,
     },
@@ -118,7 +118,9 @@ impl Process {
             }
             (Task::Poll { has_waited }, Role::Standby(Some(followed))) => {
                 let mut following = self.following(calls, *followed);
-                following.next.take_if(|_| has_waited);
+                if has_waited {
+                    following.next = None;
+                }
                 let polled = following.poll();
                 self.remember(following);
                 polled?;
@@ -179,8 +181,10 @@ impl Process {
             excuses.store(&mut line);
         }
         let owner = claimed.own(line)?;
-        // The shipper goes on after an error here.
-        drop(log.map(|_| owner.remove_old_lines()));
+        if log.is_some() {
+            // Ignore an error, as the shipper does.
+            drop(owner.remove_old_lines());
+        }
         self.adopts = false;
         let deletes = horizon.map(|_| Box::new(owner.line.clone()));
         Ok(Effects { deletes, ..self.own(owner.line, position) })

@@ -8,16 +8,16 @@ use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::Line;
 use crate::engine::remote::piece::Position;
 
-/// A commit that was told as shipped is in the newest line's log. If an adopter has cut it, it is in a branch instead.
-/// Only retention may give it up.
+/// A commit that was reported as shipped is in the newest lineage's log. If an adopter has cut it, it is in a branch
+/// instead. Only retention may delete it.
 pub const LOST: &str = "a commit that was told as shipped is lost";
-/// Two commits count at one position only if an adopter has cut one of them.
+/// Two commits are confirmed at one position only if an adopter has cut one of them.
 pub const FORKED: &str = "two different pieces count at one position";
 /// A commit that a standby has shown is replaced only if an adopter has cut it.
 pub const CHANGED: &str = "a standby has shown a commit in whose place another one stands";
 /// A standby shows only states that a writer has had.
 pub const MIXED: &str = "a standby shows a mix of two logs";
-/// The newest line and its branches have every piece from their horizons on.
+/// The newest lineage and its branches have every log object from their horizons on.
 pub const DELETED: &str = "an object is missing that a state needs";
 /// A restore never gets a log that was cut, and lacks commits that its new owner had at the cut.
 pub const OLDER: &str = "a restore gets an older state than either volume had";
@@ -27,8 +27,8 @@ pub const TWO_PROMOTED: &str = "two standbys are promoted at once";
 /// The error is a promise that is broken.
 pub type Kept<T = ()> = Result<T, &'static str>;
 
-/// The commits that a line need not have, and the number that it must have. They travel from line to line in its three
-/// times, which no explored decision reads.
+/// The commits that a lineage need not have, and the number that it must have. They are passed from lineage to lineage
+/// in its three time fields, which no explored decision reads.
 #[derive(Clone, Copy, Default)]
 pub struct Excuses {
     pub cut: CommitSet,
@@ -47,7 +47,7 @@ impl Excuses {
         line.keep = (self.goal > 0).then_some(self.goal.into());
     }
 
-    /// Those of the line with which `process` goes on from `position` in `log`.
+    /// The excuses of the lineage with which `process` continues from `position` in `log`.
     pub fn after_adoption(log: &RemoteLog, position: &Position, process: &Process) -> Excuses {
         let mut excuses = Excuses::of(&log.line);
         let is_cut = position.end < log.end();
@@ -82,7 +82,7 @@ pub fn read_bucket(calls: &Calls) -> Kept<Contents> {
     if count_below(counting.end()) < Excuses::of(&counting.line).goal { Err(OLDER) } else { Ok((kept, cut)) }
 }
 
-/// The commits of a term's line from its horizon on.
+/// The commits of a term's lineage from its horizon on.
 fn restorable(calls: &Calls, term: u64) -> Remote<CommitSet> {
     let log = RemoteLog::of(calls, log::line_with_term(calls, term)?)?;
     if log.line.term != term {

@@ -108,12 +108,14 @@ impl Replays {
             return known.clone();
         }
         let mut answers = Vec::new();
-        let (mut earlier, mut input) = (id, &key.1);
+        let mut earlier = id;
+        let mut input = &key.1;
         while let (Input::Answer(answer), Some((call, before, cause))) = (input, &self.nodes[earlier.0 as usize].busy) {
             // The engine reads the object that has taken a name.
             let is_taken = matches!((call, answer), (Call::Create(..), Answer::Object(Some(_))));
             answers.extend(std::iter::repeat_n(answer.clone(), 1 + usize::from(is_taken)));
-            (earlier, input) = (*before, cause);
+            earlier = *before;
+            input = cause;
         }
         answers.reverse();
         let Input::Begin(task, token) = *input else { unreachable!("a process without a task gets no answer") };

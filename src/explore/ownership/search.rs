@@ -23,7 +23,9 @@ impl Hasher for Mixer {
         self.0
     }
     fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|byte| self.write_u8(*byte));
+        for byte in bytes {
+            self.write_u8(*byte);
+        }
     }
     fn write_u8(&mut self, n: u8) {
         self.write_u64(n as u64);
@@ -50,7 +52,8 @@ fn key(state: &Ownership) -> u64 {
 pub type Prefix = fn(&mut Ownership, &Actors, &mut Replays) -> Kept;
 
 pub fn search(scenario: &BucketScenario, prefix: Prefix, most: usize, until: Option<Instant>) -> Report {
-    let (limits, begun) = (&scenario.limits, clock::now());
+    let limits = &scenario.limits;
+    let begun = clock::now();
     let replays = &mut Replays::new();
     let start =
         Ownership::new(limits, replays).and_then(|mut state| prefix(&mut state, limits, replays).map(|()| state));
@@ -59,8 +62,10 @@ pub fn search(scenario: &BucketScenario, prefix: Prefix, most: usize, until: Opt
     let mut seen: HashSet<u64, BuildHasherDefault<Mixer>> = [key(&start)].into_iter().collect();
     // For each state the number of the one from which it was first reached, and the move.
     let mut ways: Vec<Option<(u32, Turn)>> = vec![None];
-    let (mut level, mut choices) = (vec![(0, start)], Vec::new());
-    let (mut moves, mut depth) = (0, 0);
+    let mut level = vec![(0, start)];
+    let mut choices = Vec::new();
+    let mut moves = 0;
+    let mut depth = 0;
     let end = 'search: loop {
         if broken.is_some() {
             break "BROKEN";
@@ -88,7 +93,8 @@ pub fn search(scenario: &BucketScenario, prefix: Prefix, most: usize, until: Opt
         if next.is_empty() {
             break "exhausted";
         }
-        (level, depth) = (next, depth + 1);
+        level = next;
+        depth = depth + 1;
     };
     Report {
         scenario: scenario.name,

@@ -29,7 +29,7 @@ pub struct Ownership {
     prunes: u8,
     faults: u8,
     misses: u8,
-    /// The commits that were told as shipped, and those that standbys have shown.
+    /// The commits that were reported as shipped, and those that standbys have shown.
     told: CommitSet,
     shown: CommitSet,
     promoted: Option<(u8, u8)>,
@@ -61,7 +61,9 @@ impl Ownership {
         state.all[usize::from(OWNER)] = replays.rest(blank.clone());
         state.left[usize::from(OWNER)] = Allowance { commits: limits.shipped, claims: 1 };
         if limits.shipped > 0 {
-            (0..limits.shipped).try_for_each(|_| state.finish(OWNER, Task::Commit { author: 1 }, limits, replays))?;
+            for _ in 0..limits.shipped {
+                state.finish(OWNER, Task::Commit { author: 1 }, limits, replays)?;
+            }
             state.finish(OWNER, Task::TakeTerm { horizon: None }, limits, replays)?;
             state.finish(OWNER, Task::Ship { pieces: limits.shipped }, limits, replays)?;
         }
@@ -105,7 +107,9 @@ impl Ownership {
             let creates = matches!(call, Some(Call::Create(..)));
             if self.faults > 0 && who < THREADS && (!creates || self.late.is_none()) {
                 out.push(Turn::Restart(who));
-                out.extend(creates.then_some(Turn::Repeat(who)));
+                if creates {
+                    out.push(Turn::Repeat(who));
+                }
             }
         }
         if limits.twin.is_some() && is_absent(TWIN) {
@@ -116,7 +120,9 @@ impl Ownership {
                 out.extend((1..=replays.process(self.id(of)).volume.log.end()).map(|end| Turn::Copy { of, end }));
             }
         }
-        out.extend(self.late.map(|_| Turn::Land));
+        if self.late.is_some() {
+            out.push(Turn::Land);
+        }
     }
 
     fn tasks_of(&self, who: u8, process: &Process, mut offer: impl FnMut(Task)) {
@@ -135,14 +141,20 @@ impl Ownership {
             }
             Role::Writer | Role::Owner(..) => {
                 if let Role::Owner(_, position) = &process.role {
-                    (1..=end.saturating_sub(count_below(position.end))).for_each(|pieces| offer(Task::Ship { pieces }));
+                    for pieces in 1..=end.saturating_sub(count_below(position.end)) {
+                        offer(Task::Ship { pieces });
+                    }
                 }
                 if left.commits > 0 {
                     offer(Task::Commit { author: who + 1 });
                 }
                 if left.claims > 0 && end > 0 {
                     offer(Task::TakeTerm { horizon: None });
-                    (0..end).filter(|_| self.prunes > 0).for_each(|at| offer(Task::TakeTerm { horizon: Some(at) }));
+                    if self.prunes > 0 {
+                        for at in 0..end {
+                            offer(Task::TakeTerm { horizon: Some(at) });
+                        }
+                    }
                 }
             }
         }
@@ -174,7 +186,9 @@ impl Ownership {
                 (who, None)
             }
             Turn::Land => {
-                self.bucket = self.late.take().map_or(self.bucket, |late| replays.request(late, self.bucket).2);
+                if let Some(late) = self.late.take() {
+                    self.bucket = replays.request(late, self.bucket).2;
+                }
                 return self.check(OWNER, Effects::default(), replays);
             }
             Turn::Fork => {

@@ -43,7 +43,7 @@ pub fn count_below(lsn: Lsn) -> u8 {
 pub struct Row(u32);
 
 impl Row {
-    /// The log that ends with this piece. Its header has that in place of the hash of the audit file.
+    /// The log that ends with this log object, whose header stores it in place of the hash of the audit file.
     pub fn of(piece: &PieceHeader) -> Row {
         let [a, b, c, d, ..] = piece.audit;
         Row(u32::from_le_bytes([a, b, c, d]))
@@ -76,7 +76,7 @@ impl Row {
         })
     }
 
-    /// The piece behind `before`, and its end. No new state is whole below `goal`.
+    /// Builds the log object after `before`, and returns it with its end. No new state is complete below `goal`.
     pub fn cut(self, term: u64, before: &Position, goal: Lsn) -> Remote<(PieceName, Vec<u8>, Position)> {
         let at = count_below(before.end);
         let log = self.below(at + 1);
@@ -101,7 +101,7 @@ pub struct ModelVolume {
     pub log: Row,
     /// The last term that it has owned or followed.
     pub term: u64,
-    /// It has appended a piece to a log other than the one which that piece continues.
+    /// The volume has appended a log object to a log other than the one which that object continues.
     pub is_mixed: bool,
 }
 

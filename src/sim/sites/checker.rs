@@ -172,7 +172,9 @@ impl Checker {
         {
             report(Finding::TwoPrimaries, first.describe() + &second.describe());
         }
-        primaries.iter().for_each(|(machine, volume)| self.check_primary(machine, volume));
+        for (machine, volume) in &primaries {
+            self.check_primary(machine, volume);
+        }
     }
 
     fn check_primary(&self, machine: &Machine, volume: &Volume) {
@@ -232,6 +234,8 @@ impl Checker {
     }
 
     fn set_fate(&mut self, commits: &Commits, fate: Fate) {
-        commits.iter().for_each(|number| self.ledger[*number].fate = fate);
+        for number in commits {
+            self.ledger[*number].fate = fate;
+        }
     }
 }

@@ -40,7 +40,9 @@ pub fn end_writer(volume: &Volume) {
 impl Machine {
     pub fn three(store: &SimulatedStore, common: &Options) -> [Machine; 3] {
         let names = ["a", "b", "c"];
-        names.iter().for_each(|name| std::fs::create_dir(name).unwrap());
+        for name in &names {
+            std::fs::create_dir(name).unwrap();
+        }
         names.map(|name| Machine {
             name,
             network: Network::to(store, name),
@@ -57,7 +59,7 @@ impl Machine {
         std::path::absolute(self.name).unwrap()
     }
 
-    /// It names no mode. Local commits stay out of the bucket until somebody asks for them.
+    /// A backup that sets no commit mode. Its RPO keeps local commits out of the bucket until a caller waits for them.
     pub fn backup(&self) -> Backup {
         Backup::to(self.network.bucket()).plain(true).rpo(HOUR)
     }
@@ -77,7 +79,7 @@ impl Machine {
         own.or_else(|| self.members.iter().find_map(|member| member.writer().ok()))
     }
 
-    /// The same, or else the handle that a client has kept.
+    /// The primary's volume, or else the handle that a client has kept.
     pub fn last_writer(&self) -> Option<Volume> {
         self.primary().or(self.volume.clone()).or(self.store.as_ref().map(|store| store.volume().clone()))
     }
@@ -85,12 +87,18 @@ impl Machine {
     /// Ends all processes, and none of them reaches the bucket any more. Returns their network.
     pub fn kill(&mut self) -> Network {
         let next = self.network.close();
-        self.last_writer().iter().for_each(end_writer);
+        if let Some(volume) = self.last_writer() {
+            end_writer(&volume);
+        }
         self.site = None;
         self.standby = None;
-        self.members.drain(..).for_each(|member| drop(member.leave()));
+        for member in self.members.drain(..) {
+            drop(member.leave());
+        }
         self.store = None;
-        drop(self.volume.take().map(Volume::close));
+        if let Some(volume) = self.volume.take() {
+            drop(volume.close());
+        }
         std::mem::replace(&mut self.network, next)
     }
 

@@ -1,4 +1,4 @@
-//! One machine's way to the store. Any request on it can be held, delayed or failed, before or after its effect.
+//! One machine's connection to the object store. Any request on it can be held, delayed or failed, before or after its effect.
 
 use super::process::record;
 use crate::base::locks::{Condvar, Mutex, MutexGuard};
@@ -23,7 +23,7 @@ pub enum Verb {
     Remove,
 }
 
-/// The way on which a fault strikes: before the store has done the work, or after it.
+/// When a fault takes effect: before the store has done the work, or after it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Leg {
     Request,
@@ -65,12 +65,12 @@ struct State {
 pub struct Network {
     machine: &'static str,
     store: SimulatedStore,
-    /// It is locked during each effect, so no request slips past a fault that has begun.
+    /// This lock is held during each effect, so no request slips past a fault that has begun.
     state: Arc<Mutex<State>>,
     changed: Arc<Condvar>,
 }
 
-/// A fault stays when this is dropped.
+/// The handle of a fault. Dropping it does not end the fault.
 pub struct NetworkFault {
     network: Network,
     index: usize,
@@ -177,7 +177,8 @@ impl Network {
         let mut state = self.state.lock();
         self.travel(&mut state, Leg::Request, verb, name)?;
         let answer = effect();
-        self.travel(&mut state, Leg::Answer, verb, name).and(answer)
+        self.travel(&mut state, Leg::Answer, verb, name)?;
+        answer
     }
 }
 
@@ -202,7 +203,8 @@ impl ObjectStore for Network {
         if matches!(answer, Ok(true)) {
             state.not_found.remove(name);
         }
-        self.travel(&mut state, Leg::Answer, Verb::Create, label).and(answer)
+        self.travel(&mut state, Leg::Answer, Verb::Create, label)?;
+        answer
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {

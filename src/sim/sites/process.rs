@@ -59,7 +59,9 @@ fn run_here(seed: u64, variant: usize, play: fn(u64, usize)) -> ! {
             0
         }
         Err(panic) => {
-            panic.downcast_ref::<Finding>().inspect(|finding| println!("\n{RESULT}{finding:?}"));
+            if let Some(finding) = panic.downcast_ref::<Finding>() {
+                println!("\n{RESULT}{finding:?}");
+            }
             1
         }
     };

@@ -121,19 +121,23 @@ impl Run {
 
     fn check(&mut self) {
         if let Some(has_succeeded) = self.command.take_if(|command| command.is_finished()).map(Task::finish)
-            && let Some(undone) = self.undone.take().filter(|_| has_succeeded)
+            && let Some(undone) = self.undone.take()
+            && has_succeeded
         {
             self.checker.rewind_is_acknowledged(&undone);
         }
         self.checker.check(&self.machines);
     }
 
-    /// Returns what it has done.
+    /// Injects a random fault, or starts an operator's command. Returns a description of it.
     fn strike(&mut self, random: &mut Random) -> String {
         let any = random.below(self.machines.len());
         let primary = self.primary();
         let aims_at_primary = !random.one_in(3);
-        let index = primary.as_ref().filter(|_| aims_at_primary).map_or(any, |(index, _)| *index);
+        let index = match &primary {
+            Some((index, _)) if aims_at_primary => *index,
+            _ => any,
+        };
         let machine = &mut self.machines[index];
         let name = machine.name;
         match (random.below(22), primary.filter(|_| self.command.is_none())) {
@@ -177,7 +181,9 @@ impl Run {
                 format!("{name} is killed")
             }
             (10, _) => {
-                machine.last_writer().iter().for_each(end_writer);
+                if let Some(volume) = machine.last_writer() {
+                    end_writer(&volume);
+                }
                 format!("the writer of {name} ends")
             }
             (11 | 16, Some((index, _))) => {
@@ -233,10 +239,18 @@ impl Run {
     fn recover(&mut self) {
         self.trace("the faults end");
         self.store.set_faults(StoreFaults::default());
-        self.faults.drain(..).for_each(|fault| fault.end());
-        self.machines.iter().for_each(|machine| machine.network.cache_misses(None));
-        self.machines.iter().filter_map(Machine::last_writer).for_each(|it| it.report(ConditionKind::ServerDown, None));
-        self.closed_networks.drain(..).for_each(|network| network.deliver_late());
+        for fault in self.faults.drain(..) {
+            fault.end();
+        }
+        for machine in &self.machines {
+            machine.network.cache_misses(None);
+        }
+        for volume in self.machines.iter().filter_map(Machine::last_writer) {
+            volume.report(ConditionKind::ServerDown, None);
+        }
+        for network in self.closed_networks.drain(..) {
+            network.deliver_late();
+        }
         for index in 0..self.machines.len() {
             self.wait_until("a start", |run| run.start(index).inspect_err(|e| run.trace(e)).is_ok());
         }
@@ -256,7 +270,9 @@ impl Run {
         });
         self.wait_until("one state at all sites", |run| {
             // Local commits are shipped only on request.
-            run.primary().inspect(|(_, volume)| drop(volume.sync().wait_shipped(PAUSE)));
+            if let Some((_, volume)) = run.primary() {
+                drop(volume.sync().wait_shipped(PAUSE));
+            }
             run.checker.do_all_agree(&run.machines)
         });
         self.trace("all sites agree");
@@ -281,7 +297,9 @@ fn run(seed: u64, rounds: usize) {
         }
         run.recover();
     }
-    run.machines.iter().for_each(|machine| run.checker.check_disks(machine));
+    for machine in &run.machines {
+        run.checker.check_disks(machine);
+    }
 }
 
 #[test]

@@ -73,9 +73,9 @@ impl Trio {
     }
 
     fn break_server(&self, index: usize) {
-        self.machines[index]
-            .primary()
-            .inspect(|volume| volume.report(ConditionKind::ServerDown, Some("it hangs".into())));
+        if let Some(volume) = self.machines[index].primary() {
+            volume.report(ConditionKind::ServerDown, Some("it hangs".into()));
+        }
     }
 
     fn sites(&self) -> Sites {
@@ -88,9 +88,10 @@ impl Trio {
 
     fn has(&self, index: usize, kind: ConditionKind) -> bool {
         let machine = &self.machines[index];
-        let conditions = machine
-            .primary()
-            .map_or_else(|| machine.members[0].health().conditions, |it| it.into_handle().conditions());
+        let conditions = match machine.primary() {
+            Some(volume) => volume.into_handle().conditions(),
+            None => machine.members[0].health().conditions,
+        };
         conditions.iter().any(|condition| condition.kind() == Some(kind))
     }
 }
@@ -101,7 +102,9 @@ fn play(story: fn(&mut Trio)) {
     let first = &machines[0];
     Volume::create(first.path(), &first.options().backup(first.backup_with(Some(LEASE)))).unwrap().close().unwrap();
     let mut trio = Trio { checker: Checker::default(), machines, store, is_broken: false, primaries: Vec::new() };
-    (0..3).for_each(|index| trio.start(index));
+    for index in 0..3 {
+        trio.start(index);
+    }
     trio.expect_commit_at(0, PATIENCE.as_secs());
     trio.expect(5, |trio| trio.ready() == 2);
     trio.expect_primaries(2, &[0]);
@@ -126,7 +129,9 @@ fn a_primary_that_recovers_keeps_its_role(trio: &mut Trio) {
 }
 
 fn a_switch_waits_for_a_standby_that_needs_a_promotion(trio: &mut Trio) {
-    trio.machines[1..].iter_mut().for_each(|machine| drop(machine.kill()));
+    for machine in trio.machines[1..].iter_mut() {
+        drop(machine.kill());
+    }
     Sites::forget(&trio.store.bucket(), "c").unwrap();
     let second = &mut trio.machines[1];
     let options = second.options().backup(second.backup_with(Some(LEASE)));
@@ -163,7 +168,9 @@ fn a_fault_of_all_sites_does_not_circle(trio: &mut Trio) {
 }
 
 fn an_offer_that_nobody_takes_ends(trio: &mut Trio) {
-    trio.machines[1..].iter_mut().for_each(|machine| drop(machine.kill()));
+    for machine in trio.machines[1..].iter_mut() {
+        drop(machine.kill());
+    }
     trio.break_server(0);
     trio.expect(10, |trio| trio.primary().is_none());
     trio.expect_commit_at(0, 7);
@@ -180,7 +187,9 @@ fn a_switch_reaches_the_named_site_or_comes_back(trio: &mut Trio) {
     let first = &trio.machines[0];
     switch_over_to(first.path(), &first.backup(), &first.options().backup(None), "c").unwrap();
     trio.expect_commit_at(2, 1);
-    trio.machines[..2].iter_mut().for_each(|machine| drop(machine.kill()));
+    for machine in trio.machines[..2].iter_mut() {
+        drop(machine.kill());
+    }
     let last = &trio.machines[2];
     switch_over(last.path(), &last.backup(), &last.options().backup(None)).unwrap();
     trio.expect_commit_at(2, 30);

@@ -61,7 +61,7 @@ impl Pair {
         b.standby = Some(Volume::follow(b.path(), b.network.bucket(), &b.options()).unwrap());
     }
 
-    /// The same with a member as the writer.
+    /// Like `start` with synchronous commit, but a member is the writer.
     fn start_with_heir(&mut self) {
         self.start(Some(LEASE));
         let a = self.a();
@@ -163,7 +163,9 @@ impl Pair {
         let calls = Calls(network.bucket());
         let highest = log::highest(&calls, CLAIMS).unwrap();
         network.cache_misses(Some(CLAIMS));
-        (1..=2).for_each(|ahead| assert_eq!(calls.read(&numbered(CLAIMS, highest + ahead), 0..1), Ok(None)));
+        for ahead in 1..=2 {
+            assert_eq!(calls.read(&numbered(CLAIMS, highest + ahead), 0..1), Ok(None));
+        }
     }
 
     /// Starts a site on `a`, which `b` has replaced.
@@ -178,7 +180,9 @@ impl Pair {
 
 fn s1_two_machines_claim_one_term_in_a_store_with_races(pair: &mut Pair) {
     pair.start(None);
-    pair.machines.iter().for_each(|machine| machine.network.allow_races());
+    for machine in &pair.machines {
+        machine.network.allow_races();
+    }
     let racers = pair.a().network.hold_creations("race/");
     let switching_on = pair.set_mode(Some(LEASE));
     until(|| racers.hits() > 1 || switching_on.is_finished());
@@ -453,7 +457,9 @@ fn a_far_standby_keeps_up_with_commits_of_one_request(pair: &mut Pair) {
     pair.b().standby.as_ref().unwrap().wait(PATIENCE, |health| health.level.is_some());
     pair.b().network.fault(Effect::Delay(Duration::from_millis(70)), Leg::Request, Verb::Any, "");
     let before = pair.a().network.requests();
-    (0..COMMITS).for_each(|_| pair.commit());
+    for _ in 0..COMMITS {
+        pair.commit();
+    }
     let requests = pair.a().network.requests() - before;
     assert!(requests < COMMITS + COMMITS / 10, "{requests} requests");
     let end = pair.writer().tickets.vdl();

@@ -61,7 +61,10 @@ impl ForksOf {
             }
             Ok(())
         });
-        failures.into_iter().next().map_or(Ok(()), |(name, e)| Err(KeyError::Fork { name, why: e.to_string() }))
+        match failures.into_iter().next() {
+            Some((name, e)) => Err(KeyError::Fork { name, why: e.to_string() }),
+            None => Ok(()),
+        }
     }
 
     /// Gives each fork the data key that the volume received in its change to `keys`.
@@ -99,8 +102,8 @@ impl ForksOf {
             is_done = is_done && self.reseal_one(fork, &options, most.saturating_sub(clock::since(begun)))?;
             Ok(())
         });
-        ForksLeft::unless_empty("the volume was re-encrypted, but not all of its forks were", failures)
-            .map(|()| is_done)
+        ForksLeft::unless_empty("the volume was re-encrypted, but not all of its forks were", failures)?;
+        Ok(is_done)
     }
 
     fn reseal_one(&self, fork: &Placement, options: &Options, most: Duration) -> Result<bool, ForkError> {
@@ -178,12 +181,16 @@ impl Reader {
     /// so.
     #[doc(hidden)]
     pub fn take_keys_of_parent(&self, options: &Options) -> Result<bool, ForkError> {
-        let Some(azs) = self.inner.azs().filter(|_| self.is_fork()) else { return Ok(false) };
+        let Some(azs) = self.inner.azs() else { return Ok(false) };
+        if !self.is_fork() {
+            return Ok(false);
+        }
         let root = read_keys::of_root(&azs.paths, None)?.list();
         if ForkKey::of(self.inner.key_store().list().as_ref(), root.as_ref()).is_as_root() {
             return Ok(false);
         }
-        give_key_of_root(&Placement::from(azs.paths.clone()), options).map(|()| true)
+        give_key_of_root(&Placement::from(azs.paths.clone()), options)?;
+        Ok(true)
     }
 }
 
@@ -204,7 +211,8 @@ impl Parent<'_> {
 impl Volume {
     /// The volume's named forks. `None` if there is no family to walk.
     fn named_forks(&self) -> Option<ForksOf> {
-        self.handle.azs().filter(|_| self.handle.writer.keys.is_in_family()).map(ForksOf::new)
+        let azs = self.handle.azs()?;
+        self.handle.writer.keys.is_in_family().then(|| ForksOf::new(azs))
     }
 
     pub(in crate::volume) fn rekey_family(&self, keys: &Keys) -> Result<(), HistoryError> {
@@ -218,7 +226,10 @@ impl Volume {
         }
         self.handle.copy_fork_list();
         writer.keys.rekey(keys)?;
-        Ok(self.named_forks().map_or(Ok(()), |forks| forks.finish_rekey(keys))?)
+        if let Some(forks) = self.named_forks() {
+            forks.finish_rekey(keys)?;
+        }
+        Ok(())
     }
 
     pub(in crate::volume) fn reseal_family(&self, most: Duration) -> Result<bool, HistoryError> {
@@ -227,7 +238,8 @@ impl Volume {
             return Ok(false);
         }
         let keys = self.handle.writer.key_store().user_keys.lock().clone();
-        Ok(self.named_forks().map_or(Ok(true), |forks| forks.reseal(keys, most.saturating_sub(clock::since(begun))))?)
+        let Some(forks) = self.named_forks() else { return Ok(true) };
+        Ok(forks.reseal(keys, most.saturating_sub(clock::since(begun)))?)
     }
 
     /// Like [`Volume::reseal`], but without the forks.

@@ -51,7 +51,9 @@ impl Drop for ChangeLocks {
         self.locks = None;
         // A failed close can be ignored: the change to the forks is in a checkpoint, which is durable without a clean
         // close.
-        let _ = self.writer.take().map(Volume::close);
+        if let Some(writer) = self.writer.take() {
+            let _ = writer.close();
+        }
     }
 }
 
@@ -119,7 +121,8 @@ impl<'a> Parent<'a> {
     pub fn azs(self) -> Result<&'a Azs, ForkError> {
         let azs = match self {
             Parent::Writer(volume) => {
-                volume.handle.writer.check_open().map(|()| volume.handle.azs()).map_err(HistoryError::from)?
+                volume.handle.writer.check_open().map_err(HistoryError::from)?;
+                volume.handle.azs()
             }
             Parent::Reader(reader, _) => reader.inner.azs(),
         };
@@ -276,7 +279,7 @@ impl ForkParent for Parent<'_> {
 /// The options of a writer that is opened for one change.
 fn options_of_writer(options: &Options, is_synchronous: bool) -> Options {
     let of_caller = options.clone();
-    let backup = options.backup.clone().filter(|_| is_synchronous);
+    let backup = if is_synchronous { options.backup.clone() } else { None };
     let options = Options { window: None, backup, caretaker: false, door: true, ..options.clone() };
     options.on_event(move |event| {
         if matches!(event, Event::Audited { .. }) {

@@ -47,7 +47,10 @@ const CACHE_BYTES: u64 = 1 << 20;
 /// Sets up the repair of a volume's forks. The thread starts only once the volume has forks to check.
 pub(in crate::volume) fn begin(volume: &OpenVolume) {
     let options = &volume.writer.options;
-    let Some(azs) = volume.azs().filter(|_| options.address != FORK_REPAIR) else { return };
+    let Some(azs) = volume.azs() else { return };
+    if options.address == FORK_REPAIR {
+        return;
+    }
     // The fork gets a control socket even if its parent has none, so that others can ask for the fork to be closed.
     let options = Options {
         allow_volatile: azs.allow_volatile,
@@ -168,7 +171,8 @@ impl ForkRepair {
     }
 
     fn schedule(self: &Arc<Self>, within: Duration, is_scrub: bool) {
-        let has_forks = self.timeline.upgrade().is_some_and(|it| it.retention().named_forks().next().is_some());
+        let has_forks =
+            self.timeline.upgrade().is_some_and(|timeline| timeline.retention().named_forks().next().is_some());
         let mut state = self.state.lock();
         if !has_forks && !self.is_locked && !state.is_running {
             return;
@@ -213,7 +217,7 @@ impl ForkRepair {
             let result = self.check_all(request.as_mut());
             // Report only a repeated failure, because a single one may come from a fork that was being removed or
             // reset.
-            let failure = result.as_ref().err().filter(|_| has_failed);
+            let failure = if has_failed { result.as_ref().err() } else { None };
             has_failed = result.is_err();
             state = self.state.lock();
             state.failure = failure.map(ForksLeft::to_string);
@@ -337,7 +341,7 @@ impl ForkRepair {
         let health = volume.own_health();
         let outcome = outcome.map(|is_whole| is_whole && health.repair.unmendable == 0 && !self.needs_repair(&health));
         let is_closed = volume.handle.close(CLOSE_MAX).is_ok();
-        Ok(outcome.filter(|_| is_closed))
+        Ok(if is_closed { outcome } else { None })
     }
 
     /// Asks the writer of an open fork to scrub it. The result is as for [`ForkRepair::repair_closed`].

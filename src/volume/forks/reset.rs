@@ -35,7 +35,10 @@ impl Volume {
     /// Completes or undoes an interrupted reset, if `at` is a fork that has one. Call it before any change to a volume.
     #[doc(hidden)]
     pub fn settle_reset(at: &Placement, options: &Options) -> Result<(), OpenError> {
-        let Some((parent, name)) = swap::pending(at).filter(|_| !options.rescue) else { return Ok(()) };
+        let Some((parent, name)) = swap::pending(at) else { return Ok(()) };
+        if options.rescue {
+            return Ok(());
+        }
         let azs = Azs::open(&parent, options.allow_volatile, options.allow_remote)?;
         let _alone = DirectoryLocks::of_change(&azs)?;
         let swap = ForkSwap { tree: ForkTree::of(&azs), name: &name };
@@ -83,7 +86,7 @@ impl Reader {
     /// # Errors
     /// The errors of `Volume::reset_fork`; the writer cannot be reached.
     pub fn reset_fork(&self, name: &str, at: Option<Point>, options: &Options) -> Result<Fork, ForkError> {
-        at.clone().map(|point| self.find(point)).transpose()?;
+        self.check_point(at.as_ref())?;
         Parent::Reader(self, options).with_present_keys(|parent| parent.reset(name, at))
     }
 }

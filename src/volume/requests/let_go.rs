@@ -55,7 +55,8 @@ pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool)
     let Ok(azs) = with_short_timeout(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else {
         return LetGo::Free;
     };
-    let (begun, most) = (clock::now(), if is_patient { LET_GO_MAX } else { TURN / 2 });
+    let begun = clock::now();
+    let most = if is_patient { LET_GO_MAX } else { TURN / 2 };
     loop {
         let Some((epoch, text, az)) = highest_lock(&azs) else { return LetGo::Free };
         match text {

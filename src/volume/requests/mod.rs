@@ -136,7 +136,10 @@ fn share_to(volume: &Volume, at: Option<Point>, to: Placement) -> Result<Lsn, Re
     if volume.own_health().azs.iter().any(|az| az.path.metadata().is_ok_and(|az| az.uid() != me)) {
         return Ok(Lsn::NONE);
     }
-    let view = at.map_or_else(|| Ok(volume.view()), |at| volume.view_at(at))?;
+    let view = match at {
+        Some(at) => volume.view_at(at)?,
+        None => volume.view(),
+    };
     let Some(clone) = view.share_to(to, &Options::default())? else { return Ok(Lsn::NONE) };
     clone.close().map_err(|e| Refusal::new(e.kind(), e))?;
     Ok(view.lsn())

@@ -222,13 +222,18 @@ impl RunningWriter {
         }
         let KnownVolume { key_store, log, .. } = &**self.volume;
         let ring = Keyring::new(*log, keys)?;
-        if let Some(forks) = self.volume.forks.as_ref().filter(|_| self.volume.has_named_forks) {
+        if let Some(forks) = &self.volume.forks
+            && self.volume.has_named_forks
+        {
             forks.prepare_rekey(key_store.user_keys_and(keys))?;
         }
         self.set_keyring(&ring, self.volume.has_named_forks)?;
         *key_store.user_keys.lock() = Some(keys.clone());
         key_store.set_ring(Some(ring));
-        Ok(self.volume.forks.as_ref().map_or(Ok(()), |forks| forks.finish_rekey(keys))?)
+        if let Some(forks) = &self.volume.forks {
+            forks.finish_rekey(keys)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn set_keyring(&self, ring: &Keyring, walks_family: bool) -> Result<(), AskError> {
@@ -244,7 +249,8 @@ impl RunningWriter {
             return Ok(false);
         }
         let keys = self.volume.key_store.user_keys.lock().clone();
-        Ok(self.volume.forks.as_ref().map_or(Ok(true), |forks| forks.reseal(keys, most.min(TURN)))?)
+        let Some(forks) = &self.volume.forks else { return Ok(true) };
+        Ok(forks.reseal(keys, most.min(TURN))?)
     }
 
     /// Like `reseal`, but without the forks.
@@ -354,7 +360,8 @@ impl RunningWriter {
         if is_stopped(pid) {
             return Err(AskError::Stopped { pid });
         }
-        let (begun, epoch) = (clock::now(), self.holder.epoch);
+        let begun = clock::now();
+        let epoch = self.holder.epoch;
         for tries in 0.. {
             let opening = self.azs.iter().filter_map(|az| locks::promised_socket(az, epoch)).min();
             for az in &self.azs {

@@ -26,7 +26,10 @@ const FORCED_STOP_MAX: Duration = Duration::from_secs(10);
 /// Handles a request to stop the database server, in the writer's process. Returns once the server has stopped.
 pub(super) fn perform(volume: &Volume, hold: Duration) -> Result<(), Refusal> {
     let stop = volume.handle.before_hand_over.lock().clone();
-    let Some(stop) = stop.filter(|_| volume.takes_writes()) else { return Ok(()) };
+    let Some(stop) = stop else { return Ok(()) };
+    if !volume.takes_writes() {
+        return Ok(());
+    }
     let stopped = stop().map_err(|why| Refusal::new(ErrorKind::Retry, why))?;
     let weak = Arc::downgrade(&volume.handle);
     let wait_for_fence = move || {
@@ -73,5 +76,7 @@ pub(crate) fn before_take_over(at: &Placement, options: &Options) {
         locks::served_since(&azs).map(|_| azs)
     });
     // Ignore errors, because replacing a writer that cannot stop is the purpose of a takeover.
-    drop(served.map(|azs| ask(&azs, FORCED_STOP_MAX)));
+    if let Some(azs) = served {
+        drop(ask(&azs, FORCED_STOP_MAX));
+    }
 }

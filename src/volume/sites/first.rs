@@ -28,7 +28,9 @@ pub(crate) fn wait_for_turn(at: &Placement, options: &Options) -> Result<Option<
     let mut seen = (0, begun);
     while is_blank(at)? {
         let newest = log::highest(&calls, RENEWALS)?;
-        seen = if newest == seen.0 { seen } else { (newest, clock::now()) };
+        if newest != seen.0 {
+            seen = (newest, clock::now());
+        }
         match RemoteLog::open(&calls).and_then(|log| log.newest_whole()) {
             Ok(_) => break,
             Err(RemoteError::NoBackup { .. })

@@ -80,7 +80,7 @@ impl SiteKeeper {
         let stuck = self.why_stuck();
         let mut reports = self.shared.context.reports.lock();
         reports.no_primary = failure.clone().or(vacant.map(|why| format!("{why}, and no site has taken over")));
-        reports.lease = self.watch.as_ref().filter(|_| primary.is_some()).and_then(LeaseWatch::lease);
+        reports.lease = if primary.is_some() { self.watch.as_ref().and_then(LeaseWatch::lease) } else { None };
         reports.stuck = stuck;
         drop(reports);
         let mut state = self.shared.state.lock();
@@ -128,7 +128,8 @@ impl SiteKeeper {
         }
         // A site that is not ready still tries to take over, but after all ready sites.
         let is_blocked = reports.why_blocked().is_some();
-        Some(self.state.tier(reports.tier.map(|tier| if is_blocked { TIER_MAX + 1 } else { tier })?))
+        let configured = reports.tier?;
+        Some(self.state.tier(if is_blocked { TIER_MAX + 1 } else { configured }))
     }
 
     fn is_held_back(&self, is_paused: bool) -> bool {
@@ -146,8 +147,14 @@ impl SiteKeeper {
         loop {
             event = match self.state.step(clock::now(), event) {
                 RoleAction::ReadRole => self.read_role()?,
-                RoleAction::Follow => self.check_switch().and_then(|()| self.follow())?,
-                RoleAction::Displace => self.stop_other_follower().and_then(|()| self.follow())?,
+                RoleAction::Follow => {
+                    self.check_switch()?;
+                    self.follow()?
+                }
+                RoleAction::Displace => {
+                    self.stop_other_follower()?;
+                    self.follow()?
+                }
                 RoleAction::AskIfReplaced => self.ask_if_replaced()?,
                 RoleAction::WatchLease => self.watch_lease()?,
                 RoleAction::TakeOver(vacancy) => match self.take_over(vacancy) {
@@ -195,8 +202,8 @@ impl SiteKeeper {
 
     fn ask_if_replaced(&self) -> Outcome<RoleEvent> {
         let (azs, own) = self.read_disks()?;
-        let fence = |line| commit_mode::fence_if_replaced(&azs, own.geometry.volume, &self.calls, &line, &self.options);
-        match log::newest_line(&self.calls)?.map_or(Ok(()), fence) {
+        let Some(line) = log::newest_line(&self.calls)? else { return Ok(RoleEvent::Asked { is_replaced: false }) };
+        match commit_mode::fence_if_replaced(&azs, own.geometry.volume, &self.calls, &line, &self.options) {
             Ok(()) => Ok(RoleEvent::Asked { is_replaced: false }),
             Err(OpenError::Backup(RemoteError::Fenced { .. })) => Ok(RoleEvent::Asked { is_replaced: true }),
             Err(e) => Err(e.into()),
@@ -219,7 +226,8 @@ impl SiteKeeper {
         // If the list cannot be read, failover does not count as paused.
         let is_paused =
             vacancy.is_some() && self.standby.is_none() && Sites::list(&self.calls).is_ok_and(|table| table.is_paused);
-        Ok(RoleEvent::Watched { vacancy: vacancy.filter(|_| !self.is_held_back(is_paused)), has_primary })
+        let vacancy = if vacancy.is_some() && self.is_held_back(is_paused) { None } else { vacancy };
+        Ok(RoleEvent::Watched { vacancy, has_primary })
     }
 
     /// Makes blank directories a standby.

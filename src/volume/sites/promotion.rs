@@ -60,13 +60,12 @@ pub fn open_forks(
     for fork in parent.forks()? {
         let Some(own) = fork.superblock().filter(|own| !skipped.contains(&own.geometry.log)) else { continue };
         let is_usable = !own.unfinished && held.iter().any(|(id, _)| *id == own.geometry.log);
-        let done = match is_usable {
-            true => open_fork(&fork, own.is_standby(), options, kind, skipped),
-            false if own.is_standby() => fork.delete(options).map(drop),
-            false => Ok(()),
-        };
         // After an error the fork stays a standby or is unreadable. Either is reported as a condition.
-        drop(done);
+        if is_usable {
+            drop(open_fork(&fork, own.is_standby(), options, kind, skipped));
+        } else if own.is_standby() {
+            drop(fork.delete(options));
+        }
     }
     let azs = parent.azs(options)?;
     let present = fork_places::names(&azs)?;
@@ -83,18 +82,24 @@ fn open_fork(
     if !is_standby {
         // The fork is not a standby: it has been on this machine since the volume was last the primary. So it is enough
         // to remove the record that it was fenced.
-        fork.forks()?.iter().try_for_each(|inner| open_fork(inner, false, options, kind, skipped))?;
+        for inner in &fork.forks()? {
+            open_fork(inner, false, options, kind, skipped)?;
+        }
         return backup_files::remove_fence(&fork.azs(options)?);
     }
     open_forks(fork, options, kind, skipped)?;
+    let volume = open(&fork.placement(), options, "", kind)?;
     // An error of the close is ignored, because the open has already made the fork writable.
-    open(&fork.placement(), options, "", kind).map(|volume| drop(volume.close()))
+    drop(volume.close());
+    Ok(())
 }
 
 /// The fork at `at`, if it is still a standby although its parent is not. It may be too incomplete to be opened.
 fn find_skipped(at: &Placement) -> Option<(FamilyPlace, Superblock)> {
     let fork = FamilyPlace::at(az_paths(at).ok()?);
-    fork.parent()?.superblock().filter(|parent| !parent.is_standby())?;
+    if fork.parent()?.superblock()?.is_standby() {
+        return None;
+    }
     fork.superblock().filter(Superblock::is_standby).map(|own| (fork, own))
 }
 
@@ -108,10 +113,12 @@ pub fn condition_of_skipped(at: &Placement) -> Option<Condition> {
 
 /// Adds the condition of a fork that a promotion has skipped, replacing conditions whose advice would not help.
 pub fn add_condition(at: &Placement, health: &mut Health) {
-    if let Some(skipped) = health.upstream.as_ref().and_then(|_| condition_of_skipped(at)) {
-        health
-            .conditions
-            .retain(|it| !matches!(it.kind(), Some(ConditionKind::StandbyStopped | ConditionKind::BackupLate)));
+    if health.upstream.is_some()
+        && let Some(skipped) = condition_of_skipped(at)
+    {
+        health.conditions.retain(|condition| {
+            !matches!(condition.kind(), Some(ConditionKind::StandbyStopped | ConditionKind::BackupLate))
+        });
         health.conditions.push(skipped);
     }
 }
@@ -129,7 +136,10 @@ impl Volume {
         let mut skipped = BTreeSet::new();
         if !alone {
             let url = own.upstream.as_ref().and_then(|from| from.url.rsplit_once("/forks/")).map_or("", |(url, _)| url);
-            let bucket = options.upstream.clone().map_or_else(|| Bucket::url(url), Ok)?;
+            let bucket = match &options.upstream {
+                Some(bucket) => bucket.clone(),
+                None => Bucket::url(url)?,
+            };
             if log::RemoteLog::open(&Calls(bucket.clone()))?.line.geometry.volume != root.volume {
                 return invalid("the fork's parent no longer owns the backup in this bucket");
             }

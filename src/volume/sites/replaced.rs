@@ -43,7 +43,9 @@ impl Reader {
     /// be checked, it sets `is_role_unknown` and returns the reason.
     pub(crate) fn add_replacement(&self, health: &mut Health, uses_network: bool) -> Result<(), String> {
         let fenced = self.find_replacement(health, uses_network);
-        health.backup.iter_mut().for_each(|backup| backup.is_role_unknown = fenced.is_err());
+        if let Some(backup) = &mut health.backup {
+            backup.is_role_unknown = fenced.is_err();
+        }
         if let Some(fenced) = fenced? {
             health.conditions = in_order(health.conditions.drain(..).chain([fenced]));
         }
@@ -52,9 +54,9 @@ impl Reader {
 
     fn find_replacement(&self, health: &Health, uses_network: bool) -> Result<Option<Condition>, String> {
         let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
-        let Some(azs) = self.inner.azs().filter(|_| health.backup.is_some()) else { return Ok(None) };
+        let Some(azs) = self.inner.azs() else { return Ok(None) };
         let is_closed_primary = health.holder.is_none() && !is_standby && azs.backup.fence.is_none();
-        if !is_closed_primary || condition_files::is_backup_running(azs) {
+        if health.backup.is_none() || !is_closed_primary || condition_files::is_backup_running(azs) {
             return Ok(None);
         }
         if self.is_fork() {

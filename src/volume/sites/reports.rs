@@ -46,7 +46,7 @@ pub(super) struct SiteReports {
 impl SiteReports {
     /// Why the site could not take over, as far as this process knows without the table of sites.
     pub fn why_blocked(&self) -> Option<String> {
-        let reported = self.reported.iter().find(|it| it.kind() == Some(ConditionKind::FailOverBlocked));
+        let reported = self.reported.iter().find(|condition| condition.kind() == Some(ConditionKind::FailOverBlocked));
         reported.map(|condition| condition.cause.clone()).or(self.stuck.clone())
     }
 
@@ -86,9 +86,12 @@ impl ReportedStandby {
 }
 
 fn why_unfit(health: &StandbyHealth) -> Option<String> {
-    let is_cause =
-        |it: &&Condition| matches!(it.kind(), Some(ConditionKind::StandbyBehind | ConditionKind::NoWriteQuorum));
-    health.conditions.iter().find(is_cause)?;
+    let is_cause = |condition: &Condition| {
+        matches!(condition.kind(), Some(ConditionKind::StandbyBehind | ConditionKind::NoWriteQuorum))
+    };
+    if !health.conditions.iter().any(is_cause) {
+        return None;
+    }
     // Do not use the condition's cause: it includes the current lag, so the record would change in every turn.
     Some(health.trouble.clone().unwrap_or("it is behind the bucket, or has fewer than four copies".into()))
 }
@@ -96,7 +99,10 @@ fn why_unfit(health: &StandbyHealth) -> Option<String> {
 impl ReportedSite for ReportedStandby {
     fn record(&mut self) -> Option<SiteRecord> {
         let standby = self.context.reports.lock().standby.upgrade()?;
-        let health = Some(standby.health()).filter(|health| !health.stopped)?;
+        let health = standby.health();
+        if health.stopped {
+            return None;
+        }
         if health.level.is_some() && health.bytes_left == 0 {
             self.complete_since.get_or_insert_with(clock::now);
         }

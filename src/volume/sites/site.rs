@@ -81,7 +81,9 @@ impl SiteHealth {
         health.conditions = in_order(health.conditions.into_iter().chain(others).chain(own));
         // Having no writer to connect to is normal at such a site, so keep the member's error only if the member is
         // stuck.
-        health.trouble = health.trouble.filter(|_| health.stuck.is_some()).or(trouble);
+        if health.stuck.is_none() || health.trouble.is_none() {
+            health.trouble = trouble;
+        }
         health
     }
 }

@@ -153,7 +153,9 @@ impl Signal {
     fn tell_members(&self, following: &Following) {
         let Some(last) = &following.last else { return };
         let members: Vec<_> = self.context.members.lock().iter().filter_map(Weak::upgrade).collect();
-        members.iter().for_each(|member| member.reach_applied(following.mirror.shown.number, last.position.state));
+        for member in &members {
+            member.reach_applied(following.mirror.shown.number, last.position.state);
+        }
     }
 
     /// Updates the standby's status, and delivers an event for each change in its conditions.
@@ -165,7 +167,9 @@ impl Signal {
             events = state.list.update(found);
             state.health.conditions = state.list.now();
         });
-        events.into_iter().for_each(|event| options.deliver(event));
+        for event in events {
+            options.deliver(event);
+        }
     }
 
     fn change(&self, change: impl FnOnce(&mut SignalState)) {
@@ -219,7 +223,9 @@ impl Volume {
         }
         let root = reader.inner.azs().map(FamilyPlace::root);
         drop(reader);
-        root.map_or(Ok(()), |root| promotion::open_forks(&root, options, HistoryBreak::Promotion, &[].into()))?;
+        if let Some(root) = root {
+            promotion::open_forks(&root, options, HistoryBreak::Promotion, &[].into())?;
+        }
         promotion::open(&at, options, &upstream.url, HistoryBreak::Promotion)
     }
 }
@@ -239,10 +245,14 @@ impl Standby {
         reports.identity = (following.mirror.shown.geometry.volume, site_name(&following.mirror.azs));
         reports.standby = Arc::downgrade(&signal);
         drop(reports);
-        let (own, own_options) = (signal.clone(), options.clone());
+        let own = signal.clone();
+        let own_options = options.clone();
         let thread = panics::spawn("quorate-standby", None, move || {
             panics::caught(|| run(following, &own, &own_options)).unwrap_or_else(|why| {
-                own.publish(&own_options, |state| (state.health.stopped, state.health.trouble) = (true, Some(why)));
+                own.publish(&own_options, |state| {
+                    state.health.stopped = true;
+                    state.health.trouble = Some(why);
+                });
                 None
             })
         });
@@ -300,7 +310,10 @@ impl Standby {
         vacancy: Option<Vacancy>,
     ) -> Outcome<Volume> {
         let calls = Calls(self.bucket.clone());
-        let mut following = self.end().map_or_else(|| Following::start(&self.at, &calls, &self.options), Ok)?;
+        let mut following = match self.end() {
+            Some(following) => following,
+            None => Following::start(&self.at, &calls, &self.options)?,
+        };
         let options = Options { upstream: Some(self.bucket.clone()), caretaker: false, ..self.options.clone() };
         // Check the key before the claim, so that a wrong key does not fence the old writer.
         let is_plain = Volume::open_read_only(self.at.clone(), &options)?.inner.key_store().list().is_none();
@@ -354,7 +367,8 @@ fn enter(
     trouble: Option<String>,
 ) {
     let trouble = trouble.or_else(|| forks.trouble());
-    let (last, mirror) = (following.last.as_ref().map(|last| last.position), &following.mirror);
+    let last = following.last.as_ref().map(|last| last.position);
+    let mirror = &following.mirror;
     if state.level_at.is_none() || level != state.health.level {
         state.level_at = Some(clock::now());
     }
@@ -384,7 +398,10 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
     let mut backoff = Backoff::new(options.poll.0, options.poll.1);
     let mut poll_at = clock::now();
     let mut check_at = clock::now() + SLOT_CHECK;
-    let (mut level, mut trouble, mut server, mut has_filled) = (None, None, (0, None), true);
+    let mut level = None;
+    let mut trouble = None;
+    let mut server = (0, None);
+    let mut has_filled = true;
     let mut forks = ForkFollowers::default();
     // When the root volume, regardless of its forks, last had everything in the bucket.
     let mut own_level = None;
@@ -393,7 +410,8 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
             drop(server.1.take());
             server = (following.mirror.shown.number, open_control_socket(&following, signal));
         }
-        let (begun, before) = (crate::base::time::wall_now(), following.mirror.end);
+        let begun = crate::base::time::wall_now();
+        let before = following.mirror.end;
         let is_due = std::mem::take(&mut signal.state.lock().is_woken) || clock::now() >= poll_at;
         let mut step = || {
             if clock::now() >= check_at || trouble.is_some() {
@@ -406,13 +424,17 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
             // The list of forks is valid only once the log with their pins has arrived.
             let has_forks_log = following.is_level() && forks.step(&following, is_due);
             if is_due {
-                own_level = following.is_level().then_some(begun).or(own_level);
+                if following.is_level() {
+                    own_level = Some(begun);
+                }
                 if following.mirror.end > before || has_forks_log {
                     backoff.reset();
                 }
                 poll_at = clock::now() + backoff.advance();
             }
-            level = if forks.are_level() { own_level } else { level };
+            if forks.are_level() {
+                level = own_level;
+            }
             let fills = following.fill()?;
             has_filled |= fills;
             // Write the superblocks in the same step as the last frame, because a caller may stop once `bytes_left` is
@@ -429,7 +451,9 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
         }
         signal.tell_members(&following);
         trouble = stepped.as_ref().err().map(BackupError::to_string);
-        poll_at = if stepped.is_err() { clock::now() + options.poll.1.max(Duration::from_secs(1)) } else { poll_at };
+        if stepped.is_err() {
+            poll_at = clock::now() + options.poll.1.max(Duration::from_secs(1));
+        }
         signal.publish(options, |state| enter(state, &following, &forks, level, trouble.clone()));
         let rest =
             if matches!(stepped, Ok(true)) { Duration::ZERO } else { poll_at.saturating_duration_since(clock::now()) };
@@ -439,7 +463,10 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
             Some(Asker::Handle) => return Some(following),
             Some(Asker::OtherProcess) => {
                 drop((forks, server, following));
-                signal.change(|state| (state.health.stopped, state.health.trouble) = (true, None));
+                signal.change(|state| {
+                    state.health.stopped = true;
+                    state.health.trouble = None;
+                });
                 return None;
             }
             None => (),
@@ -450,7 +477,9 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
 /// Opens the control socket, through which other processes get the standby's status, or stop it in order to promote it.
 /// If that fails, the standby follows without a socket.
 fn open_control_socket(following: &Following, signal: &Arc<Signal>) -> Option<ControlServer> {
-    let (azs, epoch, signal) = (&following.mirror.azs, following.mirror.shown.number, signal.clone());
+    let azs = &following.mirror.azs;
+    let epoch = following.mirror.shown.number;
+    let signal = signal.clone();
     let (sockets, _) = crate::engine::slot::placement::each_az(azs.present(), {
         let mode = azs.file_mode;
         move |az| control_socket::listen(az, epoch, mode)

@@ -74,7 +74,8 @@ impl Parent {
         for fork in self.place.forks()? {
             let Some(own) = fork.superblock() else { continue };
             let listed = self.list.iter().find(|listed| listed.id == own.geometry.log);
-            if listed.map_or(own.is_standby(), |listed| !listed.exists()) {
+            let is_removed = listed.map_or(own.is_standby(), |listed| !listed.exists());
+            if is_removed {
                 let options = &self.options;
                 is_done &=
                     fork.named(|| Ok(!former_writer::is_only_a_copy(&fork, options)? || fork.delete(options)?))?;
@@ -116,7 +117,8 @@ impl Parent {
                 continue;
             }
             match self.complete_one(fork, step) {
-                Ok(completed) => completed.map_or(Ok(()), |parent| parent.complete(step, skipped))?,
+                Ok(Some(parent)) => parent.complete(step, skipped)?,
+                Ok(None) => (),
                 Err(_) => {
                     // Fail instead of skipping the fork if the whole bucket is unavailable.
                     log::newest_line(&Calls(self.bucket.clone()))?;
@@ -187,7 +189,8 @@ impl FollowedFork {
         let place = parent.place.fork(&fork.name);
         self.quiet_polls = self.quiet_polls.wrapping_add(1);
         let is_quiet = self.open.is_none() && !self.is_busy && !self.quiet_polls.is_multiple_of(QUIET_POLLS);
-        if let Some(next) = self.next.filter(|_| is_quiet)
+        if is_quiet
+            && let Some(next) = self.next
             && parent.calls(fork).read(&next.to_string(), 0..1)?.is_none()
         {
             return Ok(false);
@@ -208,7 +211,7 @@ impl FollowedFork {
         while has_more && clock::since(begun) < TURN {
             has_more = following.poll()?;
         }
-        self.next = following.next.filter(|_| !has_more);
+        self.next = if has_more { None } else { following.next };
         if following.fill()? {
             while following.fill()? && clock::since(begun) < 2 * TURN {}
             following.mirror.publish()?;
@@ -216,7 +219,9 @@ impl FollowedFork {
         }
         self.is_busy = has_more || following.mirror.code()?;
         self.bytes_left = following.mirror.bytes_left();
-        self.dropped = following.dropped.map(|(from, to)| (place.name.clone(), from, to)).or(self.dropped.take());
+        if let Some((from, to)) = following.dropped {
+            self.dropped = Some((place.name.clone(), from, to));
+        }
         if following.is_level() {
             self.as_parent = Some(Parent::of(place, following));
         }
@@ -258,9 +263,18 @@ impl ForkFollowers {
     }
 
     fn apply_list(&mut self, parent: &Parent) -> bool {
-        parent.list.iter().filter(|fork| !fork.exists()).for_each(|fork| drop(self.forks.remove(&fork.id)));
+        for fork in parent.list.iter().filter(|fork| !fork.exists()) {
+            self.forks.remove(&fork.id);
+        }
         let recorded = parent.record_list();
-        recorded.and(parent.delete_removed()).map_err(|e| self.not_applied = Some(e.to_string())).unwrap_or(false)
+        let deleted = parent.delete_removed();
+        match recorded.and(deleted) {
+            Ok(is_done) => is_done,
+            Err(e) => {
+                self.not_applied = Some(e.to_string());
+                false
+            }
+        }
     }
 
     fn step_one(&mut self, parent: &Parent, listed: &ListedFork, polls: bool) -> bool {

@@ -46,7 +46,16 @@ fn is_all_shipped(fork: &FamilyPlace, options: &Options) -> Outcome<bool> {
 pub fn is_only_a_copy(fork: &FamilyPlace, options: &Options) -> Outcome<bool> {
     let Some(own) = fork.superblock() else { return Ok(false) };
     let is_copy = own.is_standby() || is_all_shipped(fork, options)?;
-    fork.forks()?.iter().try_fold(is_copy, |is_copy, inner| Ok(is_copy && is_only_a_copy(inner, options)?))
+    let inner_forks = fork.forks()?;
+    if !is_copy {
+        return Ok(false);
+    }
+    for inner in &inner_forks {
+        if !is_only_a_copy(inner, options)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Fails if following the bucket might drop the pin of a fork that exists only on this machine.
@@ -71,7 +80,9 @@ pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Opti
             // The pins in an encrypted manifest are unreadable here. The bucket has all pins if it has all of the log.
             listed => is_sealed && (listed.is_some() || !discards_log),
         };
-        at_risk.extend((!is_safe).then_some(name));
+        if !is_safe {
+            at_risk.push(name);
+        }
     }
     if at_risk.is_empty() { Ok(()) } else { Err(OpenError::ForksAtRisk(at_risk).into()) }
 }
@@ -88,14 +99,18 @@ pub fn give_up(azs: &Azs, bucket: &Bucket, may_discard: bool, options: &Options)
                 return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch }.into());
             } else if !may_discard && !is_all_shipped(&fork, options)? {
                 let bucket = bucket.name().into();
-                return Err(match options.keeps_acknowledged {
-                    true => RemoteError::Fenced { bucket, shipped: note.shipped }.into(),
-                    false => RemoteError::Ahead { bucket, common: note.shipped }.into(),
+                return Err(if options.keeps_acknowledged {
+                    RemoteError::Fenced { bucket, shipped: note.shipped }.into()
+                } else {
+                    RemoteError::Ahead { bucket, common: note.shipped }.into()
                 });
             }
             checked.push((id, azs));
             Ok(())
         })?;
     }
-    checked.iter().try_for_each(|(id, azs)| fence(azs, &bucket.of_fork(*id)))
+    for (id, azs) in &checked {
+        fence(azs, &bucket.of_fork(*id))?;
+    }
+    Ok(())
 }

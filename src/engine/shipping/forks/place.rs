@@ -166,8 +166,9 @@ impl FamilyPlace {
         let mut all: Vec<(Uuid, FamilyPlace)> = Vec::new();
         let mut waiting = self.forks()?;
         while let Some(fork) = waiting.pop() {
-            let id = fork.superblock().filter(|own| own.geometry.is_fork).map(|own| own.geometry.log);
-            if let Some(id) = id.filter(|id| !is_left_out(*id) && all.iter().all(|(other, _)| other != id)) {
+            let Some(own) = fork.superblock() else { continue };
+            let id = own.geometry.log;
+            if own.geometry.is_fork && !is_left_out(id) && all.iter().all(|(other, _)| *other != id) {
                 waiting.extend(fork.forks()?);
                 all.push((id, fork));
             }
@@ -203,7 +204,8 @@ impl FamilyPlace {
             return Err(BackupError::too_deep());
         }
         let parent = self.parent_azs(options)?.without_unwritable();
-        let (tree, name) = (ForkTree::of(&parent), self.own_name());
+        let tree = ForkTree::of(&parent);
+        let name = self.own_name();
         tree.check_name(name)?;
         let is_blank =
             left_over::may_be_cleared(&Slot::ALL.map(|slot| self.paths[slot.az()].join(format!("slot-{slot}"))), true);

@@ -52,14 +52,18 @@ pub fn ship_family(origin: &dyn Origin, backup: &Backup, note: BackupNote, least
     family.change(|state| state.order = Order::Quit);
     let thread = family.state.lock().thread.take();
     // A panic of that thread is already recorded in `result`.
-    drop(thread.map(JoinHandle::join));
+    if let Some(thread) = thread {
+        drop(thread.join());
+    }
     let shipped = shipped.map_err(OpenError::panicked)?;
     let has_directories = origin.azs().present().iter().any(Option::is_some);
     if has_directories && matches!(shipped, Err(BackupError::Remote(RemoteError::Fenced { .. }))) {
         former_writer::fence_all(&family.place, &backup.bucket, &family.options)?;
     }
     let of_forks = family.state.lock().result.take();
-    shipped.and_then(|lsn| of_forks.unwrap_or(Ok(())).map(|()| lsn))
+    let lsn = shipped?;
+    of_forks.transpose()?;
+    Ok(lsn)
 }
 
 /// The state shared by the shippers of a root volume and all its forks.
@@ -201,8 +205,13 @@ impl ScheduledFork {
 
     /// Tells the fork's upload to ship the rest and end. Returns false if no upload runs, or it is already ending.
     fn finish(&self) -> bool {
-        let order = self.running.as_ref().map(|running| running.order.lock());
-        order.filter(|order| **order == Order::GoOn).map(|mut order| *order = Order::Finish).is_some()
+        let Some(running) = &self.running else { return false };
+        let mut order = running.order.lock();
+        if *order != Order::GoOn {
+            return false;
+        }
+        *order = Order::Finish;
+        true
     }
 }
 
@@ -223,11 +232,16 @@ impl Scheduler {
             for (id, (place, _)) in &listed {
                 let is_due =
                     if order == Order::Finish { self.lacks_last_upload(*id) } else { self.has_changed(*id, place) };
-                waiting.extend(is_due.then_some(*id));
+                if is_due {
+                    waiting.push(*id);
+                }
             }
             let running = self.forks.values().filter(|fork| fork.running.is_some()).count();
             if order != Order::GoOn && running == 0 && waiting.is_empty() {
-                return self.forks.into_values().find_map(|fork| fork.failure).map_or(Ok(()), Err);
+                return match self.forks.into_values().find_map(|fork| fork.failure) {
+                    Some(failure) => Err(failure),
+                    None => Ok(()),
+                };
             }
             waiting.sort_by_key(|id| self.forks[id].due);
             for id in waiting.drain(..waiting.len().min(OPEN_MAX - running)) {
@@ -239,7 +253,7 @@ impl Scheduler {
             }
             self.make_way(waiting.len());
             let closed = self.forks.iter().filter(|(id, fork)| fork.running.is_none() && !waiting.contains(id));
-            let next = closed.map(|(_, fork)| fork.due).min().filter(|_| order == Order::GoOn);
+            let next = if order == Order::GoOn { closed.map(|(_, fork)| fork.due).min() } else { None };
             self.family.bell.wait(turn, next.map_or(NEVER, |due| due.saturating_duration_since(clock::now())));
         }
     }
@@ -269,7 +283,13 @@ impl Scheduler {
     /// Stops the uploads of the forks that are not in `ids`, and forgets those forks once their uploads have ended.
     fn keep_only(&mut self, ids: &BTreeSet<Uuid>) {
         self.forks.retain(|id, fork| {
-            ids.contains(id) || fork.running.as_ref().inspect(|running| *running.order.lock() = Order::Quit).is_some()
+            if ids.contains(id) {
+                return true;
+            }
+            if let Some(running) = &fork.running {
+                *running.order.lock() = Order::Quit;
+            }
+            fork.running.is_some()
         });
     }
 
@@ -280,7 +300,11 @@ impl Scheduler {
             return false;
         }
         let family = &self.family;
-        fork.shipped.take_if(|last| family.is_list_old(id) || Activity::of(place, id, &family.options) != Some(*last));
+        if let Some(last) = fork.shipped
+            && (family.is_list_old(id) || Activity::of(place, id, &family.options) != Some(last))
+        {
+            fork.shipped = None;
+        }
         if fork.shipped.is_some() {
             fork.due = clock::now() + interval;
         }
@@ -290,9 +314,13 @@ impl Scheduler {
     fn lacks_last_upload(&mut self, id: Uuid) -> bool {
         let fork = self.forks.entry(id).or_insert_with(ScheduledFork::new);
         fork.last_tries += u32::from(fork.finish());
+        if fork.running.is_some() {
+            return false;
+        }
+        if fork.last_tries == 0 {
+            return true;
+        }
         match &fork.failure {
-            _ if fork.running.is_some() => false,
-            _ if fork.last_tries == 0 => true,
             Some(e) => matches!(e.of_bucket(), Some(RemoteError::Outbid { .. })) && fork.last_tries < LAST_TRIES,
             None => self.family.is_list_old(id),
         }
@@ -320,6 +348,8 @@ impl Scheduler {
     fn make_way(&self, count: usize) {
         let mut running: Vec<&ScheduledFork> = self.forks.values().filter(|fork| fork.running.is_some()).collect();
         running.sort_by_key(|fork| fork.due);
-        running.into_iter().take(count).for_each(|fork| _ = fork.finish());
+        for fork in running.into_iter().take(count) {
+            fork.finish();
+        }
     }
 }

@@ -46,16 +46,22 @@ impl<F: VolumeAccess> Mirror<F> {
     /// Refuses erasure coding if a slot's file system cannot punch holes. The check creates a slot's directory if it is
     /// missing.
     pub fn check_holes(&self, slots: SlotSet, wanted: Cold) -> Result<(), OpenError> {
-        let without = slot_without_holes(&*self.workers, slots, wanted);
-        without.map_or(Ok(()), |slot| Err(OpenError::Options(ColdError::NoHoles(self.azs.slot(slot)).to_string())))
+        match slot_without_holes(&*self.workers, slots, wanted) {
+            Some(slot) => Err(OpenError::Options(ColdError::NoHoles(self.azs.slot(slot)).to_string())),
+            None => Ok(()),
+        }
     }
 
     /// Chooses the form of a new volume's cold log. A form set in the options must be possible. Otherwise the original
     /// volume's form is used, or full copies if that is impossible.
     pub fn choose_cold(&mut self, original: Cold) -> Result<(), OpenError> {
         let wanted = match self.options.cold {
-            Some(named) => self.check_holes(SlotSet::ALL, named).map(|()| named)?,
-            None => self.check_holes(SlotSet::ALL, original).map_or(Cold::Off, |()| original),
+            Some(named) => {
+                self.check_holes(SlotSet::ALL, named)?;
+                named
+            }
+            None if self.check_holes(SlotSet::ALL, original).is_ok() => original,
+            None => Cold::Off,
         };
         self.shown.cold = ColdSetting { present: wanted, wanted, changes: 0 };
         Ok(())
@@ -88,7 +94,11 @@ impl<F: VolumeAccess> Mirror<F> {
         let step = pass.next(&facts);
         let Some(mut task) = CodingTask::begin(&step, &facts) else {
             self.coding.trouble = if let PassStep::Stuck(why) = &step { Some(why.clone()) } else { None };
-            return if step == PassStep::WentBack { self.end_going_back().map(|()| true) } else { Ok(false) };
+            if step == PassStep::WentBack {
+                self.end_going_back()?;
+                return Ok(true);
+            }
+            return Ok(false);
         };
         loop {
             match task.next(pass, &facts) {
@@ -102,10 +112,15 @@ impl<F: VolumeAccess> Mirror<F> {
                 }
                 TaskStep::Swapped => return Ok(true),
                 TaskStep::Ended(gaps) => {
-                    gaps.into_iter().for_each(|(slot, gap)| self.gaps[slot.index()].add(gap));
+                    for (slot, gap) in gaps {
+                        self.gaps[slot.index()].add(gap);
+                    }
                     return Ok(true);
                 }
-                TaskStep::OldSuperblock(_) => return self.publish().map(|()| false),
+                TaskStep::OldSuperblock(_) => {
+                    self.publish()?;
+                    return Ok(false);
+                }
             }
         }
     }
@@ -113,8 +128,11 @@ impl<F: VolumeAccess> Mirror<F> {
     /// Takes enough coding steps for `bytes` of new log plus one stripe, so that the full copies do not outgrow the
     /// disks.
     pub(super) fn keep_up_with_coding(&mut self, bytes: u64) -> Outcome<()> {
-        let mut steps = 0..bytes / STRIPE + 2;
-        while steps.next().is_some() && self.code()? {}
+        for _ in 0..bytes / STRIPE + 2 {
+            if !self.code()? {
+                break;
+            }
+        }
         Ok(())
     }
 
@@ -172,7 +190,9 @@ impl<F: VolumeAccess> Mirror<F> {
         self.on_live(
             move |slot, dir| if lacking.contains(slot) { job.clone().run(slot, dir).map(drop) } else { Ok(()) },
         )?;
-        self.gaps.iter_mut().for_each(|gaps| gaps.remove(all));
+        for gaps in &mut self.gaps {
+            gaps.remove(all);
+        }
         self.coding.pass.look_again(all.from);
         Ok(true)
     }

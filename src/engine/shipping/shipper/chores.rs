@@ -29,7 +29,9 @@ impl Chores {
     /// Runs `work` in a new thread. If no thread can be started, the work is skipped until it is due again.
     pub fn start(&mut self, tested: Option<Lsn>, work: impl FnOnce() -> Outcome<()> + Send + 'static) {
         let name = if tested.is_some() { "quorate-drill" } else { "quorate-prune" };
-        self.running.extend(panics::spawn(name, None, work).map(|thread| (tested, thread)));
+        if let Ok(thread) = panics::spawn(name, None, work) {
+            self.running.push((tested, thread));
+        }
     }
 
     pub fn is_idle(&self) -> bool {
@@ -59,7 +61,8 @@ impl Shipper<'_> {
     pub(super) fn wait_for_deleting(&mut self) -> Outcome<bool> {
         let ended: Vec<_> = self.chores.running.extract_if(.., |(tested, _)| tested.is_none()).collect();
         let has_waited = !ended.is_empty();
-        self.take_results(ended, false).map(|()| has_waited)
+        self.take_results(ended, false)?;
+        Ok(has_waited)
     }
 
     /// Records the result of a deletion. An object store that refuses deletions does not stop uploads.
@@ -75,8 +78,9 @@ impl Shipper<'_> {
 
     /// Joins the threads, and records their results. With `fails`, a thread's error is returned.
     fn take_results(&mut self, ended: Vec<Chore>, fails: bool) -> Outcome<()> {
-        // A panic has already been recorded as a condition.
-        for (tested, result) in ended.into_iter().filter_map(|(tested, thread)| Some((tested, thread.join().ok()?))) {
+        for (tested, thread) in ended {
+            // A panic has already been recorded as a condition.
+            let Ok(result) = thread.join() else { continue };
             let error = result.as_ref().err().map(BackupError::to_string);
             if let Some(lsn) = tested {
                 let failure = error.as_ref().map(|e| format!("the drill failed: {e}"));

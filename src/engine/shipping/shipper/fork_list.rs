@@ -94,9 +94,10 @@ impl Shipper<'_> {
     /// removed.
     pub(super) fn fill_list(&mut self, line: &mut Line, is_first: bool) -> Outcome<()> {
         self.forks.keep = self.keep(line);
-        let list = match is_first {
-            true => fork_list::updated(&[], &self.origin.named_forks(), |_| false, 0, 0),
-            false => self.next_list(&line.forks),
+        let list = if is_first {
+            fork_list::updated(&[], &self.origin.named_forks(), |_| false, 0, 0)
+        } else {
+            self.next_list(&line.forks)
         };
         line.forks.clear();
         for fork in list {

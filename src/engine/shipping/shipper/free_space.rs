@@ -28,9 +28,10 @@ impl Shipper<'_> {
             return Ok(true);
         }
         let mut next = Line { term: log.line.term + 1, spans: log.spans.clone(), ..log.line.clone() };
-        let moved = match self.is_time_to_prune(&next) {
-            true => prune::move_horizon(&log, &mut next, self.cutoff(&log.line))?,
-            false => None,
+        let moved = if self.is_time_to_prune(&next) {
+            prune::move_horizon(&log, &mut next, self.cutoff(&log.line))?
+        } else {
+            None
         };
         // Another process may be adding to the newest term.
         let spared = PieceName { term: log.line.term, from: next.horizon };
@@ -49,7 +50,9 @@ impl Shipper<'_> {
                 true
             }
         };
-        self.space_sought.take_if(|_| has_space);
+        if has_space {
+            self.space_sought = None;
+        }
         Ok(has_space)
     }
 }

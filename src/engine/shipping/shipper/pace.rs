@@ -37,9 +37,15 @@ pub struct Pace {
 
 impl Pace {
     pub fn new(now: Instant, wall: SystemTime) -> Pace {
-        let confirmed_at = (now, wall);
-        let (upload, unshipped_since, unmarked, is_failing) = Default::default();
-        Pace { upload, unshipped_since, unmarked, presence_checked: now, line_checked: now, is_failing, confirmed_at }
+        Pace {
+            upload: Duration::ZERO,
+            unshipped_since: None,
+            unmarked: None,
+            presence_checked: now,
+            line_checked: now,
+            is_failing: false,
+            confirmed_at: (now, wall),
+        }
     }
 
     /// Chooses the next step. `backlog` is the number of bytes not yet uploaded, or `None` if all log is confirmed.
@@ -68,10 +74,12 @@ impl Pace {
     /// writer thus take one request. `None` stands for the lineage.
     pub fn pieces_to_check(&self, now: Instant, [first, last]: [Option<PieceName>; 2]) -> Vec<Option<PieceName>> {
         let has_paused = self.is_failing || self.has_paused(now, PAUSE);
-        match has_paused || now - self.presence_checked >= SECOND {
-            true if has_paused && last != first => vec![first, last],
-            true => vec![first],
-            false => Vec::new(),
+        if has_paused && last != first {
+            vec![first, last]
+        } else if has_paused || now - self.presence_checked >= SECOND {
+            vec![first]
+        } else {
+            Vec::new()
         }
     }
 

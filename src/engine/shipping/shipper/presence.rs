@@ -19,14 +19,18 @@ pub(super) fn are_there_during(
     earlier: &[Option<PieceName>],
     upload: impl FnOnce() -> Remote<()>,
 ) -> Remote<bool> {
-    let find = |piece: &Option<PieceName>| {
-        piece.map_or_else(|| owner.check_line(), |name| owner.check_object(&name.to_string()))
+    let is_there = |piece: &Option<PieceName>| match piece {
+        Some(name) => owner.check_object(&name.to_string()).is_ok(),
+        None => owner.check_line().is_ok(),
     };
-    let check = || earlier.iter().try_for_each(find).is_ok();
+    let check = || earlier.iter().all(is_there);
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("quorate-call".into()).spawn_scoped(scope, check);
         upload()?;
-        Ok(thread.map_or_else(|_| check(), |thread| thread.join().unwrap_or(false)))
+        match thread {
+            Ok(thread) => Ok(thread.join().unwrap_or(false)),
+            Err(_) => Ok(check()),
+        }
     })
 }
 
@@ -59,7 +63,8 @@ impl Shipper<'_> {
         // Check the lineage last, so that a disk that has just disappeared is not mistaken for an older copy.
         match owner.check_line() {
             Err(RemoteError::Lost { .. }) => Err(self.vanished()),
-            line => Ok(line.and(lost)?),
+            Err(e) => Err(e.into()),
+            Ok(()) => Ok(lost?),
         }
     }
 

@@ -82,8 +82,12 @@ impl Rivals {
     ) -> RivalStep {
         let is_pending = self.is_pending(terms);
         // A cache may still hide a claim that the listing has shown. Assume that such a claim is a promotion.
-        let claim = claim.or_else(|| is_pending.then(|| Claim { purpose: Purpose::Promote, ..Claim::unknown() }));
-        let is_stale = |it: &Claim| it.volume == own.volume && it.epoch < own.first_rival_epoch && !it.promotes();
+        let claim = match claim {
+            None if is_pending => Some(Claim { purpose: Purpose::Promote, ..Claim::unknown() }),
+            claim => claim,
+        };
+        let is_stale =
+            |claim: &Claim| claim.volume == own.volume && claim.epoch < own.first_rival_epoch && !claim.promotes();
         let Some(claim) = claim.filter(|claim| !is_stale(claim)) else {
             return if refusal.is_some() { RivalStep::Fail } else { RivalStep::Claim };
         };
@@ -102,13 +106,19 @@ impl Rivals {
         if !is_pending_promotion && !self.is_rivals(terms.claimed) {
             return RivalStep::Claim;
         }
-        let known = self.awaited.filter(|(term, _)| *term == terms.claimed);
-        let (_, since) = *self.awaited.insert(known.unwrap_or((terms.claimed, now)));
-        let timeout = match (is_promotion, is_single_run) {
-            _ if !is_pending && !is_single_run => Duration::ZERO,
-            (true, _) => own.promotion_wait,
-            (_, true) => own.single_run_wait,
-            _ => own.other_wait,
+        let since = match self.awaited {
+            Some((term, since)) if term == terms.claimed => since,
+            _ => now,
+        };
+        self.awaited = Some((terms.claimed, since));
+        let timeout = if !is_pending && !is_single_run {
+            Duration::ZERO
+        } else if is_promotion {
+            own.promotion_wait
+        } else if is_single_run {
+            own.single_run_wait
+        } else {
+            own.other_wait
         };
         match timeout.saturating_sub(now - since) {
             Duration::ZERO => RivalStep::Claim,

@@ -39,16 +39,15 @@ pub struct Term {
 impl ShipperStage {
     pub fn shipping(owner: Owner, confirmed: Position) -> ShipperStage {
         assert_eq!(confirmed.end, owner.line.first().from, "I73: a term would not begin at the end of its lineage");
-        let (unconfirmed, pending, check, sent_piece, checked_piece, pieces) = Default::default();
         ShipperStage::Shipping(Box::new(Term {
             owner,
             confirmed,
-            unconfirmed,
-            pending,
-            check,
-            sent_piece,
-            checked_piece,
-            pieces,
+            unconfirmed: None,
+            pending: None,
+            check: 0,
+            sent_piece: None,
+            checked_piece: None,
+            pieces: 0,
         }))
     }
 
@@ -115,6 +114,8 @@ impl Term {
     pub fn confirm(&mut self, has_checked_fence: bool) {
         let is_fenced = has_checked_fence || self.owner.line.must_be_closed;
         assert!(is_fenced, "I74, F13: a log object would be confirmed that a successor need not take over");
-        self.confirmed = self.unconfirmed.take().map_or(self.confirmed, |(position, _)| position);
+        if let Some((position, _)) = self.unconfirmed.take() {
+            self.confirmed = position;
+        }
     }
 }

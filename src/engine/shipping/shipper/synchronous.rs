@@ -55,14 +55,17 @@ impl<'a> Shipper<'a> {
         let Some(mode) = self.origin.commit_mode() else {
             // This shipper has no writer. In a switchover it keeps the lease period, so that the successor stays
             // synchronous.
-            return last.lease.filter(|_| self.origin.options().sees_unshipped);
+            return if self.origin.options().sees_unshipped { last.lease } else { None };
         };
         seeded_bug!(LineBeforeUpload: return self.plan.lease);
         // While the writer is opening, the backup note says how much of the recovered log was acknowledged. The bucket
         // need not have the rest yet.
         let is_opening = self.plan.number == 0 && !mode.is_fulfilled() && last.lease.is_some();
-        let noted = Some(self.note.acknowledged).filter(|noted| is_opening && !noted.is_none());
-        self.plan.lease.filter(|_| self.has_state(noted.unwrap_or(mode.acknowledged())))
+        let lease = self.plan.lease?;
+        let of_writer = mode.acknowledged();
+        let acknowledged =
+            if is_opening && !self.note.acknowledged.is_none() { self.note.acknowledged } else { of_writer };
+        self.has_state(acknowledged).then_some(lease)
     }
 
     /// Reads the writer's `LinePlan` for this turn.
@@ -71,7 +74,10 @@ impl<'a> Shipper<'a> {
             self.plan = plan;
             self.backup.keep = plan.keep.or(self.backup.keep);
             let bucket = &self.backup.bucket;
-            self.calls = Calls(plan.lease.map_or_else(|| bucket.clone(), |lease| bucket.hedged(lease)));
+            self.calls = match plan.lease {
+                Some(lease) => Calls(bucket.hedged(lease)),
+                None => Calls(bucket.clone()),
+            };
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::rivals::{Contender, RivalStep, Terms};
 use super::stage::ShipperStage;
-use super::{RETRY, SECOND, Shipper};
+use super::{RETRY_DELAY_MIN, SECOND, Shipper};
 use crate::base::backoff::Backoff;
 use crate::base::clock;
 use crate::base::lsn::Lsn;
@@ -26,7 +26,6 @@ const PASSING_MAX: Duration = Duration::from_secs(2);
 
 /// The lineage of a new backup.
 pub fn first_line(geometry: Geometry) -> Line {
-    let (spans, branches, keep, forks) = Default::default();
     Line {
         term: 0,
         geometry,
@@ -34,10 +33,10 @@ pub fn first_line(geometry: Geometry) -> Line {
         horizon: Lsn::NONE,
         pruned: 0,
         begun: wall_seconds(),
-        spans,
-        branches,
-        keep,
-        forks,
+        spans: Vec::new(),
+        branches: Vec::new(),
+        keep: None,
+        forks: Vec::new(),
         lease: None,
         must_be_closed: false,
     }
@@ -65,10 +64,16 @@ impl Shipper<'_> {
         // The previous shipper may have ended before the fence check that confirms its last log objects. If the next
         // term is claimed by now, only a new lineage can confirm them.
         let uncounted = log.as_ref().filter(|log| log.end() > self.note.position);
-        let is_outbid = uncounted.map_or(Ok(false), |log| log::is_newest(&self.calls, log.line.term).map(|is| !is))?;
+        let is_outbid = match uncounted {
+            Some(log) => !log::is_newest(&self.calls, log.line.term)?,
+            None => false,
+        };
         // The previous process may also have uploaded to an older copy of the bucket, which leaves a hole in the log.
         let may_have_hole = is_own && last.is_some();
-        if let Some(log) = uncounted.filter(|log| may_have_hole && self.note.position > log.line.horizon) {
+        if let Some(log) = uncounted
+            && may_have_hole
+            && self.note.position > log.line.horizon
+        {
             log.header_below(self.note.position)?;
         }
         let position = self.stand_on(log.as_ref(), last.as_deref())?;
@@ -84,18 +89,28 @@ impl Shipper<'_> {
         }
         // Reuse the term that the promotion has taken, because commits are waiting. If its lineage has branches, take a
         // new term, whose lineage starts their retention periods.
-        let promoted = self.backup.promoted.take().filter(|_| !must_take && !is_outbid && self.lease().is_some());
-        let line =
-            log.as_ref().map(|log| &log.line).filter(|line| Some(line.term) == promoted && line.branches.is_empty());
-        if let Some(line) = line.filter(|line| line.first().from == position.end) {
+        if let Some(promoted) = self.backup.promoted.take()
+            && !must_take
+            && !is_outbid
+            && self.lease().is_some()
+            && let Some(RemoteLog { line, .. }) = &log
+            && line.term == promoted
+            && line.branches.is_empty()
+            && line.first().from == position.end
+        {
             self.rivals.own_up_to = Some(line.term);
             self.stage = ShipperStage::shipping(Owner::new(self.calls.clone(), line.clone()), position);
             self.acknowledge(0);
         }
-        self.note.term = log.filter(|_| is_own).map_or(self.note.term, |log| log.line.term);
+        if is_own && let Some(log) = log {
+            self.note.term = log.line.term;
+        }
         self.note.trouble = self.chores.error();
-        if must_take || is_outbid {
-            self.take_term().inspect_err(|_| self.stage.fall_back(None))?;
+        if (must_take || is_outbid)
+            && let Err(e) = self.take_term()
+        {
+            self.stage.fall_back(None);
+            return Err(e);
         }
         self.was_attached = true;
         self.tell();
@@ -103,7 +118,10 @@ impl Shipper<'_> {
     }
 
     fn stand_on(&mut self, log: Option<&RemoteLog>, last: Option<&PieceHeader>) -> Outcome<Position> {
-        if let Some((log, head)) = log.and_then(|log| Some((log, log.head.as_ref()?.position))) {
+        if let Some(log) = log
+            && let Some(head) = &log.head
+        {
+            let head = head.position;
             // Prefer this process's own count of the age, which clock jumps do not affect.
             if head.age > self.age() || self.stage.position().is_none() {
                 self.age =
@@ -156,12 +174,17 @@ impl Shipper<'_> {
     /// Claims the next term, and writes its lineage.
     pub(super) fn take_term(&mut self) -> Outcome<()> {
         let confirmed = self.stage.position();
-        self.claim_and_own().inspect_err(|_| self.stage.fall_back(confirmed))
+        let result = self.claim_and_own();
+        if result.is_err() {
+            self.stage.fall_back(confirmed);
+        }
+        result
     }
 
     fn claim_and_own(&mut self) -> Outcome<()> {
         let last_term = self.give_way()?;
-        let (reader, calls) = (self.origin.reader(), self.calls.clone());
+        let reader = self.origin.reader();
+        let calls = self.calls.clone();
         self.stage.drop_term();
         self.rivals.own_up_to = Some(last_term + 1);
         let purpose = if self.backup.is_brief { Purpose::ShipOnce } else { Purpose::Ship };
@@ -182,7 +205,7 @@ impl Shipper<'_> {
         line.lease = self.next_lease(&line);
         let is_due = self.is_time_to_prune(&line);
         line.keep = self.backup.keep.map(|keep| keep.as_secs()).or(line.keep);
-        if let Some(log) = log.as_ref().filter(|_| is_due) {
+        if is_due && let Some(log) = &log {
             line.pruned = self.age();
             let cutoff = self.cutoff(&line);
             match prune::move_horizon(log, &mut line, cutoff) {
@@ -199,11 +222,16 @@ impl Shipper<'_> {
         let line = owner.line.clone();
         self.stage = ShipperStage::shipping(owner, position);
         self.acknowledge(check);
-        if let Some(term) = self.stage.term().filter(|_| log.is_some()) {
+        if let Some(term) = self.stage.term()
+            && log.is_some()
+        {
             let refusal = term.owner.remove_old_lines().err();
             self.deleted(refusal);
         }
-        (self.note.term, self.note.is_paused, self.backup.anew, self.backup.adopt) = (line.term, false, false, false);
+        self.note.term = line.term;
+        self.note.is_paused = false;
+        self.backup.anew = false;
+        self.backup.adopt = false;
         // Stop reporting log that was never shipped, once its states have expired or the new lineage does not cover
         // that range.
         if line.horizon >= self.note.gap_below || position.floor < self.note.gap_below {
@@ -220,7 +248,7 @@ impl Shipper<'_> {
 
     /// Waits while another process has claimed a term but not written its lineage. Returns the highest term.
     fn give_way(&mut self) -> Outcome<u64> {
-        let mut backoff = Backoff::new(RETRY.0, 2 * SECOND);
+        let mut backoff = Backoff::new(RETRY_DELAY_MIN, 2 * SECOND);
         loop {
             let written = log::highest(&self.calls, LINES)?;
             let highest = log::highest(&self.calls, CLAIMS)?.max(written);

@@ -55,7 +55,10 @@ impl Promotion {
     fn is_overtaken(&self, log: &RemoteLog) -> bool {
         seeded_bug!(RivalPromotionIgnored: return false);
         let Some(before) = log.line.promoted.checked_sub(1) else { return false };
-        self.end.map_or(self.watched <= before, |end| end <= end_of_term(&log.spans, before))
+        match self.end {
+            Some(end) => end <= end_of_term(&log.spans, before),
+            None => self.watched <= before,
+        }
     }
 }
 
@@ -81,12 +84,13 @@ impl<M: StandbyVolume> Following<M> {
 
     /// Takes over the backup. From then on, the previous owner can add nothing to the bucket's log.
     pub fn claim(&mut self, promotion: Promotion) -> Outcome<()> {
-        (1..CLAIMS_MAX).fold(self.claim_once(promotion), |claimed, _| match claimed {
-            Err(BackupError::Remote(RemoteError::Outbid { .. })) if promotion.vacancy.is_none() => {
-                self.claim_once(promotion)
+        for _ in 1..CLAIMS_MAX {
+            match self.claim_once(promotion) {
+                Err(BackupError::Remote(RemoteError::Outbid { .. })) if promotion.vacancy.is_none() => (),
+                result => return result,
             }
-            claimed => claimed,
-        })
+        }
+        self.claim_once(promotion)
     }
 
     pub fn claim_once(&mut self, promotion: Promotion) -> Outcome<()> {
@@ -100,7 +104,10 @@ impl<M: StandbyVolume> Following<M> {
         self.mirror.check_slots()?;
         let calls = self.log.calls.clone();
         let geometry = self.mirror.state().geometry;
-        let highest = promotion.vacancy.map_or_else(|| self.wait_for_rival(promotion), |vacancy| Ok(vacancy.claim))?;
+        let highest = match promotion.vacancy {
+            Some(vacancy) => vacancy.claim,
+            None => self.wait_for_rival(promotion)?,
+        };
         let mut claimed = Claimed::after(
             &calls,
             highest,
