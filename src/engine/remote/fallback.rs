@@ -122,7 +122,9 @@ impl BucketFallback {
 
     /// The log of the [`UPSTREAM`] or of the [`BACKUP`]. It is reopened if it ends at or below `at`.
     fn log(&self, which: usize, at: Lsn) -> Remote<Option<Arc<RemoteLog>>> {
-        let (upstream, mut log) = (self.upstream.lock().clone(), self.logs[which].lock());
+        // Release the lock on `upstream` first, because `lack` takes the two locks in the other order.
+        let upstream = self.upstream.lock().clone();
+        let mut log = self.logs[which].lock();
         if log.as_ref().is_none_or(|log| log.end() <= at) {
             let known = log.as_ref().map(|log| log.calls.0.clone());
             *log = match (which, upstream, &self.backup) {
