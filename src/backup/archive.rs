@@ -7,12 +7,12 @@ use crate::bucket::Bucket;
 use crate::config::options::Options;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{KEEP, Line};
-use crate::engine::remote::prune::Needed;
+use crate::engine::remote::objects::{KEEP, Lineage};
+use crate::engine::remote::prune::NeededLog;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::states::{OpenState, StoredState, StoredStates};
+use crate::engine::shipping::stored_states::{OpenState, StoredState, StoredStates};
 use crate::engine::snapshots::find::FoundState;
 use crate::engine::snapshots::report;
 use crate::error::{HistoryError, RemoteError};
@@ -52,7 +52,7 @@ pub struct Archive {
 }
 
 /// Where an archive has found a requested state.
-pub(super) enum Way {
+pub(super) enum StateSource {
     /// The bucket has the log up to the state. `None` stands for the newest state.
     Direct(Option<StoredState>),
     /// The state is older than the bucket's unbroken log. The newest state keeps it as a snapshot or in its history
@@ -70,8 +70,8 @@ impl Archive {
     /// [`RemoteError::NoBackup`], and the other errors of a bucket.
     pub fn open(bucket: Bucket, options: &Options) -> Result<Archive, BackupError> {
         let calls = Calls(bucket);
-        let line = log::newest_line(&calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?;
-        Archive::of(&calls, line, options)
+        let lineage = log::newest_line(&calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?;
+        Archive::of(&calls, lineage, options)
     }
 
     /// Opens a branch that another instance of the volume has cut off: see [`ArchiveStatus::branches`](super::ArchiveStatus).
@@ -85,12 +85,12 @@ impl Archive {
                 "there is no branch of term {term}: `quorate backup status` lists them"
             )));
         }
-        Ok(Archive { is_branch: true, ..Archive::of(&calls, log::line_with_term(&calls, term)?, options)? })
+        Ok(Archive { is_branch: true, ..Archive::of(&calls, log::lineage_with_term(&calls, term)?, options)? })
     }
 
-    fn of(calls: &Calls, line: Line, options: &Options) -> Outcome<Archive> {
+    fn of(calls: &Calls, lineage: Lineage, options: &Options) -> Outcome<Archive> {
         let is_rescue = options.rescue;
-        let (log, damage) = Archive::read_log(calls, line, is_rescue)?;
+        let (log, damage) = Archive::read_log(calls, lineage, is_rescue)?;
         log.check_is_root()?;
         let options = options.clone().rescue(false);
         let states = Arc::new(StoredStates::new(log, &options, None)?);
@@ -106,15 +106,19 @@ impl Archive {
     }
 
     /// Opens the log in effect (I80). A rescue ends the log before any damage, and returns that damage too.
-    pub(super) fn read_log(calls: &Calls, line: Line, is_rescue: bool) -> Outcome<(RemoteLog, Option<RemoteError>)> {
+    pub(super) fn read_log(
+        calls: &Calls,
+        lineage: Lineage,
+        is_rescue: bool,
+    ) -> Outcome<(RemoteLog, Option<RemoteError>)> {
         let mut damage = None;
-        let mut read = |line| {
+        let mut read = |lineage| {
             let (log, found) =
-                if is_rescue { RemoteLog::rescue(calls, line)? } else { (RemoteLog::of(calls, line)?, None) };
+                if is_rescue { RemoteLog::rescue(calls, lineage)? } else { (RemoteLog::of(calls, lineage)?, None) };
             damage = damage.take().or(found);
             Ok::<_, RemoteError>(log)
         };
-        let log = read(line)?.or_stand_in(read)?;
+        let log = read(lineage)?.or_stand_in(read)?;
         if let Some(damage) = &damage
             && log.head.is_none()
         {
@@ -136,7 +140,7 @@ impl Archive {
 
     /// How long the backup keeps each state: see [`Backup::keep`](super::Backup::keep).
     pub fn keep(&self) -> Duration {
-        Duration::from_secs(self.states.log.line.keep.unwrap_or(KEEP))
+        Duration::from_secs(self.states.log.lineage.keep.unwrap_or(KEEP))
     }
 
     /// The snapshots of the newest state.
@@ -170,8 +174,8 @@ impl Archive {
         let newest = &self.states.newest;
         let Some((outline, keyring)) = newest.outline.as_ref().zip(newest.keyring()) else { return Ok(None) };
         let key_store = KeyStore::default();
-        key_store.unlock(log.line.geometry.log, keyring)?;
-        let kept = Needed::at(log, newest.base)?;
+        key_store.unlock(log.lineage.geometry.log, keyring)?;
+        let kept = NeededLog::at(log, newest.base)?;
         Ok(report::sealing(&key_store, kept.ranges(), &outline.manifest.past, newest.lsn))
     }
 
@@ -180,13 +184,13 @@ impl Archive {
     /// # Errors
     /// [`BackupError::NotKept`] reports which states there are.
     pub fn find(&self, at: Option<Point>) -> Result<Moment, BackupError> {
-        self.moment_of(&self.way_to(at)?)
+        self.moment_of(&self.locate_state(at)?)
     }
 
-    pub(super) fn moment_of(&self, way: &Way) -> Outcome<Moment> {
-        match way {
-            Way::Direct(state) => self.states.moment(state.as_ref().unwrap_or(&self.states.newest)),
-            Way::Kept(_, found) => Ok(found.moment),
+    pub(super) fn moment_of(&self, source: &StateSource) -> Outcome<Moment> {
+        match source {
+            StateSource::Direct(state) => self.states.moment(state.as_ref().unwrap_or(&self.states.newest)),
+            StateSource::Kept(_, found) => Ok(found.moment),
         }
     }
 
@@ -196,18 +200,18 @@ impl Archive {
     /// # Errors
     /// The errors of [`Archive::find`].
     pub fn view(&self, at: Option<Point>) -> Result<View, BackupError> {
-        let view = match self.way_to(at)? {
-            Way::Direct(state) => self.states.open(state.as_ref().unwrap_or(&self.states.newest))?.view(),
-            Way::Kept(newest, found) => newest.view_of(&found),
+        let view = match self.locate_state(at)? {
+            StateSource::Direct(state) => self.states.open(state.as_ref().unwrap_or(&self.states.newest))?.view(),
+            StateSource::Kept(newest, found) => newest.view_of(&found),
         };
-        self.states.log.forget_pieces();
+        self.states.log.clear_object_cache();
         view.map(View::new)
     }
 
-    pub(super) fn way_to(&self, at: Option<Point>) -> Outcome<Way> {
+    pub(super) fn locate_state(&self, at: Option<Point>) -> Outcome<StateSource> {
         let states = &self.states;
         let log = &*self.states.log;
-        let Some(point) = at else { return Ok(Way::Direct(None)) };
+        let Some(point) = at else { return Ok(StateSource::Direct(None)) };
         let point = if let Point::View(view) = &point { Point::Lsn(view.lsn()) } else { point };
         let (state, what) = match &point {
             Point::Time(time) => {
@@ -222,14 +226,14 @@ impl Archive {
             Point::View(_) => unreachable!("it was replaced by its address"),
         };
         if state.is_some() {
-            return Ok(Way::Direct(state));
+            return Ok(StateSource::Direct(state));
         }
         let newest = states.open(&states.newest)?;
         // `find_state` returns the newest state for any later time, which the bucket may not cover.
         let is_later =
-            matches!(point, Point::Time(time) if micros_of(time) / 1_000_000 >= states.newest.piece.position.stamp);
+            matches!(point, Point::Time(time) if micros_of(time) / 1_000_000 >= states.newest.object.position.stamp);
         match find_state(&newest.finder(), &point) {
-            Ok(found) if !is_later || states.newest.lsn > found.moment.lsn => Ok(Way::Kept(newest, found)),
+            Ok(found) if !is_later || states.newest.lsn > found.moment.lsn => Ok(StateSource::Kept(newest, found)),
             Ok(_) | Err(HistoryError::NotKept { .. } | HistoryError::NotYet { .. }) => Err(self.not_kept(&what)?),
             Err(e) => Err(e.into()),
         }
@@ -240,12 +244,12 @@ impl Archive {
     #[doc(hidden)]
     pub fn closer_branch(&self, time: std::time::SystemTime) -> Result<Option<(u64, Moment)>, BackupError> {
         let log = &self.states.log;
-        if log.line.geometry.is_fork {
+        if log.lineage.geometry.is_fork {
             return Ok(None);
         }
         let state_in =
             |term| Archive::open_branch(log.calls.0.clone(), term, &self.options)?.find(Some(Point::Time(time)));
-        let states = log.line.branches.iter().filter_map(|&(term, _)| Some((term, state_in(term).ok()?)));
+        let states = log.lineage.branches.iter().filter_map(|&(term, _)| Some((term, state_in(term).ok()?)));
         let Some(latest) = states.max_by_key(|(_, state)| state.time) else { return Ok(None) };
         Ok((latest.1.time > self.find(Some(Point::Time(time)))?.time).then_some(latest))
     }
@@ -269,7 +273,7 @@ impl Archive {
 
 fn has_branch(calls: &Calls, term: u64) -> Outcome<bool> {
     let newest = log::newest_line(calls)?;
-    Ok(newest.is_some_and(|line| line.term == term || line.branches.iter().any(|(kept, _)| *kept == term)))
+    Ok(newest.is_some_and(|lineage| lineage.term == term || lineage.branches.iter().any(|(kept, _)| *kept == term)))
 }
 
 impl std::fmt::Debug for Archive {

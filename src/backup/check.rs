@@ -1,19 +1,19 @@
 //! Tells what a backup has, and checks it.
 
 use crate::backup::archive::Archive;
-use crate::backup::quick;
+use crate::backup::quick_check;
 use crate::base::lsn::Lsn;
 use crate::base::states::{Clock, Moment};
 use crate::base::time::time_of;
 use crate::engine::format::record::RecordKind;
 use crate::engine::format::sealed;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{self, CLAIMS, PIECES, PieceName, numbered};
-use crate::engine::remote::prune::Needed;
-use crate::engine::shipping::drill::Drilled;
+use crate::engine::remote::objects::{self, CLAIMS, LOG_OBJECTS, LogObjectName, numbered};
+use crate::engine::remote::prune::NeededLog;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::states::{StoredState, each_commit};
-use crate::engine::shipping::{Outcome, drill, judge, wall_seconds};
+use crate::engine::shipping::restore_test::Drilled;
+use crate::engine::shipping::stored_states::{StoredState, each_commit};
+use crate::engine::shipping::{Outcome, comparison, restore_test, wall_seconds};
 use crate::volume::reader::Reader;
 use crate::volume::view::View;
 use std::time::SystemTime;
@@ -41,7 +41,7 @@ pub struct ArchiveStatus {
     pub objects: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// The time of the last drill that passed.
+    /// The time of the last restore test that passed.
     pub proved: Option<SystemTime>,
     /// The terms of branches that were cut off, and can still be opened.
     pub branches: Vec<u64>,
@@ -61,25 +61,25 @@ pub struct Checked {
 
 /// Verifies each record of the log object that contains `at`, and returns that object's end. The log objects up to
 /// `until` are read ahead.
-pub(super) fn check_piece(log: &RemoteLog, at: Lsn, until: Lsn, checked: &mut Checked) -> Outcome<Lsn> {
-    let piece = log.piece_at(at, until)?;
-    each_commit(log, &piece, |_| ())?;
+pub(super) fn check_log_object(log: &RemoteLog, at: Lsn, until: Lsn, checked: &mut Checked) -> Outcome<Lsn> {
+    let object = log.object_at(at, until)?;
+    each_commit(log, &object, |_| ())?;
     checked.pieces += 1;
-    checked.bytes += piece.bytes.len() as u64;
-    Ok(piece.header.position.end)
+    checked.bytes += object.bytes.len() as u64;
+    Ok(object.header.position.end)
 }
 
 /// Whether the oldest page in a log is unencrypted. No unencrypted page follows an encrypted one, so only the first
 /// page is examined.
 fn begins_plain(log: &RemoteLog) -> Outcome<bool> {
     let mut at = Lsn::NONE;
-    for range in Needed::at(log, log.line.horizon)?.ranges() {
+    for range in NeededLog::at(log, log.lineage.horizon)?.ranges() {
         at = at.max(range.begin);
         while at < range.end.min(log.end()) {
-            let piece = log.piece_at(at, Lsn::NONE)?;
+            let object = log.object_at(at, Lsn::NONE)?;
             let mut is_plain = None;
-            for group in &piece.header.groups {
-                log.verify(&piece.header, group.at, &piece.group(group), |record| {
+            for group in &object.header.groups {
+                log.verify(&object.header, group.at, &object.group(group), |record| {
                     is_plain = is_plain.or(match sealed::without_key(&record).fields.kind {
                         RecordKind::Image | RecordKind::Delta => Some(true),
                         RecordKind::Sealed => Some(false),
@@ -90,7 +90,7 @@ fn begins_plain(log: &RemoteLog) -> Outcome<bool> {
                     return Ok(is_plain);
                 }
             }
-            at = piece.header.position.end;
+            at = object.header.position.end;
         }
     }
     Ok(false)
@@ -103,7 +103,7 @@ fn seconds(seconds: u64) -> SystemTime {
 impl Archive {
     pub(super) fn newest(&self) -> Moment {
         let state = &self.states.newest;
-        let rough = Moment { lsn: state.lsn, time: seconds(state.piece.position.stamp), clock: Clock::Steady };
+        let rough = Moment { lsn: state.lsn, time: seconds(state.object.position.stamp), clock: Clock::Steady };
         self.states.moment(state).unwrap_or(rough)
     }
 
@@ -111,8 +111,8 @@ impl Archive {
         let log = &self.states.log;
         let mut first = None;
         let (header, base) = StoredState::oldest(log)?;
-        let piece = log.piece_at(header.name.from, Lsn::NONE)?;
-        each_commit(log, &piece, |record| {
+        let object = log.object_at(header.name.from, Lsn::NONE)?;
+        each_commit(log, &object, |record| {
             if first.is_none() && record.lsn >= base {
                 first = Some(record.end());
             }
@@ -126,8 +126,8 @@ impl Archive {
     /// Whether the log or a branch has an unencrypted page. Also true if damage makes it impossible to tell.
     fn may_have_plain(&self) -> Outcome<bool> {
         let log = &self.states.log;
-        let of_branch = |term| begins_plain(&RemoteLog::of(&log.calls, log::line_with_term(&log.calls, term)?)?);
-        let branches = log.line.branches.iter().map(|(term, _)| of_branch(*term));
+        let of_branch = |term| begins_plain(&RemoteLog::of(&log.calls, log::lineage_with_term(&log.calls, term)?)?);
+        let branches = log.lineage.branches.iter().map(|(term, _)| of_branch(*term));
         match std::iter::once(begins_plain(log)).chain(branches).find(|found| !matches!(found, Ok(false))) {
             Some(Err(BackupError::Remote(e))) if e.is_damage() => Ok(true),
             found => found.unwrap_or(Ok(false)),
@@ -143,22 +143,22 @@ impl Archive {
         let newest = &self.states.newest;
         let mut objects = 0;
         let mut bytes = 0;
-        log.calls.list_on(PIECES, "", |name, len| {
-            if PieceName::parse(name).is_some() {
-                objects = objects + 1;
+        log.calls.list_each(LOG_OBJECTS, "", |name, len| {
+            if LogObjectName::parse(name).is_some() {
+                objects += 1;
                 bytes = len.saturating_add(bytes);
             }
             Ok(true)
         })?;
         let oldest = self.oldest()?;
-        let proved = log::last_drill(&log.calls, wall_seconds())?;
-        let floor = newest.piece.position.floor;
+        let proved = log::last_restore_test(&log.calls, wall_seconds())?;
+        let floor = newest.object.position.floor;
         let floor = if floor > oldest.lsn { log.outline(floor)? } else { None };
         let has_key = newest.keyring().is_some();
         let partly_encrypted = has_key && self.may_have_plain()?;
         Ok(ArchiveStatus {
-            volume: log.line.geometry.volume,
-            term: log.line.term,
+            volume: log.lineage.geometry.volume,
+            term: log.lineage.term,
             oldest,
             newest: self.newest(),
             unbroken_from: floor.map_or(oldest.lsn, |floor| floor.end),
@@ -167,7 +167,7 @@ impl Archive {
             objects,
             bytes,
             proved: (proved > 0).then(|| seconds(proved)),
-            branches: log.line.branches.iter().map(|(term, _)| *term).collect(),
+            branches: log.lineage.branches.iter().map(|(term, _)| *term).collect(),
             audit: log.head.as_ref().map(|head| head.audit).filter(|hash| *hash != [0; 32]),
         })
     }
@@ -187,19 +187,19 @@ impl Archive {
         let log = &self.states.log;
         let health = volume.own_health();
         let bucket = log.calls.name();
-        if log.line.geometry.log != volume.view().state().reads().pages.reader.geometry().log {
+        if log.lineage.geometry.log != volume.view().state().reads().pages.reader.geometry().log {
             return Err(BackupError::Mismatch(format!(
                 "{bucket} holds the backup of another volume, {}; check the URL, mount the right disk, or put this \
                  volume's backup back",
-                log.line.geometry.volume
+                log.lineage.geometry.volume
             )));
         }
         // A standby may still have a backup note from when it was the primary.
         let is_standby = health.upstream.is_some_and(|upstream| upstream.follows);
-        let is_own = log.line.geometry.volume == health.volume && !is_standby && log.unfinished.is_none();
+        let is_own = log.lineage.geometry.volume == health.volume && !is_standby && log.unfinished.is_none();
         let history = volume.view().state().reads().pages.reader.history();
         let stored = &self.states.newest;
-        if is_own && judge::have_diverged((&history, volume.settled()), (&stored.history, stored.lsn)) {
+        if is_own && comparison::have_diverged((&history, volume.settled()), (&stored.history, stored.lsn)) {
             return Err(BackupError::Mismatch(format!(
                 "{bucket} is the backup of another instance of this volume, which reached LSN {}, and the two have \
                  diverged; restore the backup, or, only if that instance is no longer in use, take over the backup \
@@ -209,9 +209,9 @@ impl Archive {
         }
         let Some(noted) = health.backup.filter(|noted| noted.bucket == bucket && !is_standby) else { return Ok(()) };
         // While an adoption has not caught up, `log` is the previous owner's lineage, so read the new one.
-        let unfinished = log.unfinished.map(|term| log::line_with_term(&log.calls, term)).transpose()?;
-        let owner = unfinished.as_ref().unwrap_or(&log.line).geometry.volume;
-        let newest = log.head.as_ref().map_or(Lsn::NONE, |head| head.position.whole);
+        let unfinished = log.unfinished.map(|term| log::lineage_with_term(&log.calls, term)).transpose()?;
+        let owner = unfinished.as_ref().unwrap_or(&log.lineage).geometry.volume;
+        let newest = log.head.as_ref().map_or(Lsn::NONE, |head| head.position.complete);
         if owner != health.volume {
             Err(BackupError::Mismatch(format!(
                 "{bucket} is the backup of another instance of this volume, {owner}; if that instance has taken over, \
@@ -243,27 +243,27 @@ impl Archive {
         let log = &self.states.log;
         let mut checked = Checked::default();
         let mut at = Lsn::NONE;
-        for range in Needed::at(log, StoredState::oldest(log)?.1)?.ranges() {
+        for range in NeededLog::at(log, StoredState::oldest(log)?.1)?.ranges() {
             at = at.max(range.begin);
             let end = range.end.min(log.end());
             while at < end {
                 at = if all {
-                    check_piece(log, at, end, &mut checked)?
+                    check_log_object(log, at, end, &mut checked)?
                 } else {
-                    quick::check(log, at, end, &mut checked)?
+                    quick_check::check(log, at, end, &mut checked)?
                 };
             }
         }
         // Check that every claim exists: they are the oldest objects, so a lifecycle rule deletes them first.
-        let mut expected = log.line.term;
-        log.calls.list_on(CLAIMS, &numbered(CLAIMS, expected + 1), |name, _| {
+        let mut expected = log.lineage.term;
+        log.calls.list_each(CLAIMS, &numbered(CLAIMS, expected + 1), |name, _| {
             expected -= u64::from(objects::number_of(CLAIMS, name) == Some(expected) && expected > 0);
             Ok(true)
         })?;
         if expected > 0 {
             return Err(log.calls.lost(&numbered(CLAIMS, expected)).into());
         }
-        log.forget_pieces();
+        log.clear_object_cache();
         self.each_fork(|_, fork| {
             let own = fork.verify(all)?;
             checked.pieces += own.pieces;
@@ -275,7 +275,7 @@ impl Archive {
 
     /// Reconstructs a state from the bucket alone, reads up to 1,000 random pages of it, and records the success in the
     /// bucket. With `own` it uses that view's state, and compares the pages. Returns the number of pages. Each
-    /// [`fork`](Archive::fork) has its own drill.
+    /// [`fork`](Archive::fork) has its own restore test.
     ///
     /// It also passes if the bucket is full or read-only, in which case nothing is recorded: see [`Archive::drill_report`].
     ///
@@ -298,10 +298,10 @@ impl Archive {
                 None
             }
             Some(own) => self.states.of_view(own.state())?,
-            None => return drill::run(&self.states, &self.states.newest, None),
+            None => return restore_test::run(&self.states, &self.states.newest, None),
         };
         let gone =
             || BackupError::NotKept("the backup does not contain the view's state; let it catch up first".into());
-        drill::run(&self.states, &state.ok_or_else(gone)?, own.map(View::state))
+        restore_test::run(&self.states, &state.ok_or_else(gone)?, own.map(View::state))
     }
 }

@@ -1,6 +1,6 @@
 //! Switches synchronous commit on and off, beside a running writer or without one.
 
-use crate::backup::switch::ship_most;
+use crate::backup::switchover::ship_most;
 use crate::base::clock;
 use crate::config::backup::Backup;
 use crate::config::options::Options;

@@ -8,7 +8,7 @@ use crate::engine::slot::side::condition_files;
 use crate::health::condition::ConditionKind;
 
 /// Records the result of [`Archive::drill`](super::Archive::drill) in the volume that the backup belongs to. A `failure`
-/// raises the condition `drill_failed` until a later drill passes. A running backup records its own drills.
+/// raises the condition `drill_failed` until a later restore test passes. A running backup records its own tests.
 ///
 /// # Errors
 /// Fewer than two of the volume's directories can be written.

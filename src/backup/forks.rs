@@ -5,12 +5,12 @@ use crate::engine::reader::open_without_parent;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::fork_list::{ForkState, ListedFork};
 use crate::engine::remote::log;
-use crate::engine::remote::objects::Line;
+use crate::engine::remote::objects::Lineage;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::forks::{DEPTH_MAX, identity_of_copy};
-use crate::engine::shipping::states::StoredStates;
+use crate::engine::shipping::stored_states::StoredStates;
 use crate::error::{KeyError, RemoteError};
 use crate::volume::reader::Reader;
 use uuid::Uuid;
@@ -37,7 +37,7 @@ impl Archive {
     /// # Errors
     /// The errors of the bucket, and of keys.
     pub fn forks_left_out(&self) -> Result<Vec<String>, BackupError> {
-        let list = &self.states.log.line.forks;
+        let list = &self.states.log.lineage.forks;
         let mut held: Vec<(Uuid, String)> = match self.states.open(&self.states.newest) {
             Err(BackupError::Key(KeyError::Missing { .. })) => {
                 list.iter().filter(|fork| fork.exists()).map(|fork| (fork.id, fork.name.clone())).collect()
@@ -74,7 +74,7 @@ impl Archive {
     }
 
     fn stored_forks(&self) -> impl Iterator<Item = &ListedFork> {
-        self.states.log.line.forks.iter().filter(|fork| fork.state == ForkState::Stored)
+        self.states.log.lineage.forks.iter().filter(|fork| fork.state == ForkState::Stored)
     }
 
     /// Calls `work` with the backup of each of the volume's own forks, which shows only that fork's own pages.
@@ -86,7 +86,8 @@ impl Archive {
         Ok(())
     }
 
-    /// Opens the backup of the fork `id`. With `inherits`, its views also show the pages that it shares with its parent.
+    /// Opens the backup of the fork `id`. With `inherits`, its views also show the pages that it shares with its
+    /// parent.
     pub(super) fn open_fork(&self, id: Uuid, inherits: bool) -> Outcome<Archive> {
         if self.depth >= DEPTH_MAX {
             return Err(BackupError::too_deep());
@@ -96,8 +97,8 @@ impl Archive {
         if newest.geometry.log != id || !newest.geometry.is_fork {
             return Err(RemoteError::OtherVolume { bucket: calls.name(), volume: newest.geometry.volume }.into());
         }
-        let line = if self.is_branch { self.matching_branch(&calls, newest)? } else { newest };
-        let (log, damage) = Archive::read_log(&calls, line, self.is_rescue)?;
+        let lineage = if self.is_branch { self.matching_branch(&calls, newest)? } else { newest };
+        let (log, damage) = Archive::read_log(&calls, lineage, self.is_rescue)?;
         let mut states = StoredStates::new(log, &self.options, Some(&self.root_keys))?;
         states.parent = inherits.then(|| self.states.clone());
         Ok(Archive {
@@ -111,14 +112,14 @@ impl Archive {
     }
 
     /// The newest of a fork's lineages that belongs to the same instance of the volume as this branch.
-    fn matching_branch(&self, calls: &Calls, newest: Line) -> Outcome<Line> {
+    fn matching_branch(&self, calls: &Calls, newest: Lineage) -> Outcome<Lineage> {
         let id = newest.geometry.log;
-        let mut lines = vec![newest.clone()];
+        let mut lineages = vec![newest.clone()];
         for (term, _) in newest.branches.iter().rev() {
-            lines.push(log::line_with_term(calls, *term)?);
+            lineages.push(log::lineage_with_term(calls, *term)?);
         }
-        let owners = [identity_of_copy(id, self.states.log.line.geometry.volume), id];
-        let found = owners.iter().find_map(|owner| lines.iter().find(|line| line.geometry.volume == *owner));
+        let owners = [identity_of_copy(id, self.states.log.lineage.geometry.volume), id];
+        let found = owners.iter().find_map(|owner| lineages.iter().find(|lineage| lineage.geometry.volume == *owner));
         Ok(found.cloned().unwrap_or(newest))
     }
 
@@ -127,7 +128,7 @@ impl Archive {
         let Some(azs) = volume.inner.azs() else { return Ok(()) };
         let options = self.options.clone().keys(None).caretaker(true).allow_volatile(azs.allow_volatile);
         for listed in self.stored_forks() {
-            let place = FamilyPlace::root(azs).fork(&listed.name);
+            let place = VolumeDirs::root(azs).fork(&listed.name);
             // The volume's own check reports a fork that cannot be opened. Its backup may still be intact.
             let opened = open_without_parent(&place.placement(), &options);
             if let Some(inner) = opened.ok().filter(|fork| fork.geometry().log == listed.id) {

@@ -29,28 +29,28 @@ mod check;
 mod commit_mode;
 mod findings;
 mod forks;
-mod outside;
-mod quick;
+mod member_backup;
+mod quick_check;
 mod restore;
 mod sites;
-mod switch;
+mod switchover;
 mod token;
 
 pub use crate::bucket::{Bucket, ObjectStore};
 pub use crate::config::audit::Audit;
 pub use crate::config::backup::{Backup, Late};
 pub use crate::engine::remote::site_table::{SiteRecord, Sites};
-pub use crate::engine::shipping::drill::Drilled;
 pub use crate::engine::shipping::error::BackupError;
+pub use crate::engine::shipping::restore_test::Drilled;
 pub use crate::volume::sites::site::{Site, SiteHealth, SiteRole};
 pub use crate::volume::sites::standby::{Standby, StandbyHealth};
 pub use archive::Archive;
 pub use check::{ArchiveStatus, Checked};
 pub use commit_mode::{force_asynchronous, set_commit_mode};
 pub use findings::{record_drill, record_verify};
-pub use outside::{ship, stop};
+pub use member_backup::{ship, stop};
 pub use restore::Restored;
-pub use switch::{ship_most, switch_over, switch_over_to};
+pub use switchover::{ship_most, switch_over, switch_over_to};
 pub use token::{Authority, Grant, Limits, Rights, Token, TokenError, Usage};
 
 use crate::base::clock;
@@ -69,7 +69,7 @@ pub fn serve(bucket: &Bucket, mut stream: impl io::Read + io::Write, authority: 
         let Some(authority) = authority else { return Ok(()) };
         let rights = if matches!(request, stream::CREATE | stream::REMOVE) { Rights::WRITE } else { Rights::READ };
         // Require an unrestricted token, because a bucket has all pages of all states.
-        let grant = authority.check_whole(token, rights).map_err(|e| e.to_string())?;
+        let grant = authority.check_unrestricted(token, rights).map_err(|e| e.to_string())?;
         clock::sleep(authority.charge(&grant.subject, Usage::Bytes(bytes)));
         Ok(())
     })

@@ -1,6 +1,6 @@
 //! Makes a new volume from a state in a bucket. Only the log since the state's checkpoint is fetched before it opens.
 
-use crate::backup::archive::{Archive, Way};
+use crate::backup::archive::{Archive, StateSource};
 use crate::base::lsn::{EpochNumber, Lsn};
 use crate::base::states::Moment;
 use crate::bucket::Bucket;
@@ -16,8 +16,8 @@ use crate::engine::seal::keyring::KeyList;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::identity_of_copy;
-use crate::engine::shipping::forks::place::FamilyPlace;
-use crate::engine::shipping::mirror::{Mirror, Target};
+use crate::engine::shipping::forks::place::VolumeDirs;
+use crate::engine::shipping::mirror::{Mirror, MirrorTarget};
 use crate::engine::slot::fork_places;
 use crate::engine::slot::left_over::{self, LeftOver};
 use crate::engine::slot::locks;
@@ -88,13 +88,13 @@ impl Archive {
 
     fn restore_to(&self, at: Option<Point>, to: &Placement) -> Outcome<Restored> {
         self.states.log.check_is_root()?;
-        let opened = self.open_unfinished(self.way_to(at.clone())?, to, new_id()?, None)?;
+        let opened = self.open_unfinished(self.locate_state(at.clone())?, to, new_id()?, None)?;
         let w = &opened.writer;
         let mut forks = ForksRestore::default();
         let has_forks = w.timeline.retention().named_forks().next().is_some();
         if has_forks && let Some(azs) = opened.azs() {
             forks.time = at.map(|point| self.time_of(point)).transpose()?;
-            self.restore_forks(&opened, &FamilyPlace::root(azs), &mut forks)?;
+            self.restore_forks(&opened, &VolumeDirs::root(azs), &mut forks)?;
         }
         w.finish_clone()?;
         crate::volume::shipping::set_commit_mode(&opened)?;
@@ -118,13 +118,13 @@ impl Archive {
     }
 
     /// Restores the forks whose states `parent` holds, and releases the states of those that the backup lacks.
-    fn restore_forks(&self, parent: &OpenVolume, place: &FamilyPlace, forks: &mut ForksRestore) -> Outcome<()> {
+    fn restore_forks(&self, parent: &OpenVolume, place: &VolumeDirs, forks: &mut ForksRestore) -> Outcome<()> {
         let w = &parent.writer;
         let past = w.timeline.retention().clone();
         let mut released = Vec::new();
         for (id, name, pin) in past.forks().filter_map(|(fork, pin)| Some((fork.id, fork.name?, pin))) {
             let place = place.fork(&name);
-            let why = match self.states.log.line.forks.iter().find(|fork| fork.id == id).map(|fork| fork.state) {
+            let why = match self.states.log.lineage.forks.iter().find(|fork| fork.id == id).map(|fork| fork.state) {
                 _ if is_left_out(id) => "it was created without a backup".into(),
                 None | Some(ForkState::Expired) => "the backup does not contain it".into(),
                 state => match self.restore_fork(parent, id, pin, &place, forks) {
@@ -154,20 +154,20 @@ impl Archive {
         parent: &OpenVolume,
         id: Uuid,
         pin: &Pin,
-        place: &FamilyPlace,
+        place: &VolumeDirs,
         forks: &mut ForksRestore,
     ) -> Outcome<()> {
         let options = Options { window: None, door: false, on_event: None, ..self.options.of_fork() };
         let fork = Archive { options, ..self.open_fork(id, false)? };
-        let way = fork.way_to(forks.time.map(Point::Time))?;
-        let moment = fork.moment_of(&way)?;
+        let source = fork.locate_state(forks.time.map(Point::Time))?;
+        let moment = fork.moment_of(&source)?;
         let w = &parent.writer;
         let base = w
             .views
             .look_back(|finder, _| finder.fork_base(&finder.below(finder.past.base_of(pin), pin.lsn)?, &w.reads, ()))?;
         place.make(&self.options)?;
         let volume = identity_of_copy(id, w.geometry.volume);
-        let opened = fork.open_unfinished(way, &place.placement(), volume, Some(&Arc::new(base)))?;
+        let opened = fork.open_unfinished(source, &place.placement(), volume, Some(&Arc::new(base)))?;
         forks.restored.push((place.name.clone(), moment));
         fork.restore_forks(&opened, place, forks)?;
         opened.writer.finish_clone()?;
@@ -181,7 +181,7 @@ impl Archive {
     fn clear_forks(&self, to: &Placement) -> Outcome<()> {
         // The creation reports directories that cannot be used.
         let Ok(azs) = Azs::open(to, self.options.allow_volatile, self.options.allow_remote) else { return Ok(()) };
-        let root = FamilyPlace::root(&azs);
+        let root = VolumeDirs::root(&azs);
         if left_over::examine(&azs.slots()) == Some(LeftOver::Clone)
             && root.superblock().is_some_and(|own| !own.is_standby())
             && locks::holder(&azs).0.is_none()
@@ -189,7 +189,8 @@ impl Archive {
             for fork in &root.forks()? {
                 fork.delete(&self.options)?;
             }
-            // Remove the directory for forks, which may exist without any fork. If it has other files, the creation fails.
+            // Remove the directory for forks, which may exist without any fork. If it has other files, the creation
+            // fails.
             for az in &azs.paths {
                 drop(std::fs::remove_dir(az.join(FORKS)));
             }
@@ -200,13 +201,13 @@ impl Archive {
     /// Creates one volume, marked as unfinished. `base` is the parent's state if the volume is a fork.
     fn open_unfinished(
         &self,
-        way: Way,
+        source: StateSource,
         to: &Placement,
         volume: Uuid,
         base: Option<&Arc<ForkBase>>,
     ) -> Outcome<OpenVolume> {
         let log = &self.states.log;
-        let state = if let Way::Direct(Some(state)) = &way { state } else { &self.states.newest };
+        let state = if let StateSource::Direct(Some(state)) = &source { state } else { &self.states.newest };
         let key_store = self.states.key_store(state.keyring())?;
         let keys = self.options.keys.clone();
         let options = Options { upstream: Some(log.calls.0.clone()), caretaker: false, ..self.options.clone() };
@@ -216,7 +217,7 @@ impl Archive {
         Volume::check_backup(&options, keys.is_some())?;
 
         // The volume begins as if an opener had ended the log at the state (I48, see the protocol page).
-        let mut target = Target::of(state);
+        let mut target = MirrorTarget::of(state);
         let number = EpochNumber::after(target.history.last().epoch, volume.as_u128() as u64).0;
         target.history = target.history.succeed(state.lsn, number, reach(state.lsn));
         if base.is_none() {
@@ -224,9 +225,9 @@ impl Archive {
             self.clear_forks(to)?;
         }
         let (azs, first_locks) = new_directories(to, &options, 1, true)?;
-        let upstream = Upstream { url: log.calls.0.own_url(), follows: false, trouble: None, term: log.line.term };
+        let upstream = Upstream { url: log.calls.0.own_url(), follows: false, trouble: None, term: log.lineage.term };
         let mut mirror =
-            Mirror::new(start(&azs, &options)?, azs, Geometry { volume, ..log.line.geometry }, upstream, &options)?;
+            Mirror::new(start(&azs, &options)?, azs, Geometry { volume, ..log.lineage.geometry }, upstream, &options)?;
         mirror.choose_cold(self.states.newest.cold())?;
         mirror.show(target, Lsn::NONE, true, log)?;
         // Fetch all of a fork's log now, because the fork may stay closed for longer than the bucket keeps its state.
@@ -234,7 +235,7 @@ impl Archive {
             while mirror.fill(Lsn::NONE, log)? {}
             mirror.publish()?;
         }
-        log.forget_pieces();
+        log.clear_object_cache();
         let mode =
             OpenMode { overrules: BY_FORCE, is_clone: true, keys: Some(&key_store), base, ..OpenMode::default() };
         let opened = OpenVolume::open_as(to, &options, mode)?;
@@ -265,7 +266,7 @@ impl Archive {
         {
             w.keys.rekey(keys)?;
         }
-        if let Way::Kept(_, found) = way {
+        if let StateSource::Kept(_, found) = source {
             let (view, _) = w.views.view_of(|finder| finder.below(found.base, found.moment.lsn))?;
             w.rewind(view, found.moment.lsn, w.history_deadline())?;
         }

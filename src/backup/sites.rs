@@ -40,7 +40,7 @@ impl Sites {
     /// The identity of the volume that has last begun to ship its log to the bucket, or was last promoted.
     #[doc(hidden)]
     pub fn owner(bucket: &Bucket) -> Result<Option<Uuid>, BackupError> {
-        Ok(log::newest_line(&Calls(bucket.clone()))?.map(|line| line.geometry.volume))
+        Ok(log::newest_line(&Calls(bucket.clone()))?.map(|lineage| lineage.geometry.volume))
     }
 
     /// Encrypts a text for the other sites, under the newest data key of the view's volume. None if it has no key.
@@ -131,8 +131,8 @@ impl Sites {
     pub fn leave(bucket: &Bucket, volume: Uuid, next: Option<&str>) -> Result<(), BackupError> {
         change(bucket, |table| {
             // The primary may not have reported yet.
-            let has_room = (1..site_table::SITES_MAX).contains(&table.records.len());
-            if has_room && table.of(volume).is_none() && !table.records.iter().any(|record| record.is_primary) {
+            let has_space = (1..site_table::SITES_MAX).contains(&table.records.len());
+            if has_space && table.of(volume).is_none() && !table.records.iter().any(|record| record.is_primary) {
                 table.records.push(SiteRecord {
                     volume,
                     name: volume.to_string(),

@@ -22,8 +22,8 @@ use std::time::{Duration, Instant, SystemTime};
 use uuid::Uuid;
 
 const VERSION: u8 = 1;
-const LIFE_USUAL: Duration = Duration::from_secs(15 * 60);
-const LIFE_MAX: Duration = Duration::from_secs(24 * 3600);
+const LIFETIME_DEFAULT: Duration = Duration::from_secs(15 * 60);
+const LIFETIME_MAX: Duration = Duration::from_secs(24 * 3600);
 const SUBJECT_MAX: usize = 255;
 const RESTRICTIONS_MAX: usize = 32;
 /// The maximum number of revoked tokens that have not expired, and of subjects whose usage is tracked.
@@ -75,7 +75,7 @@ pub struct Grant {
 impl Grant {
     /// A grant for all pages and states.
     pub fn new(subject: &str, rights: Rights) -> Grant {
-        let expires = SystemTime::now() + LIFE_USUAL;
+        let expires = SystemTime::now() + LIFETIME_DEFAULT;
         Grant { subject: subject.into(), rights, state: None, pages: PageId(0)..PageId(u64::MAX), expires }
     }
 
@@ -282,7 +282,7 @@ impl Authority {
         let subject = grant.subject.as_bytes();
         let (number, key) = &self.keys[0];
         let mut id = [0; 16];
-        if subject.len() > SUBJECT_MAX || grant.expires > SystemTime::now() + LIFE_MAX {
+        if subject.len() > SUBJECT_MAX || grant.expires > SystemTime::now() + LIFETIME_MAX {
             return Err(TokenError::Limit(
                 "a subject can be at most 255 bytes long, and a token can be valid for at most 24 hours",
             ));
@@ -301,7 +301,7 @@ impl Authority {
     pub fn revoke(&self, id: Uuid) -> Result<(), TokenError> {
         let mut revoked = self.revoked.lock();
         let now = SystemTime::now();
-        revoked.retain(|_, at| *at + LIFE_MAX > now);
+        revoked.retain(|_, at| *at + LIFETIME_MAX > now);
         if revoked.len() >= REMEMBERED_MAX {
             return Err(TokenError::Limit("4,096 tokens are already revoked; retire the secret instead"));
         }
@@ -318,7 +318,7 @@ impl Authority {
     }
 
     /// Like `check`, but the token must also allow all pages and states.
-    pub(super) fn check_whole(&self, token: &str, rights: Rights) -> Result<Grant, TokenError> {
+    pub(super) fn check_unrestricted(&self, token: &str, rights: Rights) -> Result<Grant, TokenError> {
         let all = Grant::new("", rights);
         self.check_that(token, |grant| {
             grant.rights.0 & rights.0 != 0 && (grant.state, &grant.pages) == (None, &all.pages)
@@ -371,7 +371,7 @@ impl Authority {
         let key = if spent.len() < REMEMBERED_MAX || spent.contains_key(&own) { own } else { (String::new(), kind) };
         let until = spent.entry(key).or_insert(now);
         *until = now.max(*until)
-            + Duration::from_secs_f64((amount as f64 / limit.max(1) as f64).min(LIFE_MAX.as_secs_f64()));
+            + Duration::from_secs_f64((amount as f64 / limit.max(1) as f64).min(LIFETIME_MAX.as_secs_f64()));
         until.saturating_duration_since(now + Duration::from_secs(1))
     }
 }
@@ -415,13 +415,13 @@ mod tests {
         let all = Grant::new("ada", Rights::READ);
         let token = own.issue(&Grant { pages: PageId(5)..PageId(20), state: Some(Lsn(64)), ..all.clone() }).unwrap();
         let check = |to: Grant| own.check(&token.narrow(&to).unwrap().to_string(), Rights::READ);
-        let later = SystemTime::now() + LIFE_MAX * 2;
+        let later = SystemTime::now() + LIFETIME_MAX * 2;
         let grant = check(Grant { pages: PageId(10)..PageId(90), expires: later, ..all.clone() }).unwrap();
         assert_eq!((grant.pages, grant.state), (PageId(10)..PageId(20), Some(Lsn(64))));
         assert!(grant.expires <= all.expires);
         assert_eq!(check(Grant { state: Some(Lsn(128)), ..all.clone() }), Err(TokenError::Denied));
         assert_eq!(check(Grant { expires: SystemTime::UNIX_EPOCH, ..all.clone() }), Err(TokenError::Expired));
-        assert_eq!(own.check_whole(&token.to_string(), Rights::READ), Err(TokenError::Denied));
+        assert_eq!(own.check_unrestricted(&token.to_string(), Rights::READ), Err(TokenError::Denied));
         assert!(matches!(own.issue(&Grant { expires: later, ..all }), Err(TokenError::Limit(_))));
     }
 

@@ -8,7 +8,7 @@ mod failure;
 mod settings;
 
 use crate::bucket::ObjectStore;
-use crate::bucket::trouble::trouble;
+use crate::bucket::error::store_error;
 use crate::error::RemoteError;
 use failure::FailedRequest;
 use futures_util::{StreamExt, TryStreamExt};
@@ -127,7 +127,7 @@ impl<S> Cloud<S> {
         self.runtime.spawn(async move { drop(send.send(call.await)) });
         let dropped = |_| {
             let remedy = format!("check the {}* variables, and report this as a bug", self.vendor.prefix);
-            trouble(ErrorKind::InvalidInput, "the object store client failed on this request", &remedy)
+            store_error(ErrorKind::InvalidInput, "the object store client failed on this request", &remedy)
         };
         answer.recv().map_err(dropped)?.map_err(|e| FailedRequest::of(&e).explained(self.vendor))
     }
@@ -159,19 +159,19 @@ impl<S: object_store::ObjectStore + PaginatedListStore> ObjectStore for Cloud<S>
         })
     }
 
-    fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>> {
-        let most = most.min(LIST_MAX);
+    fn list(&self, prefix: &str, after: &str, limit: usize) -> io::Result<Vec<(String, u64)>> {
+        let limit = limit.min(LIST_MAX);
         let mut found: Vec<(String, u64)> = Vec::new();
         let mut options = PaginatedListOptions {
             offset: (!after.is_empty()).then(|| format!("{}{after}", self.prefix)),
-            max_keys: Some(most),
+            max_keys: Some(limit),
             ..Default::default()
         };
-        while found.len() < most {
+        while found.len() < limit {
             let store = self.store.clone();
-            let whole_prefix = format!("{}{prefix}", self.prefix);
+            let full_prefix = format!("{}{prefix}", self.prefix);
             let token = options.page_token.clone();
-            let page = self.wait(async move { store.list_paginated(Some(&whole_prefix), options).await })?;
+            let page = self.wait(async move { store.list_paginated(Some(&full_prefix), options).await })?;
             for object in &page.result.objects {
                 let Some(name) = object.location.as_ref().strip_prefix(&self.prefix) else { continue };
                 // The empty object that stands for a folder has lost its last `/`, and with it its place in the order.
@@ -184,7 +184,7 @@ impl<S: object_store::ObjectStore + PaginatedListStore> ObjectStore for Cloud<S>
             if page.page_token.is_none() {
                 break;
             } else if page.page_token == token {
-                return Err(trouble(
+                return Err(store_error(
                     ErrorKind::Unsupported,
                     "the object store returned the same page of a listing twice",
                     "use another object store",
@@ -193,7 +193,7 @@ impl<S: object_store::ObjectStore + PaginatedListStore> ObjectStore for Cloud<S>
             options =
                 PaginatedListOptions { max_keys: Some(LIST_MAX), page_token: page.page_token, ..Default::default() };
         }
-        found.truncate(most);
+        found.truncate(limit);
         Ok(found)
     }
 

@@ -1,7 +1,7 @@
 //! A directory as an object store. An object is written under a name of its own, and then linked to its real one.
 
 use crate::bucket::ObjectStore;
-use crate::bucket::trouble::{text_of, trouble};
+use crate::bucket::error::{store_error, text_of};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::fs::{self, File};
@@ -64,7 +64,7 @@ impl DirectoryStore {
         Ok(())
     }
 
-    fn walk(&self, prefix: &str, after: &str, most: usize, found: &mut Vec<(String, u64)>) -> io::Result<()> {
+    fn walk(&self, prefix: &str, after: &str, limit: usize, found: &mut Vec<(String, u64)>) -> io::Result<()> {
         let Some(entries) = or_none(fs::read_dir(self.path(prefix.trim_end_matches('/'))?))? else { return Ok(()) };
         let mut names = Vec::new();
         for entry in entries {
@@ -77,10 +77,10 @@ impl DirectoryStore {
         // A heap orders only the names that are taken.
         let mut names: BinaryHeap<_> = names.into_iter().map(Reverse).collect();
         while let Some(Reverse(name)) = names.pop() {
-            if found.len() >= most {
+            if found.len() >= limit {
                 break;
             } else if name.ends_with('/') {
-                match self.walk(&name, after, most, found) {
+                match self.walk(&name, after, limit, found) {
                     Err(_) if is_foreign(&name) => (),
                     walked => walked?,
                 }
@@ -110,7 +110,7 @@ impl DirectoryStore {
             inherit(&file, &unfinished)?;
             file.write_all(bytes)?;
             file.sync_all()?;
-            fs::hard_link(&own, &path).map_err(link_trouble)
+            fs::hard_link(&own, &path).map_err(explain_link_error)
         };
         let linked = write_and_link();
         match fs::remove_file(&own) {
@@ -162,9 +162,9 @@ impl ObjectStore for DirectoryStore {
         self.read_file(name, range).map_err(explained)
     }
 
-    fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>> {
+    fn list(&self, prefix: &str, after: &str, limit: usize) -> io::Result<Vec<(String, u64)>> {
         let mut found = Vec::new();
-        self.walk(prefix, after, most, &mut found).map_err(explained)?;
+        self.walk(prefix, after, limit, &mut found).map_err(explained)?;
         Ok(found)
     }
 
@@ -188,12 +188,12 @@ fn is_foreign(name: &str) -> bool {
 
 /// Explains the error of a hard link. This process has just created the file, so `EPERM` means that the file system has
 /// no hard links.
-fn link_trouble(error: io::Error) -> io::Error {
+fn explain_link_error(error: io::Error) -> io::Error {
     if !matches!(error.raw_os_error(), Some(libc::EPERM | libc::EOPNOTSUPP | libc::ENOSYS)) {
         return error;
     }
     let cause = "the file system does not support hard links (exFAT, FAT and some network shares do not)";
-    trouble(ErrorKind::Unsupported, cause, "use one that does, such as ext4, XFS or NFS")
+    store_error(ErrorKind::Unsupported, cause, "use one that does, such as ext4, XFS or NFS")
 }
 
 fn explained(error: io::Error) -> io::Error {
@@ -211,7 +211,7 @@ fn explained(error: io::Error) -> io::Error {
         }
         _ => return error,
     };
-    trouble(error.kind(), cause, remedy)
+    store_error(error.kind(), cause, remedy)
 }
 
 fn or_none<T>(result: io::Result<T>) -> io::Result<Option<T>> {
@@ -262,7 +262,7 @@ mod tests {
             (libc::EEXIST, "exists", ErrorKind::AlreadyExists),
         ];
         for (number, words, kind) in table {
-            let error = explained(link_trouble(io::Error::from_raw_os_error(number)));
+            let error = explained(explain_link_error(io::Error::from_raw_os_error(number)));
             assert!(error.kind() == kind && error.to_string().contains(words), "{error}");
         }
     }

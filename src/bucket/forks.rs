@@ -60,9 +60,9 @@ impl ObjectStore for Prefixed {
         self.store.read(&self.full(name), range)
     }
 
-    fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>> {
+    fn list(&self, prefix: &str, after: &str, limit: usize) -> io::Result<Vec<(String, u64)>> {
         let after = if after.is_empty() { String::new() } else { self.full(after) };
-        let found = self.store.list(&self.full(prefix), &after, most)?;
+        let found = self.store.list(&self.full(prefix), &after, limit)?;
         Ok(found.iter().filter_map(|(name, len)| Some((name.strip_prefix(&self.prefix)?.into(), *len))).collect())
     }
 

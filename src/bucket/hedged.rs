@@ -72,9 +72,9 @@ impl ObjectStore for HedgedStore {
         self.call(name, is_large, move |store, name| store.read(name, range.clone()))
     }
 
-    fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>> {
+    fn list(&self, prefix: &str, after: &str, limit: usize) -> io::Result<Vec<(String, u64)>> {
         let after = after.to_string();
-        self.call(prefix, most > 1000, move |store, prefix| store.list(prefix, &after, most))
+        self.call(prefix, limit > 1000, move |store, prefix| store.list(prefix, &after, limit))
     }
 
     fn remove(&self, names: &[String]) -> io::Result<()> {

@@ -3,12 +3,12 @@
 #[cfg(any(feature = "backup-s3", feature = "backup-gcs", feature = "backup-azure"))]
 mod cloud;
 pub(crate) mod directory;
+mod error;
 pub(crate) mod forks;
 #[cfg(feature = "backup")]
 mod hedged;
 mod ssh;
 pub(crate) mod stream;
-mod trouble;
 
 use crate::error::RemoteError;
 use std::io;
@@ -33,9 +33,9 @@ pub trait ObjectStore: Send + Sync {
     /// The bytes of an object in `range`, or fewer if the object ends first. `None` if there is no such object.
     fn read(&self, name: &str, range: Range<u64>) -> io::Result<Option<Vec<u8>>>;
 
-    /// The names and lengths of the first `most` objects that begin with `prefix` and sort after `after`, in order. A prefix
-    /// ends with `/`. A store may stop after 1,000 names, even if `most` is higher.
-    fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>>;
+    /// The names and lengths of the first `limit` objects that begin with `prefix` and sort after `after`, in order. A
+    /// prefix ends with `/`. A store may stop after 1,000 names, even if `limit` is higher.
+    fn list(&self, prefix: &str, after: &str, limit: usize) -> io::Result<Vec<(String, u64)>>;
 
     /// Removes objects. A name that does not exist is not an error.
     fn remove(&self, names: &[String]) -> io::Result<()>;
@@ -100,13 +100,13 @@ impl Bucket {
         let refuse = |why: &dyn std::fmt::Display| {
             RemoteError::Url(format!("{}: {why}", crate::base::printable::printable(path.display())))
         };
-        let whole: PathBuf = std::path::absolute(path).map_err(|e| refuse(&e))?.components().collect();
-        let url = format!("file://{}", escape(&whole));
+        let absolute: PathBuf = std::path::absolute(path).map_err(|e| refuse(&e))?.components().collect();
+        let url = format!("file://{}", escape(&absolute));
         if url.len() > URL_MAX {
             return Err(refuse(&"the path is too long for a bucket; use a symbolic link to it"));
         }
         Ok(Bucket {
-            store: Arc::new(directory::DirectoryStore::new(whole)),
+            store: Arc::new(directory::DirectoryStore::new(absolute)),
             name: url.into(),
             is_url: true,
             root: None,

@@ -1,8 +1,8 @@
 //! A directory on another machine, through `ssh` and `quorate backup serve`.
 
 use crate::base::clock;
+use crate::bucket::error::store_error;
 use crate::bucket::stream::{StreamStore, excerpt};
-use crate::bucket::trouble::trouble;
 use crate::error::RemoteError;
 use crate::os::interrupted::retry_until_timeout;
 use rustix::net::sockopt::Timeout;
@@ -21,7 +21,7 @@ const EXIT_MAX: Duration = Duration::from_secs(2);
 /// The maximum number of bytes of the program's standard error that are kept, and that are read at once.
 const MESSAGES_MAX: usize = 64 << 10;
 
-struct Session {
+struct SshSession {
     child: Child,
     socket: UnixStream,
     /// The program's standard error, and the last bytes from there.
@@ -44,7 +44,7 @@ pub(super) fn store(login: &str, path: &str) -> Result<StreamStore, RemoteError>
     Ok(StreamStore::new("", move || connect(&arguments)))
 }
 
-fn connect(arguments: &[String]) -> io::Result<Session> {
+fn connect(arguments: &[String]) -> io::Result<SshSession> {
     let (socket, theirs) = UnixStream::pair()?;
     socket.set_read_timeout(Some(SILENCE_MAX))?;
     socket.set_write_timeout(Some(SILENCE_MAX))?;
@@ -57,12 +57,12 @@ fn connect(arguments: &[String]) -> io::Result<Session> {
         Command::new(&program).args(arguments).stdin(input).stdout(output).stderr(OwnedFd::from(their_stderr)).spawn();
     let child = child.map_err(|e| {
         let cause = format!("{} could not be started: {e}", excerpt(&program.to_string_lossy()));
-        trouble(e.kind(), &cause, "install the OpenSSH client, or check QUORATE_SSH")
+        store_error(e.kind(), &cause, "install the OpenSSH client, or check QUORATE_SSH")
     })?;
-    Ok(Session { child, socket, stderr, messages: Vec::new() })
+    Ok(SshSession { child, socket, stderr, messages: Vec::new() })
 }
 
-impl Session {
+impl SshSession {
     /// Drains the program's standard error, so that the program never blocks on writing to it.
     fn take_messages(&mut self) {
         // This fails with `WouldBlock` when all are read.
@@ -108,17 +108,17 @@ fn ended(status: Option<i32>, messages: &str) -> io::Error {
         Some(255) => (ErrorKind::NotConnected, "ssh could not connect", "check the host, the port and the network"),
         _ => (ErrorKind::Other, "the remote process exited", "try `ssh HOST quorate backup serve --help`"),
     };
-    trouble(kind, &if last.is_empty() { cause.into() } else { format!("{cause} ({last})") }, remedy)
+    store_error(kind, &if last.is_empty() { cause.into() } else { format!("{cause} ({last})") }, remedy)
 }
 
-impl Read for Session {
+impl Read for SshSession {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let result = retry_until_timeout(&self.socket, Timeout::Recv, || (&self.socket).read(buffer));
         if buffer.is_empty() { result } else { self.moved(result) }
     }
 }
 
-impl Write for Session {
+impl Write for SshSession {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let result = retry_until_timeout(&self.socket, Timeout::Send, || (&self.socket).write(bytes));
         if bytes.is_empty() { result } else { self.moved(result) }
@@ -129,7 +129,7 @@ impl Write for Session {
     }
 }
 
-impl Drop for Session {
+impl Drop for SshSession {
     fn drop(&mut self) {
         // Both fail only if the program has ended and was waited for.
         if self.child.kill().is_ok() {

@@ -3,9 +3,9 @@
 use crate::base::locks::Mutex;
 use crate::base::printable::printable;
 use crate::bucket::ObjectStore;
+use crate::bucket::error::store_error;
 #[cfg(feature = "backup")]
-use crate::bucket::trouble::text_of;
-use crate::bucket::trouble::trouble;
+use crate::bucket::error::text_of;
 use bytes::{Buf, BufMut};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
@@ -88,13 +88,13 @@ impl Message {
         to.flush()
     }
 
-    fn receive(from: &mut impl Read, most: usize) -> io::Result<Message> {
+    fn receive(from: &mut impl Read, limit: usize) -> io::Result<Message> {
         let wrong = || io::Error::new(ErrorKind::InvalidData, "the remote side sent an invalid frame");
         let mut front = [0; 8];
         from.read_exact(&mut front)?;
         let len = (&front[..4]).get_u32_le() as usize;
         let crc = (&front[4..]).get_u32_le();
-        if len > most {
+        if len > limit {
             return Err(wrong());
         }
         let mut all = vec![0; len];
@@ -183,8 +183,8 @@ impl StreamStore {
                 Ok(answer)
             }
             Err(e) => {
-                // Drop the stream, because a late answer would be taken for the next one. The idle streams have probably
-                // broken too.
+                // Drop the stream, because a late answer would be taken for the next one. The idle streams have
+                // probably broken too.
                 self.idle.lock().clear();
                 Err(e)
             }
@@ -195,7 +195,7 @@ impl StreamStore {
         let mut stream = (self.connect)()?;
         Message { numbers: [VERSION, 0], ..Message::new(HELLO, &self.token) }.send(&mut stream)?;
         match Message::receive(&mut stream, WELCOME_MAX) {
-            Err(e) if e.kind() == ErrorKind::InvalidData => Err(trouble(
+            Err(e) if e.kind() == ErrorKind::InvalidData => Err(store_error(
                 ErrorKind::InvalidInput,
                 "the remote side sent text before its first frame, such as a greeting printed by its shell",
                 "make the shell's startup files (.bashrc and the like) print nothing when there is no terminal",
@@ -207,7 +207,7 @@ impl StreamStore {
 
 fn timed_out() -> io::Error {
     let cause = "timed out: the remote side did not respond within the time limit";
-    trouble(ErrorKind::TimedOut, cause, "check the network and that machine's disk")
+    store_error(ErrorKind::TimedOut, cause, "check the network and that machine's disk")
 }
 
 /// Returns the answer, or the error that it reports.
@@ -238,8 +238,8 @@ impl ObjectStore for StreamStore {
         Ok((answer.kind == YES).then_some(answer.bytes))
     }
 
-    fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>> {
-        let request = Message { numbers: [most as u64, 0], bytes: after.into(), ..Message::new(LIST, prefix) };
+    fn list(&self, prefix: &str, after: &str, limit: usize) -> io::Result<Vec<(String, u64)>> {
+        let request = Message { numbers: [limit as u64, 0], bytes: after.into(), ..Message::new(LIST, prefix) };
         let entry = |line: &str| line.split_once(' ').and_then(|(len, name)| Some((name.into(), len.parse().ok()?)));
         let all: Option<Vec<_>> = self.call(&request)?.text.lines().map(entry).collect();
         all.ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the remote side did not send a listing"))

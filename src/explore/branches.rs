@@ -1,5 +1,5 @@
-//! Copies of slots that are put back, so that a volume has several histories. How a slot's evidence is read is restated here;
-//! the choice between histories is the engine's own function.
+//! Copies of slots that are put back, so that a volume has several histories. How a slot's evidence is read is restated
+//! here; the choice between histories is the engine's own function.
 
 use crate::base::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet};
 use crate::config::options::EPOCHS_LISTED;
@@ -7,8 +7,8 @@ use crate::engine::quorum::branches::{self, SlotEvidence};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::slot::evidence;
 use crate::engine::slot::evidence::EpochEnds;
-use crate::explore::disk::{Disk, GroupState, OpenerId};
-use crate::explore::rules::{Rule, Setting};
+use crate::explore::disk::{GroupState, ModelDisk, OpenerId};
+use crate::explore::rules::{ProtocolRule, Setting};
 use crate::explore::state::{LoggedGroup, SearchState, SeenOutcome};
 use std::collections::BTreeMap;
 
@@ -59,8 +59,8 @@ impl SearchState {
     }
 
     /// The reachable slots that have diverged. Fails if the slots do not show which history is the current one.
-    pub fn apart(&self, reach: SlotSet, setting: &Setting) -> Result<SlotSet, String> {
-        if self.used.restores == 0 || setting.breaks(Rule::HistoriesAreCompared) {
+    pub fn diverged_slots(&self, reach: SlotSet, setting: &Setting) -> Result<SlotSet, String> {
+        if self.used.restores == 0 || setting.breaks(ProtocolRule::HistoriesAreCompared) {
             return Ok(SlotSet::NONE);
         }
         let ours = self.ours(reach);
@@ -77,7 +77,7 @@ impl SearchState {
     }
 
     /// Restates the engine's `evidence::read`.
-    fn evidence(&self, disk: &Disk, ends: &EpochEnds) -> Option<SlotEvidence> {
+    fn evidence(&self, disk: &ModelDisk, ends: &EpochEnds) -> Option<SlotEvidence> {
         let newest = disk.newest()?;
         let opener = &self.world.openers[usize::from(newest.by)];
         let history = engine_history(opener.history.as_ref()?)?;
@@ -98,7 +98,7 @@ impl SearchState {
     }
 
     /// Whether the slot's evidence shows something that `history` lacks.
-    pub fn is_apart_from(&self, slot: Slot, history: &EpochHistory) -> bool {
+    pub fn has_diverged_from(&self, slot: Slot, history: &EpochHistory) -> bool {
         let disk = &self.slot(slot).disk;
         if self.used.restores == 0 {
             return false;
@@ -115,16 +115,17 @@ impl SearchState {
         }
         let newest = self.slot(slot).disk.newest().and_then(|s| self.world.openers[usize::from(s.by)].history.as_ref());
         let history = self.world.openers.iter().rfind(|o| o.number == own).and_then(|o| o.history.as_ref());
-        newest.is_none_or(|h| !h.contains_epoch(own)) && history.is_some_and(|h| self.is_apart_from(slot, h))
+        newest.is_none_or(|h| !h.contains_epoch(own)) && history.is_some_and(|h| self.has_diverged_from(slot, h))
     }
 
     /// Whether the slot has diverged from the current history.
-    pub fn went_apart(&self, slot: Slot) -> bool {
+    pub fn has_diverged(&self, slot: Slot) -> bool {
         let work = self.world.openers[usize::from(self.world.work)].history.as_ref();
-        work.is_some_and(|h| self.is_apart_from(slot, h))
+        work.is_some_and(|h| self.has_diverged_from(slot, h))
     }
 
-    /// With more bad slots than promised an opener may have chosen another history, which is the current one from now on.
+    /// With more bad slots than promised an opener may have chosen another history, which is the current one from now
+    /// on.
     pub fn choose_anew(&mut self, history: &EpochHistory) {
         let world = self.world.clone();
         for m in &mut self.world_mut().mtrs {
@@ -148,8 +149,9 @@ impl SearchState {
                     disk.group_at(&world, at, world.epoch(g)) == Some(g)
                 })
             };
-            let whole = world.mtrs.iter().filter(|m| m.seen == SeenOutcome::Present).all(|m| has(m.by, m.begin, m.end));
-            let hurt = self.slot(slot).hurt && !(took.contains(slot) && whole);
+            let is_complete =
+                world.mtrs.iter().filter(|m| m.seen == SeenOutcome::Present).all(|m| has(m.by, m.begin, m.end));
+            let hurt = self.slot(slot).hurt && !(took.contains(slot) && is_complete);
             if hurt != self.slot(slot).hurt {
                 self.slot_mut(slot).hurt = hurt;
             }

@@ -1,11 +1,11 @@
 //! A test of the exploration's own model: states are turned into real files, and the engine's functions must find and
 //! leave in them what the model does.
 
-use super::disk::{Disk, GroupState};
+use super::disk::{GroupState, ModelDisk};
 use super::files::{GEOMETRY, bytes_of, superblock, superblock_in};
 use super::moves::Move;
 use super::rules::{MoveLimits, Setting};
-use super::state::{BLOCK, Phase, ProcessState, SearchState, SharedState};
+use super::state::{BLOCK, ModelWorld, Phase, ProcessState, SearchState};
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
 use crate::engine::format::file_name::FileName;
@@ -45,7 +45,7 @@ impl Fleet for Reach {
 impl VolumeAccess for Reach {}
 
 /// A slot's files.
-fn files(world: &SharedState, disk: &Disk, slot: Slot) -> BTreeMap<FileName, FileImage> {
+fn files(world: &ModelWorld, disk: &ModelDisk, slot: Slot) -> BTreeMap<FileName, FileImage> {
     let mut files = BTreeMap::new();
     let file = |bytes: Vec<u8>| FileImage { len: bytes.len() as u64, bytes };
     let block = |held: GroupState| bytes_of(world, held, BLOCK as usize);

@@ -4,12 +4,12 @@ use crate::base::lsn::{Lsn, format};
 use crate::engine::quorum::gaps::Gaps;
 use crate::engine::quorum::log_end::LogEnd;
 use crate::engine::quorum::vote::Join;
-use crate::explore::rules::{Rule, Setting};
+use crate::explore::rules::{ProtocolRule, Setting};
 use crate::health::Gap;
 
-/// A group, by its index in [`SharedState::groups`](super::state::SharedState).
+/// A group, by its index in [`ModelWorld::groups`](super::state::ModelWorld).
 pub type GroupId = u8;
-/// An opener, by its index in [`SharedState::openers`](super::state::SharedState).
+/// An opener, by its index in [`ModelWorld::openers`](super::state::ModelWorld).
 pub type OpenerId = u8;
 
 /// The contents of a segment at a group's address.
@@ -61,7 +61,7 @@ pub struct TailFile {
 
 /// A slot's files.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Disk {
+pub struct ModelDisk {
     /// Bit n stands for the file `claim-<n>`.
     pub claims: u32,
     /// In the order of epochs.
@@ -75,7 +75,7 @@ pub struct Disk {
     pub tails: Vec<TailFile>,
 }
 
-impl Disk {
+impl ModelDisk {
     pub fn cell(&self, at: Lsn) -> Option<&LogCell> {
         self.log.iter().find(|c| c.at == at)
     }
@@ -117,7 +117,7 @@ impl Disk {
         for (at, _) in &ruling.tail {
             self.flush(*at);
         }
-        if !setting.breaks(Rule::FlushTailFiles) {
+        if !setting.breaks(ProtocolRule::FlushTailFiles) {
             for t in &mut self.tails {
                 t.cached = false;
             }
@@ -192,9 +192,9 @@ impl LateWrite {
 /// A slot, and the late writes to it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct SlotView {
-    pub disk: Disk,
+    pub disk: ModelDisk,
     /// An image of the slot, taken earlier.
-    pub old: Option<Box<Disk>>,
+    pub old: Option<Box<ModelDisk>>,
     pub late: Vec<LateWrite>,
     /// The stretches that superblocks list as its gaps, or as unchecked. Only a search with repairs lists any.
     pub gaps: Gaps,

@@ -2,7 +2,7 @@
 
 use crate::base::lsn::Slot;
 use crate::engine::quorum::gaps::Gaps;
-use crate::explore::disk::{Disk, EpochFile, GroupState, LateWrite, TailFile};
+use crate::explore::disk::{EpochFile, GroupState, LateWrite, ModelDisk, TailFile};
 use crate::explore::opening::Upheld;
 use crate::explore::rules::Setting;
 use crate::explore::state::{ProcessState, SearchState};
@@ -58,8 +58,8 @@ impl SearchState {
             let lost =
                 slot.disk.tails.extract_if(.., |t| t.cached).map(|t| LateWrite::Tail(TailFile { cached: false, ..t }));
             let lost: Vec<LateWrite> = lost.collect();
-            for whole in std::mem::take(&mut slot.late).into_iter().chain(lost) {
-                match whole {
+            for write in std::mem::take(&mut slot.late).into_iter().chain(lost) {
+                match write {
                     // A write of several groups may land in part.
                     LateWrite::Groups { by, from, to } => {
                         for g in world.groups_in(by, from, to) {
@@ -72,7 +72,7 @@ impl SearchState {
                             add(LateWrite::Tail(TailFile { by, groups: vec![*g], cached }));
                         }
                     }
-                    LateWrite::EpochFile(_) | LateWrite::Zeros(_) => add(whole),
+                    LateWrite::EpochFile(_) | LateWrite::Zeros(_) => add(write),
                 }
             }
             for cell in &mut slot.disk.log {
@@ -136,7 +136,7 @@ impl SearchState {
     }
 
     /// Another disk, or an old image, comes in the slot's place. A process that writes there notices it.
-    pub fn replace(&mut self, slot: Slot, disk: Disk) {
+    pub fn replace(&mut self, slot: Slot, disk: ModelDisk) {
         let s = self.slot_mut(slot);
         s.disk = disk;
         s.late.clear();

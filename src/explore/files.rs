@@ -9,8 +9,8 @@ use crate::engine::format::superblock::{Durability, Geometry, ScrubMark, Superbl
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::gaps::Gaps;
 use crate::engine::quorum::vote::Join;
-use crate::explore::disk::{Disk, EpochFile, GroupId, GroupState, LogCell};
-use crate::explore::state::{BLOCK, CPL, SharedState};
+use crate::explore::disk::{EpochFile, GroupId, GroupState, LogCell, ModelDisk};
+use crate::explore::state::{BLOCK, CPL, ModelWorld};
 use crate::health::Gap;
 use crate::os::WriteMode;
 use std::io;
@@ -27,15 +27,15 @@ pub const GEOMETRY: Geometry = Geometry {
 };
 
 /// The bytes of a group: a record, one that ends an MTR if the group has a CPL, and a filler. If the group is longer than
-/// `most` it cannot verify, and only its header is made.
-fn group_bytes(world: &SharedState, id: GroupId, most: usize) -> Vec<u8> {
+/// `limit` it cannot verify, and only its header is made.
+fn group_bytes(world: &ModelWorld, id: GroupId, limit: usize) -> Vec<u8> {
     let g = world.group(id);
     let epoch = world.epoch(id);
     let seed = GEOMETRY.seed();
     let len = (g.end - g.begin) as usize;
-    let mut bytes = vec![0; len.min(most)];
+    let mut bytes = vec![0; len.min(limit)];
     group::encode_header(&mut bytes, seed, g.begin, epoch, len as u64);
-    if len > most {
+    if len > limit {
         return bytes;
     }
     let mut put = |from: usize, to: usize, cpl: Option<Cpl>| {
@@ -48,14 +48,14 @@ fn group_bytes(world: &SharedState, id: GroupId, most: usize) -> Vec<u8> {
     bytes
 }
 
-/// The first `most` bytes at a group's address, which must be a block or more. Empty if nothing is there.
-pub fn bytes_of(world: &SharedState, held: GroupState, most: usize) -> Vec<u8> {
+/// The first `limit` bytes at a group's address, which must be a block or more. Empty if nothing is there.
+pub fn bytes_of(world: &ModelWorld, held: GroupState, limit: usize) -> Vec<u8> {
     match held {
         GroupState::Nothing => Vec::new(),
         GroupState::Garbage => vec![0xA5; BLOCK as usize],
-        GroupState::Whole(g) => group_bytes(world, g, most),
+        GroupState::Whole(g) => group_bytes(world, g, limit),
         GroupState::Torn(g) => {
-            let mut bytes = group_bytes(world, g, most);
+            let mut bytes = group_bytes(world, g, limit);
             bytes[group::HEADER + 8] ^= 1;
             bytes
         }
@@ -63,7 +63,7 @@ pub fn bytes_of(world: &SharedState, held: GroupState, most: usize) -> Vec<u8> {
 }
 
 /// The superblock in a file. None if it does not verify.
-pub fn superblock_in(world: &SharedState, file: &EpochFile, slot: Slot) -> Option<Superblock> {
+pub fn superblock_in(world: &ModelWorld, file: &EpochFile, slot: Slot) -> Option<Superblock> {
     let history = world.openers[usize::from(file.by)].history.clone()?;
     (!file.rotten).then(|| superblock(slot, world.number(file.by), history, file.join, file.clean))
 }
@@ -95,8 +95,8 @@ pub fn superblock(slot: Slot, number: u64, history: EpochHistory, join: Join, cl
 
 /// A slot's directory in which names and segments can be read. Zeroing changes nothing, and other writes fail.
 pub struct ModelDir<'a> {
-    pub world: &'a SharedState,
-    pub disk: &'a Disk,
+    pub world: &'a ModelWorld,
+    pub disk: &'a ModelDisk,
     /// Space is allocated up to here.
     pub end: Lsn,
 }
@@ -132,18 +132,18 @@ impl SlotDir for ModelDir<'_> {
     }
 
     /// A read begins where a group does.
-    fn read(&self, name: FileName, offset: u64, most: usize) -> io::Result<Vec<u8>> {
+    fn read(&self, name: FileName, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
         let from = self.begin_of(name)? + offset;
-        let mut bytes = Vec::with_capacity(most);
-        for cell in self.disk.log.iter().filter(|cell| (from..from + most as u64).contains(&cell.at)) {
+        let mut bytes = Vec::with_capacity(limit);
+        for cell in self.disk.log.iter().filter(|cell| (from..from + limit as u64).contains(&cell.at)) {
             bytes.resize((cell.at - from) as usize, 0);
-            bytes.extend(bytes_of(self.world, cell.visible(), most - bytes.len()));
+            bytes.extend(bytes_of(self.world, cell.visible(), limit - bytes.len()));
         }
-        bytes.extend_from_slice(&vec![0; most - bytes.len()]);
+        bytes.extend_from_slice(&vec![0; limit - bytes.len()]);
         Ok(bytes)
     }
 
-    fn holes(&self, name: FileName, range: Range<u64>, most: usize) -> io::Result<Vec<Range<u64>>> {
+    fn holes(&self, name: FileName, range: Range<u64>, limit: usize) -> io::Result<Vec<Range<u64>>> {
         let begin = self.begin_of(name)?;
         let mut holes = Gaps::from(vec![Gap { from: begin + range.start, to: begin + range.end }]);
         for zeros in self.disk.zeroed.as_slice().iter() {
@@ -152,7 +152,7 @@ impl SlotDir for ModelDir<'_> {
         for cell in &self.disk.log {
             holes.remove(self.written(cell));
         }
-        Ok(holes.as_slice().iter().take(most).map(|hole| hole.from - begin..hole.to - begin).collect())
+        Ok(holes.as_slice().iter().take(limit).map(|hole| hole.from - begin..hole.to - begin).collect())
     }
 
     fn zero(&self, _: FileName, _: u64, _: usize, _: WriteMode) -> io::Result<()> {

@@ -19,21 +19,21 @@
 mod branches;
 #[cfg(all(test, feature = "fuzzing"))]
 mod bytes;
+mod describe;
 mod disk;
 mod faults;
 mod files;
-mod ledger;
 mod moves;
 mod opening;
 #[cfg(feature = "backup")]
 mod ownership;
+mod promises;
 mod repairing;
 mod rules;
 mod scenarios;
 mod search;
 mod state;
 mod survey;
-mod tell;
 #[cfg(test)]
 mod tests;
 mod writing;
@@ -41,7 +41,7 @@ mod zeroing;
 
 use crate::base::clock;
 use rules::Setting;
-use search::{End, SearchLimits};
+use search::{SearchEnd, SearchLimits};
 use state::SearchState;
 use std::time::{Duration, Instant};
 
@@ -85,14 +85,14 @@ const LEVEL_MAX: usize = 1_000_000;
 
 /// Searches each scenario whose name contains `only`, and passes its result to `tell` as it ends.
 ///
-/// With `most`, all searches together end after about that time, and small bounds are searched as deep as memory
+/// With `timeout`, all searches together end after about that time, and small bounds are searched as deep as memory
 /// allows, too. Without it a small search stops after a fixed number of states, the same on every machine.
-pub fn explore(bounds: Bounds, only: Option<&str>, most: Option<Duration>, mut tell: impl FnMut(&Report)) {
+pub fn explore(bounds: Bounds, only: Option<&str>, timeout: Option<Duration>, mut tell: impl FnMut(&Report)) {
     let is_wanted = |name: &str| only.is_none_or(|o| name.contains(o));
     let all: Vec<_> = scenarios::all(bounds).into_iter().filter(|s| is_wanted(s.name)).collect();
     #[cfg(feature = "backup")]
     let buckets: Vec<_> = ownership::scenarios(bounds).into_iter().filter(|s| is_wanted(s.name)).collect();
-    let end = most.map(|m| clock::now() + m);
+    let end = timeout.map(|m| clock::now() + m);
     // Time that earlier scenarios did not use is shared by the later ones.
     let share = |begun: Instant, left: usize| end.map(|e| begun + e.saturating_duration_since(begun) / left as u32);
     // These come first, because they leave most of their time to the others.
@@ -104,7 +104,7 @@ pub fn explore(bounds: Bounds, only: Option<&str>, most: Option<Duration>, mut t
         let begun = clock::now();
         let until = share(begun, all.len() - n);
         let setting = Setting { bounds: scenario.bounds, ..Setting::default() };
-        let deep = bounds == Bounds::Full || most.is_some();
+        let deep = bounds == Bounds::Full || timeout.is_some();
         let states = if deep { STATES_MAX } else { scenario.states };
         let level = LEVEL_MAX;
         let found = search::search(SearchState::new(), &[], &setting, SearchLimits { states, level, until });
@@ -114,17 +114,17 @@ pub fn explore(bounds: Bounds, only: Option<&str>, most: Option<Duration>, mut t
             states: found.states,
             moves: found.moves,
             depth: found.depth,
-            whole: found.whole,
-            exhausted: found.end == End::Exhausted,
+            whole: found.complete_depth,
+            exhausted: found.end == SearchEnd::Exhausted,
             end: match found.end {
-                End::Exhausted => "exhausted",
-                End::States => "stopped at the limit of states",
-                End::Trimmed => "some were left out for want of memory",
-                End::Time => "stopped at the limit of time",
-                End::Broken => "BROKEN",
+                SearchEnd::Exhausted => "exhausted",
+                SearchEnd::States => "stopped at the limit of states",
+                SearchEnd::Trimmed => "some were left out for want of memory",
+                SearchEnd::Time => "stopped at the limit of time",
+                SearchEnd::Broken => "BROKEN",
             },
             took: clock::since(begun),
-            broken: found.broken.map(|(path, what)| (tell::tell(&path, &setting), what)),
+            broken: found.broken.map(|(path, what)| (describe::describe(&path, &setting), what)),
         });
     }
 }

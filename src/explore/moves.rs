@@ -3,9 +3,9 @@
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::FenceCheck;
-use crate::explore::disk::{Disk, EpochFile, GroupState, LateWrite};
+use crate::explore::disk::{EpochFile, GroupState, LateWrite, ModelDisk};
 use crate::explore::opening::Upheld;
-use crate::explore::rules::{Rule, Setting};
+use crate::explore::rules::{ProtocolRule, Setting};
 use crate::explore::state::{OpeningProcess, Phase, ProcessState, SearchState, WritingProcess};
 use crate::explore::writing::MtrPart;
 use crate::explore::zeroing::ZeroedRange;
@@ -67,7 +67,7 @@ impl SearchState {
     /// Makes the move. An error is a broken promise.
     pub fn apply(&mut self, m: Move, setting: &Setting) -> Upheld {
         match m {
-            Move::Append(p, piece) => self.append(p.into(), piece, setting),
+            Move::Append(p, part) => self.append(p.into(), part, setting),
             Move::Commit(p) => return self.commit(p.into(), setting),
             Move::Write(p, s) => {
                 self.submit(p.into(), s);
@@ -163,7 +163,7 @@ impl SearchState {
             }
             Move::Blank(s) => {
                 self.used.blanks += 1;
-                self.replace(s, Disk::default());
+                self.replace(s, ModelDisk::default());
             }
             Move::TakeImage(s) => {
                 self.used.stales += 1;
@@ -223,8 +223,8 @@ impl SearchState {
             }
         }
         // A power cut matters only if something is in flight or in a cache.
-        let afoot = |s: &Slot| !self.slot(*s).late.is_empty() || self.slot(*s).disk.has_cached();
-        let in_flight = self.alive() > 0 || Slot::ALL.iter().any(afoot);
+        let has_pending_writes = |s: &Slot| !self.slot(*s).late.is_empty() || self.slot(*s).disk.has_cached();
+        let in_flight = self.alive() > 0 || Slot::ALL.iter().any(has_pending_writes);
         if self.used.cuts < setting.bounds.cuts && !self.cut && in_flight {
             out.push(Move::PowerCut);
         }
@@ -261,7 +261,8 @@ impl SearchState {
             out.push(Move::EndFenceCheck(p));
         } else if w.wants_fence_check().is_some() {
             let own = self.world.number(r.by);
-            if self.judge(own, None, setting) == FenceCheck::Clear || setting.breaks(Rule::FenceCheckBeforeAck) {
+            if self.judge(own, None, setting) == FenceCheck::Clear || setting.breaks(ProtocolRule::FenceCheckBeforeAck)
+            {
                 out.push(Move::CheckFence(p, false));
                 if b.split {
                     out.push(Move::BeginFenceCheck(p));
@@ -283,7 +284,7 @@ impl SearchState {
                 if self.used.fails < b.fails {
                     out.extend([Move::Fail(p, s, false), Move::Fail(p, s, true)]);
                 }
-                if w.away(s).is_some() && setting.breaks(Rule::RejoinWithNothingOutstanding) {
+                if w.away(s).is_some() && setting.breaks(ProtocolRule::RejoinWithNothingOutstanding) {
                     out.push(Move::ForgetWrite(p, s));
                 }
             }
@@ -307,10 +308,10 @@ impl SearchState {
 
     fn may_rejoin(&self, r: &WritingProcess, slot: Slot, setting: &Setting) -> bool {
         let history = self.world.openers[usize::from(r.by)].history.as_ref();
-        if history.is_some_and(|h| self.is_apart_from(slot, h)) {
+        if history.is_some_and(|h| self.has_diverged_from(slot, h)) {
             return false;
         }
-        setting.breaks(Rule::RejoinChecksFence)
+        setting.breaks(ProtocolRule::RejoinChecksFence)
             || self.judge(self.world.number(r.by), None, setting) == FenceCheck::Clear
     }
 
@@ -324,7 +325,7 @@ impl SearchState {
             let disk = &self.slot(s).disk;
             let drained = !self.slot(s).late.iter().any(LateWrite::is_to_a_segment);
             let unmerged = !disk.tails.is_empty() || disk.log.iter().any(|c| c.at >= r.unused.0 && c.at < r.unused.1);
-            let may_merge = alone && (drained || setting.breaks(Rule::MergeWhenDrained));
+            let may_merge = alone && (drained || setting.breaks(ProtocolRule::MergeWhenDrained));
             if self.used.merges < b.merges && unmerged && may_merge {
                 out.push(Move::Merge(p, s));
             }
@@ -354,7 +355,8 @@ impl SearchState {
             Phase::Read => out.push(Move::Read(p)),
             Phase::FenceCheck => {
                 let own = self.world.number(o.by);
-                if self.judge(own, None, setting) == FenceCheck::Clear || setting.breaks(Rule::FenceCheckBeforeOpening)
+                if self.judge(own, None, setting) == FenceCheck::Clear
+                    || setting.breaks(ProtocolRule::FenceCheckBeforeOpening)
                 {
                     out.push(Move::LastFenceCheck(p, false));
                 }
@@ -411,7 +413,7 @@ impl SearchState {
         if u.losses < b.losses && self.alive() == 0 && slot.disk.segment {
             out.push(Move::LoseLog(s));
         }
-        if u.blanks < b.blanks && slot.disk != Disk::default() {
+        if u.blanks < b.blanks && slot.disk != ModelDisk::default() {
             out.push(Move::Blank(s));
         }
         if u.stales < b.stales && slot.old.is_none() && slot.gaps.is_empty() {

@@ -6,7 +6,7 @@ use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::quorum::vote::{self, Join};
 use crate::engine::quorum::{WRITE_QUORUM, log_end};
 use crate::explore::disk::{EpochFile, GroupId, GroupState, LateWrite, OpenerId, TailFile};
-use crate::explore::rules::{Rule, Setting};
+use crate::explore::rules::{ProtocolRule, Setting};
 use crate::explore::state::{
     BLOCK, OpenerFindings, OpenerState, OpeningProcess, Phase, ProcessState, SearchState, WritingProcess,
 };
@@ -23,8 +23,8 @@ impl SearchState {
         let promised = self.promised(reach, WRITE_QUORUM);
         let excused = rival || !promised && self.used.restores > 0;
         let claimable = reach;
-        let reach = match self.apart(reach, setting) {
-            Ok(apart) => reach.minus(apart),
+        let reach = match self.diverged_slots(reach, setting) {
+            Ok(diverged) => reach.minus(diverged),
             Err(why) => return self.judge_refusal(setting, excused, &why),
         };
         let blank = self.blank(reach);
@@ -43,7 +43,7 @@ impl SearchState {
         let world = self.world_mut();
         world.openers.push(OpenerState { number, history: None, opened: false });
         let by = (world.openers.len() - 1) as OpenerId;
-        let phase = if setting.breaks(Rule::ClaimBeforeReading) { Phase::Read } else { Phase::Claim };
+        let phase = if setting.breaks(ProtocolRule::ClaimBeforeReading) { Phase::Read } else { Phase::Claim };
         let todo = usable;
         let done = SlotSet::NONE;
         let took = SlotSet::NONE;
@@ -144,8 +144,8 @@ impl SearchState {
 
     fn next_phase(&mut self, p: usize, setting: &Setting) -> Upheld {
         let Some(o) = self.opening(p) else { return Ok(()) };
-        let late = setting.breaks(Rule::ClaimBeforeReading);
-        let early = setting.breaks(Rule::TailBeforeDecision);
+        let late = setting.breaks(ProtocolRule::ClaimBeforeReading);
+        let early = setting.breaks(ProtocolRule::TailBeforeDecision);
         let next = match o.phase {
             Phase::Claim if !late => Phase::Read,
             Phase::Read if late && o.took == SlotSet::NONE => Phase::Claim,
@@ -174,7 +174,7 @@ impl SearchState {
         let newest = self.world.number(o.newest.by);
         let disk = &mut self.slot_mut(slot).disk;
         if o.blank.contains(slot) {
-            let join = if setting.breaks(Rule::BlankHasNoVote) { Join::Full } else { Join::Unset };
+            let join = if setting.breaks(ProtocolRule::BlankHasNoVote) { Join::Full } else { Join::Unset };
             disk.put_super(EpochFile { join, clean: None, rotten: false, ..o.newest });
             if o.highest > newest {
                 disk.claims |= 1 << o.highest;
@@ -182,7 +182,7 @@ impl SearchState {
         }
         let taken = disk.claims >> number & 1 == 1;
         disk.claims |= 1 << number;
-        !taken || setting.breaks(Rule::ClaimsAreExclusive)
+        !taken || setting.breaks(ProtocolRule::ClaimsAreExclusive)
     }
 
     /// Reads the slots and decides where the log ends, all at one moment.
@@ -190,7 +190,7 @@ impl SearchState {
         let ProcessState::Opening(o) = &self.processes[p] else { return Ok(()) };
         let reach = o.reach;
         let number = self.world.number(o.by);
-        let reach = reach.minus(self.apart(reach, setting).unwrap_or(reach));
+        let reach = reach.minus(self.diverged_slots(reach, setting).unwrap_or(reach));
         let found = match self.recover(reach, setting) {
             Ok(found) => found,
             Err(why) => return self.refuse(p, setting, &why),
@@ -237,14 +237,14 @@ impl SearchState {
     ) -> bool {
         let world = self.world.clone();
         let disk = &mut self.slot_mut(slot).disk;
-        if setting.breaks(Rule::TailInFilesOfItsOwn) {
+        if setting.breaks(ProtocolRule::TailInFilesOfItsOwn) {
             for g in groups {
                 disk.put_stable(world.group(*g).begin, GroupState::Whole(*g));
             }
         } else if !groups.is_empty() {
             disk.put_tail(o.by, groups, false);
         }
-        if !setting.breaks(Rule::FlushWhatCounts) {
+        if !setting.breaks(ProtocolRule::FlushWhatCounts) {
             disk.flush_what_was_read(&found.ruling, setting);
         }
         true
@@ -269,7 +269,7 @@ impl SearchState {
         let number = self.world.number(by);
         let reach = o.reach;
         match self.judge(number, wide.then_some(reach), setting) {
-            _ if setting.breaks(Rule::FenceCheckBeforeOpening) => (),
+            _ if setting.breaks(ProtocolRule::FenceCheckBeforeOpening) => (),
             FenceCheck::Clear => (),
             _ => return self.refuse(p, setting, "outbid"),
         }

@@ -11,14 +11,14 @@
 //! reopening begins.
 
 mod bucket;
-mod process;
+mod model_volume;
 mod promises;
 mod replays;
 mod search;
 mod state;
+mod tasks;
 #[cfg(test)]
 mod tests;
-mod volume;
 
 use super::{Bounds, Report};
 use std::time::Instant;

@@ -83,16 +83,16 @@ impl SearchState {
         let world = self.world.clone();
         let ProcessState::Running(r) = &self.processes[p] else { return };
         let Some(history) = &world.openers[usize::from(r.by)].history else { return };
-        let mut is_whole = true;
+        let mut is_complete = true;
         for id in self.lacking(slot, history, r.writer.begin()) {
             let at = world.group(id).begin;
             let has_copy = Slot::ALL.iter().any(|s| self.slot(*s).disk.group_at(&world, at, world.epoch(id)).is_some());
-            is_whole &= has_copy;
+            is_complete &= has_copy;
             if has_copy && self.slot(slot).gaps.touches(at, at + 1) {
                 self.slot_mut(slot).disk.put_stable(at, GroupState::Whole(id));
             }
         }
-        if is_whole && self.alive() == 1 && self.slot(slot).late.is_empty() {
+        if is_complete && self.alive() == 1 && self.slot(slot).late.is_empty() {
             self.slot_mut(slot).gaps = Gaps::default();
         }
     }

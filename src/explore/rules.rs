@@ -72,7 +72,7 @@ pub struct MoveLimits {
 /// A rule of the protocol that a test breaks on purpose. The search must find the promise that breaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[cfg_attr(not(test), allow(dead_code, reason = "only tests break rules"))]
-pub enum Rule {
+pub enum ProtocolRule {
     /// VDL moves, and commits are acknowledged, only after a fence check.
     FenceCheckBeforeAck,
     /// An opener claims before it reads.
@@ -119,11 +119,11 @@ pub enum Rule {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Setting {
     pub bounds: MoveLimits,
-    pub broken: Option<Rule>,
+    pub broken: Option<ProtocolRule>,
 }
 
 impl Setting {
-    pub fn breaks(&self, rule: Rule) -> bool {
+    pub fn breaks(&self, rule: ProtocolRule) -> bool {
         self.broken == Some(rule)
     }
 

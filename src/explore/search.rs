@@ -20,7 +20,7 @@ pub struct SearchLimits {
 
 /// Why a search ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum End {
+pub enum SearchEnd {
     /// Every state within the bounds was seen.
     Exhausted,
     States,
@@ -37,8 +37,8 @@ pub struct SearchResult {
     pub moves: u64,
     pub depth: usize,
     /// Up to this depth every state was seen.
-    pub whole: usize,
-    pub end: End,
+    pub complete_depth: usize,
+    pub end: SearchEnd,
     /// The moves to the broken promise, and the promise.
     pub broken: Option<(Vec<Move>, String)>,
 }
@@ -66,8 +66,14 @@ pub fn search(start: SearchState, prefix: &[Move], setting: &Setting, limits: Se
     let root = start.key();
     seen.insert(root, (root, None));
     let mut level = vec![(root, start)];
-    let mut found =
-        SearchResult { states: 1, moves: 0, depth: prefix.len(), whole: 0, end: End::Exhausted, broken: None };
+    let mut found = SearchResult {
+        states: 1,
+        moves: 0,
+        depth: prefix.len(),
+        complete_depth: 0,
+        end: SearchEnd::Exhausted,
+        broken: None,
+    };
     let mut trimmed = None;
     while !level.is_empty() {
         let mut next = SearchLevel::default();
@@ -77,9 +83,9 @@ pub fn search(start: SearchState, prefix: &[Move], setting: &Setting, limits: Se
                 let mut to = state.clone();
                 if let Err(what) = to.apply(m, setting) {
                     found.broken = Some((path(&seen, prefix, at, m), what));
-                    found.end = End::Broken;
+                    found.end = SearchEnd::Broken;
                     found.states = seen.len();
-                    found.depth = found.depth + 1;
+                    found.depth += 1;
                     return found;
                 }
                 let key = to.key();
@@ -90,9 +96,9 @@ pub fn search(start: SearchState, prefix: &[Move], setting: &Setting, limits: Se
             }
             let late = n % 256 == 0 && limits.until.is_some_and(|t| clock::now() >= t);
             if seen.len() > limits.states || late {
-                found.end = if late { End::Time } else { End::States };
+                found.end = if late { SearchEnd::Time } else { SearchEnd::States };
                 found.states = seen.len();
-                found.whole = trimmed.unwrap_or(found.depth);
+                found.complete_depth = trimmed.unwrap_or(found.depth);
                 return found;
             }
         }
@@ -103,8 +109,8 @@ pub fn search(start: SearchState, prefix: &[Move], setting: &Setting, limits: Se
         level = next.states;
     }
     found.states = seen.len();
-    found.whole = trimmed.unwrap_or(found.depth);
-    found.end = if trimmed.is_some() { End::Trimmed } else { End::Exhausted };
+    found.complete_depth = trimmed.unwrap_or(found.depth);
+    found.end = if trimmed.is_some() { SearchEnd::Trimmed } else { SearchEnd::Exhausted };
     found
 }
 
@@ -116,13 +122,13 @@ struct SearchLevel {
 }
 
 impl SearchLevel {
-    fn add(&mut self, key: u64, state: SearchState, most: usize) {
+    fn add(&mut self, key: u64, state: SearchState, limit: usize) {
         // The key is a hash, and nothing else uses these bits of it.
         let kept = |key: u64, mask: u64| key >> 24 & mask == 0;
         if kept(key, self.mask) {
             self.states.push((key, state));
         }
-        while self.states.len() > most {
+        while self.states.len() > limit {
             self.mask = self.mask << 1 | 1;
             let mask = self.mask;
             self.states.retain(|(key, _)| kept(*key, mask));

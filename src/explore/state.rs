@@ -5,7 +5,7 @@ use crate::engine::quorum::cursors::QuorumState;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::log_end::{FoundGroups, LogEnd};
 use crate::engine::quorum::vote::Join;
-use crate::explore::disk::{Disk, EpochFile, GroupId, OpenerId, SlotView};
+use crate::explore::disk::{EpochFile, GroupId, ModelDisk, OpenerId, SlotView};
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 
@@ -57,7 +57,7 @@ pub struct TrackedMtr {
 
 /// The part of a state that belongs to no slot and to no process.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct SharedState {
+pub struct ModelWorld {
     pub openers: Vec<OpenerState>,
     pub groups: Vec<LoggedGroup>,
     pub mtrs: Vec<TrackedMtr>,
@@ -67,7 +67,7 @@ pub struct SharedState {
     pub doubtful: bool,
 }
 
-impl SharedState {
+impl ModelWorld {
     pub fn number(&self, by: OpenerId) -> u64 {
         self.openers[usize::from(by)].number
     }
@@ -193,7 +193,7 @@ pub struct MoveCounts {
 pub struct SearchState {
     pub slots: [Arc<SlotView>; SLOTS],
     pub processes: [ProcessState; 2],
-    pub world: Arc<SharedState>,
+    pub world: Arc<ModelWorld>,
     pub used: MoveCounts,
     /// The power was cut. Late writes that do not land before the next open never will.
     pub cut: bool,
@@ -204,7 +204,7 @@ impl SearchState {
     pub fn new() -> SearchState {
         let begin = Lsn(BLOCK);
         let first = EpochFile { by: 0, join: Join::Full, clean: None, rotten: false };
-        let disk = Disk { claims: 1 << 1, supers: vec![first], segment: true, ..Disk::default() };
+        let disk = ModelDisk { claims: 1 << 1, supers: vec![first], segment: true, ..ModelDisk::default() };
         let slot = Arc::new(SlotView { disk, ..SlotView::default() });
         let opener = OpenerState { number: 1, history: Some(EpochHistory::first(begin)), opened: true };
         SearchState {
@@ -213,7 +213,7 @@ impl SearchState {
                 ProcessState::Running(Arc::new(WritingProcess::new(0, begin, SlotSet::ALL))),
                 ProcessState::Gone,
             ],
-            world: Arc::new(SharedState { openers: vec![opener], ..SharedState::default() }),
+            world: Arc::new(ModelWorld { openers: vec![opener], ..ModelWorld::default() }),
             used: MoveCounts::default(),
             cut: false,
         }
@@ -227,7 +227,7 @@ impl SearchState {
         Arc::make_mut(&mut self.slots[slot.index()])
     }
 
-    pub fn world_mut(&mut self) -> &mut SharedState {
+    pub fn world_mut(&mut self) -> &mut ModelWorld {
         Arc::make_mut(&mut self.world)
     }
 

@@ -5,24 +5,24 @@ use crate::base::lsn::{Lsn, Slot, SlotSet, format};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory, reach};
 use crate::engine::quorum::log_end::{self, FoundGroups, GroupCopies, LogEnd};
 use crate::engine::quorum::vote::{self, Decision, SlotVote, Votes};
-use crate::explore::disk::{Disk, EpochFile, GroupId, GroupState, OpenerId};
-use crate::explore::rules::{Rule, Setting};
-use crate::explore::state::{BLOCK, OpenerFindings, SearchState, SharedState};
+use crate::explore::disk::{EpochFile, GroupId, GroupState, ModelDisk, OpenerId};
+use crate::explore::rules::{ProtocolRule, Setting};
+use crate::explore::state::{BLOCK, ModelWorld, OpenerFindings, SearchState};
 
-impl Disk {
+impl ModelDisk {
     /// The newest superblock that verifies.
     pub fn newest(&self) -> Option<&EpochFile> {
         self.supers.iter().rfind(|s| !s.rotten)
     }
 
     /// The highest claim on this slot; 0 on a blank one.
-    pub fn highest_claim(&self, world: &SharedState) -> u64 {
+    pub fn highest_claim(&self, world: &ModelWorld) -> u64 {
         let claim = u64::from(31 - self.claims.leading_zeros().min(31));
         self.supers.iter().map(|s| world.number(s.by)).max().unwrap_or(0).max(claim)
     }
 
     /// The whole group of `epoch` at `at`, from a tail file or the segment.
-    pub fn group_at(&self, world: &SharedState, at: Lsn, epoch: u64) -> Option<GroupId> {
+    pub fn group_at(&self, world: &ModelWorld, at: Lsn, epoch: u64) -> Option<GroupId> {
         let is = |g: &GroupId| world.group(*g).begin == at && world.epoch(*g) == epoch;
         self.in_tails().find(is).or_else(|| match self.cell(at)?.visible() {
             GroupState::Whole(g) => Some(g).filter(is),
@@ -118,10 +118,10 @@ impl SearchState {
         }
         self.look_beyond(set, open, at, &mut seen)?;
         let mut ruling = log_end::decide_log_end(open, open.begin, &seen, vdl_floor).map_err(|e| e.to_string())?;
-        if setting.breaks(Rule::EndAtCpl) {
+        if setting.breaks(ProtocolRule::EndAtCpl) {
             ruling.end = ruling.vcl;
         }
-        if setting.breaks(Rule::BeginBeyondReach) {
+        if setting.breaks(ProtocolRule::BeginBeyondReach) {
             ruling.next_begin = ruling.vcl;
         }
         Ok((seen, ruling))

@@ -1,11 +1,11 @@
 //! Tests of the search itself: it finds a broken promise when a rule is broken, and finds none when all rules hold.
 
 use super::Bounds as Size;
+use super::describe::describe;
 use super::moves::Move::{self, *};
-use super::rules::{MoveLimits, Rule, Setting};
-use super::search::{End, SearchLimits, SearchResult, search};
+use super::rules::{MoveLimits, ProtocolRule, Setting};
+use super::search::{SearchEnd, SearchLimits, SearchResult, search};
 use super::state::SearchState;
-use super::tell::tell;
 use super::writing::MtrPart::Whole;
 use super::zeroing::ZeroedRange;
 use crate::base::lsn::{Slot, SlotSet};
@@ -15,7 +15,7 @@ fn set(names: &str) -> SlotSet {
 }
 
 /// A rule, the promise that breaks without it, bounds in which it shows, and the moves with which the search begins.
-type BrokenRule = (Rule, &'static str, MoveLimits, Vec<Move>);
+type BrokenRule = (ProtocolRule, &'static str, MoveLimits, Vec<Move>);
 
 /// The moves at the beginning save time; the search finds the rest. Numbers are those of the protocol page's
 /// counterexamples.
@@ -73,42 +73,52 @@ fn broken_rules() -> Vec<BrokenRule> {
     wiped.extend([LastFenceCheck(1, false), Kill(1), Blank(Slot(1))]);
     let wiping = MoveLimits { zombies: true, blanks: 1, hurt: 1, rejoins: 1, beyond: true, ..b };
     vec![
-        (Rule::FenceCheckBeforeAck, "S1", MoveLimits { zombies: true, kills: 0, ..b }, vec![]),
-        (Rule::ClaimBeforeReading, "S1", MoveLimits { zombies: true, kills: 0, ..b }, vec![]),
-        (Rule::FenceCheckBeforeOpening, "S2", MoveLimits { zombies: true, opens: 2, ..b }, paused),
-        (Rule::TailBeforeDecision, "A1", MoveLimits { opens: 2, kills: 2, ..b }, vec![]),
-        (Rule::TailInFilesOfItsOwn, "A1", MoveLimits { reads: 1, ..cut }, half_written),
-        (Rule::FlushWhatCounts, "A1", MoveLimits { reads: 1, ..cut }, in_flight),
-        (Rule::FlushTailFiles, "A1", MoveLimits { opens: 2, kills: 2, reads: 1, ..cut }, tails),
-        (Rule::EndAtCpl, "S3", MoveLimits { halves: true, ..b }, vec![]),
-        (Rule::BeginBeyondReach, "S1", MoveLimits { mtrs: 2, flight: true, reads: 1, kills: 2, ..b }, overtaken),
-        (Rule::RejoinAtVdl, "S1", MoveLimits { opens: 0, reads: 1, leaves: 1, rejoins: 1, ..b }, vec![]),
-        (Rule::RejoinReadsBack, "S1", MoveLimits { leaves: 1, rejoins: 1, reads: 1, opens: 0, ..cut }, vec![]),
+        (ProtocolRule::FenceCheckBeforeAck, "S1", MoveLimits { zombies: true, kills: 0, ..b }, vec![]),
+        (ProtocolRule::ClaimBeforeReading, "S1", MoveLimits { zombies: true, kills: 0, ..b }, vec![]),
+        (ProtocolRule::FenceCheckBeforeOpening, "S2", MoveLimits { zombies: true, opens: 2, ..b }, paused),
+        (ProtocolRule::TailBeforeDecision, "A1", MoveLimits { opens: 2, kills: 2, ..b }, vec![]),
+        (ProtocolRule::TailInFilesOfItsOwn, "A1", MoveLimits { reads: 1, ..cut }, half_written),
+        (ProtocolRule::FlushWhatCounts, "A1", MoveLimits { reads: 1, ..cut }, in_flight),
+        (ProtocolRule::FlushTailFiles, "A1", MoveLimits { opens: 2, kills: 2, reads: 1, ..cut }, tails),
+        (ProtocolRule::EndAtCpl, "S3", MoveLimits { halves: true, ..b }, vec![]),
         (
-            Rule::RejoinWithNothingOutstanding,
+            ProtocolRule::BeginBeyondReach,
+            "S1",
+            MoveLimits { mtrs: 2, flight: true, reads: 1, kills: 2, ..b },
+            overtaken,
+        ),
+        (ProtocolRule::RejoinAtVdl, "S1", MoveLimits { opens: 0, reads: 1, leaves: 1, rejoins: 1, ..b }, vec![]),
+        (ProtocolRule::RejoinReadsBack, "S1", MoveLimits { leaves: 1, rejoins: 1, reads: 1, opens: 0, ..cut }, vec![]),
+        (
+            ProtocolRule::RejoinWithNothingOutstanding,
             "S1",
             MoveLimits { leaves: 1, rejoins: 1, reads: 1, opens: 0, ..cut },
             vec![],
         ),
-        (Rule::RejoinChecksFence, "S6", wiping, wiped),
-        (Rule::BlankHasNoVote, "S1", MoveLimits { blanks: 2, hurt: 2, beyond: true, opens: 2, kills: 2, ..b }, blanks),
-        (Rule::ClaimsAreExclusive, "S1", MoveLimits { zombies: true, opens: 2, ..b }, vec![Kill(0)]),
+        (ProtocolRule::RejoinChecksFence, "S6", wiping, wiped),
         (
-            Rule::CleanWithNothingOutstanding,
+            ProtocolRule::BlankHasNoVote,
+            "S1",
+            MoveLimits { blanks: 2, hurt: 2, beyond: true, opens: 2, kills: 2, ..b },
+            blanks,
+        ),
+        (ProtocolRule::ClaimsAreExclusive, "S1", MoveLimits { zombies: true, opens: 2, ..b }, vec![Kill(0)]),
+        (
+            ProtocolRule::CleanWithNothingOutstanding,
             "S1",
             MoveLimits { flight: true, closes: 1, mtrs: 2, reads: 1, ..b },
             marked,
         ),
-        (Rule::MergeWhenDrained, "A1", MoveLimits { reads: 1, merges: 1, ..cut }, merging),
-        (Rule::MergeWhenDrained, "W", MoveLimits { zeroings: 1, merges: 1, ..b }, zeroed),
+        (ProtocolRule::MergeWhenDrained, "A1", MoveLimits { reads: 1, merges: 1, ..cut }, merging),
+        (ProtocolRule::MergeWhenDrained, "W", MoveLimits { zeroings: 1, merges: 1, ..b }, zeroed),
         (
-            Rule::HistoriesAreCompared,
+            ProtocolRule::HistoriesAreCompared,
             "S2",
             MoveLimits { restores: 1, copies: 1, lower: true, mtrs: 4, opens: 4, ..b },
             restored,
         ),
-        (Rule::SettledIsNotVisible, "S2", MoveLimits { reads: 1, ..b }, vec![]),
-        (Rule::ReaderFlushes, "S2", MoveLimits { reads: 1, ..cut }, cached),
+        (ProtocolRule::SettledIsNotVisible, "S2", MoveLimits { reads: 1, ..b }, vec![]),
+        (ProtocolRule::ReaderFlushes, "S2", MoveLimits { reads: 1, ..cut }, cached),
     ]
 }
 
@@ -131,7 +141,7 @@ fn a_broken_rule_is_found() {
         println!("{rule:?}: {} states, depth {}, {:?}, {:.1?}", found.states, found.depth, found.end, begun.elapsed());
         match &found.broken {
             Some((path, why)) => {
-                for line in tell(path, &broken).iter() {
+                for line in describe(path, &broken).iter() {
                     println!("    {line}");
                 }
                 println!("    => {why}");
@@ -165,7 +175,7 @@ fn seeded_bugs_of_zeroing_are_found() {
         let found = with(bug, || run(&setting, &[], scenario.states));
         println!("{bug:?}: {} states, depth {}, {:.1?}", found.states, found.depth, begun.elapsed());
         let (path, why) = found.broken.unwrap_or_else(|| panic!("{bug:?} is not found"));
-        println!("    {}\n    => {why}", with(bug, || tell(&path, &setting)).join("\n    "));
+        println!("    {}\n    => {why}", with(bug, || describe(&path, &setting)).join("\n    "));
         assert!(why.starts_with(what), "{bug:?}: {why}");
     }
 }
@@ -174,11 +184,11 @@ fn seeded_bugs_of_zeroing_are_found() {
 #[ignore = "slow: .ci/tests runs it"]
 fn no_promise_breaks_when_all_rules_hold() {
     for (rule, _, bounds, prefix) in broken_rules() {
-        if matches!(rule, Rule::CleanWithNothingOutstanding) {
+        if matches!(rule, ProtocolRule::CleanWithNothingOutstanding) {
             continue; // Its first moves break the rule already.
         }
         let found = run(&Setting { bounds, ..Setting::default() }, &prefix, 10_000);
-        assert!(found.end != End::Broken, "{rule:?}: {:?}", found.broken);
+        assert!(found.end != SearchEnd::Broken, "{rule:?}: {:?}", found.broken);
     }
 }
 
@@ -192,7 +202,11 @@ fn a_disk_replaced_during_an_open_hides_no_loss() {
     path.extend([Open(set("ABEF")), Steps(0, set("ABEF")), Read(0)]);
     let setting = Setting { bounds, ..Setting::default() };
     let found = run(&setting, &path, 1_000);
-    assert!(found.end == End::Exhausted, "{:?}", found.broken.map(|(path, why)| (tell(&path, &setting), why)));
+    assert!(
+        found.end == SearchEnd::Exhausted,
+        "{:?}",
+        found.broken.map(|(path, why)| (describe(&path, &setting), why))
+    );
 }
 
 #[test]
@@ -200,7 +214,11 @@ fn a_blank_disk_that_an_opener_has_claimed_is_formatted_again() {
     let bounds = MoveLimits { blanks: 1, super_rots: 1, hurt: 1, kills: 2, opens: 2, ..MoveLimits::default() };
     let setting = Setting { bounds, ..Setting::default() };
     let found = run(&setting, &[], 100_000);
-    assert!(found.end == End::Exhausted, "{:?}", found.broken.map(|(path, why)| (tell(&path, &setting), why)));
+    assert!(
+        found.end == SearchEnd::Exhausted,
+        "{:?}",
+        found.broken.map(|(path, why)| (describe(&path, &setting), why))
+    );
 }
 
 #[test]
@@ -209,7 +227,7 @@ fn no_scenario_breaks_a_promise_within_3000_states() {
     for size in [Size::Small, Size::Full] {
         for scenario in super::scenarios::all(size) {
             let found = run(&Setting { bounds: scenario.bounds, ..Setting::default() }, &[], 3_000);
-            assert!(found.end != End::Broken, "{}: {:?}", scenario.name, found.broken);
+            assert!(found.end != SearchEnd::Broken, "{}: {:?}", scenario.name, found.broken);
         }
     }
 }

@@ -8,11 +8,11 @@ use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::vote::Join;
 use crate::engine::slot::rejoin;
-use crate::explore::disk::{Disk, EpochFile, GroupId, GroupState, LateWrite, LogCell};
+use crate::explore::disk::{EpochFile, GroupId, GroupState, LateWrite, LogCell, ModelDisk};
 use crate::explore::opening::Upheld;
-use crate::explore::rules::{Rule, Setting};
+use crate::explore::rules::{ProtocolRule, Setting};
 use crate::explore::state::{
-    BLOCK, CPL, LoggedGroup, OpenerState, ProcessState, SearchState, SeenOutcome, SharedState, TrackedMtr,
+    BLOCK, CPL, LoggedGroup, ModelWorld, OpenerState, ProcessState, SearchState, SeenOutcome, TrackedMtr,
     WritingProcess,
 };
 use crate::health::{Away, Gap};
@@ -29,16 +29,16 @@ pub enum MtrPart {
 }
 
 impl SearchState {
-    pub fn append(&mut self, p: usize, piece: MtrPart, setting: &Setting) {
+    pub fn append(&mut self, p: usize, part: MtrPart, setting: &Setting) {
         let Some(r) = self.running(p) else { return };
         let by = r.by;
         let begin = r.writer.closed_end();
         let vdl = r.writer.vdl();
         let end = setting.group_end(begin);
-        let cpl = (piece != MtrPart::First).then_some(Lsn(end.0 - BLOCK + CPL));
+        let cpl = (part != MtrPart::First).then_some(Lsn(end.0 - BLOCK + CPL));
         r.writer.close_group(ClosedGroup { begin, end, cpl });
         let first = r.half.take().unwrap_or(begin);
-        if piece == MtrPart::First {
+        if part == MtrPart::First {
             r.half = Some(begin);
         }
         let number = self.world.number(by);
@@ -125,17 +125,17 @@ impl SearchState {
         }
     }
 
-    /// A fence check. The writer hears of its result at once, or, if `apart` is true, in a later move.
-    pub fn fence_check(&mut self, p: usize, wide: bool, apart: bool, setting: &Setting) -> Upheld {
+    /// A fence check. The writer hears of its result at once, or, if `is_split` is true, in a later move.
+    pub fn fence_check(&mut self, p: usize, wide: bool, is_split: bool, setting: &Setting) -> Upheld {
         let ProcessState::Running(r) = &self.processes[p] else { return Ok(()) };
         let Some(quorum) = r.writer.wants_fence_check() else { return Ok(()) };
-        let blind = setting.breaks(Rule::FenceCheckBeforeAck);
+        let blind = setting.breaks(ProtocolRule::FenceCheckBeforeAck);
         let fence_check = if blind {
             FenceCheck::Clear
         } else {
             self.judge(self.world.number(r.by), wide.then_some(SlotSet::ALL), setting)
         };
-        if apart && fence_check == FenceCheck::Clear {
+        if is_split && fence_check == FenceCheck::Clear {
             if let Some(r) = self.running(p) {
                 r.checking_fence = Some(quorum);
             }
@@ -169,8 +169,8 @@ impl SearchState {
         Ok(())
     }
 
-    /// A worker's part of a rejoin. The writer hears of its result at once, or, if `apart` is true, in a later move.
-    pub fn rejoin(&mut self, p: usize, slot: Slot, apart: bool, setting: &Setting) {
+    /// A worker's part of a rejoin. The writer hears of its result at once, or, if `is_split` is true, in a later move.
+    pub fn rejoin(&mut self, p: usize, slot: Slot, is_split: bool, setting: &Setting) {
         let world = self.world.clone();
         let ProcessState::Running(r) = &self.processes[p] else { return };
         let by = r.by;
@@ -192,20 +192,20 @@ impl SearchState {
         while at < read.to
             && let Some(GroupState::Whole(g)) = disk.cell(at).map(|c| c.visible())
             && world.epoch(g) == number
-            && !setting.breaks(Rule::RejoinReadsBack)
+            && !setting.breaks(ProtocolRule::RejoinReadsBack)
         {
             at = world.group(g).end;
         }
         if at > read.from {
             disk.flush(read.from);
         }
-        if setting.breaks(Rule::RejoinAtVdl) {
+        if setting.breaks(ProtocolRule::RejoinAtVdl) {
             at = tail;
         }
         if let Some(r) = self.running(p) {
             r.verified[slot.index()] = Some(at);
         }
-        if !apart {
+        if !is_split {
             self.rejoined(p, slot);
         }
     }
@@ -266,7 +266,9 @@ impl SearchState {
     pub fn may_close(&self, r: &WritingProcess, setting: &Setting) -> bool {
         let acked = self.world.mtrs.iter().filter(|m| m.by == r.by).all(|m| m.acked);
         let done = r.half.is_none() && acked && r.writer.is_clean();
-        r.checking_fence.is_none() && r.closing.is_none() && (done || setting.breaks(Rule::CleanWithNothingOutstanding))
+        r.checking_fence.is_none()
+            && r.closing.is_none()
+            && (done || setting.breaks(ProtocolRule::CleanWithNothingOutstanding))
     }
 
     pub fn close(&mut self, p: usize) {
@@ -313,7 +315,7 @@ impl SearchState {
 }
 
 /// Whether a slot without a superblock may rejoin: it holds the log of this volume, or nothing.
-fn may_be_taken(disk: &Disk, history: &EpochHistory, world: &SharedState, end: Lsn) -> bool {
+fn may_be_taken(disk: &ModelDisk, history: &EpochHistory, world: &ModelWorld, end: Lsn) -> bool {
     let held = |at: Lsn| disk.cell(at).map_or(GroupState::Nothing, |c| c.visible());
     let ours = |(at, epoch)| matches!(held(at), GroupState::Whole(g) | GroupState::Torn(g) if world.epoch(g) == epoch);
     let probes = || rejoin::frames_back(history, end).take(rejoin::PROBES);

@@ -27,12 +27,12 @@ impl ZeroedRange {
 
     fn of(self, r: &WritingProcess, setting: &Setting) -> Gap {
         let tail = r.writer.closed_end();
-        let most = reach(r.writer.vcl());
+        let limit = reach(r.writer.vcl());
         let second = setting.group_end(tail);
         match self {
             ZeroedRange::Near => Gap { from: tail, to: setting.group_end(second) },
-            ZeroedRange::Far => Gap { from: second, to: most },
-            ZeroedRange::TooFar => Gap { from: second, to: most + BLOCK },
+            ZeroedRange::Far => Gap { from: second, to: limit },
+            ZeroedRange::TooFar => Gap { from: second, to: limit + BLOCK },
         }
     }
 }

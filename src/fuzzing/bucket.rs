@@ -3,8 +3,8 @@
 use crate::backup::{Archive, serve};
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::remote::lease::Renewal;
-use crate::engine::remote::objects::{CLAIMS, Claim, LINES, Line, PieceName, number_of, numbered};
-use crate::engine::remote::piece::{Piece, PieceHeader};
+use crate::engine::remote::log_object::{LogObject, LogObjectHeader};
+use crate::engine::remote::objects::{CLAIMS, Claim, LINEAGES, Lineage, LogObjectName, number_of, numbered};
 use crate::sim::SimulatedStore;
 use bytes::Buf;
 use std::io::{self, Read, Write};
@@ -29,15 +29,15 @@ pub fn bucket(data: &[u8]) {
 }
 
 fn names(text: &str) {
-    if let Some((name, is_end_marker)) = PieceName::parse(text) {
+    if let Some((name, is_end_marker)) = LogObjectName::parse(text) {
         assert_eq!(if is_end_marker { name.end_marker() } else { name.to_string() }, text);
     }
-    assert!(number_of(LINES, text).is_none_or(|term| numbered(LINES, term) == text));
+    assert!(number_of(LINEAGES, text).is_none_or(|term| numbered(LINEAGES, term) == text));
 }
 
 /// Corrects the checksum of an object. That of a log object covers only its header.
 fn seal(object: &mut [u8]) {
-    let header = if object.starts_with(b"QUORPIEC") { PieceHeader::claimed_len(object) } else { None };
+    let header = if object.starts_with(b"QUORPIEC") { LogObjectHeader::claimed_len(object) } else { None };
     if let Some(checked) = object.get(12..header.map_or(object.len(), |len| len as usize)) {
         let checksum = crc32fast::hash(checked);
         object[8..12].copy_from_slice(&checksum.to_le_bytes());
@@ -55,19 +55,19 @@ fn name_of(object: &[u8], claims: &mut u64) -> Option<String> {
         assert_eq!(claim.encode().as_deref(), Ok(object));
         *claims += 1;
         return Some(numbered(CLAIMS, *claims));
-    } else if let Ok(line) = Line::decode(object) {
-        assert_eq!(line.encode().as_deref(), Ok(object));
-        return Some(numbered(LINES, line.term));
+    } else if let Ok(lineage) = Lineage::decode(object) {
+        assert_eq!(lineage.encode().as_deref(), Ok(object));
+        return Some(numbered(LINEAGES, lineage.term));
     }
     let mut fields = object.get(24..40)?;
-    let name = PieceName { term: fields.get_u64_le(), from: Lsn(fields.get_u64_le()) };
-    if let Ok(piece) = Piece::decode(name, object.to_vec()) {
-        for group in &piece.header.groups {
-            assert_eq!(piece.header.group_at(group.at), Some(*group));
-            assert!(piece.stored(group).len() <= group.len as usize);
+    let name = LogObjectName { term: fields.get_u64_le(), from: Lsn(fields.get_u64_le()) };
+    if let Ok(decoded) = LogObject::decode(name, object.to_vec()) {
+        for group in &decoded.header.groups {
+            assert_eq!(decoded.header.group_at(group.at), Some(*group));
+            assert!(decoded.stored(group).len() <= group.len as usize);
         }
     }
-    PieceHeader::decode(name, object).ok().map(|_| name.to_string())
+    LogObjectHeader::decode(name, object).ok().map(|_| name.to_string())
 }
 
 /// Any of these calls may fail.

@@ -80,8 +80,8 @@ impl<E: From<HistoryError> + From<AskError> + From<ColdError>> AnyWriter<'_, E> 
         on_either!(self.set_cold(form))
     }
 
-    pub fn reseal_own(&self, most: Duration) -> Result<bool, E> {
-        on_either!(self.reseal_own(most))
+    pub fn reseal_own(&self, timeout: Duration) -> Result<bool, E> {
+        on_either!(self.reseal_own(timeout))
     }
 
     pub fn rekey(&self, keys: &Keys) -> Result<(), E> {
@@ -114,38 +114,38 @@ impl<E: From<HistoryError> + From<AskError> + From<ColdError>> AnyWriter<'_, E> 
         Ok(())
     }
 
-    pub fn wait_repaired(&self, most: Duration) -> Result<(bool, Health), E> {
+    pub fn wait_repaired(&self, timeout: Duration) -> Result<(bool, Health), E> {
         let writer = match self {
-            AnyWriter::Here(volume) => return Ok((volume.wait_repaired(most), volume.own_health())),
+            AnyWriter::Here(volume) => return Ok((volume.wait_repaired(timeout), volume.own_health())),
             AnyWriter::Elsewhere { writer, .. } => writer,
         };
         let mut health = self.health()?;
-        if !writer.wait_repaired(most, &mut health)? {
+        if !writer.wait_repaired(timeout, &mut health)? {
             return Ok((false, health));
         }
         // Read the health again, because the faults seen before the wait may have been repaired.
         let mut health = self.health()?;
-        Ok((writer.wait_repaired(most, &mut health)?, health))
+        Ok((writer.wait_repaired(timeout, &mut health)?, health))
     }
 
-    pub fn compact(&self, most: Duration) -> Result<(bool, Health), E> {
+    pub fn compact(&self, timeout: Duration) -> Result<(bool, Health), E> {
         match self {
-            AnyWriter::Here(volume) => Ok((volume.compact(most), volume.own_health())),
+            AnyWriter::Here(volume) => Ok((volume.compact(timeout), volume.own_health())),
             AnyWriter::Elsewhere { writer, .. } => {
                 let mut health = self.health()?;
-                Ok((writer.compact(most, &mut health)?, health))
+                Ok((writer.compact(timeout, &mut health)?, health))
             }
         }
     }
 
     /// Waits for the conversion of cold log. Another process may keep writing, so for it the wait covers only the log
     /// up to the end recorded in `health`.
-    pub fn wait_cold(&self, most: Duration, mut health: Health) -> Result<(bool, Health), E> {
+    pub fn wait_cold(&self, timeout: Duration, mut health: Health) -> Result<(bool, Health), E> {
         let writer = match self {
-            AnyWriter::Here(volume) => return Ok((volume.wait_cold(most)?, volume.own_health())),
+            AnyWriter::Here(volume) => return Ok((volume.wait_cold(timeout)?, volume.own_health())),
             AnyWriter::Elsewhere { writer, .. } => writer,
         };
-        let is_done = writer.wait_cold(most, &mut health)?;
+        let is_done = writer.wait_cold(timeout, &mut health)?;
         if !is_done {
             // Erasure coding waits for missing copies and would look stalled, so report the repair's progress too.
             writer.wait_repaired(Duration::ZERO, &mut health)?;

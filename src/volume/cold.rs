@@ -35,13 +35,13 @@ impl Volume {
     }
 
     /// Converts all existing log to the chosen form regardless of its age, and waits until that is done or the timeout
-    /// `most` has passed. Returns whether the conversion is complete. The last 8 MiB remain full copies.
+    /// `timeout` has passed. Returns whether the conversion is complete. The last 8 MiB remain full copies.
     /// [`Health::cold`](crate::Health::cold) reports the progress.
     ///
     /// # Errors
     /// [`ColdError::Stuck`] if the work has made no progress for five seconds; or the volume does not accept writes.
-    pub fn wait_cold(&self, most: Duration) -> Result<bool, ColdError> {
-        self.handle.writer.cold.wait(self.handle.writer.appended(), most)
+    pub fn wait_cold(&self, timeout: Duration) -> Result<bool, ColdError> {
+        self.handle.writer.cold.wait(self.handle.writer.appended(), timeout)
     }
 }
 

@@ -139,16 +139,16 @@ impl Commit {
         }
     }
 
-    /// Waits until the commit is acknowledged or the timeout `most` has passed. Returns whether it is acknowledged.
+    /// Waits until the commit is acknowledged or `timeout` has passed. Returns whether it is acknowledged.
     ///
     /// # Errors
     /// The errors of [`Commit::wait`].
-    pub fn wait_for(&self, most: Duration) -> Result<bool, WriteError> {
+    pub fn wait_for(&self, timeout: Duration) -> Result<bool, WriteError> {
         self.check_here()?;
-        if !most.is_zero() && !self.writer.tickets.has_reached(self.awaited) && !is_background_thread() {
+        if !timeout.is_zero() && !self.writer.tickets.has_reached(self.awaited) && !is_background_thread() {
             self.writer.tickets.count_thread_wait();
         }
-        self.wait_uncounted(most)
+        self.wait_uncounted(timeout)
     }
 
     /// Like [`wait`](Self::wait), but the writer does not delay its next write to batch it with this thread's next
@@ -161,8 +161,8 @@ impl Commit {
     }
 
     #[inline]
-    fn wait_uncounted(&self, most: Duration) -> Result<bool, WriteError> {
-        self.writer.replication.wait_decided(self.awaited, most);
+    fn wait_uncounted(&self, timeout: Duration) -> Result<bool, WriteError> {
+        self.writer.replication.wait_decided(self.awaited, timeout);
         self.marks.returned(self.lsn());
         self.decided().unwrap_or(Ok(false))
     }
@@ -171,14 +171,14 @@ impl Commit {
     /// backup in this process ships it immediately.
     ///
     /// # Errors
-    /// The errors of [`Commit::wait`]. [`WriteError::NotShipped`] after `most`, or if the backup has ended.
-    pub fn wait_shipped(&self, most: Duration) -> Result<(), WriteError> {
+    /// The errors of [`Commit::wait`]. [`WriteError::NotShipped`] after `timeout`, or if the backup has ended.
+    pub fn wait_shipped(&self, timeout: Duration) -> Result<(), WriteError> {
         let begun = clock::now();
         // A commit that is not acknowledged in time is not shipped either.
-        if !self.wait_for(most)? && self.writer.tickets.vdl() >= self.lsn() {
+        if !self.wait_for(timeout)? && self.writer.tickets.vdl() >= self.lsn() {
             return Err(WriteError::NotShipped(self.writer.backup.late("the commit was not acknowledged in time")));
         }
-        let left = most.saturating_sub(clock::since(begun));
+        let left = timeout.saturating_sub(clock::since(begun));
         self.writer.backup.wait_shipped(self.lsn(), left).map_err(WriteError::NotShipped)
     }
 

@@ -44,24 +44,27 @@ pub struct Relative {
 
 /// The facts about a volume's family that can be learned only by opening the volume.
 #[derive(Clone)]
-struct Kin {
+struct FamilyFacts {
     is_fork: bool,
     /// The named forks whose states the volume retains. `None` if the volume was opened without its key.
     forks: Option<Vec<String>>,
 }
 
-impl Kin {
-    fn new(is_fork: bool, key_store: &KeyStore, past: &Retention) -> Kin {
-        Kin { is_fork, forks: (!key_store.is_locked()).then(|| past.named_forks().map(|(_, name)| name).collect()) }
+impl FamilyFacts {
+    fn new(is_fork: bool, key_store: &KeyStore, past: &Retention) -> FamilyFacts {
+        FamilyFacts {
+            is_fork,
+            forks: (!key_store.is_locked()).then(|| past.named_forks().map(|(_, name)| name).collect()),
+        }
     }
 
-    fn of(volume: &ReadOnlyVolume) -> Kin {
-        Kin::new(volume.geometry().is_fork, volume.key_store(), volume.past())
+    fn of(volume: &ReadOnlyVolume) -> FamilyFacts {
+        FamilyFacts::new(volume.geometry().is_fork, volume.key_store(), volume.past())
     }
 }
 
 /// The options and keys with which a walk opens volumes. Listing an encrypted volume's forks requires its key.
-struct Access {
+struct FamilyAccess {
     options: Options,
     /// The data keys of the family's root. They open its forks without a call to a key provider.
     root: Option<Arc<Keyring>>,
@@ -71,13 +74,18 @@ struct Access {
     is_check: bool,
 }
 
-impl Access {
+impl FamilyAccess {
     /// The options and keys with which a health check opens the parents and forks of the open volume in `azs`. The
     /// keys, if any, are that volume's.
-    fn for_health(azs: &Azs, reads: &Reads, is_fork: bool) -> Access {
+    fn for_health(azs: &Azs, reads: &Reads, is_fork: bool) -> FamilyAccess {
         let key_store = &reads.pages.reader.key_store;
         let root = if is_fork { reads.root_keyring() } else { key_store.ring() };
-        Access { options: check_options(azs), root, user_keys: key_store.user_keys.lock().clone(), is_check: true }
+        FamilyAccess {
+            options: check_options(azs),
+            root,
+            user_keys: key_store.user_keys.lock().clone(),
+            is_check: true,
+        }
     }
 
     fn open(&self, at: &Placement) -> Result<ReadOnlyVolume, OpenError> {
@@ -114,7 +122,8 @@ impl Volume {
     /// # Ok(()) }
     /// ```
     pub fn family(at: impl Into<Placement>, options: &Options) -> Vec<Relative> {
-        let access = Access { options: options.clone().caretaker(true), root: None, user_keys: None, is_check: false };
+        let access =
+            FamilyAccess { options: options.clone().caretaker(true), root: None, user_keys: None, is_check: false };
         walk(at.into(), &access, None)
     }
 
@@ -151,14 +160,14 @@ impl Volume {
             return;
         }
         let writer = &self.handle.writer;
-        let kin = Kin::new(self.is_fork(), writer.key_store(), &writer.timeline.retention());
-        if !kin.is_fork && kin.forks.as_ref().is_some_and(Vec::is_empty) {
+        let facts = FamilyFacts::new(self.is_fork(), writer.key_store(), &writer.timeline.retention());
+        if !facts.is_fork && facts.forks.as_ref().is_some_and(Vec::is_empty) {
             return;
         }
-        let forks = kin.forks.clone().unwrap_or_default();
+        let forks = facts.forks.clone().unwrap_or_default();
         let own = azs.clone();
-        let access = Access::for_health(azs, &writer.reads, kin.is_fork);
-        let found = self.handle.relatives.conditions(&forks, move || survey(&own, &access, kin));
+        let access = FamilyAccess::for_health(azs, &writer.reads, facts.is_fork);
+        let found = self.handle.relatives.conditions(&forks, move || survey(&own, &access, facts));
         relatives::add(&mut health.conditions, found);
         name_forks(&mut health.conditions, azs, self.is_fork());
     }
@@ -170,8 +179,8 @@ impl Reader {
         if let Some(azs) = self.inner.azs()
             && !health.slots.is_empty()
         {
-            let access = Access::for_health(azs, self.inner.view().reads(), self.is_fork());
-            relatives::add(&mut health.conditions, survey(azs, &access, Kin::of(&self.inner)));
+            let access = FamilyAccess::for_health(azs, self.inner.view().reads(), self.is_fork());
+            relatives::add(&mut health.conditions, survey(azs, &access, FamilyFacts::of(&self.inner)));
             name_forks(&mut health.conditions, azs, self.is_fork());
         }
     }
@@ -205,10 +214,10 @@ fn name_forks(conditions: &mut [Condition], azs: &Azs, is_fork: bool) {
 
 /// Lists the family of the volume at `at`. `known` avoids opening that volume. Other volumes are opened only if their
 /// directories suggest that they have a relative.
-fn walk(at: Placement, access: &Access, known: Option<Kin>) -> Vec<Relative> {
+fn walk(at: Placement, access: &FamilyAccess, known: Option<FamilyFacts>) -> Vec<Relative> {
     let mut all = Vec::new();
     let mut below = at.clone();
-    let mut is_fork = known.as_ref().map(|kin| kin.is_fork);
+    let mut is_fork = known.as_ref().map(|facts| facts.is_fork);
     while let Some(parent) = az_paths(&below).ok().and_then(|azs| fork_places::parent_of(&azs)) {
         // A volume that cannot be opened is assumed to be a fork, because it is located where a fork would be.
         let read = || open_without_parent(&below, &access.options).map_or(true, |volume| volume.geometry().is_fork);
@@ -281,7 +290,7 @@ impl Relative {
     }
 
     /// Returns this volume's forks, and records the unfinished ones in `unfinished`.
-    fn forks(&mut self, access: &Access, known: Option<Kin>) -> Result<Vec<Relative>, OpenError> {
+    fn forks(&mut self, access: &FamilyAccess, known: Option<FamilyFacts>) -> Result<Vec<Relative>, OpenError> {
         let azs = az_paths(&self.placement)?;
         let names = fork_places::names_at(&azs)?;
         if names.is_empty() {
@@ -291,8 +300,8 @@ impl Relative {
             fork_places::wait_for_change(&azs, CHECK_WAIT_MAX)?;
         }
         let held = match known {
-            Some(kin) => kin.forks,
-            None => Kin::of(&access.open(&self.placement)?).forks,
+            Some(facts) => facts.forks,
+            None => FamilyFacts::of(&access.open(&self.placement)?).forks,
         };
         let mut forks = Vec::new();
         for name in names {
@@ -307,7 +316,7 @@ impl Relative {
         Ok(forks)
     }
 
-    fn conditions(&self, access: &Access) -> Vec<Condition> {
+    fn conditions(&self, access: &FamilyAccess) -> Vec<Condition> {
         let unreadable = |e: &OpenError| Condition::new(ConditionKind::VolumeUnreadable, e);
         let own = match &self.relation {
             Relation::Itself => Ok(Vec::new()),
@@ -339,9 +348,9 @@ impl Relative {
 }
 
 /// The conditions of the relatives of the volume in `azs`.
-fn survey(azs: &Azs, access: &Access, kin: Kin) -> Vec<Condition> {
+fn survey(azs: &Azs, access: &FamilyAccess, facts: FamilyFacts) -> Vec<Condition> {
     let at = Placement::from(azs.paths.clone());
-    let family = walk(at.clone(), access, Some(kin));
+    let family = walk(at.clone(), access, Some(facts));
     let mut found: Vec<Condition> = family.iter().flat_map(|relative| relative.conditions(access)).collect();
     if let Some((root, forks)) = family.split_first() {
         let of_keys =

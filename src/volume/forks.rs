@@ -20,7 +20,7 @@ use crate::engine::snapshots::find::FoundState;
 use crate::engine::writer::lifecycle::open::{OpenVolume, new_id};
 use crate::error::{ForkError, HistoryError};
 use crate::volume::Volume;
-use crate::volume::forks::parent::Parent;
+use crate::volume::forks::parent::ParentHandle;
 use crate::volume::history::{Point, find_state};
 use crate::volume::reader::Reader;
 use uuid::Uuid;
@@ -74,7 +74,7 @@ impl Volume {
     /// [`ForkError::Name`], [`ForkError::Exists`], and the errors of [`Volume::create`], [`Volume::find`] and
     /// [`Volume::snapshot`].
     pub fn create_fork(&self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
-        Parent::Writer(self).create(name, at, false)
+        ParentHandle::Writer(self).create(name, at, false)
     }
 
     /// Like [`create_fork`](Self::create_fork), but excludes the fork and its own forks from backups, restores and standbys.
@@ -82,7 +82,7 @@ impl Volume {
     /// # Errors
     /// The errors of [`Volume::create_fork`].
     pub fn create_fork_without_backup(&self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
-        Parent::Writer(self).create(name, at, true)
+        ParentHandle::Writer(self).create(name, at, true)
     }
 
     /// Opens a named fork of this volume for writing. If `options` has no keys, those of this handle are used.
@@ -122,7 +122,7 @@ impl Volume {
     /// # Errors
     /// [`ForkError::Missing`], [`ForkError::InUse`], [`ForkError::HasForks`], and the errors of [`Volume::delete_snapshot`].
     pub fn remove_fork(&self, name: &str) -> Result<(), ForkError> {
-        Parent::Writer(self).remove(name)
+        ParentHandle::Writer(self).remove(name)
     }
 
     /// The named forks, and the scratch forks that are in use, oldest first.
@@ -200,7 +200,7 @@ impl Reader {
 
     fn held_base(&self, azs: &Azs, id: Uuid, at: Option<Point>, options: &Options) -> Result<ForkBase, ForkError> {
         let locks = DirectoryLocks::of_fork(azs.present(), id)?;
-        Parent::Reader(self, options).hold(ForkPin { id, name: None }, at, None)?;
+        ParentHandle::Reader(self, options).hold(ForkPin { id, name: None }, at, None)?;
         let newer = Volume::open_read_only(Placement::from(azs.paths.clone()), options)?;
         let lost = || HistoryError::Late("the reachable slots do not confirm that the state is retained".into());
         Ok(newer.inner.held_base(id, locks).ok_or_else(lost)??)
@@ -213,7 +213,7 @@ impl Reader {
     /// The errors of `Volume::create_fork`; the writer cannot be reached.
     pub fn create_fork(&self, name: &str, at: Option<Point>, options: &Options) -> Result<Fork, ForkError> {
         self.check_point(at.as_ref())?;
-        Parent::Reader(self, options).with_present_keys(|parent| parent.create(name, at, false))
+        ParentHandle::Reader(self, options).with_present_keys(|parent| parent.create(name, at, false))
     }
 
     /// Like [`Volume::create_fork_without_backup`], through the writer.
@@ -227,7 +227,7 @@ impl Reader {
         options: &Options,
     ) -> Result<Fork, ForkError> {
         self.check_point(at.as_ref())?;
-        Parent::Reader(self, options).with_present_keys(|parent| parent.create(name, at, true))
+        ParentHandle::Reader(self, options).with_present_keys(|parent| parent.create(name, at, true))
     }
 
     /// Like [`Volume::remove_fork`], through the writer. A volume that was demoted in favor of a standby cannot release the
@@ -236,7 +236,7 @@ impl Reader {
     /// # Errors
     /// The errors of `Volume::remove_fork`; the writer cannot be reached.
     pub fn remove_fork(&self, name: &str, options: &Options) -> Result<(), ForkError> {
-        Parent::Reader(self, options).remove(name)
+        ParentHandle::Reader(self, options).remove(name)
     }
 
     /// The named forks, and the scratch forks that are in use, oldest first. Without an encrypted volume's key, the

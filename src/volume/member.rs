@@ -34,14 +34,14 @@ use std::time::Duration;
 /// # use std::time::Duration;
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
-/// # let most = Duration::from_secs(60);
+/// # let timeout = Duration::from_secs(60);
 /// let volume = Volume::create(dir.path(), &Options::default())?;
 /// let member = Volume::join(dir.path(), &Options::default())?; // usually in another process
 ///
 /// let mut mtr = volume.begin();
 /// mtr.patch(PageId::ROOT, 0, b"hello");
 /// let commit = mtr.commit()?;
-/// assert_eq!(&member.view_at_least(commit.lsn(), most)?.read(PageId::ROOT)?[..5], b"hello");
+/// assert_eq!(&member.view_at_least(commit.lsn(), timeout)?.read(PageId::ROOT)?[..5], b"hello");
 /// # Ok(()) }
 /// ```
 ///
@@ -104,12 +104,12 @@ impl Volume {
 
     /// Hands the volume over to the failover candidate with the lowest tier, and returns the new writer's epoch.
     /// Commits wait meanwhile, and then get [`WriteError::Moved`](crate::WriteError::Moved). The handover takes at most
-    /// `most`, and no more than half of [`Options::stall_max`].
+    /// `timeout`, and no more than half of [`Options::stall_max`].
     ///
     /// # Errors
     /// [`HandOverError`]. Unless the failover candidate has claimed the volume, this handle continues writing.
-    pub fn hand_over(&self, most: Duration) -> Result<u64, HandOverError> {
-        self.handle.hand_over(None, most)
+    pub fn hand_over(&self, timeout: Duration) -> Result<u64, HandOverError> {
+        self.handle.hand_over(None, timeout)
     }
 
     /// Registers `prepare`, which is called when another process asks for a handover or is about to fence this one. The
@@ -186,9 +186,9 @@ impl Member {
     /// it shows that commit.
     ///
     /// # Errors
-    /// [`FollowError::Late`] after `most`. A member that is stuck fails immediately.
-    pub fn view_at_least(&self, lsn: Lsn, most: Duration) -> Result<View, FollowError> {
-        self.inner().wait_until(lsn, most)?;
+    /// [`FollowError::Late`] after `timeout`. A member that is stuck fails immediately.
+    pub fn view_at_least(&self, lsn: Lsn, timeout: Duration) -> Result<View, FollowError> {
+        self.inner().wait_until(lsn, timeout)?;
         Ok(self.view())
     }
 
@@ -197,28 +197,28 @@ impl Member {
     /// bucket.
     ///
     /// # Errors
-    /// [`FollowError::Late`] after `most`, and [`FollowError::NoBoard`]. A member that is stuck fails immediately.
-    pub fn view_fresh(&self, most: Duration) -> Result<View, FollowError> {
+    /// [`FollowError::Late`] after `timeout`, and [`FollowError::NoBoard`]. A member that is stuck fails immediately.
+    pub fn view_fresh(&self, timeout: Duration) -> Result<View, FollowError> {
         let begun = clock::now();
-        self.wait_for_confirmation(most)?;
+        self.wait_for_confirmation(timeout)?;
         let fresh = || match self.inner().fresh()? {
             Some(lsn) if !self.inner().is_unread_after_kill() => Ok(Some(lsn)),
             _ => Ok(None),
         };
-        let lsn = self.inner().wait(most.saturating_sub(clock::since(begun)), fresh)?;
-        let view = self.view_at_least(lsn, most.saturating_sub(clock::since(begun)))?;
+        let lsn = self.inner().wait(timeout.saturating_sub(clock::since(begun)), fresh)?;
+        let view = self.view_at_least(lsn, timeout.saturating_sub(clock::since(begun)))?;
         // Wait for the shared log tail, or another member's later fresh view could be older than this one.
-        self.inner().wait_for_board(view.lsn(), most.saturating_sub(clock::since(begun)))?;
+        self.inner().wait_for_board(view.lsn(), timeout.saturating_sub(clock::since(begun)))?;
         Ok(view)
     }
 
     /// Waits until this machine's writer has confirmed in the bucket that no standby has replaced it.
-    fn wait_for_confirmation(&self, most: Duration) -> Result<(), FollowError> {
+    fn wait_for_confirmation(&self, timeout: Duration) -> Result<(), FollowError> {
         let m = self.inner();
         let begun = clock::now();
         loop {
             let seen = m.known()?;
-            let left = most.min(NEVER).saturating_sub(clock::since(begun));
+            let left = timeout.min(NEVER).saturating_sub(clock::since(begun));
             // After an error the loop retries, with the next writer if there is one.
             let is_confirmed = match m.writer() {
                 Ok(own) if own.writer.backup.mode().lease().is_none() => true,
@@ -240,7 +240,7 @@ impl Member {
             };
             if is_confirmed {
                 return Ok(());
-            } else if clock::since(begun) >= most {
+            } else if clock::since(begun) >= timeout {
                 return Err(FollowError::Late { seen });
             }
             clock::sleep(LEASE_POLL);
@@ -318,13 +318,13 @@ impl Member {
     /// Waits until this member is the writer, and returns the volume.
     ///
     /// # Errors
-    /// [`NotHere`] after `most`.
-    pub fn wait_writer(&self, most: Duration) -> Result<Volume, NotHere> {
+    /// [`NotHere`] after `timeout`.
+    pub fn wait_writer(&self, timeout: Duration) -> Result<Volume, NotHere> {
         let begun = clock::now();
         loop {
-            let is_writer = self.inner().wait_writer(most.saturating_sub(clock::since(begun))).is_ok();
+            let is_writer = self.inner().wait_writer(timeout.saturating_sub(clock::since(begun))).is_ok();
             match self.writer() {
-                Err(_) if is_writer && clock::since(begun) < most => clock::sleep(LEASE_POLL),
+                Err(_) if is_writer && clock::since(begun) < timeout => clock::sleep(LEASE_POLL),
                 result => return result,
             }
         }
@@ -341,8 +341,8 @@ impl Member {
     /// Whether a commit of any process is in the log. If that is undecided, waits until the next writer has decided it.
     ///
     /// # Errors
-    /// [`ReadError::NotKnownYet`] after `most`, [`ReadError::Forgotten`] and [`ReadError::Stuck`].
-    pub fn outcome(&self, commit: CommitId, most: Duration) -> Result<bool, ReadError> {
+    /// [`ReadError::NotKnownYet`] after `timeout`, [`ReadError::Forgotten`] and [`ReadError::Stuck`].
+    pub fn outcome(&self, commit: CommitId, timeout: Duration) -> Result<bool, ReadError> {
         let member = self.inner();
         let ask = || {
             member.follower.reads.check_open()?;
@@ -356,7 +356,7 @@ impl Member {
             Err(ReadError::NotKnownYet(_)) => Ok(None),
             outcome => Ok(Some(outcome)),
         };
-        member.wait(most, known).unwrap_or_else(|_| ask())
+        member.wait(timeout, known).unwrap_or_else(|_| ask())
     }
 
     /// The member's role and lag.
@@ -468,12 +468,12 @@ impl News {
         self.wait_for(NEVER)
     }
 
-    /// Waits for a newer state until the timeout `most` has passed.
+    /// Waits for a newer state until `timeout` has passed.
     ///
     /// # Errors
     /// The errors of [`News::wait`], and [`FollowError::Late`].
-    pub fn wait_for(&self, most: Duration) -> Result<Lsn, FollowError> {
-        self.member.wait(most, || self.member.reached(self.key.0))
+    pub fn wait_for(&self, timeout: Duration) -> Result<Lsn, FollowError> {
+        self.member.wait(timeout, || self.member.reached(self.key.0))
     }
 
     fn forget(&mut self) {

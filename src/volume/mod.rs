@@ -227,8 +227,8 @@ impl Volume {
         make: impl FnOnce(View) -> Result<T, E>,
     ) -> Result<T, E> {
         let writer = &self.handle.writer;
-        let least = writer.appended();
-        seeded_bug!(NewestStateStale: least = writer.log_buffer.vdl());
+        let lsn_min = writer.appended();
+        seeded_bug!(NewestStateStale: lsn_min = writer.log_buffer.vdl());
         let view = || {
             // An idle writer makes no fence checks, so make one here. The cached view expires regularly, so this
             // periodically detects a writer that has taken over.
@@ -237,25 +237,25 @@ impl Volume {
             }
             self.newest()
         };
-        let state = self.share(SharedState::Newest, least, view, make);
+        let state = self.share(SharedState::Newest, lsn_min, view, make);
         // Check last, because a view taken after the volume has stopped shows only the durable state.
         writer.check_open()?;
         state
     }
 
-    /// Returns the cached result of `make` if its view has reached `least`. Otherwise computes and caches a new one.
+    /// Returns the cached result of `make` if its view has reached `lsn_min`. Otherwise computes and caches a new one.
     #[inline]
     fn share<T: Any + Clone + Send + Sync, E>(
         &self,
         of: SharedState,
-        least: Lsn,
+        lsn_min: Lsn,
         view: impl FnOnce() -> View,
         make: impl FnOnce(View) -> Result<T, E>,
     ) -> Result<T, E> {
         let writer = &self.handle.writer;
         if writer.reads.is_here()
             && let Some(shared) = &*writer.views.shared(of)
-            && shared.view.lsn() >= least
+            && shared.view.lsn() >= lsn_min
             && shared.view.check().is_ok()
             && let Some(state) = shared.state.downcast_ref::<T>()
         {
@@ -432,8 +432,8 @@ impl Volume {
         }
     }
 
-    pub(crate) fn wait_forks_scrubbed(&self, most: std::time::Duration) -> bool {
-        self.is_here() && self.handle.writer.replication.fork_upkeep().is_none_or(|forks| forks.wait_scrubbed(most))
+    pub(crate) fn wait_forks_scrubbed(&self, timeout: std::time::Duration) -> bool {
+        self.is_here() && self.handle.writer.replication.fork_upkeep().is_none_or(|forks| forks.wait_scrubbed(timeout))
     }
 
     /// Like [`Volume::scrub`], but without the forks.
@@ -473,21 +473,21 @@ impl Volume {
         self.handle.writer.reads.is_here()
     }
 
-    /// Waits until there is nothing left to repair, check or scrub, or the timeout `most` has passed. Returns whether
+    /// Waits until there is nothing left to repair, check or scrub, or `timeout` has passed. Returns whether
     /// every reachable slot is complete. The call does not wait for data without a good copy on a reachable slot: see
     /// [`RepairHealth::unmendable`](crate::RepairHealth::unmendable).
     ///
     /// After [`scrub`](Volume::scrub), the wait includes the named forks. The result is false for as long as one of
     /// them is damaged or cannot be scrubbed, and [`health`](Volume::health) names that fork.
-    pub fn wait_repaired(&self, most: std::time::Duration) -> bool {
+    pub fn wait_repaired(&self, timeout: std::time::Duration) -> bool {
         let clock = &self.handle.writer.clock;
-        let deadline = clock.now().saturating_add(most);
-        self.handle.writer.wait_repaired(most) && self.wait_forks_scrubbed(deadline.saturating_sub(clock.now()))
+        let deadline = clock.now().saturating_add(timeout);
+        self.handle.writer.wait_repaired(timeout) && self.wait_forks_scrubbed(deadline.saturating_sub(clock.now()))
     }
 
-    /// Reclaims all the space that can be reclaimed, for at most `most`: live pages in mostly dead extents are relocated, and
-    /// the extents are freed. Returns whether nothing is left to reclaim. If not, a call within the next two seconds
-    /// continues with the same work.
+    /// Reclaims all the space that can be reclaimed, for at most `timeout`: live pages in mostly dead extents are
+    /// relocated, and the extents are freed. Returns whether nothing is left to reclaim. If not, a call within the next
+    /// two seconds continues with the same work.
     ///
     /// You need not call this: space is reclaimed in the background once the log is larger than its live part by a
     /// fifth and one extent.
@@ -500,9 +500,9 @@ impl Volume {
     /// # volume.close()?;
     /// # Ok(()) }
     /// ```
-    pub fn compact(&self, most: std::time::Duration) -> bool {
-        let is_released = self.handle.release_ended_forks(most).is_ok();
-        self.handle.writer.compact(most) && is_released
+    pub fn compact(&self, timeout: std::time::Duration) -> bool {
+        let is_released = self.handle.release_ended_forks(timeout).is_ok();
+        self.handle.writer.compact(timeout) && is_released
     }
 
     /// Makes `keys` the volume's only user keys, without blocking commits. That adds, removes or rotates keys, or encrypts an
@@ -518,17 +518,17 @@ impl Volume {
     }
 
     /// Re-encrypts everything that is older than the last [`rekey`](Volume::rekey), and frees the old log. Returns whether
-    /// that finished within `most`; call it again if not. [`Health::sealing`] reports the progress. Open views delay it, and
-    /// snapshots and the history window keep their part of the old log until they end. So do forks: see
+    /// that finished within `timeout`; call it again if not. [`Health::sealing`] reports the progress. Open views delay
+    /// it, and snapshots and the history window keep their part of the old log until they end. So do forks: see
     /// [`Sealing::held_by_forks`](crate::Sealing::held_by_forks).
     ///
     /// The call then re-encrypts what the named forks have written. A closed fork is opened for that, and may take ten
-    /// seconds beyond `most`.
+    /// seconds beyond `timeout`.
     ///
     /// # Errors
     /// The volume is not encrypted, or cannot be written. [`HistoryError::NoRoom`] reports how much space is needed.
-    pub fn reseal(&self, most: std::time::Duration) -> Result<bool, HistoryError> {
-        self.reseal_family(most)
+    pub fn reseal(&self, timeout: std::time::Duration) -> Result<bool, HistoryError> {
+        self.reseal_family(timeout)
     }
 
     /// Moves a slot to another directory while the volume is in use. `directory` must be empty, or not exist yet in a
@@ -593,8 +593,8 @@ impl Volume {
     /// [`CloseError::NotDurable`] if the outcome of a commit is not known; [`CloseError::NotClean`] if the next open
     /// has to recover. Acknowledged commits are safe in both cases.
     pub fn close(self) -> Result<(), CloseError> {
-        let most = self.handle.writer.options.stall_max;
-        self.handle.close(most)
+        let timeout = self.handle.writer.options.stall_max;
+        self.handle.close(timeout)
     }
 }
 

@@ -41,7 +41,7 @@ pub struct Mtr {
     /// The page IDs that this MTR has allocated, and whether each page has been changed since.
     allocated: BTreeMap<PageId, bool>,
     /// The error of the first invalid call.
-    wrong: Option<WriteError>,
+    error: Option<WriteError>,
 }
 
 impl super::Volume {
@@ -55,7 +55,7 @@ impl super::Volume {
     pub(crate) fn has_space_for(&self, bytes: u64) -> bool {
         let w = &self.handle.writer;
         let tail = w.log_buffer.tail();
-        let (held, most) = w.replication.log_bytes(tail);
+        let (held, limit) = w.replication.log_bytes(tail);
         let free = Slot::ALL.map(|slot| self.handle.disk_free(slot));
         let engine = w.replicator();
         let left_free = if engine.reserves_for_removals() { FREE_BESIDE_REMOVALS } else { 0 };
@@ -67,7 +67,7 @@ impl super::Volume {
             ahead.saturating_add(shares[slot.index()]) >= bytes + reserved_space(&w.log_buffer, tail)
         };
         let with_space = live.minus(engine.full()).iter().filter(has_space).count();
-        held + bytes <= most && with_space >= WRITE_QUORUM.min(live.len())
+        held + bytes <= limit && with_space >= WRITE_QUORUM.min(live.len())
     }
 
     /// Sizes the slots' reserve for a store whose keys would take `bytes` of log to remove.
@@ -126,8 +126,8 @@ impl super::Volume {
     /// Whether the log is in the last extent that its limit allows.
     pub(crate) fn is_at_limit(&self) -> bool {
         let w = &self.handle.writer;
-        let (held, most) = w.replication.log_bytes(w.log_buffer.tail());
-        held >= most
+        let (held, limit) = w.replication.log_bytes(w.log_buffer.tail());
+        held >= limit
     }
 
     /// Whether the volume has ever had more pages than the cache can hold.
@@ -153,7 +153,7 @@ impl super::Volume {
 impl Mtr {
     pub(crate) fn new(writer: Arc<Writer>) -> Mtr {
         let content = MtrContent { timeline: writer.timeline.timeline(), ..MtrContent::default() };
-        Mtr { writer, content, allocated: BTreeMap::new(), wrong: None }
+        Mtr { writer, content, allocated: BTreeMap::new(), error: None }
     }
 
     /// Allocates a page. Until the MTR changes it, the page contains zeros.
@@ -161,8 +161,8 @@ impl Mtr {
     /// # Errors
     /// [`WriteError::OutOfPages`] if all page IDs are in use, and the error of an earlier invalid call.
     pub fn alloc(&mut self) -> Result<PageId, WriteError> {
-        if let Some(wrong) = &self.wrong {
-            return Err(again(wrong));
+        if let Some(error) = &self.error {
+            return Err(copy_error(error));
         }
         self.writer.check_open()?;
         self.check_timeline()?;
@@ -176,8 +176,8 @@ impl Mtr {
     /// # Errors
     /// [`ReadError::NoSuchPage`] if the page does not exist, and the error of an earlier invalid call.
     pub fn read(&self, page: PageId) -> Result<Page, ReadError> {
-        if let Some(wrong) = &self.wrong {
-            return Err(ReadError::Mtr(Box::new(again(wrong))));
+        if let Some(error) = &self.error {
+            return Err(ReadError::Mtr(Box::new(copy_error(error))));
         }
         self.writer.reads.check_open()?;
         self.check_timeline().map_err(|e| ReadError::Mtr(Box::new(e)))?;
@@ -227,7 +227,7 @@ impl Mtr {
         let page_size = self.writer.geometry.page_size;
         if image.len() != page_size as usize {
             let len = image.len();
-            return self.is_wrong(WriteError::ImageLength { page, len, page_size });
+            return self.record_error(WriteError::ImageLength { page, len, page_size });
         }
         self.change(page, ChangeKind::Put(image))
     }
@@ -238,7 +238,7 @@ impl Mtr {
         let len = bytes.len();
         let page_size = self.writer.geometry.page_size;
         if offset as usize + len > page_size as usize {
-            return self.is_wrong(WriteError::PatchRange { page, offset, len, page_size });
+            return self.record_error(WriteError::PatchRange { page, offset, len, page_size });
         }
         self.change_bytes(page, Patch::one(offset, bytes), None)
     }
@@ -268,9 +268,9 @@ impl Mtr {
         match Patch::several(page_size, ranges) {
             Ok(patch) => self.change_bytes(page, patch, after),
             Err(WrongRanges::Outside(offset, len)) => {
-                self.is_wrong(WriteError::PatchRange { page, offset, len, page_size })
+                self.record_error(WriteError::PatchRange { page, offset, len, page_size })
             }
-            Err(WrongRanges::Order(offset, end)) => self.is_wrong(WriteError::PatchOrder { page, offset, end }),
+            Err(WrongRanges::Order(offset, end)) => self.record_error(WriteError::PatchOrder { page, offset, end }),
         }
     }
 
@@ -284,7 +284,7 @@ impl Mtr {
     /// Frees the page. Its ID may be allocated again. Page 0 cannot be freed.
     pub fn free(&mut self, page: PageId) -> &mut Mtr {
         if page == PageId::ROOT {
-            return self.is_wrong(WriteError::RootPage);
+            return self.record_error(WriteError::RootPage);
         }
         if self.needs_zeros(page) {
             // This MTR allocated the page and never changed it, so nothing needs to be logged.
@@ -310,7 +310,7 @@ impl Mtr {
     pub(crate) fn again(&self) -> Mtr {
         let MtrContent { timeline, uses_set_aside, reserve, .. } = self.content;
         let content = MtrContent { timeline, uses_set_aside, reserve, ..MtrContent::default() };
-        Mtr { writer: self.writer.clone(), content, allocated: BTreeMap::new(), wrong: None }
+        Mtr { writer: self.writer.clone(), content, allocated: BTreeMap::new(), error: None }
     }
 
     /// Transfers a page that this MTR has allocated, but not changed, to the MTR `to`.
@@ -395,22 +395,22 @@ impl Mtr {
 
     fn change(&mut self, page: PageId, what: ChangeKind) -> &mut Mtr {
         let fresh = self.needs_zeros(page);
-        if self.wrong.is_none() {
+        if self.error.is_none() {
             self.allocated.entry(page).and_modify(|changed| *changed = true);
             self.content.changes.push(MtrChange { page, what, fresh });
         }
         self
     }
 
-    fn is_wrong(&mut self, e: WriteError) -> &mut Mtr {
-        self.wrong.get_or_insert(e);
+    fn record_error(&mut self, e: WriteError) -> &mut Mtr {
+        self.error.get_or_insert(e);
         self
     }
 
     /// The finished content, in which pages that were allocated and never changed are zeros.
     pub(crate) fn content(&mut self) -> Result<&MtrContent, WriteError> {
-        if let Some(wrong) = self.wrong.take() {
-            return Err(wrong);
+        if let Some(error) = self.error.take() {
+            return Err(error);
         }
         let untouched: Vec<PageId> = self.allocated.iter().filter(|(_, changed)| !**changed).map(|(p, _)| *p).collect();
         for page in untouched {
@@ -486,7 +486,7 @@ impl std::fmt::Debug for Mtr {
 }
 
 /// Copies a remembered error, which is not `Clone` because it can hold an I/O error.
-fn again(e: &WriteError) -> WriteError {
+fn copy_error(e: &WriteError) -> WriteError {
     match e {
         WriteError::ImageLength { page, len, page_size } => {
             WriteError::ImageLength { page: *page, len: *len, page_size: *page_size }

@@ -58,7 +58,7 @@ impl Volume {
         let join = || Volume::join(at.clone(), options);
         Volume::check_backup(options, options.keys.is_some())?;
         #[cfg(feature = "backup")]
-        let _turn = super::sites::first::wait_for_turn(&at, options)?;
+        let _turn = super::sites::creation::wait_for_turn(&at, options)?;
         let created = |volume: OpenVolume| {
             #[cfg(feature = "backup")]
             if options.synchronous_bucket().is_some()

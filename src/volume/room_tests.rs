@@ -1,4 +1,4 @@
-//! The cleaner's room, with units so small that little data shows it.
+//! Tests how much dead log the cleaner leaves on disks with free space. Small units let a little data show it.
 
 use crate::random::Random;
 use crate::{Options, Volume};

@@ -93,9 +93,9 @@ pub(super) fn add_to(health: &mut Health) {
         Err(why) if is_standby => vec![Condition::new(ConditionKind::StandbySilent, format!("{holder} {why}"))],
         Err(why) => vec![Condition::new(ConditionKind::WriterSilent, format!("{holder} {why}"))],
     };
-    let is_trouble =
+    let is_failure =
         |c: &&Condition| matches!(c.kind(), Some(ConditionKind::StandbyFailing | ConditionKind::RestoreFailing));
-    if let (Some(upstream), Some(condition)) = (&mut health.upstream, told.iter().find(is_trouble)) {
+    if let (Some(upstream), Some(condition)) = (&mut health.upstream, told.iter().find(is_failure)) {
         upstream.trouble = Some(condition.cause.clone());
     }
     health.conditions = in_order(told.into_iter().chain(own));

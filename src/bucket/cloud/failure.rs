@@ -3,7 +3,7 @@
 //! The library's text may hold a key's id, a signature or a token. Only the status and the store's code are kept of it.
 
 use crate::bucket::cloud::settings::Vendor;
-use crate::bucket::trouble::trouble;
+use crate::bucket::error::store_error;
 use object_store::client::{HttpError, HttpErrorKind};
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -87,7 +87,7 @@ impl FailedRequest {
         };
         let remedy =
             remedy.replace("{P}", vendor.prefix).replace("{E}", vendor.endpoint).replace("{C}", vendor.credentials);
-        trouble(kind, &cause, &remedy)
+        store_error(kind, &cause, &remedy)
     }
 
     fn has(&self, parts: &[&str]) -> bool {

@@ -3,7 +3,7 @@
 use crate::base::backoff::Backoff;
 use crate::base::clock;
 use crate::bucket::{Bucket, ObjectStore};
-use crate::engine::remote::Remote;
+use crate::engine::remote::RemoteResult;
 use crate::error::RemoteError;
 use crate::error::older_releases::FIND_SPACE;
 use std::io::{self, ErrorKind};
@@ -11,8 +11,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 /// A failed call is not retried once its tries and pauses add up to this time.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// The maximum time that one try counts toward `PATIENCE`, so that a call that times out gets three tries.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(10);
+/// The maximum time that one try counts toward `RETRY_TIME_MAX`, so that a call that times out gets three tries.
 const TRY_MAX: Duration = Duration::from_secs(4);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(2));
 /// The number of names that every object store can list or remove in one call.
@@ -20,10 +20,10 @@ pub const PAGE: usize = 1000;
 /// The maximum number of names that one listing asks for.
 const PAGE_MAX: usize = 256 * PAGE;
 
-/// The size of the listing that follows one of `most` names. Sizes grow quickly, because a file system reads a whole
+/// The size of the listing that follows one of `limit` names. Sizes grow quickly, because a file system reads a whole
 /// directory for each listing.
-pub fn next_page(most: usize) -> usize {
-    (16 * most).clamp(PAGE, PAGE_MAX)
+pub fn next_page(limit: usize) -> usize {
+    (16 * limit).clamp(PAGE, PAGE_MAX)
 }
 
 #[derive(Clone)]
@@ -34,11 +34,16 @@ impl Calls {
         self.0.name().into()
     }
 
-    fn repeat<T>(&self, verb: &str, name: &str, call: impl Fn(&dyn ObjectStore) -> io::Result<T>) -> Remote<T> {
-        self.try_often(call).map_err(|error| self.unavailable(verb, name, &error))
+    fn call_with_retries<T>(
+        &self,
+        operation: &str,
+        name: &str,
+        call: impl Fn(&dyn ObjectStore) -> io::Result<T>,
+    ) -> RemoteResult<T> {
+        self.retry(call).map_err(|error| self.unavailable(operation, name, &error))
     }
 
-    fn try_often<T>(&self, call: impl Fn(&dyn ObjectStore) -> io::Result<T>) -> io::Result<T> {
+    fn retry<T>(&self, call: impl Fn(&dyn ObjectStore) -> io::Result<T>) -> io::Result<T> {
         let mut tries = Tries::NONE;
         loop {
             let begun = clock::now();
@@ -51,22 +56,22 @@ impl Calls {
         }
     }
 
-    pub fn unavailable(&self, verb: &str, name: &str, error: &io::Error) -> RemoteError {
+    pub fn unavailable(&self, operation: &str, name: &str, error: &io::Error) -> RemoteError {
         let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-        let verb = if is_full && verb == "create" { FIND_SPACE } else { verb };
-        RemoteError::Unavailable { bucket: self.name(), call: format!("{verb} {name}"), why: error.to_string() }
+        let operation = if is_full && operation == "create" { FIND_SPACE } else { operation };
+        RemoteError::Unavailable { bucket: self.name(), call: format!("{operation} {name}"), why: error.to_string() }
     }
 
     /// Creates an object. Returns false if the name exists with other bytes. Equal bytes come from an earlier try.
     #[cfg(feature = "backup")]
-    pub fn create(&self, name: &str, bytes: &[u8]) -> Remote<bool> {
+    pub fn create(&self, name: &str, bytes: &[u8]) -> RemoteResult<bool> {
         self.create_if_allowed(name, bytes)?
     }
 
     /// Like `create`, but returns an inner error if the object store is full or refuses writes from this process.
     #[cfg(feature = "backup")]
-    pub fn create_if_allowed(&self, name: &str, bytes: &[u8]) -> Remote<Remote<bool>> {
-        let created = self.try_often(|store| {
+    pub fn create_if_allowed(&self, name: &str, bytes: &[u8]) -> RemoteResult<RemoteResult<bool>> {
+        let created = self.retry(|store| {
             if store.create(name, bytes)? {
                 return Ok(true);
             }
@@ -85,32 +90,37 @@ impl Calls {
 
     /// Creates an existing object again with its own bytes, and returns whether the object store refused, as it should.
     #[cfg(feature = "backup")]
-    pub fn refuses_again(&self, name: &str, bytes: &[u8]) -> Remote<bool> {
-        self.repeat("create", name, |store| store.create(name, bytes).map(|is_new| !is_new))
+    pub fn refuses_overwrite(&self, name: &str, bytes: &[u8]) -> RemoteResult<bool> {
+        self.call_with_retries("create", name, |store| store.create(name, bytes).map(|is_new| !is_new))
     }
 
-    pub fn read(&self, name: &str, range: Range<u64>) -> Remote<Option<Vec<u8>>> {
-        self.repeat("read", name, |store| store.read(name, range.clone()))
+    pub fn read(&self, name: &str, range: Range<u64>) -> RemoteResult<Option<Vec<u8>>> {
+        self.call_with_retries("read", name, |store| store.read(name, range.clone()))
     }
 
     /// Reads an object. A missing object is the error `Lost`.
-    pub fn need(&self, name: &str, range: Range<u64>) -> Remote<Vec<u8>> {
+    pub fn read_required(&self, name: &str, range: Range<u64>) -> RemoteResult<Vec<u8>> {
         self.read(name, range)?.ok_or_else(|| self.lost(name))
     }
 
-    pub fn list(&self, prefix: &str, after: &str, most: usize) -> Remote<Vec<(String, u64)>> {
-        let found = self.repeat("list", prefix, |store| store.list(prefix, after, most))?;
+    pub fn list(&self, prefix: &str, after: &str, limit: usize) -> RemoteResult<Vec<(String, u64)>> {
+        let found = self.call_with_retries("list", prefix, |store| store.list(prefix, after, limit))?;
         let is_ordered = found.is_sorted_by(|a, b| a.0 < b.0) && found.first().is_none_or(|(name, _)| **name > *after);
         if is_ordered { Ok(found) } else { Err(self.unfit("it does not list names in order")) }
     }
 
     /// Calls `each` with the name and length of every object after `after`, until `each` returns false.
-    pub fn list_on(&self, prefix: &str, after: &str, mut each: impl FnMut(&str, u64) -> Remote<bool>) -> Remote<()> {
+    pub fn list_each(
+        &self,
+        prefix: &str,
+        after: &str,
+        mut each: impl FnMut(&str, u64) -> RemoteResult<bool>,
+    ) -> RemoteResult<()> {
         let mut after = after.to_string();
-        let mut most = PAGE;
+        let mut limit = PAGE;
         loop {
-            let mut page = self.list(prefix, &after, most)?;
-            most = next_page(most);
+            let mut page = self.list(prefix, &after, limit)?;
+            limit = next_page(limit);
             for (name, len) in &page {
                 if !each(name, *len)? {
                     return Ok(());
@@ -125,9 +135,9 @@ impl Calls {
     }
 
     #[cfg(feature = "backup")]
-    pub fn remove(&self, names: &[String]) -> Remote<()> {
+    pub fn remove(&self, names: &[String]) -> RemoteResult<()> {
         for batch in names.chunks(PAGE) {
-            self.repeat("remove", &batch[0], |store| store.remove(batch))?;
+            self.call_with_retries("remove", &batch[0], |store| store.remove(batch))?;
         }
         Ok(())
     }
@@ -160,7 +170,7 @@ impl Tries {
         let is_final = is_refusal(kind) || matches!(kind, NotFound | NotADirectory | InvalidInput | Unsupported);
         let pause = jittered(self.backoff.advance());
         self.spent += took.min(TRY_MAX) + pause;
-        (!is_final && self.spent <= PATIENCE).then_some(pause)
+        (!is_final && self.spent <= RETRY_TIME_MAX).then_some(pause)
     }
 }
 
@@ -190,11 +200,11 @@ mod tests {
             (&[], ErrorKind::StorageFull, [1, 1]),
             (&[30], ErrorKind::Unsupported, [1, 1]),
         ];
-        for (seconds, kind, [least, most]) in table {
+        for (seconds, kind, [fewest, limit]) in table {
             let mut tries = Tries::NONE;
             let times = seconds.iter().copied().chain(std::iter::repeat(0)).map(Duration::from_secs);
             let count = 1 + times.map_while(|took| tries.pause_after(kind, took)).take(100).count();
-            assert!((least..=most).contains(&count), "{seconds:?}, {kind}: {count}");
+            assert!((fewest..=limit).contains(&count), "{seconds:?}, {kind}: {count}");
         }
     }
 }

@@ -5,10 +5,10 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::bucket::Bucket;
 use crate::config::options::Options;
-use crate::engine::remote::Remote;
+use crate::engine::remote::RemoteResult;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::LINES;
+use crate::engine::remote::objects::LINEAGES;
 use crate::error::{MOVED, RemoteError};
 use crate::health::Upstream;
 use std::sync::{Arc, OnceLock};
@@ -62,7 +62,7 @@ impl BucketFallback {
 
     /// Switches the upstream to `bucket`. Fails unless that bucket has the upstream's log.
     #[cfg(feature = "backup")]
-    pub fn move_to(&self, bucket: Bucket) -> Remote<()> {
+    pub fn move_to(&self, bucket: Bucket) -> RemoteResult<()> {
         let Some(upstream) = self.upstream.lock().clone() else { return Ok(()) };
         let log = self.upstream_log(&Calls(bucket.clone()), &upstream, Lsn::NONE)?;
         *self.given.lock() = Some(bucket);
@@ -71,15 +71,15 @@ impl BucketFallback {
     }
 
     /// Opens the log of the upstream's lineage. A damaged log is accepted if its readable part extends beyond `at`.
-    fn upstream_log(&self, calls: &Calls, upstream: &Upstream, at: Lsn) -> Remote<RemoteLog> {
-        let line = log::line_with_term(calls, upstream.term).map_err(|e| explain(calls, e))?;
-        if self.log_id.get().is_some_and(|own| *own != line.geometry.log) {
+    fn upstream_log(&self, calls: &Calls, upstream: &Upstream, at: Lsn) -> RemoteResult<RemoteLog> {
+        let lineage = log::lineage_with_term(calls, upstream.term).map_err(|e| explain(calls, e))?;
+        if self.log_id.get().is_some_and(|own| *own != lineage.geometry.log) {
             return Err(RemoteError::Moved { bucket: calls.name() });
         }
         // The loss of later log does not affect a volume that was restored to an earlier state.
-        match RemoteLog::of(calls, line.clone()) {
+        match RemoteLog::of(calls, lineage.clone()) {
             Err(e) if e.is_damage() => {
-                let (log, _) = RemoteLog::rescue(calls, line)?;
+                let (log, _) = RemoteLog::rescue(calls, lineage)?;
                 if at < log.end() { Ok(log) } else { Err(e) }
             }
             opened => opened,
@@ -121,7 +121,7 @@ impl BucketFallback {
     }
 
     /// The log of the [`UPSTREAM`] or of the [`BACKUP`]. It is reopened if it ends at or below `at`.
-    fn log(&self, which: usize, at: Lsn) -> Remote<Option<Arc<RemoteLog>>> {
+    fn log(&self, which: usize, at: Lsn) -> RemoteResult<Option<Arc<RemoteLog>>> {
         // Release the lock on `upstream` first, because `lack` takes the two locks in the other order.
         let upstream = self.upstream.lock().clone();
         let mut log = self.logs[which].lock();
@@ -145,7 +145,7 @@ impl BucketFallback {
 
     /// Calls `read` with the upstream's log and then the backup's. Returns the first value found, or else the first
     /// error.
-    pub fn ask<T>(&self, at: Lsn, read: impl Fn(&RemoteLog) -> Remote<Option<T>>) -> Remote<Option<T>> {
+    pub fn ask<T>(&self, at: Lsn, read: impl Fn(&RemoteLog) -> RemoteResult<Option<T>>) -> RemoteResult<Option<T>> {
         let mut result = Ok(None);
         for which in 0..self.logs.len() {
             let answer = match self.log(which, at) {
@@ -170,14 +170,14 @@ impl BucketFallback {
     }
 
     /// Returns [`RemoteLog::frame`] from the first log that has any group in the range.
-    pub fn frame(&self, from: Lsn, to: Lsn, until: Lsn) -> Remote<Option<Vec<u8>>> {
+    pub fn frame(&self, from: Lsn, to: Lsn, until: Lsn) -> RemoteResult<Option<Vec<u8>>> {
         self.ask(from, |log| Ok(Some(log.frame(from, to, until)?).filter(|frame| frame.iter().any(|byte| *byte != 0))))
     }
 
     /// Frees the log objects that were read ahead.
     pub fn rest(&self) {
         for log in self.logs.iter().filter_map(|log| log.lock().clone()) {
-            log.forget_pieces();
+            log.clear_object_cache();
         }
     }
 }
@@ -185,7 +185,7 @@ impl BucketFallback {
 /// Adds advice to an error of the upstream, in case its bucket has moved.
 fn explain(calls: &Calls, error: RemoteError) -> RemoteError {
     match error {
-        RemoteError::Lost { bucket, .. } if log::highest(calls, LINES) == Ok(0) => RemoteError::Moved { bucket },
+        RemoteError::Lost { bucket, .. } if log::highest(calls, LINEAGES) == Ok(0) => RemoteError::Moved { bucket },
         RemoteError::Unavailable { bucket, call, why } => {
             let why = format!("{why}; part of the volume is still there: make it reachable, or {MOVED}");
             RemoteError::Unavailable { bucket, call, why }
@@ -194,7 +194,7 @@ fn explain(calls: &Calls, error: RemoteError) -> RemoteError {
     }
 }
 
-fn bucket_of(upstream: &Upstream) -> Remote<Bucket> {
+fn bucket_of(upstream: &Upstream) -> RemoteResult<Bucket> {
     if upstream.url.is_empty() {
         let why = "part of the volume is still in a bucket that has no URL; specify it with `Options::upstream` or `--upstream`";
         return Err(RemoteError::Url(why.into()));

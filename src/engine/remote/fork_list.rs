@@ -42,7 +42,7 @@ impl ListedFork {
     }
 
     /// Whether the fork exists and should be backed up.
-    pub fn is_carried(&self) -> bool {
+    pub fn needs_backup(&self) -> bool {
         matches!(self.state, ForkState::Pending | ForkState::Stored)
     }
 }

@@ -6,7 +6,7 @@ use crate::base::clock::lease_time;
 use crate::config::backup::lease_of;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::objects::{self, OBJECT_MAX, framed, numbered, put_numbers, take_numbers, unframed};
-use crate::engine::remote::{Remote, log, owner, series};
+use crate::engine::remote::{RemoteResult, log, ownership, series};
 use crate::health::panics;
 use std::time::Duration;
 use uuid::Uuid;
@@ -64,13 +64,13 @@ impl Renewal {
     }
 
     /// Reads a renewal: `None` if it does not exist, and `Some(None)` if it is damaged, which is still a sign of life.
-    pub fn read(calls: &Calls, number: u64) -> Remote<Option<Option<Renewal>>> {
+    pub fn read(calls: &Calls, number: u64) -> RemoteResult<Option<Option<Renewal>>> {
         Ok(calls.read(&numbered(RENEWALS, number), 0..OBJECT_MAX)?.map(|bytes| Renewal::decode(&bytes)))
     }
 
     /// Stores the renewal under `number`. Returns false if another process has taken that number.
-    pub fn create(&self, calls: &Calls, number: u64) -> Remote<bool> {
-        series::add(calls, RENEWALS, number, &self.encode(owner::token(calls)?))
+    pub fn create(&self, calls: &Calls, number: u64) -> RemoteResult<bool> {
+        series::add(calls, RENEWALS, number, &self.encode(ownership::token(calls)?))
     }
 }
 
@@ -88,7 +88,7 @@ impl Renewer {
     }
 
     /// Adds a renewal. Returns false if the newest one belongs to a later term (F6).
-    pub fn renew(&mut self, renewal: &Renewal) -> Remote<bool> {
+    pub fn renew(&mut self, renewal: &Renewal) -> RemoteResult<bool> {
         let begun = lease_time();
         let mut own = match self.last.take() {
             Some((number, until)) if begun < until => Some(number),
@@ -98,8 +98,11 @@ impl Renewer {
         for _ in 0..TRIES {
             if own.take().is_none() {
                 newest = newest.max(log::highest(&self.calls, RENEWALS)?);
-                let other =
-                    if newest > 0 { self.calls.need(&numbered(RENEWALS, newest), 0..OBJECT_MAX)? } else { Vec::new() };
+                let other = if newest > 0 {
+                    self.calls.read_required(&numbered(RENEWALS, newest), 0..OBJECT_MAX)?
+                } else {
+                    Vec::new()
+                };
                 let is_replaced = Renewal::decode(&other).is_some_and(|other| other.term > renewal.term);
                 seeded_bug!(RenewalPassesSuccessor: is_replaced = false);
                 if is_replaced {
@@ -138,12 +141,12 @@ impl Renewing {
 
 /// Fails unless exactly one of several concurrent creations of an object succeeds (F1). Some clustered object stores
 /// have let several succeed.
-pub fn test_races(calls: &Calls) -> Remote<()> {
+pub fn test_races(calls: &Calls) -> RemoteResult<()> {
     const ROUNDS: usize = 3;
     const RACERS: u8 = 4;
     seeded_bug!(RacesUntested: return Ok(()));
     for _ in 0..ROUNDS {
-        let name = format!("{RACES}{}", owner::token(calls)?.simple());
+        let name = format!("{RACES}{}", ownership::token(calls)?.simple());
         let start = |racer: u8| {
             let calls = calls.clone();
             let name = name.clone();

@@ -13,12 +13,14 @@ use crate::engine::format::record;
 use crate::engine::format::record::RecordKind;
 #[cfg(feature = "backup")]
 use crate::engine::format::sealed;
-use crate::engine::remote::Remote;
+use crate::engine::remote::RemoteResult;
 use crate::engine::remote::calls::{Calls, PAGE, next_page};
-use crate::engine::remote::objects::{self, LINES, Line, MARK, OBJECT_MAX, PIECES, PieceName, Span, numbered};
+use crate::engine::remote::log_object::{BYTES_MAX, LogObject, LogObjectHeader};
+use crate::engine::remote::objects::{
+    self, LINEAGES, LOG_OBJECTS, Lineage, LogObjectName, MARK, OBJECT_MAX, Span, numbered,
+};
 #[cfg(feature = "backup")]
 use crate::engine::remote::objects::{CLAIMS, CLOCK_STEPS};
-use crate::engine::remote::piece::{BYTES_MAX, Piece, PieceHeader};
 use crate::error::RemoteError;
 use crate::health::panics;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -30,7 +32,7 @@ const FIRST_READ: u64 = 48 << 10;
 const READ_AHEAD_OBJECTS_MAX: usize = 64;
 const READ_AHEAD_BYTES_MAX: u64 = 24 << 20;
 /// How much log is listed ahead of a sequential reader.
-const LISTED_AHEAD: u64 = 64 << 20;
+const LIST_AHEAD_BYTES: u64 = 64 << 20;
 /// The maximum number of log objects whose names and headers are cached.
 const NAMES_MAX: usize = 128 << 10;
 const HEADERS_MAX: usize = 256;
@@ -45,47 +47,51 @@ const FIRST_LIST: usize = 8;
 #[cfg(feature = "backup")]
 const CLOCK_STEPS_MAX: usize = 64;
 
-type Fetch = Arc<OnceLock<Remote<Arc<Piece>>>>;
+type Fetch = Arc<OnceLock<RemoteResult<Arc<LogObject>>>>;
 
 /// A log object found by a listing. No other log object begins between its start and `until`.
 #[derive(Clone, Copy)]
-struct Listed {
-    name: PieceName,
+struct ListedObject {
+    name: LogObjectName,
     len: u64,
     until: Lsn,
 }
 
 pub struct RemoteLog {
     pub calls: Calls,
-    pub line: Line,
+    pub lineage: Lineage,
     /// The lineage's spans, followed by the span of its own term if that term has log objects.
     pub spans: Vec<Span>,
     /// The header of the newest log object.
-    pub head: Option<Arc<PieceHeader>>,
+    pub head: Option<Arc<LogObjectHeader>>,
     /// The term of a newer lineage that has not caught up, if this log is its stand-in (I80).
     #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a restore reads it"))]
     pub unfinished: Option<u64>,
-    listed: Mutex<BTreeMap<Lsn, Listed>>,
-    headers: Mutex<HashMap<PieceName, Arc<PieceHeader>>>,
+    listed: Mutex<BTreeMap<Lsn, ListedObject>>,
+    headers: Mutex<HashMap<LogObjectName, Arc<LogObjectHeader>>>,
     /// The log objects that were read most recently or are being read, with their lengths.
-    pieces: Mutex<VecDeque<(PieceName, u64, Fetch)>>,
+    objects: Mutex<VecDeque<(LogObjectName, u64, Fetch)>>,
 }
 
 /// The parts of a manifest that can be read without a key.
 #[cfg(feature = "backup")]
-pub struct Outline {
+pub struct ManifestOutline {
     pub manifest: Manifest,
     pub end: Lsn,
     pub keyring: Option<Vec<u8>>,
 }
 
 #[cfg(feature = "backup")]
-impl Outline {
+impl ManifestOutline {
     /// Decodes the outline in `record`. `None` if the record is not a manifest.
-    pub fn of(record: &record::Record<'_>) -> Option<Outline> {
+    pub fn of(record: &record::Record<'_>) -> Option<ManifestOutline> {
         let plain = Some(sealed::without_key(record)).filter(|r| r.fields.kind == RecordKind::Manifest)?;
         let keyring = preamble::keyring(&plain.fields, plain.payload).map(<[u8]>::to_vec);
-        Some(Outline { manifest: Manifest::of_record(&plain.fields, plain.payload)?, end: record.end(), keyring })
+        Some(ManifestOutline {
+            manifest: Manifest::of_record(&plain.fields, plain.payload)?,
+            end: record.end(),
+            keyring,
+        })
     }
 }
 
@@ -95,124 +101,130 @@ pub fn first_listed<T>(
     calls: &Calls,
     prefix: &str,
     after: &str,
-    mut take: impl FnMut(&str, u64) -> Remote<Option<T>>,
-) -> Remote<Option<T>> {
-    let mut most = FIRST_LIST;
-    let mut page = calls.list(prefix, after, most)?;
+    mut take: impl FnMut(&str, u64) -> RemoteResult<Option<T>>,
+) -> RemoteResult<Option<T>> {
+    let mut limit = FIRST_LIST;
+    let mut page = calls.list(prefix, after, limit)?;
     while let Some((last, _)) = page.last() {
         for (name, len) in &page {
             if let Some(found) = take(name, *len)? {
                 return Ok(Some(found));
             }
         }
-        most = next_page(most);
-        page = calls.list(prefix, last, most)?;
+        limit = next_page(limit);
+        page = calls.list(prefix, last, limit)?;
     }
     Ok(None)
 }
 
 /// The highest number among the objects under `prefix`, or 0.
-pub fn highest(calls: &Calls, prefix: &str) -> Remote<u64> {
+pub fn highest(calls: &Calls, prefix: &str) -> RemoteResult<u64> {
     Ok(first_listed(calls, prefix, "", |name, _| Ok(objects::number_of(prefix, name)))?.unwrap_or(0))
 }
 
 /// The time of the last restore test that passed, or 0. Times well after `now` come from a wrong clock, and are
 /// ignored.
 #[cfg(feature = "backup")]
-pub fn last_drill(calls: &Calls, now: u64) -> Remote<u64> {
+pub fn last_restore_test(calls: &Calls, now: u64) -> RemoteResult<u64> {
     /// The seconds by which the clocks of two machines may differ.
     const SKEW: u64 = 3600;
-    let passed = |name: &str, _| Ok(objects::number_of(objects::DRILLS, name).filter(|time| *time <= now + SKEW));
-    Ok(first_listed(calls, objects::DRILLS, "", passed)?.unwrap_or(0))
+    let passed =
+        |name: &str, _| Ok(objects::number_of(objects::RESTORE_TESTS, name).filter(|time| *time <= now + SKEW));
+    Ok(first_listed(calls, objects::RESTORE_TESTS, "", passed)?.unwrap_or(0))
 }
 
-fn read_line(calls: &Calls, term: u64) -> Remote<Option<Line>> {
-    let name = numbered(LINES, term);
+fn read_lineage(calls: &Calls, term: u64) -> RemoteResult<Option<Lineage>> {
+    let name = numbered(LINEAGES, term);
     let Some(bytes) = calls.read(&name, 0..OBJECT_MAX)? else { return Ok(None) };
-    let line = Line::decode(&bytes).map_err(|why| calls.damaged(&name, why))?;
-    if line.term == term { Ok(Some(line)) } else { Err(calls.damaged(&name, "it belongs to another lineage")) }
+    let lineage = Lineage::decode(&bytes).map_err(|why| calls.damaged(&name, why))?;
+    if lineage.term == term { Ok(Some(lineage)) } else { Err(calls.damaged(&name, "it belongs to another lineage")) }
 }
 
 /// The name of a term's newest log object, closing mark or end marker.
-pub fn newest_name(calls: &Calls, term: u64) -> Remote<Option<PieceName>> {
-    first_listed(calls, &PieceName::prefix(term), "", |text, _| Ok(PieceName::parse(text).map(|(name, _)| name)))
+pub fn newest_name(calls: &Calls, term: u64) -> RemoteResult<Option<LogObjectName>> {
+    first_listed(
+        calls,
+        &LogObjectName::prefix(term),
+        "",
+        |text, _| Ok(LogObjectName::parse(text).map(|(name, _)| name)),
+    )
 }
 
 /// The term of the newest log object, or 0.
-pub fn shipped_term(calls: &Calls) -> Remote<u64> {
-    Ok(first_listed(calls, PIECES, "", |name, _| Ok(PieceName::parse(name)))?.map_or(0, |(name, _)| name.term))
+pub fn shipped_term(calls: &Calls) -> RemoteResult<u64> {
+    Ok(first_listed(calls, LOG_OBJECTS, "", |name, _| Ok(LogObjectName::parse(name)))?.map_or(0, |(name, _)| name.term))
 }
 
 /// Reads the lineage of `term`, or else the oldest later one. A lineage is removed only after a later one has inherited
 /// its log.
-pub fn line_with_term(calls: &Calls, term: u64) -> Remote<Line> {
-    if let Some(line) = read_line(calls, term)? {
-        return Ok(line);
+pub fn lineage_with_term(calls: &Calls, term: u64) -> RemoteResult<Lineage> {
+    if let Some(lineage) = read_lineage(calls, term)? {
+        return Ok(lineage);
     }
     for _ in 0..TRIES {
         let mut oldest = None;
-        calls.list_on(LINES, "", |name, _| {
-            let found = objects::number_of(LINES, name);
+        calls.list_each(LINEAGES, "", |name, _| {
+            let found = objects::number_of(LINEAGES, name);
             if found.is_some_and(|found| found >= term) {
                 oldest = found;
             }
             Ok(found.is_none_or(|found| found > term))
         })?;
-        if let Some(line) = read_line(calls, oldest.unwrap_or(term))? {
-            return Ok(line);
+        if let Some(lineage) = read_lineage(calls, oldest.unwrap_or(term))? {
+            return Ok(lineage);
         }
     }
-    Err(calls.lost(&numbered(LINES, term)))
+    Err(calls.lost(&numbered(LINEAGES, term)))
 }
 
 /// The newest lineage, or `None` if the bucket has no backup.
-pub fn newest_line(calls: &Calls) -> Remote<Option<Line>> {
+pub fn newest_line(calls: &Calls) -> RemoteResult<Option<Lineage>> {
     // List the log objects before the lineages, because a term gets its lineage before its first log object.
     let shipped = shipped_term(calls)?;
     let mut term = 0;
     for _ in 0..TRIES {
-        term = highest(calls, LINES)?;
+        term = highest(calls, LINEAGES)?;
         if term < shipped || term == 0 {
             break;
-        } else if let Some(line) = read_line(calls, term)? {
-            return Ok(Some(line));
+        } else if let Some(lineage) = read_lineage(calls, term)? {
+            return Ok(Some(lineage));
         }
     }
-    if term.max(shipped) == 0 { Ok(None) } else { Err(calls.lost(&numbered(LINES, term.max(shipped)))) }
+    if term.max(shipped) == 0 { Ok(None) } else { Err(calls.lost(&numbered(LINEAGES, term.max(shipped)))) }
 }
 
 /// The fence check: whether the term after `term` is still unclaimed.
 #[cfg(feature = "backup")]
-pub fn is_newest(calls: &Calls, term: u64) -> Remote<bool> {
+pub fn is_newest(calls: &Calls, term: u64) -> RemoteResult<bool> {
     Ok(calls.read(&numbered(CLAIMS, term + 1), 0..OBJECT_MAX)?.is_none())
 }
 
 impl RemoteLog {
     /// Opens the log in effect: that of the newest lineage, or of its stand-in (I80).
-    pub fn open(calls: &Calls) -> Remote<RemoteLog> {
-        let line = newest_line(calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?;
-        RemoteLog::of(calls, line)?.or_stand_in(|line| RemoteLog::of(calls, line))
+    pub fn open(calls: &Calls) -> RemoteResult<RemoteLog> {
+        let lineage = newest_line(calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?;
+        RemoteLog::of(calls, lineage)?.or_stand_in(|lineage| RemoteLog::of(calls, lineage))
     }
 
     /// The term of the lineage that stands in for this log, if this log has not caught up (I80).
     pub fn stand_in(&self) -> Option<u64> {
-        let (term, shared) = self.line.stand_in()?;
-        self.head.as_ref().is_none_or(|head| head.position.whole <= shared).then_some(term)
+        let (term, shared) = self.lineage.stand_in()?;
+        self.head.as_ref().is_none_or(|head| head.position.complete <= shared).then_some(term)
     }
 
     /// Returns this log if it has caught up. Otherwise opens its stand-in with `read`.
-    pub fn or_stand_in(self, read: impl FnOnce(Line) -> Remote<RemoteLog>) -> Remote<RemoteLog> {
+    pub fn or_stand_in(self, read: impl FnOnce(Lineage) -> RemoteResult<RemoteLog>) -> RemoteResult<RemoteLog> {
         let Some(term) = self.stand_in() else { return Ok(self) };
-        let line = read_line(&self.calls, term)?.ok_or_else(|| self.calls.lost(&numbered(LINES, term)))?;
+        let lineage = read_lineage(&self.calls, term)?.ok_or_else(|| self.calls.lost(&numbered(LINEAGES, term)))?;
         // Use the newer lineage's list of branches, because the stand-in's own list may name branches that have
         // expired.
-        let branches = self.line.branches.into_iter().filter(|(branch, _)| *branch != term).collect();
-        Ok(RemoteLog { unfinished: Some(self.line.term), ..read(Line { branches, ..line })? })
+        let branches = self.lineage.branches.into_iter().filter(|(branch, _)| *branch != term).collect();
+        Ok(RemoteLog { unfinished: Some(self.lineage.term), ..read(Lineage { branches, ..lineage })? })
     }
 
     /// The starts of the log objects above `from` where the wall clock stepped back, newest first.
     #[cfg(feature = "backup")]
-    pub fn clock_steps(&self, from: Lsn) -> Remote<Vec<Lsn>> {
+    pub fn clock_steps(&self, from: Lsn) -> RemoteResult<Vec<Lsn>> {
         let mut steps = Vec::new();
         first_listed(&self.calls, CLOCK_STEPS, "", |name, _| {
             let step = objects::number_of(CLOCK_STEPS, name).map(Lsn);
@@ -222,35 +234,35 @@ impl RemoteLog {
         Ok(steps)
     }
 
-    /// The log that `line` inherits from earlier terms, without `head`.
-    pub fn before_term(calls: &Calls, line: Line) -> RemoteLog {
+    /// The log that `lineage` inherits from earlier terms, without `head`.
+    pub fn before_term(calls: &Calls, lineage: Lineage) -> RemoteLog {
         RemoteLog {
             calls: calls.clone(),
-            spans: line.spans.clone(),
-            line,
+            spans: lineage.spans.clone(),
+            lineage,
             head: None,
             unfinished: None,
             listed: Mutex::default(),
             headers: Mutex::default(),
-            pieces: Mutex::default(),
+            objects: Mutex::default(),
         }
     }
 
     /// Opens the lineage's log up to the last readable log object. Also returns the error if later log objects are
     /// unreadable.
-    pub fn rescue(calls: &Calls, line: Line) -> Remote<(RemoteLog, Option<RemoteError>)> {
+    pub fn rescue(calls: &Calls, lineage: Lineage) -> RemoteResult<(RemoteLog, Option<RemoteError>)> {
         let verified = |log: RemoteLog| {
             if let Some(head) = &log.head {
                 log.verified(head.name)?;
             }
             Ok(log)
         };
-        let damage = match RemoteLog::of(calls, line.clone()).and_then(verified) {
+        let damage = match RemoteLog::of(calls, lineage.clone()).and_then(verified) {
             Err(e) if e.is_damage() => e,
             log => return Ok((log?, None)),
         };
-        let first = line.first();
-        let mut log = RemoteLog::before_term(calls, line);
+        let first = lineage.first();
+        let mut log = RemoteLog::before_term(calls, lineage);
         if let Some(newest) = newest_name(calls, first.term)?
             && newest.from >= first.from
         {
@@ -276,14 +288,14 @@ impl RemoteLog {
         Err(damage)
     }
 
-    pub fn of(calls: &Calls, line: Line) -> Remote<RemoteLog> {
-        let first = line.first();
-        let mut log = RemoteLog::before_term(calls, line);
+    pub fn of(calls: &Calls, lineage: Lineage) -> RemoteResult<RemoteLog> {
+        let first = lineage.first();
+        let mut log = RemoteLog::before_term(calls, lineage);
         let mut reached = first.from;
-        let newest = first_listed(calls, &PieceName::prefix(first.term), "", |text, len| {
-            let Some((name, is_end_marker)) = PieceName::parse(text) else { return Ok(None) };
+        let newest = first_listed(calls, &LogObjectName::prefix(first.term), "", |text, len| {
+            let Some((name, is_end_marker)) = LogObjectName::parse(text) else { return Ok(None) };
             reached = reached.max(name.from);
-            let is_mark = is_end_marker || len == MARK.len() as u64 && calls.need(text, 0..len)? == MARK;
+            let is_mark = is_end_marker || len == MARK.len() as u64 && calls.read_required(text, 0..len)? == MARK;
             Ok((!is_mark && name.from >= first.from).then_some(name))
         })?;
         if let Some(name) = newest {
@@ -291,7 +303,7 @@ impl RemoteLog {
         }
         let end = log.head.as_ref().map_or(first.from, |head| head.position.end);
         if end < reached {
-            return Err(calls.lost(&PieceName { from: end, ..first }.to_string()));
+            return Err(calls.lost(&LogObjectName { from: end, ..first }.to_string()));
         } else if end > first.from {
             log.spans.push(Span { term: first.term, from: first.from, to: end });
         } else if !end.is_none() {
@@ -301,20 +313,24 @@ impl RemoteLog {
     }
 
     /// Reads a log object, verifies all its groups, and returns its header.
-    fn verified(&self, name: PieceName) -> Remote<Arc<PieceHeader>> {
-        let piece = read_piece(&self.calls, name)?;
-        for group in &piece.header.groups {
-            self.verify(&piece.header, group.at, &piece.group(group), |_| ())?;
+    fn verified(&self, name: LogObjectName) -> RemoteResult<Arc<LogObjectHeader>> {
+        let object = read_log_object(&self.calls, name)?;
+        for group in &object.header.groups {
+            self.verify(&object.header, group.at, &object.group(group), |_| ())?;
         }
-        Ok(piece.header.clone())
+        Ok(object.header.clone())
     }
 
     /// Fails if this is the backup of a fork, which cannot be used without its parent's backup.
     #[cfg(feature = "backup")]
-    pub fn check_is_root(&self) -> Remote<()> {
+    pub fn check_is_root(&self) -> RemoteResult<()> {
         let why =
             "is the backup of a fork: specify the backup of its parent volume, without `/forks/` and what follows";
-        if self.line.geometry.is_fork { Err(RemoteError::Url(format!("{} {why}", self.calls.name()))) } else { Ok(()) }
+        if self.lineage.geometry.is_fork {
+            Err(RemoteError::Url(format!("{} {why}", self.calls.name())))
+        } else {
+            Ok(())
+        }
     }
 
     /// The end of the log, where the next log object begins.
@@ -324,41 +340,46 @@ impl RemoteLog {
 
     /// The header of the log object that holds the newest complete state.
     #[cfg(feature = "backup")]
-    pub fn newest_whole(&self) -> Remote<Arc<PieceHeader>> {
-        let head = self.head.as_ref().filter(|head| !head.position.whole.is_none());
+    pub fn newest_complete(&self) -> RemoteResult<Arc<LogObjectHeader>> {
+        let head = self.head.as_ref().filter(|head| !head.position.complete.is_none());
         let head = head.ok_or(RemoteError::Seeding { bucket: self.calls.name() })?;
-        if head.position.whole > head.name.from { Ok(head.clone()) } else { self.header_below(head.position.whole) }
+        if head.position.complete > head.name.from {
+            Ok(head.clone())
+        } else {
+            self.header_below(head.position.complete)
+        }
     }
 
     /// The span that contains the named log object. `None` if that object is not part of this log.
-    fn span_of(&self, name: PieceName) -> Option<&Span> {
+    fn span_of(&self, name: LogObjectName) -> Option<&Span> {
         let span = &self.spans[self.spans.binary_search_by_key(&name.term, |span| span.term).ok()?];
         (span.from..span.to).contains(&name.from).then_some(span)
     }
 
     /// Finds the last log object that begins at or below `at`. The same listing also covers the log objects up to
     /// `until`.
-    fn locate(&self, at: Lsn, until: Lsn) -> Remote<Listed> {
-        let known = |listed: &BTreeMap<Lsn, Listed>| Some(*listed.range(..=at).next_back()?.1).filter(|l| at < l.until);
+    fn locate(&self, at: Lsn, until: Lsn) -> RemoteResult<ListedObject> {
+        let known =
+            |listed: &BTreeMap<Lsn, ListedObject>| Some(*listed.range(..=at).next_back()?.1).filter(|l| at < l.until);
         if let Some(found) = known(&self.listed.lock()) {
             return Ok(found);
         }
         let span = self.spans.iter().find(|span| span.from <= at && at < span.to);
         let span = span.ok_or_else(|| self.calls.lost(&format!("with LSN {at}")))?;
-        let until = until.clamp(at + 1, at + LISTED_AHEAD);
+        let until = until.clamp(at + 1, at + LIST_AHEAD_BYTES);
         // One listing may cover many terms, because a backup that is run once an hour has a term for each log object.
         let top = self.spans[..self.spans.partition_point(|span| span.from < until)].last().unwrap_or(span);
-        let prefix = if top == span { PieceName::prefix(span.term) } else { PIECES.into() };
+        let prefix = if top == span { LogObjectName::prefix(span.term) } else { LOG_OBJECTS.into() };
         let mut until = until.min(top.to);
-        let after = PieceName { term: top.term, from: until }.to_string();
+        let after = LogObjectName { term: top.term, from: until }.to_string();
         let mut found = BTreeMap::new();
         let mut left = PAGE;
-        self.calls.list_on(&prefix, &after, |text, len| {
-            if let Some((name, false)) = PieceName::parse(text)
+        self.calls.list_each(&prefix, &after, |text, len| {
+            if let Some((name, false)) = LogObjectName::parse(text)
                 && let Some(own) = self.span_of(name)
             {
                 let until = std::mem::replace(&mut until, name.from).min(own.to);
-                found.insert(name.from, Listed { name, len, until });
+                found.insert(name.from, ListedObject { name, len, until });
             }
             // Keep the rest of the listing too, since it costs no further request.
             left = left.saturating_sub(1);
@@ -372,19 +393,19 @@ impl RemoteLog {
         for (from, new) in found {
             listed.entry(from).and_modify(|old| old.until = old.until.max(new.until)).or_insert(new);
         }
-        own.ok_or_else(|| self.calls.lost(&PieceName { term: span.term, from: span.from }.to_string()))
+        own.ok_or_else(|| self.calls.lost(&LogObjectName { term: span.term, from: span.from }.to_string()))
     }
 
-    pub fn header(&self, name: PieceName) -> Remote<Arc<PieceHeader>> {
+    pub fn header(&self, name: LogObjectName) -> RemoteResult<Arc<LogObjectHeader>> {
         if let Some(header) = self.headers.lock().get(&name) {
             return Ok(header.clone());
         }
         let text = name.to_string();
-        let mut bytes = self.calls.need(&text, 0..FIRST_READ)?;
-        if let Some(len) = PieceHeader::claimed_len(&bytes).filter(|len| *len > FIRST_READ) {
-            bytes = self.calls.need(&text, 0..len)?;
+        let mut bytes = self.calls.read_required(&text, 0..FIRST_READ)?;
+        if let Some(len) = LogObjectHeader::claimed_len(&bytes).filter(|len| *len > FIRST_READ) {
+            bytes = self.calls.read_required(&text, 0..len)?;
         }
-        let header = Arc::new(PieceHeader::decode(name, &bytes).map_err(|why| self.calls.damaged(&text, why))?);
+        let header = Arc::new(LogObjectHeader::decode(name, &bytes).map_err(|why| self.calls.damaged(&text, why))?);
         let mut headers = self.headers.lock();
         if headers.len() >= HEADERS_MAX {
             headers.clear();
@@ -394,30 +415,30 @@ impl RemoteLog {
     }
 
     /// Fails if the log object ends at or below `at`, which means that the next log object is missing.
-    fn check_reaches(&self, header: &PieceHeader, at: Lsn) -> Remote<()> {
-        let next = PieceName { from: header.position.end, ..header.name };
+    fn check_reaches(&self, header: &LogObjectHeader, at: Lsn) -> RemoteResult<()> {
+        let next = LogObjectName { from: header.position.end, ..header.name };
         if at < next.from { Ok(()) } else { Err(self.calls.lost(&next.to_string())) }
     }
 
     /// The header of the log object that contains the address `at`.
-    pub fn header_at(&self, at: Lsn) -> Remote<Arc<PieceHeader>> {
+    pub fn header_at(&self, at: Lsn) -> RemoteResult<Arc<LogObjectHeader>> {
         self.header_on(at, at)
     }
 
     /// Like `header_at`, for a reader that will continue up to `until`.
-    pub fn header_on(&self, at: Lsn, until: Lsn) -> Remote<Arc<PieceHeader>> {
+    pub fn header_on(&self, at: Lsn, until: Lsn) -> RemoteResult<Arc<LogObjectHeader>> {
         let header = self.header(self.locate(at, until)?.name)?;
         self.check_reaches(&header, at)?;
         Ok(header)
     }
 
-    /// Lists up to `most` log objects from `at` up to `until` without reading them. Returns an address in each, and its
-    /// length.
+    /// Lists up to `limit` log objects from `at` up to `until` without reading them. Returns an address in each, and
+    /// its length.
     #[cfg(feature = "backup")]
-    pub fn pieces_from(&self, at: Lsn, until: Lsn, most: usize) -> Remote<Vec<(Lsn, u64)>> {
+    pub fn list_objects(&self, at: Lsn, until: Lsn, limit: usize) -> RemoteResult<Vec<(Lsn, u64)>> {
         let mut listed = self.locate(at, until)?;
         let mut found = vec![(at, listed.len)];
-        while found.len() < most && listed.until < until {
+        while found.len() < limit && listed.until < until {
             // An error is ignored here, and reported when that log object is needed.
             let Ok(next) = self.locate(listed.until, until) else { break };
             found.push((listed.until, next.len));
@@ -428,14 +449,18 @@ impl RemoteLog {
 
     /// The header of the log object that contains the last byte below `end`.
     #[cfg(feature = "backup")]
-    pub fn header_below(&self, end: Lsn) -> Remote<Arc<PieceHeader>> {
+    pub fn header_below(&self, end: Lsn) -> RemoteResult<Arc<LogObjectHeader>> {
         self.header_at(Lsn(end.0.saturating_sub(1)))
     }
 
     /// Binary search for the first log object from `from` on that satisfies `is_reached`. All later ones must satisfy
     /// it too.
     #[cfg(feature = "backup")]
-    pub fn search(&self, from: Lsn, is_reached: impl Fn(&PieceHeader) -> bool) -> Remote<Option<Arc<PieceHeader>>> {
+    pub fn search(
+        &self,
+        from: Lsn,
+        is_reached: impl Fn(&LogObjectHeader) -> bool,
+    ) -> RemoteResult<Option<Arc<LogObjectHeader>>> {
         let Some(head) = &self.head else { return Ok(None) };
         bisect(from, head, |at| self.header_at(at).map(Some), is_reached)
     }
@@ -445,9 +470,9 @@ impl RemoteLog {
     pub fn search_past_losses(
         &self,
         from: Lsn,
-        last: &Arc<PieceHeader>,
-        is_reached: impl Fn(&PieceHeader) -> bool,
-    ) -> Remote<Option<Arc<PieceHeader>>> {
+        last: &Arc<LogObjectHeader>,
+        is_reached: impl Fn(&LogObjectHeader) -> bool,
+    ) -> RemoteResult<Option<Arc<LogObjectHeader>>> {
         let header_at = |at| match self.header_at(at) {
             Err(RemoteError::Lost { .. }) => Ok(None),
             header => header.map(Some),
@@ -456,7 +481,7 @@ impl RemoteLog {
     }
 
     /// Reads the log object that contains the address `at`. Background threads read the following ones, up to `until`.
-    pub fn piece_at(&self, at: Lsn, until: Lsn) -> Remote<Arc<Piece>> {
+    pub fn object_at(&self, at: Lsn, until: Lsn) -> RemoteResult<Arc<LogObject>> {
         let own = self.locate(at, until)?;
         let (fetch, _) = self.fetch_of(own);
         let mut next = own.until;
@@ -469,73 +494,73 @@ impl RemoteLog {
             let Ok(listed) = self.locate(next, until) else { break };
             if let (ahead, true) = self.fetch_of(listed) {
                 let calls = self.calls.clone();
-                let read = move || drop(ahead.get_or_init(|| read_piece(&calls, listed.name)).clone());
+                let read = move || drop(ahead.get_or_init(|| read_log_object(&calls, listed.name)).clone());
                 // If no thread can be started, the log object is read when it is needed.
                 drop(panics::spawn("quorate-ahead", None, read));
             }
             next = listed.until;
-            bytes = bytes + listed.len;
+            bytes += listed.len;
         }
-        let piece = fetch.get_or_init(|| read_piece(&self.calls, own.name)).clone();
-        let piece = piece.inspect_err(|_| self.forget_pieces())?;
-        self.check_reaches(&piece.header, at)?;
-        Ok(piece)
+        let object = fetch.get_or_init(|| read_log_object(&self.calls, own.name)).clone();
+        let object = object.inspect_err(|_| self.clear_object_cache())?;
+        self.check_reaches(&object.header, at)?;
+        Ok(object)
     }
 
     /// Reads the log object that contains the address `at`, and a batch of the following ones.
     #[cfg(feature = "backup")]
-    pub fn pieces_at(&self, mut at: Lsn) -> Remote<Vec<Arc<Piece>>> {
-        let mut pieces = Vec::new();
+    pub fn objects_at(&self, mut at: Lsn) -> RemoteResult<Vec<Arc<LogObject>>> {
+        let mut objects = Vec::new();
         let mut bytes = 0;
-        while at < self.end() && pieces.len() < READ_AHEAD_OBJECTS_MAX && bytes < READ_AHEAD_BYTES_MAX / 4 {
-            let piece = match self.piece_at(at, Lsn::MAX) {
+        while at < self.end() && objects.len() < READ_AHEAD_OBJECTS_MAX && bytes < READ_AHEAD_BYTES_MAX / 4 {
+            let object = match self.object_at(at, Lsn::MAX) {
                 // The error is reported by the call in which that log object comes first.
-                Err(_) if !pieces.is_empty() => break,
-                piece => piece?,
+                Err(_) if !objects.is_empty() => break,
+                object => object?,
             };
-            at = piece.header.position.end;
-            bytes += piece.bytes.len() as u64;
-            pieces.push(piece);
+            at = object.header.position.end;
+            bytes += object.bytes.len() as u64;
+            objects.push(object);
         }
-        Ok(pieces)
+        Ok(objects)
     }
 
     /// The cache entry for a log object, and whether this call has created the entry.
-    fn fetch_of(&self, listed: Listed) -> (Fetch, bool) {
-        let mut pieces = self.pieces.lock();
-        if let Some((.., fetch)) = pieces.iter().find(|(name, ..)| *name == listed.name) {
+    fn fetch_of(&self, listed: ListedObject) -> (Fetch, bool) {
+        let mut objects = self.objects.lock();
+        if let Some((.., fetch)) = objects.iter().find(|(name, ..)| *name == listed.name) {
             return (fetch.clone(), false);
         }
-        while pieces.len() > 2 * READ_AHEAD_OBJECTS_MAX
-            || pieces.iter().map(|(_, len, _)| len).sum::<u64>() > 2 * READ_AHEAD_BYTES_MAX
+        while objects.len() > 2 * READ_AHEAD_OBJECTS_MAX
+            || objects.iter().map(|(_, len, _)| len).sum::<u64>() > 2 * READ_AHEAD_BYTES_MAX
         {
-            pieces.pop_front();
+            objects.pop_front();
         }
         let fetch = Fetch::default();
-        pieces.push_back((listed.name, listed.len.min(BYTES_MAX), fetch.clone()));
+        objects.push_back((listed.name, listed.len.min(BYTES_MAX), fetch.clone()));
         (fetch, true)
     }
 
     /// Empties the cache of log objects.
-    pub fn forget_pieces(&self) {
-        self.pieces.lock().clear();
+    pub fn clear_object_cache(&self) {
+        self.objects.lock().clear();
     }
 
     /// The frame that contains `from`, with the groups that begin from `from` up to `to`, and zeros elsewhere.
-    pub fn frame(&self, from: Lsn, to: Lsn, until: Lsn) -> Remote<Vec<u8>> {
+    pub fn frame(&self, from: Lsn, to: Lsn, until: Lsn) -> RemoteResult<Vec<u8>> {
         let base = from.floor(format::FRAME);
         let mut at = from;
         let to = to.min(base + format::FRAME);
         let mut frame = vec![0; format::FRAME as usize];
         while at < to.min(self.end()) {
-            let piece = self.piece_at(at, until.max(to))?;
-            for stored in piece.header.groups.iter().filter(|group| (from..to).contains(&group.at)) {
+            let object = self.object_at(at, until.max(to))?;
+            for stored in object.header.groups.iter().filter(|group| (from..to).contains(&group.at)) {
                 let place = &mut frame[(stored.at - base) as usize..];
-                let bytes = piece.stored(stored);
+                let bytes = object.stored(stored);
                 place[..bytes.len()].copy_from_slice(bytes);
-                self.verify(&piece.header, stored.at, place, |_| ())?;
+                self.verify(&object.header, stored.at, place, |_| ())?;
             }
-            at = piece.header.position.end;
+            at = object.header.position.end;
         }
         Ok(frame)
     }
@@ -543,20 +568,20 @@ impl RemoteLog {
     /// Verifies a group of a log object, and calls `each` with its records.
     pub fn verify<'a>(
         &self,
-        header: &PieceHeader,
+        header: &LogObjectHeader,
         at: Lsn,
         bytes: &'a [u8],
         each: impl FnMut(record::Record<'a>),
-    ) -> Remote<()> {
+    ) -> RemoteResult<()> {
         let damaged = |why: String| self.calls.damaged(&header.name.to_string(), format!("at LSN {at}, {why}"));
         let sum =
-            group::verify(bytes, at, self.line.geometry.seed(), each).map_err(|e| damaged(e.fault.to_string()))?;
+            group::verify(bytes, at, self.lineage.geometry.seed(), each).map_err(|e| damaged(e.fault.to_string()))?;
         if header.history.holds(sum.header.epoch, at) { Ok(()) } else { Err(damaged("the epoch is wrong".into())) }
     }
 
     /// Reads up to `len` bytes from `lsn`, stopping at the end of its group. `None` if no group of the log contains
     /// `lsn`.
-    pub fn bytes_at(&self, lsn: Lsn, len: u64) -> Remote<Option<Vec<u8>>> {
+    pub fn bytes_at(&self, lsn: Lsn, len: u64) -> RemoteResult<Option<Vec<u8>>> {
         if lsn >= self.end() {
             return Ok(None);
         }
@@ -566,23 +591,25 @@ impl RemoteLog {
         let len = len.min(group.end() - lsn);
         let begin = (place.start + (lsn - group.at)).min(place.end);
         let range = begin..(begin + len).min(place.end);
-        let kept = self.pieces.lock().iter().find(|kept| kept.0 == header.name).and_then(|kept| kept.2.get().cloned());
+        let kept = self.objects.lock().iter().find(|kept| kept.0 == header.name).and_then(|kept| kept.2.get().cloned());
         let mut bytes = match kept {
-            Some(Ok(piece)) if piece.header == header => piece.bytes[range.start as usize..range.end as usize].to_vec(),
+            Some(Ok(object)) if object.header == header => {
+                object.bytes[range.start as usize..range.end as usize].to_vec()
+            }
             _ if range.is_empty() => Vec::new(),
-            _ => self.calls.need(&header.name.to_string(), range)?,
+            _ => self.calls.read_required(&header.name.to_string(), range)?,
         };
         bytes.resize(len as usize, 0);
         Ok(Some(bytes))
     }
 
     /// The bytes of the record at `lsn`, verified. `hint` is its probable length.
-    pub fn record(&self, lsn: Lsn, hint: usize) -> Remote<Option<Vec<u8>>> {
+    pub fn record(&self, lsn: Lsn, hint: usize) -> RemoteResult<Option<Vec<u8>>> {
         let Some(mut bytes) = self.bytes_at(lsn, hint.max(record::HEADER) as u64)? else { return Ok(None) };
         if let Some(len) = record::claimed_len(&bytes).filter(|len| *len > bytes.len() as u64) {
             bytes = self.bytes_at(lsn, len)?.unwrap_or_default();
         }
-        match record::decode(&bytes, lsn, self.line.geometry.seed()) {
+        match record::decode(&bytes, lsn, self.lineage.geometry.seed()) {
             Ok(_) => Ok(Some(bytes)),
             Err(fault) => Err(self.damaged_at(lsn, fault)),
         }
@@ -597,12 +624,13 @@ impl RemoteLog {
 
     /// The outline of the manifest at `lsn`, or `None` for the address 0.
     #[cfg(feature = "backup")]
-    pub fn outline(&self, lsn: Lsn) -> Remote<Option<Outline>> {
+    pub fn outline(&self, lsn: Lsn) -> RemoteResult<Option<ManifestOutline>> {
         if lsn.is_none() {
             return Ok(None);
         }
         let bytes = self.record(lsn, 16 << 10)?.unwrap_or_default();
-        let outline = record::decode(&bytes, lsn, self.line.geometry.seed()).ok().as_ref().and_then(Outline::of);
+        let outline =
+            record::decode(&bytes, lsn, self.lineage.geometry.seed()).ok().as_ref().and_then(ManifestOutline::of);
         outline.map(Some).ok_or_else(|| self.damaged_at(lsn, "there is no manifest"))
     }
 }
@@ -610,10 +638,10 @@ impl RemoteLog {
 #[cfg(feature = "backup")]
 fn bisect(
     mut low: Lsn,
-    last: &Arc<PieceHeader>,
-    header_at: impl Fn(Lsn) -> Remote<Option<Arc<PieceHeader>>>,
-    is_reached: impl Fn(&PieceHeader) -> bool,
-) -> Remote<Option<Arc<PieceHeader>>> {
+    last: &Arc<LogObjectHeader>,
+    header_at: impl Fn(Lsn) -> RemoteResult<Option<Arc<LogObjectHeader>>>,
+    is_reached: impl Fn(&LogObjectHeader) -> bool,
+) -> RemoteResult<Option<Arc<LogObjectHeader>>> {
     if !is_reached(last) {
         return Ok(None);
     }
@@ -629,7 +657,9 @@ fn bisect(
     Ok(Some(high))
 }
 
-fn read_piece(calls: &Calls, name: PieceName) -> Remote<Arc<Piece>> {
+fn read_log_object(calls: &Calls, name: LogObjectName) -> RemoteResult<Arc<LogObject>> {
     let text = name.to_string();
-    Piece::decode(name, calls.need(&text, 0..BYTES_MAX)?).map(Arc::new).map_err(|why| calls.damaged(&text, why))
+    LogObject::decode(name, calls.read_required(&text, 0..BYTES_MAX)?)
+        .map(Arc::new)
+        .map_err(|why| calls.damaged(&text, why))
 }

@@ -7,10 +7,10 @@ pub(crate) mod fork_list;
 #[cfg(feature = "backup")]
 pub(crate) mod lease;
 pub(crate) mod log;
+pub(crate) mod log_object;
 pub(crate) mod objects;
 #[cfg(feature = "backup")]
-pub(crate) mod owner;
-pub(crate) mod piece;
+pub(crate) mod ownership;
 #[cfg(feature = "backup")]
 pub(crate) mod prune;
 #[cfg(feature = "backup")]
@@ -19,4 +19,4 @@ pub(crate) mod series;
 pub(crate) mod site_table;
 
 /// The result of work with a bucket.
-pub(crate) type Remote<T> = Result<T, crate::error::RemoteError>;
+pub(crate) type RemoteResult<T> = Result<T, crate::error::RemoteError>;

@@ -25,10 +25,10 @@ pub const CLAIMS: &str = "claim/";
 /// The prefix of start objects. Each term has one, which decides whether its owner may add to the log.
 #[cfg(feature = "backup")]
 pub const STARTS: &str = "start/";
-pub const LINES: &str = "line/";
-pub const PIECES: &str = "log/";
+pub const LINEAGES: &str = "line/";
+pub const LOG_OBJECTS: &str = "log/";
 #[cfg(feature = "backup")]
-pub const DRILLS: &str = "drill/";
+pub const RESTORE_TESTS: &str = "drill/";
 #[cfg(feature = "backup")]
 pub const CLOCK_STEPS: &str = "clock/";
 /// A reserved value for a branch's age. It marks the branch as the *stand-in*: the log that readers use until the new
@@ -44,7 +44,8 @@ const VERSION: u32 = 1;
 const WITH_FORKS: u32 = 2;
 /// The version of a synchronous lineage.
 const WITH_LEASE: u32 = 3;
-/// The version of a lineage with [`Line::must_be_closed`]. Release 0.4.0, which would not close the term, refuses it.
+/// The version of a lineage with [`Lineage::must_be_closed`]. Release 0.4.0, which would not close the term, refuses
+/// it.
 const WITH_CLOSING: u32 = 4;
 
 /// The name of a numbered object, such as a claim, a lineage, a restore test's record or a clock step.
@@ -60,14 +61,14 @@ pub fn number_of(prefix: &str, name: &str) -> Option<u64> {
 
 /// The name of a log object: its term, and the address at which the previous log object ended.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct PieceName {
+pub struct LogObjectName {
     pub term: u64,
     pub from: Lsn,
 }
 
-impl PieceName {
+impl LogObjectName {
     pub fn prefix(term: u64) -> String {
-        numbered(PIECES, term) + "/"
+        numbered(LOG_OBJECTS, term) + "/"
     }
 
     /// The name of the end marker which shows that the term's log has reached this address.
@@ -77,16 +78,16 @@ impl PieceName {
     }
 
     /// Parses the name of a log object or an end marker. The flag is true for an end marker.
-    pub fn parse(text: &str) -> Option<(PieceName, bool)> {
+    pub fn parse(text: &str) -> Option<(LogObjectName, bool)> {
         let plain = text.strip_suffix(".end");
         let (term, from) = plain.unwrap_or(text).rsplit_once('/')?;
-        Some((PieceName { term: number_of(PIECES, term)?, from: Lsn(number_of("", from)?) }, plain.is_some()))
+        Some((LogObjectName { term: number_of(LOG_OBJECTS, term)?, from: Lsn(number_of("", from)?) }, plain.is_some()))
     }
 }
 
-impl std::fmt::Display for PieceName {
+impl std::fmt::Display for LogObjectName {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&numbered(&PieceName::prefix(self.term), self.from.0))
+        f.write_str(&numbered(&LogObjectName::prefix(self.term), self.from.0))
     }
 }
 
@@ -137,7 +138,7 @@ pub fn uuid(bytes: &mut &[u8]) -> Option<Uuid> {
 /// The reason for a claim.
 #[cfg(feature = "backup")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Purpose {
+pub enum ClaimPurpose {
     Ship = 0,
     /// A standby is being promoted, so the previous owner must also stop its commits.
     Promote = 1,
@@ -154,7 +155,7 @@ pub struct Claim {
     pub volume: Uuid,
     /// The newest epoch that the claiming process knows.
     pub epoch: u64,
-    pub purpose: Purpose,
+    pub purpose: ClaimPurpose,
     /// The claiming process and its machine, for messages.
     pub by: String,
 }
@@ -166,11 +167,17 @@ impl Claim {
     /// A placeholder for a claim that cannot be read.
     pub fn unknown() -> Claim {
         let nobody = Uuid::nil();
-        Claim { token: nobody, volume: nobody, epoch: u64::MAX, purpose: Purpose::Ship, by: "another process".into() }
+        Claim {
+            token: nobody,
+            volume: nobody,
+            epoch: u64::MAX,
+            purpose: ClaimPurpose::Ship,
+            by: "another process".into(),
+        }
     }
 
     pub fn promotes(&self) -> bool {
-        self.purpose == Purpose::Promote
+        self.purpose == ClaimPurpose::Promote
     }
 
     pub fn encode(&self) -> Result<Vec<u8>, Undecodable> {
@@ -188,7 +195,7 @@ impl Claim {
             let volume = uuid(&mut rest)?;
             let [epoch, purpose] = take_numbers(&mut rest)?;
             let by = str::from_utf8(rest).ok().filter(|by| by.len() < 256 && !by.contains(char::is_control))?;
-            let purpose = *[Purpose::Ship, Purpose::Promote, Purpose::ShipOnce].get(purpose as usize)?;
+            let purpose = *[ClaimPurpose::Ship, ClaimPurpose::Promote, ClaimPurpose::ShipOnce].get(purpose as usize)?;
             Some(Claim { token, volume, epoch, purpose, by: by.into() })
         };
         fields(unframed(Claim::MAGIC, bytes)?).ok_or("it is not an ownership claim")
@@ -212,7 +219,7 @@ pub fn end_of_term(spans: &[Span], term: u64) -> Lsn {
 /// A lineage: the earlier log that a term builds on. The newest lineage defines the bucket's log, once it has caught
 /// up.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Line {
+pub struct Lineage {
     pub term: u64,
     /// The volume's layout. Its `volume` field identifies which volume, of the primary and its standbys, owns the
     /// backup.
@@ -240,12 +247,12 @@ pub struct Line {
     pub must_be_closed: bool,
 }
 
-impl Line {
+impl Lineage {
     const MAGIC: &[u8; 8] = b"QUORLINE";
 
     /// The name of this term's first log object.
-    pub fn first(&self) -> PieceName {
-        PieceName { term: self.term, from: self.spans.last().map_or(Lsn::NONE, |span| span.to) }
+    pub fn first(&self) -> LogObjectName {
+        LogObjectName { term: self.term, from: self.spans.last().map_or(Lsn::NONE, |span| span.to) }
     }
 
     /// The term of the lineage that readers use until this lineage has caught up (I80), and the end of the log that the
@@ -285,17 +292,17 @@ impl Line {
             put_numbers(&mut out, &[self.lease.map_or(0, |lease| lease.as_millis() as u64)]);
         }
         put_numbers(&mut out, self.keep.as_slice());
-        let bytes = framed_as(version, Line::MAGIC, &out);
-        Undecodable::unless(Line::decode(&bytes).is_ok(), "the lineage of a backup")?;
+        let bytes = framed_as(version, Lineage::MAGIC, &out);
+        Undecodable::unless(Lineage::decode(&bytes).is_ok(), "the lineage of a backup")?;
         Ok(bytes)
     }
 
-    pub fn decode(bytes: &[u8]) -> Result<Line, &'static str> {
-        let (version, fields) = unframed_up_to(WITH_CLOSING, Line::MAGIC, bytes)?;
-        Line::of(version, fields).ok_or("it is not a lineage object")
+    pub fn decode(bytes: &[u8]) -> Result<Lineage, &'static str> {
+        let (version, fields) = unframed_up_to(WITH_CLOSING, Lineage::MAGIC, bytes)?;
+        Lineage::of(version, fields).ok_or("it is not a lineage object")
     }
 
-    fn of(version: u32, mut rest: &[u8]) -> Option<Line> {
+    fn of(version: u32, mut rest: &[u8]) -> Option<Lineage> {
         let volume = uuid(&mut rest)?;
         let log = uuid(&mut rest)?;
         let [page, block, pg_size] = take_numbers(&mut rest)?;
@@ -316,7 +323,7 @@ impl Line {
         let keep = if rest.is_empty() { None } else { Some(take_numbers::<1>(&mut rest)?[0]) };
         let is_ordered = spans.is_sorted_by(|a, b| a.term < b.term && a.to <= b.from)
             && spans.iter().all(|span| span.from < span.to && span.term < term);
-        let line = Line {
+        let lineage = Lineage {
             term,
             geometry,
             promoted,
@@ -330,7 +337,7 @@ impl Line {
             lease,
             must_be_closed: version == WITH_CLOSING,
         };
-        (is_ordered && rest.is_empty() && geometry_is_sane(&geometry)).then_some(line)
+        (is_ordered && rest.is_empty() && geometry_is_sane(&geometry)).then_some(lineage)
     }
 }
 
@@ -339,19 +346,19 @@ impl Line {
 mod tests {
     use super::*;
     use crate::engine::quorum::epochs::EpochHistory;
-    use crate::engine::remote::piece::{PieceBody, PieceHeader, Position};
+    use crate::engine::remote::log_object::{LogObjectBody, LogObjectHeader, Position};
 
     #[test]
     fn an_object_that_a_restore_would_refuse_gives_no_bytes() {
         let id = Uuid::nil();
-        let claim = |by: &str| Claim { token: id, volume: id, epoch: 1, purpose: Purpose::Ship, by: by.into() };
+        let claim = |by: &str| Claim { token: id, volume: id, epoch: 1, purpose: ClaimPurpose::Ship, by: by.into() };
         assert_eq!(["one line", "two\nlines"].map(|by| claim(by).encode().is_ok()), [true, false]);
 
         let geometry =
             Geometry { volume: id, log: id, page_size: 4096, block_size: 4096, pg_size: 1 << 30, is_fork: false };
-        let line = |term| {
+        let lineage = |term| {
             let spans = vec![Span { term, from: Lsn(0), to: Lsn(4096) }];
-            Line {
+            Lineage {
                 lease: None,
                 must_be_closed: false,
                 term: 2,
@@ -366,12 +373,12 @@ mod tests {
                 forks: vec![],
             }
         };
-        assert_eq!([1, 2].map(|term| line(term).encode().is_ok()), [true, false]);
+        assert_eq!([1, 2].map(|term| lineage(term).encode().is_ok()), [true, false]);
 
-        let mut body = PieceBody::default();
+        let mut body = LogObjectBody::default();
         body.add(Lsn(4096), &[1; 4096]);
-        let header = |end| PieceHeader {
-            name: PieceName { term: 1, from: Lsn::NONE },
+        let header = |end| LogObjectHeader {
+            name: LogObjectName { term: 1, from: Lsn::NONE },
             base_before: Lsn::NONE,
             position: Position { end: Lsn(end), ..Position::default() },
             audit: [0; 32],

@@ -4,29 +4,29 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
-use crate::engine::remote::Remote;
+use crate::engine::remote::RemoteResult;
 use crate::engine::remote::calls::{Calls, PAGE};
 use crate::engine::remote::fork_list::{ForkState, ListedFork};
 use crate::engine::remote::log::{self, RemoteLog};
+use crate::engine::remote::log_object::LogObjectHeader;
 use crate::engine::remote::objects::{
-    CLAIMS, CLOCK_STEPS, DRILLS, LINES, Line, MARK, PIECES, PieceName, STARTS, number_of,
+    CLAIMS, CLOCK_STEPS, LINEAGES, LOG_OBJECTS, Lineage, LogObjectName, MARK, RESTORE_TESTS, STARTS, number_of,
 };
-use crate::engine::remote::piece::PieceHeader;
 use crate::engine::remote::series;
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
 /// The ranges of log that the states at or after a horizon need.
-pub struct Needed(pub Vec<EpochEntry>);
+pub struct NeededLog(pub Vec<EpochEntry>);
 
-impl Needed {
+impl NeededLog {
     /// All log that the manifest at `horizon` has not freed. This includes all later log, because its last epoch is
     /// open.
-    pub fn at(log: &RemoteLog, horizon: Lsn) -> Remote<Needed> {
+    pub fn at(log: &RemoteLog, horizon: Lsn) -> RemoteResult<NeededLog> {
         let everything = || vec![EpochEntry { epoch: 1, begin: Lsn::NONE, end: Lsn::MAX }];
         let manifest = log.outline(horizon)?.map(|outline| outline.manifest);
         let kept = manifest.and_then(|m| Some(m.freed.kept(&EpochHistory::from_entries(m.history.clone()).ok()?)));
-        Ok(Needed(kept.unwrap_or_else(everything)))
+        Ok(NeededLog(kept.unwrap_or_else(everything)))
     }
 
     pub fn ranges(&self) -> &[EpochEntry] {
@@ -35,9 +35,9 @@ impl Needed {
 
     /// Removes the spans without needed log from a lineage. The last span stays, because the lineage's own term begins
     /// at its end.
-    pub fn trim(&self, line: &mut Line) {
-        let end = line.first().from;
-        line.spans.retain(|span| span.to == end || self.touches(span.from, span.to));
+    pub fn trim(&self, lineage: &mut Lineage) {
+        let end = lineage.first().from;
+        lineage.spans.retain(|span| span.to == end || self.touches(span.from, span.to));
     }
 
     fn touches(&self, from: Lsn, to: Lsn) -> bool {
@@ -45,49 +45,51 @@ impl Needed {
     }
 }
 
-/// Moves the horizon of `line`, which is not written yet, past the states that were shipped up to the age `cutoff`.
+/// Moves the horizon of `lineage`, which is not written yet, past the states that were shipped up to the age `cutoff`.
 /// `log` is the lineage's log. Returns the log that is still needed, or `None` if nothing has expired.
-pub fn move_horizon(log: &RemoteLog, line: &mut Line, cutoff: u64) -> Remote<Option<Needed>> {
-    let end = line.first().from;
-    let branches = line.branches.len();
-    line.branches.retain(|(_, age)| *age > cutoff);
-    let is_young = |piece: &PieceHeader| piece.position.age > cutoff || piece.position.end > end;
+pub fn move_horizon(log: &RemoteLog, lineage: &mut Lineage, cutoff: u64) -> RemoteResult<Option<NeededLog>> {
+    let end = lineage.first().from;
+    let branches = lineage.branches.len();
+    lineage.branches.retain(|(_, age)| *age > cutoff);
+    let is_young = |object: &LogObjectHeader| object.position.age > cutoff || object.position.end > end;
     // In a full bucket, old log objects may have been deleted before a lineage recorded that (I77).
     let young = match &log.head {
-        Some(head) => log.search_past_losses(line.horizon, head, is_young)?,
+        Some(head) => log.search_past_losses(lineage.horizon, head, is_young)?,
         None => None,
     };
     let old = young.map_or(end, |young| young.name.from).min(end);
     // A branch that is still kept may need log that a later manifest frees.
     let last =
-        if old > line.horizon && line.branches.is_empty() { Some(log.header_below(old)?.position) } else { None };
+        if old > lineage.horizon && lineage.branches.is_empty() { Some(log.header_below(old)?.position) } else { None };
     if let Some(last) = last
         && last.base >= last.floor
-        && last.base > line.horizon
+        && last.base > lineage.horizon
     {
-        line.horizon = last.base;
-    } else if line.branches.len() == branches {
+        lineage.horizon = last.base;
+    } else if lineage.branches.len() == branches {
         return Ok(None);
     }
-    let needed = Needed::at(log, line.horizon)?;
-    needed.trim(line);
+    let needed = NeededLog::at(log, lineage.horizon)?;
+    needed.trim(lineage);
     Ok(Some(needed))
 }
 
-/// Deletes the unneeded log objects and end markers of terms before that of `line`, except those from the name `spared`
-/// on. Returns how many were deleted.
-pub fn delete(calls: &Calls, line: &Line, needed: &Needed, spared: PieceName) -> Remote<u64> {
-    assert!(spared.term <= line.term, "I77: log objects of a later term would be deleted");
+/// Deletes the unneeded log objects and end markers of terms before that of `lineage`, except those from the name
+/// `spared` on. Returns how many were deleted.
+pub fn delete(calls: &Calls, lineage: &Lineage, needed: &NeededLog, spared: LogObjectName) -> RemoteResult<u64> {
+    assert!(spared.term <= lineage.term, "I77: log objects of a later term would be deleted");
     // The listing goes from newest to oldest, so each log object ends at or below the start of the one listed before
     // it.
-    let mut above = None::<PieceName>;
+    let mut above = None::<LogObjectName>;
     let mut unneeded = Vec::new();
     let mut count = 0;
-    calls.list_on(PIECES, "", |text, len| {
-        let Some((name, is_end_marker)) = PieceName::parse(text).filter(|(name, _)| name.term < line.term) else {
+    calls.list_each(LOG_OBJECTS, "", |text, len| {
+        let Some((name, is_end_marker)) = LogObjectName::parse(text).filter(|(name, _)| name.term < lineage.term)
+        else {
             return Ok(true);
         };
-        let span = line.spans.iter().find(|span| span.term == name.term && (span.from..span.to).contains(&name.from));
+        let span =
+            lineage.spans.iter().find(|span| span.term == name.term && (span.from..span.to).contains(&name.from));
         // Without the mark that closes its term, a paused owner could create that name again (I73).
         let stops_owner = !is_end_marker && len == MARK.len() as u64;
         seeded_bug!(ClosingMarkDeleted: stops_owner = false);
@@ -98,7 +100,10 @@ pub fn delete(calls: &Calls, line: &Line, needed: &Needed, spared: PieceName) ->
                 needed.touches(name.from, next.map_or(span.to, |next| next.from))
             }
             // A standby may still be waiting at the mark that closes a term.
-            _ => !line.branches.is_empty() || name.from > line.horizon && span.is_none() && is_close(line, name),
+            _ => {
+                !lineage.branches.is_empty()
+                    || name.from > lineage.horizon && span.is_none() && is_at_span_end(lineage, name)
+            }
         };
         if !is_needed && name < spared {
             unneeded.push(text.to_string());
@@ -114,17 +119,17 @@ pub fn delete(calls: &Calls, line: &Line, needed: &Needed, spared: PieceName) ->
     Ok(count)
 }
 
-fn is_close(line: &Line, name: PieceName) -> bool {
-    line.spans.iter().any(|span| span.to == name.from && span.term <= name.term)
+fn is_at_span_end(lineage: &Lineage, name: LogObjectName) -> bool {
+    lineage.spans.iter().any(|span| span.to == name.from && span.term <= name.term)
 }
 
 /// Whether the bucket has any object of a fork. Checking the claims suffices: they are created first and deleted last.
-pub fn has_fork(calls: &Calls, id: Uuid) -> Remote<bool> {
+pub fn has_fork(calls: &Calls, id: Uuid) -> RemoteResult<bool> {
     Ok(log::highest(&Calls(calls.0.of_fork(id)), CLAIMS)? > 0)
 }
 
 /// Deletes the backups of expired forks, including those of their own forks. Returns the number of objects deleted.
-pub fn delete_forks(calls: &Calls, list: &[ListedFork]) -> Remote<u64> {
+pub fn delete_forks(calls: &Calls, list: &[ListedFork]) -> RemoteResult<u64> {
     let mut waiting: Vec<Uuid> =
         list.iter().filter(|fork| fork.state == ForkState::Expired).map(|fork| fork.id).collect();
     let mut seen = BTreeSet::new();
@@ -133,8 +138,12 @@ pub fn delete_forks(calls: &Calls, list: &[ListedFork]) -> Remote<u64> {
         let fork = Calls(calls.0.of_fork(id));
         match log::newest_line(&fork) {
             Err(e) if e.is_damage() => (),
-            line => waiting.extend(
-                line?.iter().flat_map(|line| &line.forks).map(|listed| listed.id).filter(|id| seen.insert(*id)),
+            lineage => waiting.extend(
+                lineage?
+                    .iter()
+                    .flat_map(|lineage| &lineage.forks)
+                    .map(|listed| listed.id)
+                    .filter(|id| seen.insert(*id)),
             ),
         }
         found.push(fork);
@@ -143,12 +152,12 @@ pub fn delete_forks(calls: &Calls, list: &[ListedFork]) -> Remote<u64> {
     found.iter().rev().map(delete_all).sum()
 }
 
-fn delete_all(calls: &Calls) -> Remote<u64> {
+fn delete_all(calls: &Calls) -> RemoteResult<u64> {
     let mut count = 0;
-    for prefix in [LINES, PIECES, DRILLS, CLOCK_STEPS, STARTS, CLAIMS] {
+    for prefix in [LINEAGES, LOG_OBJECTS, RESTORE_TESTS, CLOCK_STEPS, STARTS, CLAIMS] {
         let mut names = Vec::new();
-        calls.list_on(prefix, "", |name, _| {
-            if number_of(prefix, name).is_some() || PieceName::parse(name).is_some() {
+        calls.list_each(prefix, "", |name, _| {
+            if number_of(prefix, name).is_some() || LogObjectName::parse(name).is_some() {
                 names.push(name.to_string());
                 count += 1;
             }

@@ -3,7 +3,7 @@
 
 use crate::engine::remote::calls::{Calls, PAGE};
 use crate::engine::remote::objects::{number_of, numbered};
-use crate::engine::remote::{Remote, log};
+use crate::engine::remote::{RemoteResult, log};
 use crate::health::panics;
 
 pub const RENEWALS: &str = "lease/";
@@ -14,7 +14,7 @@ pub const KEPT: u64 = 32;
 
 /// Adds an object to a series. Returns false if another process has taken the number. Old objects are deleted in the
 /// background.
-pub fn add(calls: &Calls, prefix: &str, number: u64, bytes: &[u8]) -> Remote<bool> {
+pub fn add(calls: &Calls, prefix: &str, number: u64, bytes: &[u8]) -> RemoteResult<bool> {
     let is_added = calls.create(&numbered(prefix, number), bytes)?;
     if is_added && number.is_multiple_of(KEPT) && number > KEPT {
         // Compute the names instead of listing them: in a versioned bucket, a listing scans all objects that were ever
@@ -29,11 +29,11 @@ pub fn add(calls: &Calls, prefix: &str, number: u64, bytes: &[u8]) -> Remote<boo
 }
 
 /// Deletes the old objects that have survived a crash or an error.
-pub fn delete_leftovers(calls: &Calls) -> Remote<()> {
+pub fn delete_leftovers(calls: &Calls) -> RemoteResult<()> {
     for prefix in [RENEWALS, SITE_TABLES] {
         let Some(oldest) = log::highest(calls, prefix)?.checked_sub(2 * KEPT) else { continue };
         let mut old = Vec::new();
-        calls.list_on(prefix, &numbered(prefix, oldest), |name, _| {
+        calls.list_each(prefix, &numbered(prefix, oldest), |name, _| {
             if number_of(prefix, name).is_some() {
                 old.push(name.to_string());
             }

@@ -6,7 +6,7 @@ use crate::base::printable::printable;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::objects::{self, OBJECT_MAX, framed, numbered, put_numbers, take_numbers, unframed};
 use crate::engine::remote::series::{self, SITE_TABLES};
-use crate::engine::remote::{Remote, log};
+use crate::engine::remote::{RemoteResult, log};
 use crate::error::RemoteError;
 use uuid::Uuid;
 
@@ -166,10 +166,12 @@ impl Sites {
     }
 
     /// Reads the newest version of the table. If that is damaged, the contents of the last good version are used.
-    pub(crate) fn list(calls: &Calls) -> Remote<Sites> {
+    pub(crate) fn list(calls: &Calls) -> RemoteResult<Sites> {
         let newest = log::highest(calls, SITE_TABLES)?;
         for version in (1..=newest).rev().take(TRIES) {
-            if let Some(table) = Sites::decode(newest, &calls.need(&numbered(SITE_TABLES, version), 0..OBJECT_MAX)?) {
+            if let Some(table) =
+                Sites::decode(newest, &calls.read_required(&numbered(SITE_TABLES, version), 0..OBJECT_MAX)?)
+            {
                 return Ok(table);
             }
         }
@@ -178,12 +180,12 @@ impl Sites {
 
     /// Like `list`, for a process that knows this table. A directory whose disk is away lists nothing, which must not pass
     /// for an empty table.
-    pub(crate) fn list_again(&self, calls: &Calls) -> Remote<Sites> {
+    pub(crate) fn list_again(&self, calls: &Calls) -> RemoteResult<Sites> {
         let listed = Sites::list(calls)?;
         if listed.version > 0 || self.version == 0 {
             return Ok(listed);
         }
-        if log::highest(calls, objects::LINES)? == 0 {
+        if log::highest(calls, objects::LINEAGES)? == 0 {
             return Err(calls.unavailable("list", "the table of sites", &std::io::ErrorKind::NotFound.into()));
         }
         // List the table again, because the bucket's disk may have come back between the two requests.
@@ -191,7 +193,7 @@ impl Sites {
     }
 
     /// Updates the table to the newest version, usually with one request.
-    pub(crate) fn refresh(&mut self, calls: &Calls) -> Remote<()> {
+    pub(crate) fn refresh(&mut self, calls: &Calls) -> RemoteResult<()> {
         for version in self.version + 1..=self.version + READS_MAX {
             let Some(bytes) = calls.read(&numbered(SITE_TABLES, version), 0..OBJECT_MAX)? else { return Ok(()) };
             *self = Sites::decode(version, &bytes).unwrap_or_else(|| Sites { version, ..self.clone() });
@@ -201,11 +203,11 @@ impl Sites {
     }
 
     /// Stores this table under its `version`, which must be the next one. Returns false if another site was faster.
-    pub(crate) fn store(&self, calls: &Calls) -> Remote<bool> {
+    pub(crate) fn store(&self, calls: &Calls) -> RemoteResult<bool> {
         // Never write into an empty mount point, or under an old version number whose object was deleted.
         if self.version > 1 {
-            calls.need(&numbered(SITE_TABLES, self.version - 1), 0..1)?;
-        } else if log::highest(calls, objects::LINES)? == 0 {
+            calls.read_required(&numbered(SITE_TABLES, self.version - 1), 0..1)?;
+        } else if log::highest(calls, objects::LINEAGES)? == 0 {
             return Err(RemoteError::NoBackup { bucket: calls.name() });
         } else if log::highest(calls, SITE_TABLES)? > 1 {
             // Later versions exist, so the bucket was unavailable when this process found no table. Starting again at
@@ -231,7 +233,7 @@ mod tests {
         let calls = Calls(crate::sim::SimulatedStore::new(1).bucket());
         let known = Sites { version: 70, is_paused: true, ..Sites::default() };
         assert!(known.list_again(&calls).is_err());
-        calls.create(&numbered(objects::LINES, 1), objects::MARK).unwrap();
+        calls.create(&numbered(objects::LINEAGES, 1), objects::MARK).unwrap();
         calls.create(&numbered(SITE_TABLES, 70), &known.encode()).unwrap();
         assert!(matches!(Sites { version: 1, ..Sites::default() }.store(&calls), Err(RemoteError::Lost { .. })));
         assert_eq!(Sites::default().list_again(&calls).unwrap(), known);

@@ -7,17 +7,17 @@ use crate::engine::format::superblock::Geometry;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{LINES, Line, STANDS_IN};
-use crate::engine::remote::owner::{self, Claimed};
-use crate::engine::remote::piece::{PieceHeader, Position};
+use crate::engine::remote::log_object::{LogObjectHeader, Position};
+use crate::engine::remote::objects::{LINEAGES, Lineage, STANDS_IN};
+use crate::engine::remote::ownership::{self, Claimed};
 use crate::engine::shipping::origin::Origin;
-use crate::engine::shipping::{Outcome, judge};
+use crate::engine::shipping::{Outcome, comparison};
 use crate::engine::snapshots::unshipped::next_stretch;
 use crate::error::RemoteError;
 use std::sync::Arc;
 
 /// The bucket's log, and the log object after which the volume continues it.
-pub type Footing = (Option<RemoteLog>, Option<Arc<PieceHeader>>);
+pub type ResumePoint = (Option<RemoteLog>, Option<Arc<LogObjectHeader>>);
 
 /// The local log that is to be shipped.
 pub trait LocalLog {
@@ -26,7 +26,7 @@ pub trait LocalLog {
     fn durable(&self) -> Outcome<Lsn>;
     /// Whether the last group of a log object is byte-identical to this volume's. It differs on a cloned machine.
     /// `None` if the volume has freed the group.
-    fn has_last_group(&self, log: &RemoteLog, piece: &PieceHeader) -> Outcome<Option<bool>>;
+    fn has_last_group(&self, log: &RemoteLog, object: &LogObjectHeader) -> Outcome<Option<bool>>;
 }
 
 impl LocalLog for &dyn Origin {
@@ -42,8 +42,8 @@ impl LocalLog for &dyn Origin {
         Origin::durable(*self)
     }
 
-    fn has_last_group(&self, log: &RemoteLog, piece: &PieceHeader) -> Outcome<Option<bool>> {
-        let (reader, Some(last)) = (self.reader(), piece.groups.last()) else { return Ok(Some(true)) };
+    fn has_last_group(&self, log: &RemoteLog, object: &LogObjectHeader) -> Outcome<Option<bool>> {
+        let (reader, Some(last)) = (self.reader(), object.groups.last()) else { return Ok(Some(true)) };
         match reader.own_groups(last.at, last.at + 1) {
             Ok(own) => Ok(Some(log.bytes_at(last.at, last.len.into())? == Some(own))),
             Err(_) if reader.newest_freed().holds(last.at) => Ok(None),
@@ -71,16 +71,16 @@ pub struct Claimant<'a> {
 impl Claimant<'_> {
     /// Reads the newest lineage, and finds where this volume continues its log. Fails if the volume may not continue
     /// it.
-    pub fn footing(&self) -> Outcome<Footing> {
+    pub fn resume_point(&self) -> Outcome<ResumePoint> {
         let bucket = self.calls.name();
-        let line = match log::newest_line(self.calls) {
+        let lineage = match log::newest_line(self.calls) {
             Err(e) if self.anew && e.is_damage() => {
                 self.check_last_claim()?;
                 None
             }
-            line => line?,
+            lineage => lineage?,
         };
-        let Some(line) = line else {
+        let Some(lineage) = lineage else {
             return if self.term == 0 || self.anew {
                 Ok((None, None))
             } else {
@@ -88,21 +88,21 @@ impl Claimant<'_> {
             };
         };
         let own = self.own.geometry();
-        let is_mine = line.geometry.volume == own.volume;
-        if line.geometry.log != own.log {
-            return Err(RemoteError::OtherVolume { bucket, volume: line.geometry.volume }.into());
+        let is_mine = lineage.geometry.volume == own.volume;
+        if lineage.geometry.log != own.log {
+            return Err(RemoteError::OtherVolume { bucket, volume: lineage.geometry.volume }.into());
         }
         let is_replaced = match self.term {
             _ if is_mine => false,
             // The volume's backup note is gone, or belongs to another bucket.
-            0 => owner::has_replaced(self.calls, &line, own.volume)?,
-            term => line.promoted > term,
+            0 => ownership::has_replaced(self.calls, &lineage, own.volume)?,
+            term => lineage.promoted > term,
         };
         if is_replaced && !self.adopt {
             return Err(RemoteError::Fenced { bucket, shipped: self.shipped }.into());
         }
         let log = if self.anew && (is_mine || self.adopt) {
-            let (log, damage) = RemoteLog::rescue(self.calls, line)?;
+            let (log, damage) = RemoteLog::rescue(self.calls, lineage)?;
             // If the bucket's log is damaged, ship the whole volume again, and keep the states before the damage as a
             // branch.
             if damage.is_some() {
@@ -110,7 +110,7 @@ impl Claimant<'_> {
             }
             log
         } else {
-            RemoteLog::of(self.calls, line)?
+            RemoteLog::of(self.calls, lineage)?
         };
         if let Some(term) = log.stand_in()
             && !self.adopt
@@ -121,7 +121,7 @@ impl Claimant<'_> {
         let durable = self.own.durable()?;
         let history = self.own.history();
         let shipped = head.position.state;
-        let holds = |piece: &PieceHeader| judge::holds((&history, durable), piece);
+        let holds = |object: &LogObjectHeader| comparison::holds((&history, durable), object);
         let is_twin = holds(&head) && self.own.has_last_group(&log, &head)? == Some(false);
         seeded_bug!(TwinUnnoticed: is_twin = false);
         let continues_own_log = holds(&head) && !is_twin && is_mine;
@@ -129,8 +129,8 @@ impl Claimant<'_> {
             if is_mine && !is_twin && durable < shipped {
                 return Err(RemoteError::Behind { bucket, shipped, own: durable }.into());
             }
-            if !is_mine && !holds(&head) && self.is_replaced_in_older_copy(&log.line)? {
-                let shared = owner::last_common(&log, holds)?.map_or(Lsn::NONE, |last| last.position.whole);
+            if !is_mine && !holds(&head) && self.is_replaced_in_older_copy(&log.lineage)? {
+                let shared = ownership::last_common(&log, holds)?.map_or(Lsn::NONE, |last| last.position.complete);
                 return Err(RemoteError::Fenced { bucket, shipped: shared }.into());
             }
             return Err(RemoteError::Diverged { bucket, shipped }.into());
@@ -140,7 +140,7 @@ impl Claimant<'_> {
         let last = if self.anew || is_twin {
             None
         } else {
-            match owner::last_common(&log, holds)? {
+            match ownership::last_common(&log, holds)? {
                 Some(last) if last != head && self.own.has_last_group(&log, &last)? != Some(true) => None,
                 last => last,
             }
@@ -151,13 +151,13 @@ impl Claimant<'_> {
 
     /// Whether the lineage's owner was promoted over this volume in a bucket that has lost this volume's last term.
     /// Term numbers are then used twice, so comparing them proves nothing.
-    fn is_replaced_in_older_copy(&self, line: &Line) -> Outcome<bool> {
+    fn is_replaced_in_older_copy(&self, lineage: &Lineage) -> Outcome<bool> {
         let own = self.own.geometry().volume;
-        let claimant = |term| owner::read_claim(self.calls, term).map(|claim| claim.map(|claim| claim.volume));
-        Ok(line.promoted > 0
+        let claimant = |term| ownership::read_claim(self.calls, term).map(|claim| claim.map(|claim| claim.volume));
+        Ok(lineage.promoted > 0
             && claimant(self.term)? != Some(own)
-            && claimant(line.promoted)? == Some(line.geometry.volume)
-            && owner::has_replaced(self.calls, line, own)?)
+            && claimant(lineage.promoted)? == Some(lineage.geometry.volume)
+            && ownership::has_replaced(self.calls, lineage, own)?)
     }
 
     /// Fails unless this volume may finish a lineage that has not caught up, and thereby replace its stand-in.
@@ -166,16 +166,17 @@ impl Claimant<'_> {
             return Ok(());
         }
         let bucket = self.calls.name();
-        let old = match log::line_with_term(self.calls, term).and_then(|line| RemoteLog::rescue(self.calls, line)) {
-            Err(e) if e.is_damage() && is_mine => return Ok(()),
-            old => old?.0,
-        };
+        let old =
+            match log::lineage_with_term(self.calls, term).and_then(|lineage| RemoteLog::rescue(self.calls, lineage)) {
+                Err(e) if e.is_damage() && is_mine => return Ok(()),
+                old => old?.0,
+            };
         let shipped = old.head.as_ref().map_or(Lsn::NONE, |head| head.position.state);
         let own = self.own.durable()?;
-        let holds = old.head.as_ref().is_none_or(|head| judge::holds((&self.own.history(), own), head));
+        let holds = old.head.as_ref().is_none_or(|head| comparison::holds((&self.own.history(), own), head));
         // If the previous lineage belongs to another volume, the user told this volume to take over the backup, so the
         // two logs need not match.
-        if is_mine && (holds || old.line.geometry.volume != self.own.geometry().volume) {
+        if is_mine && (holds || old.lineage.geometry.volume != self.own.geometry().volume) {
             Ok(())
         } else if is_mine && own < shipped {
             Err(RemoteError::Behind { bucket, shipped, own }.into())
@@ -186,8 +187,9 @@ impl Claimant<'_> {
 
     /// Fails if the unreadable newest lineage belongs to another volume, according to its claim.
     fn check_last_claim(&self) -> Outcome<()> {
-        let term = log::highest(self.calls, LINES)?.max(log::shipped_term(self.calls)?);
-        let owner = owner::read_claim(self.calls, term)?.map(|claim| claim.volume).filter(|volume| !volume.is_nil());
+        let term = log::highest(self.calls, LINEAGES)?.max(log::shipped_term(self.calls)?);
+        let owner =
+            ownership::read_claim(self.calls, term)?.map(|claim| claim.volume).filter(|volume| !volume.is_nil());
         if let Some(volume) = owner
             && volume != self.own.geometry().volume
             && !self.adopt
@@ -197,10 +199,10 @@ impl Claimant<'_> {
         Ok(())
     }
 
-    /// Stops all earlier owners (I73), and returns the `footing` in the log that they have left.
-    pub fn close_earlier_terms(&self, claimed: &mut Claimed) -> Outcome<Footing> {
+    /// Stops all earlier owners (I73), and returns the `resume_point` in the log that they have left.
+    pub fn close_earlier_terms(&self, claimed: &mut Claimed) -> Outcome<ResumePoint> {
         loop {
-            let (log, last) = self.footing()?;
+            let (log, last) = self.resume_point()?;
             if self.anew {
                 claimed.close_what_is_left(log.as_ref())?;
             } else if !claimed.close_earlier_terms(log.as_ref())? {
@@ -212,51 +214,51 @@ impl Claimant<'_> {
 
     /// The address up to which a lineage that continues from `position` must ship in order to catch up (I80).
     pub fn next_goal(&self, log: Option<&RemoteLog>, position: &Position) -> Outcome<Lsn> {
-        let goes_on = log.is_some_and(|log| log.end() == position.end);
-        let counts = !position.whole.is_none() && log.is_some_and(|log| log.stand_in().is_none());
-        if goes_on && counts {
+        let continues = log.is_some_and(|log| log.end() == position.end);
+        let has_caught_up = !position.complete.is_none() && log.is_some_and(|log| log.stand_in().is_none());
+        if continues && has_caught_up {
             Ok(Lsn::NONE)
-        } else if goes_on && self.goal > position.end {
+        } else if continues && self.goal > position.end {
             Ok(self.goal)
         } else {
             self.own.durable()
         }
     }
 
-    /// Builds the lineage of the claimed term. `now` is the backup's age. See [`Claimed::line`].
-    pub fn line(
+    /// Builds the lineage of the claimed term. `now` is the backup's age. See [`Claimed::lineage`].
+    pub fn lineage(
         &self,
         claimed: &Claimed,
         log: Option<&RemoteLog>,
-        last: Option<&PieceHeader>,
-        first: Line,
+        last: Option<&LogObjectHeader>,
+        first: Lineage,
         now: u64,
-    ) -> Outcome<Line> {
-        let mut line = claimed.line(log, last, first);
+    ) -> Outcome<Lineage> {
+        let mut lineage = claimed.lineage(log, last, first);
         if let Some(log) = log {
-            self.date_branches(&mut line, log, now)?;
+            self.date_branches(&mut lineage, log, now)?;
         }
-        Ok(line)
+        Ok(lineage)
     }
 
     /// Records when each branch of a new lineage was cut off, which starts its retention period. A log that the lineage
     /// truncates stays in effect, as its *stand-in*, until the lineage has caught up.
-    fn date_branches(&self, line: &mut Line, log: &RemoteLog, now: u64) -> Outcome<()> {
-        let has_more = next_stretch(&self.own.history(), line.first().from, self.goal).is_some();
-        let has_state = log.head.as_ref().is_some_and(|head| !head.position.whole.is_none());
-        let stand_in = log.stand_in().or((has_more && has_state).then_some(log.line.term));
+    fn date_branches(&self, lineage: &mut Lineage, log: &RemoteLog, now: u64) -> Outcome<()> {
+        let has_more = next_stretch(&self.own.history(), lineage.first().from, self.goal).is_some();
+        let has_state = log.head.as_ref().is_some_and(|head| !head.position.complete.is_none());
+        let stand_in = log.stand_in().or((has_more && has_state).then_some(log.lineage.term));
         seeded_bug!(CutWithoutStandIn: stand_in = None);
         let mut replaced = None;
-        if let Some((term, shared)) = log.line.stand_in()
+        if let Some((term, shared)) = log.lineage.stand_in()
             && log.stand_in().is_none()
         {
-            match log.search(shared, |piece| piece.position.whole > shared) {
+            match log.search(shared, |object| object.position.complete > shared) {
                 // If the search meets damage, the branch's retention period starts now.
                 Err(e) if e.is_damage() => (),
                 first => replaced = first?.map(|first| (term, first.position.age)),
             }
         }
-        for (term, cut_at) in &mut line.branches {
+        for (term, cut_at) in &mut lineage.branches {
             let age = match replaced {
                 Some((old, age)) if old == *term => age,
                 _ => *cut_at,

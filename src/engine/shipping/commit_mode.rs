@@ -11,10 +11,10 @@ use crate::config::options::Options;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::format::superblock::{ENTRIES_MAX, Superblock};
 use crate::engine::remote::calls::Calls;
-use crate::engine::remote::objects::{CLAIMS, Line, MARK, numbered};
-use crate::engine::remote::{Remote, lease, log};
+use crate::engine::remote::objects::{CLAIMS, Lineage, MARK, numbered};
+use crate::engine::remote::{RemoteResult, lease, log};
 use crate::engine::shipping::forks::former_writer;
-use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::own_writer;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
@@ -37,7 +37,7 @@ fn refuse(bucket: &str, why: impl Into<String>) -> RemoteError {
 }
 
 /// The backup in the options, or else the one in the volume's backup note.
-fn backup_of(options: &Options, note: Option<&BackupNote>) -> Remote<Backup> {
+fn backup_of(options: &Options, note: Option<&BackupNote>) -> RemoteResult<Backup> {
     const UNKNOWN: &str = "which this process cannot find without `Options::backup`";
     if let Some(backup) = &options.backup {
         return Ok(backup.clone());
@@ -48,20 +48,20 @@ fn backup_of(options: &Options, note: Option<&BackupNote>) -> Remote<Backup> {
     Ok(Backup::to(bucket).rpo(note.rpo).hold(note.hold).late(note.late).plain(true))
 }
 
-/// Fences a volume and its forks, and fails, if `line` shows that a standby has replaced the volume.
+/// Fences a volume and its forks, and fails, if `lineage` shows that a standby has replaced the volume.
 pub fn fence_if_replaced(
     azs: &Azs,
     volume: Uuid,
     calls: &Calls,
-    line: &Line,
+    lineage: &Lineage,
     options: &Options,
 ) -> Result<(), OpenError> {
     let is_replaced = |note: &&BackupNote| {
-        note.bucket == calls.name() && line.geometry.volume != volume && (1..line.promoted).contains(&note.term)
+        note.bucket == calls.name() && lineage.geometry.volume != volume && (1..lineage.promoted).contains(&note.term)
     };
     let Some(note) = azs.backup.note.as_deref().filter(is_replaced) else { return Ok(()) };
     let root_fenced = former_writer::fence(azs, &calls.0);
-    let forks_fenced = former_writer::fence_all(&FamilyPlace::root(azs), &calls.0, options);
+    let forks_fenced = former_writer::fence_all(&VolumeDirs::root(azs), &calls.0, options);
     root_fenced.and(forks_fenced).map_err(|e| {
         OpenError::failed("a standby has replaced the volume, but this cannot be recorded on its disks", e)
     })?;
@@ -75,16 +75,18 @@ fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(),
     let backup = backup_of(options, note)?;
     let calls = Calls(newest.commit.lease.map_or(backup.bucket.clone(), |lease| backup.bucket.hedged(lease)));
     let shipped = note.map_or(Lsn::NONE, |note| note.shipped);
-    let line = log::newest_line(&calls);
+    let lineage = log::newest_line(&calls);
     if let Some(note) = note.filter(|note| note.bucket != calls.name())
-        && line.clone()?.is_none_or(|line| line.lease.is_none() || line.geometry.volume != newest.geometry.volume)
+        && lineage
+            .clone()?
+            .is_none_or(|lineage| lineage.lease.is_none() || lineage.geometry.volume != newest.geometry.volume)
     {
         // The standbys of the original bucket would take over while this writer is running.
         return Err(refuse(&note.bucket, format!("and {} is another backup", calls.name())).into());
     }
     let check = || {
-        let line = line?.ok_or(RemoteError::Vanished { bucket: calls.name(), shipped })?;
-        fence_if_replaced(azs, newest.geometry.volume, &calls, &line, options)?;
+        let lineage = lineage?.ok_or(RemoteError::Vanished { bucket: calls.name(), shipped })?;
+        fence_if_replaced(azs, newest.geometry.volume, &calls, &lineage, options)?;
         if newest.history.entries().len() > ENTRIES_MAX / 4 * 3 {
             // Only a checkpoint shortens the epoch history, and a checkpoint needs the bucket.
             return Err(refuse(
@@ -95,7 +97,7 @@ fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(),
             .into());
         }
         // The claim already exists, so creating it changes nothing. The call fails if the object store refuses writes.
-        Ok(calls.create(&numbered(CLAIMS, line.term), MARK).map(drop)?)
+        Ok(calls.create(&numbered(CLAIMS, lineage.term), MARK).map(drop)?)
     };
     check().inspect_err(|e| note_failure(azs, e))
 }

@@ -7,15 +7,15 @@ use crate::engine::format::record::{Record, RecordKind};
 use crate::engine::format::{group, sealed};
 use crate::engine::page::log_reader::LogReader;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
-use crate::engine::remote::objects::PieceName;
-use crate::engine::remote::piece::{PieceBody, PieceHeader, Position};
+use crate::engine::remote::log_object::{LogObjectBody, LogObjectHeader, Position};
+use crate::engine::remote::objects::LogObjectName;
 use crate::engine::shipping::Outcome;
 use crate::engine::snapshots::unshipped::next_stretch;
 use crate::error::{ReadError, RemoteError, SlotFaults};
 
 /// A log object that is ready to upload.
-pub struct CutPiece {
-    pub header: PieceHeader,
+pub struct CutLogObject {
+    pub header: LogObjectHeader,
     pub bytes: Vec<u8>,
     /// Whether the log object has unencrypted pages.
     pub has_plain_pages: bool,
@@ -30,7 +30,7 @@ pub struct Cutter {
 }
 
 /// The fields of a log object's header that do not come from its groups.
-pub struct Label {
+pub struct HeaderFields {
     pub term: u64,
     pub uploaded: u64,
     pub age: u64,
@@ -45,23 +45,23 @@ impl Cutter {
         Cutter { skip: if is_seeding { reader.newest_manifest() } else { Default::default() }, goal }
     }
 
-    /// Cuts the log object that follows `before`, with about `most` bytes of groups that begin below `durable`. `None`
-    /// if there are no such groups.
+    /// Cuts the log object that follows `before`, with about `bytes_max` bytes of groups that begin below `durable`.
+    /// `None` if there are no such groups.
     pub fn cut(
         &mut self,
         reader: &LogReader,
         before: &Position,
         durable: Lsn,
-        most: u64,
-        label: &Label,
-    ) -> Outcome<Option<CutPiece>> {
+        bytes_max: u64,
+        fields: &HeaderFields,
+    ) -> Outcome<Option<CutLogObject>> {
         let history = reader.history();
         let mut position = *before;
-        let mut body = PieceBody::default();
+        let mut body = LogObjectBody::default();
         let mut has_plain_pages = false;
         let mut at = before.end;
         while let Some(stretch) = next_stretch(&history, at, durable)
-            && body.log_bytes < most
+            && body.log_bytes < bytes_max
         {
             if let Some(freed) = self.skip.1.ranges().iter().find(|r| (r.from..r.to).contains(&stretch.begin)) {
                 // Skipping freed log raises the object's `floor`, below which no state can be restored. So end the
@@ -74,7 +74,7 @@ impl Cutter {
                 continue;
             }
             let frame_end = stretch.begin.floor(format::FRAME) + format::FRAME;
-            let to = stretch.end.min(frame_end).min(stretch.begin + (most - body.log_bytes));
+            let to = stretch.end.min(frame_end).min(stretch.begin + (bytes_max - body.log_bytes));
             let groups = match reader.groups(stretch.begin, to) {
                 Ok(groups) => groups,
                 Err(faults) => {
@@ -96,17 +96,17 @@ impl Cutter {
         }
         let Some(last) = body.groups.last() else { return Ok(None) };
         if next_stretch(&history, position.end, self.goal).is_some() {
-            position.whole = before.whole;
+            position.complete = before.complete;
         }
         let history = epochs_of(&history, before.base, last.at);
-        let name = PieceName { term: label.term, from: before.end };
+        let name = LogObjectName { term: fields.term, from: before.end };
         let groups = body.groups.clone();
         // Without a key the commit's time is unreadable, so the upload's time is used instead.
-        let stamp = if position.stamp == 0 { label.uploaded } else { position.stamp };
-        let position = Position { stamp, uploaded: label.uploaded, age: label.age, ..position };
-        let header = PieceHeader { name, base_before: before.base, position, audit: label.audit, history, groups };
+        let stamp = if position.stamp == 0 { fields.uploaded } else { position.stamp };
+        let position = Position { stamp, uploaded: fields.uploaded, age: fields.age, ..position };
+        let header = LogObjectHeader { name, base_before: before.base, position, audit: fields.audit, history, groups };
         let bytes = body.encode(&header).map_err(RemoteError::from)?;
-        Ok(Some(CutPiece { bytes, header, has_plain_pages }))
+        Ok(Some(CutLogObject { bytes, header, has_plain_pages }))
     }
 }
 
@@ -121,7 +121,7 @@ fn add(
     reader: &LogReader,
     mut groups: &[u8],
     within: EpochEntry,
-    body: &mut PieceBody,
+    body: &mut LogObjectBody,
     position: &mut Position,
 ) -> bool {
     let mut at = within.begin;
@@ -138,7 +138,7 @@ fn add(
                 }
                 position.state = record.end();
                 if position.base >= position.floor {
-                    position.whole = position.state;
+                    position.complete = position.state;
                 }
                 last_commit = Some(record);
             }

@@ -126,9 +126,9 @@ impl BackupError {
     }
 
     pub(crate) fn too_deep() -> BackupError {
-        let most = super::forks::DEPTH_MAX;
+        let depth_max = super::forks::DEPTH_MAX;
         OpenError::Placement(format!(
-            "a backup can hold at most {most} levels of forks; create deeper ones with --no-backup"
+            "a backup can hold at most {depth_max} levels of forks; create deeper ones with --no-backup"
         ))
         .into()
     }

@@ -7,7 +7,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::clock::lease_time;
 use crate::engine::remote::lease::{Renewal, Renewer};
-use crate::engine::remote::{Remote, owner};
+use crate::engine::remote::{RemoteResult, ownership};
 use crate::engine::writer::monitor::backup_watch::BackupWatch;
 use crossbeam_channel::Receiver;
 use std::sync::Arc;
@@ -153,9 +153,9 @@ impl LeaseHolder {
 
     /// Renews the lease. Returns whether the renewal took effect: it was stored, and then no other writer had a higher
     /// claim (F6).
-    fn renew(&mut self, term: u64) -> Remote<bool> {
+    fn renew(&mut self, term: u64) -> RemoteResult<bool> {
         // A writer must not renew if it cannot read the bucket, or sees an empty mount point in its place.
-        if owner::read_claim(&self.renewer.calls, term)?.is_none_or(|claim| claim.volume != self.writer.0) {
+        if ownership::read_claim(&self.renewer.calls, term)?.is_none_or(|claim| claim.volume != self.writer.0) {
             return Ok(false);
         }
         let renewal = Renewal { volume: self.writer.0, term, lease: Some(self.lease), address: self.address.clone() };
@@ -163,7 +163,7 @@ impl LeaseHolder {
             return Ok(false);
         }
         for next in term + 1..=term + OWN_CLAIMS_MAX {
-            match owner::read_claim(&self.renewer.calls, next)? {
+            match ownership::read_claim(&self.renewer.calls, next)? {
                 None => return Ok(true),
                 // This writer's shipper is taking a term, or another backup of the same volume and epoch has taken one.
                 Some(claim) if (claim.volume, claim.epoch) == self.writer && !claim.promotes() => {

@@ -18,14 +18,14 @@ use crate::engine::quorum::gaps::Gaps;
 use crate::engine::quorum::vote::Join;
 use crate::engine::recovery::answers::{Answers, succeeded, too_few};
 use crate::engine::recovery::survey::Survey;
-use crate::engine::remote::log::{Outline, RemoteLog};
+use crate::engine::remote::log::{ManifestOutline, RemoteLog};
+use crate::engine::remote::log_object::{LogObject, StoredGroup};
 use crate::engine::remote::objects::{Span, end_of_term};
-use crate::engine::remote::piece::{Piece, StoredGroup};
 use crate::engine::repair::copies::{RepairPiece, add_fetched};
 use crate::engine::repair::judge::judge;
 use crate::engine::repair::scheduler::part_at;
 use crate::engine::shipping::Outcome;
-use crate::engine::shipping::judge::common_end;
+use crate::engine::shipping::comparison::common_end;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::locks::{self, Locks};
 use crate::engine::slot::placement::Azs;
@@ -37,7 +37,7 @@ use std::io;
 use std::sync::Arc;
 
 /// A state that a mirror should show.
-pub struct Target {
+pub struct MirrorTarget {
     pub history: EpochHistory,
     /// The address of the state's manifest, and that manifest's redo point.
     pub named: (Lsn, Lsn),
@@ -161,8 +161,8 @@ impl<F: VolumeAccess> Mirror<F> {
     /// Makes `target` the slots' current state, and fetches its log from the redo point on. The log already on the
     /// slots is known to be correct at least up to `common`. With `is_hidden`, the volume is marked as unfinished until
     /// [`Mirror::unhide`].
-    pub fn show(&mut self, target: Target, common: Lsn, is_hidden: bool, log: &RemoteLog) -> Outcome<()> {
-        let Target { history, named: (manifest, redo), freed, end } = target;
+    pub fn show(&mut self, target: MirrorTarget, common: Lsn, is_hidden: bool, log: &RemoteLog) -> Outcome<()> {
+        let MirrorTarget { history, named: (manifest, redo), freed, end } = target;
         self.lock(history.last().epoch)?;
         let number = history.last().epoch;
         self.shown = Superblock { number, history, manifest, redo, unfinished: is_hidden, ..self.shown.clone() };
@@ -185,7 +185,7 @@ impl<F: VolumeAccess> Mirror<F> {
         let name = FileName::Epoch(self.shown.number);
         self.live = succeeded(&self.workers.each(self.live, move |_, dir| {
             dir.reopen();
-            has(dir, name)
+            check_has_superblock(dir, name)
         }));
         if self.live != SlotSet::ALL {
             self.take_slots(Lsn::NONE)?;
@@ -229,7 +229,7 @@ impl<F: VolumeAccess> Mirror<F> {
         let answers =
             self.workers.each(away.iter().filter(|s| plans[s.index()].is_some()).collect(), move |slot, dir| {
                 let Some(plan) = &planned[slot.index()] else { return Ok(Vec::new()) };
-                plan.carry_out(dir)?;
+                plan.apply(dir)?;
                 let mut gaps =
                     missing::missing(dir, &kept, end, &plan.superblock.geometry, plan.is_coded.then_some(slot))?;
                 gaps.extend(plan.superblock.gaps.iter().map(|(_, gap)| *gap));
@@ -311,8 +311,8 @@ impl<F: VolumeAccess> Mirror<F> {
         // Check for the previous superblock first, so that a blank directory in a slot's place never appears to have
         // the log.
         self.on_live(move |slot, dir| {
-            has(dir, had)?;
-            name(dir, &Superblock { slot, ..shown.clone() })
+            check_has_superblock(dir, had)?;
+            install_superblock(dir, &Superblock { slot, ..shown.clone() })
         })
     }
 
@@ -386,15 +386,15 @@ impl<F: VolumeAccess> Mirror<F> {
 
     /// Writes a log object that begins at or below `end`. The superblocks record an epoch before its groups are
     /// written, and reference a manifest afterward (I78).
-    pub fn apply(&mut self, piece: &Piece, log: &RemoteLog) -> Outcome<()> {
-        let history = &piece.header.history;
-        for groups in piece.header.groups.chunk_by(|a, b| history.at(a.at) == history.at(b.at)) {
+    pub fn apply(&mut self, object: &LogObject, log: &RemoteLog) -> Outcome<()> {
+        let history = &object.header.history;
+        for groups in object.header.groups.chunk_by(|a, b| history.at(a.at) == history.at(b.at)) {
             let first = groups[0].at;
             let last = groups[groups.len() - 1].end();
             if last <= self.end {
                 continue;
             }
-            let (pieces, newest) = verify_groups(piece, groups, log)?;
+            let (writes, newest) = verify_groups(object, groups, log)?;
             let mut longer = history.up_to(first + 1);
             if longer.last().epoch > self.shown.history.last().epoch {
                 longer.extend_back(self.shown.history.entries());
@@ -405,7 +405,7 @@ impl<F: VolumeAccess> Mirror<F> {
             let number = self.shown.number;
             assert_eq!(number, self.shown.history.last().epoch, "I78: groups would be written before their epoch");
             let is_coded = self.shown.cold.is_on();
-            self.on_live(move |_, dir| frames::write(dir, &pieces, &geometry, number, is_coded).map(drop))?;
+            self.on_live(move |_, dir| frames::write(dir, &writes, &geometry, number, is_coded).map(drop))?;
             self.end = last;
             if let Some((lsn, outline)) = newest.filter(|(lsn, _)| *lsn > self.shown.manifest) {
                 let settled = bytes_in(self.shown.history.entries(), self.shown.redo, outline.manifest.redo);
@@ -425,23 +425,23 @@ impl<F: VolumeAccess> Mirror<F> {
 }
 
 /// A manifest with its address.
-type FoundManifest = (Lsn, Outline);
+type FoundManifest = (Lsn, ManifestOutline);
 
 /// Verifies groups of one epoch. Returns them as contiguous writes, along with the last manifest among them.
 fn verify_groups(
-    piece: &Piece,
+    object: &LogObject,
     groups: &[StoredGroup],
     log: &RemoteLog,
 ) -> Outcome<(Vec<RepairPiece>, Option<FoundManifest>)> {
-    let end = piece.header.history.at(groups[0].at).map_or(Lsn::NONE, |entry| entry.end);
-    let mut pieces = Vec::new();
+    let end = object.header.history.at(groups[0].at).map_or(Lsn::NONE, |entry| entry.end);
+    let mut writes = Vec::new();
     let mut newest = None;
     for run in groups.chunk_by(|a, b| a.end() == b.at && !b.at.0.is_multiple_of(format::FRAME)) {
         let mut bytes = Vec::new();
         for group in run {
-            let own = piece.group(group);
-            log.verify(&piece.header, group.at, &own, |record| {
-                if let Some(outline) = Outline::of(&record)
+            let own = object.group(group);
+            log.verify(&object.header, group.at, &own, |record| {
+                if let Some(outline) = ManifestOutline::of(&record)
                     && outline.end <= end
                 {
                     newest = Some((record.lsn, outline));
@@ -449,9 +449,9 @@ fn verify_groups(
             })?;
             bytes.extend_from_slice(&own);
         }
-        pieces.push(RepairPiece { at: run[0].at, range: 0..bytes.len(), bytes: bytes.into() });
+        writes.push(RepairPiece { at: run[0].at, range: 0..bytes.len(), bytes: bytes.into() });
     }
-    Ok((pieces, newest))
+    Ok((writes, newest))
 }
 
 /// The steps that bring one slot to the mirror's current state.
@@ -467,7 +467,7 @@ struct SlotPlan {
 impl SlotPlan {
     /// Discards the log above `cut`, and then writes the superblock. Only the old superblock shows that the cut is
     /// needed.
-    fn carry_out(&self, dir: &dyn SlotDir) -> io::Result<()> {
+    fn apply(&self, dir: &dyn SlotDir) -> io::Result<()> {
         let pg_size = self.superblock.geometry.pg_size;
         for file in dir.list()? {
             let (Some(cut), Some(pg)) = (self.cut, file.pg()) else { continue };
@@ -481,12 +481,12 @@ impl SlotPlan {
                 dir.remove(file)?;
             }
         }
-        name(dir, &self.superblock)
+        install_superblock(dir, &self.superblock)
     }
 }
 
 /// Writes a superblock, and removes those of other epochs with their claims and tail files.
-fn name(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()> {
+fn install_superblock(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()> {
     let files = dir.list()?;
     let own = superblock.number;
     if !files.contains(&FileName::Claim(own)) {
@@ -503,7 +503,7 @@ fn name(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()> {
     Ok(())
 }
 
-fn has(dir: &dyn SlotDir, file: FileName) -> io::Result<()> {
+fn check_has_superblock(dir: &dyn SlotDir, file: FileName) -> io::Result<()> {
     if !dir.list()?.contains(&file) {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"));
     }

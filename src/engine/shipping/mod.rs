@@ -27,29 +27,29 @@
 //! (I80).
 //!
 //! In the other direction, a [`mirror`] writes a bucket's log to six slots at its original addresses (I78), for a
-//! restore or for a [`standby`], which keeps polling for the next log object (I76). [`states`] finds a state in a
-//! bucket, and a [`drill`] reads one as a restore test. [`forks`] ships and follows named forks, each with its own
-//! backup.
+//! restore or for a [`standby`], which keeps polling for the next log object (I76).
+//! [`stored_states`] finds a state in a bucket, and a [`restore_test`] reads one. [`forks`] ships and follows named
+//! forks, each with its own backup.
 //!
 //! [`commit_mode`] switches synchronous commit on and off. [`vacancy`] tells a standby when to take over, and describes
 //! a whole failover. A [`site_reporter`] tells the other sites whether this one is ready.
 
 pub(crate) mod claimant;
 pub(crate) mod commit_mode;
+pub(crate) mod comparison;
 pub(crate) mod cutter;
-pub(crate) mod drill;
 pub(crate) mod error;
 pub(crate) mod forks;
-pub(crate) mod judge;
 mod lease_holder;
 pub(crate) mod mirror;
 pub(crate) mod origin;
 pub(crate) mod own_writer;
+pub(crate) mod restore_test;
 pub(crate) mod shipper;
 pub(crate) mod site_reporter;
 pub(crate) mod site_watch;
 pub(crate) mod standby;
-pub(crate) mod states;
+pub(crate) mod stored_states;
 mod times;
 pub(crate) mod vacancy;
 

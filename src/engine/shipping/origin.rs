@@ -14,7 +14,7 @@ use crate::engine::page::views::ReadPoint;
 use crate::engine::remote::site_table::SiteRecord;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::site_reporter::{FindingsFile, ReportedSite, primary_record};
 use crate::engine::shipping::site_watch::SiteFindings;
 use crate::engine::slot::locks;
@@ -46,9 +46,9 @@ pub const MEMBER_CACHE: u64 = 8 << 20;
 
 /// What the origin wants its shipper to do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Order {
+pub enum ShipperOrder {
     #[default]
-    GoOn,
+    Continue,
     /// Ship the remaining log, and then end.
     Finish,
     /// End at once.
@@ -64,17 +64,17 @@ pub trait Origin {
     fn view(&self) -> ReadPoint;
     /// The forks that the volume has pins for now. These pins may not be durable yet.
     fn named_forks(&self) -> Vec<(Uuid, String)>;
-    fn order(&self) -> Order;
+    fn order(&self) -> ShipperOrder;
     /// The address up to which a caller is waiting for the log to be shipped.
     fn wanted(&self) -> Lsn;
-    /// Waits for at most `most`, until the log passes `above` or the order changes. It may return early.
-    fn wait_for_log(&self, above: Lsn, most: Duration);
-    /// Waits for at most `most`, until a caller wants more than `wanted` or the order differs from `order`. It may
+    /// Waits for at most `timeout`, until the log passes `above` or the order changes. It may return early.
+    fn wait_for_log(&self, above: Lsn, timeout: Duration);
+    /// Waits for at most `timeout`, until a caller wants more than `wanted` or the order differs from `order`. It may
     /// return early.
-    fn rest(&self, wanted: Lsn, order: Order, most: Duration);
+    fn wait_for_request(&self, wanted: Lsn, order: ShipperOrder, timeout: Duration);
     /// Tells the writer of the backup's progress. If `is_own`, the volume owns the backup, and the note is also written
     /// to its files.
-    fn tell(&self, note: &BackupNote, is_own: bool) -> Outcome<()>;
+    fn deliver_note(&self, note: &BackupNote, is_own: bool) -> Outcome<()>;
     fn report(&self, event: Event);
     /// Whether a caller waits for the shipper's result. Such a caller gets errors instead of endless retries.
     fn is_awaited(&self) -> bool;
@@ -91,9 +91,9 @@ pub trait Origin {
 pub struct JoinedOrigin<'a> {
     member: &'a Membership,
     azs: Azs,
-    order: &'a dyn Fn() -> Order,
+    order: &'a dyn Fn() -> ShipperOrder,
     /// Set for a fork, whose directories may be removed or become those of another fork.
-    fork: Option<&'a FamilyPlace>,
+    fork: Option<&'a VolumeDirs>,
     /// The last backup note, and the epoch of the writer that has received it.
     told: RefCell<Option<(BackupNote, u64)>>,
 }
@@ -166,14 +166,19 @@ pub fn tell_writer(azs: &Azs, note: Option<&BackupNote>) -> Result<Option<Lsn>, 
 }
 
 impl<'a> JoinedOrigin<'a> {
-    pub fn new(member: &'a Membership, azs: Azs, order: &'a dyn Fn() -> Order, fork: Option<&'a FamilyPlace>) -> Self {
+    pub fn new(
+        member: &'a Membership,
+        azs: Azs,
+        order: &'a dyn Fn() -> ShipperOrder,
+        fork: Option<&'a VolumeDirs>,
+    ) -> Self {
         JoinedOrigin { member, azs, order, fork, told: RefCell::default() }
     }
 
-    /// Calls `ship` once the member has reached `least`. Fails if commits that may have been acknowledged are still
+    /// Calls `ship` once the member has reached `lsn_min`. Fails if commits that may have been acknowledged are still
     /// unsettled, and so were not shipped.
-    pub fn ship_settled(&self, least: Lsn, ship: impl FnOnce() -> Outcome<Lsn>) -> Outcome<Lsn> {
-        self.member.wait_until(least, SEEN_MAX)?;
+    pub fn ship_settled(&self, lsn_min: Lsn, ship: impl FnOnce() -> Outcome<Lsn>) -> Outcome<Lsn> {
+        self.member.wait_until(lsn_min, SEEN_MAX)?;
         // A running writer soon proves that its last commits are durable. If not, they are reported below.
         if let Some(unsettled) = self.member.unsettled() {
             drop(self.member.wait_until(unsettled.visible, PROVED_MAX));
@@ -218,7 +223,7 @@ impl Origin for JoinedOrigin<'_> {
     }
 
     fn durable(&self) -> Outcome<Lsn> {
-        if self.order() == Order::Finish {
+        if self.order() == ShipperOrder::Finish {
             // Read the log to its end, because another writer may have opened and closed the volume since the member
             // last read it.
             self.member.read_to_end();
@@ -245,7 +250,7 @@ impl Origin for JoinedOrigin<'_> {
         self.member.follower.look_back(|finder| Ok(finder.past.named_forks().collect())).unwrap_or_default()
     }
 
-    fn order(&self) -> Order {
+    fn order(&self) -> ShipperOrder {
         (self.order)()
     }
 
@@ -253,18 +258,18 @@ impl Origin for JoinedOrigin<'_> {
         Lsn::NONE
     }
 
-    fn wait_for_log(&self, above: Lsn, most: Duration) {
+    fn wait_for_log(&self, above: Lsn, timeout: Duration) {
         // An error is ignored here, and reported by the next call of `durable`.
         let _: Result<_, FollowError> =
-            self.member.wait(most.min(2 * POLL_INTERVAL), || self.member.reached(above + 1));
+            self.member.wait(timeout.min(2 * POLL_INTERVAL), || self.member.reached(above + 1));
         self.tell_new_writer();
     }
 
-    fn rest(&self, _: Lsn, _: Order, most: Duration) {
-        clock::sleep(most.min(POLL_INTERVAL));
+    fn wait_for_request(&self, _: Lsn, _: ShipperOrder, timeout: Duration) {
+        clock::sleep(timeout.min(POLL_INTERVAL));
     }
 
-    fn tell(&self, note: &BackupNote, is_own: bool) -> Outcome<()> {
+    fn deliver_note(&self, note: &BackupNote, is_own: bool) -> Outcome<()> {
         if is_own {
             let written = self.if_here(|| backup_files::write(&self.azs, note));
             *self.told.borrow_mut() = Some((note.clone(), 0));

@@ -19,7 +19,7 @@ use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::scheduler::ship_family;
 use crate::engine::shipping::lease_holder::LeaseHolder;
-use crate::engine::shipping::origin::{Order, Origin, POLL_INTERVAL};
+use crate::engine::shipping::origin::{Origin, POLL_INTERVAL, ShipperOrder};
 use crate::engine::shipping::site_reporter::{
     FindingsFile, ReportedSite, SLOW_LINK, SiteReporter, primary_record, why_not_serving,
 };
@@ -285,15 +285,15 @@ impl Origin for OwnWriter {
         self.writer.timeline.retention().named_forks().collect()
     }
 
-    fn order(&self) -> Order {
+    fn order(&self) -> ShipperOrder {
         let is_own = self.files.are_own();
         let is_closing = self.writer.backup.is_closing();
         if !is_own {
-            Order::Quit
+            ShipperOrder::Quit
         } else if is_closing {
-            Order::Finish
+            ShipperOrder::Finish
         } else {
-            Order::GoOn
+            ShipperOrder::Continue
         }
     }
 
@@ -301,7 +301,7 @@ impl Origin for OwnWriter {
         self.writer.backup.wanted()
     }
 
-    fn wait_for_log(&self, above: Lsn, most: Duration) {
+    fn wait_for_log(&self, above: Lsn, timeout: Duration) {
         let turn = self.writer.progress.turn();
         let mode = self.writer.backup.mode();
         let plan = mode.plan().number;
@@ -311,19 +311,19 @@ impl Origin for OwnWriter {
             mode.wants_confirmation() && self.writer.appender.appended() <= above && !mode.has_lost_lease();
         let has_work =
             self.plan_seen.replace(plan) != plan || must_confirm || mode.is_in_doubt() || mode.durable() > above;
-        if !has_work && self.order() == Order::GoOn {
-            self.writer.progress.wait(turn, most.min(NEVER));
+        if !has_work && self.order() == ShipperOrder::Continue {
+            self.writer.progress.wait(turn, timeout.min(NEVER));
         }
     }
 
-    fn rest(&self, wanted: Lsn, order: Order, most: Duration) {
+    fn wait_for_request(&self, wanted: Lsn, order: ShipperOrder, timeout: Duration) {
         let turn = self.writer.backup.bell().turn();
         if self.wanted() <= wanted && self.order() == order {
-            self.writer.backup.bell().wait(turn, most.min(POLL_INTERVAL));
+            self.writer.backup.bell().wait(turn, timeout.min(POLL_INTERVAL));
         }
     }
 
-    fn tell(&self, note: &BackupNote, is_own: bool) -> Outcome<()> {
+    fn deliver_note(&self, note: &BackupNote, is_own: bool) -> Outcome<()> {
         let watch = &self.writer.backup;
         if !watch.is_shipper(self.files.number) {
             return Ok(());

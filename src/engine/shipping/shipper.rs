@@ -2,9 +2,9 @@
 //! modules `stage`, `pace` and `rivals` decide, and the other files make the requests. The parent module describes the
 //! steps.
 
-mod chores;
 mod fork_list;
 mod free_space;
+mod maintenance;
 mod pace;
 mod presence;
 mod promotions;
@@ -13,7 +13,7 @@ mod stage;
 mod synchronous;
 mod term;
 
-pub use term::first_line;
+pub use term::first_lineage;
 
 use crate::base::backoff::Backoff;
 use crate::base::clock;
@@ -23,18 +23,18 @@ use crate::config::backup::Backup;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::remote::calls::{Calls, jittered};
+use crate::engine::remote::log_object::{LOG_MAX, LogObjectHeader, Position};
 use crate::engine::remote::objects::{CLOCK_STEPS, MARK, numbered};
-use crate::engine::remote::piece::{LOG_MAX, PieceHeader, Position};
-use crate::engine::shipping::cutter::{Cutter, Label};
+use crate::engine::shipping::cutter::{Cutter, HeaderFields};
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::forks::scheduler::Family;
-use crate::engine::shipping::origin::{Order, Origin};
-use crate::engine::shipping::{Outcome, drill, wall_seconds};
+use crate::engine::shipping::forks::scheduler::FamilyBackup;
+use crate::engine::shipping::origin::{Origin, ShipperOrder};
+use crate::engine::shipping::{Outcome, restore_test, wall_seconds};
 use crate::engine::snapshots::unshipped::next_stretch;
 use crate::engine::writer::monitor::commit_mode::LinePlan;
 use crate::error::RemoteError;
 use crate::health::event::Event;
-use pace::{Pace, ShipperStep};
+use pace::{ShipperStep, UploadPace};
 use stage::ShipperStage;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -45,26 +45,26 @@ const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 /// After this many log objects without a manifest, the writer is asked for a checkpoint, because a restore must read
 /// them all.
-const PIECES_MAX: u64 = 256;
+const OBJECTS_PER_CHECKPOINT_MAX: u64 = 256;
 /// Log objects in quick succession share a fence check, and wait at most this long for it.
 const FENCE_CHECK_EVERY: Duration = SECOND;
 /// How often a busy owner checks that its lineage is still in the bucket.
-const LINE_CHECK: Duration = Duration::from_secs(600);
+const LINEAGE_CHECK_EVERY: Duration = Duration::from_secs(600);
 /// How often an idle shipper checks whether the uploads of its forks require a new lineage.
-const FORK_CHECK: Duration = Duration::from_millis(500);
+const FORK_CHECK_EVERY: Duration = Duration::from_millis(500);
 /// The maximum number of passes to the log's end that a finishing backup makes in order to get a restorable state.
-const LAST_PASSES: u32 = 8;
+const FINAL_PASSES_MAX: u32 = 8;
 
 pub struct Shipper<'a> {
     origin: &'a dyn Origin,
     backup: Backup,
     calls: Calls,
-    family: &'a Arc<Family>,
+    family: &'a Arc<FamilyBackup>,
     forks: fork_list::KnownForks,
     note: BackupNote,
     stage: ShipperStage,
-    pace: Pace,
-    chores: chores::Chores,
+    pace: UploadPace,
+    maintenance: maintenance::Maintenance,
     rivals: rivals::Rivals,
     promotions: promotions::PromotionWatch,
     cutter: Cutter,
@@ -74,14 +74,19 @@ pub struct Shipper<'a> {
     /// Whether this shipper has ever attached to the bucket successfully.
     was_attached: bool,
     /// Whether a failure to write the backup note has already been reported.
-    cannot_tell: bool,
+    has_reported_note_error: bool,
     /// When a search for space in the bucket last found nothing to delete.
     space_sought: Option<Instant>,
     plan: LinePlan,
 }
 
 impl<'a> Shipper<'a> {
-    pub fn new(origin: &'a dyn Origin, backup: &Backup, note: BackupNote, family: &'a Arc<Family>) -> Shipper<'a> {
+    pub fn new(
+        origin: &'a dyn Origin,
+        backup: &Backup,
+        note: BackupNote,
+        family: &'a Arc<FamilyBackup>,
+    ) -> Shipper<'a> {
         let now = clock::now();
         Shipper {
             origin,
@@ -91,15 +96,15 @@ impl<'a> Shipper<'a> {
             forks: Default::default(),
             note,
             stage: ShipperStage::Detached,
-            pace: Pace::new(now, wall_now()),
-            chores: Default::default(),
+            pace: UploadPace::new(now, wall_now()),
+            maintenance: Default::default(),
             rivals: Default::default(),
             promotions: promotions::PromotionWatch::new(),
             cutter: Cutter::default(),
             age: (0, now),
             since_manifest: 0,
             was_attached: false,
-            cannot_tell: false,
+            has_reported_note_error: false,
             space_sought: None,
             plan: LinePlan::default(),
         }
@@ -110,7 +115,7 @@ impl<'a> Shipper<'a> {
         let mut backoff = Backoff::new(RETRY_DELAY_MIN, self.backup.rpo.min(RETRY_DELAY_MAX));
         loop {
             let order = self.origin.order();
-            if order == Order::Quit {
+            if order == ShipperOrder::Quit {
                 return Ok(self.note.shipped);
             }
             let turned = match self.turn(order) {
@@ -130,7 +135,7 @@ impl<'a> Shipper<'a> {
                     let pause = backoff.advance().min(self.lease().map_or(NEVER, |lease| lease / 12));
                     let until = clock::now() + jittered(pause);
                     while clock::now() < until && self.origin.order() == order {
-                        self.origin.rest(Lsn::MAX, order, until - clock::now().min(until));
+                        self.origin.wait_for_request(Lsn::MAX, order, until - clock::now().min(until));
                     }
                 }
             }
@@ -138,9 +143,9 @@ impl<'a> Shipper<'a> {
     }
 
     /// Performs the next step, or waits for one. Returns true if the shipper has finished.
-    fn turn(&mut self, order: Order) -> Outcome<bool> {
+    fn turn(&mut self, order: ShipperOrder) -> Outcome<bool> {
         self.read_plan();
-        self.count_if_due()?;
+        self.confirm_uploads_if_due()?;
         let attached = match self.stage.position() {
             Some(position) => position,
             None => self.attach()?,
@@ -149,15 +154,15 @@ impl<'a> Shipper<'a> {
         let end = self.stage.position().unwrap_or(attached).end;
         // If a caller waits for the shipper to finish, let `finish` collect the results of pruning and restore tests,
         // so that the caller gets their errors.
-        if order != Order::Finish || !self.origin.is_awaited() {
-            self.reap(false)?;
+        if order != ShipperOrder::Finish || !self.origin.is_awaited() {
+            self.collect_maintenance(false)?;
         }
         let now = clock::now();
         // Read the requested LSN before the durable one. A request above the durable LSN would cause an upload that
         // cannot satisfy it.
         let wanted = self.origin.wanted();
         let durable = self.origin.durable()?;
-        if order == Order::Finish {
+        if order == ShipperOrder::Finish {
             self.finish(durable)?;
             return Ok(true);
         }
@@ -172,10 +177,10 @@ impl<'a> Shipper<'a> {
                 self.list_forks()?;
                 self.pace.unshipped_since = Some(now);
             }
-            ShipperStep::ShipFullPieces => self.ship(durable, false)?,
+            ShipperStep::ShipFullObjects => self.ship(durable, false)?,
             ShipperStep::Wait(time) => {
                 let next_check = self.watch_promotions()?;
-                self.origin.rest(wanted, order, time.min(next_check));
+                self.origin.wait_for_request(wanted, order, time.min(next_check));
             }
         }
         Ok(false)
@@ -185,17 +190,17 @@ impl<'a> Shipper<'a> {
         self.ship_rest(durable)?;
         self.list_forks()?;
         if !self.origin.reader().geometry().is_fork {
-            self.family.finish(|| self.origin.order() == Order::Quit);
+            self.family.finish(|| self.origin.order() == ShipperOrder::Quit);
             self.list_forks()?;
         }
         self.write_end_marker()?;
-        self.reap(self.origin.is_awaited())?;
+        self.collect_maintenance(self.origin.is_awaited())?;
         if self.origin.is_awaited() { self.read_back() } else { Ok(()) }
     }
 
     /// Does the work of an idle shipper, and waits for new log. All log was confirmed at the time `begun`.
     fn idle(&mut self, begun: Instant, durable: Lsn) -> Outcome<()> {
-        self.confirm()?;
+        self.check_while_idle()?;
         self.list_forks()?;
         // Log that arrives during a slow check must be dated from before the check.
         self.pace.unshipped_since = Some(begun);
@@ -206,9 +211,9 @@ impl<'a> Shipper<'a> {
         match self.pace.until_end_marker(clock::now(), self.backup.rpo) {
             Some(Duration::ZERO) => self.write_end_marker()?,
             left => {
-                let left = left.unwrap_or(if self.chores.is_idle() { NEVER } else { SECOND }).min(next_check);
-                let has_forks = self.forks.listed.iter().any(|fork| fork.is_carried());
-                self.origin.wait_for_log(durable, if has_forks { left.min(FORK_CHECK) } else { left })
+                let left = left.unwrap_or(if self.maintenance.is_idle() { NEVER } else { SECOND }).min(next_check);
+                let has_forks = self.forks.listed.iter().any(|fork| fork.needs_backup());
+                self.origin.wait_for_log(durable, if has_forks { left.min(FORK_CHECK_EVERY) } else { left })
             }
         }
         self.pace.unshipped_since = Some(clock::now());
@@ -220,7 +225,7 @@ impl<'a> Shipper<'a> {
             && let Some(term) = self.stage.term()
             && let Some(position) = self.stage.position()
         {
-            self.check_piece(term.sent_piece)?;
+            self.check_log_object(term.sent_object)?;
             term.owner.write_end_marker(position.end)?;
         }
         self.pace.unmarked = None;
@@ -231,11 +236,11 @@ impl<'a> Shipper<'a> {
     /// lineage has a later goal, or if the writer frees log meanwhile.
     fn ship_rest(&mut self, mut durable: Lsn) -> Outcome<()> {
         let wanted = durable;
-        for _ in 0..LAST_PASSES {
+        for _ in 0..FINAL_PASSES_MAX {
             self.ship(durable, true)?;
             let history = self.origin.reader().history();
-            let lacks = |p: Position| p.whole < p.state || next_stretch(&history, p.end, wanted).is_some();
-            if !self.stage.position().is_some_and(lacks) || self.origin.order() == Order::Quit {
+            let lacks = |p: Position| p.complete < p.state || next_stretch(&history, p.end, wanted).is_some();
+            if !self.stage.position().is_some_and(lacks) || self.origin.order() == ShipperOrder::Quit {
                 return Ok(());
             }
             durable = self.origin.durable()?;
@@ -250,18 +255,20 @@ impl<'a> Shipper<'a> {
     fn ship(&mut self, durable: Lsn, all: bool) -> Outcome<()> {
         let period = self.backup.drill.as_secs();
         let mut view =
-            if all && self.chores.is_test_due(wall_seconds(), period) { Some(self.origin.view()) } else { None };
+            if all && self.maintenance.is_test_due(wall_seconds(), period) { Some(self.origin.view()) } else { None };
         let mut durable = view.as_ref().map_or(durable, |view| view.lsn().max(durable));
         let history = self.origin.reader().history();
         let mut has_shipped = false;
         while let Some(before) = self.stage.sent()
             && next_stretch(&history, before.end, durable).is_some()
         {
-            if self.origin.order() == Order::Quit || !all && bytes_in(history.entries(), before.end, durable) < LOG_MAX
+            if self.origin.order() == ShipperOrder::Quit
+                || !all && bytes_in(history.entries(), before.end, durable) < LOG_MAX
             {
                 return Ok(());
             }
-            if self.stage.term().is_none_or(|term| term.pending.is_none() && self.is_time_to_prune(&term.owner.line)) {
+            if self.stage.term().is_none_or(|term| term.pending.is_none() && self.is_time_to_prune(&term.owner.lineage))
+            {
                 self.take_term()?;
                 // A new lineage cannot be restored until it reaches its goal, so that log must not wait for the RPO.
                 if self.cutter.goal > durable {
@@ -273,116 +280,128 @@ impl<'a> Shipper<'a> {
                         durable = durable.max(view.lsn());
                     }
                 }
-            } else if self.ship_piece(&before, durable)? {
+            } else if self.ship_log_object(&before, durable)? {
                 has_shipped = true;
             } else {
                 break;
             }
         }
         if all {
-            self.count()?;
+            self.confirm_uploads()?;
         }
         if let Some(view) = view
             && has_shipped
-            && self.stage.position().is_some_and(|p| p.whole == p.state)
+            && self.stage.position().is_some_and(|p| p.complete == p.state)
         {
             let calls = self.calls.clone();
             let options = self.origin.options().clone();
-            self.chores.next_test = wall_seconds() + period.min(3600);
-            self.chores.start(Some(view.lsn()), move || drill::against(&calls, &view, &options).map(drop));
+            self.maintenance.next_test = wall_seconds() + period.min(3600);
+            self.maintenance
+                .start(Some(view.lsn()), move || restore_test::compare_with(&calls, &view, &options).map(drop));
         }
         Ok(())
     }
 
     /// Cuts the next log object and makes it the pending one, unless one is already pending.
-    fn cut_piece(&mut self, before: &Position, durable: Lsn) -> Outcome<()> {
+    fn cut_log_object(&mut self, before: &Position, durable: Lsn) -> Outcome<()> {
         let Some(term) = self.stage.term().filter(|term| term.pending.is_none()) else { return Ok(()) };
         let check = self.begin_check();
         // An unreadable audit file is ignored, because the failure to write it has already been reported.
         let audit = self.origin.options().audit.as_ref().and_then(|audit| audit.newest().ok()).unwrap_or_default();
-        let label = Label { term: term.owner.line.term, uploaded: wall_seconds(), age: self.age(), audit };
-        let piece = self.cutter.cut(self.origin.reader(), before, durable, self.piece_max(), &label)?;
-        if let Some(piece) = &piece {
-            let Position { end, whole, .. } = piece.header.position;
+        let fields = HeaderFields { term: term.owner.lineage.term, uploaded: wall_seconds(), age: self.age(), audit };
+        let object = self.cutter.cut(self.origin.reader(), before, durable, self.object_bytes_max(), &fields)?;
+        if let Some(object) = &object {
+            let Position { end, complete, .. } = object.header.position;
             let has_caught_up = || next_stretch(&self.origin.reader().history(), end, self.cutter.goal).is_none();
-            assert!(whole == before.whole || has_caught_up(), "I80: a lineage would count before it has caught up");
-            let is_refused = piece.has_plain_pages && !self.backup.allows_plain();
+            assert!(
+                complete == before.complete || has_caught_up(),
+                "I80: a lineage would count before it has caught up"
+            );
+            let is_refused = object.has_plain_pages && !self.backup.allows_plain();
             // If the first upload is refused for its unencrypted pages, retain no log for the backup. The user must
             // re-encrypt the volume, which could not free the retained log.
-            self.note.hold = if is_refused && before.whole.is_none() { 0 } else { self.backup.hold };
+            self.note.hold = if is_refused && before.complete.is_none() { 0 } else { self.backup.hold };
             if is_refused {
                 return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
             }
         }
         if let ShipperStage::Shipping(term) = &mut self.stage {
             term.check = check;
-            term.pending = piece;
+            term.pending = object;
         }
         Ok(())
     }
 
     /// Uploads the pending or next log object. Returns false if there was nothing to ship, or the upload must be
     /// repeated.
-    fn ship_piece(&mut self, before: &Position, durable: Lsn) -> Outcome<bool> {
-        let checks_beside = self.checks_beside_upload();
-        if !checks_beside {
+    fn ship_log_object(&mut self, before: &Position, durable: Lsn) -> Outcome<bool> {
+        let checks_during_upload = self.checks_during_upload();
+        if !checks_during_upload {
             self.check_before_upload()?;
         }
         let begun = clock::now();
-        self.cut_piece(before, durable)?;
+        self.cut_log_object(before, durable)?;
         let ShipperStage::Shipping(term) = &mut self.stage else { return Ok(false) };
-        let Some(piece) = &term.pending else { return Ok(false) };
-        let PieceHeader { name, position, .. } = piece.header;
+        let Some(object) = &term.pending else { return Ok(false) };
+        let LogObjectHeader { name, position, .. } = object.header;
         if position.stamp + 1 < before.stamp {
             term.owner.create(&numbered(CLOCK_STEPS, before.end.0), MARK)?;
         }
-        let sent_piece = term.sent_piece;
-        let earlier =
-            if checks_beside { self.pace.pieces_to_check(begun, [term.checked_piece, sent_piece]) } else { Vec::new() };
-        let create = || term.owner.create(&name.to_string(), &piece.bytes);
+        let sent_object = term.sent_object;
+        let earlier = if checks_during_upload {
+            self.pace.objects_to_check(begun, [term.checked_object, sent_object])
+        } else {
+            Vec::new()
+        };
+        let create = || term.owner.create(&name.to_string(), &object.bytes);
         if earlier.is_empty() {
             create()?;
-        } else if presence::are_there_during(&term.owner, &earlier, create)? {
-            term.checked_piece = Some(name);
+        } else if presence::check_presence_during(&term.owner, &earlier, create)? {
+            term.checked_object = Some(name);
             self.pace.presence_checked = begun;
         } else {
             // An earlier log object was not found. Check again to get the error. If this check passes, the next
             // iteration uploads the new log object again.
-            for piece in earlier {
-                self.check_piece(piece)?;
+            for object in earlier {
+                self.check_log_object(object)?;
             }
             return Ok(false);
         }
         // The upload was slow, so the bucket may have been replaced between its retries.
-        if checks_beside && clock::since(begun) > 2 * self.pace.upload + pace::PAUSE {
-            self.check_piece(sent_piece)?;
+        if checks_during_upload && clock::since(begun) > 2 * self.pace.upload + pace::PAUSE {
+            self.check_log_object(sent_object)?;
         }
         let now = clock::now();
         self.pace.uploaded(now, now - begun);
         if let ShipperStage::Shipping(term) = &mut self.stage {
             term.arrived(now, name, position);
-            if now - self.pace.line_checked > LINE_CHECK {
-                term.owner.check_line()?;
-                self.pace.line_checked = now;
+            if now - self.pace.lineage_checked > LINEAGE_CHECK_EVERY {
+                term.owner.check_lineage()?;
+                self.pace.lineage_checked = now;
             }
         }
-        if position.floor > before.floor && !before.whole.is_none() {
+        if position.floor > before.floor && !before.complete.is_none() {
             self.note.gap_below = position.floor;
-            self.origin.report(Event::BackupGap { from: before.whole, to: position.floor });
+            self.origin.report(Event::BackupGap { from: before.complete, to: position.floor });
         }
         self.since_manifest = if position.base > before.base { 0 } else { self.since_manifest + 1 };
-        self.note.wants_checkpoint |= self.since_manifest % PIECES_MAX == PIECES_MAX - 1;
-        self.count_if_due()?;
+        self.note.wants_checkpoint |=
+            self.since_manifest % OBJECTS_PER_CHECKPOINT_MAX == OBJECTS_PER_CHECKPOINT_MAX - 1;
+        self.confirm_uploads_if_due()?;
         Ok(true)
     }
 
-    fn count_if_due(&mut self) -> Outcome<()> {
+    fn confirm_uploads_if_due(&mut self) -> Outcome<()> {
         let is_due = |(_, since)| clock::since(since) >= FENCE_CHECK_EVERY || self.lease().is_some();
-        if self.stage.term().and_then(|term| term.unconfirmed).is_some_and(is_due) { self.count() } else { Ok(()) }
+        if self.stage.term().and_then(|term| term.unconfirmed).is_some_and(is_due) {
+            self.confirm_uploads()
+        } else {
+            Ok(())
+        }
     }
 
     /// Confirms the log objects that have been uploaded (I74, F13), and tells the writer.
-    fn count(&mut self) -> Outcome<()> {
+    fn confirm_uploads(&mut self) -> Outcome<()> {
         let Some(term) = self.stage.term().filter(|term| term.unconfirmed.is_some()) else { return Ok(()) };
         let now = clock::now();
         let wall = wall_now();
@@ -391,21 +410,21 @@ impl<'a> Shipper<'a> {
             term.owner.check_fence()?;
             self.promotions.checked = clock::now();
         }
-        let mut checked_piece = term.checked_piece;
-        if !self.checks_beside_upload() {
-            self.check_piece(checked_piece)?;
-            checked_piece = term.sent_piece;
+        let mut checked_object = term.checked_object;
+        if !self.checks_during_upload() {
+            self.check_log_object(checked_object)?;
+            checked_object = term.sent_object;
         }
         let check = if term.pending.is_none() { term.check } else { 0 };
         if let ShipperStage::Shipping(term) = &mut self.stage {
-            term.checked_piece = checked_piece;
+            term.checked_object = checked_object;
             term.confirm(checks_fence);
         }
         self.acknowledge(check);
         self.pace.confirmed_at = (now, wall);
         self.pace.is_failing = false;
-        self.note.trouble = self.chores.error();
-        self.tell();
+        self.note.trouble = self.maintenance.error();
+        self.send_note();
         Ok(())
     }
 
@@ -414,32 +433,32 @@ impl<'a> Shipper<'a> {
     }
 
     /// Sends the backup's status to the writer.
-    fn tell(&mut self) {
-        self.tell_as(self.stage.position().is_some() || self.note.is_fenced);
+    fn send_note(&mut self) {
+        self.send_note_as(self.stage.position().is_some() || self.note.is_fenced);
     }
 
     /// Sends the backup's status to the writer. If `is_own`, the backup note is also written to the volume's files.
-    fn tell_as(&mut self, is_own: bool) {
+    fn send_note_as(&mut self, is_own: bool) {
         if let Some(position) = self.stage.position() {
             self.note.position = position.end;
-            self.note.shipped = position.whole;
+            self.note.shipped = position.complete;
         }
         self.note.acknowledged = self.noted_acknowledged();
         self.note.told_us = micros_of(wall_now()).max(self.note.told_us + 1);
-        if let Err(e) = self.origin.tell(&self.note, is_own)
-            && !std::mem::replace(&mut self.cannot_tell, true)
+        if let Err(e) = self.origin.deliver_note(&self.note, is_own)
+            && !std::mem::replace(&mut self.has_reported_note_error, true)
         {
             // The shipped log is still in the bucket, but the next writer may not retain the unshipped log for the
             // backup.
             self.note.trouble = Some(format!("the backup status cannot be written: {e}"));
-            drop(self.origin.tell(&self.note, false));
+            drop(self.origin.deliver_note(&self.note, false));
             self.origin.report(Event::BackupFailed);
         }
         self.note.wants_checkpoint = false;
     }
 
     /// Records an error. Returns `Ok` if the shipper should retry, and otherwise the error.
-    fn failed(&mut self, error: BackupError, order: Order) -> Outcome<()> {
+    fn failed(&mut self, error: BackupError, order: ShipperOrder) -> Outcome<()> {
         use RemoteError::{Fenced, Outbid, Vanished};
         match &error {
             BackupError::Remote(Outbid { term, .. }) if !matches!(self.stage, ShipperStage::Replaced { .. }) => {
@@ -457,21 +476,24 @@ impl<'a> Shipper<'a> {
             }
             _ => (),
         }
-        let goes_on = pace::tries_again(&error, order, self.origin.is_awaited(), self.was_attached);
+        let continues = pace::should_retry(&error, order, self.origin.is_awaited(), self.was_attached);
         self.note.is_fenced = matches!(error, BackupError::Remote(Fenced { .. }));
-        self.note.is_paused &= goes_on;
+        self.note.is_paused &= continues;
         // `BackupFailed` is an event about the bucket. It is omitted if a waiting caller gets an error with another
         // cause.
-        let is_told = !goes_on && self.origin.is_awaited() && !matches!(error, BackupError::Remote(_));
+        let caller_gets_error = !continues && self.origin.is_awaited() && !matches!(error, BackupError::Remote(_));
         // Being fenced is not a bucket failure. The writer reports it, and a caller gets it as the error.
-        if self.note.trouble.replace(error.to_string()) == self.chores.error() && !is_told && !self.note.is_fenced {
+        if self.note.trouble.replace(error.to_string()) == self.maintenance.error()
+            && !caller_gets_error
+            && !self.note.is_fenced
+        {
             self.origin.report(Event::BackupFailed);
         }
         if matches!(error, BackupError::Remote(Vanished { .. })) {
-            self.tell_as(true)
+            self.send_note_as(true)
         } else {
-            self.tell()
+            self.send_note()
         }
-        if goes_on { Ok(()) } else { Err(error) }
+        if continues { Ok(()) } else { Err(error) }
     }
 }

@@ -6,7 +6,7 @@ use crate::base::locks::Mutex;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::site_table::{self, SiteRecord, Sites};
-use crate::engine::remote::{Remote, owner};
+use crate::engine::remote::{RemoteResult, ownership};
 use crate::engine::shipping::site_watch::{SiteFindings, SiteWatch};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files;
@@ -54,7 +54,7 @@ impl SiteReporter {
         let site = Arc::new(Mutex::new(Some(Box::new(site) as Box<dyn ReportedSite>)));
         let (last_record, orders) = crossbeam_channel::bounded(1);
         let (running, ended) = crossbeam_channel::bounded(0);
-        let watch = SiteWatch::new(clock::now(), owner::token(&calls)?);
+        let watch = SiteWatch::new(clock::now(), ownership::token(&calls)?);
         let mut thread = ReporterThread {
             calls,
             site: site.clone(),
@@ -152,7 +152,7 @@ impl ReporterThread {
         self.with_site(|site| site.publish(findings));
     }
 
-    fn report(&mut self) -> Remote<()> {
+    fn report(&mut self) -> RemoteResult<()> {
         for _ in 0..site_table::TRIES {
             if let Err(e) = self.read() {
                 self.watch.failed();
@@ -174,7 +174,7 @@ impl ReporterThread {
         Err(site_table::overtaken(&self.calls))
     }
 
-    fn read(&mut self) -> Remote<()> {
+    fn read(&mut self) -> RemoteResult<()> {
         let begun = clock::now();
         let version = self.table.version;
         let may_miss_table = self.table.version == 0 && begun - self.listed_at > LIST_EMPTY_AFTER;

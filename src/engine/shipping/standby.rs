@@ -1,13 +1,13 @@
 //! A volume that follows a bucket: it finds its place in the bucket's log, polls for the next log object, and can take
 //! over the backup.
 
-mod claim;
-mod volume;
+mod promotion;
+mod standby_volume;
 
-pub use claim::Promotion;
+pub use promotion::Promotion;
 #[cfg(any(test, feature = "sim"))]
-pub use volume::ShownState;
-pub use volume::StandbyVolume;
+pub use standby_volume::ShownState;
+pub use standby_volume::StandbyVolume;
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;
@@ -22,14 +22,14 @@ use crate::engine::recovery::recover::recover;
 use crate::engine::recovery::survey::Survey;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{LINES, MARK, PieceName, end_of_term, numbered};
-use crate::engine::remote::owner;
-use crate::engine::remote::piece::{BYTES_MAX, Piece, PieceHeader};
+use crate::engine::remote::log_object::{BYTES_MAX, LogObject, LogObjectHeader};
+use crate::engine::remote::objects::{LINEAGES, LogObjectName, MARK, end_of_term, numbered};
+use crate::engine::remote::ownership;
+use crate::engine::shipping::comparison::LogExtent;
 use crate::engine::shipping::forks::former_writer;
-use crate::engine::shipping::judge::LogExtent;
-use crate::engine::shipping::mirror::{Mirror, Target};
-use crate::engine::shipping::states::StoredState;
-use crate::engine::shipping::{Outcome, judge};
+use crate::engine::shipping::mirror::{Mirror, MirrorTarget};
+use crate::engine::shipping::stored_states::StoredState;
+use crate::engine::shipping::{Outcome, comparison};
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
@@ -47,7 +47,7 @@ use uuid::Uuid;
 const FENCE_CHECK_EVERY: u64 = 60;
 /// A poll that is this much overdue also checks the fence, because the next log object may have been created and lost
 /// meanwhile.
-const LATE: Duration = Duration::from_secs(1);
+const POLL_OVERDUE_AFTER: Duration = Duration::from_secs(1);
 /// A standby is behind if it has found at least three log objects in a row, and spent this long on their requests. It
 /// then lists the log objects and fetches many at once.
 const ONE_BY_ONE_MAX: Duration = Duration::from_millis(250);
@@ -56,9 +56,9 @@ pub struct Following<M = Mirror> {
     pub mirror: M,
     pub log: RemoteLog,
     /// The header of the last log object that was completely written to the slots.
-    pub last: Option<Arc<PieceHeader>>,
+    pub last: Option<Arc<LogObjectHeader>>,
     /// The name of the next log object. `None` if the lineage must be read again.
-    pub next: Option<PieceName>,
+    pub next: Option<LogObjectName>,
     misses: u64,
     /// The number of log objects found in a row, and the total time of their requests.
     hits: (u64, Duration),
@@ -69,7 +69,7 @@ pub struct Following<M = Mirror> {
     /// The range of log that this volume has discarded, because the bucket does not have it.
     pub dropped: Option<(Lsn, Lsn)>,
     /// The term that a successful promotion has acquired.
-    pub owned: Option<claim::OwnedTerm>,
+    pub owned: Option<promotion::OwnedTerm>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -82,9 +82,9 @@ enum CatchUp {
 }
 
 /// The volume that is already in the standby's directories.
-struct Local {
+struct LocalVolume {
     geometry: Geometry,
-    state: Target,
+    state: MirrorTarget,
     /// The term that the volume has followed, if it is a standby.
     followed: Option<u64>,
     /// Whether recovery has found the end of the volume's log.
@@ -95,11 +95,11 @@ struct Local {
     slots: SlotSet,
 }
 
-impl Target {
-    pub fn of(state: &StoredState) -> Target {
+impl MirrorTarget {
+    pub fn of(state: &StoredState) -> MirrorTarget {
         let manifest = state.outline.as_ref().map(|outline| &outline.manifest);
         let (redo, freed) = manifest.map_or((Lsn::NONE, FreedRanges::default()), |m| (m.redo, m.freed.clone()));
-        Target { history: state.history.clone(), named: (state.base, redo), freed, end: state.lsn }
+        MirrorTarget { history: state.history.clone(), named: (state.base, redo), freed, end: state.lsn }
     }
 }
 
@@ -110,9 +110,9 @@ impl StoredState {
     }
 }
 
-impl Local {
+impl LocalVolume {
     /// Reads the volume in the directories. `None` if they are blank.
-    fn read(azs: &Azs, workers: &impl VolumeAccess) -> Outcome<Option<Local>> {
+    fn read(azs: &Azs, workers: &impl VolumeAccess) -> Outcome<Option<LocalVolume>> {
         let survey = match Survey::take_all(workers) {
             Err(OpenError::NoVolume(_)) => return Ok(None),
             survey => survey?,
@@ -132,17 +132,20 @@ impl Local {
         let end = (own.manifest + 1).max(own.history.last().begin);
         let state = match &recovered {
             Some(r) => {
-                Target { history: r.history.clone(), named: r.named, freed: r.freed.clone(), end: r.log_end.end }
+                MirrorTarget { history: r.history.clone(), named: r.named, freed: r.freed.clone(), end: r.log_end.end }
             }
-            None => {
-                Target { history: own.history.clone(), named: (own.manifest, own.redo), freed: Default::default(), end }
-            }
+            None => MirrorTarget {
+                history: own.history.clone(),
+                named: (own.manifest, own.redo),
+                freed: Default::default(),
+                end,
+            },
         };
         let followed = match &own.upstream {
             Some(upstream) if own.is_standby() => Some(upstream.term),
             _ => None,
         };
-        Ok(Some(Local {
+        Ok(Some(LocalVolume {
             geometry,
             state,
             followed,
@@ -196,27 +199,29 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             azs if fork.is_some() => Some(azs?.without_unwritable()),
             azs => Some(azs?),
         };
-        let read = |azs: &Azs| Local::read(azs, &*start(azs, &options)?);
+        let read = |azs: &Azs| LocalVolume::read(azs, &*start(azs, &options)?);
         // A disk that has become read-only may still hold an earlier fork with this name.
-        let is_remainder = |local: &Local| {
+        let is_remainder = |local: &LocalVolume| {
             let is_present = |slot: Slot| found.as_ref().is_some_and(|azs| azs.probes[slot.az()].is_some());
-            fork.is_some() && local.geometry.log != log.line.geometry.log && !local.slots.iter().any(is_present)
+            fork.is_some() && local.geometry.log != log.lineage.geometry.log && !local.slots.iter().any(is_present)
         };
         let local = match &found {
             Some(azs) => read(azs)?.filter(|local| !is_remainder(local)),
             None => None,
         };
         let (azs, geometry) = match (found, &local, fork) {
-            (Some(azs), Some(local), _) if local.geometry.log == log.line.geometry.log => (azs, local.geometry),
+            (Some(azs), Some(local), _) if local.geometry.log == log.lineage.geometry.log => (azs, local.geometry),
             (_, Some(_), _) => {
-                return Err(RemoteError::OtherVolume { bucket: calls.name(), volume: log.line.geometry.volume }.into());
+                return Err(
+                    RemoteError::OtherVolume { bucket: calls.name(), volume: log.lineage.geometry.volume }.into()
+                );
             }
             (Some(azs), None, Some(volume)) if azs.present().contains(&None) => {
-                (azs.with_new_slots(options.file_mode)?, Geometry { volume, ..log.line.geometry })
+                (azs.with_new_slots(options.file_mode)?, Geometry { volume, ..log.lineage.geometry })
             }
             _ => {
                 // Create no directories if the bucket has no complete state.
-                log.newest_whole()?;
+                log.newest_complete()?;
                 let volume = match fork {
                     Some(volume) => volume,
                     None => {
@@ -224,10 +229,10 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
                         new_id()?
                     }
                 };
-                (new_directories(at, &options, 1, true)?.0, Geometry { volume, ..log.line.geometry })
+                (new_directories(at, &options, 1, true)?.0, Geometry { volume, ..log.lineage.geometry })
             }
         };
-        let upstream = Upstream { url: calls.0.own_url(), follows: true, trouble: None, term: log.line.term };
+        let upstream = Upstream { url: calls.0.own_url(), follows: true, trouble: None, term: log.lineage.term };
         let mut mirror = Mirror::new(start(&azs, &options)?, azs, geometry, upstream, &options)?;
         mirror.lock_alone(local.as_ref().map_or(1, |local| local.state.history.last().epoch))?;
         mirror.spans = log.spans.clone();
@@ -239,7 +244,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
                 let change = options.cold.filter(|wanted| *wanted != local.cold.wanted);
                 following.mirror.check_holes(local.slots, change.unwrap_or(Cold::Off))?;
                 following.mirror.shown.cold = change.map_or(local.cold, |wanted| local.cold.with(wanted));
-                following.take_up(local)?;
+                following.resume_local(local)?;
             }
             None => {
                 let state = StoredState::newest(&following.log)?;
@@ -257,7 +262,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
 
     /// Starts following with the volume that is already in the directories. Fails if that would discard log that must
     /// be kept.
-    fn take_up(&mut self, local: Local) -> Outcome<()> {
+    fn resume_local(&mut self, local: LocalVolume) -> Outcome<()> {
         let own = &local.state;
         let bucket = self.log.calls.name();
         let (common, is_bucket_behind) = self.compare((&own.history, own.end))?;
@@ -272,9 +277,9 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             return self.mirror.show(local.state, common, false, &self.log);
         } else if local.followed.is_none() {
             let files = &self.mirror.azs.backup;
-            let line = &self.log.line;
+            let lineage = &self.log.lineage;
             let note = files.note.as_ref().filter(|note| note.term > 0 && note.bucket == bucket);
-            let is_replaced = note.is_some_and(|note| line.promoted > note.term);
+            let is_replaced = note.is_some_and(|note| lineage.promoted > note.term);
             // A `fenced` file that is marked as paused means an interrupted switchover. The bucket may then lack the
             // volume's last commits, so they must not be discarded.
             let is_given_up = files.fence.as_ref().is_some_and(|fence| !fence.is_paused);
@@ -308,7 +313,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
                 return Err(OpenError::Placement(why.into()).into());
             }
             former_writer::check_held(azs, &self.log, has_more || !local.is_recovered, options)?;
-            self.log.newest_whole()?;
+            self.log.newest_complete()?;
             let is_automatic = options.keeps_acknowledged && !local.geometry.is_fork;
             assert!(!is_automatic || is_given_up || is_replaced, "F10: a primary would discard its log by itself");
             let may_discard = (is_given_up || is_replaced) && !options.keeps_acknowledged;
@@ -325,7 +330,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
     pub fn fill(&mut self) -> Outcome<bool> {
         let filled = self.mirror.fill(Lsn::NONE, &self.log);
         if !matches!(filled, Ok(true)) {
-            self.log.forget_pieces();
+            self.log.clear_object_cache();
         }
         if filled.is_err() {
             // Reread the lineage, because a newer one may have replaced it and its objects.
@@ -359,8 +364,8 @@ impl<M: StandbyVolume> Following<M> {
         let mut history = head.history.clone();
         let outline = if position.base >= position.floor { self.log.outline(position.base)? } else { None };
         history.extend_back(outline.as_ref().map_or(&[], |outline| &outline.manifest.history));
-        let is_behind = judge::holds(own, head) && bytes_in(own.0.entries(), position.end, own.1) > 0;
-        Ok((judge::common_end(own, (&history, position.end)), is_behind || position.whole.is_none()))
+        let is_behind = comparison::holds(own, head) && bytes_in(own.0.entries(), position.end, own.1) > 0;
+        Ok((comparison::common_end(own, (&history, position.end)), is_behind || position.complete.is_none()))
     }
 
     /// Jumps to the bucket's newest state, skipping the states in between.
@@ -381,13 +386,14 @@ impl<M: StandbyVolume> Following<M> {
             let text = name.to_string();
             let asked_before = std::mem::replace(&mut self.asked, clock::now());
             let found = calls.read(&text, 0..BYTES_MAX)?;
-            let is_late = clock::since(asked_before) > self.mirror.state().options.poll.1.saturating_add(LATE);
+            let is_late =
+                clock::since(asked_before) > self.mirror.state().options.poll.1.saturating_add(POLL_OVERDUE_AFTER);
             self.misses = if found.is_none() { self.misses + 1 } else { 0 };
             // Apply a log object only after a fence check that began after it was read. The check is unnecessary if
             // every later owner must include that object in its own log (I76, F13).
             let is_due = is_late || self.misses.is_multiple_of(FENCE_CHECK_EVERY);
             let needs_fence_check = match &found {
-                Some(bytes) => bytes != MARK && (is_late || !self.log.line.must_be_closed),
+                Some(bytes) => bytes != MARK && (is_late || !self.log.lineage.must_be_closed),
                 None => is_due,
             };
             seeded_bug!(PollWithoutFenceCheck: needs_fence_check = false);
@@ -399,9 +405,9 @@ impl<M: StandbyVolume> Following<M> {
                 }
                 Some(bytes) if is_term_current && bytes != MARK => {
                     self.hits = (hits + 1, waited + clock::since(self.asked));
-                    let piece = Piece::decode(name, bytes).map_err(|why| calls.damaged(&text, why))?;
-                    if self.apply(&piece)? {
-                        self.next = Some(PieceName { from: piece.header.position.end, ..name });
+                    let object = LogObject::decode(name, bytes).map_err(|why| calls.damaged(&text, why))?;
+                    if self.apply(&object)? {
+                        self.next = Some(LogObjectName { from: object.header.position.end, ..name });
                         return Ok(true);
                     }
                 }
@@ -409,14 +415,14 @@ impl<M: StandbyVolume> Following<M> {
             }
         }
         let log = RemoteLog::open(&calls)?;
-        let term = log.line.term;
+        let term = log.lineage.term;
         if !log::is_newest(&calls, term)? {
             self.wait_for_claim(term + 1)?;
             return Ok(false);
         }
         self.log = log;
         if self.catch_up(term)? == CatchUp::Done {
-            self.next = Some(PieceName { term, from: self.log.end() });
+            self.next = Some(LogObjectName { term, from: self.log.end() });
             self.claimed = None;
         } else if let Some(head) = self.log.head.as_ref().filter(|head| head.position.end < self.mirror.state().end) {
             let why = format!(
@@ -424,7 +430,7 @@ impl<M: StandbyVolume> Following<M> {
                  volume's backup, or promote the standby",
                 self.mirror.state().end
             );
-            return Err(RemoteError::Late { bucket: calls.name(), shipped: head.position.whole, why }.into());
+            return Err(RemoteError::Late { bucket: calls.name(), shipped: head.position.complete, why }.into());
         } else {
             self.wait_for_claim(term)?;
         }
@@ -434,12 +440,12 @@ impl<M: StandbyVolume> Following<M> {
     /// Whether the log really ends at the missing object `next`. That object may instead be lost, or the bucket emptied
     /// or unmounted. Requests cost money except in a directory, so other object stores are checked only along with a
     /// fence check.
-    fn ends_at(&self, next: PieceName, is_fence_check: bool) -> Outcome<bool> {
+    fn ends_at(&self, next: LogObjectName, is_fence_check: bool) -> Outcome<bool> {
         let calls = &self.log.calls;
         if is_fence_check && log::newest_name(calls, next.term)?.is_some_and(|newest| newest > next) {
             return Ok(false);
         }
-        Ok(!is_fence_check && !calls.0.is_local() || calls.read(&numbered(LINES, next.term), 0..1)?.is_some())
+        Ok(!is_fence_check && !calls.0.is_local() || calls.read(&numbered(LINEAGES, next.term), 0..1)?.is_some())
     }
 
     /// Records a wait for the claimed `term` to get a lineage that has caught up. No log can be trusted until then.
@@ -454,7 +460,7 @@ impl<M: StandbyVolume> Following<M> {
         if clock::since(since) < self.mirror.state().options.stall_max {
             return Ok(());
         }
-        let by = owner::read_claim(&self.log.calls, term)?.map_or("a process".into(), |claim| claim.by);
+        let by = ownership::read_claim(&self.log.calls, term)?.map_or("a process".into(), |claim| claim.by);
         let why = format!(
             "{by} has claimed the backup (term {term}), but has not started or caught up; if it has died, the standby \
              continues with the volume's next upload, or with `quorate promote`"
@@ -464,21 +470,21 @@ impl<M: StandbyVolume> Following<M> {
 
     /// Writes a log object to the slots. Returns false if it cannot be applied, because log before it was never
     /// shipped.
-    fn apply(&mut self, piece: &Piece) -> Outcome<bool> {
-        if piece.header.position.floor > self.mirror.state().manifest {
+    fn apply(&mut self, object: &LogObject) -> Outcome<bool> {
+        if object.header.position.floor > self.mirror.state().manifest {
             return Ok(false);
         }
-        self.mirror.apply(piece, &self.log)?;
-        self.last = Some(piece.header.clone());
+        self.mirror.apply(object, &self.log)?;
+        self.last = Some(object.header.clone());
         Ok(true)
     }
 
     /// Brings the slots up to the end of `self.log`. `claimed` is the highest known term.
     fn catch_up(&mut self, claimed: u64) -> Outcome<CatchUp> {
         let end = self.mirror.state().end;
-        let term = self.log.line.term;
+        let term = self.log.lineage.term;
         self.mirror.set_spans(&self.log.spans);
-        let is_in = |last: &PieceHeader| {
+        let is_in = |last: &LogObjectHeader| {
             let mut spans = self.log.spans.iter();
             spans.any(|span| span.term == last.name.term && span.from <= last.name.from && last.position.end <= span.to)
         };
@@ -509,7 +515,7 @@ impl<M: StandbyVolume> Following<M> {
         let mut at = self.last.as_ref().map_or(Lsn(self.mirror.state().end.0 - 1), |last| last.position.end);
         let mut fetched = Vec::new().into_iter();
         while at < self.log.end() {
-            if fetched.len() == 0 && (at > self.log.line.horizon || self.log.line.horizon.is_none()) {
+            if fetched.len() == 0 && (at > self.log.lineage.horizon || self.log.lineage.horizon.is_none()) {
                 fetched = M::fetch(&self.log, at)?.into_iter();
                 // Check the fence after the fetch: a replaced owner may have created a log object under a name that had
                 // been pruned.
@@ -523,8 +529,12 @@ impl<M: StandbyVolume> Following<M> {
                 "I76: a standby would apply log of a lineage that it does not follow"
             );
             match fetched.next() {
-                Some(piece) if self.apply(&piece)? => at = piece.header.position.end,
-                _ if self.log.newest_whole().is_ok_and(|whole| whole.position.state > self.mirror.state().end) => {
+                Some(object) if self.apply(&object)? => at = object.header.position.end,
+                _ if self
+                    .log
+                    .newest_complete()
+                    .is_ok_and(|complete| complete.position.state > self.mirror.state().end) =>
+                {
                     self.jump(self.mirror.state().end)?;
                     at = Lsn(self.mirror.state().end.0 - 1);
                     fetched = Vec::new().into_iter();
@@ -536,7 +546,7 @@ impl<M: StandbyVolume> Following<M> {
     }
 
     /// Whether the standby has caught up: the bucket had nothing newer at the last poll.
-    pub fn is_level(&self) -> bool {
+    pub fn is_caught_up(&self) -> bool {
         self.next.is_some()
     }
 }

@@ -2,17 +2,17 @@
 //! between two such marks, so each of these runs of log objects gets a binary search.
 
 use crate::base::lsn::Lsn;
-use crate::engine::remote::piece::PieceHeader;
+use crate::engine::remote::log_object::LogObjectHeader;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::states::{StoredState, StoredStates};
+use crate::engine::shipping::stored_states::{StoredState, StoredStates};
 use crate::engine::snapshots::stamps::{Stamped, TimeSearch, doubt, outranks};
 use crate::error::RemoteError;
 use std::cmp::Reverse;
 
 /// The end and the timestamp of a log object's last commit. The timestamp is rounded down to whole seconds.
-fn last_commit(piece: &PieceHeader) -> Stamped {
-    (piece.position.state, piece.position.stamp.saturating_mul(1_000_000))
+fn last_commit(object: &LogObjectHeader) -> Stamped {
+    (object.position.state, object.position.stamp.saturating_mul(1_000_000))
 }
 
 impl StoredStates {
@@ -25,7 +25,7 @@ impl StoredStates {
             Err(BackupError::Remote(RemoteError::Lost { .. })) => None,
             oldest => Some(oldest?.0),
         };
-        let oldest = first.as_ref().map_or(log.line.horizon, |piece| piece.name.from);
+        let oldest = first.as_ref().map_or(log.lineage.horizon, |object| object.name.from);
         let steps = log.clock_steps(oldest)?;
         let mut known: Vec<Stamped> = first.as_deref().map(last_commit).into_iter().collect();
         // The best commit so far, and whether a gap follows it. The gap may hide later commits that match the time
@@ -39,19 +39,20 @@ impl StoredStates {
             let mut from = steps.iter().copied().find(|step| *step <= last.name.from).unwrap_or(oldest);
             let is_better = |stamp: u64| best.is_none_or(|((_, own), _)| outranks(stamp, own));
             if is_better(last_commit(&last).1) {
-                let later = log.search_past_losses(from, &last, |piece| piece.position.stamp > wall_us / 1_000_000)?;
-                let piece = later.unwrap_or(last);
-                let commits = self.commits(&piece)?;
+                let later =
+                    log.search_past_losses(from, &last, |object| object.position.stamp > wall_us / 1_000_000)?;
+                let object = later.unwrap_or(last);
+                let commits = self.commits(&object)?;
                 let mut search = TimeSearch::new(wall_us);
                 for commit in &commits {
                     search.saw(*commit);
                 }
-                let floor = if piece.position.end == behind.0 { behind.1 } else { piece.position.floor };
+                let floor = if object.position.end == behind.0 { behind.1 } else { object.position.floor };
                 if let Some(found) = search.found.filter(|(_, stamp)| is_better(*stamp)) {
-                    best = Some((found, floor > piece.position.floor && found.0 == piece.position.state));
+                    best = Some((found, floor > object.position.floor && found.0 == object.position.state));
                 }
                 known.extend(commits);
-                from = piece.name.from;
+                from = object.name.from;
                 behind = (from, floor);
             }
             if from <= oldest {

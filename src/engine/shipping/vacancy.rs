@@ -9,8 +9,9 @@
 //! 1. **Wait.** A standby sees no new renewal, claim or lineage for 1.1 lease periods, plus a second for each tier. It
 //!    counts on its own clock, so clocks need not agree. A failed or slow request restarts the wait, because the
 //!    primary may be waiting for the bucket too (F7). A last listing confirms the silence, and yields the `Vacancy`.
-//! 2. **Claim** (`standby/claim.rs`). The standby creates the claim for exactly the next term, so only one of several
-//!    standbys wins. It gives up if there is a newer lineage than it watched, since the mode may have changed (F11).
+//! 2. **Claim** (`standby/promotion.rs`). The standby creates the claim for exactly the next term, so only one of
+//!    several standbys wins. It gives up if there is a newer lineage than it watched, since the mode may have changed
+//!    (F11).
 //! 3. **Take the lease.** It creates the renewal after the last one that it saw, and gives up if the primary was faster
 //!    (F9). From here on it keeps renewing, so that other standbys wait (F8).
 //! 4. **Close the old term.** It creates a *closing mark* under the name of the primary's next log object, so that this
@@ -43,13 +44,13 @@ use crate::base::bugs::seeded_bug;
 use crate::base::clock;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::lease::{RENEWALS, Renewal};
-use crate::engine::remote::objects::{CLAIMS, Line};
-use crate::engine::remote::{Remote, log};
+use crate::engine::remote::objects::{CLAIMS, Lineage};
+use crate::engine::remote::{RemoteResult, log};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 /// The lease period that is assumed if the bucket names none.
-pub const USUAL_LEASE: Duration = Duration::from_secs(6);
+pub const DEFAULT_LEASE: Duration = Duration::from_secs(6);
 /// Each tier waits this much longer than the one before.
 const TIER_WAIT: Duration = Duration::from_secs(1);
 /// How long a site waits after its own switchover before it takes the role back: `NAMED_WAIT` if it has named a
@@ -67,26 +68,26 @@ const LIST_EVERY: Duration = Duration::from_secs(60);
 pub struct Vacancy {
     pub renewal: u64,
     pub claim: u64,
-    pub line: u64,
+    pub lineage: u64,
     /// Whether the bucket has all acknowledged commits. False if a manual promotion is being finished.
     pub has_all_commits: bool,
 }
 
 /// How long the standby `own` must see nothing new in the bucket before it takes over. `None` if that could lose
 /// commits.
-fn silence_needed(own: Uuid, tier: u8, line: &Line, claim: u64, renewal: Option<&Renewal>) -> Option<Duration> {
-    let lease = line.lease.max(renewal.and_then(|renewal| renewal.lease)).unwrap_or(USUAL_LEASE);
+fn silence_needed(own: Uuid, tier: u8, lineage: &Lineage, claim: u64, renewal: Option<&Renewal>) -> Option<Duration> {
+    let lease = lineage.lease.max(renewal.and_then(|renewal| renewal.lease)).unwrap_or(DEFAULT_LEASE);
     // An extra tenth allows for clocks that run at different rates.
     let expiry = lease + lease / 10;
     seeded_bug!(SilenceTooShort: expiry = lease / 3);
     let turn = TIER_WAIT * tier.into();
     let expiry = expiry + turn;
-    let is_own = line.geometry.volume == own;
-    if let Some(offer) = renewal.filter(|renewal| renewal.ends(line.term)) {
+    let is_own = lineage.geometry.volume == own;
+    if let Some(offer) = renewal.filter(|renewal| renewal.ends(lineage.term)) {
         seeded_bug!(SwitchNeverEnds: if is_own { return None });
         return Some(match offer.successor() {
             // Another standby has claimed a term without writing its lineage, and may have died.
-            _ if claim > line.term => expiry,
+            _ if claim > lineage.term => expiry,
             Some(site) if site == own => Duration::ZERO,
             Some(_) if is_own => NAMED_WAIT,
             Some(_) => NAMED_WAIT + VACANCY_MAX + turn,
@@ -95,8 +96,8 @@ fn silence_needed(own: Uuid, tier: u8, line: &Line, claim: u64, renewal: Option<
         });
     }
     seeded_bug!(AsynchronousTakenOver: return Some(expiry));
-    let was_cut_short = is_own && line.promoted == line.term;
-    (line.lease.is_some() || was_cut_short).then_some(expiry)
+    let was_cut_short = is_own && lineage.promoted == lineage.term;
+    (lineage.lease.is_some() || was_cut_short).then_some(expiry)
 }
 
 enum WatchEvent {
@@ -105,15 +106,15 @@ enum WatchEvent {
     NoRenewal(Duration),
     /// The next renewal exists. `None` if it is damaged, which is still a sign of life.
     Renewed(Option<Renewal>),
-    Listed(Box<Listing>),
+    Listed(Box<NewestObjects>),
 }
 
 /// The newest objects in the bucket.
-struct Listing {
+struct NewestObjects {
     number: u64,
     renewal: Option<Renewal>,
     claim: u64,
-    line: Option<Line>,
+    lineage: Option<Lineage>,
 }
 
 #[derive(PartialEq, Eq, Debug)]
@@ -128,7 +129,7 @@ pub struct LeaseWatch {
     /// The identity of the standby.
     own: Uuid,
     seen: Vacancy,
-    line: Option<Line>,
+    lineage: Option<Lineage>,
     renewal: Option<Renewal>,
     /// The last renewal of the highest term, and when it was read. A replaced primary may add a later renewal with a
     /// lower term.
@@ -145,7 +146,7 @@ pub struct LeaseWatch {
 }
 
 /// Polls the bucket once, and returns the vacancy if the standby should take over now. Without a tier it never does.
-pub fn poll(watch: &mut LeaseWatch, calls: &Calls, tier: Option<u8>) -> Remote<Option<Vacancy>> {
+pub fn poll(watch: &mut LeaseWatch, calls: &Calls, tier: Option<u8>) -> RemoteResult<Option<Vacancy>> {
     let mut event = WatchEvent::Turn;
     loop {
         let begun = clock::now();
@@ -164,16 +165,16 @@ pub fn poll(watch: &mut LeaseWatch, calls: &Calls, tier: Option<u8>) -> Remote<O
 }
 
 /// Lists the newest renewal, claim and lineage. Only objects that the watch does not know yet are read.
-fn list(known: &LeaseWatch, calls: &Calls) -> Remote<WatchEvent> {
+fn list(known: &LeaseWatch, calls: &Calls) -> RemoteResult<WatchEvent> {
     let number = log::highest(calls, RENEWALS)?;
     let claim = log::highest(calls, CLAIMS)?;
-    let line = match &known.line {
-        Some(line) if line.term == claim => Some(line.clone()),
+    let lineage = match &known.lineage {
+        Some(lineage) if lineage.term == claim => Some(lineage.clone()),
         _ => log::newest_line(calls)?,
     };
     let renewal =
         if number == known.seen.renewal { known.renewal.clone() } else { Renewal::read(calls, number)?.flatten() };
-    Ok(WatchEvent::Listed(Box::new(Listing { number, renewal, claim, line })))
+    Ok(WatchEvent::Listed(Box::new(NewestObjects { number, renewal, claim, lineage })))
 }
 
 impl LeaseWatch {
@@ -181,7 +182,7 @@ impl LeaseWatch {
         LeaseWatch {
             own,
             seen: Vacancy::default(),
-            line: None,
+            lineage: None,
             renewal: None,
             holder: None,
             quiet_since: now,
@@ -192,7 +193,7 @@ impl LeaseWatch {
     }
 
     fn step(&mut self, now: Instant, tier: Option<u8>, event: WatchEvent) -> WatchAction {
-        let lease = self.lease().unwrap_or(USUAL_LEASE);
+        let lease = self.lease().unwrap_or(DEFAULT_LEASE);
         let mut must_list = self.listed.is_none_or(|listed| now - listed >= LIST_EVERY);
         match event {
             WatchEvent::Turn if self.listed.is_some() => return WatchAction::ReadRenewal(self.seen.renewal + 1),
@@ -201,7 +202,7 @@ impl LeaseWatch {
             WatchEvent::Turn | WatchEvent::NoRenewal(_) => (),
             WatchEvent::Renewed(renewal) => {
                 let is_usual =
-                    |new: &Renewal| new.term <= self.seen.line && new.lease.is_some() && new.lease == self.lease();
+                    |new: &Renewal| new.term <= self.seen.lineage && new.lease.is_some() && new.lease == self.lease();
                 // List after a pause: more renewals may have piled up, and each would look like a new sign of life.
                 must_list |= now - self.quiet_since > lease || !renewal.as_ref().is_some_and(is_usual);
                 self.seen.renewal += 1;
@@ -213,7 +214,7 @@ impl LeaseWatch {
                 if !self.was_due || !self.is_due(now, tier) {
                     return WatchAction::EndTurn;
                 }
-                assert!(self.seen.claim >= self.seen.line, "F7: a standby would claim a term that is taken");
+                assert!(self.seen.claim >= self.seen.lineage, "F7: a standby would claim a term that is taken");
                 return WatchAction::TakeOver(self.seen);
             }
         }
@@ -221,15 +222,16 @@ impl LeaseWatch {
         if self.was_due || must_list { WatchAction::List } else { WatchAction::EndTurn }
     }
 
-    fn take_listing(&mut self, now: Instant, listing: Listing) {
+    fn take_listing(&mut self, now: Instant, listing: NewestObjects) {
         if listing.number != self.seen.renewal {
             self.set_renewal(now, listing.renewal);
         }
-        self.line = listing.line;
-        let line = self.line.as_ref().map_or(0, |line| line.term);
-        let has_all_commits = self.lease().is_some() || self.renewal.as_ref().is_some_and(|renewal| renewal.ends(line));
-        let found = Vacancy { renewal: listing.number, claim: listing.claim.max(line), line, has_all_commits };
-        if self.seen.line != line {
+        self.lineage = listing.lineage;
+        let lineage = self.lineage.as_ref().map_or(0, |lineage| lineage.term);
+        let has_all_commits =
+            self.lease().is_some() || self.renewal.as_ref().is_some_and(|renewal| renewal.ends(lineage));
+        let found = Vacancy { renewal: listing.number, claim: listing.claim.max(lineage), lineage, has_all_commits };
+        if self.seen.lineage != lineage {
             self.alive_at = now;
         }
         if self.seen != found || self.listed.is_none() {
@@ -253,15 +255,17 @@ impl LeaseWatch {
     /// The address of the primary, if it has a lease.
     pub fn primary(&self, now: Instant) -> Option<String> {
         let (renewal, read_at) = self.holder.as_ref()?;
-        let is_replaced = self.line.as_ref().is_some_and(|line| line.promoted > renewal.term);
+        let is_replaced = self.lineage.as_ref().is_some_and(|lineage| lineage.promoted > renewal.term);
         (!is_replaced && now - *read_at < renewal.lease?).then(|| renewal.address.clone())
     }
 
     /// Whether another volume owns the newest term, and has neither offered its role nor been silent for a lease
     /// period.
     pub fn is_held_by_other(&self, now: Instant) -> bool {
-        let is_other =
-            self.line.as_ref().is_some_and(|line| line.term == self.seen.claim && line.geometry.volume != self.own);
+        let is_other = self
+            .lineage
+            .as_ref()
+            .is_some_and(|lineage| lineage.term == self.seen.claim && lineage.geometry.volume != self.own);
         is_other && !self.is_offered() && self.lease().is_none_or(|lease| now - self.alive_at < lease)
     }
 
@@ -276,22 +280,22 @@ impl LeaseWatch {
     }
 
     pub fn is_offered(&self) -> bool {
-        self.renewal.as_ref().is_some_and(|renewal| renewal.ends(self.seen.line))
+        self.renewal.as_ref().is_some_and(|renewal| renewal.ends(self.seen.lineage))
     }
 
     /// Whether this site was the last primary, and has offered its role.
     pub fn has_switched(&self) -> bool {
-        self.is_offered() && self.line.as_ref().is_some_and(|line| line.geometry.volume == self.own)
+        self.is_offered() && self.lineage.as_ref().is_some_and(|lineage| lineage.geometry.volume == self.own)
     }
 
     /// Whether a takeover would be a failover from another site, rather than the answer to an offer or this site's own
     /// promotion.
     pub fn would_fail_over(&self) -> bool {
-        !self.is_offered() && self.line.as_ref().is_some_and(|line| line.geometry.volume != self.own)
+        !self.is_offered() && self.lineage.as_ref().is_some_and(|lineage| lineage.geometry.volume != self.own)
     }
 
     pub fn lease(&self) -> Option<Duration> {
-        self.line.as_ref()?.lease
+        self.lineage.as_ref()?.lease
     }
 
     /// The time until the next poll.
@@ -304,7 +308,7 @@ impl LeaseWatch {
     }
 
     fn left(&self, now: Instant, tier: Option<u8>) -> Option<Duration> {
-        let needed = silence_needed(self.own, tier?, self.line.as_ref()?, self.seen.claim, self.renewal.as_ref())?;
+        let needed = silence_needed(self.own, tier?, self.lineage.as_ref()?, self.seen.claim, self.renewal.as_ref())?;
         Some(needed.saturating_sub(now - self.quiet_since))
     }
 
@@ -317,17 +321,17 @@ impl LeaseWatch {
 mod tests {
     use super::*;
     use crate::engine::format::superblock::Geometry;
-    use crate::engine::shipping::shipper::first_line;
+    use crate::engine::shipping::shipper::first_lineage;
 
     fn renewal_of(term: u64, address: &str) -> Option<Renewal> {
-        Some(Renewal { volume: Uuid::nil(), term, lease: Some(USUAL_LEASE), address: address.into() })
+        Some(Renewal { volume: Uuid::nil(), term, lease: Some(DEFAULT_LEASE), address: address.into() })
     }
 
     fn listed(number: u64) -> WatchEvent {
         let volume = Uuid::nil();
         let geometry = Geometry { volume, log: volume, page_size: 0, block_size: 0, pg_size: 0, is_fork: false };
-        let line = Some(Line { term: 1, lease: Some(USUAL_LEASE), ..first_line(geometry) });
-        WatchEvent::Listed(Box::new(Listing { number, renewal: renewal_of(1, "a"), claim: 1, line }))
+        let lineage = Some(Lineage { term: 1, lease: Some(DEFAULT_LEASE), ..first_lineage(geometry) });
+        WatchEvent::Listed(Box::new(NewestObjects { number, renewal: renewal_of(1, "a"), claim: 1, lineage }))
     }
 
     #[test]
@@ -343,12 +347,12 @@ mod tests {
             ("a renewal", 2, Renewed(renewal_of(1, "a")), EndTurn),
             ("the standby was paused", 20, Renewed(renewal_of(1, "a")), List),
             ("the standby was paused", 20, listed(9), EndTurn),
-            ("a slow bucket", 27, NoRenewal(USUAL_LEASE / 2), EndTurn),
+            ("a slow bucket", 27, NoRenewal(DEFAULT_LEASE / 2), EndTurn),
             ("too early", 33, nothing(), EndTurn),
             ("a stale read", 34, nothing(), List),
             ("a stale read", 34, listed(10), EndTurn),
             ("silence", 41, nothing(), List),
-            ("silence", 41, listed(10), TakeOver(Vacancy { renewal: 10, claim: 1, line: 1, has_all_commits: true })),
+            ("silence", 41, listed(10), TakeOver(Vacancy { renewal: 10, claim: 1, lineage: 1, has_all_commits: true })),
         ];
         for (case, second, event, action) in table {
             assert_eq!(watch.step(start + Duration::from_secs(second), Some(0), event), action, "{case}");
@@ -384,12 +388,12 @@ mod tests {
             ((own, 5, 0), 5, Some((4, 0)), Some(6600)),
         ] {
             let geometry = Geometry { volume, log: other, page_size: 0, block_size: 0, pg_size: 0, is_fork: false };
-            let line = Line { term: 5, promoted, lease: seconds(lease), ..first_line(geometry) };
+            let lineage = Lineage { term: 5, promoted, lease: seconds(lease), ..first_lineage(geometry) };
             let renewal =
                 renewal.map(|(term, lease)| Renewal { volume, term, lease: seconds(lease), address: "a".into() });
             assert_eq!(renewal.as_ref().and_then(|renewal| Renewal::decode(&renewal.encode(own))), renewal);
-            let found = silence_needed(own, 0, &line, claim, renewal.as_ref());
-            assert_eq!(found, needed.map(Duration::from_millis), "{line:?} {claim} {renewal:?}");
+            let found = silence_needed(own, 0, &lineage, claim, renewal.as_ref());
+            assert_eq!(found, needed.map(Duration::from_millis), "{lineage:?} {claim} {renewal:?}");
         }
     }
 }

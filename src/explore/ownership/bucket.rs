@@ -11,13 +11,13 @@ use std::ops::Range;
 use std::sync::Arc;
 use uuid::Uuid;
 
-pub type Objects = BTreeMap<String, Arc<[u8]>>;
+pub type BucketObjects = BTreeMap<String, Arc<[u8]>>;
 
 #[derive(Clone)]
-pub enum Call {
+pub enum BucketCall {
     Create(String, Arc<[u8]>),
     Read(String),
-    List { prefix: String, after: String, most: usize },
+    List { prefix: String, after: String, limit: usize },
     Remove(String),
 }
 
@@ -28,24 +28,26 @@ pub enum Answer {
     Names(Vec<(String, u64)>),
 }
 
-impl Call {
-    pub fn answer(&self, objects: &Objects) -> Answer {
+impl BucketCall {
+    pub fn answer(&self, objects: &BucketObjects) -> Answer {
         match self {
-            Call::Create(name, bytes) => Answer::Object(objects.get(name).filter(|other| *other != bytes).cloned()),
-            Call::Read(name) => Answer::Object(objects.get(name).cloned()),
-            Call::Remove(_) => Answer::Object(None),
-            Call::List { prefix, after, most } => {
+            BucketCall::Create(name, bytes) => {
+                Answer::Object(objects.get(name).filter(|other| *other != bytes).cloned())
+            }
+            BucketCall::Read(name) => Answer::Object(objects.get(name).cloned()),
+            BucketCall::Remove(_) => Answer::Object(None),
+            BucketCall::List { prefix, after, limit } => {
                 let found = objects.iter().filter(|(name, _)| name.starts_with(prefix) && *name > after);
-                Answer::Names(found.take(*most).map(|(name, bytes)| (name.clone(), bytes.len() as u64)).collect())
+                Answer::Names(found.take(*limit).map(|(name, bytes)| (name.clone(), bytes.len() as u64)).collect())
             }
         }
     }
 
     /// The objects after the call. None if it changes nothing.
-    pub fn change(&self, objects: &Objects) -> Option<Objects> {
+    pub fn change(&self, objects: &BucketObjects) -> Option<BucketObjects> {
         let (name, new) = match self {
-            Call::Create(name, bytes) if !objects.contains_key(name) => (name, Some(bytes)),
-            Call::Remove(name) if objects.contains_key(name) => (name, None),
+            BucketCall::Create(name, bytes) if !objects.contains_key(name) => (name, Some(bytes)),
+            BucketCall::Remove(name) if objects.contains_key(name) => (name, None),
             _ => return None,
         };
         let mut changed = objects.clone();
@@ -55,14 +57,14 @@ impl Call {
     }
 }
 
-impl std::fmt::Display for Call {
+impl std::fmt::Display for BucketCall {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (action, name) = match self {
-            Call::Create(name, bytes) if **bytes == *MARK => ("puts a mark at", name),
-            Call::Create(name, _) => ("creates", name),
-            Call::Read(name) => ("reads", name),
-            Call::List { prefix, .. } => ("lists", prefix),
-            Call::Remove(name) => ("removes", name),
+            BucketCall::Create(name, bytes) if **bytes == *MARK => ("puts a mark at", name),
+            BucketCall::Create(name, _) => ("creates", name),
+            BucketCall::Read(name) => ("reads", name),
+            BucketCall::List { prefix, .. } => ("lists", prefix),
+            BucketCall::Remove(name) => ("removes", name),
         };
         // The numbers in names are inverted.
         let plain = |part: &str| u64::from_str_radix(part, 16).map_or(part.into(), |number| (!number).to_string());
@@ -77,46 +79,46 @@ struct AnsweringStore<F> {
     token: Uuid,
 }
 
-impl<F: Fn(Call) -> Option<Answer>> AnsweringStore<F> {
-    fn object(&self, call: Call) -> io::Result<Option<Arc<[u8]>>> {
+impl<F: Fn(BucketCall) -> Option<Answer>> AnsweringStore<F> {
+    fn object(&self, call: BucketCall) -> io::Result<Option<Arc<[u8]>>> {
         let Some(Answer::Object(found)) = (self.answer)(call) else { return Err(io::ErrorKind::Unsupported.into()) };
         Ok(found)
     }
 }
 
-impl<F: Fn(Call) -> Option<Answer> + Send + Sync> ObjectStore for AnsweringStore<F> {
+impl<F: Fn(BucketCall) -> Option<Answer> + Send + Sync> ObjectStore for AnsweringStore<F> {
     fn create(&self, name: &str, bytes: &[u8]) -> io::Result<bool> {
         let claim = Claim::decode(bytes).ok().and_then(|claim| Claim { token: self.token, ..claim }.encode().ok());
         let fixed = claim.or_else(|| Some(Renewal::decode(bytes)?.encode(self.token)));
-        Ok(self.object(Call::Create(name.into(), fixed.as_deref().unwrap_or(bytes).into()))?.is_none())
+        Ok(self.object(BucketCall::Create(name.into(), fixed.as_deref().unwrap_or(bytes).into()))?.is_none())
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
         let within = |bytes: &[u8], at: u64| bytes.len().min(at as usize);
         let part = |bytes: Arc<[u8]>| bytes[within(&bytes, range.start)..within(&bytes, range.end)].to_vec();
-        Ok(self.object(Call::Read(name.into()))?.map(part))
+        Ok(self.object(BucketCall::Read(name.into()))?.map(part))
     }
 
-    fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>> {
-        match (self.answer)(Call::List { prefix: prefix.into(), after: after.into(), most }) {
+    fn list(&self, prefix: &str, after: &str, limit: usize) -> io::Result<Vec<(String, u64)>> {
+        match (self.answer)(BucketCall::List { prefix: prefix.into(), after: after.into(), limit }) {
             Some(Answer::Names(names)) => Ok(names),
             _ => Err(io::ErrorKind::Unsupported.into()),
         }
     }
 
     fn remove(&self, names: &[String]) -> io::Result<()> {
-        names.iter().try_for_each(|name| self.object(Call::Remove(name.clone())).map(drop))
+        names.iter().try_for_each(|name| self.object(BucketCall::Remove(name.clone())).map(drop))
     }
 }
 
 /// A bucket that does not change.
-pub fn frozen(objects: Arc<Objects>) -> Calls {
-    let answer = move |call: Call| Some(call.answer(&objects));
+pub fn frozen(objects: Arc<BucketObjects>) -> Calls {
+    let answer = move |call: BucketCall| Some(call.answer(&objects));
     Calls(Bucket::new("the bucket", AnsweringStore { answer, token: Uuid::nil() }))
 }
 
 /// Runs `work` with these answers to its first requests. All later ones fail at once, and the first of them is returned.
-pub fn replay(answers: Vec<Answer>, token: Uuid, work: impl FnOnce(&Calls)) -> Option<Call> {
+pub fn replay(answers: Vec<Answer>, token: Uuid, work: impl FnOnce(&Calls)) -> Option<BucketCall> {
     let answers = Mutex::new(answers.into_iter());
     let unanswered = Arc::new(Mutex::new(None));
     let first = unanswered.clone();

@@ -1,12 +1,12 @@
 //! The promises of a backup.
 
-use super::process::Process;
-use super::volume::{CommitSet, Row, address, commit, count_below};
-use crate::engine::remote::Remote;
+use super::model_volume::{CommitRow, CommitSet, address, commit, count_below};
+use super::tasks::ModelProcess;
+use crate::engine::remote::RemoteResult;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::Line;
-use crate::engine::remote::piece::Position;
+use crate::engine::remote::log_object::Position;
+use crate::engine::remote::objects::Lineage;
 
 /// A commit that was reported as shipped is in the newest lineage's log. If an adopter has cut it, it is in a branch
 /// instead. Only retention may delete it.
@@ -37,22 +37,23 @@ pub struct Excuses {
 }
 
 impl Excuses {
-    pub fn of(line: &Line) -> Excuses {
-        Excuses { cut: line.pruned, given_up: line.begun, goal: line.keep.unwrap_or(0) as u8 }
+    pub fn of(lineage: &Lineage) -> Excuses {
+        Excuses { cut: lineage.pruned, given_up: lineage.begun, goal: lineage.keep.unwrap_or(0) as u8 }
     }
 
-    pub fn store(self, line: &mut Line) {
-        line.pruned = self.cut;
-        line.begun = self.given_up;
-        line.keep = (self.goal > 0).then_some(self.goal.into());
+    pub fn store(self, lineage: &mut Lineage) {
+        lineage.pruned = self.cut;
+        lineage.begun = self.given_up;
+        lineage.keep = (self.goal > 0).then_some(self.goal.into());
     }
 
     /// The excuses of the lineage with which `process` continues from `position` in `log`.
-    pub fn after_adoption(log: &RemoteLog, position: &Position, process: &Process) -> Excuses {
-        let mut excuses = Excuses::of(&log.line);
+    pub fn after_adoption(log: &RemoteLog, position: &Position, process: &ModelProcess) -> Excuses {
+        let mut excuses = Excuses::of(&log.lineage);
         let is_cut = position.end < log.end();
         if let Some(head) = log.head.as_ref().filter(|_| is_cut && process.adopts) {
-            excuses.cut |= Row::of(head).commits() & !Row::of(head).below(count_below(position.end)).commits();
+            excuses.cut |=
+                CommitRow::of(head).commits() & !CommitRow::of(head).below(count_below(position.end)).commits();
         }
         excuses.goal = if is_cut || log.stand_in().is_some() { process.volume.log.end() } else { 0 };
         excuses
@@ -60,7 +61,7 @@ impl Excuses {
 }
 
 /// Whether one of `others` stands at the position of a commit of `log`, and neither was cut.
-pub fn has_rival(log: Row, others: CommitSet, cut: CommitSet) -> bool {
+pub fn has_rival(log: CommitRow, others: CommitSet, cut: CommitSet) -> bool {
     (0..log.end()).any(|at| {
         let own = commit(at, log.at(at));
         own & cut == 0 && others & !cut & !own & 0xff << (8 * at) != 0
@@ -68,26 +69,26 @@ pub fn has_rival(log: Row, others: CommitSet, cut: CommitSet) -> bool {
 }
 
 /// The commits that a bucket has or need not have, and those that were cut.
-pub type Contents = (CommitSet, CommitSet);
+pub type BucketContents = (CommitSet, CommitSet);
 
 /// Reads a bucket as a restore does.
-pub fn read_bucket(calls: &Calls) -> Kept<Contents> {
-    let Some(line) = log::newest_line(calls).map_err(|_| DELETED)? else { return Ok((0, 0)) };
-    let Excuses { cut, given_up, .. } = Excuses::of(&line);
-    let mut kept = restorable(calls, line.term).map_err(|_| DELETED)? | given_up;
-    for (term, _) in line.branches {
+pub fn read_bucket(calls: &Calls) -> Kept<BucketContents> {
+    let Some(lineage) = log::newest_line(calls).map_err(|_| DELETED)? else { return Ok((0, 0)) };
+    let Excuses { cut, given_up, .. } = Excuses::of(&lineage);
+    let mut kept = restorable(calls, lineage.term).map_err(|_| DELETED)? | given_up;
+    for (term, _) in lineage.branches {
         kept |= restorable(calls, term).map_err(|_| DELETED)? & cut;
     }
     let counting = RemoteLog::open(calls).map_err(|_| DELETED)?;
-    if count_below(counting.end()) < Excuses::of(&counting.line).goal { Err(OLDER) } else { Ok((kept, cut)) }
+    if count_below(counting.end()) < Excuses::of(&counting.lineage).goal { Err(OLDER) } else { Ok((kept, cut)) }
 }
 
 /// The commits of a term's lineage from its horizon on.
-fn restorable(calls: &Calls, term: u64) -> Remote<CommitSet> {
-    let log = RemoteLog::of(calls, log::line_with_term(calls, term)?)?;
-    if log.line.term != term {
+fn restorable(calls: &Calls, term: u64) -> RemoteResult<CommitSet> {
+    let log = RemoteLog::of(calls, log::lineage_with_term(calls, term)?)?;
+    if log.lineage.term != term {
         return Err(calls.lost("the line of a branch"));
     }
-    let add = |all, at| Ok(all | commit(at, Row::of(&*log.header_at(address(at))?).at(at)));
-    (count_below(log.line.horizon)..count_below(log.end())).try_fold(0, add)
+    let add = |all, at| Ok(all | commit(at, CommitRow::of(&*log.header_at(address(at))?).at(at)));
+    (count_below(log.lineage.horizon)..count_below(log.end())).try_fold(0, add)
 }

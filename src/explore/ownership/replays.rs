@@ -4,16 +4,16 @@
 //! have received, however. So the state of a busy process is its task and these answers, and a new answer costs one replay
 //! of the task.
 
-use super::bucket::{Answer, Call, Objects, frozen, replay};
-use super::process::{Effects, Process, Task};
-use super::promises::{Contents, Kept, read_bucket};
-use super::search::Mixer;
+use super::bucket::{Answer, BucketCall, BucketObjects, frozen, replay};
+use super::promises::{BucketContents, Kept, read_bucket};
+use super::search::FastHasher;
+use super::tasks::{Effects, ModelProcess, ProcessTask};
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
 use std::sync::Arc;
 use uuid::Uuid;
 
-type Map<K, V> = HashMap<K, V, BuildHasherDefault<Mixer>>;
+type Map<K, V> = HashMap<K, V, BuildHasherDefault<FastHasher>>;
 
 /// The first process is absent, and the first bucket is empty.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -22,51 +22,51 @@ pub struct ProcessId(u32);
 pub struct BucketId(u32);
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub enum Input {
+pub enum ProcessInput {
     /// The number makes the claims and renewals of this task differ from all others.
-    Begin(Task, u8),
+    Begin(ProcessTask, u8),
     Answer(Answer),
 }
 
-struct Node {
-    process: Process,
+struct ReplayNode {
+    process: ModelProcess,
     /// The next request of a busy process, its previous state, and the input since then.
-    busy: Option<(Call, ProcessId, Input)>,
+    busy: Option<(BucketCall, ProcessId, ProcessInput)>,
 }
 
 #[derive(Default)]
 pub struct Replays {
-    nodes: Vec<Node>,
+    nodes: Vec<ReplayNode>,
     /// The processes without a task, by their text.
     resting: Map<String, ProcessId>,
-    steps: Map<(ProcessId, Input), (ProcessId, Effects)>,
+    steps: Map<(ProcessId, ProcessInput), (ProcessId, Effects)>,
     /// Each bucket, with the result of [`read_bucket`].
-    buckets: Vec<(Arc<Objects>, Kept<Contents>)>,
-    bucket_ids: Map<Arc<Objects>, BucketId>,
+    buckets: Vec<(Arc<BucketObjects>, Kept<BucketContents>)>,
+    bucket_ids: Map<Arc<BucketObjects>, BucketId>,
     requests: Map<(ProcessId, BucketId), (ProcessId, Effects, BucketId)>,
 }
 
 impl Replays {
     pub fn new() -> Replays {
         let mut replays = Replays::default();
-        replays.rest(Process::default());
-        replays.add_bucket(Objects::new());
+        replays.rest(ModelProcess::default());
+        replays.add_bucket(BucketObjects::new());
         replays
     }
 
-    pub fn process(&self, id: ProcessId) -> &Process {
+    pub fn process(&self, id: ProcessId) -> &ModelProcess {
         &self.nodes[id.0 as usize].process
     }
 
-    pub fn next_call(&self, id: ProcessId) -> Option<&Call> {
+    pub fn next_call(&self, id: ProcessId) -> Option<&BucketCall> {
         self.nodes[id.0 as usize].busy.as_ref().map(|(call, ..)| call)
     }
 
-    pub fn objects(&self, id: BucketId) -> &Objects {
+    pub fn objects(&self, id: BucketId) -> &BucketObjects {
         &self.buckets[id.0 as usize].0
     }
 
-    pub fn contents(&self, id: BucketId) -> Kept<Contents> {
+    pub fn contents(&self, id: BucketId) -> Kept<BucketContents> {
         self.buckets[id.0 as usize].1
     }
 
@@ -75,14 +75,14 @@ impl Replays {
         self.nodes.len() + 2 * self.buckets.len() + self.requests.len() / 10
     }
 
-    pub fn rest(&mut self, process: Process) -> ProcessId {
+    pub fn rest(&mut self, process: ModelProcess) -> ProcessId {
         *self.resting.entry(format!("{process:?}")).or_insert_with(|| {
-            self.nodes.push(Node { process, busy: None });
+            self.nodes.push(ReplayNode { process, busy: None });
             ProcessId(self.nodes.len() as u32 - 1)
         })
     }
 
-    fn add_bucket(&mut self, objects: Objects) -> BucketId {
+    fn add_bucket(&mut self, objects: BucketObjects) -> BucketId {
         *self.bucket_ids.entry(Arc::new(objects)).or_insert_with_key(|objects| {
             self.buckets.push((objects.clone(), read_bucket(&frozen(objects.clone()))));
             BucketId(self.buckets.len() as u32 - 1)
@@ -97,12 +97,12 @@ impl Replays {
         let Some(call) = self.next_call(id) else { unreachable!("a process without a task makes no request") };
         let answer = call.answer(self.objects(bucket));
         let changed = call.change(self.objects(bucket)).map_or(bucket, |objects| self.add_bucket(objects));
-        let (next, effects) = self.step(id, Input::Answer(answer));
+        let (next, effects) = self.step(id, ProcessInput::Answer(answer));
         self.requests.entry((id, bucket)).or_insert((next, effects, changed)).clone()
     }
 
     /// Lets a process run up to its next request, or to the end of its task.
-    pub fn step(&mut self, id: ProcessId, input: Input) -> (ProcessId, Effects) {
+    pub fn step(&mut self, id: ProcessId, input: ProcessInput) -> (ProcessId, Effects) {
         let key = (id, input);
         if let Some(known) = self.steps.get(&key) {
             return known.clone();
@@ -110,21 +110,23 @@ impl Replays {
         let mut answers = Vec::new();
         let mut earlier = id;
         let mut input = &key.1;
-        while let (Input::Answer(answer), Some((call, before, cause))) = (input, &self.nodes[earlier.0 as usize].busy) {
+        while let (ProcessInput::Answer(answer), Some((call, before, cause))) =
+            (input, &self.nodes[earlier.0 as usize].busy)
+        {
             // The engine reads the object that has taken a name.
-            let is_taken = matches!((call, answer), (Call::Create(..), Answer::Object(Some(_))));
+            let is_taken = matches!((call, answer), (BucketCall::Create(..), Answer::Object(Some(_))));
             answers.extend(std::iter::repeat_n(answer.clone(), 1 + usize::from(is_taken)));
             earlier = *before;
             input = cause;
         }
         answers.reverse();
-        let Input::Begin(task, token) = *input else { unreachable!("a process without a task gets no answer") };
+        let ProcessInput::Begin(task, token) = *input else { unreachable!("a process without a task gets no answer") };
         let mut process = self.process(earlier).clone();
         let mut effects = Effects::default();
         let perform = |calls: &_| effects = process.perform(task, calls).unwrap_or_default();
         let step = match replay(answers, Uuid::from_u128(token.into()), perform) {
             Some(call) => {
-                self.nodes.push(Node { process, busy: Some((call, id, key.1.clone())) });
+                self.nodes.push(ReplayNode { process, busy: Some((call, id, key.1.clone())) });
                 (ProcessId(self.nodes.len() as u32 - 1), Effects::default())
             }
             None => (self.rest(process), effects),

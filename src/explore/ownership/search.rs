@@ -16,9 +16,9 @@ const REPLAYS_MAX: usize = 1_500_000;
 
 /// A hasher for many small numbers. It is quick in a debug build, too.
 #[derive(Default)]
-pub struct Mixer(u64);
+pub struct FastHasher(u64);
 
-impl Hasher for Mixer {
+impl Hasher for FastHasher {
     fn finish(&self) -> u64 {
         self.0
     }
@@ -43,15 +43,15 @@ impl Hasher for Mixer {
 }
 
 fn key(state: &Ownership) -> u64 {
-    let mut mixer = Mixer::default();
-    state.hash(&mut mixer);
-    mixer.finish()
+    let mut hasher = FastHasher::default();
+    state.hash(&mut hasher);
+    hasher.finish()
 }
 
 /// Moves that come before the search.
 pub type Prefix = fn(&mut Ownership, &Actors, &mut Replays) -> Kept;
 
-pub fn search(scenario: &BucketScenario, prefix: Prefix, most: usize, until: Option<Instant>) -> Report {
+pub fn search(scenario: &BucketScenario, prefix: Prefix, limit: usize, until: Option<Instant>) -> Report {
     let limits = &scenario.limits;
     let begun = clock::now();
     let replays = &mut Replays::new();
@@ -59,7 +59,7 @@ pub fn search(scenario: &BucketScenario, prefix: Prefix, most: usize, until: Opt
         Ownership::new(limits, replays).and_then(|mut state| prefix(&mut state, limits, replays).map(|()| state));
     let mut broken = start.err().map(|promise| (None, promise));
     let start = start.unwrap_or_default();
-    let mut seen: HashSet<u64, BuildHasherDefault<Mixer>> = [key(&start)].into_iter().collect();
+    let mut seen: HashSet<u64, BuildHasherDefault<FastHasher>> = [key(&start)].into_iter().collect();
     // For each state the number of the one from which it was first reached, and the move.
     let mut ways: Vec<Option<(u32, Turn)>> = vec![None];
     let mut level = vec![(0, start)];
@@ -84,7 +84,7 @@ pub fn search(scenario: &BucketScenario, prefix: Prefix, most: usize, until: Opt
                     ways.push(Some((*number, choice)));
                 }
             }
-            if seen.len() > most || next.len() > LEVEL_MAX || replays.kilobytes() > REPLAYS_MAX {
+            if seen.len() > limit || next.len() > LEVEL_MAX || replays.kilobytes() > REPLAYS_MAX {
                 break 'search "stopped at the limit of states";
             } else if n % 256 == 0 && until.is_some_and(|until| clock::now() >= until) {
                 break 'search "stopped at the limit of time";
@@ -94,7 +94,7 @@ pub fn search(scenario: &BucketScenario, prefix: Prefix, most: usize, until: Opt
             break "exhausted";
         }
         level = next;
-        depth = depth + 1;
+        depth += 1;
     };
     Report {
         scenario: scenario.name,

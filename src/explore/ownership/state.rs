@@ -1,12 +1,12 @@
 //! A state of the search, and the moves from it.
 
-use super::bucket::{Answer, Call};
-use super::process::{Effects, Process, Role, Task};
+use super::bucket::{Answer, BucketCall};
+use super::model_volume::{CommitSet, ModelVolume, count_below};
 use super::promises::{CHANGED, FORKED, Kept, LOST, MIXED, TWO_PROMOTED, has_rival};
-use super::replays::{BucketId, Input, ProcessId, Replays};
-use super::volume::{CommitSet, ModelVolume, count_below};
+use super::replays::{BucketId, ProcessId, ProcessInput, Replays};
+use super::tasks::{Effects, ModelProcess, ProcessRole, ProcessTask};
 use super::{Actors, Allowance};
-use crate::engine::remote::objects::{LINES, PIECES};
+use crate::engine::remote::objects::{LINEAGES, LOG_OBJECTS};
 
 /// The actors. An actor's number plus one is the author of its commits.
 const NAMES: [&str; 7] =
@@ -30,14 +30,14 @@ pub struct Ownership {
     faults: u8,
     misses: u8,
     /// The commits that were reported as shipped, and those that standbys have shown.
-    told: CommitSet,
+    reported: CommitSet,
     shown: CommitSet,
     promoted: Option<(u8, u8)>,
 }
 
 #[derive(Clone, Copy)]
 pub enum Turn {
-    Begin(u8, Task),
+    Begin(u8, ProcessTask),
     /// A process makes its next request.
     Step(u8),
     /// A cache answers a read with "not found".
@@ -57,22 +57,27 @@ pub enum Turn {
 impl Ownership {
     pub fn new(limits: &Actors, replays: &mut Replays) -> Kept<Ownership> {
         let mut state = Ownership::default();
-        let blank = Process { role: Role::Writer, is_synchronous: limits.is_synchronous, ..Process::default() };
+        let blank = ModelProcess {
+            role: ProcessRole::Writer,
+            is_synchronous: limits.is_synchronous,
+            ..ModelProcess::default()
+        };
         state.all[usize::from(OWNER)] = replays.rest(blank.clone());
         state.left[usize::from(OWNER)] = Allowance { commits: limits.shipped, claims: 1 };
         if limits.shipped > 0 {
             for _ in 0..limits.shipped {
-                state.finish(OWNER, Task::Commit { author: 1 }, limits, replays)?;
+                state.finish(OWNER, ProcessTask::Commit { author: 1 }, limits, replays)?;
             }
-            state.finish(OWNER, Task::TakeTerm { horizon: None }, limits, replays)?;
-            state.finish(OWNER, Task::Ship { pieces: limits.shipped }, limits, replays)?;
+            state.finish(OWNER, ProcessTask::TakeTerm { horizon: None }, limits, replays)?;
+            state.finish(OWNER, ProcessTask::Ship { pieces: limits.shipped }, limits, replays)?;
         }
         for (id, _) in [(STANDBY, limits.standby), (RIVAL, limits.rival)].iter().filter(|(_, left)| left.is_some()) {
             let volume = ModelVolume { id: *id, ..ModelVolume::default() };
-            state.all[usize::from(*id)] = replays.rest(Process { role: Role::Standby(None), volume, ..blank.clone() });
+            state.all[usize::from(*id)] =
+                replays.rest(ModelProcess { role: ProcessRole::Standby(None), volume, ..blank.clone() });
             if !limits.starts_late {
-                state.finish(*id, Task::Start, limits, replays)?;
-                state.finish(*id, Task::Poll { has_waited: true }, limits, replays)?;
+                state.finish(*id, ProcessTask::Start, limits, replays)?;
+                state.finish(*id, ProcessTask::Poll { has_waited: true }, limits, replays)?;
             }
         }
         let parts = [Some(limits.owner), limits.twin, limits.adopter, limits.standby, limits.rival, None, None];
@@ -81,7 +86,7 @@ impl Ownership {
     }
 
     /// Performs a whole task without a fault.
-    pub fn finish(&mut self, who: u8, task: Task, limits: &Actors, replays: &mut Replays) -> Kept {
+    pub fn finish(&mut self, who: u8, task: ProcessTask, limits: &Actors, replays: &mut Replays) -> Kept {
         self.apply(Turn::Begin(who, task), limits, replays)?;
         while replays.next_call(self.id(who)).is_some() {
             self.apply(Turn::Step(who), limits, replays)?;
@@ -99,12 +104,12 @@ impl Ownership {
             let call = replays.next_call(self.id(who));
             match call {
                 None => self.tasks_of(who, replays.process(self.id(who)), |task| out.push(Turn::Begin(who, task))),
-                Some(Call::Read(name)) if self.misses > 0 && replays.objects(self.bucket).contains_key(name) => {
+                Some(BucketCall::Read(name)) if self.misses > 0 && replays.objects(self.bucket).contains_key(name) => {
                     out.extend([Turn::Step(who), Turn::Miss(who)])
                 }
                 Some(_) => out.push(Turn::Step(who)),
             }
-            let creates = matches!(call, Some(Call::Create(..)));
+            let creates = matches!(call, Some(BucketCall::Create(..)));
             if self.faults > 0 && who < THREADS && (!creates || self.late.is_none()) {
                 out.push(Turn::Restart(who));
                 if creates {
@@ -125,34 +130,38 @@ impl Ownership {
         }
     }
 
-    fn tasks_of(&self, who: u8, process: &Process, mut offer: impl FnMut(Task)) {
+    fn tasks_of(&self, who: u8, process: &ModelProcess, mut offer: impl FnMut(ProcessTask)) {
         let left = self.left[usize::from(who)];
         let end = process.volume.log.end();
         match &process.role {
-            Role::Absent => (),
-            Role::Deleter(_) => offer(Task::Delete),
-            Role::Standby(None) => offer(Task::Start),
-            Role::Standby(Some(_)) => {
-                offer(Task::Poll { has_waited: false });
-                offer(Task::Poll { has_waited: true });
+            ProcessRole::Absent => (),
+            ProcessRole::Deleter(_) => offer(ProcessTask::Delete),
+            ProcessRole::Standby(None) => offer(ProcessTask::Start),
+            ProcessRole::Standby(Some(_)) => {
+                offer(ProcessTask::Poll { has_waited: false });
+                offer(ProcessTask::Poll { has_waited: true });
                 if left.claims > 0 {
-                    offer(if process.is_synchronous && who == STANDBY { Task::TakeOver } else { Task::Promote });
+                    offer(if process.is_synchronous && who == STANDBY {
+                        ProcessTask::TakeOver
+                    } else {
+                        ProcessTask::Promote
+                    });
                 }
             }
-            Role::Writer | Role::Owner(..) => {
-                if let Role::Owner(_, position) = &process.role {
+            ProcessRole::Writer | ProcessRole::Owner(..) => {
+                if let ProcessRole::Owner(_, position) = &process.role {
                     for pieces in 1..=end.saturating_sub(count_below(position.end)) {
-                        offer(Task::Ship { pieces });
+                        offer(ProcessTask::Ship { pieces });
                     }
                 }
                 if left.commits > 0 {
-                    offer(Task::Commit { author: who + 1 });
+                    offer(ProcessTask::Commit { author: who + 1 });
                 }
                 if left.claims > 0 && end > 0 {
-                    offer(Task::TakeTerm { horizon: None });
+                    offer(ProcessTask::TakeTerm { horizon: None });
                     if self.prunes > 0 {
                         for at in 0..end {
-                            offer(Task::TakeTerm { horizon: Some(at) });
+                            offer(ProcessTask::TakeTerm { horizon: Some(at) });
                         }
                     }
                 }
@@ -164,20 +173,21 @@ impl Ownership {
         let (who, input) = match turn {
             Turn::Begin(who, task) => {
                 let left = &mut self.left[usize::from(who)];
-                left.commits -= u8::from(matches!(task, Task::Commit { .. }));
-                self.prunes -= u8::from(matches!(task, Task::TakeTerm { horizon: Some(_) }));
-                let claims = matches!(task, Task::TakeTerm { .. } | Task::Promote | Task::TakeOver);
+                left.commits -= u8::from(matches!(task, ProcessTask::Commit { .. }));
+                self.prunes -= u8::from(matches!(task, ProcessTask::TakeTerm { horizon: Some(_) }));
+                let claims =
+                    matches!(task, ProcessTask::TakeTerm { .. } | ProcessTask::Promote | ProcessTask::TakeOver);
                 left.claims -= u8::from(claims);
-                (who, Some(Input::Begin(task, if claims { 8 * left.claims + who } else { 0 })))
+                (who, Some(ProcessInput::Begin(task, if claims { 8 * left.claims + who } else { 0 })))
             }
             Turn::Step(who) => (who, None),
             Turn::Miss(who) => {
                 self.misses -= 1;
-                (who, Some(Input::Answer(Answer::Object(None))))
+                (who, Some(ProcessInput::Answer(Answer::Object(None))))
             }
             Turn::Restart(who) | Turn::Repeat(who) => {
                 self.faults -= 1;
-                if matches!(replays.next_call(self.id(who)), Some(Call::Create(..))) {
+                if matches!(replays.next_call(self.id(who)), Some(BucketCall::Create(..))) {
                     self.late = Some(self.id(who));
                 }
                 if matches!(turn, Turn::Restart(_)) {
@@ -198,13 +208,13 @@ impl Ownership {
             Turn::Copy { of, end } => {
                 let original = replays.process(self.id(of)).restarted();
                 let volume = ModelVolume { log: original.volume.log.below(end), ..ModelVolume::default() };
-                return self.start(ADOPTER, Process { volume, adopts: true, ..original }, replays);
+                return self.start(ADOPTER, ModelProcess { volume, adopts: true, ..original }, replays);
             }
         };
         self.advance(who, input, replays)?;
         // Nothing can change the answer to a read of an object that stays, so other moves need not come before it.
-        while let Some(Call::Read(name)) = replays.next_call(self.id(who)) {
-            let stays = !name.starts_with(LINES) && (limits.prunes == 0 || !name.starts_with(PIECES));
+        while let Some(BucketCall::Read(name)) = replays.next_call(self.id(who)) {
+            let stays = !name.starts_with(LINEAGES) && (limits.prunes == 0 || !name.starts_with(LOG_OBJECTS));
             if !stays || self.misses > 0 || !replays.objects(self.bucket).contains_key(name) {
                 break;
             }
@@ -213,31 +223,35 @@ impl Ownership {
         Ok(())
     }
 
-    fn start(&mut self, who: u8, process: Process, replays: &mut Replays) -> Kept {
+    fn start(&mut self, who: u8, process: ModelProcess, replays: &mut Replays) -> Kept {
         self.all[usize::from(who)] = replays.rest(process);
         Ok(())
     }
 
     /// Without an input, the bucket answers.
-    fn advance(&mut self, who: u8, input: Option<Input>, replays: &mut Replays) -> Kept {
+    fn advance(&mut self, who: u8, input: Option<ProcessInput>, replays: &mut Replays) -> Kept {
         let (next, mut effects, bucket) = match input.map(|input| replays.step(self.id(who), input)) {
             Some((next, effects)) => (next, effects, self.bucket),
             None => replays.request(self.id(who), self.bucket),
         };
         self.all[usize::from(who)] = next;
         self.bucket = bucket;
-        if let Some(line) = effects.deletes.take() {
+        if let Some(lineage) = effects.deletes.take() {
             let thread = THREADS + u8::from(self.id(THREADS) != ProcessId::default());
-            self.start(thread, Process { role: Role::Deleter(*line), ..Process::default() }, replays)?;
+            self.start(
+                thread,
+                ModelProcess { role: ProcessRole::Deleter(*lineage), ..ModelProcess::default() },
+                replays,
+            )?;
         }
         self.check(who, effects, replays)
     }
 
     fn check(&mut self, who: u8, effects: Effects, replays: &Replays) -> Kept {
         let (kept, cut) = replays.contents(self.bucket)?;
-        let Process { role, volume, .. } = replays.process(self.id(who));
-        let shows = matches!(role, Role::Standby(_)) || effects.promoted.is_some();
-        self.told |= effects.told.commits();
+        let ModelProcess { role, volume, .. } = replays.process(self.id(who));
+        let shows = matches!(role, ProcessRole::Standby(_)) || effects.promoted.is_some();
+        self.reported |= effects.reported.commits();
         self.shown |= if shows { volume.log.commits() } else { 0 };
         let both = effects.promoted.zip(self.promoted);
         self.promoted = effects.promoted.or(self.promoted);
@@ -245,12 +259,12 @@ impl Ownership {
             Err(TWO_PROMOTED)
         } else if volume.is_mixed {
             Err(MIXED)
-        } else if has_rival(effects.told, self.told, cut) {
+        } else if has_rival(effects.reported, self.reported, cut) {
             Err(FORKED)
-        } else if self.told & !kept != 0 {
+        } else if self.reported & !kept != 0 {
             Err(LOST)
-        } else if has_rival(effects.told, self.shown, cut)
-            || shows && has_rival(volume.log, self.told | self.shown, cut)
+        } else if has_rival(effects.reported, self.shown, cut)
+            || shows && has_rival(volume.log, self.reported | self.shown, cut)
         {
             Err(CHANGED)
         } else {
@@ -261,7 +275,7 @@ impl Ownership {
     /// A move from this state, in words.
     pub fn describe(&self, turn: Turn, replays: &Replays) -> String {
         let name = |who: u8| NAMES[usize::from(who)];
-        let call = |id| replays.next_call(id).map_or("rests".into(), Call::to_string);
+        let call = |id| replays.next_call(id).map_or("rests".into(), BucketCall::to_string);
         match turn {
             Turn::Begin(who, task) => format!("{} begins {task:?}", name(who)),
             Turn::Step(who) => format!("{} {}", name(who), call(self.id(who))),

@@ -1,7 +1,7 @@
-use super::process::Task;
 use super::promises::FORKED;
 use super::search::{Prefix, search};
 use super::state::{OWNER, TWIN, Turn};
+use super::tasks::ProcessTask;
 use super::*;
 #[cfg(quorate_bugs)]
 use {
@@ -14,15 +14,15 @@ const START: Prefix = |_, _, _| Ok(());
 /// The owner and its twin have made different commits.
 const PARTED: Prefix = |state, limits, replays| {
     state.apply(Turn::Fork, limits, replays)?;
-    state.finish(TWIN, Task::Commit { author: TWIN + 1 }, limits, replays)?;
-    state.finish(OWNER, Task::Commit { author: OWNER + 1 }, limits, replays)
+    state.finish(TWIN, ProcessTask::Commit { author: TWIN + 1 }, limits, replays)?;
+    state.finish(OWNER, ProcessTask::Commit { author: OWNER + 1 }, limits, replays)
 };
 /// The standby has the owner's commit as well.
 #[cfg(quorate_bugs)]
 const FOLLOWED: Prefix = |state, limits, replays| {
     PARTED(state, limits, replays)?;
-    state.finish(OWNER, Task::Ship { pieces: 1 }, limits, replays)?;
-    state.finish(STANDBY, Task::Poll { has_waited: false }, limits, replays)
+    state.finish(OWNER, ProcessTask::Ship { pieces: 1 }, limits, replays)?;
+    state.finish(STANDBY, ProcessTask::Poll { has_waited: false }, limits, replays)
 };
 
 fn some(commits: u8, claims: u8) -> Option<Allowance> {
@@ -68,11 +68,11 @@ fn two_standbys_are_promoted_at_once_only_with_a_seeded_bug() {
 #[test]
 fn a_promotion_that_is_outbid_while_it_catches_up_cuts_no_log() {
     let prefix: Prefix = |state, limits, replays| {
-        state.finish(OWNER, Task::Commit { author: OWNER + 1 }, limits, replays)?;
-        state.apply(Turn::Begin(STANDBY, Task::Promote), limits, replays)?;
+        state.finish(OWNER, ProcessTask::Commit { author: OWNER + 1 }, limits, replays)?;
+        state.apply(Turn::Begin(STANDBY, ProcessTask::Promote), limits, replays)?;
         // The standby reads the log and checks the fence, and the owner ships before the claim.
         (0..5).try_for_each(|_| state.apply(Turn::Step(STANDBY), limits, replays))?;
-        state.finish(OWNER, Task::Ship { pieces: 1 }, limits, replays)
+        state.finish(OWNER, ProcessTask::Ship { pieces: 1 }, limits, replays)
     };
     assert_found(Bug::OutbidPromotionCutsLog, Actors { standby: some(0, 1), ..owner(1, 1) }, prefix, LOST);
 }

@@ -3,7 +3,7 @@
 //! Each commit adds its number to a table, so a state tells which commits it has. A call may fail at any time. Only a wrong
 //! answer is a finding.
 
-use super::machine::{Machine, writer_of};
+use super::machine::{SiteMachine, writer_of};
 use crate::{Commit, Lsn, ReadTxn, Store, Table, View, Volume};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -39,15 +39,15 @@ pub fn report(finding: Finding, details: String) -> ! {
 }
 
 /// The numbers of some commits.
-pub type Commits = BTreeSet<usize>;
+pub type CommitNumbers = BTreeSet<usize>;
 
-fn commits_in(view: View) -> Option<Commits> {
+fn commits_in(view: View) -> Option<CommitNumbers> {
     let table = ReadTxn::of(view).ok()?.table_or_empty(COMMITS).ok()?;
     table.iter().map(|entry| Some(entry.ok()?.0.value() as usize)).collect()
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fate {
+enum CommitFate {
     Stays,
     /// A person has given this local commit up by a promotion. Its own machine still has to keep it.
     LeftBehind,
@@ -56,43 +56,43 @@ enum Fate {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct TrackedCommit {
     machine: &'static str,
     epoch: u64,
     is_local: bool,
     is_acknowledged: bool,
     shown_at: Option<&'static str>,
-    fate: Fate,
+    fate: CommitFate,
 }
 
 struct EmptyCommit {
     machine: &'static str,
     ticket: Commit,
     /// The acknowledged commits that its writer lacked when it began.
-    missed: Commits,
+    missed: CommitNumbers,
 }
 
 #[derive(Default)]
 pub struct Checker {
-    ledger: Vec<Entry>,
+    ledger: Vec<TrackedCommit>,
     tickets: Vec<(usize, Commit)>,
     empty_commits: Vec<EmptyCommit>,
 }
 
 impl Checker {
     /// Begins a commit, also without a lease. Returns its number and its end.
-    pub fn begin_commit(&mut self, machine: &mut Machine, ballast: &[u8]) -> Option<(usize, Lsn)> {
+    pub fn begin_commit(&mut self, machine: &mut SiteMachine, ballast: &[u8]) -> Option<(usize, Lsn)> {
         let volume = machine.last_writer()?;
         let writer = writer_of(&volume);
         let store = machine.store.insert(Store::over(volume).ok()?);
         let number = self.ledger.len();
-        self.ledger.push(Entry {
+        self.ledger.push(TrackedCommit {
             machine: machine.name,
             epoch: writer.epoch,
             is_local: writer.backup.mode().lease().is_none(),
             is_acknowledged: false,
             shown_at: None,
-            fate: Fate::Stays,
+            fate: CommitFate::Stays,
         });
         let txn = store.write().ok()?;
         txn.table(COMMITS).ok()?.insert(number as u64, writer.epoch).ok()?;
@@ -104,7 +104,7 @@ impl Checker {
     }
 
     /// Begins a commit without changes, and the confirmation that a fresh read waits for.
-    pub fn begin_empty_commits(&mut self, machine: &Machine) {
+    pub fn begin_empty_commits(&mut self, machine: &SiteMachine) {
         let Some(volume) = machine.last_writer() else { return };
         let Some(found) = commits_in(volume.view()) else { return };
         for ticket in volume.begin().commit().into_iter().chain([volume.confirm()]) {
@@ -113,12 +113,12 @@ impl Checker {
         }
     }
 
-    fn select(&self, holds: impl Fn(&Entry) -> bool) -> Commits {
+    fn select(&self, holds: impl Fn(&TrackedCommit) -> bool) -> CommitNumbers {
         (0..self.ledger.len()).filter(|number| holds(&self.ledger[*number])).collect()
     }
 
-    pub fn acknowledged(&self) -> Commits {
-        self.select(|entry| entry.is_acknowledged && entry.fate == Fate::Stays)
+    pub fn acknowledged(&self) -> CommitNumbers {
+        self.select(|entry| entry.is_acknowledged && entry.fate == CommitFate::Stays)
     }
 
     /// Whether a commit's ticket has resolved, in either way.
@@ -142,13 +142,13 @@ impl Checker {
         }
     }
 
-    fn refuse(&self, finding: Finding, machine: &str, wrong: Commits) {
+    fn refuse(&self, finding: Finding, machine: &str, wrong: CommitNumbers) {
         if let Some(first) = wrong.first() {
             report(finding, format!("at {machine}, the commits {wrong:?}; the first is {:?}", self.ledger[*first]));
         }
     }
 
-    fn read(&mut self, machine: &Machine, view: View) -> Option<Commits> {
+    fn read(&mut self, machine: &SiteMachine, view: View) -> Option<CommitNumbers> {
         let found = commits_in(view)?;
         for number in &found {
             self.ledger[*number].shown_at.get_or_insert(machine.name);
@@ -157,7 +157,7 @@ impl Checker {
     }
 
     /// Asks all tickets, writers and members.
-    pub fn check(&mut self, machines: &[Machine]) {
+    pub fn check(&mut self, machines: &[SiteMachine]) {
         self.poll_tickets();
         for machine in machines {
             let of_members = machine.members.iter().map(|member| member.view());
@@ -177,37 +177,40 @@ impl Checker {
         }
     }
 
-    fn check_primary(&self, machine: &Machine, volume: &Volume) {
+    fn check_primary(&self, machine: &SiteMachine, volume: &Volume) {
         let Some(found) = commits_in(volume.view()) else { return };
         let writer = (machine.name, writer_of(volume).epoch);
         // A standby may show a commit while its own writer still waits for the bucket's answer.
-        let was_shown = |entry: &Entry| entry.shown_at.is_some() && (entry.machine, entry.epoch) != writer;
-        let promised = self.select(|entry| entry.fate == Fate::Stays && (entry.is_acknowledged || was_shown(entry)));
+        let was_shown = |entry: &TrackedCommit| entry.shown_at.is_some() && (entry.machine, entry.epoch) != writer;
+        let promised =
+            self.select(|entry| entry.fate == CommitFate::Stays && (entry.is_acknowledged || was_shown(entry)));
         self.refuse(Finding::Lost, machine.name, &promised - &found);
-        self.refuse(Finding::Revived, machine.name, &self.select(|entry| entry.fate == Fate::Undone) & &found);
+        self.refuse(Finding::Revived, machine.name, &self.select(|entry| entry.fate == CommitFate::Undone) & &found);
     }
 
     /// Opens a reader.
-    pub fn check_disks(&mut self, machine: &Machine) {
+    pub fn check_disks(&mut self, machine: &SiteMachine) {
         let Ok(reader) = Volume::open_read_only(machine.path(), &machine.options()) else { return };
         self.read(machine, reader.view());
         let Some(found) = commits_in(reader.view_visible()) else { return };
-        let stays = |entry: &Entry| entry.is_acknowledged && matches!(entry.fate, Fate::Stays | Fate::LeftBehind);
+        let stays = |entry: &TrackedCommit| {
+            entry.is_acknowledged && matches!(entry.fate, CommitFate::Stays | CommitFate::LeftBehind)
+        };
         let own = self.select(|entry| entry.machine == machine.name && stays(entry));
         self.refuse(Finding::Discarded, machine.name, &own - &found);
     }
 
-    pub fn check_fresh_reads(&mut self, machine: &Machine, most: Duration) {
+    pub fn check_fresh_reads(&mut self, machine: &SiteMachine, timeout: Duration) {
         for member in &machine.members {
-            if let Some(found) = member.view_fresh(most).ok().and_then(|view| self.read(machine, view)) {
+            if let Some(found) = member.view_fresh(timeout).ok().and_then(|view| self.read(machine, view)) {
                 self.refuse(Finding::Stale, machine.name, &self.acknowledged() - &found);
             }
         }
     }
 
     /// Whether there is a primary, and the members of all machines show its state.
-    pub fn do_all_agree(&mut self, machines: &[Machine]) -> bool {
-        let state = machines.iter().find_map(Machine::primary).and_then(|volume| commits_in(volume.view()));
+    pub fn do_all_agree(&mut self, machines: &[SiteMachine]) -> bool {
+        let state = machines.iter().find_map(SiteMachine::primary).and_then(|volume| commits_in(volume.view()));
         self.check(machines);
         let mut members = machines.iter().flat_map(|machine| &machine.members);
         state.is_some_and(|state| {
@@ -218,22 +221,22 @@ impl Checker {
 
     /// A person promotes a standby, and so accepts that it lacks local commits.
     pub fn promotion_is_ordered(&mut self) {
-        self.set_fate(&self.select(|entry| entry.is_local && entry.fate == Fate::Stays), Fate::LeftBehind);
+        self.set_fate(&self.select(|entry| entry.is_local && entry.fate == CommitFate::Stays), CommitFate::LeftBehind);
     }
 
     /// A person rewinds this machine's volume to `target`. Returns the commits that this undoes.
-    pub fn rewind_is_ordered(&mut self, machine: &Machine, target: View) -> Option<Commits> {
-        let own = self.select(|entry| entry.machine == machine.name && entry.fate == Fate::Stays);
+    pub fn rewind_is_ordered(&mut self, machine: &SiteMachine, target: View) -> Option<CommitNumbers> {
+        let own = self.select(|entry| entry.machine == machine.name && entry.fate == CommitFate::Stays);
         let undone = &own - &commits_in(target)?;
-        self.set_fate(&undone, Fate::MayBeUndone);
+        self.set_fate(&undone, CommitFate::MayBeUndone);
         Some(undone)
     }
 
-    pub fn rewind_is_acknowledged(&mut self, undone: &Commits) {
-        self.set_fate(undone, Fate::Undone);
+    pub fn rewind_is_acknowledged(&mut self, undone: &CommitNumbers) {
+        self.set_fate(undone, CommitFate::Undone);
     }
 
-    fn set_fate(&mut self, commits: &Commits, fate: Fate) {
+    fn set_fate(&mut self, commits: &CommitNumbers, fate: CommitFate) {
         for number in commits {
             self.ledger[*number].fate = fate;
         }

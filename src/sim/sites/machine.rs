@@ -12,7 +12,7 @@ use std::time::Duration;
 
 pub const HOUR: Duration = Duration::from_secs(3600);
 
-pub struct Machine {
+pub struct SiteMachine {
     pub name: &'static str,
     pub network: Network,
     /// The options that all machines have.
@@ -37,13 +37,13 @@ pub fn end_writer(volume: &Volume) {
     writer.replication.notify();
 }
 
-impl Machine {
-    pub fn three(store: &SimulatedStore, common: &Options) -> [Machine; 3] {
+impl SiteMachine {
+    pub fn three(store: &SimulatedStore, common: &Options) -> [SiteMachine; 3] {
         let names = ["a", "b", "c"];
         for name in &names {
             std::fs::create_dir(name).unwrap();
         }
-        names.map(|name| Machine {
+        names.map(|name| SiteMachine {
             name,
             network: Network::to(store, name),
             common: common.clone().page_size(4096).zero_ahead(false).silent_after(HOUR),
@@ -110,7 +110,7 @@ impl Machine {
     }
 }
 
-impl Drop for Machine {
+impl Drop for SiteMachine {
     fn drop(&mut self) {
         self.kill();
     }

@@ -6,9 +6,9 @@
 //! faults from a seed.
 
 mod checker;
+mod child_process;
 mod machine;
 mod network;
-mod process;
 mod random_runs;
 mod roles;
 #[path = "../../../tests/common/scheduler.rs"]
@@ -20,11 +20,11 @@ use crate::waits::until;
 use std::thread::JoinHandle;
 
 /// A call that goes on while its requests are held.
-struct Task<T>(JoinHandle<T>);
+struct BackgroundCall<T>(JoinHandle<T>);
 
-impl<T: Send + 'static> Task<T> {
-    fn start(call: impl FnOnce() -> T + Send + 'static) -> Task<T> {
-        Task(panics::spawn("simulated-client", None, call).unwrap())
+impl<T: Send + 'static> BackgroundCall<T> {
+    fn start(call: impl FnOnce() -> T + Send + 'static) -> BackgroundCall<T> {
+        BackgroundCall(panics::spawn("simulated-client", None, call).unwrap())
     }
 
     fn is_finished(&self) -> bool {
@@ -42,7 +42,7 @@ impl<T: Send + 'static> Task<T> {
 macro_rules! test_schedules {
     ($($schedule:ident: $($bug:ident)|+ => $finding:ident,)*) => {$(
         mod $schedule {
-            use crate::sim::sites::process::{seeds, simulate};
+            use crate::sim::sites::child_process::{seeds, simulate};
 
             #[test]
             #[ignore = "needs seccomp: .ci/tests runs it"]

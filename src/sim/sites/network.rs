@@ -1,9 +1,10 @@
-//! One machine's connection to the object store. Any request on it can be held, delayed or failed, before or after its effect.
+//! One machine's connection to the object store. Any request on it can be held, delayed or failed, before or after its
+//! effect.
 
-use super::process::record;
+use super::child_process::record;
 use crate::base::locks::{Condvar, Mutex, MutexGuard};
 use crate::bucket::{Bucket, ObjectStore};
-use crate::engine::remote::objects::{MARK, PieceName};
+use crate::engine::remote::objects::{LogObjectName, MARK};
 use crate::sim::SimulatedStore;
 use crate::waits::{let_time_pass, until};
 use std::io;
@@ -15,7 +16,7 @@ use std::time::Duration;
 pub const CLOSING_MARK: &str = "mark";
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Verb {
+pub enum Operation {
     Any,
     Create,
     Read,
@@ -31,7 +32,7 @@ pub enum Leg {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum Effect {
+pub enum FaultEffect {
     /// Until the fault ends.
     Hold,
     Delay(Duration),
@@ -39,18 +40,18 @@ pub enum Effect {
     Fail,
 }
 
-struct Rule {
-    verb: Verb,
+struct FaultRule {
+    operation: Operation,
     prefix: String,
     leg: Leg,
-    effect: Effect,
+    effect: FaultEffect,
     is_on: bool,
     hits: usize,
 }
 
 #[derive(Default)]
-struct State {
-    rules: Vec<Rule>,
+struct NetworkState {
+    rules: Vec<FaultRule>,
     is_closed: bool,
     has_races: bool,
     /// Reads with this prefix remember the names that they did not find.
@@ -66,7 +67,7 @@ pub struct Network {
     machine: &'static str,
     store: SimulatedStore,
     /// This lock is held during each effect, so no request slips past a fault that has begun.
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<NetworkState>>,
     changed: Arc<Condvar>,
 }
 
@@ -102,22 +103,22 @@ impl Network {
     }
 
     /// Of the faults that match a request, the newest strikes.
-    pub fn fault(&self, effect: Effect, leg: Leg, verb: Verb, prefix: &str) -> NetworkFault {
+    pub fn fault(&self, effect: FaultEffect, leg: Leg, operation: Operation, prefix: &str) -> NetworkFault {
         let mut state = self.state.lock();
-        state.rules.push(Rule { verb, prefix: prefix.into(), leg, effect, is_on: true, hits: 0 });
+        state.rules.push(FaultRule { operation, prefix: prefix.into(), leg, effect, is_on: true, hits: 0 });
         NetworkFault { network: self.clone(), index: state.rules.len() - 1 }
     }
 
     pub fn hold_creations(&self, prefix: &str) -> NetworkFault {
-        self.fault(Effect::Hold, Leg::Request, Verb::Create, prefix)
+        self.fault(FaultEffect::Hold, Leg::Request, Operation::Create, prefix)
     }
 
     pub fn fail_creations(&self, prefix: &str) -> NetworkFault {
-        self.fault(Effect::Fail, Leg::Request, Verb::Create, prefix)
+        self.fault(FaultEffect::Fail, Leg::Request, Operation::Create, prefix)
     }
 
     pub fn cut(&self) -> NetworkFault {
-        self.fault(Effect::Fail, Leg::Request, Verb::Any, "")
+        self.fault(FaultEffect::Fail, Leg::Request, Operation::Any, "")
     }
 
     /// The store checks a name when a creation is sent, and not again when it writes the object.
@@ -150,34 +151,43 @@ impl Network {
         }
     }
 
-    fn travel(&self, state: &mut MutexGuard<'_, State>, leg: Leg, verb: Verb, name: &str) -> io::Result<()> {
+    fn travel(
+        &self,
+        state: &mut MutexGuard<'_, NetworkState>,
+        leg: Leg,
+        operation: Operation,
+        name: &str,
+    ) -> io::Result<()> {
         let latency = Duration::from_micros(200 + getrandom::u64().unwrap() % 2000);
         MutexGuard::unlocked(state, || let_time_pass(latency));
         state.requests += usize::from(leg == Leg::Request);
-        record((self.machine, leg, verb, name));
+        record((self.machine, leg, operation, name));
         // An end marker comes at any time, and must not be taken for the upload that a schedule waits for.
         let name = if name.ends_with(".end") { "" } else { name };
-        let matches = |rule: &Rule| {
-            rule.is_on && rule.leg == leg && [verb, Verb::Any].contains(&rule.verb) && name.starts_with(&rule.prefix)
+        let matches = |rule: &FaultRule| {
+            rule.is_on
+                && rule.leg == leg
+                && [operation, Operation::Any].contains(&rule.operation)
+                && name.starts_with(&rule.prefix)
         };
         let failure = || Err(io::Error::new(io::ErrorKind::NotFound, "the network is down"));
         if let Some(index) = state.rules.iter().rposition(matches) {
             state.rules[index].hits += 1;
-            let lasts = |state: &mut State| state.rules[index].is_on && !state.is_closed;
+            let lasts = |state: &mut NetworkState| state.rules[index].is_on && !state.is_closed;
             match state.rules[index].effect {
-                Effect::Hold => _ = self.changed.wait_while_for(state, lasts, Duration::MAX),
-                Effect::Delay(time) => _ = self.changed.wait_while_for(state, lasts, time),
-                Effect::Fail => return failure(),
+                FaultEffect::Hold => _ = self.changed.wait_while_for(state, lasts, Duration::MAX),
+                FaultEffect::Delay(time) => _ = self.changed.wait_while_for(state, lasts, time),
+                FaultEffect::Fail => return failure(),
             }
         }
         if state.is_closed { failure() } else { Ok(()) }
     }
 
-    fn call<T>(&self, verb: Verb, name: &str, effect: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    fn call<T>(&self, operation: Operation, name: &str, effect: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let mut state = self.state.lock();
-        self.travel(&mut state, Leg::Request, verb, name)?;
+        self.travel(&mut state, Leg::Request, operation, name)?;
         let answer = effect();
-        self.travel(&mut state, Leg::Answer, verb, name)?;
+        self.travel(&mut state, Leg::Answer, operation, name)?;
         answer
     }
 }
@@ -187,9 +197,9 @@ impl ObjectStore for Network {
         let mut state = self.state.lock();
         let was_sent = !state.is_closed;
         let wins_race = state.has_races && self.store.with_objects(|objects| !objects.contains_key(name));
-        let closes_term = bytes == MARK && matches!(PieceName::parse(name), Some((_, false)));
+        let closes_term = bytes == MARK && matches!(LogObjectName::parse(name), Some((_, false)));
         let label = if closes_term { CLOSING_MARK } else { name };
-        let arrived = self.travel(&mut state, Leg::Request, Verb::Create, label);
+        let arrived = self.travel(&mut state, Leg::Request, Operation::Create, label);
         if was_sent && state.is_closed {
             state.under_way.push((name.into(), bytes.into()));
         }
@@ -203,7 +213,7 @@ impl ObjectStore for Network {
         if matches!(answer, Ok(true)) {
             state.not_found.remove(name);
         }
-        self.travel(&mut state, Leg::Answer, Verb::Create, label)?;
+        self.travel(&mut state, Leg::Answer, Operation::Create, label)?;
         answer
     }
 
@@ -211,7 +221,7 @@ impl ObjectStore for Network {
         if self.state.lock().not_found.contains(name) {
             return Ok(None);
         }
-        let found = self.call(Verb::Read, name, || self.store.read(name, range))?;
+        let found = self.call(Operation::Read, name, || self.store.read(name, range))?;
         let mut state = self.state.lock();
         if found.is_none() && state.cached_prefix.is_some_and(|prefix| name.starts_with(prefix)) {
             state.not_found.insert(name.into());
@@ -219,11 +229,11 @@ impl ObjectStore for Network {
         Ok(found)
     }
 
-    fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>> {
-        self.call(Verb::List, prefix, || self.store.list(prefix, after, most))
+    fn list(&self, prefix: &str, after: &str, limit: usize) -> io::Result<Vec<(String, u64)>> {
+        self.call(Operation::List, prefix, || self.store.list(prefix, after, limit))
     }
 
     fn remove(&self, names: &[String]) -> io::Result<()> {
-        self.call(Verb::Remove, names.first().map_or("", String::as_str), || self.store.remove(names))
+        self.call(Operation::Remove, names.first().map_or("", String::as_str), || self.store.remove(names))
     }
 }

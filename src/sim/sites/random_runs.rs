@@ -1,12 +1,12 @@
 //! Three sites that change their roles by themselves, under random faults.
 
-use super::Task;
-use super::checker::{Checker, Commits};
-use super::machine::{HOUR, Machine, end_writer, writer_of};
-use super::network::{CLOSING_MARK, Effect, Leg, Network, NetworkFault, Verb};
-use super::process::{record, seeds, simulate};
+use super::BackgroundCall;
+use super::checker::{Checker, CommitNumbers};
+use super::child_process::{record, seeds, simulate};
+use super::machine::{HOUR, SiteMachine, end_writer, writer_of};
+use super::network::{CLOSING_MARK, FaultEffect, Leg, Network, NetworkFault, Operation};
 use crate::backup::{Site, set_commit_mode, switch_over};
-use crate::engine::remote::objects::{CLAIMS, LINES, PIECES, STARTS};
+use crate::engine::remote::objects::{CLAIMS, LINEAGES, LOG_OBJECTS, STARTS};
 use crate::engine::remote::series::{RENEWALS, SITE_TABLES};
 use crate::engine::slot::placement::Azs;
 use crate::sim::random::Random;
@@ -20,11 +20,11 @@ const LEASE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(100);
 const STALL_MAX: Duration = Duration::from_secs(6);
 /// The members of a machine.
-const HEIRS: usize = 2;
+const CANDIDATES: usize = 2;
 
-struct Run {
+struct RandomRun {
     checker: Checker,
-    machines: [Machine; 3],
+    machines: [SiteMachine; 3],
     store: SimulatedStore,
     begun: Instant,
     /// The members ask for the mode, and so each has a site of its own. Otherwise a machine has one.
@@ -32,24 +32,24 @@ struct Run {
     faults: Vec<NetworkFault>,
     closed_networks: Vec<Network>,
     /// The operator's command. Its result tells whether it has succeeded.
-    command: Option<Task<bool>>,
+    command: Option<BackgroundCall<bool>>,
     /// The commits that this command undoes, if it is a rewind. No commit begins meanwhile.
-    undone: Option<Commits>,
+    undone: Option<CommitNumbers>,
 }
 
-impl Run {
-    fn new(seed: u64) -> Run {
+impl RandomRun {
+    fn new(seed: u64) -> RandomRun {
         let store = SimulatedStore::new(seed);
         let options = Options { merge_after: 3 * PAUSE, ..Options::default() }.stall_max(STALL_MAX).poll(PAUSE, PAUSE);
         let options = options.checkpoint_bytes(1 << 20).write_buffer_bytes(64 << 10).eager_reclaim(true);
         let options = options.window(HOUR, 2 << 20).cold(if seed % 3 == 2 { Cold::TwoPlusFour } else { Cold::Off });
         #[cfg(feature = "encrypt")]
         let options = options.keys((seed % 4 >= 2).then(|| crate::Keys::secret(crate::Secret::new(&[7; 32]))));
-        let machines = Machine::three(&store, &options);
+        let machines = SiteMachine::three(&store, &options);
         let first = &machines[0];
         let options = first.options().stall_max(PATIENCE).backup(first.backup_with(Some(LEASE)));
         Volume::create(first.path(), &options).unwrap().close().unwrap();
-        Run {
+        RandomRun {
             checker: Checker::default(),
             machines,
             store,
@@ -80,7 +80,7 @@ impl Run {
         if !self.are_members_sites && machine.site.is_none() {
             machine.site.insert(Site::start(machine.path(), machine.network.bucket(), &options)?).set_tier(Some(0));
         }
-        while machine.members.len() < HEIRS {
+        while machine.members.len() < CANDIDATES {
             machine.members.push(match &machine.site {
                 Some(site) => site.join(&options)?,
                 None => Volume::join(machine.path(), &options.clone().backup(machine.backup_with(Some(LEASE))))?,
@@ -90,7 +90,8 @@ impl Run {
     }
 
     fn order<T, E: Display>(&mut self, command: impl FnOnce() -> Result<T, E> + Send + 'static) {
-        self.command = Some(Task::start(|| command().inspect_err(|e| println!("the command fails: {e}")).is_ok()));
+        self.command =
+            Some(BackgroundCall::start(|| command().inspect_err(|e| println!("the command fails: {e}")).is_ok()));
     }
 
     fn order_switch(&mut self, index: usize) {
@@ -120,7 +121,7 @@ impl Run {
     }
 
     fn check(&mut self) {
-        if let Some(has_succeeded) = self.command.take_if(|command| command.is_finished()).map(Task::finish)
+        if let Some(has_succeeded) = self.command.take_if(|command| command.is_finished()).map(BackgroundCall::finish)
             && let Some(undone) = self.undone.take()
             && has_succeeded
         {
@@ -130,7 +131,7 @@ impl Run {
     }
 
     /// Injects a random fault, or starts an operator's command. Returns a description of it.
-    fn strike(&mut self, random: &mut Random) -> String {
+    fn inject_fault(&mut self, random: &mut Random) -> String {
         let any = random.below(self.machines.len());
         let primary = self.primary();
         let aims_at_primary = !random.one_in(3);
@@ -146,14 +147,17 @@ impl Run {
                 format!("{name} is cut off")
             }
             (2..=6, _) => {
-                let effect =
-                    random.pick(&[Effect::Hold, Effect::Hold, Effect::Fail, Effect::Delay(LEASE / 4)]).unwrap();
+                let effect = random
+                    .pick(&[FaultEffect::Hold, FaultEffect::Hold, FaultEffect::Fail, FaultEffect::Delay(LEASE / 4)])
+                    .unwrap();
                 let leg = random.pick(&[Leg::Request, Leg::Answer]).unwrap();
-                let verb = random.pick(&[Verb::Any, Verb::Any, Verb::Create, Verb::Read]).unwrap();
-                let prefix =
-                    random.pick(&["", CLAIMS, LINES, STARTS, SITE_TABLES, CLOSING_MARK, PIECES, RENEWALS]).unwrap();
-                self.faults.push(machine.network.fault(effect, leg, verb, prefix));
-                format!("{name} gets {effect:?} of {leg:?} for {verb:?} {prefix}")
+                let operation =
+                    random.pick(&[Operation::Any, Operation::Any, Operation::Create, Operation::Read]).unwrap();
+                let prefix = random
+                    .pick(&["", CLAIMS, LINEAGES, STARTS, SITE_TABLES, CLOSING_MARK, LOG_OBJECTS, RENEWALS])
+                    .unwrap();
+                self.faults.push(machine.network.fault(effect, leg, operation, prefix));
+                format!("{name} gets {effect:?} of {leg:?} for {operation:?} {prefix}")
             }
             (17 | 18, _) => {
                 let prefix = random.pick(&["", CLAIMS]).unwrap();
@@ -226,13 +230,17 @@ impl Run {
     }
 
     #[track_caller]
-    fn wait_until(&mut self, goal: &str, mut holds: impl FnMut(&mut Run) -> bool) {
+    fn wait_until(&mut self, goal: &str, mut holds: impl FnMut(&mut RandomRun) -> bool) {
         let is_reached = holds_within(PATIENCE, || {
             let_time_pass(PAUSE);
             self.check();
             holds(self)
         });
-        assert!(is_reached, "not reached: {goal}{}", String::from_iter(self.machines.iter().map(Machine::describe)));
+        assert!(
+            is_reached,
+            "not reached: {goal}{}",
+            String::from_iter(self.machines.iter().map(SiteMachine::describe))
+        );
     }
 
     /// Ends all faults. Then a primary must take a commit, and all sites must show its state.
@@ -245,7 +253,7 @@ impl Run {
         for machine in &self.machines {
             machine.network.cache_misses(None);
         }
-        for volume in self.machines.iter().filter_map(Machine::last_writer) {
+        for volume in self.machines.iter().filter_map(SiteMachine::last_writer) {
             volume.report(ConditionKind::ServerDown, None);
         }
         for network in self.closed_networks.drain(..) {
@@ -279,18 +287,18 @@ impl Run {
     }
 }
 
-fn has_unfinished_switch(machine: &Machine) -> bool {
+fn has_unfinished_switch(machine: &SiteMachine) -> bool {
     let azs = Azs::open(&machine.path().into(), false, false);
     azs.is_ok_and(|azs| azs.backup.fence.is_some_and(|fence| fence.is_switching()))
 }
 
 fn run(seed: u64, rounds: usize) {
     let mut random = Random::new(seed);
-    let mut run = Run::new(seed);
+    let mut run = RandomRun::new(seed);
     run.recover();
     for _ in 0..rounds {
         for _ in 0..2 + random.below(3) {
-            let event = run.strike(&mut random);
+            let event = run.inject_fault(&mut random);
             run.trace(event);
             let time = random.pick(&[Duration::ZERO, PAUSE, LEASE, 2 * LEASE]).unwrap();
             run.run_clients(time, &mut random);

@@ -1,8 +1,8 @@
 //! For each rule by which a primary gives way, a story of three sites in which the role ends up in the wrong place without it.
 
 use super::checker::{Checker, Finding, report};
-use super::machine::Machine;
-use super::network::{Effect, Leg, Verb};
+use super::machine::SiteMachine;
+use super::network::{FaultEffect, Leg, Operation};
 use crate::backup::{Sites, switch_over, switch_over_to};
 use crate::base::clock;
 use crate::sim::SimulatedStore;
@@ -14,9 +14,9 @@ const LEASE: Duration = Duration::from_secs(6);
 const TICK: Duration = Duration::from_millis(250);
 
 /// Machine 0 begins as the primary. Each has its number as its tier.
-struct Trio {
+struct ThreeSites {
     checker: Checker,
-    machines: [Machine; 3],
+    machines: [SiteMachine; 3],
     store: SimulatedStore,
     /// No primary's server works.
     is_broken: bool,
@@ -24,7 +24,7 @@ struct Trio {
     primaries: Vec<usize>,
 }
 
-impl Trio {
+impl ThreeSites {
     fn start(&mut self, index: usize) {
         let machine = &mut self.machines[index];
         let options = machine.options().backup(machine.backup_with(Some(LEASE))).heir(index as u8);
@@ -35,7 +35,7 @@ impl Trio {
         self.machines.iter().position(|machine| machine.primary().is_some())
     }
 
-    fn holds_within(&mut self, seconds: u64, holds: impl Fn(&Trio) -> bool) -> bool {
+    fn holds_within(&mut self, seconds: u64, holds: impl Fn(&ThreeSites) -> bool) -> bool {
         let begun = clock::now();
         while !holds(self) && clock::since(begun) < Duration::from_secs(seconds) {
             let_time_pass(TICK);
@@ -52,9 +52,9 @@ impl Trio {
     }
 
     #[track_caller]
-    fn expect(&mut self, seconds: u64, holds: impl Fn(&Trio) -> bool) {
+    fn expect(&mut self, seconds: u64, holds: impl Fn(&ThreeSites) -> bool) {
         if !self.holds_within(seconds, holds) {
-            let machines = String::from_iter(self.machines.iter().map(Machine::describe));
+            let machines = String::from_iter(self.machines.iter().map(SiteMachine::describe));
             report(Finding::Late, format!("{} {:?}{machines}", std::panic::Location::caller(), self.sites()));
         }
     }
@@ -96,12 +96,12 @@ impl Trio {
     }
 }
 
-fn play(story: fn(&mut Trio)) {
+fn play(story: fn(&mut ThreeSites)) {
     let store = SimulatedStore::new(0);
-    let machines = Machine::three(&store, &Options::default().poll(2 * TICK, 2 * TICK));
+    let machines = SiteMachine::three(&store, &Options::default().poll(2 * TICK, 2 * TICK));
     let first = &machines[0];
     Volume::create(first.path(), &first.options().backup(first.backup_with(Some(LEASE)))).unwrap().close().unwrap();
-    let mut trio = Trio { checker: Checker::default(), machines, store, is_broken: false, primaries: Vec::new() };
+    let mut trio = ThreeSites { checker: Checker::default(), machines, store, is_broken: false, primaries: Vec::new() };
     for index in 0..3 {
         trio.start(index);
     }
@@ -111,13 +111,13 @@ fn play(story: fn(&mut Trio)) {
     story(&mut trio);
 }
 
-fn a_primary_that_cannot_serve_gives_way(trio: &mut Trio) {
+fn a_primary_that_cannot_serve_gives_way(trio: &mut ThreeSites) {
     trio.break_server(0);
     trio.expect_commit_at(1, 10);
     trio.expect(10, |trio| trio.ready() == 2 && (0..3).all(|index| !trio.has(index, ConditionKind::SiteNotReady)));
 }
 
-fn a_primary_that_recovers_keeps_its_role(trio: &mut Trio) {
+fn a_primary_that_recovers_keeps_its_role(trio: &mut ThreeSites) {
     let volume = trio.machines[0].primary().unwrap();
     volume.keep_role_while_server_is_down(true);
     trio.break_server(0);
@@ -128,7 +128,7 @@ fn a_primary_that_recovers_keeps_its_role(trio: &mut Trio) {
     trio.expect_commit_at(1, 5);
 }
 
-fn a_switch_waits_for_a_standby_that_needs_a_promotion(trio: &mut Trio) {
+fn a_switch_waits_for_a_standby_that_needs_a_promotion(trio: &mut ThreeSites) {
     for machine in trio.machines[1..].iter_mut() {
         drop(machine.kill());
     }
@@ -144,7 +144,7 @@ fn a_switch_waits_for_a_standby_that_needs_a_promotion(trio: &mut Trio) {
     trio.expect_commit_at(0, 35);
 }
 
-fn the_lease_ends_before_the_offer(trio: &mut Trio) {
+fn the_lease_ends_before_the_offer(trio: &mut ThreeSites) {
     trio.break_server(0);
     let calls = crate::engine::remote::calls::Calls(trio.store.bucket());
     let is_offered = || {
@@ -157,17 +157,17 @@ fn the_lease_ends_before_the_offer(trio: &mut Trio) {
     trio.expect_commit_at(1, 3);
 }
 
-fn a_slow_link_gives_way(trio: &mut Trio) {
-    trio.machines[0].network.fault(Effect::Delay(Duration::from_millis(1700)), Leg::Request, Verb::Any, "");
+fn a_slow_link_gives_way(trio: &mut ThreeSites) {
+    trio.machines[0].network.fault(FaultEffect::Delay(Duration::from_millis(1700)), Leg::Request, Operation::Any, "");
     trio.expect_commit_at(1, 45);
 }
 
-fn a_fault_of_all_sites_does_not_circle(trio: &mut Trio) {
+fn a_fault_of_all_sites_does_not_circle(trio: &mut ThreeSites) {
     trio.is_broken = true;
     trio.expect_primaries(50, &[0, 1, 2]);
 }
 
-fn an_offer_that_nobody_takes_ends(trio: &mut Trio) {
+fn an_offer_that_nobody_takes_ends(trio: &mut ThreeSites) {
     for machine in trio.machines[1..].iter_mut() {
         drop(machine.kill());
     }
@@ -176,14 +176,14 @@ fn an_offer_that_nobody_takes_ends(trio: &mut Trio) {
     trio.expect_commit_at(0, 7);
 }
 
-fn a_clean_stop_offers_the_role(trio: &mut Trio) {
+fn a_clean_stop_offers_the_role(trio: &mut ThreeSites) {
     trio.machines[0].members.remove(0).leave().unwrap();
     trio.expect_commit_at(1, 1);
     trio.start(0);
     trio.expect(10, |trio| trio.ready() == 2);
 }
 
-fn a_switch_reaches_the_named_site_or_comes_back(trio: &mut Trio) {
+fn a_switch_reaches_the_named_site_or_comes_back(trio: &mut ThreeSites) {
     let first = &trio.machines[0];
     switch_over_to(first.path(), &first.backup(), &first.options().backup(None), "c").unwrap();
     trio.expect_commit_at(2, 1);
@@ -195,7 +195,7 @@ fn a_switch_reaches_the_named_site_or_comes_back(trio: &mut Trio) {
     trio.expect_commit_at(2, 30);
 }
 
-fn a_pause_lets_the_primary_restart(trio: &mut Trio) {
+fn a_pause_lets_the_primary_restart(trio: &mut ThreeSites) {
     Sites::pause(&trio.store.bucket(), true).unwrap();
     trio.machines[0].members.remove(0).leave().unwrap();
     trio.expect_primaries(15, &[0]);
@@ -207,7 +207,7 @@ fn a_pause_lets_the_primary_restart(trio: &mut Trio) {
     trio.expect_commit_at(1, 10);
 }
 
-fn conditions_last_until_their_causes_end(trio: &mut Trio) {
+fn conditions_last_until_their_causes_end(trio: &mut ThreeSites) {
     trio.machines[2].kill();
     trio.expect(35, |trio| (0..2).all(|index| trio.has(index, ConditionKind::SiteNotReady)));
     Sites::forget(&trio.store.bucket(), "c").unwrap();

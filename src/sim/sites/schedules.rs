@@ -2,16 +2,16 @@
 //!
 //! The schedule takes the place of the standby's site thread. The seed decides the order of all other threads.
 
-use super::Task;
+use super::BackgroundCall;
 use super::checker::{Checker, Finding, report};
-use super::machine::{HOUR, Machine, writer_of};
-use super::network::{CLOSING_MARK, Effect, Leg, NetworkFault, Verb};
+use super::machine::{HOUR, SiteMachine, writer_of};
+use super::network::{CLOSING_MARK, FaultEffect, Leg, NetworkFault, Operation};
 use crate::backup::{BackupError, Site};
 use crate::base::clock;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::lease::RENEWALS;
 use crate::engine::remote::log;
-use crate::engine::remote::objects::{CLAIMS, LINES, PIECES, numbered};
+use crate::engine::remote::objects::{CLAIMS, LINEAGES, LOG_OBJECTS, numbered};
 use crate::engine::shipping::commit_mode;
 use crate::engine::shipping::vacancy::{self, LeaseWatch, Vacancy};
 use crate::engine::writer::Writer;
@@ -25,28 +25,28 @@ use uuid::Uuid;
 const LEASE: Duration = Duration::from_secs(6);
 const MOMENT: Duration = Duration::from_millis(30);
 
-type TakeOver = Task<Result<Volume, BackupError>>;
+type TakeOver = BackgroundCall<Result<Volume, BackupError>>;
 
 /// The machine `a` begins as the primary, and `b` as its standby.
-struct Pair {
+struct TwoSites {
     checker: Checker,
-    machines: [Machine; 2],
+    machines: [SiteMachine; 2],
     store: SimulatedStore,
 }
 
-impl Pair {
-    fn new() -> Pair {
+impl TwoSites {
+    fn new() -> TwoSites {
         let store = SimulatedStore::new(0);
         let options = Options::default().stall_max(2 * PATIENCE).idle_after(HOUR).poll(HOUR, HOUR);
-        let [a, b, _] = Machine::three(&store, &options);
-        Pair { checker: Checker::default(), machines: [a, b], store }
+        let [a, b, _] = SiteMachine::three(&store, &options);
+        TwoSites { checker: Checker::default(), machines: [a, b], store }
     }
 
-    fn a(&mut self) -> &mut Machine {
+    fn a(&mut self) -> &mut SiteMachine {
         &mut self.machines[0]
     }
 
-    fn b(&mut self) -> &mut Machine {
+    fn b(&mut self) -> &mut SiteMachine {
         &mut self.machines[1]
     }
 
@@ -56,7 +56,7 @@ impl Pair {
         a.volume = Some(volume.clone());
         self.commit();
         volume.sync().wait_shipped(PATIENCE).unwrap();
-        until(|| self.is_line_synchronous() == lease.is_some());
+        until(|| self.is_lineage_synchronous() == lease.is_some());
         let b = self.b();
         b.standby = Some(Volume::follow(b.path(), b.network.bucket(), &b.options()).unwrap());
     }
@@ -75,8 +75,9 @@ impl Pair {
         writer_of(&self.a().last_writer().unwrap())
     }
 
-    fn is_line_synchronous(&self) -> bool {
-        log::newest_line(&Calls(self.store.bucket())).is_ok_and(|line| line.is_some_and(|line| line.lease.is_some()))
+    fn is_lineage_synchronous(&self) -> bool {
+        log::newest_line(&Calls(self.store.bucket()))
+            .is_ok_and(|lineage| lineage.is_some_and(|lineage| lineage.lease.is_some()))
     }
 
     fn check(&mut self) {
@@ -84,7 +85,7 @@ impl Pair {
     }
 
     /// Gives a step that the rules forbid the time to happen, while the checker watches.
-    fn give_chance(&mut self, mut has_happened: impl FnMut(&mut Pair) -> bool) {
+    fn give_chance(&mut self, mut has_happened: impl FnMut(&mut TwoSites) -> bool) {
         _ = holds_within(LEASE / 6, || {
             let is_over = has_happened(self);
             self.check();
@@ -110,10 +111,10 @@ impl Pair {
         assert!(self.checker.acknowledged().contains(&number));
     }
 
-    fn set_mode(&mut self, lease: Option<Duration>) -> Task<Result<(), OpenError>> {
+    fn set_mode(&mut self, lease: Option<Duration>) -> BackgroundCall<Result<(), OpenError>> {
         let volume = self.a().last_writer().unwrap().into_handle();
         let backup = self.a().backup_with(lease);
-        Task::start(move || commit_mode::set(&volume, &backup))
+        BackgroundCall::start(move || commit_mode::set(&volume, &backup))
     }
 
     /// Lets time pass on both machines, while `b` watches the lease. No renewal may get through meanwhile.
@@ -129,7 +130,7 @@ impl Pair {
 
     fn begin_take_over(&mut self, vacancy: Vacancy) -> TakeOver {
         let standby = self.b().standby.take().unwrap();
-        Task::start(move || standby.take_over(None, None, Some(vacancy)))
+        BackgroundCall::start(move || standby.take_over(None, None, Some(vacancy)))
     }
 
     /// The lease runs out, and `b` takes over until it creates an object with this prefix.
@@ -178,7 +179,7 @@ impl Pair {
     }
 }
 
-fn s1_two_machines_claim_one_term_in_a_store_with_races(pair: &mut Pair) {
+fn s1_two_machines_claim_one_term_in_a_store_with_races(pair: &mut TwoSites) {
     pair.start(None);
     for machine in &pair.machines {
         machine.network.allow_races();
@@ -200,7 +201,7 @@ fn s1_two_machines_claim_one_term_in_a_store_with_races(pair: &mut Pair) {
     pair.commit();
     renewal.wait_for_hit();
     let second_claim = network.hold_creations(CLAIMS);
-    let answer = network.fault(Effect::Hold, Leg::Answer, Verb::Create, CLAIMS);
+    let answer = network.fault(FaultEffect::Hold, Leg::Answer, Operation::Create, CLAIMS);
     // Another lease needs a new term.
     pair.set_mode(Some(LEASE / 2));
     second_claim.wait_for_hit();
@@ -212,23 +213,23 @@ fn s1_two_machines_claim_one_term_in_a_store_with_races(pair: &mut Pair) {
     pair.give_chance(|pair| pair.a().primary().is_some());
 }
 
-fn s2_an_upload_lands_after_the_standby_has_read_the_log(pair: &mut Pair) {
+fn s2_an_upload_lands_after_the_standby_has_read_the_log(pair: &mut TwoSites) {
     pair.start(Some(LEASE));
     pair.hide_claims();
     pair.a().network.fail_creations(RENEWALS);
-    let upload = pair.a().network.hold_creations(PIECES);
+    let upload = pair.a().network.hold_creations(LOG_OBJECTS);
     let commit = pair.begin_commit();
     upload.wait_for_hit();
-    let (take_over, line) = pair.take_over_up_to(LINES);
+    let (take_over, lineage) = pair.take_over_up_to(LINEAGES);
     // A shipper that was outbid lists the terms.
-    let lists = pair.a().network.fault(Effect::Fail, Leg::Request, Verb::List, "");
+    let lists = pair.a().network.fault(FaultEffect::Fail, Leg::Request, Operation::List, "");
     upload.end();
     until(|| pair.checker.is_decided(commit) || lists.hits() > 0);
-    line.end();
+    lineage.end();
     assert!(pair.finish(take_over));
 }
 
-fn s3_readers_come_while_only_the_slots_have_a_commit(pair: &mut Pair) {
+fn s3_readers_come_while_only_the_slots_have_a_commit(pair: &mut TwoSites) {
     pair.start(Some(LEASE));
     let a = pair.a();
     a.members.push(Volume::join(a.path(), &a.options()).unwrap());
@@ -241,7 +242,7 @@ fn s3_readers_come_while_only_the_slots_have_a_commit(pair: &mut Pair) {
     pair.rejoin();
 }
 
-fn s4_a_replaced_primary_is_asked_for_the_newest_state(pair: &mut Pair) {
+fn s4_a_replaced_primary_is_asked_for_the_newest_state(pair: &mut TwoSites) {
     pair.start(Some(LEASE));
     let a = pair.a();
     a.members.push(Volume::join(a.path(), &a.options()).unwrap());
@@ -253,17 +254,17 @@ fn s4_a_replaced_primary_is_asked_for_the_newest_state(pair: &mut Pair) {
     pair.give_chance(|_| false);
 }
 
-fn s5_an_opener_recovers_a_commit_that_it_cannot_ship(pair: &mut Pair) {
+fn s5_an_opener_recovers_a_commit_that_it_cannot_ship(pair: &mut TwoSites) {
     pair.start(Some(LEASE));
     pair.a().network.cut();
     pair.begin_commit();
     let a = pair.a();
     a.kill();
     a.network.fail_creations(RENEWALS);
-    let upload = a.network.hold_creations(PIECES);
+    let upload = a.network.hold_creations(LOG_OBJECTS);
     let path = a.path();
     let options = a.options();
-    let open = Task::start(move || Volume::open(path, &options));
+    let open = BackgroundCall::start(move || Volume::open(path, &options));
     upload.wait_for_hit();
     pair.give_chance(|_| open.is_finished());
     if open.is_finished() {
@@ -278,40 +279,40 @@ fn s5_an_opener_recovers_a_commit_that_it_cannot_ship(pair: &mut Pair) {
     }
 }
 
-fn s6_the_answer_to_a_renewal_comes_after_the_take_over(pair: &mut Pair) {
+fn s6_the_answer_to_a_renewal_comes_after_the_take_over(pair: &mut TwoSites) {
     pair.start_with_heir();
     let network = pair.a().network.clone();
-    let renewal = network.fault(Effect::Hold, Leg::Answer, Verb::Create, RENEWALS);
+    let renewal = network.fault(FaultEffect::Hold, Leg::Answer, Operation::Create, RENEWALS);
     renewal.wait_for_hit();
     // While the shipper hangs, only that thread checks the fence.
-    let upload = network.hold_creations(PIECES);
+    let upload = network.hold_creations(LOG_OBJECTS);
     pair.begin_commit();
     upload.wait_for_hit();
-    let fence_check = network.fault(Effect::Hold, Leg::Answer, Verb::Read, CLAIMS);
+    let fence_check = network.fault(FaultEffect::Hold, Leg::Answer, Operation::Read, CLAIMS);
     renewal.end();
     fence_check.wait_for_hit();
-    network.fault(Effect::Hold, Leg::Request, Verb::Any, "");
+    network.fault(FaultEffect::Hold, Leg::Request, Operation::Any, "");
     assert!(pair.takes_over_after(2 * LEASE));
     fence_check.end();
     pair.give_chance(|pair| pair.a().primary().is_some());
 }
 
-fn s6_the_primary_is_cut_off_before_its_first_renewal(pair: &mut Pair) {
+fn s6_the_primary_is_cut_off_before_its_first_renewal(pair: &mut TwoSites) {
     pair.start(None);
     pair.a().network.fail_creations(RENEWALS);
     pair.set_mode(Some(LEASE));
-    until(|| pair.is_line_synchronous());
+    until(|| pair.is_lineage_synchronous());
     pair.a().network.cut();
     assert!(pair.takes_over_after(2 * LEASE));
 }
 
-fn s7_the_primary_is_silent_for_half_of_its_lease(pair: &mut Pair) {
+fn s7_the_primary_is_silent_for_half_of_its_lease(pair: &mut TwoSites) {
     pair.start(Some(LEASE));
     pair.a().network.cut();
     assert!(!pair.takes_over_after(LEASE / 2));
 }
 
-fn s8_a_commit_is_acknowledged_just_before_the_term_is_closed(pair: &mut Pair) {
+fn s8_a_commit_is_acknowledged_just_before_the_term_is_closed(pair: &mut TwoSites) {
     pair.start(Some(LEASE));
     pair.a().network.fail_creations(RENEWALS);
     pair.hide_claims();
@@ -322,7 +323,7 @@ fn s8_a_commit_is_acknowledged_just_before_the_term_is_closed(pair: &mut Pair) {
     assert!(pair.finish(take_over));
 }
 
-fn s9_the_lease_is_renewed_just_before_the_claim(pair: &mut Pair) {
+fn s9_the_lease_is_renewed_just_before_the_claim(pair: &mut TwoSites) {
     pair.start_with_heir();
     let renewals = pair.a().network.fail_creations(RENEWALS);
     let (take_over, claim) = pair.take_over_up_to(CLAIMS);
@@ -334,7 +335,7 @@ fn s9_the_lease_is_renewed_just_before_the_claim(pair: &mut Pair) {
     assert!(!pair.finish(take_over));
 }
 
-fn s10_a_primary_with_local_commits_returns_after_a_promotion(pair: &mut Pair) {
+fn s10_a_primary_with_local_commits_returns_after_a_promotion(pair: &mut TwoSites) {
     pair.start(None);
     pair.a().network.cut();
     pair.commit();
@@ -345,7 +346,7 @@ fn s10_a_primary_with_local_commits_returns_after_a_promotion(pair: &mut Pair) {
     pair.rejoin();
 }
 
-fn s11_the_mode_is_switched_off_without_the_bucket(pair: &mut Pair) {
+fn s11_the_mode_is_switched_off_without_the_bucket(pair: &mut TwoSites) {
     pair.start(Some(LEASE));
     let claim = pair.a().network.hold_creations(CLAIMS);
     pair.set_mode(None);
@@ -356,14 +357,14 @@ fn s11_the_mode_is_switched_off_without_the_bucket(pair: &mut Pair) {
     assert!(pair.takes_over_after(2 * LEASE));
 }
 
-fn s11_the_mode_is_switched_off_just_before_the_claim(pair: &mut Pair) {
+fn s11_the_mode_is_switched_off_just_before_the_claim(pair: &mut TwoSites) {
     pair.start(Some(LEASE));
     pair.a().network.fail_creations(RENEWALS);
-    let line = pair.a().network.hold_creations(LINES);
+    let lineage = pair.a().network.hold_creations(LINEAGES);
     let switching_off = pair.set_mode(None);
-    line.wait_for_hit();
+    lineage.wait_for_hit();
     let (take_over, claim) = pair.take_over_up_to(CLAIMS);
-    line.end();
+    lineage.end();
     switching_off.finish().unwrap();
     pair.a().network.cut();
     pair.commit();
@@ -372,16 +373,16 @@ fn s11_the_mode_is_switched_off_just_before_the_claim(pair: &mut Pair) {
     assert!(!pair.finish(take_over));
 }
 
-fn s12_the_primary_dies_while_the_mode_is_switched_on(pair: &mut Pair) {
+fn s12_the_primary_dies_while_the_mode_is_switched_on(pair: &mut TwoSites) {
     pair.start(None);
-    let upload = pair.a().network.fault(Effect::Hold, Leg::Answer, Verb::Create, PIECES);
+    let upload = pair.a().network.fault(FaultEffect::Hold, Leg::Answer, Operation::Create, LOG_OBJECTS);
     pair.commit();
     pair.set_mode(Some(LEASE));
     upload.wait_for_hit();
     until(|| pair.writer().backup.mode().plan().number > 0);
     // This one is local, and comes too late for the upload with which the switch catches up.
     pair.commit();
-    let uploads = pair.a().network.fail_creations(PIECES);
+    let uploads = pair.a().network.fail_creations(LOG_OBJECTS);
     upload.end();
     until(|| pair.writer().backup.mode().plan().lease.is_some());
     // The second try from now on follows a turn of the shipper with the new plan.
@@ -392,7 +393,7 @@ fn s12_the_primary_dies_while_the_mode_is_switched_on(pair: &mut Pair) {
 }
 
 /// Replaces `a`, which sees no claim, and whose renewals fail until the result is ended.
-fn replace_unnoticed(pair: &mut Pair) -> NetworkFault {
+fn replace_unnoticed(pair: &mut TwoSites) -> NetworkFault {
     pair.start(Some(LEASE));
     pair.hide_claims();
     let renewals = pair.a().network.fail_creations(RENEWALS);
@@ -403,35 +404,35 @@ fn replace_unnoticed(pair: &mut Pair) -> NetworkFault {
     renewals
 }
 
-fn s4_a_cache_hides_the_successor_from_a_fresh_read(pair: &mut Pair) {
+fn s4_a_cache_hides_the_successor_from_a_fresh_read(pair: &mut TwoSites) {
     replace_unnoticed(pair);
     pair.checker.begin_empty_commits(&pair.machines[0]);
     pair.give_chance(|_| false);
 }
 
-fn s6_a_cache_hides_the_successor_from_a_renewal(pair: &mut Pair) {
+fn s6_a_cache_hides_the_successor_from_a_renewal(pair: &mut TwoSites) {
     replace_unnoticed(pair).end();
     pair.give_chance(|pair| pair.a().primary().is_some());
 }
 
-fn s13_a_lineage_lands_after_the_next_one(pair: &mut Pair) {
+fn s13_a_lineage_lands_after_the_next_one(pair: &mut TwoSites) {
     pair.start(Some(LEASE));
     pair.hide_claims();
     pair.a().network.fail_creations(RENEWALS);
-    let line = pair.a().network.hold_creations(LINES);
+    let lineage = pair.a().network.hold_creations(LINEAGES);
     pair.set_mode(Some(LEASE / 2));
-    line.wait_for_hit();
+    lineage.wait_for_hit();
     let commit = pair.begin_commit();
     assert!(pair.takes_over_after(2 * LEASE));
-    line.end();
+    lineage.end();
     until(|| pair.checker.is_decided(commit));
 }
 
-fn s13_an_upload_lands_after_the_successor_has_pruned(pair: &mut Pair) {
+fn s13_an_upload_lands_after_the_successor_has_pruned(pair: &mut TwoSites) {
     pair.start(Some(LEASE));
     pair.hide_claims();
     pair.a().network.fail_creations(RENEWALS);
-    let upload = pair.a().network.hold_creations(PIECES);
+    let upload = pair.a().network.hold_creations(LOG_OBJECTS);
     let commit = pair.begin_commit();
     assert!(pair.takes_over_after(2 * LEASE));
     let calls = Calls(pair.store.bucket());
@@ -451,11 +452,11 @@ fn s13_an_upload_lands_after_the_successor_has_pruned(pair: &mut Pair) {
     until(|| pair.checker.is_decided(commit));
 }
 
-fn a_far_standby_keeps_up_with_commits_of_one_request(pair: &mut Pair) {
+fn a_far_standby_keeps_up_with_commits_of_one_request(pair: &mut TwoSites) {
     const COMMITS: usize = 150;
     pair.start(Some(LEASE));
     pair.b().standby.as_ref().unwrap().wait(PATIENCE, |health| health.level.is_some());
-    pair.b().network.fault(Effect::Delay(Duration::from_millis(70)), Leg::Request, Verb::Any, "");
+    pair.b().network.fault(FaultEffect::Delay(Duration::from_millis(70)), Leg::Request, Operation::Any, "");
     let before = pair.a().network.requests();
     for _ in 0..COMMITS {
         pair.commit();
@@ -473,8 +474,8 @@ fn a_far_standby_keeps_up_with_commits_of_one_request(pair: &mut Pair) {
     }
 }
 
-fn play(schedule: fn(&mut Pair)) {
-    let mut pair = Pair::new();
+fn play(schedule: fn(&mut TwoSites)) {
+    let mut pair = TwoSites::new();
     schedule(&mut pair);
     pair.check();
 }

@@ -10,13 +10,13 @@ use crate::engine::slot::forks::swap::ForkSwap;
 use crate::engine::slot::forks::tree::ForkTree;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{ForkError, KeyError, OpenError};
-use crate::volume::forks::parent::Parent;
+use crate::volume::forks::parent::ParentHandle;
 use crate::volume::history::Point;
 use std::path::PathBuf;
 use uuid::Uuid;
 
 pub(super) struct ForkBuilder<'a> {
-    parent: Parent<'a>,
+    parent: ParentHandle<'a>,
     name: &'a str,
     /// The parent's state that the fork starts from. `None` for the newest one.
     at: Option<Point>,
@@ -28,7 +28,7 @@ pub(super) struct ForkBuilder<'a> {
 }
 
 impl<'a> ForkBuilder<'a> {
-    pub fn new(parent: Parent<'a>, name: &'a str, at: Option<Point>, no_backup: bool) -> Result<Self, ForkError> {
+    pub fn new(parent: ParentHandle<'a>, name: &'a str, at: Option<Point>, no_backup: bool) -> Result<Self, ForkError> {
         parent.place_of(name)?;
         let data_key = parent.key_store().newest_number();
         let options = parent.options_of_fork(parent.azs()?)?;
@@ -82,7 +82,7 @@ impl NewFork for ForkBuilder<'_> {
 
     fn hold(&mut self, id: Uuid) -> Result<(), ForkError> {
         // The writer refuses the request once this lock is gone, so a killed process's request cannot take effect late.
-        let _at_work = DirectoryLocks::of_fork(self.parent.azs()?.present(), id)?;
+        let _locks = DirectoryLocks::of_fork(self.parent.azs()?.present(), id)?;
         self.parent.hold(ForkPin { id, name: Some(self.name.into()) }, self.at.clone(), Some(self.data_key))
     }
 }

@@ -19,7 +19,7 @@ use crate::health::condition::{Condition, ConditionKind};
 use crate::volume::Volume;
 use crate::volume::any_writer::AnyWriter;
 use crate::volume::family;
-use crate::volume::forks::parent::Parent;
+use crate::volume::forks::parent::ParentHandle;
 use crate::volume::reader::Reader;
 use std::time::Duration;
 
@@ -92,33 +92,33 @@ impl ForksOf {
         )
     }
 
-    /// Re-encrypts the forks one after the other. Returns whether all of them finished within `most`.
-    pub fn reseal(&self, keys: Option<Keys>, most: Duration) -> Result<bool, ForksLeft> {
+    /// Re-encrypts the forks one after the other. Returns whether all of them finished within `timeout`.
+    pub fn reseal(&self, keys: Option<Keys>, timeout: Duration) -> Result<bool, ForksLeft> {
         let options = self.options.clone().keys(keys);
         let begun = clock::now();
         let mut is_done = true;
         let failures = family::on_forks(&self.at, &options, |fork| {
             Volume::end_lingering(fork, &options);
-            is_done = is_done && self.reseal_one(fork, &options, most.saturating_sub(clock::since(begun)))?;
+            is_done = is_done && self.reseal_one(fork, &options, timeout.saturating_sub(clock::since(begun)))?;
             Ok(())
         });
         ForksLeft::unless_empty("the volume was re-encrypted, but not all of its forks were", failures)?;
         Ok(is_done)
     }
 
-    fn reseal_one(&self, fork: &Placement, options: &Options, most: Duration) -> Result<bool, ForkError> {
+    fn reseal_one(&self, fork: &Placement, options: &Options, timeout: Duration) -> Result<bool, ForkError> {
         let reader = self.keyless_reader(fork)?;
         reader.take_keys_of_parent(options)?;
         let Some(writer) = reader.running_writer() else {
             let volume = Volume::open(fork.clone(), options)?;
-            let is_done = volume.reseal_own(most.max(RESEAL_MIN))?;
+            let is_done = volume.reseal_own(timeout.max(RESEAL_MIN))?;
             volume.close()?;
             return Ok(is_done);
         };
         let begun = clock::now();
         loop {
-            let is_done = writer.reseal_own(most)?;
-            if is_done || clock::since(begun) >= most {
+            let is_done = writer.reseal_own(timeout)?;
+            if is_done || clock::since(begun) >= timeout {
                 return Ok(is_done);
             }
         }
@@ -147,7 +147,7 @@ fn give_key_of_root(fork: &Placement, options: &Options) -> Result<(), ForkError
     let reader = Volume::open_read_only(fork.clone(), options)?;
     let root = reader.inner.view().reads().root_keyring().ok_or(OpenError::Key(KeyError::NotSealed))?;
     // A writer refuses the request if its keys have changed since the reader opened, so no later change is undone.
-    let given = Parent::Reader(&reader, options).with_writer(|writer| match writer {
+    let given = ParentHandle::Reader(&reader, options).with_writer(|writer| match writer {
         AnyWriter::Here(volume) => {
             volume.handle.copy_fork_list();
             Ok(volume.handle.writer.keys.take_key_of_root()?)
@@ -194,14 +194,17 @@ impl Reader {
     }
 }
 
-impl Parent<'_> {
+impl ParentHandle<'_> {
     /// Calls `make` with this parent, after finishing any key change that has not reached it. Otherwise the parent's
     /// next writer would change the keys that the new fork was given.
-    pub fn with_present_keys<R>(self, make: impl FnOnce(Parent<'_>) -> Result<R, ForkError>) -> Result<R, ForkError> {
+    pub fn with_present_keys<R>(
+        self,
+        make: impl FnOnce(ParentHandle<'_>) -> Result<R, ForkError>,
+    ) -> Result<R, ForkError> {
         match self {
-            Parent::Reader(reader, options) if reader.take_keys_of_parent(options)? => {
+            ParentHandle::Reader(reader, options) if reader.take_keys_of_parent(options)? => {
                 let newer = Volume::open_read_only(self.azs()?.paths.clone(), options)?;
-                make(Parent::Reader(&newer, options))
+                make(ParentHandle::Reader(&newer, options))
             }
             _ => make(self),
         }
@@ -232,19 +235,19 @@ impl Volume {
         Ok(())
     }
 
-    pub(in crate::volume) fn reseal_family(&self, most: Duration) -> Result<bool, HistoryError> {
+    pub(in crate::volume) fn reseal_family(&self, timeout: Duration) -> Result<bool, HistoryError> {
         let begun = clock::now();
-        if !self.reseal_own(most)? {
+        if !self.reseal_own(timeout)? {
             return Ok(false);
         }
         let keys = self.handle.writer.key_store().user_keys.lock().clone();
         let Some(forks) = self.named_forks() else { return Ok(true) };
-        Ok(forks.reseal(keys, most.saturating_sub(clock::since(begun)))?)
+        Ok(forks.reseal(keys, timeout.saturating_sub(clock::since(begun)))?)
     }
 
     /// Like [`Volume::reseal`], but without the forks.
     #[doc(hidden)]
-    pub fn reseal_own(&self, most: Duration) -> Result<bool, HistoryError> {
-        self.handle.writer.cleaner.reseal(most, self.handle.azs())
+    pub fn reseal_own(&self, timeout: Duration) -> Result<bool, HistoryError> {
+        self.handle.writer.cleaner.reseal(timeout, self.handle.azs())
     }
 }

@@ -1,6 +1,6 @@
 //! The parent of named forks on real disks, whether this process or another one is its writer.
 //!
-//! `Parent` takes the locks, and provides what the steps in `engine::slot::forks::changes` need from a parent.
+//! `ParentHandle` takes the locks, and provides what the steps in `engine::slot::forks::changes` need from a parent.
 
 use crate::base::clock;
 use crate::base::lsn::Lsn;
@@ -29,11 +29,11 @@ use uuid::Uuid;
 
 /// How long a request is retried while the parent's writer keeps changing.
 const CHANGES_MAX: Duration = Duration::from_secs(30);
-const AGAIN: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The handle through which the caller has the parent open.
 #[derive(Clone, Copy)]
-pub(super) enum Parent<'a> {
+pub(super) enum ParentHandle<'a> {
     Writer(&'a Volume),
     Reader(&'a Reader, &'a Options),
 }
@@ -57,11 +57,11 @@ impl Drop for ChangeLocks {
     }
 }
 
-impl<'a> Parent<'a> {
+impl<'a> ParentHandle<'a> {
     pub fn begin_change(self) -> Result<ChangeLocks, ForkError> {
         let azs = self.azs()?;
         let mut change = ChangeLocks { locks: None, writer: None };
-        if let Parent::Reader(reader, options) = self
+        if let ParentHandle::Reader(reader, options) = self
             && !options.rescue
             && reader.inner.health().synchronous.is_some()
             && reader.running_writer().is_none()
@@ -91,7 +91,7 @@ impl<'a> Parent<'a> {
 
     pub fn create(self, name: &str, at: Option<Point>, no_backup: bool) -> Result<Fork, ForkError> {
         let mut new = ForkBuilder::new(self, name, at, no_backup || self.is_left_out())?;
-        let _alone = self.begin_change()?;
+        let _locks = self.begin_change()?;
         self.change(name)?.create(&mut new)?;
         self.find(name)
     }
@@ -99,7 +99,7 @@ impl<'a> Parent<'a> {
     pub fn remove(self, name: &str) -> Result<(), ForkError> {
         let place = self.place_of(name)?;
         let options = self.options();
-        let _alone = self.begin_change()?;
+        let _locks = self.begin_change()?;
         Volume::end_lingering(&place, options);
         // Record the removal in the audit trail if it only deleted files. Otherwise the parent's writer records it when
         // it releases the fork's state.
@@ -120,11 +120,11 @@ impl<'a> Parent<'a> {
 
     pub fn azs(self) -> Result<&'a Azs, ForkError> {
         let azs = match self {
-            Parent::Writer(volume) => {
+            ParentHandle::Writer(volume) => {
                 volume.handle.writer.check_open().map_err(HistoryError::from)?;
                 volume.handle.azs()
             }
-            Parent::Reader(reader, _) => reader.inner.azs(),
+            ParentHandle::Reader(reader, _) => reader.inner.azs(),
         };
         azs.ok_or(ForkError::NoDirectories)
     }
@@ -132,33 +132,33 @@ impl<'a> Parent<'a> {
     /// Whether the parent is excluded from backups, which also excludes its forks.
     fn is_left_out(self) -> bool {
         fork_pin::is_left_out(match self {
-            Parent::Writer(volume) => volume.handle.writer.geometry.log,
-            Parent::Reader(reader, _) => reader.inner.geometry().log,
+            ParentHandle::Writer(volume) => volume.handle.writer.geometry.log,
+            ParentHandle::Reader(reader, _) => reader.inner.geometry().log,
         })
     }
 
     fn options(self) -> &'a Options {
         match self {
-            Parent::Writer(volume) => &volume.handle.writer.options,
-            Parent::Reader(_, options) => options,
+            ParentHandle::Writer(volume) => &volume.handle.writer.options,
+            ParentHandle::Reader(_, options) => options,
         }
     }
 
     pub fn key_store(self) -> &'a KeyStore {
         match self {
-            Parent::Writer(volume) => volume.handle.writer.key_store(),
-            Parent::Reader(reader, _) => reader.inner.key_store(),
+            ParentHandle::Writer(volume) => volume.handle.writer.key_store(),
+            ParentHandle::Reader(reader, _) => reader.inner.key_store(),
         }
     }
 
     pub fn options_of_fork(self, azs: &Azs) -> Result<Options, HistoryError> {
         let geometry = match self {
-            Parent::Writer(volume) => volume.handle.writer.geometry,
-            Parent::Reader(reader, _) => reader.inner.geometry(),
+            ParentHandle::Writer(volume) => volume.handle.writer.geometry,
+            ParentHandle::Reader(reader, _) => reader.inner.geometry(),
         };
         let cold = match self {
-            Parent::Writer(volume) => volume.handle.writer.replicator().cold().wanted,
-            Parent::Reader(reader, _) => reader.inner.view().reads().pages.reader.cold,
+            ParentHandle::Writer(volume) => volume.handle.writer.replicator().cold().wanted,
+            ParentHandle::Reader(reader, _) => reader.inner.view().reads().pages.reader.cold,
         };
         Ok(Options {
             cold: Some(cold),
@@ -185,13 +185,13 @@ impl<'a> Parent<'a> {
     fn retention(self) -> Result<Retention, ForkError> {
         let azs = self.azs()?;
         let past = match self {
-            Parent::Writer(volume) => {
+            ParentHandle::Writer(volume) => {
                 volume.handle.writer.key_store().check_key().map_err(HistoryError::from)?;
                 // The sync fails if another process has taken over.
                 volume.sync().wait().map_err(HistoryError::from)?;
                 volume.handle.writer.timeline.retention().clone()
             }
-            Parent::Reader(_, options) => {
+            ParentHandle::Reader(_, options) => {
                 check_may_write(options)?;
                 let options = options.clone().caretaker(false);
                 Volume::open_read_only(Placement::from(azs.paths.clone()), &options)?.inner.past().clone()
@@ -206,8 +206,8 @@ impl<'a> Parent<'a> {
         change: impl Fn(&AnyWriter<'_, ForkError>) -> Result<(), ForkError>,
     ) -> Result<(), ForkError> {
         let (reader, options) = match self {
-            Parent::Writer(volume) => return change(&AnyWriter::Here(volume)),
-            Parent::Reader(reader, options) => (reader, options),
+            ParentHandle::Writer(volume) => return change(&AnyWriter::Here(volume)),
+            ParentHandle::Reader(reader, options) => (reader, options),
         };
         check_may_write(options)?;
         let at = Placement::from(self.azs()?.paths.clone());
@@ -219,7 +219,7 @@ impl<'a> Parent<'a> {
             Volume::end_lingering(&at, &options);
         }
         loop {
-            let (failure, may_pass) = match reader.running_writer() {
+            let (failure, is_transient) = match reader.running_writer() {
                 Some(writer) => {
                     match change(&AnyWriter::Elsewhere { writer: writer.clone(), open_reader: Box::new(open_reader) }) {
                         Err(ForkError::Ask(e)) => {
@@ -228,8 +228,8 @@ impl<'a> Parent<'a> {
                             let refuses = writer.refuses_requests().then_some(writer.holder().epoch);
                             let is_lasting = refuses.is_some() && refuses == refused_by;
                             refused_by = refuses;
-                            let may_pass = is_of_change(&e) && !is_lasting;
-                            (e.into(), may_pass)
+                            let is_transient = is_writer_changing(&e) && !is_lasting;
+                            (e.into(), is_transient)
                         }
                         done => return done,
                     }
@@ -245,15 +245,15 @@ impl<'a> Parent<'a> {
                     Err(e) => (e.into(), false),
                 },
             };
-            if !may_pass || clock::since(begun) >= CHANGES_MAX {
+            if !is_transient || clock::since(begun) >= CHANGES_MAX {
                 return Err(failure);
             }
-            clock::sleep(AGAIN);
+            clock::sleep(RETRY_DELAY);
         }
     }
 }
 
-impl ForkParent for Parent<'_> {
+impl ForkParent for ParentHandle<'_> {
     fn pins(&self) -> Result<Vec<(Uuid, String)>, ForkError> {
         Ok(self.retention()?.named_forks().collect())
     }
@@ -293,7 +293,7 @@ fn check_may_write(options: &Options) -> Result<(), OpenError> {
 }
 
 /// Whether an error is one that a writer causes while it opens or closes the volume.
-fn is_of_change(e: &AskError) -> bool {
+fn is_writer_changing(e: &AskError) -> bool {
     match e {
         AskError::Io { source, .. } => source.kind() != std::io::ErrorKind::PermissionDenied,
         _ => e.is_between_writers() || e.cause_of_refusal() == Some(RefusalCause::WriterChanges),
@@ -313,17 +313,17 @@ mod tests {
         volume.create_fork("trial", None).unwrap();
         let reader = Volume::open_read_only(dir.path(), &options).unwrap();
         let late = ForkPin { id: Uuid::from_u128(9), name: Some("trial".into()) };
-        for parent in [Parent::Writer(&volume), Parent::Reader(&reader, &options)] {
+        for parent in [ParentHandle::Writer(&volume), ParentHandle::Reader(&reader, &options)] {
             let data_key = parent.key_store().newest_number();
             let ended = parent.hold(late.clone(), None, Some(data_key)).unwrap_err();
             assert!(ended.to_string().contains("has exited"), "{ended}");
-            let _at_work = DirectoryLocks::of_fork(parent.azs().unwrap().present(), late.id).unwrap();
+            let _locks = DirectoryLocks::of_fork(parent.azs().unwrap().present(), late.id).unwrap();
             assert!(matches!(parent.hold(late.clone(), None, Some(data_key + 1)), Err(ForkError::KeysChanged)));
         }
         Volume::open(Placement::from(dir.path()).fork("trial").unwrap(), &options).unwrap().close().unwrap();
 
-        let parent = Parent::Writer(&volume);
-        let _at_work = DirectoryLocks::of_fork(parent.azs().unwrap().present(), late.id).unwrap();
+        let parent = ParentHandle::Writer(&volume);
+        let _locks = DirectoryLocks::of_fork(parent.azs().unwrap().present(), late.id).unwrap();
         parent.hold(late.clone(), None, Some(parent.key_store().newest_number())).unwrap();
         assert_eq!(parent.pins().unwrap(), [(late.id, "trial".into())]);
     }

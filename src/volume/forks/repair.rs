@@ -39,7 +39,7 @@ const REQUEST_PAUSE_MIN: Duration = Duration::from_millis(200);
 /// After this long without progress, a fork's repair is abandoned for the next fork.
 const STUCK_MAX: Duration = Duration::from_secs(30);
 /// How often a repair checks whether it should stop.
-const TURN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout for closing a fork. The parent's close waits equally long for the repair thread.
 pub(in crate::volume) const CLOSE_MAX: Duration = Duration::from_secs(4);
 const CACHE_BYTES: u64 = 1 << 20;
@@ -93,7 +93,7 @@ struct RepairState {
     is_stopped: bool,
     next_check: Option<Instant>,
     /// Whether a check was requested since the last one, which resets the backoff.
-    has_news: bool,
+    is_check_requested: bool,
     /// The sequence numbers of scrub requests: the latest one made, the latest that all forks passed, and the latest
     /// that any fork failed.
     requested: u64,
@@ -118,11 +118,11 @@ impl ForkUpkeep for ForkRepair {
         self.schedule(Duration::ZERO, true);
     }
 
-    fn wait_scrubbed(&self, most: Duration) -> bool {
+    fn wait_scrubbed(&self, timeout: Duration) -> bool {
         let mut state = self.state.lock();
         let request = state.requested;
         let is_pending = |state: &mut RepairState| state.is_running && state.passed.max(state.failed) < request;
-        self.changed.wait_while_for(&mut state, is_pending, most);
+        self.changed.wait_while_for(&mut state, is_pending, timeout);
         state.passed >= request
     }
 
@@ -178,7 +178,7 @@ impl ForkRepair {
             return;
         }
         state.requested += u64::from(is_scrub);
-        state.has_news = true;
+        state.is_check_requested = true;
         state.check_within(within);
         if !state.is_running && !state.is_stopped {
             let own = self.clone();
@@ -210,7 +210,7 @@ impl ForkRepair {
                 request = Some(ScrubRequest { number: state.requested, ..ScrubRequest::default() });
                 has_failed = false;
             }
-            if std::mem::take(&mut state.has_news) {
+            if std::mem::take(&mut state.is_check_requested) {
                 backoff = Backoff::new(if request.is_some() { REQUEST_PAUSE_MIN } else { self.pause() }, PAUSE_MAX);
             }
             drop(state);
@@ -282,7 +282,7 @@ impl ForkRepair {
             let is_damaged = request.is_some() && health.condition(ConditionKind::NoGoodCopy).is_some();
             return Ok(if is_damaged { WorkLeft::Damage } else { WorkLeft::Nothing(due) });
         }
-        let is_whole = if health.holder.is_none() {
+        let is_complete = if health.holder.is_none() {
             drop(reader);
             match self.repair_closed(fork, scrub) {
                 // The error can be ignored, because the parent's conditions report the copies that the fork lacks.
@@ -295,12 +295,12 @@ impl ForkRepair {
             // The fork's own writer does the work, but may close the fork before finishing, so check again.
             return Ok(if request.is_some() { WorkLeft::Nothing(Duration::ZERO) } else { WorkLeft::Retry });
         };
-        let Some(is_whole) = is_whole else { return Ok(WorkLeft::Retry) };
+        let Some(is_complete) = is_complete else { return Ok(WorkLeft::Retry) };
         if let Some(compared) = request {
             compared.insert(health.volume);
         }
         let due = if scrub == Scrub::None { due } else { self.options.scrub_period };
-        Ok(if is_whole { WorkLeft::Nothing(due) } else { WorkLeft::Damage })
+        Ok(if is_complete { WorkLeft::Nothing(due) } else { WorkLeft::Damage })
     }
 
     /// Whether the fork needs repair on slots that are live in the parent. Comparing copies requires all six slots.
@@ -329,8 +329,8 @@ impl ForkRepair {
             if scrub == Scrub::Overdue && repair.scrubs == 0 {
                 // A periodic scrub pauses between its steps until the background thread runs again, so wake that.
                 writer.background.wake_now();
-                self.changed.wait_for(&mut self.state.lock(), TURN);
-            } else if writer.wait_repaired(TURN) {
+                self.changed.wait_for(&mut self.state.lock(), POLL_INTERVAL);
+            } else if writer.wait_repaired(POLL_INTERVAL) {
                 outcome = Some(true);
             } else {
                 outcome = writer.replicator().repair_outcome();
@@ -339,7 +339,8 @@ impl ForkRepair {
         // Start the next scrub period, so that the close records it.
         writer.replicator().pace_scrub(writer.clock.wall_us(), self.options.scrub_period);
         let health = volume.own_health();
-        let outcome = outcome.map(|is_whole| is_whole && health.repair.unmendable == 0 && !self.needs_repair(&health));
+        let outcome =
+            outcome.map(|is_complete| is_complete && health.repair.unmendable == 0 && !self.needs_repair(&health));
         let is_closed = volume.handle.close(CLOSE_MAX).is_ok();
         Ok(if is_closed { outcome } else { None })
     }
@@ -351,13 +352,13 @@ impl ForkRepair {
         let mut health = fork.inner.health();
         let mut progress = ProgressWatch::new();
         while self.may_work() {
-            if writer.wait_repaired(TURN, &mut health)? {
+            if writer.wait_repaired(POLL_INTERVAL, &mut health)? {
                 return Ok(Some(health.repair.unmendable == 0));
             }
             if progress.is_stuck(&health.repair) {
                 return Ok((health.repair.unmendable > 0).then_some(false));
             }
-            self.changed.wait_for(&mut self.state.lock(), TURN);
+            self.changed.wait_for(&mut self.state.lock(), POLL_INTERVAL);
         }
         Ok(None)
     }
@@ -368,7 +369,7 @@ impl ForkRepair {
         let azs = Azs::open(fork, self.options.allow_volatile, self.options.allow_remote)?;
         let Some(parent) = fork_places::parent_of(&azs.paths) else { return Ok(None) };
         let present = std::array::from_fn(|az| azs.present()[az].map(|_| &parent[az]));
-        let _turn = DirectoryLocks::of_opening(present)?;
+        let _locks = DirectoryLocks::of_opening(present)?;
         if fork_swap::pending(fork).is_some() || !self.may_work() {
             return Ok(None);
         }
@@ -378,19 +379,19 @@ impl ForkRepair {
 
 /// Notices a repair or a scrub that makes no progress.
 struct ProgressWatch {
-    least_left: u64,
+    bytes_left_min: u64,
     furthest: u64,
     progressed: Instant,
 }
 
 impl ProgressWatch {
     fn new() -> ProgressWatch {
-        ProgressWatch { least_left: u64::MAX, furthest: 0, progressed: clock::now() }
+        ProgressWatch { bytes_left_min: u64::MAX, furthest: 0, progressed: clock::now() }
     }
 
     fn is_stuck(&mut self, repair: &RepairHealth) -> bool {
-        if repair.bytes_left < self.least_left || repair.scrub_at.0 > self.furthest {
-            self.least_left = repair.bytes_left;
+        if repair.bytes_left < self.bytes_left_min || repair.scrub_at.0 > self.furthest {
+            self.bytes_left_min = repair.bytes_left;
             self.furthest = self.furthest.max(repair.scrub_at.0);
             self.progressed = clock::now();
         }

@@ -15,7 +15,7 @@ use crate::engine::slot::placement::Azs;
 use crate::error::{ForkError, OpenError};
 use crate::volume::Volume;
 use crate::volume::forks::builder::ForkBuilder;
-use crate::volume::forks::parent::Parent;
+use crate::volume::forks::parent::ParentHandle;
 use crate::volume::history::Point;
 use crate::volume::reader::Reader;
 
@@ -29,7 +29,7 @@ impl Volume {
     /// [`Volume::create_fork`]. Only after [`ForkError::ResetUnfinished`] may the fork have changed.
     pub fn reset_fork(&self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
         self.found(at.clone())?;
-        Parent::Writer(self).reset(name, at)
+        ParentHandle::Writer(self).reset(name, at)
     }
 
     /// Completes or undoes an interrupted reset, if `at` is a fork that has one. Call it before any change to a volume.
@@ -40,7 +40,7 @@ impl Volume {
             return Ok(());
         }
         let azs = Azs::open(&parent, options.allow_volatile, options.allow_remote)?;
-        let _alone = DirectoryLocks::of_change(&azs)?;
+        let _locks = DirectoryLocks::of_change(&azs)?;
         let swap = ForkSwap { tree: ForkTree::of(&azs), name: &name };
         if swap.has_begun()? {
             swap.finish()?;
@@ -57,7 +57,7 @@ impl Volume {
             ..Options::default()
         };
         let reader = Volume::open_read_only(parent, &of_parent).map_err(ForkError::from);
-        match reader.and_then(|reader| Parent::Reader(&reader, &of_parent).change(&name)?.settle()) {
+        match reader.and_then(|reader| ParentHandle::Reader(&reader, &of_parent).change(&name)?.settle()) {
             // Without a key nothing can be committed to the old fork.
             Err(ForkError::Open(OpenError::Key(_))) if options.keys.is_none() => Ok(()),
             Err(ForkError::Open(e @ OpenError::Key(_))) => Err(e),
@@ -73,9 +73,9 @@ impl Volume {
     /// Like `settle_reset`, but through the parent's own handle, so the parent need not accept requests.
     pub(super) fn settle_reset_of(&self, fork: &Placement) -> Result<(), ForkError> {
         let Some((_, name)) = swap::pending(fork) else { return Ok(()) };
-        let parent = Parent::Writer(self).azs()?;
-        let _alone = DirectoryLocks::of_change(parent)?;
-        Parent::Writer(self).change(&name)?.settle()
+        let parent = ParentHandle::Writer(self).azs()?;
+        let _locks = DirectoryLocks::of_change(parent)?;
+        ParentHandle::Writer(self).change(&name)?.settle()
     }
 }
 
@@ -87,14 +87,14 @@ impl Reader {
     /// The errors of `Volume::reset_fork`; the writer cannot be reached.
     pub fn reset_fork(&self, name: &str, at: Option<Point>, options: &Options) -> Result<Fork, ForkError> {
         self.check_point(at.as_ref())?;
-        Parent::Reader(self, options).with_present_keys(|parent| parent.reset(name, at))
+        ParentHandle::Reader(self, options).with_present_keys(|parent| parent.reset(name, at))
     }
 }
 
-impl Parent<'_> {
+impl ParentHandle<'_> {
     fn reset(self, name: &str, at: Option<Point>) -> Result<Fork, ForkError> {
         let mut new = ForkBuilder::new(self, name, at, false)?;
-        let _alone = self.begin_change()?;
+        let _locks = self.begin_change()?;
         Volume::end_lingering(&self.place_of(name)?, new.options());
         self.change(name)?.reset(&mut new)?;
         self.find(name).map_err(|e| unfinished(name, &e))

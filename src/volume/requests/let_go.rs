@@ -1,7 +1,7 @@
 //! Two kinds of writers close a volume when somebody else wants to write: the SQLite extension, which keeps it open between
 //! transactions, and the repair of a closed fork.
 
-use super::TURN;
+use super::REQUEST_WAIT_MAX;
 use crate::base::clock;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
@@ -56,22 +56,22 @@ pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool)
         return LetGo::Free;
     };
     let begun = clock::now();
-    let most = if is_patient { LET_GO_MAX } else { TURN / 2 };
+    let timeout = if is_patient { LET_GO_MAX } else { REQUEST_WAIT_MAX / 2 };
     loop {
         let Some((epoch, text, az)) = highest_lock(&azs) else { return LetGo::Free };
         match text {
             Some(text) if !lets_go(&text) => return LetGo::OtherProgram,
-            None if clock::since(begun) >= TURN => return LetGo::OtherProgram,
+            None if clock::since(begun) >= REQUEST_WAIT_MAX => return LetGo::OtherProgram,
             None => (),
             Some(_) => {
                 let Some(holder) = with_short_timeout(|| locks::holder(&azs)).0 else { return LetGo::Free };
-                if holder.inherited || is_stopped(holder.pid) || clock::since(begun) >= most {
+                if holder.inherited || is_stopped(holder.pid) || clock::since(begun) >= timeout {
                     return LetGo::Stays;
                 }
                 // Without an answer the process is opening the volume, closing it, or ending.
-                match control::ask(&az, epoch, &Request::LetGo { only_if_idle: false }, TURN) {
-                    Ok(Err(_)) if clock::since(begun) >= TURN => return LetGo::OtherProgram,
-                    Ok(Ok(false)) if clock::since(begun) >= TURN / if is_patient { 1 } else { 10 } => {
+                match control::ask(&az, epoch, &Request::LetGo { only_if_idle: false }, REQUEST_WAIT_MAX) {
+                    Ok(Err(_)) if clock::since(begun) >= REQUEST_WAIT_MAX => return LetGo::OtherProgram,
+                    Ok(Ok(false)) if clock::since(begun) >= REQUEST_WAIT_MAX / if is_patient { 1 } else { 10 } => {
                         return LetGo::Stays;
                     }
                     Ok(Ok(true)) if !control_socket::is_in(&az, epoch) && locks::highest_in(&az).is_none() => {
@@ -124,17 +124,17 @@ impl Volume {
         let begun = clock::now();
         // A process without a control socket is opening or closing the volume. The SQLite extension may never open one.
         let is_repair = text.address == FORK_REPAIR;
-        let mut most = if is_repair { LET_GO_MAX } else { TURN };
+        let mut timeout = if is_repair { LET_GO_MAX } else { REQUEST_WAIT_MAX };
         while lets_go(&text)
-            && clock::since(begun) < most
+            && clock::since(begun) < timeout
             && with_short_timeout(|| locks::holder(&azs)).0.is_some_and(works)
         {
             if let Some(az) = with_socket() {
-                let answer = control::ask::<bool>(az, epoch, &Request::LetGo { only_if_idle: true }, TURN);
+                let answer = control::ask::<bool>(az, epoch, &Request::LetGo { only_if_idle: true }, REQUEST_WAIT_MAX);
                 if !is_repair && (answer.is_ok() || control_socket::is_in(az, epoch)) {
                     return;
                 }
-                most = LET_GO_MAX;
+                timeout = LET_GO_MAX;
             }
             clock::sleep(Duration::from_millis(2));
         }
@@ -174,7 +174,7 @@ impl Volume {
     /// Closes the volume, and leaves unused pages to the next writer.
     pub(crate) fn close_for_successor(&self) -> Result<(), CloseError> {
         self.handle.writer.cleaner.set_free_step(None);
-        self.handle.close(TURN)
+        self.handle.close(REQUEST_WAIT_MAX)
     }
 
     /// Sets whether losing a slot stops the volume, instead of the slot being recreated.

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest that one request waits for repair or reclaiming, so that other requests get their turn.
-const TURN: Duration = Duration::from_millis(500);
+const REQUEST_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Opens the volume's control socket, which does not keep the volume open.
 pub(super) fn open_control_socket(volume: &Arc<OpenVolume>) {
@@ -55,7 +55,7 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::HoldFork { fork, at, data_key } => volume.hold_fork(&fork, at.map(point_of), data_key)?.encode(),
         Request::ReleaseFork { id } => volume.handle.release_fork(id)?.encode(),
         Request::Rekey { message, walks_family } => rekey(&volume, &message, walks_family)?.encode(),
-        Request::Reseal { most } => volume.reseal_own(most.min(TURN))?.encode(),
+        Request::Reseal { most } => volume.reseal_own(most.min(REQUEST_WAIT_MAX))?.encode(),
         Request::LetGo { only_if_idle } => let_go::let_go(volume, only_if_idle).encode(),
         Request::HandOver { to, most } => hand_over(&volume, to, most)?.encode(),
         Request::StopServer { hold } => stop_server::perform(&volume, hold)?.encode(),
@@ -78,9 +78,9 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::SetCommitMode { .. } | Request::ForceAsynchronous => {
             return Err(Refusal::new(ErrorKind::Invalid, "it was built without the feature `backup`"));
         }
-        Request::Confirm { most } => volume.confirm().wait_for(most.min(10 * TURN))?.encode(),
+        Request::Confirm { most } => volume.confirm().wait_for(most.min(10 * REQUEST_WAIT_MAX))?.encode(),
         Request::SetCold { cold } => volume.set_cold(cold)?.encode(),
-        Request::WaitCold { most, to } => wait_cold(&volume, most.min(TURN), to)?.encode(),
+        Request::WaitCold { most, to } => wait_cold(&volume, most.min(REQUEST_WAIT_MAX), to)?.encode(),
         Request::Scrub => {
             volume.scrub_own();
             String::new()
@@ -89,18 +89,21 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
             volume.scrub_forks();
             String::new()
         }
-        Request::WaitForksScrubbed { most } => volume.wait_forks_scrubbed(most.min(TURN)).encode(),
+        Request::WaitForksScrubbed { most } => volume.wait_forks_scrubbed(most.min(REQUEST_WAIT_MAX)).encode(),
         Request::WaitRepaired { most } => {
-            UpkeepProgress::of(volume.handle.writer.wait_repaired(most.min(TURN)), &volume.own_health()).encode()
+            UpkeepProgress::of(volume.handle.writer.wait_repaired(most.min(REQUEST_WAIT_MAX)), &volume.own_health())
+                .encode()
         }
-        Request::Compact { most } => UpkeepProgress::of(volume.compact(most.min(TURN)), &volume.own_health()).encode(),
+        Request::Compact { most } => {
+            UpkeepProgress::of(volume.compact(most.min(REQUEST_WAIT_MAX)), &volume.own_health()).encode()
+        }
         // The engine answers status requests itself, so one gets here only after the engine is gone.
         Request::Status => return Err(WriteError::Closed.into()),
         Request::StopFollowing => return Err(Refusal::new(ErrorKind::Invalid, "the volume is not a standby")),
     })
 }
 
-fn hand_over(volume: &Volume, to: Option<u32>, most: Duration) -> Result<u64, Refusal> {
+fn hand_over(volume: &Volume, to: Option<u32>, timeout: Duration) -> Result<u64, Refusal> {
     let is_chosen = |member: &MemberInfo| member.can_take_over() && to.is_none_or(|pid| pid == member.pid);
     let prepare = volume.handle.before_hand_over.lock().clone();
     let _prepared = match prepare {
@@ -109,7 +112,7 @@ fn hand_over(volume: &Volume, to: Option<u32>, most: Duration) -> Result<u64, Re
         Some(prepare) => Some(prepare().map_err(|why| Refusal::new(ErrorKind::Retry, why))?),
         None => None,
     };
-    Ok(volume.handle.hand_over(to, most)?)
+    Ok(volume.handle.hand_over(to, timeout)?)
 }
 
 fn point_of(state: StateName) -> Point {
@@ -172,9 +175,9 @@ fn take_note(volume: &Volume, note: Option<BackupNote>) -> Result<Lsn, Refusal> 
     Ok(w.tickets.vdl())
 }
 
-fn wait_cold(volume: &Volume, most: Duration, to: Lsn) -> Result<ColdProgress, Refusal> {
+fn wait_cold(volume: &Volume, timeout: Duration, to: Lsn) -> Result<ColdProgress, Refusal> {
     let w = &volume.handle.writer;
-    let is_done = w.cold.wait(to.min(w.appended()), most)?;
+    let is_done = w.cold.wait(to.min(w.appended()), timeout)?;
     let Health { cold, device_bytes, .. } = volume.own_health();
     Ok(ColdProgress { is_done, cold: ColdHealth { bytes_left: w.replication.bytes_to_code(to), ..cold }, device_bytes })
 }

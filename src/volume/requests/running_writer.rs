@@ -1,6 +1,6 @@
 //! The writer in another process, with a method for each request.
 
-use super::{TURN, name_of};
+use super::{REQUEST_WAIT_MAX, name_of};
 use crate::base::clock;
 use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, Slot};
@@ -136,8 +136,8 @@ impl RunningWriter {
     ///
     /// # Errors
     /// [`AskError`].
-    pub fn hand_over(&self, to: Option<u32>, most: Duration) -> Result<u64, AskError> {
-        self.ask(Request::HandOver { to, most: most.min(ANSWER_MAX / 2) })
+    pub fn hand_over(&self, to: Option<u32>, timeout: Duration) -> Result<u64, AskError> {
+        self.ask(Request::HandOver { to, most: timeout.min(ANSWER_MAX / 2) })
     }
 
     /// See [`Volume::drill`].
@@ -244,19 +244,19 @@ impl RunningWriter {
     ///
     /// # Errors
     /// [`AskError`].
-    pub fn reseal(&self, most: Duration) -> Result<bool, AskError> {
-        if !self.reseal_own(most)? {
+    pub fn reseal(&self, timeout: Duration) -> Result<bool, AskError> {
+        if !self.reseal_own(timeout)? {
             return Ok(false);
         }
         let keys = self.volume.key_store.user_keys.lock().clone();
         let Some(forks) = &self.volume.forks else { return Ok(true) };
-        Ok(forks.reseal(keys, most.min(TURN))?)
+        Ok(forks.reseal(keys, timeout.min(REQUEST_WAIT_MAX))?)
     }
 
     /// Like `reseal`, but without the forks.
     #[doc(hidden)]
-    pub fn reseal_own(&self, most: Duration) -> Result<bool, AskError> {
-        self.ask(Request::Reseal { most: most.min(TURN) })
+    pub fn reseal_own(&self, timeout: Duration) -> Result<bool, AskError> {
+        self.ask(Request::Reseal { most: timeout.min(REQUEST_WAIT_MAX) })
     }
 
     /// Asks the process that runs a standby to stop following, so that another process can promote the standby. The
@@ -304,21 +304,21 @@ impl RunningWriter {
     ///
     /// # Errors
     /// [`AskError`].
-    pub fn wait_repaired(&self, most: Duration, health: &mut Health) -> Result<bool, AskError> {
+    pub fn wait_repaired(&self, timeout: Duration, health: &mut Health) -> Result<bool, AskError> {
         let begun = clock::now();
-        let is_whole = self.ask_progress(Request::WaitRepaired { most: most.min(TURN) }, health)?;
-        if !is_whole || !self.volume.scrubs_forks.load(Ordering::Relaxed) {
-            return Ok(is_whole);
+        let is_complete = self.ask_progress(Request::WaitRepaired { most: timeout.min(REQUEST_WAIT_MAX) }, health)?;
+        if !is_complete || !self.volume.scrubs_forks.load(Ordering::Relaxed) {
+            return Ok(is_complete);
         }
-        self.ask(Request::WaitForksScrubbed { most: most.min(TURN).saturating_sub(clock::since(begun)) })
+        self.ask(Request::WaitForksScrubbed { most: timeout.min(REQUEST_WAIT_MAX).saturating_sub(clock::since(begun)) })
     }
 
     /// See [`Volume::compact`]. Works for at most half a second, and updates `health` with the writer's space usage.
     ///
     /// # Errors
     /// [`AskError`].
-    pub fn compact(&self, most: Duration, health: &mut Health) -> Result<bool, AskError> {
-        self.ask_progress(Request::Compact { most: most.min(TURN) }, health)
+    pub fn compact(&self, timeout: Duration, health: &mut Health) -> Result<bool, AskError> {
+        self.ask_progress(Request::Compact { most: timeout.min(REQUEST_WAIT_MAX) }, health)
     }
 
     /// See [`Volume::set_cold`].
@@ -334,8 +334,9 @@ impl RunningWriter {
     ///
     /// # Errors
     /// [`AskError`].
-    pub fn wait_cold(&self, most: Duration, health: &mut Health) -> Result<bool, AskError> {
-        let progress: ColdProgress = self.ask(Request::WaitCold { most: most.min(TURN), to: health.tail })?;
+    pub fn wait_cold(&self, timeout: Duration, health: &mut Health) -> Result<bool, AskError> {
+        let progress: ColdProgress =
+            self.ask(Request::WaitCold { most: timeout.min(REQUEST_WAIT_MAX), to: health.tail })?;
         health.cold = progress.cold;
         health.device_bytes = progress.device_bytes;
         Ok(progress.is_done)
@@ -354,7 +355,7 @@ impl RunningWriter {
 
     /// Sends a request through the first control socket that accepts a connection. If the writer is still opening the
     /// volume, waits for its control socket.
-    fn ask_within<R: Reply>(&self, request: &Request, most: Duration) -> Result<R, AskError> {
+    fn ask_within<R: Reply>(&self, request: &Request, timeout: Duration) -> Result<R, AskError> {
         let pid = self.holder.pid;
         request.encode().map_err(|refusal| refusal.by(pid))?;
         if is_stopped(pid) {
@@ -365,7 +366,7 @@ impl RunningWriter {
         for tries in 0.. {
             let opening = self.azs.iter().filter_map(|az| locks::promised_socket(az, epoch)).min();
             for az in &self.azs {
-                let answer = control::ask(az, epoch, request, most);
+                let answer = control::ask(az, epoch, request, timeout);
                 // This AZ has no control socket, or no process is listening on it.
                 let is_shut =
                     |e: &std::io::Error| matches!(e.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused);
@@ -376,7 +377,7 @@ impl RunningWriter {
             }
             // The lock's age comes from a clock that may jump, so the duration of this call is limited as well.
             match opening {
-                Some(age) if age < OPENING_MAX && clock::since(begun) < OPENING_MAX.min(most) => {
+                Some(age) if age < OPENING_MAX && clock::since(begun) < OPENING_MAX.min(timeout) => {
                     clock::sleep(POLL_INTERVAL)
                 }
                 _ if tries > 0 => return Err(AskError::Opening { pid }),

@@ -16,10 +16,10 @@ use crate::engine::remote::lease::{Renewal, Renewing};
 use crate::engine::remote::log;
 use crate::engine::remote::site_table::Sites;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::site_reporter::SiteReporter;
 use crate::engine::shipping::site_watch::SiteFindings;
-use crate::engine::shipping::vacancy::{self, LeaseWatch, USUAL_LEASE, Vacancy};
+use crate::engine::shipping::vacancy::{self, DEFAULT_LEASE, LeaseWatch, Vacancy};
 use crate::engine::shipping::{Outcome, commit_mode};
 use crate::engine::slot::locks;
 use crate::engine::slot::placement::Azs;
@@ -30,7 +30,7 @@ use std::time::Duration;
 
 /// The time between two checks of the volume's role, and the pause after an error.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 pub(super) struct SiteKeeper {
     shared: Arc<SharedSite>,
@@ -48,7 +48,7 @@ pub(super) struct SiteKeeper {
 
 impl SiteKeeper {
     pub fn new(shared: Arc<SharedSite>, bucket: Bucket, options: Options) -> SiteKeeper {
-        let calls = Calls(bucket.hedged(USUAL_LEASE));
+        let calls = Calls(bucket.hedged(DEFAULT_LEASE));
         let state = RoleState::new(clock::now());
         SiteKeeper { shared, bucket, calls, options, state, standby: None, watch: None, reporter: None, renewing: None }
     }
@@ -70,11 +70,11 @@ impl SiteKeeper {
 
     /// Performs the actions that are due, and updates the site's status. Returns the time until the next turn.
     pub fn turn(&mut self) -> Duration {
-        let error = self.act().err().filter(|e| !self.will_pass(e)).map(|e| e.to_string());
+        let error = self.act().err().filter(|e| !self.is_transient(e)).map(|e| e.to_string());
         let now = clock::now();
         let usual = self.watch.as_ref().map_or(CHECK_EVERY, |watch| watch.pause(now, self.tier()));
         let failure = self.state.failure.clone();
-        let pause = if error.is_some() || failure.is_some() { RETRY } else { usual };
+        let pause = if error.is_some() || failure.is_some() { RETRY_DELAY } else { usual };
         let primary = self.watch.as_ref().and_then(|watch| watch.primary(now));
         let vacant = self.watch.as_ref().and_then(|watch| watch.why_vacant(now));
         let stuck = self.why_stuck();
@@ -85,14 +85,14 @@ impl SiteKeeper {
         drop(reports);
         let mut state = self.shared.state.lock();
         state.health = SiteHealth { role: self.state.role, standby: None, primary, trouble: error.or(failure) };
-        state.standby = self.standby.as_ref().map(|standby| standby.signal.clone());
+        state.standby = self.standby.as_ref().map(|standby| standby.shared.clone());
         self.shared.changed.notify_all();
         pause
     }
 
     /// Whether an error is harmless: another process holds the volume only briefly, or follows the bucket instead of
     /// this one.
-    fn will_pass(&self, error: &BackupError) -> bool {
+    fn is_transient(&self, error: &BackupError) -> bool {
         let is_busy = matches!(
             error,
             BackupError::Open(OpenError::Locked { .. }) | BackupError::Remote(RemoteError::Switching { .. })
@@ -170,7 +170,7 @@ impl SiteKeeper {
     fn read_disks(&self) -> Outcome<(Azs, Superblock)> {
         let at = &self.shared.at;
         let azs = with_short_timeout(|| Azs::open(at, self.options.allow_volatile, self.options.allow_remote))?;
-        let own = FamilyPlace::root(&azs).superblock().ok_or_else(|| OpenError::NoVolume(at.paths()[0].clone()))?;
+        let own = VolumeDirs::root(&azs).superblock().ok_or_else(|| OpenError::NoVolume(at.paths()[0].clone()))?;
         Ok((azs, own))
     }
 
@@ -193,7 +193,7 @@ impl SiteKeeper {
     fn check_switch(&self) -> Outcome<()> {
         let (azs, own) = self.read_disks()?;
         if let Some(fence) = azs.backup.fence.filter(|fence| fence.is_switching() && !own.is_standby())
-            && log::newest_line(&self.calls)?.is_none_or(|line| line.geometry.volume == own.geometry.volume)
+            && log::newest_line(&self.calls)?.is_none_or(|lineage| lineage.geometry.volume == own.geometry.volume)
         {
             return Err(fence.fenced().into());
         }
@@ -202,8 +202,8 @@ impl SiteKeeper {
 
     fn ask_if_replaced(&self) -> Outcome<RoleEvent> {
         let (azs, own) = self.read_disks()?;
-        let Some(line) = log::newest_line(&self.calls)? else { return Ok(RoleEvent::Asked { is_replaced: false }) };
-        match commit_mode::fence_if_replaced(&azs, own.geometry.volume, &self.calls, &line, &self.options) {
+        let Some(lineage) = log::newest_line(&self.calls)? else { return Ok(RoleEvent::Asked { is_replaced: false }) };
+        match commit_mode::fence_if_replaced(&azs, own.geometry.volume, &self.calls, &lineage, &self.options) {
             Ok(()) => Ok(RoleEvent::Asked { is_replaced: false }),
             Err(OpenError::Backup(RemoteError::Fenced { .. })) => Ok(RoleEvent::Asked { is_replaced: true }),
             Err(e) => Err(e.into()),

@@ -5,7 +5,7 @@
 //! thread (`keeper`) that watches the lease, and promotes or follows as `role` decides. `engine/shipping/vacancy.rs`
 //! describes a whole failover, and why it loses no acknowledged commit.
 
-pub(super) mod first;
+pub(super) mod creation;
 mod keeper;
 pub(super) mod promotion;
 mod replaced;

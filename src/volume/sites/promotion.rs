@@ -13,7 +13,7 @@ use crate::engine::remote::log;
 use crate::engine::shipping::commit_mode;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::followers::{claim_family, fetch_all};
-use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::standby::{Following, Promotion};
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::az_paths;
@@ -43,7 +43,7 @@ pub fn open(at: &Placement, options: &Options, bucket: &str, kind: HistoryBreak)
 /// Makes the forks of a standby writable, except for those in `skipped`. A fork that never arrived keeps its pin,
 /// because the former writer may still have that fork.
 pub fn open_forks(
-    parent: &FamilyPlace,
+    parent: &VolumeDirs,
     options: &Options,
     kind: HistoryBreak,
     skipped: &BTreeSet<Uuid>,
@@ -73,7 +73,7 @@ pub fn open_forks(
 }
 
 fn open_fork(
-    fork: &FamilyPlace,
+    fork: &VolumeDirs,
     is_standby: bool,
     options: &Options,
     kind: HistoryBreak,
@@ -95,8 +95,8 @@ fn open_fork(
 }
 
 /// The fork at `at`, if it is still a standby although its parent is not. It may be too incomplete to be opened.
-fn find_skipped(at: &Placement) -> Option<(FamilyPlace, Superblock)> {
-    let fork = FamilyPlace::at(az_paths(at).ok()?);
+fn find_skipped(at: &Placement) -> Option<(VolumeDirs, Superblock)> {
+    let fork = VolumeDirs::at(az_paths(at).ok()?);
     if fork.parent()?.superblock()?.is_standby() {
         return None;
     }
@@ -130,7 +130,7 @@ impl Volume {
     pub fn promote_fork(at: &Placement, alone: bool, options: &Options) -> Result<bool, BackupError> {
         let Some((fork, own)) = find_skipped(at) else { return Ok(false) };
         let invalid = |why| Err(OpenError::of_kind(ErrorKind::Invalid, why).into());
-        let root = std::iter::successors(fork.parent(), FamilyPlace::parent).last().unwrap_or_else(|| fork.clone());
+        let root = std::iter::successors(fork.parent(), VolumeDirs::parent).last().unwrap_or_else(|| fork.clone());
         // Open the root first, so that a wrong key fails before the claim.
         let root = Volume::open_read_only(root.placement(), options)?.inner.geometry();
         let mut skipped = BTreeSet::new();
@@ -140,7 +140,7 @@ impl Volume {
                 Some(bucket) => bucket.clone(),
                 None => Bucket::url(url)?,
             };
-            if log::RemoteLog::open(&Calls(bucket.clone()))?.line.geometry.volume != root.volume {
+            if log::RemoteLog::open(&Calls(bucket.clone()))?.lineage.geometry.volume != root.volume {
                 return invalid("the fork's parent no longer owns the backup in this bucket");
             }
             let calls = Calls(bucket.of_fork(own.geometry.log));

@@ -3,7 +3,7 @@
 use crate::bucket::Bucket;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log;
-use crate::engine::remote::objects::Line;
+use crate::engine::remote::objects::Lineage;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files;
@@ -66,11 +66,11 @@ impl Reader {
         let Some(note) = azs.backup.note.as_ref().filter(|note| note.term > 0) else { return Ok(None) };
         let bucket = &note.bucket;
         let own = self.inner.view().reads().pages.reader.geometry();
-        let line = newest_line(bucket, uses_network)?.filter(|line| line.geometry.log == own.log);
-        let line = line.ok_or_else(|| format!("{bucket} has no backup of this volume"))?;
+        let lineage = newest_line(bucket, uses_network)?.filter(|lineage| lineage.geometry.log == own.log);
+        let lineage = lineage.ok_or_else(|| format!("{bucket} has no backup of this volume"))?;
         // The volume is replaced if another volume was promoted in a later term. The next backup run would fence it by
         // this rule.
-        let is_replaced = line.geometry.volume != own.volume && line.promoted > note.term;
+        let is_replaced = lineage.geometry.volume != own.volume && lineage.promoted > note.term;
         let cause =
             format!("a standby of {bucket} was promoted, so any commits that this volume still accepts will be lost");
         Ok(is_replaced.then(|| Condition::new(ConditionKind::VolumeFenced, cause)))
@@ -85,7 +85,7 @@ fn health_of_parent(azs: &Azs, uses_network: bool) -> Result<Health, String> {
     Ok(health)
 }
 
-fn newest_line(url: &str, uses_network: bool) -> Result<Option<Line>, String> {
+fn newest_line(url: &str, uses_network: bool) -> Result<Option<Lineage>, String> {
     let is_directory = url.starts_with("file://");
     let late = || format!("{url} has not answered in time");
     let counted = Arc::clone(&THREADS);

@@ -39,7 +39,7 @@ pub(super) struct SiteReports {
     pub lease: Option<Duration>,
     pub findings: SiteFindings,
     /// The standby that this process runs.
-    pub standby: Weak<super::standby::Signal>,
+    pub standby: Weak<super::standby::SharedStandby>,
     pub identity: (Uuid, String),
 }
 

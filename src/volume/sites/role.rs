@@ -7,7 +7,7 @@
 
 use super::site::SiteRole;
 use crate::config::options::TIER_MAX;
-use crate::engine::shipping::vacancy::{USUAL_LEASE, Vacancy};
+use crate::engine::shipping::vacancy::{DEFAULT_LEASE, Vacancy};
 use std::time::{Duration, Instant};
 
 /// The time that another process on this machine gets to promote a standby that this process has stopped following, to
@@ -103,11 +103,11 @@ impl RoleState {
                 self.watch()
             }
             RoleEvent::Asked { is_replaced: false } => {
-                self.asks_from = now + USUAL_LEASE;
+                self.asks_from = now + DEFAULT_LEASE;
                 RoleAction::EndTurn
             }
             RoleEvent::Asked { is_replaced: true } | RoleEvent::Promoted => {
-                self.asks_from = now + USUAL_LEASE;
+                self.asks_from = now + DEFAULT_LEASE;
                 RoleAction::ReadRole
             }
             RoleEvent::Watched { vacancy, has_primary } => {

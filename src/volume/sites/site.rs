@@ -1,9 +1,9 @@
 //! The public handle of a site.
 
-use super::first::is_blank;
+use super::creation::is_blank;
 use super::keeper::SiteKeeper;
 use super::reports::{SiteContext, SiteReports};
-use super::standby::{Signal, StandbyHealth};
+use super::standby::{SharedStandby, StandbyHealth};
 use crate::base::clock;
 use crate::base::locks::{Condvar, Mutex};
 use crate::base::time::NEVER;
@@ -73,16 +73,16 @@ impl SiteHealth {
     /// Adds the site's errors and conditions to the health of a member, at a site that is not the primary.
     pub(crate) fn added_to(self, mut health: MemberHealth) -> MemberHealth {
         let standby = self.standby.unwrap_or_default();
-        let trouble = self.trouble.or(standby.trouble);
+        let error = self.trouble.or(standby.trouble);
         let kind =
             if self.role == SiteRole::Replaced { ConditionKind::VolumeFenced } else { ConditionKind::StandbyFailing };
         let others = standby.conditions.into_iter().filter(|condition| condition.kind() != Some(kind));
-        let own = trouble.iter().map(|why| Condition::new(kind, why));
+        let own = error.iter().map(|why| Condition::new(kind, why));
         health.conditions = in_order(health.conditions.into_iter().chain(others).chain(own));
         // Having no writer to connect to is normal at such a site, so keep the member's error only if the member is
         // stuck.
         if health.stuck.is_none() || health.trouble.is_none() {
-            health.trouble = trouble;
+            health.trouble = error;
         }
         health
     }
@@ -92,20 +92,20 @@ impl SiteHealth {
 pub(super) struct SharedSite {
     pub at: Placement,
     pub context: Arc<SiteContext>,
-    pub state: Mutex<SiteState>,
+    pub state: Mutex<SharedSiteState>,
     pub changed: Condvar,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct SiteState {
+pub(super) struct SharedSiteState {
     pub health: SiteHealth,
-    pub standby: Option<Arc<Signal>>,
+    pub standby: Option<Arc<SharedStandby>>,
     pub is_stopped: bool,
 }
 
-impl SiteState {
+impl SharedSiteState {
     fn health(&self) -> SiteHealth {
-        SiteHealth { standby: self.standby.as_deref().map(Signal::health), ..self.health.clone() }
+        SiteHealth { standby: self.standby.as_deref().map(SharedStandby::health), ..self.health.clone() }
     }
 }
 
@@ -191,10 +191,10 @@ impl Site {
         if self.process == std::process::id() { self.shared.state.lock().health() } else { SiteHealth::default() }
     }
 
-    /// Waits at most `most` for the site's health to satisfy `holds`. Returns whether it does.
-    pub fn wait(&self, most: Duration, holds: impl Fn(&SiteHealth) -> bool) -> bool {
+    /// Waits at most `timeout` for the site's health to satisfy `holds`. Returns whether it does.
+    pub fn wait(&self, timeout: Duration, holds: impl Fn(&SiteHealth) -> bool) -> bool {
         let mut state = self.shared.state.lock();
-        self.shared.changed.wait_while_for(&mut state, |state| !holds(&state.health()), most.min(NEVER));
+        self.shared.changed.wait_while_for(&mut state, |state| !holds(&state.health()), timeout.min(NEVER));
         holds(&state.health())
     }
 

@@ -20,7 +20,7 @@ use crate::engine::remote::calls::Calls;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::followers::{ForkFollowers, claim_family};
-use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::site_reporter::{SiteReporter, site_name};
 use crate::engine::shipping::standby::{Following, Promotion};
 use crate::engine::shipping::vacancy::Vacancy;
@@ -39,7 +39,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
 
 /// How often a standby checks its slots' directories.
-const SLOT_CHECK: Duration = Duration::from_secs(5);
+const SLOT_CHECK_EVERY: Duration = Duration::from_secs(5);
 
 /// A read-only volume that follows a backup and can be promoted: see [`Volume::follow`]. Dropping it stops following.
 ///
@@ -64,7 +64,7 @@ pub struct Standby {
     at: Placement,
     bucket: Bucket,
     options: Options,
-    pub(super) signal: Arc<Signal>,
+    pub(super) shared: Arc<SharedStandby>,
     thread: Option<JoinHandle<Option<Following>>>,
     /// The standby's own reporter. `None` if a `Site` reports for the standby.
     reporter: Option<SiteReporter>,
@@ -96,38 +96,38 @@ pub struct StandbyHealth {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Signal {
+pub(super) struct SharedStandby {
     context: Arc<SiteContext>,
-    state: Mutex<SignalState>,
+    state: Mutex<StandbyState>,
     changed: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct SignalState {
+struct StandbyState {
     /// The status after the last step of the standby's thread.
     health: StandbyHealth,
     facts: Facts,
     cold_stuck: Option<Condition>,
     list: ConditionList,
     /// When the standby last had everything in the bucket, or else when it started.
-    level_at: Option<Instant>,
+    caught_up_at: Option<Instant>,
     is_woken: bool,
     /// Who has asked the thread to end. The thread releases its locks if another process has asked.
-    stop: Option<Asker>,
+    stop: Option<StopRequester>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Asker {
+enum StopRequester {
     Handle,
     OtherProcess,
 }
 
-impl SignalState {
+impl StandbyState {
     /// The standby's current conditions. The lag is computed from the clock here, because the thread may hang in a
     /// call.
     fn found(&mut self, context: &SiteContext) -> Vec<Condition> {
         self.facts.is_held = !self.health.stopped;
-        self.facts.standby_lag.0 = self.level_at.map_or(Duration::ZERO, clock::since);
+        self.facts.standby_lag.0 = self.caught_up_at.map_or(Duration::ZERO, clock::since);
         self.facts
             .conditions(crate::base::time::wall_now())
             .into_iter()
@@ -145,7 +145,7 @@ impl SignalState {
     }
 }
 
-impl Signal {
+impl SharedStandby {
     pub fn health(&self) -> StandbyHealth {
         self.state.lock().health(&self.context)
     }
@@ -159,7 +159,7 @@ impl Signal {
     }
 
     /// Updates the standby's status, and delivers an event for each change in its conditions.
-    fn publish(&self, options: &Options, change: impl FnOnce(&mut SignalState)) {
+    fn publish(&self, options: &Options, change: impl FnOnce(&mut StandbyState)) {
         let mut events = Vec::new();
         self.change(|state| {
             change(state);
@@ -172,15 +172,15 @@ impl Signal {
         }
     }
 
-    fn change(&self, change: impl FnOnce(&mut SignalState)) {
+    fn change(&self, change: impl FnOnce(&mut StandbyState)) {
         change(&mut self.state.lock());
         self.changed.notify_all();
     }
 
-    /// Returns whether `holds` has become true within `most`.
-    fn wait(&self, most: Duration, holds: impl Fn(&SignalState) -> bool) -> bool {
+    /// Returns whether `holds` has become true within `timeout`.
+    fn wait(&self, timeout: Duration, holds: impl Fn(&StandbyState) -> bool) -> bool {
         let mut state = self.state.lock();
-        self.changed.wait_while_for(&mut state, |state| !holds(state), most.min(NEVER));
+        self.changed.wait_while_for(&mut state, |state| !holds(state), timeout.min(NEVER));
         holds(&state)
     }
 }
@@ -221,7 +221,7 @@ impl Volume {
         } else if let Some(holder) = health.holder {
             return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
         }
-        let root = reader.inner.azs().map(FamilyPlace::root);
+        let root = reader.inner.azs().map(VolumeDirs::root);
         drop(reader);
         if let Some(root) = root {
             promotion::open_forks(&root, options, HistoryBreak::Promotion, &[].into())?;
@@ -237,15 +237,15 @@ impl Standby {
         options: &Options,
         context: Arc<SiteContext>,
     ) -> Outcome<Standby> {
-        let signal = Arc::new(Signal { context, ..Signal::default() });
+        let shared = Arc::new(SharedStandby { context, ..SharedStandby::default() });
         Volume::end_lingering(&at, options);
         let following = Following::start(&at, &Calls(bucket.clone()), options)?;
-        signal.change(|state| enter(state, &following, &ForkFollowers::default(), None, None));
-        let mut reports = signal.context.reports.lock();
+        shared.change(|state| update_status(state, &following, &ForkFollowers::default(), None, None));
+        let mut reports = shared.context.reports.lock();
         reports.identity = (following.mirror.shown.geometry.volume, site_name(&following.mirror.azs));
-        reports.standby = Arc::downgrade(&signal);
+        reports.standby = Arc::downgrade(&shared);
         drop(reports);
-        let own = signal.clone();
+        let own = shared.clone();
         let own_options = options.clone();
         let thread = panics::spawn("quorate-standby", None, move || {
             panics::caught(|| run(following, &own, &own_options)).unwrap_or_else(|why| {
@@ -257,28 +257,28 @@ impl Standby {
             })
         });
         let thread = thread.map_err(OpenError::no_thread)?;
-        Ok(Standby { at, bucket, options: options.clone(), signal, thread: Some(thread), reporter: None })
+        Ok(Standby { at, bucket, options: options.clone(), shared, thread: Some(thread), reporter: None })
     }
 
     /// Reports the current status.
     pub fn health(&self) -> StandbyHealth {
-        self.signal.health()
+        self.shared.health()
     }
 
     /// Polls the bucket immediately. Use this when you know of a new commit.
     pub fn wake(&self) {
-        self.signal.change(|state| state.is_woken = true);
+        self.shared.change(|state| state.is_woken = true);
     }
 
-    /// Waits at most `most` for the standby's health to satisfy `holds`. Returns whether it does.
-    pub fn wait(&self, most: Duration, holds: impl Fn(&StandbyHealth) -> bool) -> bool {
-        self.signal.wait(most, |state| holds(&state.health))
+    /// Waits at most `timeout` for the standby's health to satisfy `holds`. Returns whether it does.
+    pub fn wait(&self, timeout: Duration, holds: impl Fn(&StandbyHealth) -> bool) -> bool {
+        self.shared.wait(timeout, |state| holds(&state.health))
     }
 
     fn end(&mut self) -> Option<Following> {
         self.reporter = None;
-        self.signal.context.reports.lock().standby = Weak::new();
-        self.signal.change(|state| state.stop = state.stop.or(Some(Asker::Handle)));
+        self.shared.context.reports.lock().standby = Weak::new();
+        self.shared.change(|state| state.stop = state.stop.or(Some(StopRequester::Handle)));
         self.thread.take()?.join().ok()?
     }
 
@@ -318,29 +318,29 @@ impl Standby {
         // Check the key before the claim, so that a wrong key does not fence the old writer.
         let is_plain = Volume::open_read_only(self.at.clone(), &options)?.inner.key_store().list().is_none();
         let backup = options.backup.clone().unwrap_or_else(|| Backup::to(self.bucket.clone()).plain(is_plain));
-        let watched = seen.map_or(following.log.line.term, |seen| seen.term);
+        let watched = seen.map_or(following.log.lineage.term, |seen| seen.term);
         let decided = Promotion { end, watched, claim_wait: backup.promotion_wait(options.stall_max), vacancy };
         let options = options.backup(backup.clone());
         Volume::check_backup(&options, !is_plain)?;
         let skipped = claim_family(&mut following, decided)?;
         // `owned` renews the lease, which keeps the other standbys waiting until the new writer does so itself.
         let owned = following.owned.take();
-        let synchronous = owned.as_ref().filter(|owned| owned.line.lease.is_some());
+        let synchronous = owned.as_ref().filter(|owned| owned.lineage.lease.is_some());
         if let Some(owned) = synchronous {
             // Record the bucket in the volume's directories, so that later writers find it.
             let note =
-                BackupNote { term: owned.line.term, acknowledged: owned.shipped, ..BackupNote::of(&backup, None) };
-            let note = BackupNote { position: owned.line.first().from, shipped: owned.shipped, ..note };
+                BackupNote { term: owned.lineage.term, acknowledged: owned.shipped, ..BackupNote::of(&backup, None) };
+            let note = BackupNote { position: owned.lineage.first().from, shipped: owned.shipped, ..note };
             backup_files::write(&following.mirror.azs, &note)?;
         }
-        let options = options.backup(Backup { promoted: owned.as_ref().map(|owned| owned.line.term), ..backup });
+        let options = options.backup(Backup { promoted: owned.as_ref().map(|owned| owned.lineage.term), ..backup });
         let loses_nothing = end.is_some()
             || vacancy.is_some_and(|vacancy| vacancy.has_all_commits)
             || owned.as_ref().is_some_and(|owned| owned.has_all_commits);
         let kind = if loses_nothing { HistoryBreak::Switch } else { HistoryBreak::Promotion };
         // Commits to forks do not wait for the bucket, so only a switchover guarantees that forks lose nothing.
         let of_forks = if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion };
-        promotion::open_forks(&FamilyPlace::root(&following.mirror.azs), &options, of_forks, &skipped)?;
+        promotion::open_forks(&VolumeDirs::root(&following.mirror.azs), &options, of_forks, &skipped)?;
         // Record the break first: the open may fail after making the volume a primary. The promotion is valid even
         // without this record.
         drop(break_files::add(&following.mirror.azs, following.mirror.shown.geometry.volume, kind));
@@ -359,26 +359,26 @@ impl Drop for Standby {
     }
 }
 
-fn enter(
-    state: &mut SignalState,
+fn update_status(
+    state: &mut StandbyState,
     following: &Following,
     forks: &ForkFollowers,
     level: Option<SystemTime>,
-    trouble: Option<String>,
+    error: Option<String>,
 ) {
-    let trouble = trouble.or_else(|| forks.trouble());
+    let error = error.or_else(|| forks.error());
     let last = following.last.as_ref().map(|last| last.position);
     let mirror = &following.mirror;
-    if state.level_at.is_none() || level != state.health.level {
-        state.level_at = Some(clock::now());
+    if state.caught_up_at.is_none() || level != state.health.level {
+        state.caught_up_at = Some(clock::now());
     }
     state.facts = Facts {
         unusable: mirror.lost_slots().iter().map(|slot| (slot, "the standby cannot write it".into())).collect(),
-        upstream: mirror.shown.upstream.clone().map(|upstream| Upstream { trouble: trouble.clone(), ..upstream }),
+        upstream: mirror.shown.upstream.clone().map(|upstream| Upstream { trouble: error.clone(), ..upstream }),
         standby_lag: (Duration::ZERO, mirror.options.poll.1),
         ..Facts::default()
     };
-    let stuck = mirror.coding.trouble.as_ref();
+    let stuck = mirror.coding.stuck.as_ref();
     state.cold_stuck = stuck.map(|why| Condition::new(ConditionKind::ColdStuck, why.to_string()));
     state.health = StandbyHealth {
         lsn: last.map_or(mirror.end, |last| last.state),
@@ -387,53 +387,53 @@ fn enter(
         bytes_left: mirror.bytes_left() + forks.bytes_left(),
         dropped_in_forks: forks.dropped(),
         dropped: following.dropped,
-        trouble,
+        trouble: error,
         stopped: false,
         conditions: Vec::new(),
     };
 }
 
 /// The standby's thread: follows the bucket until it is stopped.
-fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Option<Following> {
+fn run(mut following: Following, shared: &Arc<SharedStandby>, options: &Options) -> Option<Following> {
     let mut backoff = Backoff::new(options.poll.0, options.poll.1);
     let mut poll_at = clock::now();
-    let mut check_at = clock::now() + SLOT_CHECK;
+    let mut check_at = clock::now() + SLOT_CHECK_EVERY;
     let mut level = None;
-    let mut trouble = None;
+    let mut error = None;
     let mut server = (0, None);
     let mut has_filled = true;
     let mut forks = ForkFollowers::default();
     // When the root volume, regardless of its forks, last had everything in the bucket.
-    let mut own_level = None;
+    let mut root_caught_up = None;
     loop {
         if server.0 != following.mirror.shown.number && options.door {
             drop(server.1.take());
-            server = (following.mirror.shown.number, open_control_socket(&following, signal));
+            server = (following.mirror.shown.number, open_control_socket(&following, shared));
         }
         let begun = crate::base::time::wall_now();
         let before = following.mirror.end;
-        let is_due = std::mem::take(&mut signal.state.lock().is_woken) || clock::now() >= poll_at;
+        let is_due = std::mem::take(&mut shared.state.lock().is_woken) || clock::now() >= poll_at;
         let mut step = || {
-            if clock::now() >= check_at || trouble.is_some() {
-                check_at = clock::now() + SLOT_CHECK;
+            if clock::now() >= check_at || error.is_some() {
+                check_at = clock::now() + SLOT_CHECK_EVERY;
                 following.mirror.check_slots()?;
             }
             if is_due && following.poll()? {
                 return Ok(true);
             }
             // The list of forks is valid only once the log with their pins has arrived.
-            let has_forks_log = following.is_level() && forks.step(&following, is_due);
+            let has_forks_log = following.is_caught_up() && forks.step(&following, is_due);
             if is_due {
-                if following.is_level() {
-                    own_level = Some(begun);
+                if following.is_caught_up() {
+                    root_caught_up = Some(begun);
                 }
                 if following.mirror.end > before || has_forks_log {
                     backoff.reset();
                 }
                 poll_at = clock::now() + backoff.advance();
             }
-            if forks.are_level() {
-                level = own_level;
+            if forks.are_caught_up() {
+                level = root_caught_up;
             }
             let fills = following.fill()?;
             has_filled |= fills;
@@ -443,27 +443,27 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
             if !fills && std::mem::take(&mut has_filled) {
                 following.mirror.publish()?;
             }
-            Outcome::Ok(fills || following.mirror.code()? || following.is_level() && forks.is_busy())
+            Outcome::Ok(fills || following.mirror.code()? || following.is_caught_up() && forks.is_busy())
         };
         let stepped = step();
         if following.mirror.end > before {
             backoff.reset();
         }
-        signal.tell_members(&following);
-        trouble = stepped.as_ref().err().map(BackupError::to_string);
+        shared.tell_members(&following);
+        error = stepped.as_ref().err().map(BackupError::to_string);
         if stepped.is_err() {
             poll_at = clock::now() + options.poll.1.max(Duration::from_secs(1));
         }
-        signal.publish(options, |state| enter(state, &following, &forks, level, trouble.clone()));
+        shared.publish(options, |state| update_status(state, &following, &forks, level, error.clone()));
         let rest =
             if matches!(stepped, Ok(true)) { Duration::ZERO } else { poll_at.saturating_duration_since(clock::now()) };
-        signal.wait(rest, |state| state.is_woken || state.stop.is_some());
-        let stop = signal.state.lock().stop;
+        shared.wait(rest, |state| state.is_woken || state.stop.is_some());
+        let stop = shared.state.lock().stop;
         match stop {
-            Some(Asker::Handle) => return Some(following),
-            Some(Asker::OtherProcess) => {
+            Some(StopRequester::Handle) => return Some(following),
+            Some(StopRequester::OtherProcess) => {
                 drop((forks, server, following));
-                signal.change(|state| {
+                shared.change(|state| {
                     state.health.stopped = true;
                     state.health.trouble = None;
                 });
@@ -476,10 +476,10 @@ fn run(mut following: Following, signal: &Arc<Signal>, options: &Options) -> Opt
 
 /// Opens the control socket, through which other processes get the standby's status, or stop it in order to promote it.
 /// If that fails, the standby follows without a socket.
-fn open_control_socket(following: &Following, signal: &Arc<Signal>) -> Option<ControlServer> {
+fn open_control_socket(following: &Following, shared: &Arc<SharedStandby>) -> Option<ControlServer> {
     let azs = &following.mirror.azs;
     let epoch = following.mirror.shown.number;
-    let signal = signal.clone();
+    let shared = shared.clone();
     let (sockets, _) = crate::engine::slot::placement::each_az(azs.present(), {
         let mode = azs.file_mode;
         move |az| control_socket::listen(az, epoch, mode)
@@ -487,11 +487,11 @@ fn open_control_socket(following: &Following, signal: &Arc<Signal>) -> Option<Co
     const ONLY: &str = "the volume is a standby, so it is read-only";
     let perform = move |request| match request {
         Request::StopFollowing => {
-            signal.change(|state| state.stop = state.stop.or(Some(Asker::OtherProcess)));
+            shared.change(|state| state.stop = state.stop.or(Some(StopRequester::OtherProcess)));
             Ok(String::new())
         }
         Request::Status => {
-            let health = signal.health();
+            let health = shared.health();
             Ok(ProcessStatus { conditions: health.conditions, caught_up: health.level }.encode())
         }
         _ => Err(Refusal::new(ErrorKind::NotWriter, ONLY)),

@@ -1,6 +1,6 @@
 //! The forks of a standby. Each fork is a standby of its own backup, and the root's thread polls them in turn.
 
-use super::place::FamilyPlace;
+use super::place::VolumeDirs;
 use super::{OPEN_MAX, former_writer, identity_of_copy};
 use crate::base::clock;
 use crate::base::lsn::Lsn;
@@ -9,7 +9,7 @@ use crate::config::options::Options;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::fork_list::{ForkState, ListedFork};
 use crate::engine::remote::log;
-use crate::engine::remote::objects::PieceName;
+use crate::engine::remote::objects::LogObjectName;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::standby::{Following, Promotion};
@@ -21,11 +21,11 @@ use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 /// After this time, a fork with more to fetch yields to the other forks.
-const TURN: Duration = Duration::from_millis(500);
+const TIME_SLICE: Duration = Duration::from_millis(500);
 /// The pause after a fork's error.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The slots of an open fork are checked this often.
-const SLOT_CHECK: Duration = Duration::from_secs(5);
+const SLOT_CHECK_EVERY: Duration = Duration::from_secs(5);
 /// A closed fork is reopened after this many polls that find nothing, to check its slots and its lineage.
 const QUIET_POLLS: u32 = 60;
 
@@ -33,8 +33,8 @@ type ForkStep<'a> = &'a dyn Fn(&mut Following) -> Outcome<()>;
 
 /// What a standby's forks need to know about their parent volume in order to follow their own backups.
 #[derive(Clone)]
-struct Parent {
-    place: FamilyPlace,
+struct FollowedParent {
+    place: VolumeDirs,
     azs: Azs,
     volume: Uuid,
     list: Vec<ListedFork>,
@@ -42,20 +42,20 @@ struct Parent {
     options: Options,
 }
 
-impl Parent {
-    fn of(place: FamilyPlace, following: &Following) -> Parent {
-        Parent {
+impl FollowedParent {
+    fn of(place: VolumeDirs, following: &Following) -> FollowedParent {
+        FollowedParent {
             place,
             azs: following.mirror.azs.clone(),
             volume: following.mirror.shown.geometry.volume,
-            list: following.log.line.forks.clone(),
+            list: following.log.lineage.forks.clone(),
             bucket: following.log.calls.0.clone(),
             options: Options { door: false, on_event: None, ..following.mirror.options.clone() },
         }
     }
 
-    fn root(following: &Following) -> Parent {
-        Parent::of(FamilyPlace::root(&following.mirror.azs), following)
+    fn root(following: &Following) -> FollowedParent {
+        FollowedParent::of(VolumeDirs::root(&following.mirror.azs), following)
     }
 
     fn calls(&self, fork: &ListedFork) -> Calls {
@@ -99,7 +99,7 @@ impl Parent {
                 return Err(OpenError::Placement(why.into()).into());
             }
             None => {
-                log::RemoteLog::open(&calls)?.newest_whole()?;
+                log::RemoteLog::open(&calls)?.newest_complete()?;
                 place.make(&self.options)?;
             }
         }
@@ -112,7 +112,7 @@ impl Parent {
         // Ignore a removed fork whose files cannot be deleted. Its parent does not pin it, so it is later treated as an
         // unfinished fork.
         drop(self.delete_removed());
-        for fork in self.list.iter().filter(|fork| fork.is_carried()) {
+        for fork in self.list.iter().filter(|fork| fork.needs_backup()) {
             if skipped.contains(&fork.id) {
                 continue;
             }
@@ -130,7 +130,7 @@ impl Parent {
     }
 
     /// Calls `step` with one fork, and fetches all its log. `None` if there is nothing to fetch.
-    fn complete_one(&self, fork: &ListedFork, step: ForkStep<'_>) -> Outcome<Option<Parent>> {
+    fn complete_one(&self, fork: &ListedFork, step: ForkStep<'_>) -> Outcome<Option<FollowedParent>> {
         let mut following = match self.open(fork) {
             Err(e) if e.is_without_state() && fork.state == ForkState::Pending => return Ok(None),
             Err(e) if matches!(e.of_bucket(), Some(RemoteError::Ahead { .. })) && self.owns(fork)? => return Ok(None),
@@ -138,13 +138,13 @@ impl Parent {
         };
         step(&mut following)?;
         fetch_all(&mut following)?;
-        Ok(Some(Parent::of(self.place.fork(&fork.name), &following)))
+        Ok(Some(FollowedParent::of(self.place.fork(&fork.name), &following)))
     }
 
     /// Whether an interrupted promotion has already made the local copy of the fork the owner of its backup.
     fn owns(&self, fork: &ListedFork) -> Outcome<bool> {
         let own = self.place.fork(&fork.name).superblock();
-        Ok(log::newest_line(&self.calls(fork))?.zip(own).is_some_and(|(line, own)| line.geometry == own.geometry))
+        Ok(log::newest_line(&self.calls(fork))?.zip(own).is_some_and(|(lineage, own)| lineage.geometry == own.geometry))
     }
 }
 
@@ -157,14 +157,14 @@ pub fn fetch_all(following: &mut Following) -> Outcome<()> {
 /// stops no writer. Returns the forks that were skipped after an error.
 pub fn claim_family(root: &mut Following, promotion: Promotion) -> Outcome<BTreeSet<Uuid>> {
     let mut skipped = BTreeSet::new();
-    let is_known = promotion.vacancy.is_some_and(|vacancy| vacancy.line == root.log.line.term);
-    let line = if is_known { Some(root.log.line.clone()) } else { log::newest_line(&root.log.calls)? };
-    if line.is_some_and(|line| !line.forks.is_empty()) {
+    let is_known = promotion.vacancy.is_some_and(|vacancy| vacancy.lineage == root.log.lineage.term);
+    let lineage = if is_known { Some(root.log.lineage.clone()) } else { log::newest_line(&root.log.calls)? };
+    if lineage.is_some_and(|lineage| !lineage.forks.is_empty()) {
         root.prepare_claim(promotion)?;
-        Parent::root(root).complete(&|fork| fork.prepare_claim(Promotion::OF_FORK), &mut skipped)?;
+        FollowedParent::root(root).complete(&|fork| fork.prepare_claim(Promotion::OF_FORK), &mut skipped)?;
     }
     root.claim(promotion)?;
-    Parent::root(root).complete(&|fork| fork.claim(Promotion::OF_FORK), &mut skipped)?;
+    FollowedParent::root(root).complete(&|fork| fork.claim(Promotion::OF_FORK), &mut skipped)?;
     Ok(skipped)
 }
 
@@ -172,20 +172,20 @@ pub fn claim_family(root: &mut Following, promotion: Promotion) -> Outcome<BTree
 struct FollowedFork {
     open: Option<Following>,
     /// What this fork's own forks need to know about it, as of the last time that it had caught up with the bucket.
-    as_parent: Option<Parent>,
+    as_parent: Option<FollowedParent>,
     /// The name of the fork's next log object, if its last poll found nothing newer.
-    next: Option<PieceName>,
+    next: Option<LogObjectName>,
     is_busy: bool,
     quiet_polls: u32,
     slots_checked: Option<Instant>,
     bytes_left: u64,
     dropped: Option<(String, Lsn, Lsn)>,
-    trouble: Option<(String, Instant)>,
+    error: Option<(String, Instant)>,
 }
 
 impl FollowedFork {
     /// Polls and fetches the fork for one turn. Returns whether new log has arrived.
-    fn step(&mut self, parent: &Parent, fork: &ListedFork) -> Outcome<bool> {
+    fn step(&mut self, parent: &FollowedParent, fork: &ListedFork) -> Outcome<bool> {
         let place = parent.place.fork(&fork.name);
         self.quiet_polls = self.quiet_polls.wrapping_add(1);
         let is_quiet = self.open.is_none() && !self.is_busy && !self.quiet_polls.is_multiple_of(QUIET_POLLS);
@@ -200,7 +200,7 @@ impl FollowedFork {
             closed => closed.insert(parent.open(fork).map_err(BackupError::into_loss)?),
         };
         let begun = clock::now();
-        if self.slots_checked.is_none_or(|at| clock::since(at) >= SLOT_CHECK) {
+        if self.slots_checked.is_none_or(|at| clock::since(at) >= SLOT_CHECK_EVERY) {
             self.slots_checked = Some(begun);
             // If this fails, the fork runs with fewer slots and reports the missing ones.
             drop(place.make_missing(fork.id, &parent.options));
@@ -208,12 +208,12 @@ impl FollowedFork {
         }
         let before = following.mirror.end;
         let mut has_more = following.poll()?;
-        while has_more && clock::since(begun) < TURN {
+        while has_more && clock::since(begun) < TIME_SLICE {
             has_more = following.poll()?;
         }
         self.next = if has_more { None } else { following.next };
         if following.fill()? {
-            while following.fill()? && clock::since(begun) < 2 * TURN {}
+            while following.fill()? && clock::since(begun) < 2 * TIME_SLICE {}
             following.mirror.publish()?;
             has_more = true;
         }
@@ -222,8 +222,8 @@ impl FollowedFork {
         if let Some((from, to)) = following.dropped {
             self.dropped = Some((place.name.clone(), from, to));
         }
-        if following.is_level() {
-            self.as_parent = Some(Parent::of(place, following));
+        if following.is_caught_up() {
+            self.as_parent = Some(FollowedParent::of(place, following));
         }
         if following.mirror.end > before {
             self.quiet_polls = 0;
@@ -237,7 +237,7 @@ pub struct ForkFollowers {
     forks: BTreeMap<Uuid, FollowedFork>,
     /// The list of forks that was last applied to each volume.
     applied: BTreeMap<Uuid, Vec<ListedFork>>,
-    not_applied: Option<String>,
+    list_error: Option<String>,
 }
 
 impl ForkFollowers {
@@ -247,8 +247,8 @@ impl ForkFollowers {
         let mut has_new_log = false;
         let mut seen = BTreeSet::new();
         let mut applied = std::mem::take(&mut self.applied);
-        let mut waiting = vec![Parent::root(root)];
-        self.not_applied = None;
+        let mut waiting = vec![FollowedParent::root(root)];
+        self.list_error = None;
         while let Some(parent) = waiting.pop() {
             if applied.remove(&parent.volume).as_ref() == Some(&parent.list) || self.apply_list(&parent) {
                 self.applied.insert(parent.volume, parent.list.clone());
@@ -262,7 +262,7 @@ impl ForkFollowers {
         has_new_log
     }
 
-    fn apply_list(&mut self, parent: &Parent) -> bool {
+    fn apply_list(&mut self, parent: &FollowedParent) -> bool {
         for fork in parent.list.iter().filter(|fork| !fork.exists()) {
             self.forks.remove(&fork.id);
         }
@@ -271,21 +271,21 @@ impl ForkFollowers {
         match recorded.and(deleted) {
             Ok(is_done) => is_done,
             Err(e) => {
-                self.not_applied = Some(e.to_string());
+                self.list_error = Some(e.to_string());
                 false
             }
         }
     }
 
-    fn step_one(&mut self, parent: &Parent, listed: &ListedFork, polls: bool) -> bool {
+    fn step_one(&mut self, parent: &FollowedParent, listed: &ListedFork, polls: bool) -> bool {
         let others_open = self.forks.iter().filter(|(id, fork)| **id != listed.id && fork.open.is_some()).count();
         let is_crowded = self.forks.len() > OPEN_MAX;
         let fork = self.forks.entry(listed.id).or_insert_with(|| FollowedFork { is_busy: true, ..Default::default() });
-        if !polls && !fork.is_busy || fork.trouble.as_ref().is_some_and(|(_, at)| clock::since(*at) < RETRY) {
+        if !polls && !fork.is_busy || fork.error.as_ref().is_some_and(|(_, at)| clock::since(*at) < RETRY_DELAY) {
             return false;
         }
         let stepped = parent.place.fork(&listed.name).named(|| fork.step(parent, listed));
-        fork.trouble = stepped.as_ref().err().map(|e| (e.to_string(), clock::now()));
+        fork.error = stepped.as_ref().err().map(|e| (e.to_string(), clock::now()));
         if stepped.is_err() {
             fork.next = None;
             fork.is_busy = false;
@@ -304,12 +304,12 @@ impl ForkFollowers {
 
     /// Whether the last poll of each fork found nothing newer. Failing forks are ignored, because a promotion skips
     /// them.
-    pub fn are_level(&self) -> bool {
-        self.forks.values().all(|fork| fork.next.is_some() || fork.trouble.is_some())
+    pub fn are_caught_up(&self) -> bool {
+        self.forks.values().all(|fork| fork.next.is_some() || fork.error.is_some())
     }
 
     pub fn bytes_left(&self) -> u64 {
-        self.forks.values().filter(|fork| fork.trouble.is_none()).map(|fork| fork.bytes_left).sum()
+        self.forks.values().filter(|fork| fork.error.is_none()).map(|fork| fork.bytes_left).sum()
     }
 
     /// The ranges of log that forks have discarded, each with the fork's name.
@@ -317,7 +317,7 @@ impl ForkFollowers {
         self.forks.values().filter_map(|fork| fork.dropped.clone()).collect()
     }
 
-    pub fn trouble(&self) -> Option<String> {
-        self.not_applied.clone().or_else(|| self.forks.values().find_map(|fork| Some(fork.trouble.clone()?.0)))
+    pub fn error(&self) -> Option<String> {
+        self.list_error.clone().or_else(|| self.forks.values().find_map(|fork| Some(fork.error.clone()?.0)))
     }
 }

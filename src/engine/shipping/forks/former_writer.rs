@@ -8,9 +8,9 @@ use crate::engine::reader::open_without_parent;
 use crate::engine::recovery::forks_kept;
 use crate::engine::remote::log::RemoteLog;
 use crate::engine::shipping::Outcome;
-use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::origin::tell_writer;
-use crate::engine::shipping::states::StoredState;
+use crate::engine::shipping::stored_states::StoredState;
 use crate::engine::slot::locks;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
@@ -30,20 +30,20 @@ pub fn fence(azs: &Azs, bucket: &Bucket) -> Outcome<()> {
 }
 
 /// Fences all forks of a volume that a standby has replaced, even if some fail. Returns the first error.
-pub fn fence_all(root: &FamilyPlace, bucket: &Bucket, options: &Options) -> Outcome<()> {
-    let forks = root.carried_forks()?.into_iter();
+pub fn fence_all(root: &VolumeDirs, bucket: &Bucket, options: &Options) -> Outcome<()> {
+    let forks = root.forks_in_backup()?.into_iter();
     let results = forks.map(|(id, fork)| fork.named(|| fence(&fork.azs(options)?, &bucket.of_fork(id))));
     Vec::from_iter(results).into_iter().collect()
 }
 
-fn is_all_shipped(fork: &FamilyPlace, options: &Options) -> Outcome<bool> {
+fn is_all_shipped(fork: &VolumeDirs, options: &Options) -> Outcome<bool> {
     let volume = open_without_parent(&fork.placement(), options)?;
     let note = volume.azs().and_then(|azs| azs.backup.note.as_ref());
     Ok(note.is_some_and(|note| !volume.view().reads().pages.reader.has_log(note.position, volume.visible())))
 }
 
 /// Whether a fork and its own forks hold only log that has reached the bucket.
-pub fn is_only_a_copy(fork: &FamilyPlace, options: &Options) -> Outcome<bool> {
+pub fn is_only_a_copy(fork: &VolumeDirs, options: &Options) -> Outcome<bool> {
     let Some(own) = fork.superblock() else { return Ok(false) };
     let is_copy = own.is_standby() || is_all_shipped(fork, options)?;
     let inner_forks = fork.forks()?;
@@ -60,7 +60,7 @@ pub fn is_only_a_copy(fork: &FamilyPlace, options: &Options) -> Outcome<bool> {
 
 /// Fails if following the bucket might drop the pin of a fork that exists only on this machine.
 pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Options) -> Outcome<()> {
-    let root = FamilyPlace::root(azs);
+    let root = VolumeDirs::root(azs);
     if root.forks()?.is_empty() {
         return Ok(());
     }
@@ -75,7 +75,7 @@ pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Opti
     for name in without_pin {
         let fork = root.fork(&name);
         let id = fork.superblock().map(|own| own.geometry.log);
-        let is_safe = match log.line.forks.iter().find(|listed| Some(listed.id) == id) {
+        let is_safe = match log.lineage.forks.iter().find(|listed| Some(listed.id) == id) {
             Some(listed) if !listed.exists() => is_only_a_copy(&fork, options)?,
             // The pins in an encrypted manifest are unreadable here. The bucket has all pins if it has all of the log.
             listed => is_sealed && (listed.is_some() || !discards_log),
@@ -91,7 +91,7 @@ pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Opti
 /// a writer, or if a fork has unshipped commits and `may_discard` is false.
 pub fn give_up(azs: &Azs, bucket: &Bucket, may_discard: bool, options: &Options) -> Outcome<()> {
     let mut checked = Vec::new();
-    for (id, fork) in FamilyPlace::root(azs).carried_forks()? {
+    for (id, fork) in VolumeDirs::root(azs).forks_in_backup()? {
         fork.named(|| {
             let azs = fork.azs(options)?;
             let Some(note) = azs.backup.note.as_ref().filter(|note| note.term > 0) else { return Ok(()) };

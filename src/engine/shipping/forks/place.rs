@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
 #[derive(Clone)]
-pub struct FamilyPlace {
+pub struct VolumeDirs {
     /// `NAME` or `PARENT/NAME`. Empty for the volume from which the forks were listed.
     pub name: String,
     paths: [PathBuf; 3],
@@ -32,17 +32,17 @@ fn files_in(az: &Path) -> impl Iterator<Item = (FileName, PathBuf)> {
     entries.flatten().filter_map(|entry| Some((FileName::parse(entry.file_name().to_str()?)?, entry.path())))
 }
 
-impl FamilyPlace {
-    pub fn root(azs: &Azs) -> FamilyPlace {
-        FamilyPlace::at(azs.paths.clone())
+impl VolumeDirs {
+    pub fn root(azs: &Azs) -> VolumeDirs {
+        VolumeDirs::at(azs.paths.clone())
     }
 
-    pub fn at(paths: [PathBuf; 3]) -> FamilyPlace {
-        FamilyPlace { name: String::new(), paths }
+    pub fn at(paths: [PathBuf; 3]) -> VolumeDirs {
+        VolumeDirs { name: String::new(), paths }
     }
 
-    pub fn fork(&self, name: &str) -> FamilyPlace {
-        FamilyPlace {
+    pub fn fork(&self, name: &str) -> VolumeDirs {
+        VolumeDirs {
             name: if self.name.is_empty() { name.into() } else { format!("{}/{name}", self.name) },
             paths: self.paths.each_ref().map(|az| az.join(FORKS).join(name)),
         }
@@ -62,8 +62,8 @@ impl FamilyPlace {
     }
 
     /// The parent of a fork, with an empty `name`. `None` if this volume is not a fork.
-    pub fn parent(&self) -> Option<FamilyPlace> {
-        self.is_fork().then(|| FamilyPlace::at(self.parent_paths()))
+    pub fn parent(&self) -> Option<VolumeDirs> {
+        self.is_fork().then(|| VolumeDirs::at(self.parent_paths()))
     }
 
     fn parent_paths(&self) -> [PathBuf; 3] {
@@ -131,7 +131,7 @@ impl FamilyPlace {
     pub fn finish_reset(&self, id: Uuid, options: &Options) -> Result<(), OpenError> {
         let Some((_, name)) = with_short_timeout(|| fork_swap::pending(&self.placement())) else { return Ok(()) };
         let parent = &self.parent_azs(options)?;
-        let _alone = DirectoryLocks::of_change(parent)?;
+        let _locks = DirectoryLocks::of_change(parent)?;
         let swap = ForkSwap { tree: ForkTree::of(parent), name: &name };
         if swap.new_identity()? == Some(id) && !fork_places::has_writer(parent, &name) {
             swap.finish()?;
@@ -150,20 +150,20 @@ impl FamilyPlace {
         let parent = self.parent_azs(options)?.without_unwritable();
         let tree = ForkTree::of(&parent);
         if let Some(directory) = tree.superseded_by(self.own_name(), id)? {
-            let _alone = DirectoryLocks::of_change_at_once(&parent)?;
+            let _locks = DirectoryLocks::of_change_at_once(&parent)?;
             tree.delete_superseded(self.own_name(), &directory)?;
         }
         tree.make_missing(self.own_name())
     }
 
     /// The forks of this volume that have a directory.
-    pub fn forks(&self) -> Result<Vec<FamilyPlace>, OpenError> {
+    pub fn forks(&self) -> Result<Vec<VolumeDirs>, OpenError> {
         Ok(fork_places::names_at(&self.paths)?.iter().map(|name| self.fork(name)).collect())
     }
 
     /// The forks at all levels that are included in backups. Parents come first.
-    pub fn carried_forks(&self) -> Result<Vec<(Uuid, FamilyPlace)>, OpenError> {
-        let mut all: Vec<(Uuid, FamilyPlace)> = Vec::new();
+    pub fn forks_in_backup(&self) -> Result<Vec<(Uuid, VolumeDirs)>, OpenError> {
+        let mut all: Vec<(Uuid, VolumeDirs)> = Vec::new();
         let mut waiting = self.forks()?;
         while let Some(fork) = waiting.pop() {
             let Some(own) = fork.superblock() else { continue };
@@ -179,7 +179,7 @@ impl FamilyPlace {
     /// Deletes a fork's files. Returns false if the fork is in use.
     pub fn delete(&self, options: &Options) -> Result<bool, OpenError> {
         let parent = self.parent_azs(options)?.without_unwritable();
-        let _alone = DirectoryLocks::of_change(&parent)?;
+        let _locks = DirectoryLocks::of_change(&parent)?;
         if self.superblock().is_some_and(|own| fork_places::unused(&parent, vec![own.geometry.log]).is_empty()) {
             return Ok(false);
         }

@@ -1,7 +1,7 @@
 //! Decides which forks of a volume are shipped at any time. The scheduler's thread starts when the first fork appears.
 
-use super::place::FamilyPlace;
-use super::upload::{Activity, Upload};
+use super::place::VolumeDirs;
+use super::upload::{ForkActivity, ForkUpload};
 use super::{OPEN_MAX, former_writer};
 use crate::base::backoff::Backoff;
 use crate::base::clock;
@@ -16,7 +16,7 @@ use crate::engine::remote::fork_list::{ForkState, ListedFork};
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::origin::{Order, Origin};
+use crate::engine::shipping::origin::{Origin, ShipperOrder};
 use crate::engine::shipping::shipper::Shipper;
 use crate::engine::writer::wake::Progress;
 use crate::error::{OpenError, RemoteError};
@@ -30,26 +30,31 @@ use uuid::Uuid;
 
 /// The longest interval between checks for changes in a fork that has no running upload.
 const CHECK_MAX: Duration = Duration::from_secs(2);
-const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
 /// How often a fork's final upload is tried when other processes keep taking its term.
-const LAST_TRIES: u32 = 4;
+const FINAL_TRIES_MAX: u32 = 4;
 
-/// Ships a volume and its forks until `origin` tells the shipper to stop. `least` gives, for some forks, an LSN that
+/// Ships a volume and its forks until `origin` tells the shipper to stop. `lsn_min` gives, for some forks, an LSN that
 /// their backups must reach.
-pub fn ship_family(origin: &dyn Origin, backup: &Backup, note: BackupNote, least: BTreeMap<Uuid, Lsn>) -> Outcome<Lsn> {
-    let family = Arc::new(Family {
+pub fn ship_family(
+    origin: &dyn Origin,
+    backup: &Backup,
+    note: BackupNote,
+    lsn_min: BTreeMap<Uuid, Lsn>,
+) -> Outcome<Lsn> {
+    let family = Arc::new(FamilyBackup {
         root: origin.reader().geometry(),
-        place: FamilyPlace::root(origin.azs()),
+        place: VolumeDirs::root(origin.azs()),
         keys: origin.reader().key_store.clone(),
         options: origin.options().clone(),
         backup: backup.clone(),
-        least,
-        is_in_doubt: AtomicBool::new(false),
+        lsn_min,
+        must_check_owner: AtomicBool::new(false),
         state: Mutex::default(),
-        bell: Progress::new(),
+        changed: Progress::new(),
     });
     let shipped = panics::caught(|| Shipper::new(origin, backup, note, &family).run());
-    family.change(|state| state.order = Order::Quit);
+    family.change(|state| state.order = ShipperOrder::Quit);
     let thread = family.state.lock().thread.take();
     // A panic of that thread is already recorded in `result`.
     if let Some(thread) = thread {
@@ -67,22 +72,22 @@ pub fn ship_family(origin: &dyn Origin, backup: &Backup, note: BackupNote, least
 }
 
 /// The state shared by the shippers of a root volume and all its forks.
-pub struct Family {
+pub struct FamilyBackup {
     pub(super) root: Geometry,
-    place: FamilyPlace,
+    place: VolumeDirs,
     pub(super) keys: Arc<KeyStore>,
     pub(super) options: Options,
     backup: Backup,
-    pub(super) least: BTreeMap<Uuid, Lsn>,
+    pub(super) lsn_min: BTreeMap<Uuid, Lsn>,
     /// A fork's shipper has found another owner, so the root may have been replaced too.
-    is_in_doubt: AtomicBool,
-    state: Mutex<FamilyState>,
-    bell: Progress,
+    must_check_owner: AtomicBool,
+    state: Mutex<FamilyBackupState>,
+    changed: Progress,
 }
 
 #[derive(Default)]
-struct FamilyState {
-    order: Order,
+struct FamilyBackupState {
+    order: ShipperOrder,
     /// For each volume with a complete state in the bucket, the forks to ship. The key is the identity of the volume's
     /// log.
     lists: BTreeMap<Uuid, Vec<ListedFork>>,
@@ -93,32 +98,32 @@ struct FamilyState {
     result: Option<Outcome<()>>,
 }
 
-impl Family {
-    fn change(&self, change: impl FnOnce(&mut FamilyState)) {
+impl FamilyBackup {
+    fn change(&self, change: impl FnOnce(&mut FamilyBackupState)) {
         change(&mut self.state.lock());
-        self.bell.moved();
+        self.changed.moved();
     }
 
     /// Records that the bucket has a complete state of the volume `id`, and that its lineage has the forks in `list`.
     pub fn publish(self: &Arc<Self>, id: Uuid, list: &[ListedFork], keep: u64) -> Outcome<()> {
-        let carried: Vec<ListedFork> = list.iter().filter(|fork| fork.is_carried()).cloned().collect();
+        let to_ship: Vec<ListedFork> = list.iter().filter(|fork| fork.needs_backup()).cloned().collect();
         let mut state = self.state.lock();
         if id == self.root.log {
             state.keep = Some(Duration::from_secs(keep));
         }
-        if state.thread.is_none() && state.order == Order::GoOn && !carried.is_empty() {
+        if state.thread.is_none() && state.order == ShipperOrder::Continue && !to_ship.is_empty() {
             let family = self.clone();
             let run = move || {
-                let result = panics::caught(|| Scheduler { family: family.clone(), forks: BTreeMap::new() }.run());
+                let result = panics::caught(|| ForkScheduler { family: family.clone(), forks: BTreeMap::new() }.run());
                 family.change(|state| {
                     state.result = Some(result.unwrap_or_else(|why| Err(OpenError::panicked(why).into())))
                 });
             };
             state.thread = Some(panics::spawn("quorate-forks", None, run).map_err(OpenError::no_thread)?);
         }
-        if state.lists.get(&id) != Some(&carried) {
-            state.lists.insert(id, carried);
-            self.bell.moved();
+        if state.lists.get(&id) != Some(&to_ship) {
+            state.lists.insert(id, to_ship);
+            self.changed.moved();
         }
         Ok(())
     }
@@ -133,20 +138,20 @@ impl Family {
     }
 
     /// Returns and clears the flag which asks the root's shipper to check that it still owns the backup.
-    pub fn take_doubt(&self) -> bool {
-        self.is_in_doubt.swap(false, Ordering::SeqCst)
+    pub fn take_check_request(&self) -> bool {
+        self.must_check_owner.swap(false, Ordering::SeqCst)
     }
 
     /// Orders a final upload of every fork, and waits until they end or `gives_up` returns true.
     pub fn finish(&self, gives_up: impl Fn() -> bool) {
-        self.change(|state| state.order = Order::Finish);
-        let is_running = |state: &FamilyState| state.thread.is_some() && state.result.is_none();
+        self.change(|state| state.order = ShipperOrder::Finish);
+        let is_running = |state: &FamilyBackupState| state.thread.is_some() && state.result.is_none();
         loop {
-            let turn = self.bell.turn();
+            let turn = self.changed.turn();
             if !is_running(&self.state.lock()) || gives_up() {
                 return;
             }
-            self.bell.wait(turn, CHECK_MAX / 8);
+            self.changed.wait(turn, CHECK_MAX / 8);
         }
     }
 
@@ -163,7 +168,7 @@ impl Family {
     }
 
     /// The forks that are reachable from the root through `lists`. The lists of all other forks are dropped.
-    fn listed_forks(&self) -> BTreeMap<Uuid, (FamilyPlace, ForkState)> {
+    fn listed_forks(&self) -> BTreeMap<Uuid, (VolumeDirs, ForkState)> {
         let lists = &mut self.state.lock().lists;
         let mut found = BTreeMap::new();
         let mut waiting = vec![(self.root.log, self.place.clone())];
@@ -182,62 +187,72 @@ impl Family {
 
 /// The state shared with the thread of one fork's upload.
 struct RunningUpload {
-    order: Mutex<Order>,
-    result: Mutex<Option<Outcome<Option<Activity>>>>,
+    order: Mutex<ShipperOrder>,
+    result: Mutex<Option<Outcome<Option<ForkActivity>>>>,
 }
 
 struct ScheduledFork {
     running: Option<Arc<RunningUpload>>,
     /// The fork's epoch and log end as of its last upload. `None` if the fork needs another upload.
-    shipped: Option<Activity>,
+    shipped: Option<ForkActivity>,
     /// The start of the running upload, or else the time of the next check.
     due: Instant,
     backoff: Backoff,
     /// The number of final uploads ordered for the fork since the whole backup was told to finish.
-    last_tries: u32,
+    final_tries: u32,
     failure: Option<BackupError>,
 }
 
 impl ScheduledFork {
     fn new() -> ScheduledFork {
-        ScheduledFork { running: None, shipped: None, due: clock::now(), backoff: RETRY, last_tries: 0, failure: None }
+        ScheduledFork {
+            running: None,
+            shipped: None,
+            due: clock::now(),
+            backoff: RETRY_BACKOFF,
+            final_tries: 0,
+            failure: None,
+        }
     }
 
     /// Tells the fork's upload to ship the rest and end. Returns false if no upload runs, or it is already ending.
     fn finish(&self) -> bool {
         let Some(running) = &self.running else { return false };
         let mut order = running.order.lock();
-        if *order != Order::GoOn {
+        if *order != ShipperOrder::Continue {
             return false;
         }
-        *order = Order::Finish;
+        *order = ShipperOrder::Finish;
         true
     }
 }
 
-struct Scheduler {
-    family: Arc<Family>,
+struct ForkScheduler {
+    family: Arc<FamilyBackup>,
     forks: BTreeMap<Uuid, ScheduledFork>,
 }
 
-impl Scheduler {
+impl ForkScheduler {
     fn run(mut self) -> Outcome<()> {
         loop {
-            let turn = self.family.bell.turn();
+            let turn = self.family.changed.turn();
             let order = self.family.state.lock().order;
             self.take_results();
-            let listed = if order == Order::Quit { BTreeMap::new() } else { self.family.listed_forks() };
+            let listed = if order == ShipperOrder::Quit { BTreeMap::new() } else { self.family.listed_forks() };
             self.keep_only(&listed.keys().copied().collect());
             let mut waiting = Vec::new();
             for (id, (place, _)) in &listed {
-                let is_due =
-                    if order == Order::Finish { self.lacks_last_upload(*id) } else { self.has_changed(*id, place) };
+                let is_due = if order == ShipperOrder::Finish {
+                    self.needs_final_upload(*id)
+                } else {
+                    self.has_changed(*id, place)
+                };
                 if is_due {
                     waiting.push(*id);
                 }
             }
             let running = self.forks.values().filter(|fork| fork.running.is_some()).count();
-            if order != Order::GoOn && running == 0 && waiting.is_empty() {
+            if order != ShipperOrder::Continue && running == 0 && waiting.is_empty() {
                 return match self.forks.into_values().find_map(|fork| fork.failure) {
                     Some(failure) => Err(failure),
                     None => Ok(()),
@@ -247,14 +262,14 @@ impl Scheduler {
             for id in waiting.drain(..waiting.len().min(OPEN_MAX - running)) {
                 let (place, state) = listed[&id].clone();
                 self.start(
-                    Upload { family: self.family.clone(), id, place, is_pending: state == ForkState::Pending },
+                    ForkUpload { family: self.family.clone(), id, place, is_pending: state == ForkState::Pending },
                     order,
                 );
             }
-            self.make_way(waiting.len());
+            self.preempt_oldest(waiting.len());
             let closed = self.forks.iter().filter(|(id, fork)| fork.running.is_none() && !waiting.contains(id));
-            let next = if order == Order::GoOn { closed.map(|(_, fork)| fork.due).min() } else { None };
-            self.family.bell.wait(turn, next.map_or(NEVER, |due| due.saturating_duration_since(clock::now())));
+            let next = if order == ShipperOrder::Continue { closed.map(|(_, fork)| fork.due).min() } else { None };
+            self.family.changed.wait(turn, next.map_or(NEVER, |due| due.saturating_duration_since(clock::now())));
         }
     }
 
@@ -275,7 +290,7 @@ impl Scheduler {
             fork.due = clock::now() + if fork.failure.is_some() { fork.backoff.advance() } else { interval };
             let cause = fork.failure.as_ref().and_then(BackupError::of_bucket);
             if matches!(cause, Some(RemoteError::Fenced { .. } | RemoteError::Diverged { .. })) {
-                self.family.is_in_doubt.store(true, Ordering::SeqCst);
+                self.family.must_check_owner.store(true, Ordering::SeqCst);
             }
         }
     }
@@ -287,13 +302,13 @@ impl Scheduler {
                 return true;
             }
             if let Some(running) = &fork.running {
-                *running.order.lock() = Order::Quit;
+                *running.order.lock() = ShipperOrder::Quit;
             }
             fork.running.is_some()
         });
     }
 
-    fn has_changed(&mut self, id: Uuid, place: &FamilyPlace) -> bool {
+    fn has_changed(&mut self, id: Uuid, place: &VolumeDirs) -> bool {
         let interval = self.check_interval();
         let fork = self.forks.entry(id).or_insert_with(ScheduledFork::new);
         if fork.running.is_some() || clock::now() < fork.due {
@@ -301,7 +316,7 @@ impl Scheduler {
         }
         let family = &self.family;
         if let Some(last) = fork.shipped
-            && (family.is_list_old(id) || Activity::of(place, id, &family.options) != Some(last))
+            && (family.is_list_old(id) || ForkActivity::of(place, id, &family.options) != Some(last))
         {
             fork.shipped = None;
         }
@@ -311,41 +326,41 @@ impl Scheduler {
         fork.shipped.is_none()
     }
 
-    fn lacks_last_upload(&mut self, id: Uuid) -> bool {
+    fn needs_final_upload(&mut self, id: Uuid) -> bool {
         let fork = self.forks.entry(id).or_insert_with(ScheduledFork::new);
-        fork.last_tries += u32::from(fork.finish());
+        fork.final_tries += u32::from(fork.finish());
         if fork.running.is_some() {
             return false;
         }
-        if fork.last_tries == 0 {
+        if fork.final_tries == 0 {
             return true;
         }
         match &fork.failure {
-            Some(e) => matches!(e.of_bucket(), Some(RemoteError::Outbid { .. })) && fork.last_tries < LAST_TRIES,
+            Some(e) => matches!(e.of_bucket(), Some(RemoteError::Outbid { .. })) && fork.final_tries < FINAL_TRIES_MAX,
             None => self.family.is_list_old(id),
         }
     }
 
-    fn start(&mut self, upload: Upload, order: Order) {
+    fn start(&mut self, upload: ForkUpload, order: ShipperOrder) {
         let Some(fork) = self.forks.get_mut(&upload.id) else { return };
         let running = Arc::new(RunningUpload { order: Mutex::new(order), result: Mutex::default() });
         fork.running = Some(running.clone());
         fork.due = clock::now();
-        fork.last_tries += u32::from(order == Order::Finish);
+        fork.final_tries += u32::from(order == ShipperOrder::Finish);
         let own = running.clone();
         let run = move || {
             let result = panics::caught(|| upload.run(&|| *own.order.lock()));
             *own.result.lock() = Some(result.unwrap_or_else(|why| Err(OpenError::panicked(why).into())));
-            upload.family.bell.moved();
+            upload.family.changed.moved();
         };
         if let Err(e) = panics::spawn("quorate-fork", None, run) {
             *running.result.lock() = Some(Err(OpenError::no_thread(e).into()));
-            self.family.bell.moved();
+            self.family.changed.moved();
         }
     }
 
     /// Tells the `count` oldest uploads to finish, so that waiting forks get a turn.
-    fn make_way(&self, count: usize) {
+    fn preempt_oldest(&self, count: usize) {
         let mut running: Vec<&ScheduledFork> = self.forks.values().filter(|fork| fork.running.is_some()).collect();
         running.sort_by_key(|fork| fork.due);
         for fork in running.into_iter().take(count) {

@@ -2,8 +2,8 @@
 //! meanwhile.
 
 use super::DEPTH_MAX;
-use super::place::FamilyPlace;
-use super::scheduler::Family;
+use super::place::VolumeDirs;
+use super::scheduler::FamilyBackup;
 use crate::base::lsn::Lsn;
 use crate::base::time::{micros_of, wall_now};
 use crate::config::backup::Backup;
@@ -14,7 +14,7 @@ use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Order, Origin, tell_writer};
+use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Origin, ShipperOrder, tell_writer};
 use crate::engine::shipping::shipper::Shipper;
 use crate::engine::slot::locks;
 use crate::engine::slot::side::backup_files;
@@ -27,45 +27,45 @@ use uuid::Uuid;
 
 /// A value that changes whenever a fork gets new log.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Activity {
+pub struct ForkActivity {
     claim: u64,
     /// The end of the running writer's commits, if the fork has a writer.
     end: Option<Lsn>,
 }
 
-impl Activity {
+impl ForkActivity {
     /// Reads a fork's activity. `None` if it cannot be determined.
-    pub fn of(place: &FamilyPlace, id: Uuid, options: &Options) -> Option<Activity> {
+    pub fn of(place: &VolumeDirs, id: Uuid, options: &Options) -> Option<ForkActivity> {
         // Read the claim before the lock. A writer takes its lock before its claim, so no writer can come and go
         // unnoticed.
         let claim = place.highest_claim()?;
         let azs = place.azs(options).ok()?;
         if locks::holder(&azs).0.is_none() {
-            return Some(Activity { claim, end: None });
+            return Some(ForkActivity { claim, end: None });
         }
-        let _turn = place.hold(id).ok()??;
+        let _locks = place.hold(id).ok()??;
         let note = BackupNote { wants_checkpoint: false, ..azs.backup.note.as_deref()?.clone() };
-        Some(Activity { claim, end: tell_writer(&azs, Some(&note)).ok()? })
+        Some(ForkActivity { claim, end: tell_writer(&azs, Some(&note)).ok()? })
     }
 }
 
-pub struct Upload {
-    pub family: Arc<Family>,
+pub struct ForkUpload {
+    pub family: Arc<FamilyBackup>,
     pub id: Uuid,
-    pub place: FamilyPlace,
+    pub place: VolumeDirs,
     /// The parent's lineage does not yet list the fork as stored.
     pub is_pending: bool,
 }
 
-impl Upload {
+impl ForkUpload {
     /// Ships the fork until `order` says to stop. Returns the epoch and log end up to which everything is shipped, if
     /// known.
-    pub fn run(&self, order: &dyn Fn() -> Order) -> Outcome<Option<Activity>> {
+    pub fn run(&self, order: &dyn Fn() -> ShipperOrder) -> Outcome<Option<ForkActivity>> {
         self.place.named(|| {
             self.place.finish_reset(self.id, &self.family.options)?;
             let is_here = self.place.hold(self.id)?.is_some();
             let shipped = if is_here && !self.was_skipped()? { self.ship(order) } else { Ok(None) };
-            let Some(_turn) = self.place.hold(self.id)? else {
+            let Some(_locks) = self.place.hold(self.id)? else {
                 self.family.forget(self.id);
                 return Ok(None);
             };
@@ -101,7 +101,7 @@ impl Upload {
         Backup { bucket: root.bucket.of_fork(self.id), ..root }
     }
 
-    fn ship(&self, order: &dyn Fn() -> Order) -> Outcome<Option<Activity>> {
+    fn ship(&self, order: &dyn Fn() -> ShipperOrder) -> Outcome<Option<ForkActivity>> {
         if self.place.name.split('/').count() > DEPTH_MAX {
             return Err(BackupError::too_deep());
         }
@@ -111,13 +111,13 @@ impl Upload {
         let activity = OnceCell::new();
         let order = || {
             let order = order();
-            if order == Order::Finish {
-                activity.get_or_init(|| Activity::of(&self.place, self.id, &options));
+            if order == ShipperOrder::Finish {
+                activity.get_or_init(|| ForkActivity::of(&self.place, self.id, &options));
             }
             order
         };
         let origin = JoinedOrigin::new(&member, azs, &order, Some(&self.place));
-        let shipped = origin.ship_settled(self.family.least.get(&self.id).copied().unwrap_or_default(), || {
+        let shipped = origin.ship_settled(self.family.lsn_min.get(&self.id).copied().unwrap_or_default(), || {
             let geometry = origin.reader().geometry();
             if geometry.log != self.id {
                 return Ok(Lsn::NONE);
@@ -154,7 +154,7 @@ impl Upload {
         let is_first = !self.family.has_state(self.id);
         let owner = match RemoteLog::open(&Calls(backup.bucket.clone())) {
             Err(e) if e.is_damage() || matches!(e, RemoteError::NoBackup { .. }) => None,
-            log => Some(log?.line.geometry.volume),
+            log => Some(log?.lineage.geometry.volume),
         };
         let anew = is_first && (backup.anew || self.is_pending && owner.is_none());
         let wants_to_adopt = owner.map_or(anew, |owner| owner != volume) || is_first && backup.adopt;
@@ -164,8 +164,8 @@ impl Upload {
     /// Whether this volume owns the root's backup. Call this after reading the fork's lineage, because a promotion
     /// claims the root before its forks.
     fn owns_root(&self) -> Outcome<bool> {
-        let line = log::newest_line(&Calls(self.family.backup().bucket))?;
-        Ok(line.is_some_and(|line| line.geometry.volume == self.family.root.volume))
+        let lineage = log::newest_line(&Calls(self.family.backup().bucket))?;
+        Ok(lineage.is_some_and(|lineage| lineage.geometry.volume == self.family.root.volume))
     }
 
     /// Records an error in the fork's backup note, so that it appears in the fork's conditions.

@@ -28,12 +28,12 @@ pub struct MirrorCoding {
     pub pass: CodingPass,
     begun: Instant,
     /// Why erasure coding is stuck.
-    pub trouble: Option<CodingTrouble>,
+    pub stuck: Option<CodingTrouble>,
 }
 
 impl MirrorCoding {
     pub fn new() -> MirrorCoding {
-        MirrorCoding { pass: CodingPass::default(), begun: clock::now(), trouble: None }
+        MirrorCoding { pass: CodingPass::default(), begun: clock::now(), stuck: None }
     }
 }
 
@@ -93,7 +93,7 @@ impl<F: VolumeAccess> Mirror<F> {
         let pass = &mut self.coding.pass;
         let step = pass.next(&facts);
         let Some(mut task) = CodingTask::begin(&step, &facts) else {
-            self.coding.trouble = if let PassStep::Stuck(why) = &step { Some(why.clone()) } else { None };
+            self.coding.stuck = if let PassStep::Stuck(why) = &step { Some(why.clone()) } else { None };
             if step == PassStep::WentBack {
                 self.end_going_back()?;
                 return Ok(true);

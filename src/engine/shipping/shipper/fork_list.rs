@@ -5,10 +5,10 @@ use crate::base::lsn::{Lsn, PageId};
 use crate::engine::recovery::recover::decode_manifest;
 use crate::engine::remote::fork_list::{self, ForkState, ListedFork};
 use crate::engine::remote::log::RemoteLog;
-use crate::engine::remote::objects::Line;
+use crate::engine::remote::objects::Lineage;
 use crate::engine::remote::prune;
 use crate::engine::shipping::Outcome;
-use crate::engine::shipping::origin::Order;
+use crate::engine::shipping::origin::ShipperOrder;
 use uuid::Uuid;
 
 /// The probable length of a manifest.
@@ -42,14 +42,14 @@ impl Shipper<'_> {
     /// bucket has caught up.
     pub(super) fn list_forks(&mut self) -> Outcome<()> {
         let reader = self.origin.reader();
-        let Some(position) = self.stage.position().filter(|p| p.whole == p.state && !p.whole.is_none()) else {
+        let Some(position) = self.stage.position().filter(|p| p.complete == p.state && !p.complete.is_none()) else {
             return Ok(());
         };
-        if reader.key_store.is_locked() || self.origin.order() == Order::Quit {
+        if reader.key_store.is_locked() || self.origin.order() == ShipperOrder::Quit {
             return Ok(());
         }
-        if !reader.geometry().is_fork && self.family.take_doubt() {
-            self.footing()?;
+        if !reader.geometry().is_fork && self.family.take_check_request() {
+            self.resume_point()?;
         }
         if !self.forks.listed.is_empty() || !self.origin.named_forks().is_empty() {
             if self.forks.held.as_ref().is_none_or(|(manifest, _)| *manifest != position.base) {
@@ -92,17 +92,17 @@ impl Shipper<'_> {
 
     /// Sets a new lineage's list of forks. A new backup lists all forks at once, or standbys would consider them
     /// removed.
-    pub(super) fn fill_list(&mut self, line: &mut Line, is_first: bool) -> Outcome<()> {
-        self.forks.keep = self.keep(line);
+    pub(super) fn fill_list(&mut self, lineage: &mut Lineage, is_first: bool) -> Outcome<()> {
+        self.forks.keep = self.retention_secs(lineage);
         let list = if is_first {
             fork_list::updated(&[], &self.origin.named_forks(), |_| false, 0, 0)
         } else {
-            self.next_list(&line.forks)
+            self.next_list(&lineage.forks)
         };
-        line.forks.clear();
+        lineage.forks.clear();
         for fork in list {
             if fork.state != ForkState::Expired || prune::has_fork(&self.calls, fork.id)? {
-                line.forks.push(fork);
+                lineage.forks.push(fork);
             }
         }
         Ok(())
@@ -113,7 +113,7 @@ impl Shipper<'_> {
         self.forks.listed.clone_from(&list);
         if list.iter().any(|fork| fork.state == ForkState::Expired) {
             let calls = self.calls.clone();
-            self.chores.start(None, move || Ok(prune::delete_forks(&calls, &list).map(drop)?));
+            self.maintenance.start(None, move || Ok(prune::delete_forks(&calls, &list).map(drop)?));
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use super::Shipper;
 use crate::base::clock;
-use crate::engine::remote::objects::{Line, PieceName};
-use crate::engine::remote::prune::{self, Needed};
+use crate::engine::remote::objects::{Lineage, LogObjectName};
+use crate::engine::remote::prune::{self, NeededLog};
 use crate::engine::shipping::Outcome;
 use std::time::Duration;
 
@@ -19,25 +19,25 @@ impl Shipper<'_> {
             return Ok(false);
         }
         self.space_sought = Some(clock::now());
-        let (Some(log), Some(last)) = self.footing()? else { return Ok(false) };
-        if log.head.as_ref() != Some(&last) || log.line.geometry.volume != self.origin.reader().volume() {
+        let (Some(log), Some(last)) = self.resume_point()? else { return Ok(false) };
+        if log.head.as_ref() != Some(&last) || log.lineage.geometry.volume != self.origin.reader().volume() {
             return Ok(false);
         }
-        if prune::delete_forks(&self.calls, &self.next_list(&log.line.forks))? > 0 {
+        if prune::delete_forks(&self.calls, &self.next_list(&log.lineage.forks))? > 0 {
             self.space_sought = None;
             return Ok(true);
         }
-        let mut next = Line { term: log.line.term + 1, spans: log.spans.clone(), ..log.line.clone() };
+        let mut next = Lineage { term: log.lineage.term + 1, spans: log.spans.clone(), ..log.lineage.clone() };
         let moved = if self.is_time_to_prune(&next) {
-            prune::move_horizon(&log, &mut next, self.cutoff(&log.line))?
+            prune::move_horizon(&log, &mut next, self.cutoff(&log.lineage))?
         } else {
             None
         };
         // Another process may be adding to the newest term.
-        let spared = PieceName { term: log.line.term, from: next.horizon };
+        let spared = LogObjectName { term: log.lineage.term, from: next.horizon };
         let has_space = match moved {
             // The horizon has not moved, but an earlier deletion may have been interrupted.
-            None => prune::delete(&self.calls, &next, &Needed::at(&log, next.horizon)?, spared)? > 0,
+            None => prune::delete(&self.calls, &next, &NeededLog::at(&log, next.horizon)?, spared)? > 0,
             Some(needed) => {
                 match self.take_term() {
                     // The bucket has no space even for the lineage with the new horizon, so delete first (I77).

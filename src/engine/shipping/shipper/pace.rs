@@ -1,10 +1,10 @@
 //! Decides when a shipper uploads, checks its bucket, and retries. This file is pure.
 
 use super::SECOND;
-use crate::engine::remote::objects::PieceName;
-use crate::engine::remote::piece::LOG_MAX;
+use crate::engine::remote::log_object::LOG_MAX;
+use crate::engine::remote::objects::LogObjectName;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::origin::Order;
+use crate::engine::shipping::origin::ShipperOrder;
 use crate::error::RemoteError;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -16,11 +16,11 @@ pub enum ShipperStep {
     Idle,
     ShipAll,
     /// Ship only full log objects, and leave the remainder until it is due.
-    ShipFullPieces,
+    ShipFullObjects,
     Wait(Duration),
 }
 
-pub struct Pace {
+pub struct UploadPace {
     /// The typical duration of an upload.
     pub upload: Duration,
     /// All unshipped log was written after this time. `None` if unknown.
@@ -28,21 +28,21 @@ pub struct Pace {
     /// When the last log object was uploaded. `None` once an end marker follows it.
     pub unmarked: Option<Instant>,
     pub presence_checked: Instant,
-    pub line_checked: Instant,
+    pub lineage_checked: Instant,
     /// A turn has failed, and no confirmation or fence check has succeeded since.
     pub is_failing: bool,
     /// The monotonic clock and the wall clock at the last confirmation of a log object.
     pub confirmed_at: (Instant, SystemTime),
 }
 
-impl Pace {
-    pub fn new(now: Instant, wall: SystemTime) -> Pace {
-        Pace {
+impl UploadPace {
+    pub fn new(now: Instant, wall: SystemTime) -> UploadPace {
+        UploadPace {
             upload: Duration::ZERO,
             unshipped_since: None,
             unmarked: None,
             presence_checked: now,
-            line_checked: now,
+            lineage_checked: now,
             is_failing: false,
             confirmed_at: (now, wall),
         }
@@ -55,7 +55,7 @@ impl Pace {
         match backlog {
             None => ShipperStep::Idle,
             Some(_) if left.is_zero() || is_awaited => ShipperStep::ShipAll,
-            Some(LOG_MAX..) => ShipperStep::ShipFullPieces,
+            Some(LOG_MAX..) => ShipperStep::ShipFullObjects,
             Some(_) => ShipperStep::Wait(left.min(SECOND / 10)),
         }
     }
@@ -72,7 +72,11 @@ impl Pace {
     /// The earlier log objects to look for during an upload, to detect an emptied or replaced bucket. `first` is
     /// checked once a second. After a pause or a failure, both `first` and `last` are checked. Most commits of a busy
     /// writer thus take one request. `None` stands for the lineage.
-    pub fn pieces_to_check(&self, now: Instant, [first, last]: [Option<PieceName>; 2]) -> Vec<Option<PieceName>> {
+    pub fn objects_to_check(
+        &self,
+        now: Instant,
+        [first, last]: [Option<LogObjectName>; 2],
+    ) -> Vec<Option<LogObjectName>> {
         let has_paused = self.is_failing || self.has_paused(now, PAUSE);
         if has_paused && last != first {
             vec![first, last]
@@ -98,14 +102,14 @@ impl Pace {
 
 /// Whether a shipper retries after an error. If a caller waits for the shipper, it gets the error instead, unless a
 /// bucket that worked before has become unavailable.
-pub fn tries_again(error: &BackupError, order: Order, is_awaited: bool, was_attached: bool) -> bool {
-    let goes_on = order == Order::GoOn;
+pub fn should_retry(error: &BackupError, order: ShipperOrder, is_awaited: bool, was_attached: bool) -> bool {
+    let continues = order == ShipperOrder::Continue;
     match error {
         BackupError::Remote(RemoteError::Unavailable { .. }) | BackupError::Read(_) => {
-            !is_awaited || goes_on && was_attached
+            !is_awaited || continues && was_attached
         }
-        BackupError::Remote(RemoteError::Plain { .. }) => goes_on && !is_awaited,
-        BackupError::Remote(RemoteError::Vanished { .. }) => goes_on && (was_attached || !is_awaited),
+        BackupError::Remote(RemoteError::Plain { .. }) => continues && !is_awaited,
+        BackupError::Remote(RemoteError::Vanished { .. }) => continues && (was_attached || !is_awaited),
         _ => false,
     }
 }
@@ -121,7 +125,7 @@ mod tests {
     fn a_wall_clock_that_runs_ahead_means_that_the_machine_may_have_been_resumed() {
         let start = Instant::now();
         let wall = SystemTime::UNIX_EPOCH;
-        let pace = Pace::new(start, wall);
+        let pace = UploadPace::new(start, wall);
         for (monotonic, by_wall, is_resumed) in [(5, 5, false), (9000, 9900, false), (9000, 0, false), (5, 1100, true)]
         {
             assert_eq!(pace.may_be_resumed(start + monotonic * MS, wall + by_wall * MS), is_resumed, "{by_wall}");
@@ -134,12 +138,15 @@ mod tests {
         for (rpo, upload, due) in
             [(1000, 10, 500), (1000, 300, 400), (1000, 900, 250), (10_000, 50, 9000), (60_000, 2000, 56_000)]
         {
-            let pace =
-                Pace { upload: upload * MS, unshipped_since: Some(start), ..Pace::new(start, SystemTime::UNIX_EPOCH) };
+            let pace = UploadPace {
+                upload: upload * MS,
+                unshipped_since: Some(start),
+                ..UploadPace::new(start, SystemTime::UNIX_EPOCH)
+            };
             for (time, backlog, is_awaited, step) in [
                 (0, Some(1), false, Wait(100 * MS)),
                 (0, Some(1), true, ShipAll),
-                (0, Some(LOG_MAX), false, ShipFullPieces),
+                (0, Some(LOG_MAX), false, ShipFullObjects),
                 (due - 1, Some(1), false, Wait(MS)),
                 (due, Some(0), false, ShipAll),
                 (due, None, true, Idle),
@@ -151,20 +158,20 @@ mod tests {
                 );
             }
         }
-        assert_eq!(Pace::new(start, SystemTime::UNIX_EPOCH).step(start, SECOND, Some(1), false), ShipAll);
+        assert_eq!(UploadPace::new(start, SystemTime::UNIX_EPOCH).step(start, SECOND, Some(1), false), ShipAll);
     }
 
     #[test]
-    fn a_busy_owner_looks_for_its_pieces_once_a_second_and_after_a_pause() {
+    fn a_busy_owner_looks_for_its_log_objects_once_a_second_and_after_a_pause() {
         let start = Instant::now();
-        let pieces = [1, 2].map(|from| Some(PieceName { term: 1, from: Lsn(from) }));
+        let objects = [1, 2].map(|from| Some(LogObjectName { term: 1, from: Lsn(from) }));
         // The times of the last upload and of this one, whether a turn has failed, and the log objects to look for.
         for (last, time, is_failing, count) in
             [(0, 249, false, 0), (0, 250, false, 2), (0, 1, true, 2), (900, 999, false, 0), (900, 1000, false, 1)]
         {
-            let mut pace = Pace { is_failing, ..Pace::new(start, SystemTime::UNIX_EPOCH) };
+            let mut pace = UploadPace { is_failing, ..UploadPace::new(start, SystemTime::UNIX_EPOCH) };
             pace.uploaded(start + last * MS, MS);
-            assert_eq!(pace.pieces_to_check(start + time * MS, pieces), pieces[..count], "{last}, {time}");
+            assert_eq!(pace.objects_to_check(start + time * MS, objects), objects[..count], "{last}, {time}");
             assert_eq!(pace.until_end_marker(start + time * MS, SECOND), Some((2000 + last - time) * MS));
         }
     }
@@ -175,11 +182,11 @@ mod tests {
         let away = RemoteError::Unavailable { bucket: bucket(), call: String::new(), why: String::new() };
         // The order, whether a caller waits, and whether the bucket was in order.
         let cases = [
-            (Order::GoOn, false, false),
-            (Order::GoOn, true, true),
-            (Order::GoOn, true, false),
-            (Order::Finish, false, true),
-            (Order::Finish, true, true),
+            (ShipperOrder::Continue, false, false),
+            (ShipperOrder::Continue, true, true),
+            (ShipperOrder::Continue, true, false),
+            (ShipperOrder::Finish, false, true),
+            (ShipperOrder::Finish, true, true),
         ];
         for (error, expected) in [
             (away, [true, true, false, true, false]),
@@ -188,7 +195,7 @@ mod tests {
             (RemoteError::Fenced { bucket: bucket(), shipped: Lsn(1) }, [false; 5]),
         ] {
             let error = error.into();
-            assert_eq!(cases.map(|(order, waits, was)| tries_again(&error, order, waits, was)), expected, "{error}");
+            assert_eq!(cases.map(|(order, waits, was)| should_retry(&error, order, waits, was)), expected, "{error}");
         }
     }
 }

@@ -4,24 +4,24 @@
 use super::stage::Term;
 use super::{SECOND, Shipper};
 use crate::base::clock;
-use crate::engine::remote::Remote;
+use crate::engine::remote::RemoteResult;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::PieceName;
-use crate::engine::remote::owner::Owner;
+use crate::engine::remote::objects::LogObjectName;
+use crate::engine::remote::ownership::BucketOwner;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
 use crate::error::RemoteError;
 
 /// Calls `upload` while another thread checks that the `earlier` log objects exist, and returns whether they all do.
 /// `None` stands for the lineage.
-pub(super) fn are_there_during(
-    owner: &Owner,
-    earlier: &[Option<PieceName>],
-    upload: impl FnOnce() -> Remote<()>,
-) -> Remote<bool> {
-    let is_there = |piece: &Option<PieceName>| match piece {
+pub(super) fn check_presence_during(
+    owner: &BucketOwner,
+    earlier: &[Option<LogObjectName>],
+    upload: impl FnOnce() -> RemoteResult<()>,
+) -> RemoteResult<bool> {
+    let is_there = |object: &Option<LogObjectName>| match object {
         Some(name) => owner.check_object(&name.to_string()).is_ok(),
-        None => owner.check_line().is_ok(),
+        None => owner.check_lineage().is_ok(),
     };
     let check = || earlier.iter().all(is_there);
     std::thread::scope(|scope| {
@@ -42,26 +42,26 @@ impl Shipper<'_> {
 
     /// Whether the presence check runs in parallel with the upload, so that a synchronous commit does not wait for a
     /// second request to a cloud store.
-    pub(super) fn checks_beside_upload(&self) -> bool {
+    pub(super) fn checks_during_upload(&self) -> bool {
         self.synchronous().is_some_and(|mode| !mode.has_lost_lease()) && !self.is_in_directory()
     }
 
     /// Fails unless the bucket has this log object of the term. With `None`, the term's lineage is checked instead.
-    pub(super) fn check_piece(&self, piece: Option<PieceName>) -> Outcome<()> {
+    pub(super) fn check_log_object(&self, object: Option<LogObjectName>) -> Outcome<()> {
         let Some(Term { owner, .. }) = self.stage.term() else { return Ok(()) };
-        let lost = match piece.map(|name| owner.check_object(&name.to_string())) {
+        let lost = match object.map(|name| owner.check_object(&name.to_string())) {
             Some(Err(lost @ RemoteError::Lost { .. })) => Err(lost),
             Some(checked) => return Ok(checked?),
             None => Ok(()),
         };
         // A standby may have been promoted in an older copy of the bucket, under the same term number.
         if lost.is_err()
-            && let Err(fenced @ BackupError::Remote(RemoteError::Fenced { .. })) = self.footing()
+            && let Err(fenced @ BackupError::Remote(RemoteError::Fenced { .. })) = self.resume_point()
         {
             return Err(fenced);
         }
         // Check the lineage last, so that a disk that has just disappeared is not mistaken for an older copy.
-        match owner.check_line() {
+        match owner.check_lineage() {
             Err(RemoteError::Lost { .. }) => Err(self.vanished()),
             Err(e) => Err(e.into()),
             Ok(()) => Ok(lost?),
@@ -72,7 +72,7 @@ impl Shipper<'_> {
     /// succession, because confirming them includes another check.
     pub(super) fn check_before_upload(&self) -> Outcome<()> {
         let is_due = self.is_in_directory() || self.pace.has_paused(clock::now(), SECOND);
-        if is_due { self.check_piece(self.stage.term().and_then(|term| term.sent_piece)) } else { Ok(()) }
+        if is_due { self.check_log_object(self.stage.term().and_then(|term| term.sent_object)) } else { Ok(()) }
     }
 
     /// Fails unless a reader of the bucket finds everything that was shipped. An idle backup may not have checked for a
@@ -80,18 +80,18 @@ impl Shipper<'_> {
     pub(super) fn read_back(&self) -> Outcome<()> {
         let Some(position) = self.stage.position().filter(|position| !position.end.is_none()) else { return Ok(()) };
         let bucket = self.calls.name();
-        let line = log::newest_line(&self.calls)?.ok_or_else(|| self.vanished())?;
-        if line.geometry.log != self.origin.reader().geometry().log {
-            return Err(RemoteError::OtherVolume { bucket, volume: line.geometry.volume }.into());
-        } else if line.term > self.note.term {
+        let lineage = log::newest_line(&self.calls)?.ok_or_else(|| self.vanished())?;
+        if lineage.geometry.log != self.origin.reader().geometry().log {
+            return Err(RemoteError::OtherVolume { bucket, volume: lineage.geometry.volume }.into());
+        } else if lineage.term > self.note.term {
             // A later owner has become responsible for the bucket.
             return Ok(());
         }
-        let log = RemoteLog::of(&self.calls, line)?;
+        let log = RemoteLog::of(&self.calls, lineage)?;
         if log.end() >= position.end {
             return Ok(());
         }
-        let shipped = log.head.map(|head| head.position.whole).unwrap_or_default();
+        let shipped = log.head.map(|head| head.position.complete).unwrap_or_default();
         let why =
             "it previously held more, so it is an older copy; put the newer one back, or run the backup again".into();
         Err(RemoteError::Late { bucket, shipped, why }.into())

@@ -3,8 +3,8 @@
 use super::Shipper;
 use crate::base::clock;
 use crate::base::time::NEVER;
-use crate::engine::remote::objects::LINES;
-use crate::engine::remote::{log, owner};
+use crate::engine::remote::objects::LINEAGES;
+use crate::engine::remote::{log, ownership};
 use crate::engine::shipping::Outcome;
 use std::time::{Duration, Instant};
 
@@ -34,8 +34,8 @@ impl Shipper<'_> {
             self.check_next_claim()?;
             self.promotions.has_failed = false;
             if had_failed {
-                self.note.trouble = self.chores.error();
-                self.tell();
+                self.note.trouble = self.maintenance.error();
+                self.send_note();
             }
         }
         Ok(self.backup.rpo.saturating_sub(clock::since(self.promotions.checked)))
@@ -45,15 +45,15 @@ impl Shipper<'_> {
     /// promotion, so that idle shippers do not keep taking terms from each other.
     fn check_next_claim(&mut self) -> Outcome<()> {
         let next = self.note.term.max(self.promotions.passed) + 1;
-        let Some(claim) = owner::read_claim(&self.calls, next)? else {
+        let Some(claim) = ownership::read_claim(&self.calls, next)? else {
             self.promotions.checked = clock::now();
             return Ok(());
         };
         if claim.promotes() {
-            if self.note.is_paused || log::highest(&self.calls, LINES)? < next {
+            if self.note.is_paused || log::highest(&self.calls, LINEAGES)? < next {
                 self.take_term()?;
             } else {
-                self.footing()?;
+                self.resume_point()?;
             }
         }
         self.promotions.passed = next;

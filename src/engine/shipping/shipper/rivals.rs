@@ -1,6 +1,6 @@
 //! Decides what a shipper does about the claims of other processes before it claims a term. This file is pure.
 
-use crate::engine::remote::objects::{Claim, Purpose};
+use crate::engine::remote::objects::{Claim, ClaimPurpose};
 use crate::engine::shipping::error::BackupError;
 use crate::error::RemoteError;
 use std::time::{Duration, Instant};
@@ -83,7 +83,7 @@ impl Rivals {
         let is_pending = self.is_pending(terms);
         // A cache may still hide a claim that the listing has shown. Assume that such a claim is a promotion.
         let claim = match claim {
-            None if is_pending => Some(Claim { purpose: Purpose::Promote, ..Claim::unknown() }),
+            None if is_pending => Some(Claim { purpose: ClaimPurpose::Promote, ..Claim::unknown() }),
             claim => claim,
         };
         let is_stale =
@@ -94,7 +94,7 @@ impl Rivals {
         let is_promotion = claim.promotes();
         let is_pending_promotion = is_pending && is_promotion;
         // A continuous backup must not end because a single-run backup of the same volume has taken a term.
-        let is_single_run = claim.purpose == Purpose::ShipOnce && claim.volume == own.volume && !own.runs_once;
+        let is_single_run = claim.purpose == ClaimPurpose::ShipOnce && claim.volume == own.volume && !own.runs_once;
         let has_taken_over = self.is_rivals(terms.with_lineage) && !is_single_run && !is_promotion;
         match refusal {
             Some(BackupError::Remote(RemoteError::Fenced { .. })) => return RivalStep::Fail,
@@ -131,7 +131,7 @@ impl Rivals {
 mod tests {
     use super::*;
     use crate::base::lsn::Lsn;
-    use Purpose::{Promote, Ship, ShipOnce};
+    use ClaimPurpose::{Promote, Ship, ShipOnce};
 
     #[test]
     fn a_shipper_waits_for_pending_claims_and_ends_after_another_backup() {

@@ -1,9 +1,9 @@
 //! The stages of a shipper, from reading its bucket to owning a term. This file is pure.
 
-use crate::engine::remote::objects::{Line, PieceName};
-use crate::engine::remote::owner::Owner;
-use crate::engine::remote::piece::Position;
-use crate::engine::shipping::cutter::CutPiece;
+use crate::engine::remote::log_object::Position;
+use crate::engine::remote::objects::{Lineage, LogObjectName};
+use crate::engine::remote::ownership::BucketOwner;
+use crate::engine::shipping::cutter::CutLogObject;
 use std::time::Instant;
 
 pub enum ShipperStage {
@@ -20,34 +20,34 @@ pub enum ShipperStage {
 
 /// A term that the shipper owns.
 pub struct Term {
-    pub owner: Owner,
+    pub owner: BucketOwner,
     confirmed: Position,
     /// The end of the uploaded log objects that are not confirmed yet, and the time when the first of them was stored.
     pub unconfirmed: Option<(Position, Instant)>,
     /// A log object whose upload has not succeeded. It may have been stored anyway, so no other object may take its
     /// name.
-    pub pending: Option<CutPiece>,
+    pub pending: Option<CutLogObject>,
     /// Identifies the fresh reads and empty commits that were waiting before the first attempt to upload the newest log
     /// object (see `begin_check`).
     pub check: u64,
     /// The newest uploaded log object, and the one that the next check for an older copy of the bucket reads.
-    pub sent_piece: Option<PieceName>,
-    pub checked_piece: Option<PieceName>,
-    pub pieces: u64,
+    pub sent_object: Option<LogObjectName>,
+    pub checked_object: Option<LogObjectName>,
+    pub objects: u64,
 }
 
 impl ShipperStage {
-    pub fn shipping(owner: Owner, confirmed: Position) -> ShipperStage {
-        assert_eq!(confirmed.end, owner.line.first().from, "I73: a term would not begin at the end of its lineage");
+    pub fn shipping(owner: BucketOwner, confirmed: Position) -> ShipperStage {
+        assert_eq!(confirmed.end, owner.lineage.first().from, "I73: a term would not begin at the end of its lineage");
         ShipperStage::Shipping(Box::new(Term {
             owner,
             confirmed,
             unconfirmed: None,
             pending: None,
             check: 0,
-            sent_piece: None,
-            checked_piece: None,
-            pieces: 0,
+            sent_object: None,
+            checked_object: None,
+            objects: 0,
         }))
     }
 
@@ -55,13 +55,13 @@ impl ShipperStage {
         if let ShipperStage::Shipping(term) = self { Some(term) } else { None }
     }
 
-    pub fn line(&self) -> Option<&Line> {
-        self.term().map(|term| &term.owner.line)
+    pub fn lineage(&self) -> Option<&Lineage> {
+        self.term().map(|term| &term.owner.lineage)
     }
 
-    pub fn has_synchronous_line(&self) -> bool {
+    pub fn has_synchronous_lineage(&self) -> bool {
         matches!(self, ShipperStage::Replaced { was_synchronous: true })
-            || self.line().is_some_and(|line| line.lease.is_some())
+            || self.lineage().is_some_and(|lineage| lineage.lease.is_some())
     }
 
     /// The end of the confirmed log.
@@ -95,24 +95,24 @@ impl ShipperStage {
     }
 
     pub fn give_up(&mut self) {
-        *self = ShipperStage::Replaced { was_synchronous: self.has_synchronous_line() };
+        *self = ShipperStage::Replaced { was_synchronous: self.has_synchronous_lineage() };
     }
 }
 
 impl Term {
     /// Records the upload of a log object that ends at `position`.
-    pub fn arrived(&mut self, now: Instant, name: PieceName, position: Position) {
+    pub fn arrived(&mut self, now: Instant, name: LogObjectName, position: Position) {
         let (before, since) = self.unconfirmed.unwrap_or((self.confirmed, now));
-        let next = PieceName { term: self.owner.line.term, from: before.end };
+        let next = LogObjectName { term: self.owner.lineage.term, from: before.end };
         assert_eq!(name, next, "F2: commits would be acknowledged behind a hole in the bucket's log");
         self.pending = None;
         self.unconfirmed = Some((position, since));
-        self.sent_piece = Some(name);
-        self.pieces += 1;
+        self.sent_object = Some(name);
+        self.objects += 1;
     }
 
     pub fn confirm(&mut self, has_checked_fence: bool) {
-        let is_fenced = has_checked_fence || self.owner.line.must_be_closed;
+        let is_fenced = has_checked_fence || self.owner.lineage.must_be_closed;
         assert!(is_fenced, "I74, F13: a log object would be confirmed that a successor need not take over");
         if let Some((position, _)) = self.unconfirmed.take() {
             self.confirmed = position;

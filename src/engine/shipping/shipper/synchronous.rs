@@ -6,8 +6,8 @@ use super::stage::Term;
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::remote::calls::Calls;
-use crate::engine::remote::objects::Line;
-use crate::engine::remote::piece::LOG_MAX;
+use crate::engine::remote::log_object::LOG_MAX;
+use crate::engine::remote::objects::Lineage;
 use crate::engine::shipping::Outcome;
 use crate::engine::snapshots::unshipped::next_stretch;
 use crate::engine::writer::monitor::commit_mode::CommitMode;
@@ -15,9 +15,9 @@ use std::time::Duration;
 
 /// An object store with faster uploads than this probably keeps a term in one directory, and reads all of it for each
 /// listing.
-const NEAR: Duration = Duration::from_millis(25);
-/// In an object store that is faster than `NEAR`, a term ends after this many log objects.
-const TERM_PIECES_MAX: u64 = 20_000;
+const FAST_UPLOAD_MAX: Duration = Duration::from_millis(25);
+/// In an object store that is faster than `FAST_UPLOAD_MAX`, a term ends after this many log objects.
+const OBJECTS_PER_TERM_MAX: u64 = 20_000;
 /// The longest wait for more commits before an upload.
 const GATHER_MAX: Duration = Duration::from_millis(10);
 
@@ -40,18 +40,18 @@ impl<'a> Shipper<'a> {
 
     /// The maximum bytes of log in one log object. On a slow link the limit is lower, so that commits are acknowledged
     /// in smaller steps.
-    pub(super) fn piece_max(&self) -> u64 {
+    pub(super) fn object_bytes_max(&self) -> u64 {
         if self.lease().is_some_and(|lease| self.pace.upload > lease / 6) { LOG_MAX / 8 } else { LOG_MAX }
     }
 
     fn has_state(&self, lsn: Lsn) -> bool {
-        let whole = self.stage.position().map_or(Lsn::NONE, |position| position.whole);
-        whole >= lsn || !whole.is_none() && next_stretch(&self.origin.reader().history(), whole, lsn).is_none()
+        let complete = self.stage.position().map_or(Lsn::NONE, |position| position.complete);
+        complete >= lsn || !complete.is_none() && next_stretch(&self.origin.reader().history(), complete, lsn).is_none()
     }
 
     /// The lease period for the lineage that follows `last`. There is one only if the bucket has every acknowledged
     /// commit (F12).
-    pub(super) fn next_lease(&self, last: &Line) -> Option<Duration> {
+    pub(super) fn next_lease(&self, last: &Lineage) -> Option<Duration> {
         let Some(mode) = self.origin.commit_mode() else {
             // This shipper has no writer. In a switchover it keeps the lease period, so that the successor stays
             // synchronous.
@@ -86,15 +86,18 @@ impl<'a> Shipper<'a> {
     pub(super) fn follow_plan(&mut self) -> Outcome<()> {
         let Some(mode) = self.must_own() else { return Ok(()) };
         let keep = self.backup.keep.map(|keep| keep.as_secs());
-        let is_long = self.stage.term().is_some_and(|term| term.pieces >= TERM_PIECES_MAX) && self.pace.upload < NEAR;
-        let fits = |line: &Line| line.lease == self.next_lease(line) && keep.is_none_or(|keep| line.keep == Some(keep));
-        if is_long || !self.stage.line().is_some_and(fits) {
+        let is_long = self.stage.term().is_some_and(|term| term.objects >= OBJECTS_PER_TERM_MAX)
+            && self.pace.upload < FAST_UPLOAD_MAX;
+        let fits = |lineage: &Lineage| {
+            lineage.lease == self.next_lease(lineage) && keep.is_none_or(|keep| lineage.keep == Some(keep))
+        };
+        if is_long || !self.stage.lineage().is_some_and(fits) {
             self.take_term()?;
         }
-        let has_line = self.stage.line().is_some_and(|line| line.lease == self.plan.lease);
-        if !mode.is_fulfilled() && has_line && (self.plan.lease.is_none() || self.has_state(mode.acknowledged())) {
+        let has_lineage = self.stage.lineage().is_some_and(|lineage| lineage.lease == self.plan.lease);
+        if !mode.is_fulfilled() && has_lineage && (self.plan.lease.is_none() || self.has_state(mode.acknowledged())) {
             mode.fulfil(self.plan);
-            self.tell();
+            self.send_note();
         }
         mode.gather((self.pace.upload / 2).min(GATHER_MAX));
         Ok(())
@@ -109,9 +112,10 @@ impl<'a> Shipper<'a> {
     /// Tells the writer how far the log is confirmed, and releases the fresh reads and empty commits that `check`
     /// identifies (see `begin_check`).
     pub(super) fn acknowledge(&self, check: u64) {
-        if let (Some(mode), Some(line), Some(position)) = (self.synchronous(), self.stage.line(), self.stage.position())
+        if let (Some(mode), Some(lineage), Some(position)) =
+            (self.synchronous(), self.stage.lineage(), self.stage.position())
         {
-            mode.counted(line.term, position.whole, check);
+            mode.counted(lineage.term, position.complete, check);
         }
     }
 
@@ -122,7 +126,7 @@ impl<'a> Shipper<'a> {
     }
 
     /// Checks the bucket when there is no log to ship: for fresh reads, and after a failed renewal or upload.
-    pub(super) fn confirm(&mut self) -> Outcome<()> {
+    pub(super) fn check_while_idle(&mut self) -> Outcome<()> {
         let (Some(mode), Some(Term { owner, .. })) = (self.synchronous(), self.stage.term()) else { return Ok(()) };
         // Waiting fresh reads are normally answered by uploading another log object (F4). A writer that cannot append
         // answers them only with a valid lease and a fence check.
@@ -134,8 +138,8 @@ impl<'a> Shipper<'a> {
             self.check_before_upload()?;
             self.acknowledge(if mode.has_lost_lease() { 0 } else { check });
             if std::mem::replace(&mut self.pace.is_failing, false) {
-                self.note.trouble = self.chores.error();
-                self.tell();
+                self.note.trouble = self.maintenance.error();
+                self.send_note();
             }
         }
         Ok(())
@@ -147,6 +151,6 @@ impl<'a> Shipper<'a> {
             return if self.origin.options().sees_unshipped { self.note.acknowledged } else { Lsn::NONE };
         };
         let is_open = mode.is_fulfilled() || self.plan.number > 0;
-        if is_open && self.stage.has_synchronous_line() { mode.acknowledged() } else { self.note.acknowledged }
+        if is_open && self.stage.has_synchronous_lineage() { mode.acknowledged() } else { self.note.acknowledged }
     }
 }

@@ -8,13 +8,13 @@ use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{CLAIMS, KEEP, LINES, Line, PieceName, Purpose};
-use crate::engine::remote::owner::{self, Claimed, Owner};
-use crate::engine::remote::piece::{PieceHeader, Position};
+use crate::engine::remote::log_object::{LogObjectHeader, Position};
+use crate::engine::remote::objects::{CLAIMS, ClaimPurpose, KEEP, LINEAGES, Lineage, LogObjectName};
+use crate::engine::remote::ownership::{self, BucketOwner, Claimed};
 use crate::engine::remote::prune;
-use crate::engine::shipping::claimant::{Claimant, Footing};
+use crate::engine::shipping::claimant::{Claimant, ResumePoint};
 use crate::engine::shipping::cutter::Cutter;
-use crate::engine::shipping::origin::Order;
+use crate::engine::shipping::origin::ShipperOrder;
 use crate::engine::shipping::{Outcome, wall_seconds};
 use crate::error::RemoteError;
 use std::time::Duration;
@@ -22,11 +22,11 @@ use std::time::Duration;
 /// Expired states are pruned once in this many seconds, or four times per retention period if that is more often.
 const PRUNE_EVERY: u64 = 24 * 3600;
 /// The longest wait for a single-run backup before this shipper takes the term back.
-const PASSING_MAX: Duration = Duration::from_secs(2);
+const SINGLE_RUN_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The lineage of a new backup.
-pub fn first_line(geometry: Geometry) -> Line {
-    Line {
+pub fn first_lineage(geometry: Geometry) -> Lineage {
+    Lineage {
         term: 0,
         geometry,
         promoted: 0,
@@ -56,36 +56,36 @@ impl Shipper<'_> {
         if self.origin.reader().key_store.list().is_none() && !self.backup.allows_plain() {
             return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
         }
-        let (log, last) = self.footing()?;
-        self.note.proved = log::last_drill(&self.calls, wall_seconds())?;
-        let begun = log.as_ref().map_or_else(wall_seconds, |log| log.line.begun);
-        self.chores.next_test = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
-        let is_own = log.as_ref().is_some_and(|log| log.line.geometry.volume == self.origin.reader().volume());
+        let (log, last) = self.resume_point()?;
+        self.note.proved = log::last_restore_test(&self.calls, wall_seconds())?;
+        let begun = log.as_ref().map_or_else(wall_seconds, |log| log.lineage.begun);
+        self.maintenance.next_test = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
+        let is_own = log.as_ref().is_some_and(|log| log.lineage.geometry.volume == self.origin.reader().volume());
         // The previous shipper may have ended before the fence check that confirms its last log objects. If the next
         // term is claimed by now, only a new lineage can confirm them.
-        let uncounted = log.as_ref().filter(|log| log.end() > self.note.position);
-        let is_outbid = match uncounted {
-            Some(log) => !log::is_newest(&self.calls, log.line.term)?,
+        let unconfirmed = log.as_ref().filter(|log| log.end() > self.note.position);
+        let is_outbid = match unconfirmed {
+            Some(log) => !log::is_newest(&self.calls, log.lineage.term)?,
             None => false,
         };
         // The previous process may also have uploaded to an older copy of the bucket, which leaves a hole in the log.
         let may_have_hole = is_own && last.is_some();
-        if let Some(log) = uncounted
+        if let Some(log) = unconfirmed
             && may_have_hole
-            && self.note.position > log.line.horizon
+            && self.note.position > log.lineage.horizon
         {
             log.header_below(self.note.position)?;
         }
-        let position = self.stand_on(log.as_ref(), last.as_deref())?;
+        let position = self.resume_from(log.as_ref(), last.as_deref())?;
         // Take a term at once, even without new log, to take over another volume's backup or to store a new retention
         // period or commit mode.
-        let is_changed = |RemoteLog { line, .. }: &RemoteLog| {
-            self.keep(line) != line.keep.unwrap_or(KEEP) || self.next_lease(line) != line.lease
+        let is_changed = |RemoteLog { lineage, .. }: &RemoteLog| {
+            self.retention_secs(lineage) != lineage.keep.unwrap_or(KEEP) || self.next_lease(lineage) != lineage.lease
         };
         let must_take = log.as_ref().is_some_and(|log| !is_own || log.end() != position.end || is_changed(log));
         if let Some(log) = &log {
-            self.forks.listed.clone_from(&log.line.forks);
-            self.forks.keep = self.keep(&log.line);
+            self.forks.listed.clone_from(&log.lineage.forks);
+            self.forks.keep = self.retention_secs(&log.lineage);
         }
         // Reuse the term that the promotion has taken, because commits are waiting. If its lineage has branches, take a
         // new term, whose lineage starts their retention periods.
@@ -93,19 +93,19 @@ impl Shipper<'_> {
             && !must_take
             && !is_outbid
             && self.lease().is_some()
-            && let Some(RemoteLog { line, .. }) = &log
-            && line.term == promoted
-            && line.branches.is_empty()
-            && line.first().from == position.end
+            && let Some(RemoteLog { lineage, .. }) = &log
+            && lineage.term == promoted
+            && lineage.branches.is_empty()
+            && lineage.first().from == position.end
         {
-            self.rivals.own_up_to = Some(line.term);
-            self.stage = ShipperStage::shipping(Owner::new(self.calls.clone(), line.clone()), position);
+            self.rivals.own_up_to = Some(lineage.term);
+            self.stage = ShipperStage::shipping(BucketOwner::new(self.calls.clone(), lineage.clone()), position);
             self.acknowledge(0);
         }
         if is_own && let Some(log) = log {
-            self.note.term = log.line.term;
+            self.note.term = log.lineage.term;
         }
-        self.note.trouble = self.chores.error();
+        self.note.trouble = self.maintenance.error();
         if (must_take || is_outbid)
             && let Err(e) = self.take_term()
         {
@@ -113,24 +113,26 @@ impl Shipper<'_> {
             return Err(e);
         }
         self.was_attached = true;
-        self.tell();
+        self.send_note();
         Ok(self.stage.position().unwrap_or(position))
     }
 
-    fn stand_on(&mut self, log: Option<&RemoteLog>, last: Option<&PieceHeader>) -> Outcome<Position> {
+    fn resume_from(&mut self, log: Option<&RemoteLog>, last: Option<&LogObjectHeader>) -> Outcome<Position> {
         if let Some(log) = log
             && let Some(head) = &log.head
         {
             let head = head.position;
             // Prefer this process's own count of the age, which clock jumps do not affect.
             if head.age > self.age() || self.stage.position().is_none() {
-                self.age =
-                    (head.age + counted_pause(head.uploaded, wall_seconds(), self.keep(&log.line)), clock::now());
+                self.age = (
+                    head.age + counted_pause(head.uploaded, wall_seconds(), self.retention_secs(&log.lineage)),
+                    clock::now(),
+                );
             }
         }
         // A lineage without log objects still has a lower bound for the age.
-        if let Some(log) = log.filter(|log| log.line.pruned > self.age()) {
-            self.age = (log.line.pruned, clock::now());
+        if let Some(log) = log.filter(|log| log.lineage.pruned > self.age()) {
+            self.age = (log.lineage.pruned, clock::now());
         }
         let position = last.map_or_else(Position::default, |last| last.position);
         let goal = self.claimant().next_goal(log, &position)?;
@@ -151,24 +153,24 @@ impl Shipper<'_> {
         }
     }
 
-    pub(super) fn footing(&self) -> Outcome<Footing> {
-        self.claimant().footing()
+    pub(super) fn resume_point(&self) -> Outcome<ResumePoint> {
+        self.claimant().resume_point()
     }
 
     /// The retention period for past states, in seconds.
-    pub(super) fn keep(&self, line: &Line) -> u64 {
-        self.backup.keep.map(|keep| keep.as_secs()).or(line.keep).unwrap_or(KEEP)
+    pub(super) fn retention_secs(&self, lineage: &Lineage) -> u64 {
+        self.backup.keep.map(|keep| keep.as_secs()).or(lineage.keep).unwrap_or(KEEP)
     }
 
-    pub(super) fn is_time_to_prune(&self, line: &Line) -> bool {
-        let keep = self.keep(line);
-        let is_shorter = keep < line.keep.unwrap_or(KEEP);
-        self.age() > keep && (is_shorter || self.age() >= line.pruned + (keep / 4).clamp(1, PRUNE_EVERY))
+    pub(super) fn is_time_to_prune(&self, lineage: &Lineage) -> bool {
+        let keep = self.retention_secs(lineage);
+        let is_shorter = keep < lineage.keep.unwrap_or(KEEP);
+        self.age() > keep && (is_shorter || self.age() >= lineage.pruned + (keep / 4).clamp(1, PRUNE_EVERY))
     }
 
     /// The backup's age up to which states have expired. Ages are whole seconds, so one extra second is kept.
-    pub(super) fn cutoff(&self, line: &Line) -> u64 {
-        self.age().saturating_sub(self.keep(line) + 1)
+    pub(super) fn cutoff(&self, lineage: &Lineage) -> u64 {
+        self.age().saturating_sub(self.retention_secs(lineage) + 1)
     }
 
     /// Claims the next term, and writes its lineage.
@@ -182,12 +184,12 @@ impl Shipper<'_> {
     }
 
     fn claim_and_own(&mut self) -> Outcome<()> {
-        let last_term = self.give_way()?;
+        let last_term = self.wait_for_rivals()?;
         let reader = self.origin.reader();
         let calls = self.calls.clone();
         self.stage.drop_term();
         self.rivals.own_up_to = Some(last_term + 1);
-        let purpose = if self.backup.is_brief { Purpose::ShipOnce } else { Purpose::Ship };
+        let purpose = if self.backup.is_brief { ClaimPurpose::ShipOnce } else { ClaimPurpose::Ship };
         // A successful claim proves that no successor existed before it, so it also answers the fresh reads that are
         // waiting now.
         let check = self.begin_check();
@@ -198,59 +200,59 @@ impl Shipper<'_> {
             claimed.test_store()?;
         }
         let (log, last) = self.claimant().close_earlier_terms(&mut claimed)?;
-        let position = self.stand_on(log.as_ref(), last.as_deref())?;
-        let first = first_line(reader.geometry());
-        let mut line = self.claimant().line(&claimed, log.as_ref(), last.as_deref(), first, self.age())?;
+        let position = self.resume_from(log.as_ref(), last.as_deref())?;
+        let first = first_lineage(reader.geometry());
+        let mut lineage = self.claimant().lineage(&claimed, log.as_ref(), last.as_deref(), first, self.age())?;
         let mut needed = None;
-        line.lease = self.next_lease(&line);
-        let is_due = self.is_time_to_prune(&line);
-        line.keep = self.backup.keep.map(|keep| keep.as_secs()).or(line.keep);
+        lineage.lease = self.next_lease(&lineage);
+        let is_due = self.is_time_to_prune(&lineage);
+        lineage.keep = self.backup.keep.map(|keep| keep.as_secs()).or(lineage.keep);
         if is_due && let Some(log) = &log {
-            line.pruned = self.age();
-            let cutoff = self.cutoff(&line);
-            match prune::move_horizon(log, &mut line, cutoff) {
+            lineage.pruned = self.age();
+            let cutoff = self.cutoff(&lineage);
+            match prune::move_horizon(log, &mut lineage, cutoff) {
                 // Damage to old objects must not keep new commits out of the bucket.
-                Err(e) if e.is_damage() => self.chores.start(None, move || Err(e.into())),
+                Err(e) if e.is_damage() => self.maintenance.start(None, move || Err(e.into())),
                 moved => needed = moved?,
             }
         }
-        self.fill_list(&mut line, log.is_none())?;
+        self.fill_list(&mut lineage, log.is_none())?;
         if self.backup.anew {
-            owner::replace_lost_claims(&calls, last_term)?;
+            ownership::replace_lost_claims(&calls, last_term)?;
         }
-        let owner = claimed.own(line)?;
-        let line = owner.line.clone();
+        let owner = claimed.own(lineage)?;
+        let lineage = owner.lineage.clone();
         self.stage = ShipperStage::shipping(owner, position);
         self.acknowledge(check);
         if let Some(term) = self.stage.term()
             && log.is_some()
         {
-            let refusal = term.owner.remove_old_lines().err();
+            let refusal = term.owner.remove_old_lineages().err();
             self.deleted(refusal);
         }
-        self.note.term = line.term;
+        self.note.term = lineage.term;
         self.note.is_paused = false;
         self.backup.anew = false;
         self.backup.adopt = false;
         // Stop reporting log that was never shipped, once its states have expired or the new lineage does not cover
         // that range.
-        if line.horizon >= self.note.gap_below || position.floor < self.note.gap_below {
+        if lineage.horizon >= self.note.gap_below || position.floor < self.note.gap_below {
             self.note.gap_below = Lsn::NONE;
         }
-        self.tell();
-        self.take_list(line.forks.clone());
+        self.send_note();
+        self.take_list(lineage.forks.clone());
         if let Some(needed) = needed {
-            let spared = PieceName { term: line.term, from: Lsn::NONE };
-            self.chores.start(None, move || Ok(prune::delete(&calls, &line, &needed, spared).map(drop)?));
+            let spared = LogObjectName { term: lineage.term, from: Lsn::NONE };
+            self.maintenance.start(None, move || Ok(prune::delete(&calls, &lineage, &needed, spared).map(drop)?));
         }
         Ok(())
     }
 
     /// Waits while another process has claimed a term but not written its lineage. Returns the highest term.
-    fn give_way(&mut self) -> Outcome<u64> {
+    fn wait_for_rivals(&mut self) -> Outcome<u64> {
         let mut backoff = Backoff::new(RETRY_DELAY_MIN, 2 * SECOND);
         loop {
-            let written = log::highest(&self.calls, LINES)?;
+            let written = log::highest(&self.calls, LINEAGES)?;
             let highest = log::highest(&self.calls, CLAIMS)?.max(written);
             // Return at once: commits are waiting, and no other process has claimed a term since this volume did. The
             // bucket's log is checked after the claim.
@@ -259,21 +261,21 @@ impl Shipper<'_> {
             }
             let terms = Terms { claimed: highest, with_lineage: written };
             let claim =
-                if self.rivals.must_read_claim(terms) { owner::read_claim(&self.calls, highest)? } else { None };
-            let judged = self.footing().map(drop);
-            match self.rivals.step(clock::now(), &self.contender(), terms, claim, judged.as_ref().err()) {
+                if self.rivals.must_read_claim(terms) { ownership::read_claim(&self.calls, highest)? } else { None };
+            let checked = self.resume_point().map(drop);
+            match self.rivals.step(clock::now(), &self.contender(), terms, claim, checked.as_ref().err()) {
                 RivalStep::Claim => return Ok(highest),
-                RivalStep::Fail => return judged.map(|()| highest),
+                RivalStep::Fail => return checked.map(|()| highest),
                 RivalStep::GiveUp { by } => {
                     self.stage.give_up();
                     return Err(RemoteError::Outbid { bucket: self.calls.name(), term: highest, by }.into());
                 }
-                RivalStep::Wait { by, .. } if self.origin.order() == Order::Quit => {
+                RivalStep::Wait { by, .. } if self.origin.order() == ShipperOrder::Quit => {
                     return Err(RemoteError::Outbid { bucket: self.calls.name(), term: highest, by }.into());
                 }
                 RivalStep::Wait { left, is_promotion, .. } => {
                     if is_promotion && !std::mem::replace(&mut self.note.is_paused, true) {
-                        self.tell();
+                        self.send_note();
                     }
                     clock::sleep(backoff.advance().min(left));
                 }
@@ -292,7 +294,7 @@ impl Shipper<'_> {
             first_rival_epoch: reader.history().last().epoch + u64::from(self.must_own().is_some()),
             runs_once: self.backup.is_brief,
             promotion_wait: synchronous_wait.unwrap_or(self.backup.promotion_wait(stall_max)),
-            single_run_wait: synchronous_wait.unwrap_or(PASSING_MAX.min(self.backup.rpo / 2)),
+            single_run_wait: synchronous_wait.unwrap_or(SINGLE_RUN_WAIT_MAX.min(self.backup.rpo / 2)),
             other_wait: synchronous_wait.unwrap_or(self.backup.claim_wait),
         }
     }

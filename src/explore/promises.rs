@@ -10,7 +10,7 @@ use crate::engine::reader;
 use crate::error::Unknown;
 use crate::explore::disk::OpenerId;
 use crate::explore::opening::Upheld;
-use crate::explore::rules::{Rule, Setting};
+use crate::explore::rules::{ProtocolRule, Setting};
 use crate::explore::state::{OpenerFindings, SearchState, SeenOutcome, TrackedMtr};
 
 impl SearchState {
@@ -88,7 +88,8 @@ impl SearchState {
     pub fn read_only(&mut self, reach: SlotSet, setting: &Setting) -> Upheld {
         self.power_on();
         let alone = self.alive() == 0 && !setting.bounds.beyond;
-        let found = self.apart(reach, setting).and_then(|apart| self.recover(reach.minus(apart), setting));
+        let found =
+            self.diverged_slots(reach, setting).and_then(|diverged| self.recover(reach.minus(diverged), setting));
         let found = match found {
             Ok(found) => found,
             Err(why) if alone => {
@@ -114,7 +115,7 @@ impl SearchState {
     /// Restates the engine's `reader::settled`: flushes what was read, and checks the fence.
     pub fn settled(&mut self, found: &OpenerFindings, reach: SlotSet, setting: &Setting) -> (Lsn, bool) {
         let ours = self.ours(reach);
-        if !setting.breaks(Rule::ReaderFlushes) {
+        if !setting.breaks(ProtocolRule::ReaderFlushes) {
             for slot in ours.iter() {
                 let disk = &mut self.slot_mut(slot).disk;
                 disk.flush_what_was_read(&found.ruling, setting);
@@ -129,7 +130,7 @@ impl SearchState {
         };
         let ruling = &found.ruling;
         let open = found.history.last();
-        if found.clean || setting.breaks(Rule::SettledIsNotVisible) {
+        if found.clean || setting.breaks(ProtocolRule::SettledIsNotVisible) {
             return (ruling.end, true);
         }
         log_end::settled(open, ruling, &found.seen, found.holders, ours, unclaimed)
@@ -138,8 +139,8 @@ impl SearchState {
     /// Whether the promises hold for these reachable slots: `need` of them can be reached, and at most three slots are
     /// bad; two, if copies were put back.
     pub fn promised(&self, reach: SlotSet, need: usize) -> bool {
-        let is_bad = |s: &Slot| !reach.contains(*s) || self.slot(*s).hurt || self.went_apart(*s);
-        let most = if self.used.restores > 0 { 2 } else { 3 };
-        reach.len() >= need && Slot::ALL.into_iter().filter(is_bad).count() <= most && !self.world.doubtful
+        let is_bad = |s: &Slot| !reach.contains(*s) || self.slot(*s).hurt || self.has_diverged(*s);
+        let bad_max = if self.used.restores > 0 { 2 } else { 3 };
+        reach.len() >= need && Slot::ALL.into_iter().filter(is_bad).count() <= bad_max && !self.world.doubtful
     }
 }

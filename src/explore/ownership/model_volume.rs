@@ -4,11 +4,11 @@ use crate::base::lsn::{Lsn, format};
 use crate::config::options::Options;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::quorum::epochs::EpochHistory;
-use crate::engine::remote::Remote;
+use crate::engine::remote::RemoteResult;
 use crate::engine::remote::log::RemoteLog;
-use crate::engine::remote::objects::PieceName;
-use crate::engine::remote::owner::Claimed;
-use crate::engine::remote::piece::{Piece, PieceBody, PieceHeader, Position};
+use crate::engine::remote::log_object::{LogObject, LogObjectBody, LogObjectHeader, Position};
+use crate::engine::remote::objects::LogObjectName;
+use crate::engine::remote::ownership::Claimed;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::claimant::LocalLog;
 use crate::engine::shipping::standby::{ShownState, StandbyVolume};
@@ -40,29 +40,29 @@ pub fn count_below(lsn: Lsn) -> u8 {
 
 /// The authors of a log's commits, with four bits for each.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct Row(u32);
+pub struct CommitRow(u32);
 
-impl Row {
+impl CommitRow {
     /// The log that ends with this log object, whose header stores it in place of the hash of the audit file.
-    pub fn of(piece: &PieceHeader) -> Row {
-        let [a, b, c, d, ..] = piece.audit;
-        Row(u32::from_le_bytes([a, b, c, d]))
+    pub fn of(object: &LogObjectHeader) -> CommitRow {
+        let [a, b, c, d, ..] = object.audit;
+        CommitRow(u32::from_le_bytes([a, b, c, d]))
     }
 
     pub fn at(self, at: u8) -> u8 {
         (self.0 >> (4 * at) & 15) as u8
     }
 
-    pub fn with(self, author: u8) -> Row {
-        Row(self.0 | u32::from(author) << (4 * self.end()))
+    pub fn with(self, author: u8) -> CommitRow {
+        CommitRow(self.0 | u32::from(author) << (4 * self.end()))
     }
 
     pub fn end(self) -> u8 {
         (32 - self.0.leading_zeros()).div_ceil(4) as u8
     }
 
-    pub fn below(self, end: u8) -> Row {
-        Row(self.0 & ((1 << (4 * end)) - 1))
+    pub fn below(self, end: u8) -> CommitRow {
+        CommitRow(self.0 & ((1 << (4 * end)) - 1))
     }
 
     pub fn commits(self) -> CommitSet {
@@ -77,20 +77,20 @@ impl Row {
     }
 
     /// Builds the log object after `before`, and returns it with its end. No new state is complete below `goal`.
-    pub fn cut(self, term: u64, before: &Position, goal: Lsn) -> Remote<(PieceName, Vec<u8>, Position)> {
+    pub fn cut(self, term: u64, before: &Position, goal: Lsn) -> RemoteResult<(LogObjectName, Vec<u8>, Position)> {
         let at = count_below(before.end);
         let log = self.below(at + 1);
-        let mut body = PieceBody::default();
+        let mut body = LogObjectBody::default();
         body.add(address(at), &[log.at(at); COMMIT_BYTES as usize]);
         let end = address(at + 1);
-        let whole = if end < goal { before.whole } else { end };
+        let complete = if end < goal { before.complete } else { end };
         // An upload in the far future keeps the wall clock out of the ages of branches.
-        let position = Position { end, state: end, whole, uploaded: 1 << 40, ..Position::default() };
+        let position = Position { end, state: end, complete, uploaded: 1 << 40, ..Position::default() };
         let mut audit = [0; 32];
         audit[..4].copy_from_slice(&log.0.to_le_bytes());
-        let name = PieceName { term, from: before.end };
+        let name = LogObjectName { term, from: before.end };
         let groups = body.groups.clone();
-        let header = PieceHeader { name, base_before: Lsn::NONE, position, audit, history: log.history(), groups };
+        let header = LogObjectHeader { name, base_before: Lsn::NONE, position, audit, history: log.history(), groups };
         Ok((name, body.encode(&header)?, position))
     }
 }
@@ -98,7 +98,7 @@ impl Row {
 #[derive(Clone, Copy, Default, Debug)]
 pub struct ModelVolume {
     pub id: u8,
-    pub log: Row,
+    pub log: CommitRow,
     /// The last term that it has owned or followed.
     pub term: u64,
     /// The volume has appended a log object to a log other than the one which that object continues.
@@ -126,9 +126,9 @@ impl LocalLog for ModelVolume {
         Ok(address(self.log.end()))
     }
 
-    fn has_last_group(&self, _: &RemoteLog, piece: &PieceHeader) -> Outcome<Option<bool>> {
-        let at = count_below(piece.name.from);
-        Ok(Some(self.log.at(at) == Row::of(piece).at(at)))
+    fn has_last_group(&self, _: &RemoteLog, object: &LogObjectHeader) -> Outcome<Option<bool>> {
+        let at = count_below(object.name.from);
+        Ok(Some(self.log.at(at) == CommitRow::of(object).at(at)))
     }
 }
 
@@ -151,8 +151,8 @@ impl StandbyVolume for ModelVolume {
         Ok(())
     }
 
-    fn apply(&mut self, piece: &Piece, _: &RemoteLog) -> Outcome<()> {
-        let log = Row::of(&piece.header);
+    fn apply(&mut self, object: &LogObject, _: &RemoteLog) -> Outcome<()> {
+        let log = CommitRow::of(&object.header);
         if log.end() > self.log.end() {
             self.log = self.log.with(log.at(log.end() - 1));
             self.is_mixed |= self.log != log;
@@ -161,8 +161,8 @@ impl StandbyVolume for ModelVolume {
     }
 
     fn jump(&mut self, _: Lsn, log: &RemoteLog) -> Outcome<()> {
-        self.log = Row::of(&*log.newest_whole()?);
-        self.enter_term(log.line.term)
+        self.log = CommitRow::of(&*log.newest_complete()?);
+        self.enter_term(log.lineage.term)
     }
 
     fn check_slots(&mut self) -> Outcome<()> {
@@ -178,11 +178,11 @@ impl StandbyVolume for ModelVolume {
     }
 
     /// Threads that read ahead would make their requests in any order.
-    fn fetch(log: &RemoteLog, at: Lsn) -> Remote<Vec<Arc<Piece>>> {
-        Ok(vec![log.piece_at(at, Lsn::NONE)?])
+    fn fetch(log: &RemoteLog, at: Lsn) -> RemoteResult<Vec<Arc<LogObject>>> {
+        Ok(vec![log.object_at(at, Lsn::NONE)?])
     }
 
-    fn test_store(_: &Claimed) -> Remote<()> {
+    fn test_store(_: &Claimed) -> RemoteResult<()> {
         Ok(())
     }
 }

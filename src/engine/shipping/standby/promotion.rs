@@ -8,13 +8,13 @@ use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::engine::remote::lease::{RENEWALS, Renewal, Renewer, Renewing};
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{CLAIMS, Line, Purpose, end_of_term};
-use crate::engine::remote::owner::{self, Claimed};
-use crate::engine::remote::piece::PieceHeader;
+use crate::engine::remote::log_object::LogObjectHeader;
+use crate::engine::remote::objects::{CLAIMS, ClaimPurpose, Lineage, end_of_term};
+use crate::engine::remote::ownership::{self, Claimed};
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::shipper::first_line;
+use crate::engine::shipping::shipper::first_lineage;
 use crate::engine::shipping::vacancy::Vacancy;
-use crate::engine::shipping::{Outcome, judge};
+use crate::engine::shipping::{Outcome, comparison};
 use crate::error::RemoteError;
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub struct Promotion {
 
 /// The result of a successful promotion in the bucket.
 pub struct OwnedTerm {
-    pub line: Line,
+    pub lineage: Lineage,
     /// The newest state in the bucket.
     pub shipped: Lsn,
     /// The standby has every commit that the previous owner has acknowledged.
@@ -54,7 +54,7 @@ impl Promotion {
     /// Whether another promotion has already replaced the writer that this one is meant to replace.
     fn is_overtaken(&self, log: &RemoteLog) -> bool {
         seeded_bug!(RivalPromotionIgnored: return false);
-        let Some(before) = log.line.promoted.checked_sub(1) else { return false };
+        let Some(before) = log.lineage.promoted.checked_sub(1) else { return false };
         match self.end {
             Some(end) => end <= end_of_term(&log.spans, before),
             None => self.watched <= before,
@@ -67,15 +67,15 @@ impl<M: StandbyVolume> Following<M> {
     pub fn prepare_claim(&mut self, promotion: Promotion) -> Outcome<()> {
         let calls = self.log.calls.clone();
         let log = RemoteLog::open(&calls)?;
-        let shipped = log.head.as_ref().map_or(Lsn::NONE, |head| head.position.whole);
+        let shipped = log.head.as_ref().map_or(Lsn::NONE, |head| head.position.complete);
         if let Some(end) = promotion.end.filter(|end| *end > shipped) {
             let why = format!("the switchover ended at LSN {end}; check that this is its bucket");
             return Err(RemoteError::Late { bucket: calls.name(), shipped, why }.into());
         }
-        if log::is_newest(&calls, log.line.term)? {
+        if log::is_newest(&calls, log.lineage.term)? {
             self.log = log;
             self.next = None;
-            if self.catch_up(self.log.line.term)? == CatchUp::Done {
+            if self.catch_up(self.log.lineage.term)? == CatchUp::Done {
                 self.mirror.fill_from_redo(&self.log)?;
             }
         }
@@ -97,8 +97,10 @@ impl<M: StandbyVolume> Following<M> {
         // Skip catching up before the claim in the usual case, where the standby's last poll has just found nothing
         // new.
         let is_current = promotion.vacancy.is_some()
-            || promotion.end.is_none() && self.log.line.lease.is_some() && clock::since(self.asked) < 2 * super::LATE;
-        if !is_current || !self.is_level() || self.misses == 0 {
+            || promotion.end.is_none()
+                && self.log.lineage.lease.is_some()
+                && clock::since(self.asked) < 2 * super::POLL_OVERDUE_AFTER;
+        if !is_current || !self.is_caught_up() || self.misses == 0 {
             self.prepare_claim(promotion)?;
         }
         self.mirror.check_slots()?;
@@ -113,11 +115,11 @@ impl<M: StandbyVolume> Following<M> {
             highest,
             geometry.volume,
             self.mirror.state().history.last().epoch,
-            Purpose::Promote,
+            ClaimPurpose::Promote,
         )?;
         self.read_log_for(promotion, highest + 1)?;
         let address = self.mirror.state().options.address.clone();
-        let renewal = Renewal { volume: geometry.volume, term: highest + 1, lease: self.log.line.lease, address };
+        let renewal = Renewal { volume: geometry.volume, term: highest + 1, lease: self.log.lineage.lease, address };
         if renewal.lease.is_some() {
             self.take_lease(&renewal, promotion.vacancy)?;
         } else {
@@ -127,29 +129,30 @@ impl<M: StandbyVolume> Following<M> {
         while !claimed.close_earlier_terms(Some(&self.log))? {
             self.read_log_for(promotion, highest + 1)?;
         }
-        let is_all_shipped = self.log.line.lease.is_some() || !geometry.is_fork && self.has_switched()?;
+        let is_all_shipped = self.log.lineage.lease.is_some() || !geometry.is_fork && self.has_switched()?;
         let caught_up = self.catch_up(highest + 1)?;
         seeded_bug!(OutbidPromotionCutsLog: caught_up = CatchUp::Done);
         // Write no lineage: it would lack the rest of the log, and the next owner would build on it.
         if caught_up == CatchUp::Outbid {
-            return Err(owner::outbid(&calls, highest + 2, owner::read_claim(&calls, highest + 2)?).into());
+            return Err(ownership::outbid(&calls, highest + 2, ownership::read_claim(&calls, highest + 2)?).into());
         }
         self.mirror.fill_from_redo(&self.log)?;
         self.mirror.store_mode(&self.log)?;
         let history = self.mirror.state().history;
         let own = (&history, self.mirror.state().end);
-        let has = |piece: &PieceHeader| piece.name.term <= self.mirror.state().term && judge::holds(own, piece);
-        let last = owner::last_common(&self.log, has)?;
-        let line = claimed.line(Some(&self.log), last.as_deref(), first_line(geometry));
+        let has =
+            |object: &LogObjectHeader| object.name.term <= self.mirror.state().term && comparison::holds(own, object);
+        let last = ownership::last_common(&self.log, has)?;
+        let lineage = claimed.lineage(Some(&self.log), last.as_deref(), first_lineage(geometry));
         let has_all_log = caught_up == CatchUp::Done && last == self.log.head;
         if promotion.vacancy.is_some() && !has_all_log {
             let why = "this standby's log differs, so it will not take over automatically; check whether the bucket is an older copy".into();
             return Err(RemoteError::Late { bucket: calls.name(), shipped: self.log.end(), why }.into());
         }
-        let line = claimed.own(line)?.line;
-        let shipped = last.map_or(Lsn::NONE, |last| last.position.whole);
+        let lineage = claimed.own(lineage)?.lineage;
+        let shipped = last.map_or(Lsn::NONE, |last| last.position.complete);
         self.owned =
-            Some(OwnedTerm { line, shipped, has_all_commits: is_all_shipped && has_all_log, _renewing: renewing });
+            Some(OwnedTerm { lineage, shipped, has_all_commits: is_all_shipped && has_all_log, _renewing: renewing });
         Ok(())
     }
 
@@ -157,7 +160,7 @@ impl<M: StandbyVolume> Following<M> {
     fn has_switched(&self) -> Outcome<bool> {
         let calls = &self.log.calls;
         let newest = Renewal::read(calls, log::highest(calls, RENEWALS)?)?.flatten();
-        Ok(newest.is_some_and(|renewal| renewal.ends(self.log.line.term)))
+        Ok(newest.is_some_and(|renewal| renewal.ends(self.log.lineage.term)))
     }
 
     /// Reads the log after the claim of `term`. Fails if the facts on which the promotion was decided no longer hold.
@@ -167,7 +170,7 @@ impl<M: StandbyVolume> Following<M> {
         let Some(vacancy) = promotion.vacancy else { return self.check_is_first(promotion, term) };
         seeded_bug!(LateLineIgnored: return Ok(()));
         // Under a newer lineage, the primary may have changed its commit mode (F11).
-        if self.log.line.term == vacancy.line { Ok(()) } else { Err(self.outbid_by_primary()) }
+        if self.log.lineage.term == vacancy.lineage { Ok(()) } else { Err(self.outbid_by_primary()) }
     }
 
     /// Takes the name of the primary's next renewal. If the primary was faster, an automatic promotion gives up (F9).
@@ -186,7 +189,8 @@ impl<M: StandbyVolume> Following<M> {
     }
 
     fn outbid_by_primary(&self) -> BackupError {
-        RemoteError::Outbid { bucket: self.log.calls.name(), term: self.log.line.term, by: "the primary".into() }.into()
+        RemoteError::Outbid { bucket: self.log.calls.name(), term: self.log.lineage.term, by: "the primary".into() }
+            .into()
     }
 
     /// Waits while another standby has claimed a term but not written its lineage. Returns the highest term.
@@ -197,12 +201,12 @@ impl<M: StandbyVolume> Following<M> {
         let mut backoff = Backoff::new(RIVAL_POLL.0, RIVAL_POLL.1);
         loop {
             let claimed = log::highest(&calls, CLAIMS)?;
-            if claimed > self.log.line.term {
+            if claimed > self.log.lineage.term {
                 self.log = RemoteLog::open(&calls)?;
             }
-            let highest = claimed.max(self.log.line.term);
+            let highest = claimed.max(self.log.lineage.term);
             self.check_is_first(promotion, highest)?;
-            let pending = if highest > self.log.line.term { owner::read_claim(&calls, highest)? } else { None };
+            let pending = if highest > self.log.lineage.term { ownership::read_claim(&calls, highest)? } else { None };
             let has_rival = pending.is_some_and(|claim| claim.promotes() && claim.volume != own);
             if !has_rival || clock::since(begun) >= promotion.claim_wait {
                 return Ok(highest);
@@ -213,18 +217,20 @@ impl<M: StandbyVolume> Following<M> {
 
     /// Fails if another standby was promoted first. `claimed` is the highest known term.
     fn check_is_first(&mut self, promotion: Promotion, claimed: u64) -> Outcome<()> {
-        if self.log.line.geometry.volume == self.mirror.state().geometry.volume || !promotion.is_overtaken(&self.log) {
+        if self.log.lineage.geometry.volume == self.mirror.state().geometry.volume || !promotion.is_overtaken(&self.log)
+        {
             return Ok(());
         }
         // Follow the other promotion, so that the user can overrule it by promoting again.
         self.catch_up(claimed)?;
-        if self.mirror.state().term < self.log.line.promoted {
+        if self.mirror.state().term < self.log.lineage.promoted {
             // This standby cannot follow the promoted one, which has shipped nothing and lacks some of this standby's
             // commits.
             return Ok(());
         }
         let calls = &self.log.calls;
-        let by = owner::read_claim(calls, self.log.line.promoted)?.map_or("another process".into(), |claim| claim.by);
+        let by =
+            ownership::read_claim(calls, self.log.lineage.promoted)?.map_or("another process".into(), |claim| claim.by);
         Err(RemoteError::OtherPromoted { bucket: calls.name(), by }.into())
     }
 }

@@ -6,14 +6,14 @@ use crate::config::options::Options;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::RemoteLog;
-use crate::engine::remote::objects::{DRILLS, MARK, numbered};
+use crate::engine::remote::objects::{MARK, RESTORE_TESTS, numbered};
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::states::{StoredState, StoredStates};
+use crate::engine::shipping::stored_states::{StoredState, StoredStates};
 use crate::engine::shipping::{Outcome, wall_seconds};
 use crate::error::{ReadError, RemoteError};
 
 /// The maximum number of page IDs that a restore test tries.
-const PAGES: u64 = 1000;
+const PAGES_MAX: u64 = 1000;
 
 /// The result of a restore test that has passed.
 #[derive(Clone, Debug)]
@@ -26,16 +26,16 @@ pub struct Drilled {
 }
 
 /// Compares a state of the volume with the same state in the bucket. Returns the number of pages that were read.
-pub fn against(calls: &Calls, own: &ReadPoint, options: &Options) -> Outcome<u64> {
+pub fn compare_with(calls: &Calls, own: &ReadPoint, options: &Options) -> Outcome<u64> {
     let options = options.clone().cache_bytes(8 << 20);
     let states = StoredStates::new(RemoteLog::open(calls)?, &options, Some(&own.reads().pages.reader.key_store))?;
     let gone = || BackupError::NotKept(format!("{} does not contain the state at LSN {}", calls.name(), own.lsn()));
     let state = StoredState::at(&states.log, own.lsn().min(states.log.end()))?.ok_or_else(gone)?;
-    let drilled = run(&states, &state, Some(own))?;
+    let report = run(&states, &state, Some(own))?;
     // A failure to record the result is an error here, because a process that ships must be able to write.
-    match drilled.no_proof {
+    match report.no_proof {
         Some(refusal) => Err(refusal.into()),
-        None => Ok(drilled.pages),
+        None => Ok(report.pages),
     }
 }
 
@@ -46,7 +46,7 @@ pub fn run(states: &StoredStates, state: &StoredState, own: Option<&ReadPoint>) 
     let changed = view.map()?.current.sorted(Lsn::MAX).last().map_or(0, |(page, _)| page.0 + 1);
     let ids = open.next_page.max(changed).max(view.reads().base().map_or(0, |base| base.marks().end));
     // Pick one ID from each thousandth of the range, so that a small volume is read completely.
-    let step = ids.div_ceil(PAGES).max(1);
+    let step = ids.div_ceil(PAGES_MAX).max(1);
     let mut count = 0;
     for first in (0..ids).step_by(step as usize) {
         let page = PageId(first + getrandom::u64().unwrap_or(0) % step);
@@ -58,7 +58,7 @@ pub fn run(states: &StoredStates, state: &StoredState, own: Option<&ReadPoint>) 
         }
         count += u64::from(stored.is_some());
     }
-    let no_proof = states.log.calls.create_if_allowed(&numbered(DRILLS, wall_seconds()), MARK)?.err();
+    let no_proof = states.log.calls.create_if_allowed(&numbered(RESTORE_TESTS, wall_seconds()), MARK)?.err();
     Ok(Drilled { pages: count, no_proof })
 }
 

@@ -9,13 +9,14 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
-use crate::engine::remote::Remote;
+use crate::engine::remote::RemoteResult;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
+use crate::engine::remote::log_object::{LogObjectHeader, Position};
 use crate::engine::remote::objects::{
-    self, CLAIMS, Claim, LINES, Line, MARK, OBJECT_MAX, PieceName, Purpose, STANDS_IN, STARTS, Span, numbered,
+    self, CLAIMS, Claim, ClaimPurpose, LINEAGES, Lineage, LogObjectName, MARK, OBJECT_MAX, STANDS_IN, STARTS, Span,
+    numbered,
 };
-use crate::engine::remote::piece::{PieceHeader, Position};
 use crate::error::RemoteError;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -28,7 +29,7 @@ const DEAD_CLAIMS_MAX: usize = 8;
 const LOST_CLAIMS_MAX: usize = 10_000;
 /// The maximum number of old lineages that one term removes. Without permission to delete, each term leaves one more
 /// behind.
-const OLD_LINES_MAX: usize = 16;
+const OLD_LINEAGES_MAX: usize = 16;
 /// The length of an object's magic and checksum, and the number of recent objects for which an owner remembers these
 /// bytes.
 const HEAD_BYTES: usize = 12;
@@ -44,22 +45,22 @@ const READS_MAX: usize = 8;
 pub struct Claimed {
     calls: Calls,
     term: u64,
-    purpose: Purpose,
+    purpose: ClaimPurpose,
     claim: Vec<u8>,
     /// Whether all earlier owners have been stopped.
     has_closed: bool,
     reads: usize,
 }
 
-pub struct Owner {
+pub struct BucketOwner {
     pub calls: Calls,
-    pub line: Line,
+    pub lineage: Lineage,
     /// The names and first bytes of the objects that this owner created last. Kept only for a synchronous lineage.
     created: Mutex<VecDeque<(String, Vec<u8>)>>,
 }
 
 /// Reads the claim of a term. A damaged claim is returned as `Claim::unknown`.
-pub fn read_claim(calls: &Calls, term: u64) -> Remote<Option<Claim>> {
+pub fn read_claim(calls: &Calls, term: u64) -> RemoteResult<Option<Claim>> {
     Ok(calls
         .read(&numbered(CLAIMS, term), 0..OBJECT_MAX)?
         .map(|bytes| Claim::decode(&bytes).unwrap_or(Claim::unknown())))
@@ -67,8 +68,8 @@ pub fn read_claim(calls: &Calls, term: u64) -> Remote<Option<Claim>> {
 
 /// Whether the lineage's last promotion took the backup from `volume`. Several claims are read, because some may be
 /// from processes that died.
-pub fn has_replaced(calls: &Calls, line: &Line, volume: Uuid) -> Remote<bool> {
-    for term in (1..line.promoted).rev().take(DEAD_CLAIMS_MAX) {
+pub fn has_replaced(calls: &Calls, lineage: &Lineage, volume: Uuid) -> RemoteResult<bool> {
+    for term in (1..lineage.promoted).rev().take(DEAD_CLAIMS_MAX) {
         if read_claim(calls, term)?.is_some_and(|claim| claim.volume == volume) {
             return Ok(true);
         }
@@ -78,13 +79,13 @@ pub fn has_replaced(calls: &Calls, line: &Line, volume: Uuid) -> Remote<bool> {
 
 /// Puts a placeholder object under the name of each lost claim up to the term `last`. It stops an earlier owner just as
 /// the claim would.
-pub fn replace_lost_claims(calls: &Calls, last: u64) -> Remote<()> {
-    let mut there = BTreeSet::new();
-    calls.list_on(CLAIMS, "", |name, _| {
-        there.extend(objects::number_of(CLAIMS, name));
+pub fn replace_lost_claims(calls: &Calls, last: u64) -> RemoteResult<()> {
+    let mut existing = BTreeSet::new();
+    calls.list_each(CLAIMS, "", |name, _| {
+        existing.extend(objects::number_of(CLAIMS, name));
         Ok(true)
     })?;
-    for term in (1..=last).rev().filter(|term| !there.contains(term)).take(LOST_CLAIMS_MAX) {
+    for term in (1..=last).rev().filter(|term| !existing.contains(term)).take(LOST_CLAIMS_MAX) {
         calls.create(&numbered(CLAIMS, term), MARK)?;
     }
     Ok(())
@@ -96,10 +97,10 @@ pub fn outbid(calls: &Calls, term: u64, claim: Option<Claim>) -> RemoteError {
 }
 
 /// Uses a newly created claim to test every operation that a backup needs from its object store, except deletion.
-fn test_store(calls: &Calls, term: u64, claim: &[u8]) -> Remote<()> {
+fn test_store(calls: &Calls, term: u64, claim: &[u8]) -> RemoteResult<()> {
     let name = numbered(CLAIMS, term);
     let demand = |is_met: bool, why| if is_met { Ok(()) } else { Err(calls.unfit(why)) };
-    demand(calls.refuses_again(&name, claim)?, "it replaces an object that it was told to create only if absent")?;
+    demand(calls.refuses_overwrite(&name, claim)?, "it replaces an object that it was told to create only if absent")?;
     let own_len = |found: &str, len| Ok((*found >= *name).then(|| (found == name).then_some(len)));
     let listed = |after: &str| log::first_listed(calls, CLAIMS, after, own_len).map(Option::flatten);
     demand(
@@ -113,12 +114,12 @@ fn test_store(calls: &Calls, term: u64, claim: &[u8]) -> Remote<()> {
     };
     demand(begins_right, "it does not start a listing after the requested name")?;
     demand(calls.read(&name, 4..12)?.as_deref() == claim.get(4..12), "it does not return the requested range")?;
-    let whole = calls.read(&name, 0..OBJECT_MAX)?;
-    demand(whole.as_deref() == Some(claim), "it cannot read a range that extends past the end of an object")
+    let all = calls.read(&name, 0..OBJECT_MAX)?;
+    demand(all.as_deref() == Some(claim), "it cannot read a range that extends past the end of an object")
 }
 
 /// A random value that makes an object's bytes unique to this process.
-pub fn token(calls: &Calls) -> Remote<Uuid> {
+pub fn token(calls: &Calls) -> RemoteResult<Uuid> {
     let mut token = [0; 16];
     getrandom::fill(&mut token).map_err(|_| calls.unfit("the system's random number generator failed"))?;
     Ok(Uuid::from_bytes(token))
@@ -126,7 +127,7 @@ pub fn token(calls: &Calls) -> Remote<Uuid> {
 
 impl Claimed {
     /// Claims the term after `last`.
-    pub fn after(calls: &Calls, last: u64, volume: Uuid, epoch: u64, purpose: Purpose) -> Remote<Claimed> {
+    pub fn after(calls: &Calls, last: u64, volume: Uuid, epoch: u64, purpose: ClaimPurpose) -> RemoteResult<Claimed> {
         let host = rustix::system::uname().nodename().to_string_lossy().replace(char::is_control, "");
         let by = format!("process {} on {host}", std::process::id());
         let claim = Claim { token: token(calls)?, volume, epoch, purpose, by }.encode()?;
@@ -139,20 +140,20 @@ impl Claimed {
     }
 
     /// Runs [`test_store`] with this claim.
-    pub fn test_store(&self) -> Remote<()> {
+    pub fn test_store(&self) -> RemoteResult<()> {
         test_store(&self.calls, self.term, &self.claim)
     }
 
     /// Stops all earlier owners (I73). Returns false if they have written more than `log` has. The caller must then
     /// reread the log and call this again.
-    pub fn close_earlier_terms(&mut self, log: Option<&RemoteLog>) -> Remote<bool> {
+    pub fn close_earlier_terms(&mut self, log: Option<&RemoteLog>) -> RemoteResult<bool> {
         let calls = &self.calls;
         let unfinished = match log.and_then(|log| log.unfinished) {
-            Some(term) => Some(RemoteLog::of(calls, log::line_with_term(calls, term)?)?),
+            Some(term) => Some(RemoteLog::of(calls, log::lineage_with_term(calls, term)?)?),
             None => None,
         };
         let newest = unfinished.as_ref().or(log);
-        let known = newest.map_or(0, |log| log.line.term);
+        let known = newest.map_or(0, |log| log.lineage.term);
         if known >= self.term {
             return Err(outbid(calls, known, read_claim(calls, known)?));
         }
@@ -161,7 +162,7 @@ impl Claimed {
         seeded_bug!(PendingTermOpen: pending = 0..0);
         for term in pending {
             if !calls.create(&numbered(STARTS, term), MARK)? {
-                return if self.reads < READS_MAX { Ok(false) } else { Err(calls.lost(&numbered(LINES, term))) };
+                return if self.reads < READS_MAX { Ok(false) } else { Err(calls.lost(&numbered(LINEAGES, term))) };
             }
         }
         let is_complete = match newest {
@@ -178,7 +179,7 @@ impl Claimed {
 
     /// Like `close_earlier_terms`, but ignores damage. It is for an owner that ships its whole volume again, and so
     /// builds on no earlier object.
-    pub fn close_what_is_left(&mut self, log: Option<&RemoteLog>) -> Remote<()> {
+    pub fn close_what_is_left(&mut self, log: Option<&RemoteLog>) -> RemoteResult<()> {
         match self.close_earlier_terms(log) {
             Err(e) if !e.is_damage() => return Err(e),
             _ => self.has_closed = true,
@@ -187,59 +188,62 @@ impl Claimed {
     }
 
     /// Closes a term by putting a mark after its last log object. Returns whether the mark is at the end of `log`.
-    fn close_term(&self, log: &RemoteLog) -> Remote<bool> {
+    fn close_term(&self, log: &RemoteLog) -> RemoteResult<bool> {
         seeded_bug!(TermLeftOpen: return Ok(true));
-        let mut next = PieceName { term: log.line.term, from: log.end() };
+        let mut next = LogObjectName { term: log.lineage.term, from: log.end() };
         for _ in 0..LOST_NAMES_MAX {
             if self.calls.create(&next.to_string(), MARK)? {
                 return Ok(next.from == log.end());
             }
             // The earlier owner may be far ahead by now, so list its log again.
-            let listed = RemoteLog::of(&self.calls, log.line.clone())?.end();
+            let listed = RemoteLog::of(&self.calls, log.lineage.clone())?.end();
             next.from = if listed > next.from { listed } else { log.header(next)?.position.end };
         }
-        Err(outbid(&self.calls, log.line.term, read_claim(&self.calls, log.line.term)?))
+        Err(outbid(&self.calls, log.lineage.term, read_claim(&self.calls, log.lineage.term)?))
     }
 
     /// Builds the lineage that continues after the log object `last`. `log` must have been read after the claim.
     /// Without `last`, the whole volume is shipped again. `first` is the lineage that a new backup would get now.
-    pub fn line(&self, log: Option<&RemoteLog>, last: Option<&PieceHeader>, first: Line) -> Line {
+    pub fn lineage(&self, log: Option<&RemoteLog>, last: Option<&LogObjectHeader>, first: Lineage) -> Lineage {
         let end = last.map_or(Lsn::NONE, |last| last.position.end);
-        let mut line = log.map_or(first.clone(), |log| Line { geometry: first.geometry, ..log.line.clone() });
+        let mut lineage = log.map_or(first.clone(), |log| Lineage { geometry: first.geometry, ..log.lineage.clone() });
         if let Some(log) = log {
             let below = log.spans.iter().filter(|span| span.from < end);
-            line.spans = below.map(|span| Span { to: span.to.min(end), ..*span }).collect();
+            lineage.spans = below.map(|span| Span { to: span.to.min(end), ..*span }).collect();
             if end.is_none() {
-                line.horizon = Lsn::NONE;
+                lineage.horizon = Lsn::NONE;
             }
             // A lineage that has not caught up has no state of its own, so its stand-in is kept.
             let head = if log.stand_in().is_none() { log.head.as_ref() } else { None };
             // A branch's retention period starts now, however long the bucket has been idle.
             let age = |head: Position| head.age + first.begun.saturating_sub(head.uploaded);
             if let Some(head) = head {
-                for (_, cut_at) in line.branches.iter_mut().filter(|(_, cut_at)| *cut_at == STANDS_IN) {
+                for (_, cut_at) in lineage.branches.iter_mut().filter(|(_, cut_at)| *cut_at == STANDS_IN) {
                     *cut_at = age(head.position);
                 }
                 if head.position.end > end {
-                    line.branches.push((log.line.term, age(head.position)));
+                    lineage.branches.push((log.lineage.term, age(head.position)));
                 }
             }
-            line.branches.drain(..line.branches.len().saturating_sub(BRANCHES_MAX));
+            lineage.branches.drain(..lineage.branches.len().saturating_sub(BRANCHES_MAX));
         }
-        Line {
+        Lineage {
             term: self.term,
-            promoted: if self.purpose == Purpose::Promote { self.term } else { line.promoted },
-            ..line
+            promoted: if self.purpose == ClaimPurpose::Promote { self.term } else { lineage.promoted },
+            ..lineage
         }
     }
 
     /// Writes the lineage and the start object, and checks the fence (I74). Fails if a later owner has closed the term.
-    pub fn own(self, mut line: Line) -> Remote<Owner> {
+    pub fn own(self, mut lineage: Lineage) -> RemoteResult<BucketOwner> {
         assert!(self.has_closed, "I73, F8: a lineage would be written while an earlier owner can add to the log");
-        assert_eq!(line.term, self.term, "I73: a lineage would be written for a term that another process has claimed");
-        line.must_be_closed |= line.lease.is_some();
-        let owner = Owner::new(self.calls, line);
-        owner.create(&numbered(LINES, self.term), &owner.line.encode()?)?;
+        assert_eq!(
+            lineage.term, self.term,
+            "I73: a lineage would be written for a term that another process has claimed"
+        );
+        lineage.must_be_closed |= lineage.lease.is_some();
+        let owner = BucketOwner::new(self.calls, lineage);
+        owner.create(&numbered(LINEAGES, self.term), &owner.lineage.encode()?)?;
         owner.create(&numbered(STARTS, self.term), STARTED)?;
         // Check the fence for a successor from an older release, which does not close earlier terms. If it claims after
         // this check, it finds the new lineage.
@@ -248,15 +252,15 @@ impl Claimed {
     }
 }
 
-impl Owner {
-    pub fn new(calls: Calls, line: Line) -> Owner {
-        Owner { calls, line, created: Mutex::default() }
+impl BucketOwner {
+    pub fn new(calls: Calls, lineage: Lineage) -> BucketOwner {
+        BucketOwner { calls, lineage, created: Mutex::default() }
     }
 
     /// Creates an object. Fails if another owner has taken its name.
-    pub fn create(&self, name: &str, bytes: &[u8]) -> Remote<()> {
+    pub fn create(&self, name: &str, bytes: &[u8]) -> RemoteResult<()> {
         if self.calls.create(name, bytes)? {
-            if self.line.lease.is_some() {
+            if self.lineage.lease.is_some() {
                 let mut created = self.created.lock();
                 created.retain(|(earlier, _)| earlier != name);
                 created.push_front((name.into(), bytes[..bytes.len().min(HEAD_BYTES)].to_vec()));
@@ -267,12 +271,12 @@ impl Owner {
         // Prefer the error of the fence check, because a higher claim identifies the new owner.
         self.check_fence()?;
         let is_closed = self.calls.read(name, 0..HEAD_BYTES as u64)?.is_some_and(|found| found == MARK);
-        Err(outbid(&self.calls, self.line.term + u64::from(is_closed), None))
+        Err(outbid(&self.calls, self.lineage.term + u64::from(is_closed), None))
     }
 
     /// Fails if the next term is claimed. Success confirms all objects that were created before the call (I74).
-    pub fn check_fence(&self) -> Remote<()> {
-        let next = self.line.term + 1;
+    pub fn check_fence(&self) -> RemoteResult<()> {
+        let next = self.lineage.term + 1;
         match read_claim(&self.calls, next)? {
             Some(claim) => Err(outbid(&self.calls, next, Some(claim))),
             None => Ok(()),
@@ -282,42 +286,42 @@ impl Owner {
     /// Whether a log object is confirmed only by a fence check (I74), and not by its creation (F13).
     pub fn needs_fence_check(&self, has_lease: bool) -> bool {
         seeded_bug!(ObjectWithoutFenceCheck: return false);
-        !has_lease || !self.line.must_be_closed
+        !has_lease || !self.lineage.must_be_closed
     }
 
     /// Writes an end marker after the newest log object, whose loss would otherwise go unnoticed. Fails if the lineage
     /// is gone.
-    pub fn write_end_marker(&self, end: Lsn) -> Remote<()> {
-        self.calls.create(&PieceName { term: self.line.term, from: end }.end_marker(), MARK)?;
-        self.check_line()
+    pub fn write_end_marker(&self, end: Lsn) -> RemoteResult<()> {
+        self.calls.create(&LogObjectName { term: self.lineage.term, from: end }.end_marker(), MARK)?;
+        self.check_lineage()
     }
 
     /// Fails if this term's lineage is gone, as it is when the bucket was emptied.
-    pub fn check_line(&self) -> Remote<()> {
-        self.check_object(&numbered(LINES, self.line.term))
+    pub fn check_lineage(&self) -> RemoteResult<()> {
+        self.check_object(&numbered(LINEAGES, self.lineage.term))
     }
 
     /// Fails if an object is gone, unless a later owner may have deleted it.
-    pub fn check_object(&self, name: &str) -> Remote<()> {
+    pub fn check_object(&self, name: &str) -> RemoteResult<()> {
         // Compare the first bytes too: in an older copy of the bucket, another owner may have the same term and so the
         // same names.
         let own = self.created.lock().iter().find(|(created, _)| created == name).map(|(_, head)| head.clone());
         let found = self.calls.read(name, 0..own.as_ref().map_or(1, Vec::len) as u64)?;
         let is_there =
-            found.is_some() && (own.is_none() || found == own) || !log::is_newest(&self.calls, self.line.term)?;
+            found.is_some() && (own.is_none() || found == own) || !log::is_newest(&self.calls, self.lineage.term)?;
         if is_there { Ok(()) } else { Err(self.calls.lost(name)) }
     }
 
-    /// Removes up to `OLD_LINES_MAX` earlier lineages, newest first. Those that are kept as branches stay.
-    pub fn remove_old_lines(&self) -> Remote<()> {
-        let own = numbered(LINES, self.line.term);
+    /// Removes up to `OLD_LINEAGES_MAX` earlier lineages, newest first. Those that are kept as branches stay.
+    pub fn remove_old_lineages(&self) -> RemoteResult<()> {
+        let own = numbered(LINEAGES, self.lineage.term);
         let mut old = Vec::new();
-        let is_kept = |term: u64| self.line.branches.iter().any(|(kept, _)| *kept == term);
-        self.calls.list_on(LINES, &own, |name, _| {
-            if objects::number_of(LINES, name).is_some_and(|term| !is_kept(term)) {
+        let is_kept = |term: u64| self.lineage.branches.iter().any(|(kept, _)| *kept == term);
+        self.calls.list_each(LINEAGES, &own, |name, _| {
+            if objects::number_of(LINEAGES, name).is_some_and(|term| !is_kept(term)) {
                 old.push(name.to_string());
             }
-            Ok(old.len() < OLD_LINES_MAX)
+            Ok(old.len() < OLD_LINEAGES_MAX)
         })?;
         self.calls.remove(&old)
     }
@@ -325,10 +329,13 @@ impl Owner {
 
 /// The last log object that satisfies `holds`. All earlier ones must satisfy it too. `None` if that object lies below
 /// the horizon, where an earlier owner may still be deleting.
-pub fn last_common(log: &RemoteLog, holds: impl Fn(&PieceHeader) -> bool) -> Remote<Option<Arc<PieceHeader>>> {
-    let horizon = log.line.horizon;
+pub fn last_common(
+    log: &RemoteLog,
+    holds: impl Fn(&LogObjectHeader) -> bool,
+) -> RemoteResult<Option<Arc<LogObjectHeader>>> {
+    let horizon = log.lineage.horizon;
     seeded_bug!(CutBelowHorizon: horizon = Lsn::NONE);
-    match log.search(horizon, |piece| !holds(piece))? {
+    match log.search(horizon, |object| !holds(object))? {
         None => Ok(log.head.clone()),
         Some(first) if first.name.from <= horizon => Ok(None),
         Some(first) => log.header_below(first.name.from).map(Some),

@@ -10,10 +10,10 @@ use crate::engine::member::{Membership, Opener};
 use crate::engine::remote::calls::Calls;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::forks::scheduler::ship_family;
 use crate::engine::shipping::origin::ReportedVolume;
-use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Order, Origin, tell_writer};
+use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Origin, ShipperOrder, tell_writer};
 use crate::engine::shipping::site_reporter::{FindingsFile, SiteReporter};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files::Armed;
@@ -26,7 +26,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// The time between two checks whether the volume was moved.
-const MOVE_CHECK: Duration = Duration::from_secs(2);
+const MOVE_CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// Ships a volume's log as a [member](crate::Volume::join), so other processes can open, write and close the volume freely.
 /// When `is_done` returns true it ships the rest, and returns the newest state in the bucket. `|| true` makes one backup. The
@@ -52,7 +52,7 @@ pub fn ship(
         return Err(OpenError::Options(why.into()).into());
     }
     let is_brief = is_done();
-    let reporter = match FamilyPlace::root(&azs).superblock() {
+    let reporter = match VolumeDirs::root(&azs).superblock() {
         Some(own) if !is_brief => {
             let site = ReportedVolume {
                 azs: azs.clone(),
@@ -66,13 +66,15 @@ pub fn ship(
     };
     let died = format!("the process that was shipping the log to {} has died", backup.bucket.name());
     let earlier = condition_files::read(&azs).into_iter().find(|c| c.kind() == Some(ConditionKind::BackupStopped));
-    // Ignore a failure to write the condition files: the backup note cannot be written either, which the shipper reports.
+    // Ignore a failure to write the condition files: the backup note cannot be written either, which the shipper
+    // reports.
     let armed = RefCell::new(Armed::new(&azs, ConditionKind::BackupStopped, died).ok());
     let checked = Cell::new(clock::now());
     let is_done = || {
-        if clock::since(checked.get()) >= MOVE_CHECK {
+        if clock::since(checked.get()) >= MOVE_CHECK_EVERY {
             if let Some(armed) = armed.borrow_mut().as_mut() {
-                // After a failure the condition files stay unlocked, and show a stopped backup until a renewal succeeds.
+                // After a failure the condition files stay unlocked, and show a stopped backup until a renewal
+                // succeeds.
                 drop(armed.renew(&azs));
             }
             checked.set(clock::now());
@@ -111,7 +113,7 @@ fn shipped_by_writer(azs: &Azs) -> BackupError {
 }
 
 fn check_asynchronous(azs: &Azs) -> Outcome<()> {
-    if FamilyPlace::root(azs).superblock().is_some_and(|own| own.commit.lease.is_some() && !own.is_standby()) {
+    if VolumeDirs::root(azs).superblock().is_some_and(|own| own.commit.lease.is_some() && !own.is_standby()) {
         Err(shipped_by_writer(azs))
     } else {
         Ok(())
@@ -121,7 +123,7 @@ fn check_asynchronous(azs: &Azs) -> Outcome<()> {
 /// Opens the directories of a root volume. Fails for a fork, which has no backup of its own.
 pub(super) fn azs_of(at: &Placement, options: &Options) -> Outcome<Azs> {
     let azs = Azs::open(at, options.allow_volatile, options.allow_remote)?;
-    if FamilyPlace::root(&azs).is_fork() {
+    if VolumeDirs::root(&azs).is_fork() {
         Err(OpenError::of_kind(ErrorKind::Invalid, NO_BACKUP_OF_FORK).into())
     } else {
         Ok(azs)
@@ -133,7 +135,7 @@ pub(super) fn ship_up_to(
     backup: &Backup,
     options: &Options,
     is_done: &dyn Fn() -> bool,
-    least: Lsn,
+    lsn_min: Lsn,
     of_forks: BTreeMap<Uuid, Lsn>,
 ) -> Outcome<Lsn> {
     let options = Options { tier: None, backup: None, ..options.clone() }.cache_bytes(MEMBER_CACHE);
@@ -143,15 +145,15 @@ pub(super) fn ship_up_to(
         let is_superseded = || member.follower.is_synchronous() && !options.sees_unshipped;
         let order = || {
             if is_superseded() {
-                Order::Quit
+                ShipperOrder::Quit
             } else if is_done() {
-                Order::Finish
+                ShipperOrder::Finish
             } else {
-                Order::GoOn
+                ShipperOrder::Continue
             }
         };
         let origin = JoinedOrigin::new(&member, azs, &order, None);
-        let shipped = origin.ship_settled(least, || ship_family(&origin, backup, note, of_forks));
+        let shipped = origin.ship_settled(lsn_min, || ship_family(&origin, backup, note, of_forks));
         if is_superseded() { Err(shipped_by_writer(origin.azs())) } else { shipped }
     });
     member.leave()?;
@@ -170,7 +172,7 @@ pub fn stop(at: impl Into<Placement>, options: &Options) -> Result<bool, BackupE
     if azs.backup.note.is_some() {
         tell_writer(&azs, None)?;
     }
-    for (_, fork) in FamilyPlace::root(&azs).carried_forks()? {
+    for (_, fork) in VolumeDirs::root(&azs).forks_in_backup()? {
         fork.named(|| {
             let own = fork.azs(options)?;
             if own.backup.note.is_some() || azs.backup.note.is_some() {

@@ -4,7 +4,7 @@
 use crate::base::lsn::{Lsn, format};
 use crate::engine::format::superblock::RawEpoch;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
-use crate::engine::remote::objects::{PieceName, take_numbers, unframed};
+use crate::engine::remote::objects::{LogObjectName, take_numbers, unframed};
 #[cfg(feature = "backup")]
 use crate::engine::remote::objects::{framed, put_numbers};
 #[cfg(feature = "backup")]
@@ -23,7 +23,7 @@ pub const LOG_MAX: u64 = 8 << 20;
 pub const BYTES_MAX: u64 = LOG_MAX + 2 * format::FRAME;
 const MAGIC: &[u8; 8] = b"QUORPIEC";
 /// The length of a log object's fixed prefix, which ends with the header's length.
-const FRONT: usize = 24;
+const PREFIX_BYTES: usize = 24;
 
 /// The state of the log at the end of a log object.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -38,7 +38,7 @@ pub struct Position {
     /// complete.
     pub floor: Lsn,
     /// The LSN of the newest state that can be restored from the bucket.
-    pub whole: Lsn,
+    pub complete: Lsn,
     /// The times of the last MTR and of the upload, in seconds since 1970.
     pub stamp: u64,
     pub uploaded: u64,
@@ -57,8 +57,8 @@ pub struct StoredGroup {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct PieceHeader {
-    pub name: PieceName,
+pub struct LogObjectHeader {
+    pub name: LogObjectName,
     /// The last manifest before the log object.
     pub base_before: Lsn,
     pub position: Position,
@@ -70,22 +70,22 @@ pub struct PieceHeader {
 }
 
 /// A log object in memory. Its groups are not verified.
-pub struct Piece {
-    pub header: std::sync::Arc<PieceHeader>,
+pub struct LogObject {
+    pub header: std::sync::Arc<LogObjectHeader>,
     pub bytes: Vec<u8>,
 }
 
 /// The groups of a log object that is being built.
 #[cfg(feature = "backup")]
 #[derive(Default)]
-pub struct PieceBody {
+pub struct LogObjectBody {
     pub groups: Vec<StoredGroup>,
     pub log_bytes: u64,
     bytes: Vec<u8>,
 }
 
 #[cfg(feature = "backup")]
-impl PieceBody {
+impl LogObjectBody {
     pub fn add(&mut self, at: Lsn, group: &[u8]) {
         let kept = group.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         let len = group.len() as u32;
@@ -96,12 +96,12 @@ impl PieceBody {
     }
 
     /// Encodes the log object. `header` must list this body's groups.
-    pub fn encode(&self, header: &PieceHeader) -> Result<Vec<u8>, Undecodable> {
+    pub fn encode(&self, header: &LogObjectHeader) -> Result<Vec<u8>, Undecodable> {
         let p = &header.position;
         let entries = header.history.entries();
         let mut out = Vec::new();
         put_numbers(&mut out, &[header.len(), header.name.term, header.name.from.0, header.base_before.0]);
-        put_numbers(&mut out, &[p.end.0, p.state.0, p.base.0, p.floor.0, p.whole.0, p.stamp, p.uploaded, p.age]);
+        put_numbers(&mut out, &[p.end.0, p.state.0, p.base.0, p.floor.0, p.complete.0, p.stamp, p.uploaded, p.age]);
         put_numbers(&mut out, &[entries.len() as u64, header.groups.len() as u64]);
         out.put_slice(&header.audit);
         for entry in entries {
@@ -114,13 +114,13 @@ impl PieceBody {
         }
         let bytes = [&framed(MAGIC, &out)[..], &self.bytes].concat();
         let is_read =
-            PieceHeader::decode(header.name, &bytes).is_ok_and(|read| read.object_len() == bytes.len() as u64);
+            LogObjectHeader::decode(header.name, &bytes).is_ok_and(|read| read.object_len() == bytes.len() as u64);
         Undecodable::unless(is_read && bytes.len() as u64 <= BYTES_MAX, "a log object of a backup")?;
         Ok(bytes)
     }
 }
 
-impl PieceHeader {
+impl LogObjectHeader {
     /// The header's length in the object.
     pub fn len(&self) -> u64 {
         (160 + 24 * self.history.entries().len() + 16 * self.groups.len()) as u64
@@ -128,19 +128,20 @@ impl PieceHeader {
 
     /// The header's length according to the first bytes of an object, which are not verified yet.
     pub fn claimed_len(bytes: &[u8]) -> Option<u64> {
-        Some(bytes.get(FRONT - 8..FRONT)?.get_u64_le()).filter(|len| *len <= BYTES_MAX)
+        Some(bytes.get(PREFIX_BYTES - 8..PREFIX_BYTES)?.get_u64_le()).filter(|len| *len <= BYTES_MAX)
     }
 
     /// Decodes the header at the start of the object `name`.
-    pub fn decode(name: PieceName, bytes: &[u8]) -> Result<PieceHeader, &'static str> {
-        let own = PieceHeader::claimed_len(bytes).and_then(|len| bytes.get(..len as usize)).ok_or("it is too short")?;
-        let header = PieceHeader::of(unframed(MAGIC, own)?).ok_or("it is not a log object")?;
+    pub fn decode(name: LogObjectName, bytes: &[u8]) -> Result<LogObjectHeader, &'static str> {
+        let own =
+            LogObjectHeader::claimed_len(bytes).and_then(|len| bytes.get(..len as usize)).ok_or("it is too short")?;
+        let header = LogObjectHeader::of(unframed(MAGIC, own)?).ok_or("it is not a log object")?;
         if header.name == name { Ok(header) } else { Err("it is a different log object") }
     }
 
-    fn of(mut rest: &[u8]) -> Option<PieceHeader> {
+    fn of(mut rest: &[u8]) -> Option<LogObjectHeader> {
         let [_, term, from, base_before] = take_numbers(&mut rest)?;
-        let [end, state, base, floor, whole] = take_numbers(&mut rest)?.map(Lsn);
+        let [end, state, base, floor, complete] = take_numbers(&mut rest)?.map(Lsn);
         let [stamp, uploaded, age, entries, count] = take_numbers(&mut rest)?;
         let audit = rest.split_off(..32)?.try_into().ok()?;
         let (entries, mut rest) = <[RawEpoch]>::ref_from_prefix_with_elems(rest, entries as usize).ok()?;
@@ -158,12 +159,12 @@ impl PieceHeader {
             }
             groups.push(StoredGroup { at: Lsn(at), len, offset, kept });
             next = Lsn(at) + u64::from(len);
-            offset = offset + kept;
+            offset += kept;
         }
-        let position = Position { end, state, base, floor, whole, stamp, uploaded, age };
-        let is_sane = count > 0 && next == end && whole <= state && state <= end && base <= state && rest.is_empty();
-        let name = PieceName { term, from: Lsn(from) };
-        is_sane.then_some(PieceHeader { name, base_before: Lsn(base_before), position, audit, history, groups })
+        let position = Position { end, state, base, floor, complete, stamp, uploaded, age };
+        let is_sane = count > 0 && next == end && complete <= state && state <= end && base <= state && rest.is_empty();
+        let name = LogObjectName { term, from: Lsn(from) };
+        is_sane.then_some(LogObjectHeader { name, base_before: Lsn(base_before), position, audit, history, groups })
     }
 
     /// The length of the whole object.
@@ -190,11 +191,11 @@ impl StoredGroup {
     }
 }
 
-impl Piece {
-    pub fn decode(name: PieceName, bytes: Vec<u8>) -> Result<Piece, &'static str> {
-        let header = PieceHeader::decode(name, &bytes)?;
-        let is_whole = header.object_len() == bytes.len() as u64;
-        if is_whole { Ok(Piece { header: header.into(), bytes }) } else { Err("its length is wrong") }
+impl LogObject {
+    pub fn decode(name: LogObjectName, bytes: Vec<u8>) -> Result<LogObject, &'static str> {
+        let header = LogObjectHeader::decode(name, &bytes)?;
+        let is_complete = header.object_len() == bytes.len() as u64;
+        if is_complete { Ok(LogObject { header: header.into(), bytes }) } else { Err("its length is wrong") }
     }
 
     /// The bytes of a group as stored, without its trailing zeros.

@@ -31,7 +31,7 @@ pub(crate) fn wait_for_turn(at: &Placement, options: &Options) -> Result<Option<
         if newest != seen.0 {
             seen = (newest, clock::now());
         }
-        match RemoteLog::open(&calls).and_then(|log| log.newest_whole()) {
+        match RemoteLog::open(&calls).and_then(|log| log.newest_complete()) {
             Ok(_) => break,
             Err(RemoteError::NoBackup { .. })
                 if (newest == 0 || clock::since(seen.1) > lease) && renewal.create(&calls, newest + 1)? =>

@@ -15,8 +15,8 @@ use crate::engine::page::views::{ReadPoint, Reads};
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::recovery::recover::decode_manifest;
 use crate::engine::remote::fallback::BucketFallback;
-use crate::engine::remote::log::{Outline, RemoteLog};
-use crate::engine::remote::piece::{Piece, PieceHeader, Position};
+use crate::engine::remote::log::{ManifestOutline, RemoteLog};
+use crate::engine::remote::log_object::{LogObject, LogObjectHeader, Position};
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
@@ -31,38 +31,38 @@ pub struct StoredState {
     pub lsn: Lsn,
     /// The address and the outline of the last manifest below the state.
     pub base: Lsn,
-    pub outline: Option<Outline>,
+    pub outline: Option<ManifestOutline>,
     /// All epochs up to the state.
     pub history: EpochHistory,
     /// The log object that has the state's last record.
-    pub piece: Arc<PieceHeader>,
+    pub object: Arc<LogObjectHeader>,
     /// Any backward step of the wall clock that the search by time has found.
     pub clock: Clock,
 }
 
 impl StoredState {
-    pub fn of(log: &RemoteLog, piece: Arc<PieceHeader>, lsn: Lsn, base: Lsn) -> Outcome<StoredState> {
+    pub fn of(log: &RemoteLog, object: Arc<LogObjectHeader>, lsn: Lsn, base: Lsn) -> Outcome<StoredState> {
         let outline = log.outline(base)?;
-        let mut history = piece.history.up_to(lsn);
+        let mut history = object.history.up_to(lsn);
         history.extend_back(outline.as_ref().map_or(&[], |outline| &outline.manifest.history));
-        Ok(StoredState { lsn, base, outline, history, piece, clock: Clock::Steady })
+        Ok(StoredState { lsn, base, outline, history, object, clock: Clock::Steady })
     }
 
     pub fn newest(log: &RemoteLog) -> Outcome<StoredState> {
-        let piece = log.newest_whole()?;
-        StoredState::of(log, piece.clone(), piece.position.state, piece.position.base)
+        let object = log.newest_complete()?;
+        StoredState::of(log, object.clone(), object.position.state, object.position.base)
     }
 
     /// The newest state at or below `at`. `None` if that state is incomplete, or lies below the horizon.
     pub fn at(log: &RemoteLog, mut at: Lsn) -> Outcome<Option<StoredState>> {
-        while at > log.line.horizon && at <= log.end() {
+        while at > log.lineage.horizon && at <= log.end() {
             let header = log.header_below(at)?;
             let mut lsn = header.position.state;
             let mut base = header.position.base;
             if at < lsn {
                 lsn = Lsn::NONE;
                 base = header.base_before;
-                each_commit(log, &*log.piece_at(header.name.from, Lsn::NONE)?, |record| {
+                each_commit(log, &*log.object_at(header.name.from, Lsn::NONE)?, |record| {
                     if record.end() <= at {
                         let is_manifest = sealed::without_key(&record).fields.kind == RecordKind::Manifest;
                         lsn = record.end();
@@ -72,7 +72,7 @@ impl StoredState {
                     }
                 })?;
             }
-            if base < header.position.floor.max(log.line.horizon) {
+            if base < header.position.floor.max(log.lineage.horizon) {
                 break;
             } else if lsn > header.name.from {
                 return StoredState::of(log, header, lsn, base).map(Some);
@@ -83,27 +83,27 @@ impl StoredState {
     }
 
     /// The log object with the oldest state that can be restored, and the address of that state's manifest.
-    pub fn oldest(log: &RemoteLog) -> Outcome<(Arc<PieceHeader>, Lsn)> {
-        let horizon = log.line.horizon;
+    pub fn oldest(log: &RemoteLog) -> Outcome<(Arc<LogObjectHeader>, Lsn)> {
+        let horizon = log.lineage.horizon;
         // Try the first log object before searching: it is usually the answer, and each step of a search may cost a
         // listing.
         match log.header_at(horizon) {
-            Ok(lowest) if lowest.position.whole > horizon => {
+            Ok(lowest) if lowest.position.complete > horizon => {
                 let base = lowest.position.floor.max(horizon);
                 return Ok((lowest, base));
             }
             Err(e) if !e.is_damage() => return Err(e.into()),
             _ => (),
         }
-        let first = match log.search(horizon, |piece| piece.position.whole > horizon)? {
+        let first = match log.search(horizon, |object| object.position.complete > horizon)? {
             Some(first) => first,
-            None => log.newest_whole()?,
+            None => log.newest_complete()?,
         };
         // Log objects uploaded while a lineage was catching up also have states, although these were not declared
         // complete (I80).
         let floor = first.position.floor;
         let has_states = |p: &Position| p.floor >= floor && p.base >= floor && p.state > horizon;
-        let earlier = log.search(horizon, |piece| piece.name >= first.name || has_states(&piece.position))?;
+        let earlier = log.search(horizon, |object| object.name >= first.name || has_states(&object.position))?;
         Ok((earlier.unwrap_or(first), floor.max(horizon)))
     }
 
@@ -118,11 +118,11 @@ impl StoredState {
 }
 
 /// Calls `each` with every record in a log object that ends an MTR within its epoch.
-pub fn each_commit(log: &RemoteLog, piece: &Piece, mut each: impl FnMut(Record<'_>)) -> Outcome<()> {
-    for group in &piece.header.groups {
-        let bytes = piece.group(group);
-        let end = piece.header.history.at(group.at).map_or(Lsn::NONE, |e| e.end);
-        log.verify(&piece.header, group.at, &bytes, |record| {
+pub fn each_commit(log: &RemoteLog, object: &LogObject, mut each: impl FnMut(Record<'_>)) -> Outcome<()> {
+    for group in &object.header.groups {
+        let bytes = object.group(group);
+        let end = object.header.history.at(group.at).map_or(Lsn::NONE, |e| e.end);
+        log.verify(&object.header, group.at, &bytes, |record| {
             if record.cpl.is_some() && record.end() <= end {
                 each(record);
             }
@@ -153,7 +153,7 @@ impl StoredStates {
         match newest.keyring() {
             // An error is ignored, because the user's keys may still open an older state. Opening a state checks its
             // own keys.
-            Some(keyring) => drop(key_store.unlock(log.line.geometry.log, keyring)),
+            Some(keyring) => drop(key_store.unlock(log.lineage.geometry.log, keyring)),
             None if key_store.insists && known.is_none() => return Err(KeyError::NotSealed.into()),
             None => (),
         }
@@ -165,7 +165,7 @@ impl StoredStates {
         let key_store = KeyStore::new(&self.options);
         key_store.copy_keys(&self.key_store);
         match keyring {
-            Some(keyring) => key_store.unlock(self.log.line.geometry.log, keyring)?,
+            Some(keyring) => key_store.unlock(self.log.lineage.geometry.log, keyring)?,
             None => key_store.set_ring(None),
         }
         key_store.check_key()?;
@@ -173,16 +173,16 @@ impl StoredStates {
     }
 
     /// The end and the time of each MTR in a log object.
-    pub fn commits(&self, header: &PieceHeader) -> Outcome<Vec<(Lsn, u64)>> {
-        let piece = self.log.piece_at(header.name.from, Lsn::NONE)?;
+    pub fn commits(&self, header: &LogObjectHeader) -> Outcome<Vec<(Lsn, u64)>> {
+        let object = self.log.object_at(header.name.from, Lsn::NONE)?;
         let mut commits = Vec::new();
         // Skip manifests below the object's `floor` or the retention horizon: they may be gone, and their states are
         // never requested.
-        let oldest = header.position.floor.max(self.log.line.horizon);
+        let oldest = header.position.floor.max(self.log.lineage.horizon);
         let mut base = header.base_before;
         let mut key_store = None;
         let mut failed = None;
-        each_commit(&self.log, &piece, |record| {
+        each_commit(&self.log, &object, |record| {
             if sealed::without_key(&record).fields.kind == RecordKind::Manifest {
                 base = record.lsn;
                 key_store = None;
@@ -211,7 +211,7 @@ impl StoredStates {
 
     /// A state with its time, and whether the clock went back before it.
     pub fn moment(&self, state: &StoredState) -> Outcome<Moment> {
-        let commits = self.commits(&state.piece)?;
+        let commits = self.commits(&state.object)?;
         let stamp = commits.iter().find(|(end, _)| *end == state.lsn).map_or(0, |(_, stamp)| *stamp);
         let highest = commits.iter().filter(|(end, _)| *end < state.lsn).map(|(_, stamp)| *stamp).max().unwrap_or(0);
         // Ignore steps under a second: concurrent commits get their timestamps slightly before their addresses.
@@ -243,7 +243,7 @@ impl StoredStates {
 
     /// Opens a state for reading.
     pub fn open(&self, state: &StoredState) -> Outcome<OpenState> {
-        let reader = LogReader::new(self.log.line.geometry, Default::default(), state.history.clone());
+        let reader = LogReader::new(self.log.lineage.geometry, Default::default(), state.history.clone());
         let reader =
             reader.with_keys(&self.key_store(state.keyring())?).with_fallback(Some(BucketFallback::of(&self.log)));
         let mut manifest = Manifest::first(state.redo());
@@ -253,7 +253,7 @@ impl StoredStates {
             manifest = decode_manifest(state.base, &reads.pages.record(PageId::ROOT, state.base, 16 << 10)?)?;
         }
         if let Some(parent) = &self.parent {
-            reads.base.store(Some(parent.open(&parent.newest)?.held_base(self.log.line.geometry.log)?.into()));
+            reads.base.store(Some(parent.open(&parent.newest)?.held_base(self.log.lineage.geometry.log)?.into()));
         }
         let past = manifest.past_at(state.base);
         let next_page = manifest.next_page;

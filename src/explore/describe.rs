@@ -7,7 +7,7 @@ use crate::explore::state::{Phase, ProcessState, SearchState};
 use crate::explore::writing::MtrPart;
 
 /// The moves from the beginning on, one line each. Slots are A to F.
-pub fn tell(moves: &[Move], setting: &Setting) -> Vec<String> {
+pub fn describe(moves: &[Move], setting: &Setting) -> Vec<String> {
     let mut state = SearchState::new();
     moves
         .iter()

@@ -4,14 +4,14 @@ use crate::base::lsn::Lsn;
 use crate::config::options::Options;
 use crate::engine::format::superblock::{CommitSetting, Geometry};
 use crate::engine::quorum::epochs::EpochHistory;
-use crate::engine::remote::Remote;
+use crate::engine::remote::RemoteResult;
 use crate::engine::remote::log::RemoteLog;
+use crate::engine::remote::log_object::LogObject;
 use crate::engine::remote::objects::Span;
-use crate::engine::remote::owner::Claimed;
-use crate::engine::remote::piece::Piece;
+use crate::engine::remote::ownership::Claimed;
 use crate::engine::shipping::Outcome;
-use crate::engine::shipping::mirror::{Mirror, Target};
-use crate::engine::shipping::states::StoredState;
+use crate::engine::shipping::mirror::{Mirror, MirrorTarget};
+use crate::engine::shipping::stored_states::StoredState;
 use crate::engine::slot::access::VolumeAccess;
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub trait StandbyVolume {
     fn state(&self) -> ShownState<'_>;
     fn set_spans(&mut self, _: &[Span]) {}
     fn enter_term(&mut self, term: u64) -> Outcome<()>;
-    fn apply(&mut self, piece: &Piece, log: &RemoteLog) -> Outcome<()>;
+    fn apply(&mut self, object: &LogObject, log: &RemoteLog) -> Outcome<()>;
     /// Makes the newest state of `log` the volume's current state. The volume's own log is known to be correct at least
     /// up to `common`.
     fn jump(&mut self, common: Lsn, log: &RemoteLog) -> Outcome<()>;
@@ -42,19 +42,19 @@ pub trait StandbyVolume {
     fn store_mode(&mut self, log: &RemoteLog) -> Outcome<()>;
 
     /// Reads the log object that contains the address `at`, and any number of the following ones.
-    fn fetch(log: &RemoteLog, at: Lsn) -> Remote<Vec<Arc<Piece>>> {
-        log.pieces_at(at)
+    fn fetch(log: &RemoteLog, at: Lsn) -> RemoteResult<Vec<Arc<LogObject>>> {
+        log.objects_at(at)
     }
 
-    fn test_store(claimed: &Claimed) -> Remote<()> {
+    fn test_store(claimed: &Claimed) -> RemoteResult<()> {
         claimed.test_store()
     }
 }
 
 impl<F: VolumeAccess> Mirror<F> {
     pub(super) fn jump_to(&mut self, state: &StoredState, common: Lsn, log: &RemoteLog) -> Outcome<()> {
-        self.set_term(log.line.term);
-        self.show(Target::of(state), common, true, log)?;
+        self.set_term(log.lineage.term);
+        self.show(MirrorTarget::of(state), common, true, log)?;
         self.unhide()
     }
 }
@@ -81,8 +81,8 @@ impl<F: VolumeAccess> StandbyVolume for Mirror<F> {
         self.publish()
     }
 
-    fn apply(&mut self, piece: &Piece, log: &RemoteLog) -> Outcome<()> {
-        Mirror::apply(self, piece, log)
+    fn apply(&mut self, object: &LogObject, log: &RemoteLog) -> Outcome<()> {
+        Mirror::apply(self, object, log)
     }
 
     fn jump(&mut self, common: Lsn, log: &RemoteLog) -> Outcome<()> {
@@ -99,7 +99,7 @@ impl<F: VolumeAccess> StandbyVolume for Mirror<F> {
     }
 
     fn store_mode(&mut self, log: &RemoteLog) -> Outcome<()> {
-        self.shown.commit = CommitSetting { lease: log.line.lease, is_forced: false, changes: u32::MAX };
+        self.shown.commit = CommitSetting { lease: log.lineage.lease, is_forced: false, changes: u32::MAX };
         self.publish()
     }
 }

@@ -4,15 +4,15 @@
 use crate::base::lsn::Lsn;
 use crate::config::options::EPOCHS_LISTED;
 use crate::engine::quorum::epochs::EpochHistory;
-use crate::engine::remote::piece::PieceHeader;
+use crate::engine::remote::log_object::LogObjectHeader;
 
 /// A log: its epochs, and the end of its last MTR.
 pub type LogExtent<'a> = (&'a EpochHistory, Lsn);
 
 /// Whether a log contains every MTR of a log object.
-pub fn holds((history, end): LogExtent<'_>, piece: &PieceHeader) -> bool {
-    let last = piece.history.last();
-    let state = piece.position.state;
+pub fn holds((history, end): LogExtent<'_>, object: &LogObjectHeader) -> bool {
+    let last = object.history.last();
+    let state = object.position.state;
     state <= end
         && (history.includes(last.epoch, state.max(last.begin))
             || history.may_have_forgotten(last.epoch, EPOCHS_LISTED))

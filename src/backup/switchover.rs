@@ -1,6 +1,6 @@
 //! A switchover: demotes a primary and its forks in favor of a standby, without losing commits.
 
-use crate::backup::outside::{azs_of, ship_up_to};
+use crate::backup::member_backup::{azs_of, ship_up_to};
 use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::config::backup::Backup;
@@ -12,7 +12,7 @@ use crate::engine::remote::lease::{Renewal, Renewer, Renewing};
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::shipping::Outcome;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::forks::place::FamilyPlace;
+use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::origin::{check_writer, tell_writer};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
@@ -24,7 +24,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// How often a switchover tries to ship, because the volume's own backup may take the term from it.
-const SHIPS_MAX: usize = 4;
+const SHIP_TRIES_MAX: usize = 4;
 /// A switchover waits for the volume's own backup until that has made no progress for this long.
 const PROGRESS_MAX: Duration = Duration::from_secs(10);
 /// The longest wait for a writer to stop its database server. The writer itself gives up earlier.
@@ -71,7 +71,7 @@ fn switch(at: &Placement, backup: &Backup, options: &Options, successor: Option<
     let lease = Volume::open_read_only(at.clone(), &options.clone().caretaker(false))?.inner.health().synchronous;
     // Also ship what a synchronous writer has not acknowledged, because its upload may be in progress.
     let options = &Options { sees_unshipped: lease.is_some(), ..options.clone() };
-    let switch = Switch { at, backup, options, newly_fenced: Vec::new(), has_writer: false };
+    let switch = Switchover { at, backup, options, newly_fenced: Vec::new(), has_writer: false };
     switch
         .run(lease, successor)
         .map_err(|e| if is_unfinished() { BackupError::SwitchUnfinished(Box::new(e)) } else { e })
@@ -80,10 +80,10 @@ fn switch(at: &Placement, backup: &Backup, options: &Options, successor: Option<
 /// Ships most of the log without stopping commits. Another backup of the volume may be running.
 #[doc(hidden)]
 pub fn ship_most(at: &Placement, backup: &Backup, options: &Options) -> Result<Lsn, BackupError> {
-    Switch { at, backup, options, newly_fenced: Vec::new(), has_writer: false }.ship_most()
+    Switchover { at, backup, options, newly_fenced: Vec::new(), has_writer: false }.ship_most()
 }
 
-struct Switch<'a> {
+struct Switchover<'a> {
     at: &'a Placement,
     backup: &'a Backup,
     options: &'a Options,
@@ -92,18 +92,18 @@ struct Switch<'a> {
     has_writer: bool,
 }
 
-impl Switch<'_> {
+impl Switchover<'_> {
     fn run(mut self, lease: Option<Duration>, successor: Option<Uuid>) -> Outcome<Lsn> {
         // Ship most of the log before stopping commits, so that a failing bucket does not stop the volume.
         let shipped = if lease.is_some() { self.check_bucket()? } else { self.ship_most()? };
         let azs = azs_of(self.at, self.options)?;
-        let root = FamilyPlace::root(&azs);
+        let root = VolumeDirs::root(&azs);
         check_answers(&azs)?;
-        for (_, fork) in root.carried_forks()? {
+        for (_, fork) in root.forks_in_backup()? {
             fork.named(|| check_answers(&fork.azs(self.options)?))?;
         }
         // Stop the root's database server last, so that its downtime does not include waiting for the forks.
-        for (_, fork) in root.carried_forks()? {
+        for (_, fork) in root.forks_in_backup()? {
             fork.named(|| stop_server_of(&fork.azs(self.options)?))?;
         }
         stop_server_of(&azs)?;
@@ -116,14 +116,14 @@ impl Switch<'_> {
         let switched = self.round(&root, &fence).and_then(|_| self.round(&root, &fence));
         match switched {
             Ok(shipped) => {
-                for (id, fork) in root.carried_forks()? {
+                for (id, fork) in root.forks_in_backup()? {
                     let azs = fork.azs(self.options)?;
                     fork.named(|| finish(&azs, self.fence_of_fork(&azs, id)))?;
                 }
                 drop(renewing);
                 // This tells the standby sites to take over.
-                if let Some(line) = log::newest_line(&calls)?.filter(|line| line.geometry.volume == volume) {
-                    Renewer::new(calls).renew(&Renewal::offer(volume, line.term, successor))?;
+                if let Some(lineage) = log::newest_line(&calls)?.filter(|lineage| lineage.geometry.volume == volume) {
+                    Renewer::new(calls).renew(&Renewal::offer(volume, lineage.term, successor))?;
                 }
                 finish(&azs, BackupNote { shipped, ..fence })?;
             }
@@ -147,15 +147,17 @@ impl Switch<'_> {
             let why = "so the switch must use that bucket".into();
             return Err(RemoteError::Synchronous { bucket: note.bucket.clone(), why }.into());
         }
-        Ok(RemoteLog::open(&Calls(self.backup.bucket.clone()))?.newest_whole()?.position.whole)
+        Ok(RemoteLog::open(&Calls(self.backup.bucket.clone()))?.newest_complete()?.position.complete)
     }
 
-    fn ship(&self, least: Lsn, of_forks: BTreeMap<Uuid, Lsn>) -> Outcome<Lsn> {
-        let ship = || ship_up_to(self.at.clone(), self.backup, self.options, &|| true, least, of_forks.clone());
-        for _ in 1..SHIPS_MAX {
+    fn ship(&self, lsn_min: Lsn, of_forks: BTreeMap<Uuid, Lsn>) -> Outcome<Lsn> {
+        let ship = || ship_up_to(self.at.clone(), self.backup, self.options, &|| true, lsn_min, of_forks.clone());
+        for _ in 1..SHIP_TRIES_MAX {
             match ship() {
                 // The next try finds nothing left, and so claims no term.
-                Err(BackupError::Remote(RemoteError::Outbid { term, .. })) => _ = self.wait_for_backup(term, least)?,
+                Err(BackupError::Remote(RemoteError::Outbid { term, .. })) => {
+                    _ = self.wait_for_backup(term, lsn_min)?
+                }
                 shipped => return shipped,
             }
         }
@@ -174,15 +176,15 @@ impl Switch<'_> {
         }
     }
 
-    /// Waits until another process has shipped this volume up to `least`, in `term` or a later one. Returns its newest state,
-    /// or none if it makes no progress.
-    fn wait_for_backup(&self, term: u64, least: Lsn) -> Outcome<Option<Lsn>> {
+    /// Waits until another process has shipped this volume up to `lsn_min`, in `term` or a later one. Returns its
+    /// newest state, or none if it makes no progress.
+    fn wait_for_backup(&self, term: u64, lsn_min: Lsn) -> Outcome<Option<Lsn>> {
         let mut position = Lsn::NONE;
         let mut moved_at = clock::now();
         while clock::since(moved_at) < PROGRESS_MAX {
             let note = azs_of(self.at, self.options)?.backup.note;
             if let Some(note) = note.filter(|note| note.bucket == self.backup.bucket.name() && note.term >= term) {
-                if !note.shipped.is_none() && note.shipped >= least {
+                if !note.shipped.is_none() && note.shipped >= lsn_min {
                     return Ok(Some(note.shipped));
                 } else if std::mem::replace(&mut position, note.position) < note.position {
                     moved_at = clock::now();
@@ -194,12 +196,12 @@ impl Switch<'_> {
     }
 
     /// Stops all commits, and ships them.
-    fn round(&mut self, root: &FamilyPlace, fence: &BackupNote) -> Outcome<Lsn> {
+    fn round(&mut self, root: &VolumeDirs, fence: &BackupNote) -> Outcome<Lsn> {
         let end = self.stop_commits(root.azs(self.options)?, fence)?;
         let mut ends = BTreeMap::new();
         // Repeat until no new fork appears, because a fork can get forks of its own until it is fenced.
         loop {
-            let forks = root.carried_forks()?;
+            let forks = root.forks_in_backup()?;
             if forks.iter().all(|(id, _)| ends.contains_key(id)) {
                 break;
             }

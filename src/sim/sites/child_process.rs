@@ -45,7 +45,7 @@ pub fn simulate(seed: u64, variant: usize, play: fn(u64, usize)) -> Result<u64, 
     if !output.status.success() || std::env::var_os("SIM_TRACE").is_some() {
         println!("{text}\nto replay: SIM_FROM={seed} SIM_TO={}", seed + 1);
     }
-    let result = text.lines().find_map(|line| line.strip_prefix(RESULT));
+    let result = text.lines().find_map(|lineage| lineage.strip_prefix(RESULT));
     let result = result.ok_or_else(|| output.status.to_string())?;
     result.parse().map_err(|_| result.into())
 }

@@ -13,11 +13,11 @@ use crate::health::panics;
 use std::thread::JoinHandle;
 
 /// A background thread. A restore test has the LSN of the state that it reads, and pruning has `None`.
-type Chore = (Option<Lsn>, JoinHandle<Outcome<()>>);
+type MaintenanceThread = (Option<Lsn>, JoinHandle<Outcome<()>>);
 
 #[derive(Default)]
-pub struct Chores {
-    running: Vec<Chore>,
+pub struct Maintenance {
+    running: Vec<MaintenanceThread>,
     /// No restore test begins before this time, in seconds since 1970.
     pub next_test: u64,
     /// The last errors of pruning and of restore tests. A successful upload does not clear them.
@@ -25,7 +25,7 @@ pub struct Chores {
     test_error: Option<String>,
 }
 
-impl Chores {
+impl Maintenance {
     /// Runs `work` in a new thread. If no thread can be started, the work is skipped until it is due again.
     pub fn start(&mut self, tested: Option<Lsn>, work: impl FnOnce() -> Outcome<()> + Send + 'static) {
         let name = if tested.is_some() { "quorate-drill" } else { "quorate-prune" };
@@ -52,14 +52,14 @@ impl Chores {
 impl Shipper<'_> {
     /// Collects the results of the threads that have ended. With `all` it waits for every thread, and returns any
     /// failure.
-    pub(super) fn reap(&mut self, all: bool) -> Outcome<()> {
-        let ended = self.chores.running.extract_if(.., |(_, thread)| all || thread.is_finished()).collect();
+    pub(super) fn collect_maintenance(&mut self, all: bool) -> Outcome<()> {
+        let ended = self.maintenance.running.extract_if(.., |(_, thread)| all || thread.is_finished()).collect();
         self.take_results(ended, all)
     }
 
     /// Waits for the pruning threads. Returns false if there are none.
     pub(super) fn wait_for_deleting(&mut self) -> Outcome<bool> {
-        let ended: Vec<_> = self.chores.running.extract_if(.., |(tested, _)| tested.is_none()).collect();
+        let ended: Vec<_> = self.maintenance.running.extract_if(.., |(tested, _)| tested.is_none()).collect();
         let has_waited = !ended.is_empty();
         self.take_results(ended, false)?;
         Ok(has_waited)
@@ -67,40 +67,40 @@ impl Shipper<'_> {
 
     /// Records the result of a deletion. An object store that refuses deletions does not stop uploads.
     pub(super) fn deleted(&mut self, refusal: Option<RemoteError>) {
-        let before = std::mem::replace(&mut self.chores.prune_error, refusal.map(|e| format!("{NOT_DELETED}{e}")));
+        let before = std::mem::replace(&mut self.maintenance.prune_error, refusal.map(|e| format!("{NOT_DELETED}{e}")));
         if self.note.trouble.is_none() || self.note.trouble == before {
-            self.note.trouble = self.chores.error();
+            self.note.trouble = self.maintenance.error();
         }
-        if before.is_none() && self.chores.prune_error.is_some() {
+        if before.is_none() && self.maintenance.prune_error.is_some() {
             self.origin.report(Event::BackupNotDeleted);
         }
     }
 
     /// Joins the threads, and records their results. With `fails`, a thread's error is returned.
-    fn take_results(&mut self, ended: Vec<Chore>, fails: bool) -> Outcome<()> {
+    fn take_results(&mut self, ended: Vec<MaintenanceThread>, fails: bool) -> Outcome<()> {
         for (tested, thread) in ended {
             // A panic has already been recorded as a condition.
             let Ok(result) = thread.join() else { continue };
             let error = result.as_ref().err().map(BackupError::to_string);
             if let Some(lsn) = tested {
                 let failure = error.as_ref().map(|e| format!("the drill failed: {e}"));
-                // Ignore a failure to record the condition: the backup note cannot be written then either, and `tell`
-                // reports that.
+                // Ignore a failure to record the condition: the backup note cannot be written then either, and
+                // `send_note` reports that.
                 drop(condition_files::set(self.origin.azs(), ConditionKind::DrillFailed, failure));
                 self.origin.report(Event::BackupDrilled { lsn, passed: result.is_ok() });
-                self.chores.test_error = error;
+                self.maintenance.test_error = error;
             } else if let Err(BackupError::Remote(refusal @ RemoteError::Unavailable { .. })) = result {
                 self.deleted(Some(refusal));
-                self.tell();
+                self.send_note();
                 continue;
             } else {
-                self.chores.prune_error = error;
+                self.maintenance.prune_error = error;
             }
             match result {
                 Ok(()) if tested.is_some() => {
-                    self.note.trouble = self.chores.error();
+                    self.note.trouble = self.maintenance.error();
                     self.note.proved = wall_seconds();
-                    self.chores.next_test = self.note.proved + self.backup.drill.as_secs();
+                    self.maintenance.next_test = self.note.proved + self.backup.drill.as_secs();
                 }
                 Ok(()) => continue,
                 Err(e) if fails => return Err(e),
@@ -109,7 +109,7 @@ impl Shipper<'_> {
                     self.origin.report(Event::BackupFailed);
                 }
             }
-            self.tell();
+            self.send_note();
         }
         Ok(())
     }
