@@ -188,7 +188,10 @@ impl std::str::FromStr for Token {
             let pairs = text.as_bytes().chunks(2).take(HEADER + SUBJECT_MAX + (RESTRICTIONS_MAX + 2) * RESTRICTION);
             let bytes: Vec<u8> =
                 pairs.map(|pair| Some(digit(&pair[0])? << 4 | digit(pair.get(1)?)?)).collect::<Option<_>>()?;
-            let (body, tag) = bytes.split_last_chunk().filter(|_| 2 * bytes.len() == text.len())?;
+            if 2 * bytes.len() != text.len() {
+                return None;
+            }
+            let (body, tag) = bytes.split_last_chunk()?;
             let rest = body.len().checked_sub(HEADER + usize::from(*body.get(HEADER - 1)?))?;
             (body[0] == VERSION && rest > 0 && rest.is_multiple_of(RESTRICTION))
                 .then(|| Token { body: body.into(), tag: *tag })

@@ -87,9 +87,9 @@ impl SearchState {
                 _ => None,
             });
             let groups: Vec<&LoggedGroup> = groups.collect();
-            let known = match newest.clean.filter(|_| entry.end == Lsn::MAX) {
-                Some(end) => Some(end).filter(|end| *end > entry.begin),
-                None => groups.iter().any(|g| g.begin == entry.begin).then_some(entry.begin),
+            let known = match newest.clean {
+                Some(end) if entry.end == Lsn::MAX => (end > entry.begin).then_some(end),
+                _ => groups.iter().any(|g| g.begin == entry.begin).then_some(entry.begin),
             };
             let behind = |end: Lsn| groups.iter().filter(|g| g.begin >= end && g.cpl.is_some()).map(|g| g.vdl).max();
             known.max(ends.get(&entry.epoch).and_then(|end| behind(*end)).filter(|vdl| !vdl.is_none()))

@@ -43,7 +43,10 @@ impl SearchState {
             in_files[slot.index()] = gaps.map_err(|e| format!("A1: the files of slot {slot} cannot be read: {e}"))?;
         }
         let newest = Slot::ALL.map(|slot| {
-            let file = self.slot(slot).disk.newest().filter(|_| ours.contains(slot))?;
+            if !ours.contains(slot) {
+                return None;
+            }
+            let file = self.slot(slot).disk.newest()?;
             superblock_in(&self.world, file, slot)
         });
         let evidence = GapEvidence {

@@ -46,7 +46,10 @@ impl SearchState {
         let ours = self.ours(set);
         Slot::ALL.map(|slot| {
             let disk = &self.slot(slot).disk;
-            let newest = disk.newest().filter(|_| ours.contains(slot))?;
+            if !ours.contains(slot) {
+                return None;
+            }
+            let newest = disk.newest()?;
             let opener = &self.world.openers[usize::from(newest.by)];
             let decision = |history: &EpochHistory| Decision {
                 number: opener.number,

@@ -53,8 +53,9 @@ impl StoreSettings {
         let mut all = Vec::new();
         for (name, value) in std::env::vars_os() {
             if let Some(name) = name.to_str().filter(|name| is_key(name) || others.contains(name)) {
-                let value = checked(name, value).and_then(|value| check_file(name, &value).map(|()| value));
-                let value = value.map_err(|why| RemoteError::Url(format!("{name} {why}")))?;
+                let refusal = |why| RemoteError::Url(format!("{name} {why}"));
+                let value = checked(name, value).map_err(refusal)?;
+                check_file(name, &value).map_err(refusal)?;
                 all.push((name.to_string(), value));
             }
         }

@@ -107,7 +107,10 @@ impl<F: Fn(BucketCall) -> Option<Answer> + Send + Sync> ObjectStore for Answerin
     }
 
     fn remove(&self, names: &[String]) -> io::Result<()> {
-        names.iter().try_for_each(|name| self.object(BucketCall::Remove(name.clone())).map(drop))
+        for name in names {
+            self.object(BucketCall::Remove(name.clone()))?;
+        }
+        Ok(())
     }
 }
 

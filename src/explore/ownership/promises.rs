@@ -51,7 +51,10 @@ impl Excuses {
     pub fn after_adoption(log: &RemoteLog, position: &Position, process: &ModelProcess) -> Excuses {
         let mut excuses = Excuses::of(&log.lineage);
         let is_cut = position.end < log.end();
-        if let Some(head) = log.head.as_ref().filter(|_| is_cut && process.adopts) {
+        if let Some(head) = &log.head
+            && is_cut
+            && process.adopts
+        {
             excuses.cut |=
                 CommitRow::of(head).commits() & !CommitRow::of(head).below(count_below(position.end)).commits();
         }

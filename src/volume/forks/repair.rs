@@ -261,7 +261,8 @@ impl ForkRepair {
             };
             Ok(())
         });
-        ForksLeft::unless_empty("the scrub has not reached all forks", failures).map(|()| left)
+        ForksLeft::unless_empty("the scrub has not reached all forks", failures)?;
+        Ok(left)
     }
 
     fn check_fork(&self, fork: &Placement, request: Option<&mut ScrubRequest>) -> Result<WorkLeft, ForkError> {

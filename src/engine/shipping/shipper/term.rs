@@ -265,7 +265,10 @@ impl Shipper<'_> {
             let checked = self.resume_point().map(drop);
             match self.rivals.step(clock::now(), &self.contender(), terms, claim, checked.as_ref().err()) {
                 RivalStep::Claim => return Ok(highest),
-                RivalStep::Fail => return checked.map(|()| highest),
+                RivalStep::Fail => {
+                    checked?;
+                    return Ok(highest);
+                }
                 RivalStep::GiveUp { by } => {
                     self.stage.give_up();
                     return Err(RemoteError::Outbid { bucket: self.calls.name(), term: highest, by }.into());
