@@ -87,7 +87,7 @@ impl Alone {
         parts.driver = Some(hand.clone());
         let shared = Arc::new(Writer::new(parts, engine));
         let _ = hand.shared.set(Arc::downgrade(&shared));
-        shared.replicator().remove_old_epochs(obsolete);
+        shared.replicator().superblocks().remove_old_epochs(obsolete);
         shared.poll();
         (OpenVolume::simulated(shared.clone(), 0), Background(shared, hand))
     }
@@ -102,7 +102,7 @@ impl Background {
         (0..steps_max).any(|_| {
             self.1.step();
             self.0.housekeep();
-            self.0.replicator().repair_outcome() == Some(true)
+            self.0.replicator().repair().outcome() == Some(true)
         })
     }
 }

@@ -3,6 +3,7 @@
 
 use crate::base::lsn::PageId;
 use crate::engine::disk;
+use crate::engine::slot::reserve::SpaceNeed;
 use crate::engine::writer::append::prepare::AppendError;
 use crate::error::{ReadError, WriteError};
 use crate::sim::dir::do_job;
@@ -41,7 +42,7 @@ impl Sim {
         // A client waits for space. Here the slots' workers allocate it at once.
         if let Err(AppendError::Space(end)) = prepared {
             let now = self.world.lock().now;
-            running.shared.replicator().want_space(end, false, now);
+            running.shared.replicator().space().want(end, SpaceNeed::Commit, now);
             for _ in 0..12 {
                 do_job(&self.world, running.process);
             }

@@ -25,16 +25,16 @@ pub struct SwapsHeld(Arc<Writer>);
 impl SwapsHeld {
     /// None while a slot may be swapping.
     pub fn of(writer: &Arc<Writer>) -> Option<SwapsHeld> {
-        writer.replicator().hold_coding(true);
+        writer.replicator().coding().pause();
         let held = SwapsHeld(writer.clone());
-        let swaps = writer.replicator().has_coding_task();
+        let swaps = writer.replicator().coding().has_task();
         (!swaps).then_some(held)
     }
 }
 
 impl Drop for SwapsHeld {
     fn drop(&mut self) {
-        self.0.replicator().hold_coding(false);
+        self.0.replicator().coding().resume();
     }
 }
 
@@ -47,14 +47,14 @@ impl Sim {
     /// Settles a writer's log and makes it due. Now and then it chooses another form.
     pub fn ask_for_coding(&self, which: usize) {
         let Some((writer, process)) = self.writer(which) else { return };
-        let is_on = writer.replicator().cold().is_on();
+        let is_on = writer.replicator().replicas().cold().is_on();
         if !is_on || self.one_in(5) {
             let wanted = [Cold::ThreePlusThree, Cold::TwoPlusFour, Cold::Off][self.below(2 + usize::from(is_on))];
             self.world.lock().note(format_args!("p{process} wants {wanted}"));
-            writer.replicator().set_cold(wanted);
+            writer.replicator().coding().set(wanted);
         }
         writer.checkpointer.begin();
-        writer.replicator().code_soon(Lsn::MAX);
+        writer.replicator().coding().code_soon(Lsn::MAX);
     }
 
     /// Gives coding some time. Mostly that ends within a swap, which the next steps of the run then disturb.
@@ -122,22 +122,22 @@ impl Sim {
             self.housekeep(0);
             self.poll_writer(0)?;
             let is_idle = writer.checkpointer.running().is_none();
-            if is_idle && writer.replicator().has_coded(Lsn::MAX) {
+            if is_idle && writer.replicator().coding().has_coded(Lsn::MAX) {
                 return self.check_forms(&writer, process);
             }
         }
-        let engine = writer.replicator();
+        let mut engine = writer.replicator();
         Err(format!(
             "L2: {:?} is not reached: {:?}, {}",
-            engine.cold(),
-            engine.coding_trouble(),
-            engine.repair_report()
+            engine.replicas().cold(),
+            engine.coding().problem(),
+            engine.repair().report()
         ))
     }
 
     fn check_forms(&self, writer: &Writer, process: usize) -> Passed {
-        let kept = writer.replicator().kept().to_vec();
-        let code = writer.replicator().cold().wanted.code();
+        let kept = writer.replicator().replicas().kept().to_vec();
+        let code = writer.replicator().replicas().cold().wanted.code();
         let settled = writer.checkpointer.redo().floor(STRIPE);
         let of = |e: &EpochEntry| (e.begin.floor(STRIPE).0..e.end.min(settled).0).step_by(STRIPE as usize).map(Lsn);
         let stripes: BTreeSet<Lsn> =

@@ -146,7 +146,7 @@ impl Sim {
         let Some(running) = slot.as_ref() else { return Slot::ALL.to_vec() };
         let (live, damaged) = (running.shared.replicator().quorum().live(), self.world.lock().atlas.damaged());
         let must_merge = damaged.len() == 0 && running.shared.tail_merge.is_pending();
-        let must_punch = damaged.len() == 0 && running.shared.replicator().has_ranges_to_punch();
+        let must_punch = damaged.len() == 0 && running.shared.replicator().punching().is_busy();
         let not_ready = |s: &Slot| !live.contains(*s) && !damaged.contains(*s) || must_merge || must_punch;
         Slot::ALL.into_iter().filter(not_ready).collect()
     }
@@ -180,7 +180,7 @@ impl Sim {
     fn await_punches(&self) -> Passed {
         for _ in 0..SETTLED_WITHIN {
             let must_punch =
-                self.running[0].borrow().as_ref().is_some_and(|r| r.shared.replicator().has_ranges_to_punch());
+                self.running[0].borrow().as_ref().is_some_and(|r| r.shared.replicator().punching().is_busy());
             if !must_punch {
                 return self.check_punches();
             }
@@ -190,14 +190,14 @@ impl Sim {
             self.housekeep(0);
             self.poll_writer(0)?;
         }
-        let ranges = self.running[0].borrow().as_ref().map(|r| r.shared.replicator().punch_report());
+        let ranges = self.running[0].borrow().as_ref().map(|r| r.shared.replicator().punching().report());
         Err(format!("L2: freed space is not punched though faults have ended: {ranges:?}"))
     }
 
     fn check_punches(&self) -> Passed {
         let slot = self.running[0].borrow();
         let Some(running) = slot.as_ref() else { return Ok(()) };
-        let runs = running.shared.replicator().punchable().ranges().to_vec();
+        let runs = running.shared.replicator().punching().punchable().ranges().to_vec();
         let w = self.world.lock();
         let foreign = w.foreign_slots(running.shared.geometry.volume);
         for slot in SlotSet::ALL.minus(foreign).iter() {
@@ -257,7 +257,8 @@ impl Sim {
         for slot in engine.quorum().live().iter() {
             let whole = engine.quorum().gaps(slot).iter().all(|g| g.to <= engine.quorum().begin());
             let end = engine.quorum().cursor(slot).unwrap_or(Lsn::NONE);
-            let mut kept: Vec<EpochEntry> = engine.kept().iter().filter(|e| e.epoch == epoch).copied().collect();
+            let mut kept: Vec<EpochEntry> =
+                engine.replicas().kept().iter().filter(|e| e.epoch == epoch).copied().collect();
             // A slot that was unavailable in this epoch, or is damaged, may lack some of it.
             if !whole || self.world.lock().atlas.damaged().contains(slot) {
                 continue;

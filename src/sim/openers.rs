@@ -282,7 +282,7 @@ impl Sim {
         let world = self.world.clone();
         parts.earlier = Box::new(SimEarlier { world, process });
         let shared = Arc::new(Writer::new(parts, engine));
-        shared.replicator().remove_old_epochs(obsolete);
+        shared.replicator().superblocks().remove_old_epochs(obsolete);
         if self.profile.seals && (shared.key_store().ring().is_none() || self.one_in(2)) {
             let begun = Keyring::new(geometry.log, &user_key()).and_then(|ring| shared.keys.begin(&ring));
             begun.map_err(|e| format!("a change of keys: {e}"))?;

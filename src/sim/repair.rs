@@ -32,7 +32,7 @@ impl Sim {
         }
         let wall = running.shared.clock.wall_us();
         let mut engine = running.shared.replicator();
-        engine.scrub_now(wall);
+        engine.repair().scrub_now(wall);
         self.scrubbed.set(Some((now, engine.quorum().vdl_group())));
         Ok(())
     }
@@ -94,7 +94,7 @@ impl Sim {
     }
 
     fn repair_status(&self) -> Option<String> {
-        self.running[0].borrow().as_ref().map(|r| r.shared.replicator().repair_report())
+        self.running[0].borrow().as_ref().map(|r| r.shared.replicator().repair().report())
     }
 
     /// The time of a step: longer if nothing but time is waited for.
@@ -107,8 +107,8 @@ impl Sim {
         let slot = self.running[0].borrow();
         let Some(running) = slot.as_ref() else { return false };
         let (repaired, live) = {
-            let engine = running.shared.replicator();
-            (engine.repair_outcome() == Some(true), engine.quorum().live())
+            let mut engine = running.shared.replicator();
+            (engine.repair().outcome() == Some(true), engine.quorum().live())
         };
         repaired
             && SlotSet::ALL.minus(live).minus(self.world.lock().foreign_slots(running.shared.geometry.volume)).len()
@@ -139,9 +139,9 @@ impl Sim {
         let (history, to, cursors) = {
             let engine = running.shared.replicator();
             let cursors = Slot::ALL.map(|s| engine.quorum().cursor(s).unwrap_or(Lsn::NONE));
-            (engine.kept().to_vec(), engine.quorum().vdl_group(), cursors)
+            (engine.replicas().kept().to_vec(), engine.quorum().vdl_group(), cursors)
         };
-        let code = running.shared.replicator().cold().present.code();
+        let code = running.shared.replicator().replicas().cold().present.code();
         let sent = cursors.into_iter().max().unwrap_or(to).max(to);
         let mut w = self.world.lock();
         let foreign = w.foreign_slots(geometry.volume);

@@ -235,7 +235,7 @@ impl Sim {
             w.blank.insert(slot);
         }
         let repaired = self.await_gaps_repaired();
-        let unmendable = |r: &Running| r.shared.replicator().repair_health().unmendable;
+        let unmendable = |r: &Running| r.shared.replicator().health_facts().repair.unmendable;
         if restores.bad == SlotSet::ALL && self.running[0].borrow().as_ref().map_or(0, unmendable) > 0 {
             return Ok(false);
         }

@@ -21,8 +21,8 @@ pub struct SpacePressure {
     /// The number of bytes that are cleaned at once.
     pub unit: u64,
     pub largest_unit: u64,
-    /// The extra dead log that is allowed while commits are running: see [`room`](super::room::room).
-    pub room: u64,
+    /// The extra dead log that is allowed while commits are running: see [`allowance`](super::room::room).
+    pub allowance: u64,
     /// `Some(n)` if a caller is waiting for the cleaning of all extents that are at least 1/n dead.
     pub requested: Option<u64>,
     /// Space is so short that single frames are cleaned.
@@ -34,12 +34,12 @@ pub struct SpacePressure {
 
 impl SpacePressure {
     /// True if cleaning is due, but the excess is small enough to wait for a pause between commits.
-    pub fn may_put_off(&self) -> bool {
-        self.is_due() && !self.is_over(self.largest_unit + self.room) && !self.is_urgent && !self.low_space
+    pub fn may_defer(&self) -> bool {
+        self.is_due() && !self.is_over(self.largest_unit + self.allowance) && !self.is_urgent && !self.low_space
     }
 
-    /// True if the log is so large that deferring cleaning any longer needs the extra allowance of dead log (`room`).
-    pub fn needs_room(&self) -> bool {
+    /// True if the log is so large that deferring cleaning any longer needs the `allowance` of extra dead log.
+    pub fn needs_allowance(&self) -> bool {
         self.is_over(self.largest_unit)
     }
 
@@ -65,7 +65,7 @@ impl SpacePressure {
 pub struct CleanerFacts<'a> {
     pub pressure: SpacePressure,
     /// Cleaning waits for a pause between commits.
-    pub put_off: bool,
+    pub is_deferred: bool,
     /// The extents that are neither cleaned already nor held for the backup.
     pub extents: &'a [ExtentUsage],
     pub liveness: &'a Liveness,
@@ -125,7 +125,7 @@ pub fn choose(facts: &CleanerFacts<'_>) -> CleanerJob {
     if let Some(run) = old.filter(|_| !full && !pressure.low_space && !facts.is_throttled) {
         return CleanerJob::Reseal(run);
     }
-    let wanted = pressure.is_urgent || pressure.is_due() && !facts.put_off;
+    let wanted = pressure.is_urgent || pressure.is_due() && !facts.is_deferred;
     let below = if requested { facts.requested_below } else { Lsn::MAX };
     // Copies take up to three times the space of fragments, so an erasure-coded extent must be over 2/3 dead.
     let gains =
@@ -162,7 +162,7 @@ mod tests {
         let clean = Clean { run: RUN, dead: 128 };
         let table: &[(&[Change], CleanerJob)] = &[
             (&[], clean),
-            (&[|f| f.put_off = true], Idle),
+            (&[|f| f.is_deferred = true], Idle),
             (&[|f| f.spared = RUN.from], Idle),
             (&[|f| f.retention_is_full = true], Idle),
             (&[|f| f.waiting = 1], clean),
@@ -189,12 +189,12 @@ mod tests {
                     sum: liveness.sum(&extents),
                     unit: FRAME,
                     largest_unit: EXTENT,
-                    room: 0,
+                    allowance: 0,
                     requested: None,
                     low_space: false,
                     is_urgent: false,
                 },
-                put_off: false,
+                is_deferred: false,
                 extents: &extents,
                 liveness: &liveness,
                 unreadable: &BTreeSet::new(),

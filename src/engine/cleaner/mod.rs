@@ -19,18 +19,22 @@
 //!    member holds an older page table, and a fence check is clear (I41, I70).
 //!
 //! The later an extent is cleaned, the less of it is live. While commits are running and the disks have space, cleaning
-//! is therefore deferred until the log is about twice the live data (`room`). Re-encryption uses the same steps to
-//! empty log that is encrypted with an old key (`reseal_space`).
+//! is therefore deferred until the log is about twice the live data (`allowance`). If the log outgrows the cleaner,
+//! appends are slowed to just below the rate of cleaning (`pace`). Re-encryption uses the same steps to empty log that is
+//! encrypted with an old key (`reseal_space`).
+//!
+//! # Why it is safe
 //!
 //! A wrong estimate only wastes work or space: samples rank the extents, but cleaning looks up every record, and a
 //! relocation fails if a commit has changed the page meanwhile (I44). A crash loses only the relocation work, because
-//! relocating does not change a page's contents, and only a manifest frees a range. Addresses are never reused, so a
-//! slot can safely punch late or twice (I43).
+//! relocating does not change a page's contents, and only a manifest frees a range. That manifest's redo point is above
+//! the relocated records. Addresses are never reused, so a slot can safely punch late or twice (I43).
 
+pub(crate) mod allowance;
 pub(crate) mod choice;
 pub(crate) mod holds;
 pub(crate) mod liveness;
+pub(crate) mod pace;
 pub(crate) mod queue;
 pub(crate) mod relocation;
 pub(crate) mod reseal_space;
-pub(crate) mod room;

@@ -43,13 +43,13 @@ impl Writer {
                 engine.want_fence_check();
             }
             engine.tick(now);
-            self.reads.pages.reader.source.set_read_last(engine.read_last());
-            (engine.next_tick(), engine.is_busy())
+            self.reads.pages.reader.source.set_read_last(engine.replicas().read_last());
+            (engine.next_tick(), engine.replicas().is_busy())
         };
         self.replication.notify();
         let told = self.replication.deliver_events();
         let views = self.views.enforce(now);
-        let is_for_coding = self.replicator().needs_checkpoint_to_code();
+        let is_for_coding = self.replication.coding_status().needs_checkpoint;
         if is_for_coding || self.checkpointer.is_due() {
             self.checkpointer.begin();
         }
@@ -60,7 +60,7 @@ impl Writer {
         }
         let merge = self.tail_merge.run(now);
         let reclaim = self.cleaner.run(now);
-        let scrub = self.replication.lock().pace_scrub(self.clock.wall_us(), self.options.scrub_period);
+        let scrub = self.replication.lock().repair().pace_scrub(self.clock.wall_us(), self.options.scrub_period);
         let mut due = vec![merge, next_tick.map(|t| t.saturating_sub(now)), scrub];
         // The background thread sends the commits that no thread waits for, so it runs often while commits are made.
         due.push(self.appender.append_idle_filler(now).map(|d| d.min(SOON)));

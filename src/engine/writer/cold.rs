@@ -36,8 +36,8 @@ impl ColdForm {
     /// Stores the erasure coding setting in the superblocks.
     pub fn set(&self, wanted: Cold) -> Result<(), ColdError> {
         self.core.check_open()?;
-        let is_new = self.replication.lock().cold().wanted != wanted;
-        self.replication.lock().set_cold(wanted);
+        let is_new = self.replication.cold().wanted != wanted;
+        self.replication.lock().coding().set(wanted);
         self.replication.poll();
         if is_new {
             // The checkpoint's manifest carries the setting to restores and standbys.
@@ -48,11 +48,11 @@ impl ColdForm {
     }
 
     fn wait_until_cold_is_stored(&self) -> Result<(), ColdError> {
-        self.replication.wait_for_replicator(SLOW_SLOTS_MAX, |engine| engine.has_stored_cold().1);
+        self.replication.wait_for_replicator(SLOW_SLOTS_MAX, |engine| engine.coding().is_stored_on_all());
         let most = self.core.options.stall_max;
         let is_stored = self
             .replication
-            .done_as_writer(most, || self.replication.wait_for_replicator(most, |engine| engine.has_stored_cold().0));
+            .done_as_writer(most, || self.replication.wait_for_replicator(most, |engine| engine.coding().is_stored()));
         self.core.check_open()?;
         is_stored.then_some(()).ok_or_else(|| ColdError::Stuck("fewer than four slots can be written".into()))
     }
@@ -62,10 +62,10 @@ impl ColdForm {
         let deadline = self.core.clock.now().saturating_add(most);
         self.core.check_open()?;
         let redo = || self.checkpointer.redo();
-        let is_wanted = self.replication.lock().cold().wanted != Cold::Off;
+        let is_wanted = self.replication.cold().wanted != Cold::Off;
         // Without the encryption key, no checkpoint can advance the redo point.
         let to = if is_wanted && !self.core.key_store().is_locked() { to } else { redo() }.floor(STRIPE);
-        self.replication.lock().code_soon(to);
+        self.replication.lock().coding().code_soon(to);
         loop {
             self.core.check_open()?;
             let is_settled = redo() >= to;
@@ -74,10 +74,11 @@ impl ColdForm {
             }
             self.replication.poll();
             self.core.background.wake();
-            let is_done = |engine: &Replicator| is_settled && engine.has_coded(to);
+            let is_done = |engine: &mut Replicator| is_settled && engine.coding().has_coded(to);
             if self.replication.wait_for_replicator(POLL_INTERVAL, is_done) {
                 return self.wait_until_cold_is_stored().map(|()| true);
-            } else if let Some(why) = self.replication.coding_trouble().filter(|_| !self.replication.lock().is_coding())
+            } else if let Some(why) = self.replication.coding_trouble()
+                && !self.replication.coding_status().is_active
             {
                 return Err(ColdError::Stuck(why));
             } else if self.core.clock.now() >= deadline {
@@ -91,7 +92,7 @@ impl OpenVolume {
     /// See [`Volume::set_cold`](crate::Volume::set_cold).
     pub fn set_cold(&self, wanted: Cold) -> Result<(), ColdError> {
         self.writer.check_open()?;
-        let setting = self.writer.replicator().cold();
+        let setting = self.writer.replication.cold();
         if wanted != setting.wanted {
             if self.is_temporary() {
                 return Err(ColdError::Temporary);
@@ -108,15 +109,15 @@ impl OpenVolume {
     }
 
     pub(crate) fn check_holes(&self, wanted: Cold) -> Result<(), ColdError> {
-        let live = self.writer.replicator().quorum().live();
+        let live = self.writer.replication.live_slots();
         let without = self.workers().and_then(|workers| slot_without_holes(workers, live, wanted));
         without.map_or(Ok(()), |slot| Err(ColdError::NoHoles(self.slot_path(slot))))
     }
 
     /// Checks that converting fragments back to full copies will not fill the disks, which would make commits fail.
     fn check_space_for_copies(&self) -> Result<(), ColdError> {
-        let log = bytes_in(self.writer.replicator().kept(), Lsn::NONE, self.writer.log_buffer.tail());
-        let live = self.writer.replicator().quorum().live();
+        let log = bytes_in(self.writer.replicator().replicas().kept(), Lsn::NONE, self.writer.log_buffer.tail());
+        let live = self.writer.replication.live_slots();
         let device = |slot: Slot| self.slot_path(slot).metadata().ok().map(|found| found.dev());
         let growth = |slot: Slot| {
             let files = cold_health([self.slot_path(slot)], Default::default());
@@ -138,8 +139,8 @@ impl OpenVolume {
     }
 
     pub fn cold_health(&self) -> ColdHealth {
-        let setting = self.writer.replicator().cold();
-        let bytes_left = self.writer.replicator().bytes_to_code(Lsn::MAX);
+        let setting = self.writer.replication.cold();
+        let bytes_left = self.writer.replication.bytes_to_code(Lsn::MAX);
         let slots = self.azs().into_iter().flat_map(|azs| azs.slots());
         ColdHealth { bytes_left, trouble: self.writer.replication.coding_trouble(), ..cold_health(slots, setting) }
     }

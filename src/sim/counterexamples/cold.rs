@@ -95,8 +95,8 @@ impl FirstStripe {
 
 /// Lets the writer repair, and work towards a form, for two seconds or until it dies.
 pub fn work(w: &ScriptedWriter, wanted: Cold) -> Passed {
-    w.shared.replicator().set_cold(wanted);
-    w.shared.replicator().code_soon(Lsn::MAX);
+    w.shared.replicator().coding().set(wanted);
+    w.shared.replicator().coding().code_soon(Lsn::MAX);
     w.run_jobs()?;
     w.allow_repair(true);
     for _ in (0..20).take_while(|_| w.testbed.is_alive(w.process)) {
@@ -231,7 +231,7 @@ pub fn fragments_stay_until_their_whole_stripe_is_freed() -> Passed {
     ensure(testbed.has("A", FRAGMENTS), "script: the stripe is not coded")?;
     dead_frames(&w, 2)?;
     reclaim(&w, ALL, || false)?;
-    let freed = w.shared.replicator().punchable().clone();
+    let freed = w.shared.replicator().punching().punchable().clone();
     let is_part = freed.touches(Lsn::NONE, Lsn(STRIPE)) && !freed.holds(Lsn(STRIPE - 1));
     ensure(is_part, &format!("script: no part of the stripe is freed: {freed:?}"))?;
     testbed.read_only("ABC").map(drop)
@@ -249,7 +249,7 @@ pub fn the_bit_stays_until_all_slots_have_gone_back() -> Passed {
     });
     work(&w, Cold::Off)?;
     ensure(stripe.has_copy("E") && !stripe.has_copy("F"), "script: F has not stayed behind")?;
-    let is_on = || w.shared.replicator().cold().is_on();
+    let is_on = || w.shared.replicator().replicas().cold().is_on();
     ensure(is_on(), "R1: an earlier release would open a volume that has fragments")?;
     stripe.testbed.fail_all_calls("");
     w.tick(20_000)?;

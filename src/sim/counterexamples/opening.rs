@@ -247,7 +247,7 @@ pub fn many_short_epochs_leave_a_short_history() -> Passed {
     let mut most = 0;
     for _ in 0..600 {
         let w = testbed.open("ABCDEF")?;
-        most = most.max(w.shared.replicator().history().entries().len());
+        most = most.max(w.shared.replicator().replicas().history().entries().len());
         w.close("ABCDEF")?;
     }
     ensure(most < 300, &format!("L1: the history has {most} epochs, and all but the first are empty"))

@@ -122,7 +122,8 @@ pub fn an_opener_frees_nothing_by_an_unnamed_manifest() -> Passed {
     w.kill();
     let next = testbed.open("ABCDEF")?;
     let gone = || !has_first_frame(&testbed, "A");
-    let (manifest, before) = (|| next.shared.replicator().manifest(), next.shared.replicator().manifest());
+    let (manifest, before) =
+        (|| next.shared.replicator().replicas().manifest(), next.shared.replicator().replicas().manifest());
     for _ in 0..TURNS {
         ensure(!gone() || manifest() > before, "S6: punched before a superblock names its manifest")?;
         next.run_background(1100)?;
@@ -221,7 +222,7 @@ pub fn an_unfinished_clone_is_no_volume() -> Passed {
     let w = testbed.create_clone()?;
     w.append(&[(1, 1)])?;
     w.land_on("ABCDEF")?;
-    w.shared.replicator().finish_clone();
+    w.shared.replicator().superblocks().finish_clone();
     w.checkpoint("ABCD")?;
     w.kill();
     testbed.open("CDEF")?;

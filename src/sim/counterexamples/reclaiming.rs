@@ -105,9 +105,9 @@ pub fn an_overtaken_writer_punches_nothing() -> Passed {
     w.checkpoint("ABCDEF")?;
     w.shared.ask_for_space();
     let punched = punches(&w);
-    let manifest = || w.shared.replicator().manifest().0;
+    let manifest = || w.shared.replicator().replicas().manifest().0;
     let before = manifest();
-    let named = || manifest() > before && w.shared.replicator().round() == Some(true);
+    let named = || manifest() > before && w.shared.replicator().superblocks().round() == Some(true);
     for _ in 0..TURNS {
         w.run_background(20)?;
         if named() {
@@ -133,14 +133,14 @@ pub fn a_range_freed_during_a_fence_check_waits_for_the_next() -> Passed {
     let run = named_next(&w)?;
     let there = || (run.from.0..run.to.0).step_by(4096).any(|at| testbed.verifies("A", Lsn(at), 1));
     ensure(there(), "script: the range is already punched")?;
-    Slot::ALL.into_iter().for_each(|slot| w.shared.replicator().punch_all_again(slot));
+    Slot::ALL.into_iter().for_each(|slot| w.shared.replicator().punching().punch_all_again(slot));
     w.hold_fence_checks();
     w.run_background(1100)?;
     w.pause_workers("");
     for _ in 0..3 {
         w.run_background(20)?;
     }
-    ensure(w.shared.replicator().has_new_ranges_to_punch(), "script: the manifest is not named")?;
+    ensure(w.shared.replicator().space_facts().has_new_ranges_to_punch, "script: the manifest is not named")?;
     ensure(w.answer_fence_checks() == 1, "script: not exactly one fence check is under way")?;
     for _ in 0..3 {
         w.hold_fence_checks();
@@ -159,10 +159,10 @@ pub fn a_replaced_slot_does_not_count_as_naming_a_manifest() -> Passed {
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
     w.land_on("ABCDEF")?;
-    let round = || w.shared.replicator().round();
+    let round = || w.shared.replicator().superblocks().round();
     for (first, then) in [("CEF", "EF"), ("CDEF", "EF")] {
         w.pause_workers(first);
-        w.shared.replicator().begin_round(None, None);
+        w.shared.replicator().superblocks().begin_round(None, None);
         w.run_jobs()?;
         ensure(round().is_none(), "script: the round ended with fewer than four slots")?;
         let now = w.shared.clock.now();

@@ -112,7 +112,7 @@ pub fn a_group_behind_an_epochs_end_is_not_copied() -> Passed {
     for _ in 0..20 {
         w.tick(10)?;
     }
-    ensure(w.shared.replicator().repair_health().scrubs == 1, "script: the scrub has not ended")?;
+    ensure(w.shared.replicator().health_facts().repair.scrubs == 1, "script: the scrub has not ended")?;
     ensure(!testbed.verifies("B", y.begin, 1), "R2: a group behind its epoch's end was copied")
 }
 
@@ -145,7 +145,7 @@ pub fn valid_copies_that_differ_stay_as_they_are() -> Passed {
     w.scrub();
     w.repair()?;
     ensure(logs() == before, "R2: one of two differing copies was replaced")?;
-    let reported = w.shared.replicator().repair_health().differences;
+    let reported = w.shared.replicator().health_facts().repair.differences;
     ensure(reported == 1, "R2: the difference is not reported")
 }
 
@@ -230,7 +230,7 @@ pub fn a_gap_survives_a_crash() -> Passed {
     (0..2).try_for_each(|_| w.append(&[(1, 2); 200]).map(drop))?;
     w.land_on("ABCDEF")?;
     w.checkpoint("ABCDEF")?;
-    ensure(w.shared.replicator().manifest().1 > x.begin, "script: the redo point lies before x")?;
+    ensure(w.shared.replicator().replicas().manifest().1 > x.begin, "script: the redo point lies before x")?;
     w.kill();
     repair_and_check(&testbed, &testbed.open("ABCDEF")?, "EF", x)
 }
@@ -245,7 +245,7 @@ pub fn the_gap_of_a_slow_slot_survives_a_crash() -> Passed {
     w.land_on("ABCDE")?;
     w.checkpoint("ABCDE")?;
     ensure(
-        w.shared.replicator().manifest().1 > x.begin && w.is_live("F"),
+        w.shared.replicator().replicas().manifest().1 > x.begin && w.is_live("F"),
         "script: the redo point lies before x, or F is unavailable",
     )?;
     w.kill();
@@ -404,7 +404,7 @@ pub fn repair_waits_for_late_writes_in_every_segment() -> Passed {
     let (testbed, x) = x_in_flight_to_f(Lsn(PG - (1 << 20)), 4)?;
     let w = testbed.open("ABCDEF")?;
     ensure(
-        x.begin < Lsn(PG) && w.shared.replicator().history().entries()[0].end > Lsn(PG),
+        x.begin < Lsn(PG) && w.shared.replicator().replicas().history().entries()[0].end > Lsn(PG),
         "script: the log lies in one segment",
     )?;
     repair_and_check(&testbed, &w, "F", x)?;
@@ -431,7 +431,7 @@ pub fn a_copy_read_for_a_reader_closes_no_gap() -> Passed {
     testbed.land_unflushed("F", x.begin, &testbed.log("A", x.begin, x.end.ceil(4096) - x.begin));
     (0..20).try_for_each(|_| w.run_background(100))?;
     ensure(testbed.verifies("F", x.begin, 1) && w.has_gaps("F"), "script: x has not landed, or F has no gap")?;
-    w.shared.replicator().report_bad_copy(x.begin);
+    w.shared.replicator().repair().report_bad_copy(x.begin);
     (0..20).try_for_each(|_| w.run_background(100))?;
     repair_and_check(&testbed, &w, "F", x)?;
     testbed.power_cut();
@@ -582,7 +582,7 @@ pub fn a_scrub_returns_to_an_unavailable_slot() -> Passed {
     w.fail_writes_as_full("F")?;
     w.scrub();
     (0..3).try_for_each(|_| w.tick(1))?;
-    let passed = w.shared.replicator().repair_health().scrubs == 1;
+    let passed = w.shared.replicator().health_facts().repair.scrubs == 1;
     ensure(!w.is_live("F") && passed, "script: F has rejoined, or the scrub has not passed x")?;
     repair_and_check(&testbed, &w, "F", x)
 }
@@ -591,7 +591,7 @@ pub fn a_scrub_returns_to_an_unavailable_slot() -> Passed {
 pub fn a_slot_that_does_not_answer_may_have_a_good_copy() -> Passed {
     let (testbed, w, x) = x_missed_by_e_and_f()?;
     w.pause_workers("ABCDEF");
-    w.shared.replicator().report_bad_copy(x.begin);
+    w.shared.replicator().repair().report_bad_copy(x.begin);
     w.allow_repair(true);
     w.tick(10)?;
     w.tick(11_000)?;
@@ -665,7 +665,7 @@ pub fn a_scrub_ends_only_after_it_checked_superblocks() -> Passed {
     w.tick(2000)?;
     w.tick(2000)?;
     ensure(
-        w.shared.replicator().repair_outcome() != Some(true),
+        w.shared.replicator().repair().outcome() != Some(true),
         "R1: the scrub ended with one copy of F's superblock left",
     )?;
     w.pause_workers("");
@@ -691,7 +691,7 @@ pub fn repair_gives_up_on_a_group_without_a_good_copy() -> Passed {
     ["A", "B", "C", "D", "E"].iter().for_each(|name| testbed.corrupt_log(name, x.begin + 1000));
     replace_f(&testbed, &w)?;
     ensure(!w.repair()?, "R1: the writer reports no damage although x has no good copy")?;
-    let left = w.shared.replicator().repair_health().unmendable;
+    let left = w.shared.replicator().health_facts().repair.unmendable;
     ensure(left == 1, "R1: the group without a good copy is not reported")
 }
 
@@ -704,7 +704,7 @@ pub fn a_slot_replaced_during_a_close_has_a_gap() -> Passed {
         w.land_on("ABCDEF")?;
         w.run_jobs()?;
         ensure(closing.step(&w.shared).is_none(), "script: the close ended early")?;
-        if w.shared.replicator().is_clean() && w.shared.reads.pages.map().frozen.is_none() {
+        if w.shared.replicator().closing().is_clean() && w.shared.reads.pages.map().frozen.is_none() {
             break;
         }
     }
@@ -777,7 +777,7 @@ pub fn old_superblocks_are_removed_by_a_later_attempt() -> Passed {
         Op::Remove if c.slot == slot("F") && std::mem::take(&mut fails) => Fate::FailFlush,
         _ => Fate::Proceed,
     });
-    next.shared.replicator().remove_old_epochs(2);
+    next.shared.replicator().superblocks().remove_old_epochs(2);
     next.run_jobs()?;
     ensure(testbed.has("F", FileName::Epoch(1)), "script: the superblock was removed at the first attempt")?;
     next.tick(1000)?;

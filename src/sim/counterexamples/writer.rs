@@ -106,7 +106,7 @@ pub fn nothing_is_appended_behind_the_clean_mark() -> Passed {
         if step(&w, &mut closing).is_some() {
             return Err("script: the close ended early".into());
         }
-        if w.shared.replicator().is_clean() && w.shared.reads.pages.map().frozen.is_none() {
+        if w.shared.replicator().closing().is_clean() && w.shared.reads.pages.map().frozen.is_none() {
             break;
         }
     }
@@ -185,7 +185,7 @@ pub fn the_redo_point_is_the_start_of_a_group() -> Passed {
     let w = testbed.create()?;
     w.append_open(&[(1, 1)])?;
     w.checkpoint("ABCDEF")?;
-    ensure(!w.shared.replicator().manifest().0.is_none(), "script: there is no checkpoint")?;
+    ensure(!w.shared.replicator().replicas().manifest().0.is_none(), "script: there is no checkpoint")?;
     w.append(&[(2, 2)])?;
     w.land_on("ABCDEF")?;
     w.kill();
@@ -224,7 +224,7 @@ pub fn an_old_image_keeps_its_only_superblock() -> Passed {
     w.append(&[(2, 2)])?;
     w.land_on("ABCDEF")?;
     testbed.replace_files("F", image);
-    w.shared.replicator().remove_old_epochs(2);
+    w.shared.replicator().superblocks().remove_old_epochs(2);
     w.run_jobs()?;
     ensure(testbed.has("F", FileName::Epoch(1)), "A1: the only superblock of F was removed")
 }
@@ -249,9 +249,12 @@ pub fn the_clean_mark_waits_for_reserved_records() -> Passed {
     let (x, _) = w.reserve(&[(2, 2)])?;
     w.shared.log_buffer.close_group();
     w.shared.poll();
-    ensure(!w.shared.replicator().is_clean(), "W2: the log counts as clean although a reserved record is not filled")?;
+    ensure(
+        !w.shared.replicator().closing().is_clean(),
+        "W2: the log counts as clean although a reserved record is not filled",
+    )?;
     w.shared.finish(x);
     w.shared.poll();
     w.land_on("ABCDEF")?;
-    ensure(w.shared.replicator().is_clean(), "script: the log does not become clean")
+    ensure(w.shared.replicator().closing().is_clean(), "script: the log does not become clean")
 }

@@ -233,7 +233,7 @@ fn space_that_is_only_of_use_is_not_taken_from_a_disk_that_is_nearly_full() {
         w.report_free(free);
         let space = || w.shared.replicator().quorum().space();
         let before = space();
-        w.shared.replicator().offer_space(before + format::FRAME, Duration::ZERO);
+        w.shared.replicator().space().offer(before + format::FRAME, Duration::ZERO);
         w.tick(20).unwrap();
         assert_eq!(space() > before, takes);
     }

@@ -160,7 +160,7 @@ impl SimVolume {
         let writer = Arc::new(Writer::new(parts, replicator));
         driver.writer.get_or_init(|| Arc::downgrade(&writer));
         writer.begin_with_base(base.map(Arc::new));
-        writer.replicator().remove_old_epochs(obsolete);
+        writer.replicator().superblocks().remove_old_epochs(obsolete);
         // A real open takes time, too.
         world.lock().now += Duration::from_millis(1);
         writer.poll();

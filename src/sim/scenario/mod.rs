@@ -427,9 +427,9 @@ impl Testbed {
         let testbed = Arc::downgrade(&self.0);
         parts.earlier = Box::new(TestbedEarlier { testbed, process });
         let shared = Arc::new(Writer::new(parts, engine));
-        shared.replicator().remove_old_epochs(obsolete);
+        shared.replicator().superblocks().remove_old_epochs(obsolete);
         // Repair would make copies that the script does not ask for. `ScriptedWriter::allow_repair` turns it on.
-        shared.replicator().pause_repair(true);
+        shared.replicator().repair().pause(true);
         let mine = Arc::new(Mutex::new(Vec::new()));
         let writer = ScriptedWriter { testbed: self.clone(), process, number, shared, mine };
         writer.run_jobs()?;

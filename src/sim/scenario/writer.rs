@@ -5,6 +5,7 @@ use crate::base::lsn::{Lsn, PageId, SlotSet};
 use crate::engine::format::patch::Patch;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::slot::job;
+use crate::engine::slot::reserve::SpaceNeed;
 use crate::engine::slot::writer_disk::Completion;
 use crate::engine::writer::Writer;
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
@@ -101,7 +102,7 @@ impl ScriptedWriter {
     pub fn allocate_ahead(&self, bytes: u64) -> Passed {
         let end = self.shared.log_buffer.tail() + bytes;
         let now = self.shared.clock.now();
-        self.shared.replicator().want_space(end, false, now);
+        self.shared.replicator().space().want(end, SpaceNeed::Commit, now);
         self.run_jobs()
     }
 
@@ -171,7 +172,7 @@ impl ScriptedWriter {
     /// Makes the slot unavailable, because its superblock cannot be written. A write in flight stays in flight.
     pub fn make_unavailable(&self, name: &str) -> Passed {
         self.testbed.0.disks.lock().failing = slots(name);
-        self.shared.replicator().begin_round(None, None);
+        self.shared.replicator().superblocks().begin_round(None, None);
         self.run_jobs()?;
         self.testbed.0.disks.lock().failing = SlotSet::NONE;
         ensure(!self.is_live(name), "script: the slot is still live")
@@ -282,14 +283,14 @@ impl ScriptedWriter {
 
     /// Turns repair on or off.
     pub fn allow_repair(&self, heals: bool) {
-        self.shared.replicator().pause_repair(!heals);
+        self.shared.replicator().repair().pause(!heals);
     }
 
     /// Requests a scrub.
     pub fn scrub(&self) {
         self.allow_repair(true);
         let wall = self.shared.clock.wall_us();
-        self.shared.replicator().scrub_now(wall);
+        self.shared.replicator().repair().scrub_now(wall);
     }
 
     /// Repairs until nothing is left to do, and turns repair off again. False if a group has no good copy.
@@ -297,7 +298,7 @@ impl ScriptedWriter {
         self.allow_repair(true);
         for _ in 0..HEALED_WITHIN {
             // Before anything runs in the background, because a copy is also repaired when it is read there.
-            let healed = self.shared.replicator().repair_outcome();
+            let healed = self.shared.replicator().repair().outcome();
             if let Some(whole) = healed {
                 self.allow_repair(false);
                 return Ok(whole);
@@ -305,13 +306,13 @@ impl ScriptedWriter {
             self.run_background(100)?;
             self.land_on("ABCDEF")?;
         }
-        Err(format!("L1: repair does not end: {}", self.shared.replicator().repair_report()))
+        Err(format!("L1: repair does not end: {}", self.shared.replicator().repair().report()))
     }
 
     /// Whether the writer knows of something that the slot may lack.
     pub fn has_gaps(&self, name: &str) -> bool {
         let engine = self.shared.replicator();
-        !engine.quorum().gaps(slot(name)).is_empty() || !engine.repair_health().unchecked.is_empty()
+        !engine.quorum().gaps(slot(name)).is_empty() || !engine.health_facts().repair.unchecked.is_empty()
     }
 
     /// Takes a checkpoint as far as it gets while writes land on the slots in `lands`.
@@ -458,7 +459,7 @@ impl ScriptedWriter {
             let rewinds = self.shared.checkpointer.running().as_ref().is_some_and(Checkpoint::rewinds);
             if rewinds && !std::mem::replace(&mut busy, true) {
                 self.pause_workers("ABCDEF");
-                self.shared.replicator().begin_round(None, None);
+                self.shared.replicator().superblocks().begin_round(None, None);
             }
         })
     }

@@ -126,8 +126,8 @@ impl Stagehand {
         parts.earlier = Box::new(SimEarlier { world, process });
         parts.driver = Some(self.clone());
         let shared = Arc::new(Writer::new(parts, engine));
-        shared.replicator().remove_old_epochs(obsolete);
-        scene.options.cold.into_iter().for_each(|cold| shared.replicator().set_cold(cold));
+        shared.replicator().superblocks().remove_old_epochs(obsolete);
+        scene.options.cold.into_iter().for_each(|cold| shared.replicator().coding().set(cold));
         shared.poll();
         scene.processes += 1;
         *scene.sim.running[0].borrow_mut() = Some(running(process, shared.clone()));

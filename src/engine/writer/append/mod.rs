@@ -24,6 +24,7 @@ use crate::engine::format::record::RecordFields;
 use crate::engine::log::buffer::AppendGuard;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::seal::sealer::Sealer;
+use crate::engine::slot::reserve::SpaceNeed;
 use crate::engine::writer::append::alloc::Alloc;
 use crate::engine::writer::append::packer::Packer;
 use crate::engine::writer::append::prepare::AppendError;
@@ -162,7 +163,7 @@ impl Appender {
     pub fn append_padding(&self, len: usize) -> Option<Lsn> {
         let prepared = self.prepare_table(vec![(RecordFields::filler(), vec![0; len].into())]);
         if let Err(AppendError::Space(end)) = prepared {
-            self.replication.lock().want_space(end, false, self.core.clock.now());
+            self.replication.lock().space().want(end, SpaceNeed::Commit, self.core.clock.now());
         }
         let end = prepared.ok().map(|prepared| self.finish(prepared));
         self.replication.poll();
@@ -183,7 +184,7 @@ impl Appender {
         if now < idle_at {
             return Some(idle_at - now);
         }
-        let live = self.replication.lock().quorum().live().len();
+        let live = self.replication.live_slots().len();
         if vdl < appended || live < WRITE_QUORUM {
             return Some(self.core.options.idle_after);
         }

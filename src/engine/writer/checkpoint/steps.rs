@@ -149,7 +149,7 @@ impl Checkpoint {
         past.checkpoint(base, stamps, &victims);
         let mut freed = owner.replication.freed();
         let gives_back = if undo { Vec::new() } else { past.release(&mut freed) };
-        freed.absorb(owner.replication.lock().history());
+        freed.absorb(owner.replication.lock().replicas().history());
         // The frozen layer has every change below the redo point, even those whose records are not encoded yet.
         let changes = sorted(&[&frozen], redo);
         Ok(Some(Checkpoint {
@@ -261,7 +261,7 @@ impl Checkpoint {
                 Ok(CheckpointStep::Wait)
             }
             CheckpointPhase::Naming { at } => {
-                let named = owner.replication.lock().round();
+                let named = owner.replication.lock().superblocks().round();
                 match named {
                     None => Ok(CheckpointStep::Wait),
                     Some(true) => {
@@ -281,16 +281,16 @@ impl Checkpoint {
     /// Starts writing superblocks that reference the manifest at `at`. Returns false if too few slots are ready.
     fn begin_naming(&self, owner: &Checkpointer, at: Lsn) -> bool {
         let mut replicator = owner.replication.lock();
-        if !replicator.can_begin_round() {
+        if !replicator.superblocks().can_begin_round() {
             return false;
         }
         let is_durable = at < replicator.quorum().vdl();
         seeded_bug!(ManifestAboveVdl: is_durable = true);
         assert!(is_durable, "superblocks name only a durable manifest");
         assert!(self.redo <= at, "a scan from the redo point finds the manifest");
-        let (named, redo) = replicator.manifest();
+        let (named, redo) = replicator.replicas().manifest();
         assert!(named <= at && redo <= self.redo, "the manifest and the redo point never go back");
-        replicator.begin_round(Some((at, self.redo)), None);
+        replicator.superblocks().begin_round(Some((at, self.redo)), None);
         true
     }
 
@@ -439,8 +439,8 @@ impl Checkpoint {
 
     fn manifest(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
         // Start the deferred writes, or the superblocks would list that log as a gap of its slots.
-        owner.replication.lock().hurry();
-        let history = owner.replication.lock().history().clone();
+        owner.replication.hurry();
+        let history = owner.replication.lock().replicas().history().clone();
         // Only ranges that earlier manifests freed let epochs be dropped. This manifest's ranges count once four
         // superblocks reference it.
         let history = owner.replication.freed().listed_epochs(&history, self.redo, owner.core.options.epochs_told);
@@ -457,7 +457,7 @@ impl Checkpoint {
             age_us: self.age_us,
             rewound: self.rewound,
             past,
-            cold: owner.replication.lock().cold().wanted,
+            cold: owner.replication.cold().wanted,
         };
         assert_can_be_opened(&manifest, owner.core.epoch);
         let ring = owner.core.key_store().ring();
@@ -565,7 +565,7 @@ fn append(owner: &Checkpointer, records: Vec<CheckpointRecord>) -> Result<Option
             Ok(None)
         }
         Err(AppendError::Space(end)) => {
-            owner.replication.lock().want_space_to_reclaim(end, true, owner.core.clock.now());
+            owner.replication.lock().space().want_to_reclaim(end, true, owner.core.clock.now());
             Ok(None)
         }
         Err(AppendError::Wrong(e)) => Err(e),

@@ -5,6 +5,7 @@ use crate::engine::checkpoint::freed;
 use crate::engine::cleaner::choice::KEPT_PER_LIVE;
 use crate::engine::writer::cleaner::Cleaner;
 use crate::engine::writer::cleaner::state::CleanerState;
+use crate::engine::writer::replicator::facts::SpaceFacts;
 use std::time::Duration;
 
 /// How long a close spends on reclaiming space, if the log is far too large.
@@ -30,13 +31,13 @@ impl Cleaner {
             let turn = self.core.progress.turn();
             // Only log below the redo point can be freed.
             let redo = self.checkpointer.redo();
-            let behind_redo = freed::bytes_in(self.replication.lock().kept(), redo, self.core.log_buffer.tail());
+            let behind_redo = freed::bytes_in(&self.replication.space_facts().kept, redo, self.core.log_buffer.tail());
             let is_long = behind_redo > self.core.options.checkpoint_bytes / 4;
             if is_long {
                 self.checkpointer.begin();
             }
-            let is_idle = |r: &CleanerState| r.stuck || r.idle_at.is_some();
-            let merges = !self.replication.lock().is_quiet();
+            let is_idle = |state: &CleanerState| state.pace.is_stuck() || state.pace.idle_at.is_some();
+            let merges = !self.replication.space_facts().is_quiet;
             let cleans = || !self.only_reads() && self.keeps_dead_log() && (merges || !is_idle(&self.state.lock()));
             let works = is_long || cleans();
             if !works || self.core.clock.now() >= begun + CATCH_UP_OPEN || self.core.tickets.is_over() {
@@ -53,7 +54,7 @@ impl Cleaner {
         let is_left_by_open = self.core.options.is_store && self.tail_merge.follows_unclean();
         if self.keeps_too_much(1) || is_left_by_open && self.keeps_dead_log() {
             self.catch_up(self.core.options.stall_max / 2);
-            self.state.lock().is_last_chance = false;
+            self.state.lock().pace.is_catching_up = false;
         }
     }
 
@@ -62,15 +63,15 @@ impl Cleaner {
     /// a killed process's writes only if the log is twice that large.
     pub fn catch_up(&self, most: Duration) {
         // Each open adds an epoch to the log, even without a commit.
-        if self.only_reads() && !self.has_many_pieces(self.replication.lock().kept()) {
+        if self.only_reads() && !self.has_too_many_ranges(&self.replication.space_facts().kept) {
             return;
         }
         let begun = self.core.clock.now();
-        let quiet = self.replication.lock().is_quiet();
+        let quiet = self.replication.space_facts().is_quiet;
         let settled = quiet || self.tail_merge.settles_in(begun).is_none();
         // This process may be one of many short-lived ones.
         let is_short = begun < self.core.opened_at + self.core.options.merge_after;
-        let is_strict = is_short || self.state.lock().has_waited();
+        let is_strict = is_short || self.state.lock().pace.has_waited();
         let keeps = || is_strict && settled && self.keeps_dead_log() || self.keeps_too_much(1);
         if !self.core.options.reclaim
             || !(if settled { keeps() } else { self.keeps_too_much(2) })
@@ -78,8 +79,9 @@ impl Cleaner {
         {
             return;
         }
-        self.state.lock().is_last_chance = true;
-        let (mut from, mut pause) = (begun, Duration::from_millis(2));
+        self.state.lock().pace.is_catching_up = true;
+        let mut from = begun;
+        let mut pause = Duration::from_millis(2);
         if !quiet {
             if !settled {
                 from = begun.max(self.core.opened_at.saturating_add(self.core.options.merge_after));
@@ -89,9 +91,13 @@ impl Cleaner {
         }
         let deadline =
             from.saturating_add(if quiet { CATCH_UP } else { CATCH_UP_CHECKED }).min(begun.saturating_add(most));
-        let comes = |r: &CleanerState| r.requested || !r.stuck && (r.idle_at.is_none() || r.put_off);
-        let doubts = || !quiet && self.replication.lock().repair_outcome().is_none();
-        while keeps() && comes(&self.state.lock()) || self.replication.lock().has_new_ranges_to_punch() || doubts() {
+        let comes = |state: &CleanerState| {
+            state.request.for_space
+                || !state.pace.is_stuck() && (state.pace.idle_at.is_none() || state.pace.is_deferred)
+        };
+        let doubts = || !quiet && self.replication.lock().repair().outcome().is_none();
+        while keeps() && comes(&self.state.lock()) || self.replication.space_facts().has_new_ranges_to_punch || doubts()
+        {
             let turn = self.core.progress.turn();
             if self.core.clock.now() >= deadline || self.core.tickets.is_over() {
                 return;
@@ -103,27 +109,21 @@ impl Cleaner {
 
     /// Whether the log exceeds the cleaner's usual target by more than [`DEAD_LEFT`], even if all pages are live.
     fn keeps_dead_log(&self) -> bool {
-        let (kept, redo) = {
-            let engine = self.replication.lock();
-            (engine.kept().to_vec(), engine.manifest().1)
-        };
+        let SpaceFacts { kept, redo, .. } = self.replication.space_facts();
         let held = self.timeline.retention().retained_bytes();
-        let needed = held.window + held.pins + self.state.lock().unshipped;
+        let needed = held.window + held.pins + self.state.lock().estimate.unshipped;
         let should = self.pages_bound() / KEPT_PER_LIVE.1 * KEPT_PER_LIVE.0 + DEAD_LEFT + needed;
         freed::bytes_in(&kept, Lsn::NONE, redo) > should
     }
 
     /// Whether the log is more than `times` times as large as its live data, past states and backup justify.
     fn keeps_too_much(&self, times: u64) -> bool {
-        let (kept, redo) = {
-            let engine = self.replication.lock();
-            (engine.kept().to_vec(), engine.manifest().1)
-        };
+        let SpaceFacts { kept, redo, .. } = self.replication.space_facts();
         // Log that past states keep cannot be reclaimed.
         let held = self.timeline.retention().retained_bytes();
         let (reserve, unshipped) = {
-            let r = self.state.lock();
-            (self.reserve(&r) - r.room, r.unshipped)
+            let state = self.state.lock();
+            (self.sizes(&state).reserve() - state.pace.allowance, state.estimate.unshipped)
         };
         let should = 2 * self.pages_bound() + reserve + unshipped + held.window + held.pins;
         let pieces = self.core.options.epochs_told as u64;

@@ -89,16 +89,17 @@ impl Cleaner {
             if matches!(stage, CompactStage::Checkpoint(redo) if redo.0 <= self.checkpointer.redo().0) {
                 stage = CompactStage::Cleaning;
                 let mut state = self.state.lock();
-                state.request(super::LEAST_DEAD_ASKED);
-                (state.liveness, state.requested_below) = (Liveness::default(), self.appender.appended());
+                state.request_space(super::LEAST_DEAD_ASKED);
+                state.estimate.liveness = Liveness::default();
+                state.request.below = self.appender.appended();
             }
             if let CompactStage::Checkpoint(_) = stage {
                 self.checkpointer.begin();
             } else {
                 // Freed ranges are handed to the slots, unless a view needs them.
                 self.puncher.punch(&mut self.state.lock(), self.core.clock.now());
-                if !self.is_requested() && !self.replication.lock().has_ranges_to_punch() {
-                    let is_coded = self.replication.lock().cold().is_on();
+                if !self.is_requested() && !self.replication.space_facts().has_ranges_to_punch {
+                    let is_coded = self.replication.cold().is_on();
                     // Stuck erasure coding is reported by a condition, so it is not waited for.
                     if !is_coded || !matches!(cold.wait(begun, Duration::ZERO), Ok(false)) {
                         return true;

@@ -5,72 +5,67 @@
 
 use super::chains::has_left;
 use super::extent::ExtentCleaner;
-use super::{CLEANED_MAX, Cleaner, CleanerStep};
-use crate::base::lsn::{Lsn, PageId, SlotSet, format};
+use super::{Cleaner, CleanerStep};
+use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::checkpoint::retention::RETAINED_MAX;
+use crate::engine::cleaner::pace::CLEANED_MAX;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::repair::scheduler::part_at;
 use crate::engine::writer::cleaner::state::{CleanerState, DamageWork};
+use crate::engine::writer::replicator::facts::SpaceFacts;
 use crate::health::Gap;
 use std::time::Duration;
 
 impl Cleaner {
     /// The next damaged range to clean.
-    pub(super) fn next_damaged(&self, r: &CleanerState) -> Option<LogRange> {
-        let engine = self.replication.lock();
-        let damage = engine.damage().no_copy;
+    pub(super) fn next_damaged(&self, state: &CleanerState, facts: &SpaceFacts) -> Option<LogRange> {
         // During a restore, the bucket may still have the missing log.
-        if damage.is_empty() || engine.upstream().is_some() {
+        if facts.no_copy.is_empty() || facts.is_restoring {
             return None;
         }
-        let kept = engine.kept().to_vec();
-        let redo = engine.manifest().1;
-        let is_coded = engine.cold().is_on();
-        let has_all_slots = engine.quorum().live() == SlotSet::ALL;
-        drop(engine);
         // Do not retry while a page still needs the damaged range: the volume stays damaged anyway, and each attempt
         // reads the whole page table.
-        let is_needed = match r.damage {
+        let is_needed = match state.damage {
             DamageWork::Tried { run, needed_by } => {
                 needed_by.is_none_or(|page| !has_left(&self.core.reads.pages, page, run))
             }
             DamageWork::Open | DamageWork::AboveRedo(_) => false,
         };
-        let mut done: Vec<LogRange> = self.timeline.retention().retained.iter().map(|r| r.range).collect();
-        done.extend(r.queue.waiting());
+        let mut done: Vec<LogRange> =
+            self.timeline.retention().retained.iter().map(|retained| retained.range).collect();
+        done.extend(state.queue.waiting());
         if is_needed || done.len() >= RETAINED_MAX || self.core.key_store().is_locked() {
             return None;
         }
-        let held_from = self.backup.held_from(&kept, false);
-        let freed = self.replication.freed();
-        damage.into_iter().find_map(|gap| {
+        let held_from = self.backup.held_from(&facts.kept, false);
+        facts.no_copy.iter().find_map(|gap| {
             // No backup can ship lost log, so such log is not kept for the backup.
-            let is_lost_to_backup = has_all_slots && gap.to > held_from;
+            let is_lost_to_backup = facts.has_all_slots && gap.to > held_from;
             let may = |run: &LogRange| {
                 let is_done = done.iter().any(|done| done.from < run.to && run.from < done.to);
-                !is_done && !freed.is_full_for(*run) && (run.to <= held_from || is_lost_to_backup)
+                !is_done && !facts.freed.is_full_for(*run) && (run.to <= held_from || is_lost_to_backup)
             };
-            let part = |from| part_at(&kept, from, gap.to, 1);
+            let part = |from| part_at(&facts.kept, from, gap.to, 1);
             std::iter::successors(part(gap.from), |before| part(before.to)).find_map(|part| {
                 let around = |unit| LogRange { from: part.from.floor(unit), to: part.from.floor(unit) + unit };
                 // Fragments are freed only with their whole stripe.
-                let stripe = Some(around(STRIPE)).filter(|stripe| is_coded && stripe.to <= redo);
+                let stripe = Some(around(STRIPE)).filter(|stripe| facts.cold.is_on() && stripe.to <= facts.redo);
                 stripe.into_iter().chain([around(format::FRAME)]).find(may)
             })
         })
     }
 
     /// Begins to clean a damaged range.
-    pub(super) fn begin_damaged(&self, r: &mut CleanerState, run: LogRange, redo: Lsn) -> CleanerStep {
-        if r.queue.waiting().count() as u64 >= CLEANED_MAX {
+    pub(super) fn begin_damaged(&self, state: &mut CleanerState, run: LogRange, redo: Lsn) -> CleanerStep {
+        if state.queue.waiting().count() as u64 >= CLEANED_MAX {
             return CleanerStep::Checkpoint;
         }
-        if run.to > redo && r.damage == DamageWork::AboveRedo(run) {
+        if run.to > redo && state.damage == DamageWork::AboveRedo(run) {
             return if self.pad_to(run.to) { CleanerStep::Checkpoint } else { CleanerStep::Later };
         }
-        r.damage = DamageWork::Tried { run, needed_by: None };
-        r.extent = self.relocator.of_damaged(run, redo);
+        state.damage = DamageWork::Tried { run, needed_by: None };
+        state.extent = self.relocator.of_damaged(run, redo);
         CleanerStep::More
     }
 
@@ -91,18 +86,18 @@ impl Cleaner {
     }
 
     fn frees_damaged(&self) -> bool {
-        let damage = self.replication.lock().damage().no_copy;
+        let damage = self.replication.space_facts().no_copy;
         if damage.is_empty() || !self.core.options.reclaim {
             return false;
         }
         // Keep checkpoints from ending, because one that ends moves ranges from the list of cleaned ranges to that of
         // freed ones.
         let _no_checkpoint = self.checkpointer.running();
-        let r = self.state.lock();
-        let waits = |gap: &Gap| r.queue.waiting().any(|run| run.from < gap.to && gap.from < run.to);
-        r.extent.as_ref().is_some_and(ExtentCleaner::is_damaged)
+        let state = self.state.lock();
+        let waits = |gap: &Gap| state.queue.waiting().any(|run| run.from < gap.to && gap.from < run.to);
+        state.extent.as_ref().is_some_and(ExtentCleaner::is_damaged)
             || damage.iter().any(waits)
-            || self.next_damaged(&r).is_some()
+            || self.next_damaged(&state, &self.replication.space_facts()).is_some()
     }
 }
 

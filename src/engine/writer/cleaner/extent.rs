@@ -20,6 +20,7 @@ use crate::engine::writer::cleaner::chains::{chain, has_left};
 use crate::engine::writer::cleaner::state::{CleanerState, DamageWork};
 use crate::engine::writer::cleaner::throttle::WriteThrottle;
 use crate::engine::writer::replication::Replication;
+use crate::engine::writer::replicator::facts::SpaceFacts;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::{ReadError, WriteError};
 use std::collections::{HashMap, HashSet};
@@ -187,70 +188,71 @@ impl Relocator {
     /// Does the next part of cleaning the extent: appends an MTR, looks up pages, or reads the next part.
     pub(super) fn clean(
         &self,
-        r: &mut CleanerState,
+        state: &mut CleanerState,
+        facts: &SpaceFacts,
         throttle: &WriteThrottle,
-        mut e: ExtentCleaner,
+        mut extent: ExtentCleaner,
     ) -> Result<CleanerStep, WriteError> {
-        let low_space = e.low_space;
-        let most = if low_space { BATCH_LOW_SPACE } else { r.step_bytes.unwrap_or(BATCH_BYTES).max(1) };
+        let low_space = extent.low_space;
+        let most = if low_space { BATCH_LOW_SPACE } else { state.pace.turn_bytes.unwrap_or(BATCH_BYTES).max(1) };
         // A partly cleaned frame frees nothing, so nothing is relocated until everything is known to fit.
-        let gathers = low_space && !(e.pages.is_empty() && e.parts.is_empty() && e.leaves.is_empty());
-        if !gathers && e.purpose == Purpose::Trial {
-            r.damage = DamageWork::AboveRedo(e.run);
+        let gathers = low_space && !(extent.pages.is_empty() && extent.parts.is_empty() && extent.leaves.is_empty());
+        if !gathers && extent.purpose == Purpose::Trial {
+            state.damage = DamageWork::AboveRedo(extent.run);
             return Ok(CleanerStep::More);
         }
-        if !gathers && !e.fits {
-            match self.fits(r, &e) {
-                Fits::Yes => e.fits = true,
+        if !gathers && !extent.fits {
+            match self.fits(state, facts, &extent) {
+                Fits::Yes => extent.fits = true,
                 Fits::Later => {
-                    r.extent = Some(e);
+                    state.extent = Some(extent);
                     return Ok(CleanerStep::Wait);
                 }
-                Fits::No => return Ok(self.no_space(r, e)),
+                Fits::No => return Ok(self.no_space(state, facts, extent)),
                 Fits::Worthless => return Ok(CleanerStep::More),
             }
         }
         while !gathers
-            && e.batch.bytes < most
-            && let Some((page, planned)) = e.planned.pop()
+            && extent.batch.bytes < most
+            && let Some((page, planned)) = extent.planned.pop()
         {
-            e.batch.add(page, planned);
+            extent.batch.add(page, planned);
         }
-        let full = e.batch.bytes >= most;
-        if full || e.pages.is_empty() && !e.batch.content.changes.is_empty() {
-            return self.append_batch(r, e, low_space);
+        let full = extent.batch.bytes >= most;
+        if full || extent.pages.is_empty() && !extent.batch.content.changes.is_empty() {
+            return self.append_batch(state, facts, extent);
         }
-        if !e.pages.is_empty() {
-            return self.look_up_pages(r, e, low_space, most);
+        if !extent.pages.is_empty() {
+            return self.look_up_pages(state, extent, low_space, most);
         }
-        Ok(self.read_part(r, throttle, e))
+        Ok(self.read_part(state, throttle, extent))
     }
 
     /// Appends the pages of the batch as one MTR.
     fn append_batch(
         &self,
-        r: &mut CleanerState,
-        mut e: ExtentCleaner,
-        low_space: bool,
+        state: &mut CleanerState,
+        facts: &SpaceFacts,
+        mut extent: ExtentCleaner,
     ) -> Result<CleanerStep, WriteError> {
         let tail = self.core.log_buffer.tail();
-        e.batch.content.wide = !low_space;
-        let step = match self.appender.prepare(&e.batch.content) {
+        extent.batch.content.wide = !extent.low_space;
+        let step = match self.appender.prepare(&extent.batch.content) {
             Ok(prepared) => {
-                self.finish_relocated(prepared, &e.batch.content);
-                e.batch = RelocationBatch::default();
-                r.relocated_bytes += self.core.log_buffer.tail().0.saturating_sub(tail.0);
+                self.finish_relocated(prepared, &extent.batch.content);
+                extent.batch = RelocationBatch::default();
+                state.relocated_bytes += self.core.log_buffer.tail().0.saturating_sub(tail.0);
                 CleanerStep::More
             }
             // A page changed meanwhile: it is looked up again, and the others are appended without it.
             Err(AppendError::Wrong(WriteError::Conflict(page) | WriteError::NoSuchPage(page))) => {
-                let content = &mut e.batch.content;
+                let content = &mut extent.batch.content;
                 content.changes.retain(|c| c.page != page);
                 content.expected.retain(|(p, _)| *p != page);
                 content.moved.remove(&page);
-                e.pages.insert(0, page);
+                extent.pages.insert(0, page);
                 if content.changes.is_empty() {
-                    e.batch = RelocationBatch::default();
+                    extent.batch = RelocationBatch::default();
                 }
                 CleanerStep::More
             }
@@ -260,33 +262,35 @@ impl Relocator {
                 CleanerStep::Wait
             }
             Err(AppendError::Space(end)) => {
-                if !self.replication.lock().want_space_to_reclaim(end, r.requested, self.core.clock.now()) {
-                    return Ok(self.no_space(r, e));
+                if !self.replication.lock().space().want_to_reclaim(end, state.request.for_space, self.core.clock.now())
+                {
+                    return Ok(self.no_space(state, facts, extent));
                 }
                 CleanerStep::Wait
             }
             Err(AppendError::Wrong(other)) => return Err(other),
         };
-        r.extent = Some(e);
+        state.extent = Some(extent);
         Ok(step)
     }
 
     /// Plans the relocation of the next pages. `most` is the size of a batch.
     fn look_up_pages(
         &self,
-        r: &mut CleanerState,
-        mut e: ExtentCleaner,
+        state: &mut CleanerState,
+        mut extent: ExtentCleaner,
         low_space: bool,
         most: usize,
     ) -> Result<CleanerStep, WriteError> {
         // Look up fewer pages per step if space is low or a caller waits for space.
-        let bytes = if r.requested || low_space { most } else { PLANNED_BYTES };
+        let bytes = if state.request.for_space || low_space { most } else { PLANNED_BYTES };
         let few = PAGES_A_READER * self.core.options.reclaim_readers;
-        let now = (bytes / self.core.geometry.page_size as usize).clamp(1, few).min(e.pages.len());
-        let pages = e.pages.split_off(e.pages.len() - now);
+        let now = (bytes / self.core.geometry.page_size as usize).clamp(1, few).min(extent.pages.len());
+        let pages = extent.pages.split_off(extent.pages.len() - now);
         // Compressed pages stay compressed, because cleaning must not take more space than it frees.
-        let packs = self.appender.packs() || e.part.iter().flat_map(|part| &part.records).any(|r| r.fields.packed);
-        let plan = |page: &PageId| match self.plan(*page, e.run, e.part.as_ref()) {
+        let packs = self.appender.packs()
+            || extent.part.iter().flat_map(|part| &part.records).any(|record| record.fields.packed);
+        let plan = |page: &PageId| match self.plan(*page, extent.run, extent.part.as_ref()) {
             Ok(RelocationPlan::Move(planned)) if packs => Ok(RelocationPlan::Move(planned.packed())),
             other => other,
         };
@@ -294,79 +298,82 @@ impl Relocator {
         for (page, plan) in pages.into_iter().zip(plans) {
             match plan {
                 Ok(RelocationPlan::Nothing) => (),
-                Ok(RelocationPlan::Move(planned)) => e.planned.push((page, planned)),
-                Ok(RelocationPlan::NotNow) => e.pages.push(page),
+                Ok(RelocationPlan::Move(planned)) => extent.planned.push((page, planned)),
+                Ok(RelocationPlan::NotNow) => extent.pages.push(page),
                 Err(error) => {
-                    r.page_is_unreadable(page, e.run);
+                    state.page_is_unreadable(page, extent.run);
                     return Err(error.into());
                 }
             }
         }
-        r.extent = Some(e);
+        state.extent = Some(extent);
         Ok(CleanerStep::More)
     }
 
     /// Reads the next part, and notes its pages. After the last part the extent counts as cleaned.
-    fn read_part(&self, r: &mut CleanerState, throttle: &WriteThrottle, mut e: ExtentCleaner) -> CleanerStep {
-        if let Some(leaf) = e.leaves.pop() {
-            e.pages = self.pages_of_leaf(leaf, e.run);
+    fn read_part(&self, state: &mut CleanerState, throttle: &WriteThrottle, mut extent: ExtentCleaner) -> CleanerStep {
+        if let Some(leaf) = extent.leaves.pop() {
+            extent.pages = self.pages_of_leaf(leaf, extent.run);
             // Skip the pages that were already planned from a readable part of the log.
-            let planned: HashSet<PageId> = e.planned.iter().map(|(page, _)| *page).collect();
-            e.pages.retain(|page| !planned.contains(page));
-            r.extent = Some(e);
+            let planned: HashSet<PageId> = extent.planned.iter().map(|(page, _)| *page).collect();
+            extent.pages.retain(|page| !planned.contains(page));
+            state.extent = Some(extent);
             return CleanerStep::More;
         }
-        let Some((from, to)) = e.parts.pop() else {
-            if e.is_damaged() {
-                r.damage = DamageWork::Open;
+        let Some((from, to)) = extent.parts.pop() else {
+            if extent.is_damaged() {
+                state.damage = DamageWork::Open;
             }
-            r.queue.add_cleaned(e.run, self.core.log_buffer.tail());
-            seeded_bug!(PunchEarly: self.replication.lock().punch_later(&[e.run]););
+            state.queue.add_cleaned(extent.run, self.core.log_buffer.tail());
+            seeded_bug!(PunchEarly: self.replication.lock().punching().add(&[extent.run]););
             return CleanerStep::More;
         };
         let reader = &self.core.reads.pages.reader;
         let Ok(part) = reader.part(from, to) else {
             // A restore is about to fetch the part. Otherwise only the page table shows what is live there.
-            match (!reader.is_restoring()).then(|| self.all_leaves(e.run)) {
-                Some(Ok(leaves)) => r.extent = Some(ExtentCleaner { leaves, parts: Vec::new(), part: None, ..e }),
-                _ => drop(r.unreadable.insert(e.run.from)),
+            if !reader.is_restoring()
+                && let Ok(leaves) = self.all_leaves(extent.run)
+            {
+                state.extent = Some(ExtentCleaner { leaves, parts: Vec::new(), part: None, ..extent });
+            } else {
+                state.unreadable.insert(extent.run.from);
             }
             return CleanerStep::More;
         };
         // Credit the reclaimed space to the write throttle: all of it if a caller waits for space, otherwise a share.
-        let share = if r.requested { (1, 1) } else { GAINED };
-        throttle.credit((to - from) * e.dead / 256 / share.1 * share.0);
-        for record in part.records.iter().filter(|r| is_of_page(r)) {
+        let share = if state.request.for_space { (1, 1) } else { GAINED };
+        throttle.credit((to - from) * extent.dead / 256 / share.1 * share.0);
+        for record in part.records.iter().filter(|record| is_of_page(record)) {
             let page = PageId(record.fields.page);
-            if e.seen.len() >= SEEN_MAX {
-                e.seen.clear();
+            if extent.seen.len() >= SEEN_MAX {
+                extent.seen.clear();
             }
-            if e.seen.insert(page) && !has_left(&self.core.reads.pages, page, e.run) {
-                e.pages.push(page);
+            if extent.seen.insert(page) && !has_left(&self.core.reads.pages, page, extent.run) {
+                extent.pages.push(page);
             }
         }
-        e.part = Some(part);
-        r.extent = Some(e);
+        extent.part = Some(part);
+        state.extent = Some(extent);
         CleanerStep::More
     }
 
     /// Whether there is space for all pages that must be relocated, and whether cleaning the range gains more than it
     /// takes.
-    fn fits(&self, r: &mut CleanerState, e: &ExtentCleaner) -> Fits {
-        let (needs, more) = e.needs(self.core.geometry.block());
+    fn fits(&self, state: &mut CleanerState, facts: &SpaceFacts, extent: &ExtentCleaner) -> Fits {
+        let (needs, more) = extent.needs(self.core.geometry.block());
         let now = self.core.clock.now();
-        if now < r.low_space_until || self.replication.lock().is_short_of_space() {
-            let kept = freed::bytes_in(self.replication.lock().kept(), e.run.from, e.run.to);
+        if now < state.pace.low_space_until || facts.is_short_of_space {
+            let kept = freed::bytes_in(&facts.kept, extent.run.from, extent.run.to);
             if needs > kept - kept / LEAST_DEAD_LOW_SPACE {
-                r.liveness.record(e.run.from, kept, needs.min(kept), self.appender.progress());
+                state.estimate.liveness.record(extent.run.from, kept, needs.min(kept), self.appender.progress());
                 return Fits::Worthless;
             }
         }
-        if e.run.to - e.run.from > format::FRAME {
-            let stays_in_copies = !self.replication.lock().codes_new_log();
-            let frees = || self.core.reads.pages.reader.source.lookup().fragment_len(e.run.from);
-            if stays_in_copies && !e.is_damaged() && frees().is_some_and(|frees| needs > frees) {
-                r.unreadable.insert(e.run.from);
+        if extent.run.to - extent.run.from > format::FRAME {
+            let stays_in_copies = !facts.coding.codes_new_log;
+            let frees = || self.core.reads.pages.reader.source.lookup().fragment_len(extent.run.from);
+            if stays_in_copies && !extent.is_damaged() && frees().is_some_and(|frees| needs > frees) {
+                state.unreadable.insert(extent.run.from);
                 return Fits::Worthless;
             }
             // The slots' reserve is large enough to relocate a stripe. Take from it one MTR at a time, because commits
@@ -377,29 +384,31 @@ impl Relocator {
         let end = log_buffer.tail() + needs + more + TABLE_SPACE + log_buffer.kept_from(false);
         let space = log_buffer.space();
         drop(log_buffer);
-        match end <= space {
-            true => Fits::Yes,
-            false if self.replication.lock().want_space_to_reclaim(end, r.requested, now) => Fits::Later,
-            false => Fits::No,
+        if end <= space {
+            Fits::Yes
+        } else if self.replication.lock().space().want_to_reclaim(end, state.request.for_space, now) {
+            Fits::Later
+        } else {
+            Fits::No
         }
     }
 
     /// Decides what to do when there is no space for the pages that must be relocated.
-    fn no_space(&self, r: &mut CleanerState, e: ExtentCleaner) -> CleanerStep {
+    fn no_space(&self, state: &mut CleanerState, facts: &SpaceFacts, extent: ExtentCleaner) -> CleanerStep {
         // Wait for space that is about to be freed or punched.
-        let needs_checkpoint = r.queue.waiting().next().is_some() || r.queue.held() > 0;
-        if needs_checkpoint || self.replication.lock().has_new_ranges_to_punch() {
-            r.extent = Some(e);
+        let needs_checkpoint = state.queue.waiting().next().is_some() || state.queue.held() > 0;
+        if needs_checkpoint || facts.has_new_ranges_to_punch {
+            state.extent = Some(extent);
             // Request no checkpoint if only punching is outstanding: it would use up the reserve, and not speed up the
             // disk.
             return if needs_checkpoint { CleanerStep::Checkpoint } else { CleanerStep::Wait };
         }
         // Give up this range, without undoing its relocations. Next, try a single frame, which needs less space. If
         // this range was already that small, skip it and try another.
-        if e.low_space {
-            r.unreadable.insert(e.run.from);
+        if extent.low_space {
+            state.unreadable.insert(extent.run.from);
         }
-        r.low_space_until = self.core.clock.now() + LOW_SPACE_FOR;
+        state.pace.low_space_until = self.core.clock.now() + LOW_SPACE_FOR;
         CleanerStep::More
     }
 
@@ -421,7 +430,8 @@ impl Relocator {
                 let planned = PlannedPage { head, original_lsn, base: None, changes: vec![what], bytes: page_size };
                 // If the log was not read, only the image's own record shows whether the page is compressed.
                 let record = || self.core.reads.pages.record(page, image_at, record::HEADER);
-                let packs = part.is_none() && !self.appender.packs() && record().is_ok_and(|r| r.fields.packed);
+                let packs =
+                    part.is_none() && !self.appender.packs() && record().is_ok_and(|record| record.fields.packed);
                 Ok(RelocationPlan::Move(if packs { planned.packed() } else { planned }))
             }
             Relocation::Deltas { base, deltas } => {
@@ -460,8 +470,8 @@ impl Relocator {
 /// each other without a gap.
 pub(super) fn ranges_to_read(kept: &[EpochEntry], run: LogRange, block: u64) -> Vec<(Lsn, Lsn)> {
     let mut parts: Vec<(Lsn, Lsn)> = Vec::new();
-    let first = kept.partition_point(|e| e.end <= run.from);
-    for entry in kept[first..].iter().take_while(|e| e.begin < run.to) {
+    let first = kept.partition_point(|entry| entry.end <= run.from);
+    for entry in kept[first..].iter().take_while(|entry| entry.begin < run.to) {
         let (mut from, to) = (entry.begin.max(run.from), entry.end.min(run.to));
         while from < to {
             let next = (from.floor(format::FRAME) + format::FRAME).min(to);

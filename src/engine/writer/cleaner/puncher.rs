@@ -1,8 +1,7 @@
 //! Asks the slots to punch freed log, once no view and no member needs it.
 
-use super::AGAIN;
+use super::RETRY_DELAY;
 use crate::base::bugs::seeded_bug;
-use crate::engine::cleaner::choice::LEAST_DEAD;
 use crate::engine::writer::cleaner::state::CleanerState;
 use crate::engine::writer::members::Members;
 use crate::engine::writer::replication::Replication;
@@ -35,35 +34,42 @@ impl Puncher {
 
     /// Hands freed ranges to the slots to be punched, unless a view needs them. Returns how long until the next
     /// attempt.
-    pub fn punch(&self, r: &mut CleanerState, now: Duration) -> Option<Duration> {
-        let waits_for_views = r.queue.held() > 0;
+    pub fn punch(&self, state: &mut CleanerState, now: Duration) -> Option<Duration> {
+        let waits_for_views = state.queue.held() > 0;
         seeded_bug!(PunchUnderView: waits_for_views = false);
         let of_members = match self.members.oldest_held(&self.core, now) {
             // A member still needs log that earlier writers freed. Punch nothing, because any punch request would make
             // the slots punch that older log too.
-            Some(0) if !r.requested => return Some(AGAIN),
+            Some(0) if !state.request.for_space => return Some(RETRY_DELAY),
             held => held.map(|generation| generation.saturating_sub(1)),
         };
-        let oldest = waits_for_views.then(|| self.oldest_map().into_iter().chain(of_members).min()).flatten();
-        let runs = r.queue.take_punchable(oldest);
-        if r.queue.held() > self.core.options.view_bytes
-            || r.queue.held() > 0 && r.requested && r.least_dead == LEAST_DEAD
+        let oldest = if waits_for_views { self.oldest_map().into_iter().chain(of_members).min() } else { None };
+        let runs = state.queue.take_punchable(oldest);
+        if state.queue.held() > self.core.options.view_bytes || state.queue.held() > 0 && state.request.is_for_commit()
         {
             self.end_member_holds();
         }
         let mut engine = self.replication.lock();
-        engine.punch_later(&runs);
-        if !engine.has_ranges_to_punch() {
-            return (r.queue.held() > 0).then_some(AGAIN);
+        engine.punching().add(&runs);
+        if !engine.punching().is_busy() {
+            return (state.queue.held() > 0).then_some(RETRY_DELAY);
         }
         // After a clean close, a short-lived process does not punch again what an earlier process may have missed.
         let from = self.core.opened_at + self.core.options.merge_after;
-        let follows_unclean = self.follows_unclean && engine.is_quiet();
-        if now < from && !follows_unclean && !engine.has_new_ranges_to_punch() && !r.requested && !r.is_resealing {
-            return Some(from - now);
+        if now < from && !state.request.for_space && !state.request.is_resealing {
+            let facts = engine.space_facts();
+            let is_due = facts.has_new_ranges_to_punch || self.follows_unclean && facts.is_quiet;
+            if !is_due {
+                return Some(from - now);
+            }
         }
         engine.punch(now);
         Some(PUNCH_RETRY)
+    }
+
+    /// Whether a slot can punch now.
+    pub fn is_ready(&self, now: Duration) -> bool {
+        self.replication.lock().punching().is_ready(now)
     }
 
     /// The generation of the oldest page index that a view needs.
@@ -74,7 +80,8 @@ impl Puncher {
 
     /// Stops keeping freed log for members, because space is short. Returns whether any was kept.
     pub fn end_member_holds(&self) -> bool {
-        let ended = self.members.end_holds();
-        ended.map(|lsn| self.replication.lock().report(Event::HoldEnded { lsn })).is_some()
+        let Some(lsn) = self.members.end_holds() else { return false };
+        self.replication.lock().report(Event::HoldEnded { lsn });
+        true
     }
 }

@@ -4,7 +4,6 @@ use super::LEAST_DEAD_ASKED;
 use crate::base::lsn::{Lsn, format};
 use crate::engine::cleaner::choice::LEAST_DEAD;
 use crate::engine::writer::cleaner::Cleaner;
-use std::time::Duration;
 
 /// After a request that found nothing to reclaim, another is accepted only once the appender's `progress` has grown by
 /// this many bytes.
@@ -27,45 +26,48 @@ impl Cleaner {
             self.puncher.punch(&mut self.state.lock(), self.core.clock.now());
         }
         let progress = self.appender.progress();
-        let low_space = self.replication.lock().is_short_of_space();
+        let low_space = self.replication.space_facts().is_short_of_space;
         let worth = if low_space { WORTH_A_CHECKPOINT_LOW_SPACE } else { WORTH_A_CHECKPOINT };
-        let mut reclaim = self.state.lock();
-        reclaim.requested_below = Lsn::MAX;
-        if reclaim.stuck && progress > reclaim.stuck_at {
+        let mut state = self.state.lock();
+        state.request.below = Lsn::MAX;
+        if state.pace.stuck_at.is_some_and(|at| progress > at) {
             // Pages were freed since, so the cleaner need not rest before it tries again.
-            (reclaim.stuck, reclaim.rests_until) = (false, Duration::ZERO);
+            state.pace.wake();
         }
-        if !reclaim.requested && reclaim.nothing_at.is_none_or(|at| progress >= at + WORTH_ASKING) {
-            reclaim.request(LEAST_DEAD);
+        if !state.request.for_space && state.request.found_nothing_at.is_none_or(|at| progress >= at + WORTH_ASKING) {
+            state.request_space(LEAST_DEAD);
             let above = self.appender.appended().0.saturating_sub(self.checkpointer.redo().0);
             let held = u64::from(!self.timeline.retention().retained.is_empty());
             // A checkpoint takes some of the space that a close needs, so a second one is requested only after
             // something was freed.
-            let once = reclaim.checkpoints_asked_at.is_none_or(|at| at < reclaim.freed_bytes);
+            let once = state.request.checkpoints_asked_at.is_none_or(|at| at < state.freed_bytes);
             if once && (above > worth || held > 0) {
-                reclaim.checkpoints_asked_at = Some(reclaim.freed_bytes);
-                (reclaim.redo_wanted, reclaim.checkpoint_turns) = (self.appender.appended() + held, CHECKPOINT_TURNS);
+                state.request.checkpoints_asked_at = Some(state.freed_bytes);
+                state.request.redo_wanted = self.appender.appended() + held;
+                state.request.checkpoint_turns = CHECKPOINT_TURNS;
             }
         }
     }
 
     /// Requests all space that can be reclaimed.
     pub fn request_space(&self) {
-        self.state.lock().request(LEAST_DEAD_ASKED);
+        self.state.lock().request_space(LEAST_DEAD_ASKED);
     }
 
     /// A caller waits for space.
     pub fn is_requested(&self) -> bool {
-        self.state.lock().requested
+        self.state.lock().is_requested()
     }
 
     /// Whether the cleaner, punching or erasure coding may still yield space for a commit that has requested some.
     pub fn may_reclaim(&self) -> bool {
-        if self.replication.coding_frees_space() {
+        let facts = self.replication.space_facts();
+        if facts.coding.frees_space() {
             return true;
         }
-        let owed = self.replication.lock().has_ranges_to_punch();
-        let r = self.state.lock();
-        self.core.options.reclaim && (owed || !r.stuck && (r.requested || r.extent.is_some()))
+        let state = self.state.lock();
+        self.core.options.reclaim
+            && (facts.has_ranges_to_punch
+                || !state.pace.is_stuck() && (state.request.for_space || state.extent.is_some()))
     }
 }

@@ -32,26 +32,27 @@ fn first_left(kept: &[EpochEntry], mut done: Vec<LogRange>, below: Lsn, unit: u6
 
 impl Cleaner {
     /// The next range that re-encryption must clean.
-    pub(super) fn next_old(&self, r: &CleanerState, kept: &[EpochEntry], unit: u64) -> Option<LogRange> {
-        self.first_old(r, kept, r.reseal_below, unit)
+    pub(super) fn next_old(&self, state: &CleanerState, kept: &[EpochEntry], unit: u64) -> Option<LogRange> {
+        self.first_old(state, kept, state.request.reseal_below, unit)
     }
 
-    fn first_old(&self, r: &CleanerState, kept: &[EpochEntry], below: Lsn, unit: u64) -> Option<LogRange> {
-        let retained: Vec<LogRange> = self.timeline.retention().retained.iter().map(|r| r.range).collect();
-        first_left(kept, retained.into_iter().chain(r.queue.waiting()).collect(), below, unit)
+    fn first_old(&self, state: &CleanerState, kept: &[EpochEntry], below: Lsn, unit: u64) -> Option<LogRange> {
+        let retained: Vec<LogRange> =
+            self.timeline.retention().retained.iter().map(|retained| retained.range).collect();
+        first_left(kept, retained.into_iter().chain(state.queue.waiting()).collect(), below, unit)
     }
 
     /// See [`Volume::reseal`](crate::Volume::reseal).
     pub fn reseal(&self, most: Duration, azs: Option<&Azs>) -> Result<bool, HistoryError> {
         self.core.check_open()?;
         self.core.key_store().check_key()?;
-        self.state.lock().is_resealing = true;
+        self.state.lock().request.is_resealing = true;
         let ended = self.reseal_for(most, azs);
         if !matches!(ended, Ok(false)) {
-            self.replication.lock().allocate_sparingly(false);
-            let mut r = self.state.lock();
-            r.reseal_below = Lsn::NONE;
-            r.is_resealing = false;
+            self.replication.lock().space().allocate_sparingly(false);
+            let mut state = self.state.lock();
+            state.request.reseal_below = Lsn::NONE;
+            state.request.is_resealing = false;
         }
         ended
     }
@@ -65,7 +66,8 @@ impl Cleaner {
             let from = self.core.key_store().list().ok_or(KeyError::NotSealed)?.newest_from();
             if from != Lsn::MAX && self.reseal_within_space(from.ceil(format::FRAME), azs)? {
                 let is_writer = self.replication.is_still_writer(deadline.saturating_sub(self.core.clock.now()));
-                return Ok(self.core.check_open().map(|()| is_writer)?);
+                self.core.check_open()?;
+                return Ok(is_writer);
             }
             self.core.background.wake_now();
             if self.core.clock.now() >= deadline {
@@ -80,7 +82,10 @@ impl Cleaner {
     }
 
     fn reseal_within_space(&self, below: Lsn, azs: Option<&Azs>) -> Result<bool, HistoryError> {
-        let limit = azs.map_or(Ok(below), |azs| self.reseal_limit(below, azs))?;
+        let limit = match azs {
+            Some(azs) => self.reseal_limit(below, azs)?,
+            None => below,
+        };
         Ok(self.reseal_step(limit) && limit == below)
     }
 
@@ -104,10 +109,10 @@ impl Cleaner {
             self.checkpointer.begin();
             return false;
         }
-        let mut r = self.state.lock();
-        r.reseal_below = below;
-        r.idle_at = None;
-        drop(r);
+        let mut state = self.state.lock();
+        state.request.reseal_below = below;
+        state.pace.idle_at = None;
+        drop(state);
         self.is_freed_below(below)
     }
 
@@ -115,14 +120,11 @@ impl Cleaner {
     fn is_freed_below(&self, below: Lsn) -> bool {
         // Keep checkpoints from ending, because one that ends moves ranges from one list to the next.
         let no_checkpoint = self.checkpointer.running();
-        let r = self.state.lock();
-        let (kept, punches) = {
-            let replicator = self.replication.lock();
-            (replicator.kept().to_vec(), replicator.has_ranges_to_punch())
-        };
+        let state = self.state.lock();
+        let facts = self.replication.space_facts();
         drop(no_checkpoint);
-        let waits = r.queue.waiting().any(|range| range.from < below) || r.queue.held() > 0;
-        !waits && !punches && self.first_old(&r, &kept, below, format::FRAME).is_none()
+        let waits = state.queue.waiting().any(|range| range.from < below) || state.queue.held() > 0;
+        !waits && !facts.has_ranges_to_punch && self.first_old(&state, &facts.kept, below, format::FRAME).is_none()
     }
 }
 

@@ -2,6 +2,7 @@
 //! with fewer bytes, and the cleaner then frees that unit.
 
 use super::LOW_SPACE_FOR;
+use super::low_space_unit;
 use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::checkpoint::freed::{self, LogRange};
 use crate::engine::cleaner::choice::LEAST_DEAD;
@@ -11,6 +12,7 @@ use crate::engine::writer::cleaner::Cleaner;
 use crate::engine::writer::cleaner::chains::chain;
 use crate::engine::writer::cleaner::extent::ranges_to_read;
 use crate::engine::writer::cleaner::sampling::is_of_page;
+use crate::engine::writer::replicator::facts::SpaceFacts;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -46,9 +48,9 @@ impl Cleaner {
     /// The ranges of the log that may be freed, oldest first, each one unit of cleaning. The unit is larger if the log
     /// is at its size limit than if the disks are full.
     pub fn units(&self, is_at_limit: bool) -> Vec<LogRange> {
-        let unit = if is_at_limit { self.unit(&self.state.lock()) } else { self.low_space_unit() };
-        let kept = self.replication.lock().kept().to_vec();
-        let all = liveness::extents(&kept, self.checkpointer.redo(), unit);
+        let facts = self.replication.space_facts();
+        let unit = if is_at_limit { self.unit(&self.state.lock()) } else { low_space_unit(&facts) };
+        let all = liveness::extents(&facts.kept, self.checkpointer.redo(), unit);
         let retention = self.timeline.retention();
         if retention.window.time_us > 0 || !self.core.options.reclaim {
             return Vec::new();
@@ -67,10 +69,9 @@ impl Cleaner {
 
     /// Lists the live records of a unit. None if the unit is gone or damaged, which the failed read reports.
     pub fn contents_of(&self, run: LogRange) -> Option<UnitContents> {
-        let kept = self.replication.lock().kept().to_vec();
+        let SpaceFacts { kept, coding, .. } = self.replication.space_facts();
         let reader = &self.core.reads.pages.reader;
-        let stays_in_copies = !self.replication.lock().codes_new_log();
-        let fragment = stays_in_copies.then(|| reader.source.lookup().fragment_len(run.from)).flatten();
+        let fragment = if coding.codes_new_log { None } else { reader.source.lookup().fragment_len(run.from) };
         let bytes = Some(freed::bytes_in(&kept, run.from, run.to)).filter(|bytes| *bytes > 0)?;
         let mut contents = UnitContents { run, frees: fragment.unwrap_or(bytes), images: Vec::new(), delta_bytes: 0 };
         let mut seen = BTreeSet::new();
@@ -95,11 +96,11 @@ impl Cleaner {
     /// Cleans and frees a range of the log in which only `live` bytes are still live. Returns whether the disks have
     /// got any space back.
     pub fn free_unit(&self, unit: &UnitContents, live: u64) -> bool {
-        let is_small = unit.run.to - unit.run.from <= self.low_space_unit();
+        let is_small = unit.run.to - unit.run.from <= low_space_unit(&self.replication.space_facts());
         let mut state = self.state.lock();
-        state.liveness.record(unit.run.from, unit.frees, live, self.appender.progress());
+        state.estimate.liveness.record(unit.run.from, unit.frees, live, self.appender.progress());
         if is_small {
-            state.low_space_until = self.core.clock.now() + LOW_SPACE_FOR;
+            state.pace.low_space_until = self.core.clock.now() + LOW_SPACE_FOR;
         }
         drop(state);
         self.reclaim_and_wait();
@@ -109,7 +110,7 @@ impl Cleaner {
     /// Takes a checkpoint and reclaims the log written since the previous one, if that includes a whole unit of
     /// cleaning. Small commits leave mostly padding there. Returns whether any log was freed.
     pub fn reclaim_newest(&self) -> bool {
-        let wanted = self.appender.appended().floor(self.low_space_unit());
+        let wanted = self.appender.appended().floor(low_space_unit(&self.replication.space_facts()));
         if wanted <= self.checkpointer.redo() || wanted.0 < 2 * format::FRAME || !self.core.options.reclaim {
             return false;
         }
@@ -125,7 +126,7 @@ impl Cleaner {
     pub fn reclaim_all(&self, mut renew_view: impl FnMut()) -> bool {
         let wanted = self.appender.appended();
         if self.core.options.extents_max() == format::EXTENTS_MAX {
-            self.state.lock().low_space_until = self.core.clock.now() + LOW_SPACE_FOR;
+            self.state.lock().pace.low_space_until = self.core.clock.now() + LOW_SPACE_FOR;
         }
         self.wait_until(self.step_max(), || {
             let is_done = self.checkpointer.redo() >= wanted;
@@ -134,7 +135,7 @@ impl Cleaner {
             }
             is_done
         });
-        self.state.lock().request(LEAST_DEAD);
+        self.state.lock().request_space(LEAST_DEAD);
         let mut is_kept = false;
         let has_ended = self.wait_until(self.step_max(), || {
             if self.views_hold_log() {
@@ -182,7 +183,7 @@ impl Cleaner {
     }
 
     fn reclaim_and_wait(&self) {
-        self.state.lock().request(LEAST_DEAD);
+        self.state.lock().request_space(LEAST_DEAD);
         self.wait_until(self.step_max(), || !self.may_reclaim());
         self.wait_until(VIEW_IS_OLD, || !self.views_hold_log() && !self.may_reclaim());
     }

@@ -1,20 +1,13 @@
 //! The write throttle: slows down appends while reclaiming lags behind.
 
-use crate::base::lsn::Lsn;
-use crate::engine::checkpoint::freed;
-use crate::engine::writer::cleaner::Cleaner;
-use crate::engine::writer::cleaner::state::CleanerState;
+use crate::engine::cleaner::pace::UNLIMITED;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-/// Appends are slowed down when the log exceeds the live data times this ratio, plus `Space::reserve`.
-const BEHIND_PER_LIVE: (u64, u64) = (13, 10);
 /// The maximum credit of the write throttle: the bytes that appends may write before they must wait. The next constant
 /// limits how far they may overdraw it.
 const CREDIT_MAX: i64 = 16 << 20;
 const CREDIT_MIN: i64 = -(4 << 20);
-/// A credit so large that the write throttle never delays an append.
-pub(super) const UNLIMITED: i64 = i64::MAX / 2;
 /// The share of reclaimed space that appends may use. With the rest the cleaner catches up.
 pub(super) const GAINED: (u64, u64) = (7, 8);
 /// The longest that one append waits for credit.
@@ -62,27 +55,6 @@ impl WriteThrottle {
         } else if !was {
             self.credit.fetch_min(0, Ordering::Relaxed);
         }
-    }
-}
-
-impl Cleaner {
-    /// The bytes that may be appended until the log reaches its bound. Unlimited if no cleaning is under way.
-    pub(super) fn left_until_behind(&self, r: &CleanerState) -> i64 {
-        let under_way = r.sampling_lags || r.extent.is_some() || r.queue.waiting().next().is_some();
-        if r.estimate.kept == 0 || !under_way {
-            return UNLIMITED;
-        }
-        self.below_bound(r) as i64
-    }
-
-    /// The bytes by which the log is smaller than it may be.
-    pub(super) fn below_bound(&self, r: &CleanerState) -> u64 {
-        // Appends do not wait for freed log that only views still need.
-        let all = freed::bytes_in(self.replication.lock().kept(), Lsn::NONE, self.core.log_buffer.tail());
-        let (of, per) = BEHIND_PER_LIVE;
-        // Appends do not wait for log that past states or the backup need.
-        let held = self.timeline.retention().retained_bytes();
-        (r.estimate.live / per * of + self.reserve(r) + r.unshipped + held.window + held.pins).saturating_sub(all)
     }
 }
 

@@ -191,20 +191,22 @@ impl SpaceSupply for Committer {
             self.appender.note_lent(end);
         }
         let now = self.core.clock.now();
-        match reserve {
-            ReserveUse::Rewrite { .. } => self.replication.lock().want_space_to_reclaim(end, true, now),
-            ReserveUse::Removal => self.replication.lock().want_space_for(SpaceNeed::Removal, end, now),
-            ReserveUse::Merge if !is_urgent => self.replication.lock().want_space_for(SpaceNeed::Merge, end, now),
-            _ => self.replication.lock().want_space(end, is_urgent, now),
-        }
+        let need = match reserve {
+            ReserveUse::Rewrite { .. } => return self.replication.lock().space().want_to_reclaim(end, true, now),
+            ReserveUse::Removal => SpaceNeed::Removal,
+            _ if is_urgent => SpaceNeed::Upkeep,
+            ReserveUse::Merge => SpaceNeed::Merge,
+            _ => SpaceNeed::Commit,
+        };
+        self.replication.lock().space().want(end, need, now)
     }
 
     fn commit_waits(&self) {
-        self.replication.lock().commit_waits_for_space();
+        self.replication.lock().space().commit_waits();
     }
 
     fn has_full_disk(&self) -> bool {
-        self.replication.lock().has_full_disk()
+        self.replication.lock().replicas().has_full_disk()
     }
 
     fn request_free_space(&self) {

@@ -91,6 +91,7 @@ pub(crate) fn build(
         freed,
         epoch: number,
         covering,
+        drained: !merges,
     };
     let mut replicator = Replicator::new(replicator, options);
     let parts = WriterParts {
@@ -119,7 +120,8 @@ pub(crate) fn build(
         #[cfg(feature = "sim")]
         driver: None,
     };
-    replicator.set_drained(parts.merge.is_none());
-    recovered.survey.faults().0.iter().for_each(|(slot, fault)| replicator.found_apart(*slot, fault));
+    for (slot, fault) in &recovered.survey.faults().0 {
+        replicator.report_if_diverged(*slot, fault);
+    }
     (parts, replicator)
 }

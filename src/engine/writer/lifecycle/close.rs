@@ -15,8 +15,7 @@
 //! is lost.
 
 use crate::base::bugs::seeded_bug;
-use crate::base::lsn::{Lsn, SLOTS};
-use crate::engine::quorum::WRITE_QUORUM;
+use crate::base::lsn::Lsn;
 use crate::engine::writer::Writer;
 use crate::engine::writer::lifecycle::close_copies::CopiesWait;
 use crate::engine::writer::shared::WriterCore;
@@ -120,7 +119,7 @@ impl Closing {
                     if self.only_drains {
                         return Some(Ok(()));
                     }
-                    w.replication.lock().close();
+                    w.replication.lock().closing().begin();
                     self.phase = ClosePhase::Checkpoint;
                 }
                 ClosePhase::Checkpoint => {
@@ -154,29 +153,29 @@ impl Closing {
                 }
                 &mut ClosePhase::Stragglers(until, marks) => {
                     let mut engine = w.replication.lock();
-                    if !engine.is_clean() {
+                    if !engine.closing().is_clean() {
                         return (now >= until)
                             .then(|| Err(CloseError::NotClean("a slot still has writes in progress".into())));
                     }
                     // A slot that is still writing an older superblock would not get the clean mark.
                     let by = marks.unwrap_or(self.deadline.min(now + MARKS_MAX));
-                    if engine.writes_superblocks() && now < by {
+                    if engine.superblocks().is_writing() && now < by {
                         self.phase = ClosePhase::Stragglers(until, Some(by));
                         return None;
                     }
-                    engine.give_back_space();
+                    engine.closing().give_back_space();
                     self.phase = ClosePhase::GivingBack(until);
                 }
                 &mut ClosePhase::GivingBack(until) => {
                     let mut engine = w.replication.lock();
-                    let waits = engine.gives_back_space();
+                    let waits = engine.closing().gives_back_space();
                     seeded_bug!(CleanUnderGivingBack: waits = false);
                     if waits {
                         let late = "a slot is still releasing the space reserved ahead of the log";
                         return (now >= until).then(|| Err(CloseError::NotClean(late.into())));
                     }
                     // A slot may have rejoined meanwhile, and be receiving the log that it lacks.
-                    let quiet = engine.is_clean();
+                    let quiet = engine.closing().is_clean();
                     seeded_bug!(CleanBesideRejoin: quiet = true);
                     if !quiet {
                         self.phase = ClosePhase::Stragglers(until, None);
@@ -192,19 +191,19 @@ impl Closing {
                     if w.key_store().is_locked() && !w.follows_clean {
                         return Some(Err(CloseError::NotClean("a checkpoint needs the key".into())));
                     }
-                    engine.begin_round(None, Some(w.tickets.vdl()));
+                    engine.superblocks().begin_round(None, Some(w.tickets.vdl()));
                     self.phase = ClosePhase::Marking(self.deadline.min(now + MARKS_MAX));
                 }
                 &mut ClosePhase::Marking(by) => {
                     if !w.tickets.is_clear(self.check) {
                         w.replication.check_fence();
                     }
-                    let engine = w.replication.lock();
-                    return match engine.round() {
+                    let mut engine = w.replication.lock();
+                    return match engine.superblocks().round() {
                         Some(true) if !w.tickets.is_clear(self.check) => {
                             late.then(|| Err(CloseError::NotClean("the slots' claims could not be read".into())))
                         }
-                        Some(true) if engine.writes_superblocks() && now < by => None,
+                        Some(true) if engine.superblocks().is_writing() && now < by => None,
                         Some(true) => Some(Ok(())),
                         Some(false) => {
                             Some(Err(CloseError::NotClean("fewer than four slots could be marked as closed".into())))
@@ -246,12 +245,8 @@ impl Closing {
 impl Writer {
     /// Whether fewer than four slots have space, and no work is in progress that could free any.
     fn is_starved(&self) -> bool {
-        let engine = self.replication.lock();
-        let with_space = SLOTS - engine.full().len();
-        with_space < WRITE_QUORUM
-            && !engine.is_busy()
-            && !engine.has_jobs()
-            && self.tickets.vdl() >= self.appender.appended()
+        let mut replicator = self.replication.lock();
+        replicator.closing().is_starved() && self.tickets.vdl() >= self.appender.appended()
     }
 
     /// Closes a volume that will never be opened again, and so needs no checkpoint or clean mark. Pending commits are

@@ -28,15 +28,15 @@ impl CopiesWait {
         seeded_bug!(CloseForgets: return true);
         let now = core.clock.now();
         let mut replicator = replication.lock();
-        let lacks = replicator.bytes_to_fill();
+        let lacks = replicator.closing().bytes_to_fill();
         if lacks != self.last.0 {
             self.last = (lacks, now);
         }
         // Filling a new disk may take hours, so that is left to the next writer.
-        let takes = lacks.checked_div(replicator.repair_health().bytes_per_second).unwrap_or(0);
+        let takes = lacks.checked_div(replicator.health_facts().repair.bytes_per_second).unwrap_or(0);
         let is_hopeless = now.saturating_add(Duration::from_secs(takes)) > self.until || now >= self.last.1 + PATIENCE;
         let is_over = lacks == 0 || now >= self.until || is_hopeless;
-        replicator.fill_gaps(!is_over);
+        replicator.closing().fill_gaps(!is_over);
         is_over
     }
 }

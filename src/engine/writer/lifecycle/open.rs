@@ -193,8 +193,7 @@ impl OpenVolume {
 
     /// Applies the erasure coding setting of the options, if the volume has another one.
     fn set_cold_of(&self, options: &Options) -> Result<(), OpenError> {
-        let wanted =
-            options.cold.filter(|cold| !self.is_temporary() && *cold != self.writer.replicator().cold().wanted);
+        let wanted = options.cold.filter(|cold| !self.is_temporary() && *cold != self.writer.replication.cold().wanted);
         wanted.map_or(Ok(()), |cold| self.set_cold(cold)).map_err(refused_cold)
     }
 
@@ -244,7 +243,7 @@ impl OpenVolume {
             let slots = self.memory.iter().flat_map(|memory| &memory.slots.files);
             return slots.step_by(2).filter_map(|files| Some(files.directory()?.into())).collect();
         };
-        let live = self.writer.replicator().quorum().live();
+        let live = self.writer.replication.live_slots();
         let with_slot = (0..3).filter(|az| live.iter().any(|slot| slot.az() == *az));
         with_slot.map(|az| azs.paths[az].clone()).collect()
     }

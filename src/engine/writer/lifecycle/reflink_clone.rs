@@ -65,7 +65,7 @@ impl Writer {
                 return Some(beginning).filter(|_| slots >= WRITE_QUORUM);
             }
             if self.options.stagger {
-                self.replication.lock().hurry();
+                self.replication.hurry();
                 self.replication.poll();
             }
             self.wait_for_progress(self.progress.turn(), POLL_INTERVAL);
@@ -77,7 +77,10 @@ impl Writer {
         // Take the view before looking up the manifest, so that log which a later manifest frees is kept.
         let held = Some(self.view());
         seeded_bug!(CloneSharesHole: held = None);
-        let (end, superblocks) = self.replication.lock().clone_base(volume, self.tickets.vdl());
+        let mut replicator = self.replication.lock();
+        let end = self.tickets.vdl();
+        let superblocks = replicator.superblocks().for_clone(volume, end);
+        drop(replicator);
         CloneBase { end, superblocks, held }
     }
 
@@ -115,7 +118,7 @@ impl Writer {
 
     /// Removes the unfinished mark from a complete clone. Once this returns, four superblocks have no mark.
     pub fn finish_clone(&self) -> Result<(), HistoryError> {
-        self.replicator().finish_clone();
+        self.replicator().superblocks().finish_clone();
         let window = self.timeline.retention().window;
         self.checkpoint_with(RetentionChange::Window(window), self.history_deadline())
     }

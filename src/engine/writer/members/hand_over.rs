@@ -78,14 +78,14 @@ fn behind_gate(
     // `tail` takes the append lock, so every commit that has passed the gate lies below the result.
     let tail = core.log_buffer.tail();
     wait(core, deadline, || (core.log_buffer.published() >= tail).then_some(()))?;
-    replication.lock().hurry();
+    replication.hurry();
     replication.poll();
     wait(core, deadline, || (core.tickets.is_over() || replication.lock().quorum().vcl() >= tail).then_some(()))?;
     // With synchronous commit, the durable commits must also be shipped.
     let durable = replication.lock().quorum().vdl();
     wait(core, deadline, || (core.tickets.is_over() || core.tickets.vdl() >= durable).then_some(()))?;
     core.check_open()?;
-    drop(wait(core, core.clock.now() + STRAGGLERS, || (!replication.lock().is_busy()).then_some(())));
+    drop(wait(core, core.clock.now() + STRAGGLERS, || (!replication.lock().replicas().is_busy()).then_some(())));
     // The candidate must start claiming the volume within half of the remaining time, so that it has time to finish.
     let for_claim = deadline.saturating_sub(core.clock.now()) / 2;
     send_message(&heir.socket, &MemberMessage::Take(core.clock.wall_us() + for_claim.as_micros() as u64));

@@ -218,7 +218,7 @@ impl Connection {
                     peers.members.set_hold(self.number, Hold { redo, said_at: now });
                 }
                 MemberMessage::BadCopy(lsn) if lsn < peers.core.tickets.vdl() => {
-                    peers.replication.lock().report_bad_copy(lsn);
+                    peers.replication.lock().repair().report_bad_copy(lsn);
                     peers.core.background.wake_now();
                 }
                 MemberMessage::Ping => {

@@ -71,7 +71,7 @@ pub(crate) struct Succession {
 
 impl CommitMode {
     pub fn new(core: Arc<WriterCore>, replication: Arc<Replication>) -> CommitMode {
-        let lease = replication.lock().lease();
+        let lease = replication.lock().replicas().commit_setting().lease;
         let state = ModeState { lease, plan: LinePlan { lease, ..LinePlan::default() }, ..ModeState::default() };
         CommitMode { core, replication, state: Mutex::new(state) }
     }
@@ -99,10 +99,10 @@ impl CommitMode {
             let why = format!("its writer has shut down ({ended}): stop that process, and try again");
             return Err(OpenError::of_kind(kind, why));
         }
-        self.replication.lock().store_lease(lease, is_forced);
+        self.replication.lock().commit_mode().store(lease, is_forced);
         self.replication.poll();
         let most = self.core.options.stall_max;
-        let stored = || self.replication.wait_for_replicator(most, |engine| engine.has_stored_lease());
+        let stored = || self.replication.wait_for_replicator(most, |engine| engine.commit_mode().is_stored());
         if !self.replication.done_as_writer(most, stored) {
             let why = "the commit mode could not be written to four slots";
             self.core.tickets.end(EndReason::Stalled(why.into()));
@@ -120,7 +120,7 @@ impl CommitMode {
                 lease.map(|lease| state.first_expiry.unwrap_or(Duration::MAX).min(lease_time() + lease));
             seeded_bug!(FirstLeaseEndless: state.first_expiry = None;);
         });
-        self.replication.lock().apply_lease();
+        self.replication.lock().commit_mode().apply();
         self.replication.notify();
         Ok(())
     }
@@ -192,7 +192,7 @@ impl CommitMode {
         state.term = Some(term);
         state.last_group = group;
         drop(state);
-        self.replication.lock().counted(shipped, check);
+        self.replication.lock().commit_mode().confirm(shipped, check);
         self.replication.notify();
     }
 
@@ -244,7 +244,7 @@ impl CommitMode {
     /// over.
     #[cfg(feature = "backup")]
     pub fn term_to_renew(&self, lease: Duration) -> Option<u64> {
-        let works = !self.core.tickets.is_over() && self.replication.lock().deserves(lease);
+        let works = !self.core.tickets.is_over() && self.replication.lock().commit_mode().may_renew(lease);
         let state = self.state.lock();
         state.term.filter(|_| works && state.fulfilled.is_some())
     }

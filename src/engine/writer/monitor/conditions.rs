@@ -12,6 +12,7 @@ use crate::engine::writer::monitor::backup_watch::BackupWatch;
 use crate::engine::writer::monitor::damage_files::DamageFiles;
 use crate::engine::writer::past::timeline::Timeline;
 use crate::engine::writer::replication::Replication;
+use crate::engine::writer::replicator::facts::HealthFacts;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::WriteError;
 use crate::health::Away;
@@ -167,14 +168,11 @@ impl ConditionWatch {
     /// Reports the damage that repair has found. With `may_write` it is recorded for other processes, too.
     pub fn keep_damage(&self, azs: &Azs, may_write: bool) {
         let mut files = self.damage.lock();
-        let engine = self.replication.lock();
-        let mut damage = engine.damage();
-        let live = engine.quorum().live();
-        if engine.upstream().is_some() {
+        let HealthFacts { mut damage, live, upstream, .. } = self.replication.health_facts();
+        if upstream.is_some() {
             // The bucket may still have the missing log, which the conditions of a restore report.
             damage.no_copy.clear();
         }
-        drop(engine);
         if may_write {
             files.write(azs, live, &damage);
         }
@@ -193,7 +191,7 @@ impl ConditionWatch {
     pub fn check(&self, surroundings: &Surroundings) -> Vec<Condition> {
         if let Some(azs) = &surroundings.azs {
             let has_backup = self.backup.note().is_some_and(|note| !note.is_fenced);
-            let live = self.replication.lock().quorum().live();
+            let live = self.replication.live_slots();
             let take = |kinds: &[ConditionKind], found: Vec<Condition>| {
                 for kind in kinds {
                     self.set(*kind, found.iter().find(|condition| condition.kind() == Some(*kind)).cloned());
@@ -261,25 +259,27 @@ impl ConditionWatch {
     /// The writer's own facts, and VCL if that is below the end of the log.
     fn facts(&self) -> (Facts, Option<Lsn>) {
         let tail = self.core.log_buffer.tail();
-        let engine = self.replication.lock();
-        let why_away = |slot| engine.away(slot).map(|away| engine.fault(slot).unwrap_or_else(|| away.to_string()));
+        let HealthFacts { slots, live, vcl, kept, repair, damage, lease, bucket_wait, upstream, .. } =
+            self.replication.health_facts();
+        let why_away = |slot: Slot| {
+            let own = &slots[slot.index()];
+            let away = own.away?;
+            Some((slot, own.fault.clone().unwrap_or_else(|| away.to_string())))
+        };
         let mut facts = Facts {
-            unusable: Slot::ALL.into_iter().filter_map(|slot| Some((slot, why_away(slot)?))).collect(),
-            unusable_and_full: Slot::ALL.into_iter().filter(|slot| engine.away(*slot) == Some(Away::Full)).count(),
-            full: engine.seen_full().iter().collect(),
-            has_gaps: engine.quorum().live().iter().any(|slot| !engine.quorum().gaps(slot).is_empty()),
-            repair: engine.repair_health(),
+            unusable: Slot::ALL.into_iter().filter_map(why_away).collect(),
+            unusable_and_full: slots.iter().filter(|slot| slot.away == Some(Away::Full)).count(),
+            full: Slot::ALL.into_iter().filter(|slot| slots[slot.index()].is_full).collect(),
+            has_gaps: live.iter().any(|slot| !slots[slot.index()].gaps.is_empty()),
+            repair,
             is_held: true,
-            is_synchronous: engine.lease().is_some(),
-            bucket_wait: engine.bucket_wait(),
-            upstream: engine.upstream(),
+            is_synchronous: lease.is_some(),
+            bucket_wait,
+            upstream,
             ..Facts::default()
         };
-        // `repair_health` counts all differences that were ever found, but only the current ones matter here.
-        facts.repair.differences = engine.damage().differing.len() as u64;
-        let vcl = engine.quorum().vcl();
-        let kept = engine.kept().to_vec();
-        drop(engine);
+        // `RepairHealth` counts all differences that were ever found, but only the current ones matter here.
+        facts.repair.differences = damage.differing.len() as u64;
         if let Err(WriteError::ReadOnly(why)) = self.core.check_open() {
             facts.ended = Some(why);
         }

@@ -1,8 +1,10 @@
 //! The other parts' interface to the erasure coding of cold log: its progress, its errors, and pausing it.
 
 use crate::base::lsn::Lsn;
+use crate::engine::format::superblock::ColdSetting;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::replicator::Replicator;
+use crate::engine::writer::replicator::facts::CodingStatus;
 use std::time::Duration;
 
 /// A coding problem is reported once no stripe has been converted for this time. Most resolve themselves sooner.
@@ -16,17 +18,17 @@ pub(crate) struct CodingHold<'a>(&'a Replication);
 
 impl Drop for CodingHold<'_> {
     fn drop(&mut self) {
-        self.0.lock().hold_coding(false);
+        self.0.lock().coding().resume();
     }
 }
 
 impl Replication {
     /// Waits until `holds` is true, for at most `most`. Returns whether it is.
-    pub fn wait_for_replicator(&self, most: Duration, holds: impl Fn(&Replicator) -> bool) -> bool {
+    pub fn wait_for_replicator(&self, most: Duration, holds: impl Fn(&mut Replicator) -> bool) -> bool {
         let deadline = self.core.clock.now().saturating_add(most);
         loop {
             let turn = self.core.progress.turn();
-            if holds(&self.lock()) {
+            if holds(&mut self.lock()) {
                 return true;
             } else if self.core.clock.now() >= deadline || self.core.tickets.is_over() {
                 return false;
@@ -37,32 +39,35 @@ impl Replication {
 
     /// The bytes that must still be converted below `to`. Concurrent commits do not add to them.
     pub fn bytes_to_code(&self, to: Lsn) -> u64 {
-        self.lock().bytes_to_code(to)
+        self.lock().coding().bytes_to_code(to)
     }
 
     /// Why coding has been stuck for a while.
     pub fn coding_trouble(&self) -> Option<String> {
-        let (why, since) = self.lock().coding_trouble()?;
+        let (why, since) = self.lock().coding().problem()?;
         (self.core.clock.now() >= since + STUCK_AFTER).then(|| why.to_string())
     }
 
-    /// Coding is about to give space back.
-    pub fn coding_frees_space(&self) -> bool {
-        let engine = self.lock();
-        engine.has_stripe_to_code() || engine.needs_checkpoint_to_code()
+    /// The erasure coding setting.
+    pub fn cold(&self) -> ColdSetting {
+        self.lock().replicas().cold()
+    }
+
+    pub fn coding_status(&self) -> CodingStatus {
+        self.lock().coding().status()
     }
 
     /// Pauses erasure coding. Returns `None` if a slot does not finish its swap in time.
     pub fn hold_coding(&self) -> Option<CodingHold<'_>> {
-        self.lock().hold_coding(true);
+        self.lock().coding().pause();
         let hold = CodingHold(self);
-        self.wait_for_replicator(SLOW_SLOTS_MAX, |engine| !engine.has_coding_task()).then_some(hold)
+        self.wait_for_replicator(SLOW_SLOTS_MAX, |engine| !engine.coding().has_task()).then_some(hold)
     }
 
     /// How long until the background thread must look at coding again.
     pub fn coding_due_in(&self, now: Duration) -> Option<Duration> {
-        let engine = self.lock();
-        let told_at = engine.coding_trouble().map(|(_, since)| since + STUCK_AFTER).filter(|at| *at > now);
-        engine.coding_due().into_iter().chain(told_at).min().map(|at| at.saturating_sub(now))
+        let mut engine = self.lock();
+        let told_at = engine.coding().problem().map(|(_, since)| since + STUCK_AFTER).filter(|at| *at > now);
+        engine.coding().due().into_iter().chain(told_at).min().map(|at| at.saturating_sub(now))
     }
 }

@@ -25,7 +25,7 @@ pub(crate) fn start(replication: &Arc<Replication>, fallback: Arc<BucketFallback
     start_thread("quorate-fetch", 1 << 20, PATIENCE, move || {
         or_end(&weak, || run(&weak, &fallback, &geometry, &parts))
     })?;
-    replication.lock().fetch_by(send);
+    replication.lock().repair().set_fetcher(send);
     Ok(())
 }
 
@@ -44,7 +44,7 @@ fn run(weak: &Weak<Replication>, fallback: &BucketFallback, geometry: &Geometry,
         };
         let is_away = matches!(trouble, Some(RemoteError::Unavailable { .. } | RemoteError::Moved { .. }));
         if !is_away && met_outage {
-            replication.lock().try_repairs_again();
+            replication.lock().repair().try_all_again();
         } else if is_away && !met_outage {
             replication.report(Event::BackupFailed);
         }
@@ -52,7 +52,7 @@ fn run(weak: &Weak<Replication>, fallback: &BucketFallback, geometry: &Geometry,
         match part {
             Some(part) => {
                 replication.set_fetch_trouble(trouble.as_ref().map(RemoteError::to_string));
-                replication.lock().fetched(part.from, copy);
+                replication.lock().repair().fetched(part.from, copy);
             }
             None => fallback.rest(),
         }

@@ -9,7 +9,7 @@ pub(crate) mod slow_slots;
 use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
 use crate::base::locks::{Mutex, RwLock};
-use crate::base::lsn::{Lsn, Slot, format};
+use crate::base::lsn::{Lsn, Slot, SlotSet, format};
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::log::board::Board;
 use crate::engine::quorum::epochs::{EpochEntry, extent_count, log_limit};
@@ -19,6 +19,7 @@ use crate::engine::writer::pool::Pool;
 use crate::engine::writer::replication::notices::Notices;
 use crate::engine::writer::replication::slow_slots::SlowSlots;
 use crate::engine::writer::replicator::Replicator;
+use crate::engine::writer::replicator::facts::{HealthFacts, SpaceFacts};
 use crate::engine::writer::replicator::stagger::LATE;
 use crate::engine::writer::shared::WriterCore;
 use crate::engine::writer::tickets::{Awaited, EndReason, Parked, Waiter};
@@ -132,7 +133,7 @@ impl Replication {
         notices: Arc<Notices>,
         commit_timer: Arc<CommitTimer>,
     ) -> Replication {
-        let kept = replicator.kept().to_vec();
+        let kept = replicator.replicas().kept().to_vec();
         Replication {
             core,
             members,
@@ -187,10 +188,10 @@ impl Replication {
     fn run(&self, replicator: &mut Replicator) {
         self.hand_over_bad_copies(replicator);
         let idle = replicator.poll(self.core.clock.now());
-        self.core.reads.pages.reader.source.set_read_last(replicator.read_last());
-        self.gathers_until_us.store(replicator.gathers_until().as_micros() as u64, Ordering::Relaxed);
+        self.core.reads.pages.reader.source.set_read_last(replicator.replicas().read_last());
+        self.gathers_until_us.store(replicator.log_writer().gathers_until().as_micros() as u64, Ordering::Relaxed);
         self.idle.store(idle, Ordering::SeqCst);
-        let held = replicator.holds_until().map_or(0, |until| until.as_micros() as u64);
+        let held = replicator.log_writer().holds_until().map_or(0, |until| until.as_micros() as u64);
         if self.holds_until_us.load(Ordering::Relaxed) != held {
             self.holds_until_us.store(held, Ordering::SeqCst);
             if held != 0 {
@@ -202,22 +203,17 @@ impl Replication {
         for slot in Slot::ALL {
             self.core.reads.pages.reader.source.set_cursor(slot, replicator.quorum().cursor(slot));
         }
-        self.slow.set(replicator.lowest_cursor());
-        if replicator.has_events() {
+        self.slow.set(replicator.replicas().lowest_cursor());
+        if replicator.replicas().has_events() {
             self.events_pending.store(true, Ordering::SeqCst);
         }
     }
 
     /// Reports bad copies that reads met, so that they are repaired.
     pub fn hand_over_bad_copies(&self, replicator: &mut Replicator) {
-        self.core
-            .reads
-            .pages
-            .reader
-            .source
-            .take_bad_copies()
-            .into_iter()
-            .for_each(|lsn| replicator.report_bad_copy(lsn));
+        for lsn in self.core.reads.pages.reader.source.take_bad_copies() {
+            replicator.repair().report_bad_copy(lsn);
+        }
     }
 
     /// Tells waiting threads that something may have changed. Once the volume has ended, it also drops the page
@@ -285,12 +281,12 @@ impl Replication {
     /// Waits until nothing is left to repair, for at most `most`. Returns whether every reachable slot has everything.
     pub fn wait_repaired(&self, most: Duration) -> bool {
         let deadline = self.core.clock.now().saturating_add(most);
-        self.lock().hurry();
+        self.hurry();
         // The directories may have been changed immediately before this call.
         self.lock().tick(self.core.clock.now());
         loop {
             let turn = self.core.progress.turn();
-            let healed = self.lock().repair_outcome();
+            let healed = self.lock().repair().outcome();
             // Deliver the events of the repair before returning.
             if let Some(whole) = healed.filter(|_| self.deliver_events()) {
                 return whole;
@@ -374,14 +370,31 @@ impl Replication {
 
     /// The freed ranges, according to the newest manifest.
     pub fn freed(&self) -> FreedRanges {
-        self.lock().freed().clone()
+        self.lock().replicas().freed().clone()
+    }
+
+    pub fn space_facts(&self) -> SpaceFacts {
+        self.lock().space_facts()
+    }
+
+    pub fn health_facts(&self) -> HealthFacts {
+        self.lock().health_facts()
+    }
+
+    pub fn live_slots(&self) -> SlotSet {
+        self.lock().quorum().live()
+    }
+
+    /// See [`Replicator::hurry`].
+    pub fn hurry(&self) {
+        self.lock().hurry();
     }
 
     /// Applies the freed ranges of a manifest that four superblocks reference.
     pub fn apply_freed(&self, freed: &FreedRanges) {
         let mut replicator = self.lock();
         replicator.set_freed(freed.clone());
-        let kept = replicator.kept().to_vec();
+        let kept = replicator.replicas().kept().to_vec();
         drop(replicator);
         self.core.log_buffer.set_limit(log_limit(&kept, self.core.options.extents_max()));
         *self.kept.write() = kept;

@@ -2,15 +2,19 @@
 //! than the bucket's log. Tickets, views, members and checkpoints know only this address, so none of them can show or
 //! build on log that a failover would discard.
 
-use super::Replicator;
 #[cfg(feature = "backup")]
 use super::replica::Replica;
+use super::replica::ReplicaSet;
 use super::stall::StallWatch;
+#[cfg(feature = "backup")]
+use super::superblocks::Superblocks;
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::base::printable::readable;
 use crate::base::spans;
+use crate::base::sync::Arc;
 use crate::engine::format::superblock::CommitSetting;
+use crate::engine::log::board::Board;
 #[cfg(feature = "backup")]
 use crate::engine::quorum::WRITE_QUORUM;
 #[cfg(feature = "backup")]
@@ -18,7 +22,15 @@ use crate::engine::slot::job::JobKind;
 use crate::engine::writer::tickets::{CommitTickets, EndReason};
 use std::time::Duration;
 
-pub(super) struct BucketWait {
+/// Announces VDL.
+pub(super) struct Acknowledger {
+    /// Set while commits wait for the bucket.
+    bucket: Option<BucketWait>,
+    /// The shared log tail, once a member has joined, and the end of the log that was copied to it.
+    board: Option<(Arc<Board>, Lsn)>,
+}
+
+struct BucketWait {
     /// The newest state that is confirmed in the bucket, or that was acknowledged before synchronous commit began.
     shipped: Lsn,
     /// The number of the newest local fence check after which the bucket has confirmed that this is still the primary.
@@ -28,16 +40,21 @@ pub(super) struct BucketWait {
 }
 
 impl BucketWait {
-    pub fn begin(tickets: &CommitTickets, stall_max: Duration) -> BucketWait {
+    fn begin(tickets: &CommitTickets, stall_max: Duration) -> BucketWait {
         let check = tickets.last_check();
         tickets.confirm(check);
         BucketWait { shipped: tickets.vdl(), check, stall: StallWatch::new(stall_max) }
     }
 }
 
-impl Replicator {
-    pub(super) fn acknowledge(&mut self) {
-        let replicas = &self.replicas;
+impl Acknowledger {
+    pub fn new(commit: CommitSetting, tickets: &CommitTickets, stall_max: Duration) -> Acknowledger {
+        let bucket = if commit.lease.is_some() { Some(BucketWait::begin(tickets, stall_max)) } else { None };
+        Acknowledger { bucket, board: None }
+    }
+
+    /// Acknowledges the commits that are durable, and in the bucket if commits are synchronous.
+    pub fn acknowledge(&mut self, replicas: &ReplicaSet) {
         let durable = replicas.quorum.vdl();
         let vdl = self.bucket.as_ref().map_or(durable, |bucket| bucket.shipped.min(durable));
         seeded_bug!(AckBeforeUpload: vdl = durable);
@@ -56,82 +73,103 @@ impl Replicator {
         replicas.tickets.advance(vdl);
     }
 
-    /// Records that the bucket has confirmed the state `shipped`, by a request that began after the local fence check
-    /// with the number `check`.
-    #[cfg(feature = "backup")]
-    pub fn counted(&mut self, shipped: Lsn, check: u64) {
-        if let Some(bucket) = self.bucket.as_mut().filter(|_| !self.replicas.tickets.is_over()) {
-            let shown = self.replicas.tickets.vdl();
-            seeded_bug!(AckBeforeUpload: shown = Lsn::NONE);
-            assert!(shown <= bucket.shipped, "F3: readers would have seen log that the bucket lacks");
-            bucket.shipped = bucket.shipped.max(shipped);
-            bucket.check = bucket.check.max(check);
-            self.replicas.tickets.confirm(bucket.check);
-            self.acknowledge();
+    /// Starts copying the durable log to the shared log tail.
+    pub fn post_to(&mut self, board: Arc<Board>, replicas: &ReplicaSet) {
+        board.set_vdl(replicas.tickets.vdl());
+        board.set_synchronous(self.bucket.is_some());
+        self.board = Some((board, replicas.quorum.vcl()));
+    }
+
+    /// A seeded bug: shows the members log that is not acknowledged.
+    #[cfg(quorate_bugs)]
+    pub fn show_members(&self, vdl: Lsn) {
+        if let Some((board, _)) = &self.board {
+            board.set_vdl(vdl);
         }
-    }
-
-    pub fn commit_setting(&self) -> CommitSetting {
-        self.replicas.slots[0].superblock.commit
-    }
-
-    /// The lease period. It is set if the superblocks say that commits wait for the bucket.
-    pub fn lease(&self) -> Option<Duration> {
-        self.commit_setting().lease
-    }
-
-    /// Starts writing the commit mode to the superblocks.
-    #[cfg(feature = "backup")]
-    pub fn store_lease(&mut self, lease: Option<Duration>, is_forced: bool) {
-        let setting = CommitSetting { lease, is_forced, changes: self.commit_setting().changes.saturating_add(1) };
-        self.replicas.slots.iter_mut().for_each(|replica| replica.superblock.commit = setting);
-        self.superblocks.update_now();
-    }
-
-    #[cfg(feature = "backup")]
-    pub fn has_stored_lease(&self) -> bool {
-        let has_it = |replica: &Replica| {
-            replica.commit_sent == self.commit_setting() && !replica.has_job(JobKind::WriteSuperblock)
-        };
-        self.replicas.which(has_it).and(self.replicas.quorum.live()).len() >= WRITE_QUORUM
-    }
-
-    /// Makes commits follow the commit mode (synchronous or local) that was stored in the superblocks.
-    #[cfg(feature = "backup")]
-    pub fn apply_lease(&mut self) {
-        let tickets = &self.replicas.tickets;
-        if self.lease().is_some() {
-            self.bucket.get_or_insert_with(|| BucketWait::begin(tickets, self.stall.max()));
-        } else {
-            self.counted(Lsn::MAX, u64::MAX);
-            self.bucket = None;
-        }
-        self.board.iter().for_each(|(board, _)| board.set_synchronous(self.bucket.is_some()));
-    }
-
-    /// Whether commits succeed well enough to renew the lease. Uploading a large commit may take longer than the lease.
-    #[cfg(feature = "backup")]
-    pub fn deserves(&self, lease: Duration) -> bool {
-        let has_slots = self.replicas.quorum.live().len() >= WRITE_QUORUM && self.stall.lasted() < lease;
-        has_slots && self.bucket_wait() < lease.max(self.stall.max() / 2)
     }
 
     /// Ends the volume if the bucket has kept commits waiting for too long.
-    pub(super) fn watch_bucket(&mut self, now: Duration) {
-        let tickets = &self.replicas.tickets;
+    pub fn watch_bucket(&mut self, replicas: &ReplicaSet, now: Duration) {
+        let tickets = &replicas.tickets;
         let Some(BucketWait { stall, .. }) = &mut self.bucket else { return };
-        if stall.lasts_too_long(tickets.vdl(), self.replicas.quorum.vdl(), tickets.wants_confirmation_after(), now) {
-            tickets
-                .end(EndReason::Stalled(format!("commits have waited for the bucket for {}", readable(stall.max()))));
+        if stall.lasts_too_long(tickets.vdl(), replicas.quorum.vdl(), tickets.wants_confirmation_after(), now) {
+            let why = format!("commits have waited for the bucket for {}", readable(stall.max()));
+            tickets.end(EndReason::Stalled(why));
         }
     }
 
-    pub(super) fn bucket_due(&self) -> Option<Duration> {
+    /// When `watch_bucket` is due next.
+    pub fn due(&self) -> Option<Duration> {
         self.bucket.as_ref()?.stall.due()
     }
 
     /// How long the bucket has kept commits waiting.
     pub fn bucket_wait(&self) -> Duration {
         self.bucket.as_ref().map_or(Duration::ZERO, |bucket| bucket.stall.lasted())
+    }
+}
+
+/// Changes the commit mode, and takes the bucket's confirmations.
+#[cfg(feature = "backup")]
+pub struct CommitModeHandle<'a> {
+    pub(super) acknowledger: &'a mut Acknowledger,
+    pub(super) replicas: &'a mut ReplicaSet,
+    pub(super) superblocks: &'a mut Superblocks,
+    pub(super) stall: &'a StallWatch,
+}
+
+#[cfg(feature = "backup")]
+impl CommitModeHandle<'_> {
+    /// Records that the bucket has confirmed the state `shipped`, by a request that began after the local fence check
+    /// with the number `check`.
+    pub fn confirm(&mut self, shipped: Lsn, check: u64) {
+        let tickets = &self.replicas.tickets;
+        if let Some(bucket) = &mut self.acknowledger.bucket
+            && !tickets.is_over()
+        {
+            let shown = tickets.vdl();
+            seeded_bug!(AckBeforeUpload: shown = Lsn::NONE);
+            assert!(shown <= bucket.shipped, "F3: readers would have seen log that the bucket lacks");
+            bucket.shipped = bucket.shipped.max(shipped);
+            bucket.check = bucket.check.max(check);
+            tickets.confirm(bucket.check);
+            self.acknowledger.acknowledge(self.replicas);
+        }
+    }
+
+    /// Starts writing the commit mode to the superblocks.
+    pub fn store(&mut self, lease: Option<Duration>, is_forced: bool) {
+        let changes = self.replicas.commit_setting().changes.saturating_add(1);
+        for replica in &mut self.replicas.slots {
+            replica.superblock.commit = CommitSetting { lease, is_forced, changes };
+        }
+        self.superblocks.update_now();
+    }
+
+    /// Whether the superblocks of four live slots have the commit mode.
+    pub fn is_stored(&self) -> bool {
+        let setting = self.replicas.commit_setting();
+        let has_setting =
+            |replica: &Replica| replica.commit_sent == setting && !replica.has_job(JobKind::WriteSuperblock);
+        self.replicas.which(has_setting).and(self.replicas.quorum.live()).len() >= WRITE_QUORUM
+    }
+
+    /// Makes commits follow the commit mode (synchronous or local) that was stored in the superblocks.
+    pub fn apply(&mut self) {
+        if self.replicas.commit_setting().lease.is_none() {
+            self.confirm(Lsn::MAX, u64::MAX);
+            self.acknowledger.bucket = None;
+        } else if self.acknowledger.bucket.is_none() {
+            self.acknowledger.bucket = Some(BucketWait::begin(&self.replicas.tickets, self.stall.max()));
+        }
+        if let Some((board, _)) = &self.acknowledger.board {
+            board.set_synchronous(self.acknowledger.bucket.is_some());
+        }
+    }
+
+    /// Whether commits succeed well enough to renew the lease. Uploading a large commit may take longer than the lease.
+    pub fn may_renew(&self, lease: Duration) -> bool {
+        let has_slots = self.replicas.quorum.live().len() >= WRITE_QUORUM && self.stall.lasted() < lease;
+        has_slots && self.acknowledger.bucket_wait() < lease.max(self.stall.max() / 2)
     }
 }

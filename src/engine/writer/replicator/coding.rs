@@ -14,8 +14,12 @@ use crate::engine::slot::cold::coder::{CodingTask, TaskStep};
 use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob};
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::reserve::is_out_of_space;
-use crate::engine::writer::replicator::Replicator;
+use crate::engine::writer::replicator::facts::CodingStatus;
+use crate::engine::writer::replicator::fence::FenceChecks;
+use crate::engine::writer::replicator::merge;
+use crate::engine::writer::replicator::repair::Repair;
 use crate::engine::writer::replicator::replica::{Replica, ReplicaSet};
+use crate::engine::writer::replicator::superblocks::Superblocks;
 use crate::health::{Away, Gap};
 use std::io;
 use std::time::Duration;
@@ -30,17 +34,17 @@ const SUPERBLOCK_PAUSE: Duration = Duration::from_millis(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Coding {
-    pub(super) pass: CodingPass,
+    pass: CodingPass,
     age: LogAge,
     running: Option<RunningTask>,
     /// No coding task starts before this time.
     ready_at: Duration,
     /// The number of callers that need the files to stay unchanged, such as a clone that shares them.
-    holds: usize,
+    pauses: usize,
     /// The last result of `CodingPass::next`.
     step: PassStep,
     /// The last reason why coding is stuck, and the time since which no stripe has been converted.
-    trouble: Option<(CodingTrouble, Duration)>,
+    problem: Option<(CodingTrouble, Duration)>,
     /// The close waits for coding.
     in_close: bool,
 }
@@ -61,9 +65,9 @@ impl Coding {
             age: LogAge::new(redo),
             running: None,
             ready_at: Duration::ZERO,
-            holds: 0,
+            pauses: 0,
             step: PassStep::Wait,
-            trouble: None,
+            problem: None,
             in_close: false,
         }
     }
@@ -88,6 +92,45 @@ impl Coding {
         }
     }
 
+    /// Handles a failed coding job. Returns whether the slot's disk is at fault.
+    pub fn failed(&mut self, slot: Slot, error: &io::Error) -> bool {
+        self.answered(slot, Err(error));
+        !is_out_of_space(error) && !matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::OutOfMemory)
+    }
+
+    /// Retries the stripes that were skipped for lack of space, because a slot has punched.
+    pub fn has_space_again(&mut self) {
+        self.pass.has_space_again();
+    }
+
+    /// Whether coding has work that it can do.
+    fn is_active(&self, replicas: &ReplicaSet) -> bool {
+        replicas.cold().is_on() && !matches!(self.step, PassStep::Done | PassStep::Stuck(_))
+    }
+
+    /// Whether a slot may be converting a stripe between full copy and fragment.
+    pub fn has_task(&self, replicas: &ReplicaSet) -> bool {
+        self.running.is_some() || replicas.which(|replica| replica.has_job(JobKind::Coding)).len() > 0
+    }
+
+    pub fn status(&self, replicas: &ReplicaSet) -> CodingStatus {
+        let setting = replicas.cold();
+        if !setting.is_on() {
+            return CodingStatus { coded_below: self.pass.coded_below, ..CodingStatus::default() };
+        }
+        let is_active = self.is_active(replicas);
+        let codes_new_log = !setting.goes_back() && replicas.quorum.live() == SlotSet::ALL;
+        let is_full = replicas.which(|replica| replica.full || replica.may_be_full) != SlotSet::NONE;
+        let has_uncheckpointed_stripe = replicas.quorum.vdl().floor(STRIPE) > replicas.redo();
+        CodingStatus {
+            is_active,
+            codes_new_log,
+            has_stripe_to_code: is_active && self.step != PassStep::Wait && !setting.goes_back(),
+            needs_checkpoint: is_full && !replicas.closing && codes_new_log && has_uncheckpointed_stripe,
+            coded_below: self.pass.coded_below,
+        }
+    }
+
     /// Whether the running task works on a stripe that has been partly freed.
     pub fn works_in(&self, freed: &FreedRanges) -> bool {
         self.running.as_ref().is_some_and(|running| freed.touches(running.task.at, running.task.at + STRIPE))
@@ -98,65 +141,69 @@ impl RunningTask {
     fn give(&mut self, slots: SlotSet, job: &StripeJob, replicas: &mut ReplicaSet) {
         self.waiting = slots;
         self.until = replicas.now + ANSWER_MAX;
-        slots.iter().for_each(|slot| replicas.give(slot, Job::Coding(slot, job.clone())));
+        for slot in slots.iter() {
+            replicas.give(slot, Job::Coding(slot, job.clone()));
+        }
     }
 }
 
-impl ReplicaSet {
-    pub fn cold(&self) -> ColdSetting {
-        self.slots[0].superblock.cold
-    }
+/// The slots that can swap a stripe between full copy and fragment. Full slots are included, because swapping frees
+/// space.
+fn able_to_swap(replicas: &ReplicaSet) -> SlotSet {
+    let is_full = |slot: &Slot| replicas.quorum.away(*slot) == Some(Away::Full) && !replicas[*slot].may_be_stale;
+    replicas.quorum.live().union(Slot::ALL.into_iter().filter(is_full).collect())
+}
 
-    /// The redo point of the manifest that the superblocks reference, or are about to reference.
-    pub fn redo(&self) -> Lsn {
-        self.slots[0].superblock.redo
+/// Whether the slot may be missing part of a range, or has yet to write it.
+fn lacks(replicas: &ReplicaSet, slot: Slot, range: Gap) -> bool {
+    let touches = |gap: &Gap| gap.from.max(range.from) < gap.to.min(range.to);
+    if touches(&replicas.unchecked) {
+        return true;
     }
-
-    /// The slots that can swap a stripe between full copy and fragment. Full slots are included, because swapping frees
-    /// space.
-    fn able_to_swap(&self) -> SlotSet {
-        let is_full = |slot: Slot| self.quorum.away(slot) == Some(Away::Full) && !self[slot].may_be_stale;
-        self.quorum.live().union(Slot::ALL.into_iter().filter(|slot| is_full(*slot)).collect())
-    }
-
-    /// Whether the slot may be missing part of a range, or has yet to write it.
-    fn lacks(&self, slot: Slot, stretch: Gap) -> bool {
-        let touches = |gap: &Gap| gap.from.max(stretch.from) < gap.to.min(stretch.to);
-        touches(&self.unchecked)
-            || match self.quorum.cursor(slot) {
-                Some(cursor) => cursor < stretch.to || self.quorum.past_gaps(slot).touches(stretch.from, stretch.to),
-                None => self.quorum.gaps(slot).iter().any(touches),
-            }
-    }
-
-    fn is_nearly_full(&self) -> bool {
-        let is_short = |slot: Slot| {
-            self[slot].full
-                || self[slot].may_be_full
-                || self.disk.free_bytes(slot).is_some_and(|free| free < FREE_LEAST)
-        };
-        Slot::ALL.into_iter().any(is_short)
+    match replicas.quorum.cursor(slot) {
+        Some(cursor) => cursor < range.to || replicas.quorum.past_gaps(slot).touches(range.from, range.to),
+        None => replicas.quorum.gaps(slot).iter().any(touches),
     }
 }
 
-impl Replicator {
+fn is_nearly_full(replicas: &ReplicaSet) -> bool {
+    let is_short = |slot: Slot| {
+        replicas[slot].full
+            || replicas[slot].may_be_full
+            || replicas.disk.free_bytes(slot).is_some_and(|free| free < FREE_LEAST)
+    };
+    Slot::ALL.into_iter().any(is_short)
+}
+
+/// Erasure coding, with the parts that it works with.
+pub struct CodingHandle<'a> {
+    pub(super) coding: &'a mut Coding,
+    pub(super) replicas: &'a mut ReplicaSet,
+    pub(super) repair: &'a mut Repair,
+    pub(super) superblocks: &'a mut Superblocks,
+    pub(super) fence: &'a mut FenceChecks,
+    pub(super) punchable: &'a FreedRanges,
+}
+
+/// The steps that the replicator takes.
+impl CodingHandle<'_> {
     /// Advances erasure coding as far as possible without waiting, and tells repair whether it must wait. Returns true
     /// if coding made progress.
-    pub(super) fn go_on_with_coding(&mut self) -> bool {
-        let Replicator { coding, replicas, repair, punching, .. } = self;
+    pub(super) fn step(&mut self) -> bool {
+        let CodingHandle { coding, replicas, repair, punchable, .. } = self;
         let now = replicas.now;
         let setting = replicas.cold();
-        if let Some(at) = repair.unswapped.take() {
+        if let Some(at) = repair.take_unswapped() {
             coding.pass.look_again(at);
         }
-        let is_urgent = !setting.goes_back() && (replicas.is_nearly_full() || repair.lacks_space(now));
+        let is_urgent = !setting.goes_back() && (is_nearly_full(replicas) || repair.lacks_space(now));
         if is_urgent || setting.goes_back() {
             coding.age.hurry(replicas.redo());
         }
         // A slot may still be working on a stripe conversion that was abandoned. That work must end before the next
         // conversion starts.
         let busy = replicas.which(|replica| replica.has_job(JobKind::Coding) && coding.running.is_none());
-        let is_quiet = replicas.drained || replicas.which(|replica| replica.merged) == SlotSet::ALL;
+        let is_quiet = replicas.drained || merge::is_done(replicas);
         seeded_bug!(SwapUndrained: is_quiet = true);
         let facts = CodingFacts {
             now,
@@ -165,10 +212,10 @@ impl Replicator {
             epoch: replicas.epoch,
             kept: &replicas.kept,
             freed: &replicas.freed,
-            punchable: punching.punchable(),
+            punchable,
             due: coding.age.due(replicas.redo(), &replicas.kept, now),
-            usable: replicas.able_to_swap().minus(busy),
-            lacks: &|slot, stretch| replicas.lacks(slot, stretch),
+            usable: able_to_swap(replicas).minus(busy),
+            lacks: &|slot, range| lacks(replicas, slot, range),
             repair_goes_on: repair.can_fill_gaps(now) && replicas.quorum.live().minus(replicas.full()) == SlotSet::ALL,
             is_quiet,
             gives_way: !is_urgent && !repair.pause_after(POLL_INTERVAL, now).is_zero(),
@@ -176,7 +223,9 @@ impl Replicator {
         if let Some(running) = &mut coding.running {
             if now >= running.until {
                 let late = std::mem::take(&mut running.waiting);
-                late.iter().for_each(|slot| running.task.answered(slot, Err(&io::ErrorKind::TimedOut.into())));
+                for slot in late.iter() {
+                    running.task.answered(slot, Err(&io::ErrorKind::TimedOut.into()));
+                }
             }
             if running.waiting != SlotSet::NONE || running.unfenced.is_some() {
                 return false;
@@ -190,15 +239,16 @@ impl Replicator {
             step => step,
         };
         match &coding.step {
-            PassStep::Stuck(why) => coding.trouble.get_or_insert((why.clone(), now)).0.clone_from(why),
-            PassStep::Done => coding.trouble = None,
+            PassStep::Stuck(why) => coding.problem.get_or_insert((why.clone(), now)).0.clone_from(why),
+            PassStep::Done => coding.problem = None,
             _ => (),
         }
         let has_work = matches!(coding.step, PassStep::Survey { .. } | PassStep::Swap(_) | PassStep::WentBack);
-        let may_begin = coding.holds == 0 && now >= coding.ready_at && (!replicas.closing || coding.in_close);
+        let may_begin = coding.pauses == 0 && now >= coding.ready_at && (!replicas.closing || coding.in_close);
         // Filling gaps comes first, unless repair needs the space that coding frees.
-        repair.waits_for_coding = has_work && may_begin && (is_urgent || !repair.is_filling_gaps(replicas));
-        if !repair.waits_for_coding || repair.is_running() {
+        let has_turn = has_work && may_begin && (is_urgent || !repair.is_filling_gaps(replicas));
+        repair.set_waits_for_coding(has_turn);
+        if !has_turn || repair.is_running() {
             return false;
         }
         match CodingTask::begin(&coding.step, &facts) {
@@ -215,7 +265,7 @@ impl Replicator {
     }
 
     fn take_task_step(&mut self, step: TaskStep, is_urgent: bool) {
-        let Replicator { coding, replicas, .. } = self;
+        let CodingHandle { coding, replicas, .. } = self;
         let Some(running) = &mut coding.running else { return };
         let now = replicas.now;
         seeded_bug!(SwapUnfenced: if let TaskStep::Run(slots, job) = &step { return running.give(*slots, job, replicas) });
@@ -223,17 +273,21 @@ impl Replicator {
             TaskStep::Run(slots, job) if job.writes() => return running.unfenced = Some((slots, job)),
             TaskStep::Run(slots, job) => return running.give(slots, &job, replicas),
             TaskStep::Swapped => {
-                coding.trouble = None;
+                coding.problem = None;
                 let pause = self.repair.pause_after(now.saturating_sub(running.begun), now);
                 coding.ready_at = if is_urgent { now } else { now + pause };
                 self.repair.has_space_again();
-                replicas.quorum.live().iter().for_each(|slot| replicas.gave_space_back(slot));
+                for slot in replicas.quorum.live().iter() {
+                    replicas.gave_space_back(slot);
+                }
             }
             TaskStep::Ended(gaps) => {
                 if !gaps.is_empty() {
                     self.superblocks.are_outdated();
                 }
-                gaps.into_iter().for_each(|(slot, gap)| replicas.quorum.mark_possible_gap(slot, gap));
+                for (slot, gap) in gaps {
+                    replicas.quorum.mark_possible_gap(slot, gap);
+                }
             }
             TaskStep::OldSuperblock(slot) if replicas.quorum.away(slot).is_some() => {
                 coding.pass.skip(running.task.at, CodingTrouble::Full(slot), now);
@@ -247,51 +301,73 @@ impl Replicator {
     }
 
     /// Drops the running task. A swap may safely stop with only some slots converted.
-    pub(super) fn stop_coding(&mut self) {
+    pub(super) fn stop(&mut self) {
         self.coding.running = None;
-        self.repair.waits_for_coding = false;
+        self.repair.set_waits_for_coding(false);
         self.fence.forget_coding();
     }
 
-    /// Handles a failed coding job. Returns whether the slot's disk is at fault.
-    pub(super) fn coding_failed(&mut self, slot: Slot, e: &io::Error) -> bool {
-        self.coding.answered(slot, Err(e));
-        !is_out_of_space(e) && !matches!(e.kind(), io::ErrorKind::Unsupported | io::ErrorKind::OutOfMemory)
+    /// Makes all cold log due during a close, unless `until` has passed. Returns whether it did.
+    pub(super) fn begin_close_turn(&mut self, now: Duration, until: Duration) -> bool {
+        self.coding.in_close = self.replicas.cold().is_on() && self.coding.pauses == 0 && now < until;
+        if self.coding.in_close {
+            self.code_soon(self.replicas.redo());
+            self.coding.ready_at = now;
+        }
+        self.coding.in_close
+    }
+
+    /// Stops coding, unless the close waits for it and work is left. Returns whether coding continues.
+    pub(super) fn end_close_turn(&mut self) -> bool {
+        self.coding.in_close &= self.coding.is_active(self.replicas);
+        if !self.coding.in_close {
+            self.stop();
+        }
+        self.coding.in_close
     }
 
     fn change_cold(&mut self, setting: ColdSetting) {
         if setting.present != self.replicas.cold().present {
-            self.superblocks.obsolete_below = self.replicas.epoch;
+            self.superblocks.set_obsolete_below(self.replicas.epoch);
         }
-        self.stop_coding();
+        self.stop();
         self.coding.pass.begin_again();
         self.coding.step = PassStep::Wait;
-        self.coding.trouble = None;
-        self.replicas.slots.iter_mut().for_each(|replica| replica.superblock.cold = setting);
+        self.coding.problem = None;
+        for replica in &mut self.replicas.slots {
+            replica.superblock.cold = setting;
+        }
         self.superblocks.update_now();
     }
 }
 
 /// The interface to the rest of the writer.
-impl Replicator {
-    pub fn cold(&self) -> ColdSetting {
-        self.replicas.cold()
-    }
-
-    pub fn set_cold(&mut self, wanted: Cold) {
+impl CodingHandle<'_> {
+    /// Changes the erasure coding setting, and starts writing it to the superblocks.
+    pub fn set(&mut self, wanted: Cold) {
         self.coding.pass.end_pause();
-        self.coding.trouble = None;
-        if wanted != self.cold().wanted {
-            self.change_cold(self.cold().with(wanted));
+        self.coding.problem = None;
+        let setting = self.replicas.cold();
+        if wanted != setting.wanted {
+            self.change_cold(setting.with(wanted));
         }
     }
 
-    /// Returns whether four superblocks have the erasure coding setting, and whether all live slots have it.
-    pub fn has_stored_cold(&self) -> (bool, bool) {
-        let has_it = |replica: &Replica| replica.cold_sent == self.cold() && !replica.has_job(JobKind::WriteSuperblock);
-        let live = self.replicas.quorum.live();
-        let stored = self.replicas.which(has_it).and(live);
-        (stored.len() >= WRITE_QUORUM, stored == live)
+    /// Whether the superblocks of four live slots have the erasure coding setting.
+    pub fn is_stored(&self) -> bool {
+        self.slots_with_setting().len() >= WRITE_QUORUM
+    }
+
+    /// Whether the superblocks of all live slots have the erasure coding setting.
+    pub fn is_stored_on_all(&self) -> bool {
+        self.slots_with_setting() == self.replicas.quorum.live()
+    }
+
+    fn slots_with_setting(&self) -> SlotSet {
+        let setting = self.replicas.cold();
+        let has_setting =
+            |replica: &Replica| replica.cold_sent == setting && !replica.has_job(JobKind::WriteSuperblock);
+        self.replicas.which(has_setting).and(self.replicas.quorum.live())
     }
 
     /// Requests erasure coding of the log below `to`, regardless of its age.
@@ -299,84 +375,51 @@ impl Replicator {
         self.coding.age.hurry(to);
     }
 
-    /// Coding has work that it can do.
-    pub fn is_coding(&self) -> bool {
-        self.cold().is_on() && !matches!(self.coding.step, PassStep::Done | PassStep::Stuck(_))
+    /// Pauses erasure coding. No stripe conversion starts until `resume` has been called for each pause.
+    pub fn pause(&mut self) {
+        self.coding.pauses += 1;
     }
 
-    /// Whether a stripe is being converted to fragments, or can be without waiting for anything that may itself need
-    /// space.
-    pub fn has_stripe_to_code(&self) -> bool {
-        self.is_coding() && self.coding.step != PassStep::Wait && !self.cold().goes_back()
+    pub fn resume(&mut self) {
+        self.coding.pauses -= 1;
+    }
+
+    pub fn status(&self) -> CodingStatus {
+        self.coding.status(self.replicas)
+    }
+
+    /// Whether a slot may be converting a stripe between full copy and fragment.
+    pub fn has_task(&self) -> bool {
+        self.coding.has_task(self.replicas)
     }
 
     /// Whether all stripes below `to` that are due have the configured form.
     pub fn has_coded(&self, to: Lsn) -> bool {
+        let setting = self.replicas.cold();
         let is_done = self.coding.step == PassStep::Done || self.coding.pass.is_past(to);
-        !self.cold().is_on() || is_done && !self.cold().goes_back()
-    }
-
-    /// New log can be coded, because all six slots get it.
-    pub fn codes_new_log(&self) -> bool {
-        self.cold().is_on() && !self.cold().goes_back() && self.replicas.quorum.live() == SlotSet::ALL
-    }
-
-    /// Space is short, and a checkpoint would let one more stripe be coded.
-    pub fn needs_checkpoint_to_code(&self) -> bool {
-        let replicas = &self.replicas;
-        let end = replicas.quorum.vdl().floor(STRIPE);
-        let is_full = replicas.which(|replica| replica.full || replica.may_be_full) != SlotSet::NONE;
-        is_full && !replicas.closing && self.codes_new_log() && end > replicas.redo()
-    }
-
-    /// No stripe above this address is known to have fragments.
-    pub fn coded_below(&self) -> Lsn {
-        self.coding.pass.coded_below
+        !setting.is_on() || is_done && !setting.goes_back()
     }
 
     /// The bytes of cold log below `to` that may still have to be converted.
     pub fn bytes_to_code(&self, to: Lsn) -> u64 {
-        let settled = if self.cold().is_on() { self.replicas.redo().min(to).floor(STRIPE) } else { Lsn::NONE };
+        let settled = if self.replicas.cold().is_on() { self.replicas.redo().min(to).floor(STRIPE) } else { Lsn::NONE };
         self.coding.pass.bytes_left(&self.replicas.kept, settled)
     }
 
     /// Why coding is stuck, and since when.
-    pub fn coding_trouble(&self) -> Option<(CodingTrouble, Duration)> {
-        self.coding.trouble.clone()
-    }
-
-    /// Pauses erasure coding, or ends one such pause. No stripe conversion starts until all pauses have ended.
-    pub fn hold_coding(&mut self, holds: bool) {
-        self.coding.holds = if holds { self.coding.holds + 1 } else { self.coding.holds - 1 };
-    }
-
-    /// Erasure codes all cold log during a close, at most until `until`. Returns whether coding continues.
-    pub fn code_in_close(&mut self, now: Duration, until: Duration) -> bool {
-        self.coding.in_close = self.cold().is_on() && self.coding.holds == 0 && now < until;
-        if self.coding.in_close {
-            self.code_soon(self.replicas.redo());
-            self.coding.ready_at = now;
-            self.poll(now);
-            self.coding.in_close = self.is_coding();
-        }
-        if !self.coding.in_close {
-            self.stop_coding();
-        }
-        self.coding.in_close
-    }
-
-    /// Whether a slot may be converting a stripe between full copy and fragment.
-    pub fn has_coding_task(&self) -> bool {
-        self.coding.running.is_some() || self.replicas.which(|replica| replica.has_job(JobKind::Coding)).len() > 0
+    pub fn problem(&self) -> Option<(CodingTrouble, Duration)> {
+        self.coding.problem.clone()
     }
 
     /// When coding is due next, or `None` if no timer is pending.
-    pub fn coding_due(&self) -> Option<Duration> {
+    pub fn due(&self) -> Option<Duration> {
         let now = self.replicas.now;
-        match self.is_coding() {
-            true => Some(now + POLL_INTERVAL),
-            false if !self.cold().is_on() || self.repair.is_paused() => None,
-            false => self.coding.age.next_at().into_iter().chain(self.coding.pass.retry_at(now)).min(),
+        if self.coding.is_active(self.replicas) {
+            Some(now + POLL_INTERVAL)
+        } else if !self.replicas.cold().is_on() || self.repair.is_paused() {
+            None
+        } else {
+            self.coding.age.next_at().into_iter().chain(self.coding.pass.retry_at(now)).min()
         }
     }
 }

@@ -2,49 +2,74 @@
 
 use crate::base::lsn::{Slot, SlotSet};
 use crate::engine::quorum::WRITE_QUORUM;
-use crate::engine::writer::replicator::Replicator;
+use crate::engine::writer::replicator::rejoin::Rejoining;
+use crate::engine::writer::replicator::replica::ReplicaSet;
+use crate::engine::writer::replicator::stall::StallWatch;
 use crate::error::ReplaceError;
 use std::time::Duration;
 
 const DRILL_MAX: Duration = Duration::from_secs(24 * 3600);
 
-impl Replicator {
-    pub fn drill(&mut self, slots: &[Slot], now: Duration, time: Duration) -> Result<(), ReplaceError> {
+#[derive(Default)]
+pub struct Drill {
+    /// The slots that are taken out, and the time at which the drill ends.
+    running: Option<(SlotSet, Duration)>,
+}
+
+impl Drill {
+    /// Starts a drill, and returns the slots that the caller must take out. Without slots or time, it ends the running
+    /// drill instead.
+    pub fn begin(
+        &mut self,
+        slots: &[Slot],
+        time: Duration,
+        rejoining: &mut Rejoining,
+        replicas: &mut ReplicaSet,
+        now: Duration,
+    ) -> Result<SlotSet, ReplaceError> {
         if let Some(slot) = slots.iter().find(|slot| !Slot::ALL.contains(slot)) {
             return Err(ReplaceError::NoSuchSlot(*slot));
         }
-        let Some(&slot) = slots.first().filter(|_| !time.is_zero()) else {
-            self.end_drill(now);
-            return Ok(());
-        };
-        let set: SlotSet = slots.iter().copied().collect();
-        if self.drill.is_some() || set.iter().any(|slot| self.replicas[slot].in_replacement) {
-            return Err(ReplaceError::Busy(slot));
+        if slots.is_empty() || time.is_zero() {
+            self.end(rejoining, replicas, now);
+            return Ok(SlotSet::NONE);
         }
-        let too_few = |live: SlotSet| ReplaceError::TooFew { slot, live: live.iter().collect() };
-        let left = self.replicas.quorum.live().minus(set);
+        let taken: SlotSet = slots.iter().copied().collect();
+        if self.running.is_some() || taken.iter().any(|slot| rejoining.is_in_replacement(slot)) {
+            return Err(ReplaceError::Busy(slots[0]));
+        }
+        let left = replicas.quorum.live().minus(taken);
         if left.len() < WRITE_QUORUM {
-            return Err(too_few(left));
+            return Err(ReplaceError::TooFew { slot: slots[0], live: left.iter().collect() });
         }
-        self.drill = Some((set, now + time.min(DRILL_MAX)));
-        set.iter().try_for_each(|slot| self.begin_replacement(slot, now)).map_err(too_few)
+        self.running = Some((taken, now + time.min(DRILL_MAX)));
+        Ok(taken)
     }
 
     /// Ends the drill if its time is over, or its slots are needed.
-    pub(super) fn watch_drill(&mut self, now: Duration) {
-        let is_needed = self.replicas.quorum.live().len() < WRITE_QUORUM || self.stall.lasted() >= self.stall.max() / 2;
-        if self.drill.is_some_and(|(_, until)| now >= until || is_needed) {
-            self.end_drill(now);
+    pub fn end_if_due(
+        &mut self,
+        stall: &StallWatch,
+        rejoining: &mut Rejoining,
+        replicas: &mut ReplicaSet,
+        now: Duration,
+    ) {
+        let Some(until) = self.due() else { return };
+        let is_needed = replicas.quorum.live().len() < WRITE_QUORUM || stall.lasted() >= stall.max() / 2;
+        if now >= until || is_needed {
+            self.end(rejoining, replicas, now);
         }
     }
 
-    /// Changes `stall_max` for tests, because scripted writers have a limit that is longer than any drill.
-    #[cfg(all(test, feature = "sim"))]
-    pub fn set_stall_max(&mut self, max: Duration) {
-        self.stall = super::stall::StallWatch::new(max);
+    /// When the running drill ends.
+    pub fn due(&self) -> Option<Duration> {
+        self.running.map(|(_, until)| until)
     }
 
-    fn end_drill(&mut self, now: Duration) {
-        self.drill.take().iter().flat_map(|(slots, _)| slots.iter()).for_each(|slot| self.end_replacement(slot, now));
+    fn end(&mut self, rejoining: &mut Rejoining, replicas: &mut ReplicaSet, now: Duration) {
+        let Some((slots, _)) = self.running.take() else { return };
+        for slot in slots.iter() {
+            rejoining.end_replacement(slot, replicas, now);
+        }
     }
 }

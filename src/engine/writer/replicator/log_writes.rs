@@ -1,81 +1,71 @@
-//! Writes the log: groups are closed when enough slots are idle, and each slot gets one write at a time, from its
-//! cursor on.
+//! Writes the log. The open group is closed when four slots are idle, unless `gather` waits for more commits. Each slot
+//! gets one write at a time, from its cursor to the last closed group in that frame, so a slow slot simply gets longer
+//! writes.
 
-use crate::base::lsn::format;
-use crate::base::lsn::{Lsn, Slot, SlotSet};
+use crate::base::lsn::{Lsn, Slot, SlotSet, format};
 use crate::base::spans;
+use crate::base::sync::Arc;
 use crate::engine::log::ring;
+use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::slot::writer_disk::LogWrite;
-use crate::engine::writer::replicator::Replicator;
+use crate::engine::writer::append::pacer::Pacer;
+use crate::engine::writer::replicator::gather::Gathering;
+use crate::engine::writer::replicator::punching::Punching;
 use crate::engine::writer::replicator::replica::{Replica, ReplicaSet};
+use crate::engine::writer::replicator::stagger::Stagger;
+use crate::engine::writer::replicator::zeroing::Zeroing;
 use crate::health::Away;
+use std::time::Duration;
 
-impl Replicator {
-    /// Closes the open group if it is due, and starts the slots' next log writes. Returns true if a group was closed.
-    pub(super) fn write_log(&mut self) -> bool {
-        if self.replicas.tickets.is_over() {
-            return false;
-        }
-        let with_large_sectors = self.follow_sectors();
-        let mut closed = self.take_closed();
-        if self.replicas.quorum.wants_group() && !self.gathers() && self.replicas.log.close_group() {
-            let from = self.replicas.quorum.closed_end();
-            self.gathering.note_commits(self.pacer.commit_end() > from);
-            self.gathering.sent(self.replicas.now, self.replicas.log.mtrs(), self.replicas.tickets.wait_counts());
-            self.take_closed();
-            let quorum = &self.replicas.quorum;
-            self.zeroing.sent(from, quorum.closed_end(), quorum, self.replicas.now);
-            closed = true;
-        }
-        let later = self.put_off();
-        for slot in Slot::ALL.into_iter().filter(|slot| !later.contains(*slot)) {
-            let Some((from, to)) = self.replicas.quorum.next_write(slot) else {
-                self.leave_behind(slot);
-                continue;
-            };
-            // The next write could tear this write's last sector (I84), so wait for the group that fills the sector.
-            if with_large_sectors.contains(slot)
-                && !to.0.is_multiple_of(format::BLOCK_MIN)
-                && !self.replicas.log.is_shut()
-            {
-                continue;
-            }
-            match self.replicas.log.ring.get(from) {
-                Some(frame) => {
-                    assert!(to <= self.replicas.log.published(), "only encoded records are written");
-                    // The next epoch starts above VCL + LAL (I5, I25).
-                    assert!(to <= self.replicas.quorum.vcl() + format::LAL, "no write passes the limit ahead of VCL");
-                    self.replicas.quorum.submitted(slot, from, to);
-                    spans::sent(to);
-                    let is_over_zeros =
-                        self.replicas.quorum.is_zeroed(slot, from, to) && to <= self.zeroing.durable_to(slot);
-                    self.replicas.disk.write(LogWrite { slot, from, to, frame, is_over_zeros });
-                }
-                // The ring has dropped the log that the slot needs next.
-                None => {
-                    self.mark_unavailable(slot, Away::Behind);
-                    self.replicas[slot].retry_at = self.replicas.now;
-                }
-            }
-        }
-        closed
+/// Decides when the open group is closed, and which slots get it at once.
+pub struct LogWriter {
+    gathering: Gathering,
+    /// None if all slots are written at once.
+    stagger: Option<Stagger>,
+    pacer: Arc<Pacer>,
+}
+
+/// The decisions for one pass over the slots.
+pub(super) struct WritePlan {
+    pub has_closed_group: bool,
+    /// The slots whose next write waits for more groups.
+    deferred: SlotSet,
+    /// The live slots whose disks have large sectors, in a volume with small blocks.
+    with_large_sectors: SlotSet,
+}
+
+/// Why a slot cannot follow the log any more.
+pub(super) enum FellBehind {
+    /// The slot is idle, but the ring has dropped the log that it needs next.
+    LogDropped,
+    /// The slot takes no writes, because one hangs or its disk is full.
+    Blocked(Away),
+}
+
+impl LogWriter {
+    pub(super) fn new(pacer: Arc<Pacer>, is_staggered: bool) -> LogWriter {
+        LogWriter { gathering: Gathering::default(), stagger: is_staggered.then(Stagger::default), pacer }
     }
 
-    /// Chooses the block size to which groups are padded: the small one only while all live slots have small disk
-    /// sectors. Returns the live slots with larger sectors.
-    fn follow_sectors(&self) -> SlotSet {
-        let ReplicaSet { geometry, quorum, disk, log, .. } = &self.replicas;
-        if !geometry.has_small_blocks() {
-            return SlotSet::NONE;
+    /// Closes the open group if it is due, and decides which slots are written now.
+    #[inline]
+    pub(super) fn plan(&mut self, replicas: &mut ReplicaSet, zeroing: &mut Zeroing) -> WritePlan {
+        let with_large_sectors = choose_padding(replicas);
+        let mut has_closed_group = take_closed(replicas, zeroing);
+        if replicas.quorum.wants_group() && !self.gathers(replicas, zeroing) && replicas.log.close_group() {
+            let from = replicas.quorum.closed_end();
+            self.gathering.note_commits(self.pacer.commit_end() > from);
+            self.gathering.sent(replicas.now, replicas.log.mtrs(), replicas.tickets.wait_counts());
+            take_closed(replicas, zeroing);
+            zeroing.sent(from, replicas.quorum.closed_end(), &replicas.quorum, replicas.now);
+            has_closed_group = true;
         }
-        let large: SlotSet = quorum.live().iter().filter(|slot| !disk.has_small_sectors(*slot)).collect();
-        log.lock().pad_groups_to(if large == SlotSet::NONE { format::SMALL_BLOCK } else { format::BLOCK_MIN });
-        large
+        WritePlan { has_closed_group, deferred: self.deferred(replicas), with_large_sectors }
     }
 
     /// The slots whose next write waits for more groups.
-    fn put_off(&mut self) -> SlotSet {
-        let (Some(stagger), replicas) = (&mut self.stagger, &self.replicas) else { return SlotSet::NONE };
+    fn deferred(&mut self, replicas: &ReplicaSet) -> SlotSet {
+        let Some(stagger) = &mut self.stagger else { return SlotSet::NONE };
         if replicas.closing {
             stagger.hurry(Lsn::MAX);
         }
@@ -83,11 +73,11 @@ impl Replicator {
     }
 
     /// Whether the open group waits for more commits, although the slots are idle.
-    fn gathers(&mut self) -> bool {
-        let ReplicaSet { now, log, tickets, closing, quorum, .. } = &self.replicas;
+    fn gathers(&mut self, replicas: &ReplicaSet, zeroing: &mut Zeroing) -> bool {
+        let ReplicaSet { now, log, tickets, closing, quorum, .. } = replicas;
         let waits = || tickets.wait_counts();
         self.gathering.idle(*now, || log.mtrs(), waits);
-        self.zeroing.idle(*now);
+        zeroing.idle(*now);
         if *closing {
             return false;
         }
@@ -98,41 +88,117 @@ impl Replicator {
         (awaits_commit || *now < self.gathering.until()) && !tickets.any()
     }
 
+    /// Records that a log write to the slot has ended.
+    pub(super) fn wrote(&mut self, slot: Slot) {
+        if let Some(stagger) = &mut self.stagger {
+            stagger.wrote(slot);
+        }
+    }
+
+    /// Stops deferring writes of the log that was appended so far.
+    pub(super) fn hurry(&mut self, replicas: &ReplicaSet) {
+        if let Some(stagger) = &mut self.stagger {
+            stagger.hurry(replicas.log.tail());
+        }
+    }
+
+    /// When a delayed group or a deferred write must be sent.
+    pub(super) fn due(&self, replicas: &ReplicaSet) -> Option<Duration> {
+        let gathered = Some(self.gathers_until()).max(self.holds_until()).filter(|until| *until > replicas.now);
+        let deferred = self.stagger.as_ref().and_then(|stagger| stagger.due(&replicas.quorum));
+        gathered.into_iter().chain(deferred).min()
+    }
+
     /// Until this time the open group may be delayed for more commits, even though threads wait for its acknowledgment.
     #[inline]
-    pub fn holds_until(&self) -> Option<std::time::Duration> {
+    pub fn holds_until(&self) -> Option<Duration> {
         self.gathering.holds_until()
     }
 
     /// Before this time, the open group is sent only if a thread or task waits for a commit.
-    pub fn gathers_until(&self) -> std::time::Duration {
+    pub fn gathers_until(&self) -> Duration {
         self.gathering.until()
     }
+}
 
-    /// Makes a slot unavailable that takes no writes, because a write hangs or its disk is full, once the ring has
-    /// dropped the log that it needs. A full slot also becomes unavailable at a close, so that the close is clean
-    /// without it, and once log ahead of its cursor is freed: it could neither punch before writing that log, nor write
-    /// before punching.
-    fn leave_behind(&mut self, slot: Slot) {
-        let (replicas, vcl) = (&self.replicas, self.replicas.quorum.vcl());
-        let Some(cursor) = replicas.quorum.cursor(slot).filter(|cursor| *cursor < vcl) else { return };
-        let is_full = replicas[slot].full;
-        let is_behind = cursor + ring::SPAN / 2 < vcl && replicas.log.ring.get(cursor).is_none();
-        let must_skip = || replicas.closing || cursor < self.punching.end();
-        if is_behind || is_full && must_skip() && replicas.quorum.busy(slot).is_none() {
-            self.mark_unavailable(slot, if is_full { Away::Full } else { Away::Behind });
-            self.replicas.retry_later(slot, self.replicas.now);
+impl WritePlan {
+    /// Starts the slot's next log write, if one is due. After an error the slot must become unavailable.
+    #[inline]
+    pub fn write(
+        &self,
+        slot: Slot,
+        replicas: &mut ReplicaSet,
+        zeroing: &Zeroing,
+        punching: &Punching,
+    ) -> Result<(), FellBehind> {
+        if self.deferred.contains(slot) {
+            return Ok(());
         }
+        let Some((from, to)) = replicas.quorum.next_write(slot) else {
+            return check_lag(slot, replicas, punching);
+        };
+        // The next write could tear this write's last sector (I84), so wait for the group that fills the sector.
+        if self.with_large_sectors.contains(slot) && !to.0.is_multiple_of(format::BLOCK_MIN) && !replicas.log.is_shut()
+        {
+            return Ok(());
+        }
+        let Some(frame) = replicas.log.ring.get(from) else { return Err(FellBehind::LogDropped) };
+        assert!(to <= replicas.log.published(), "only encoded records are written");
+        // The next epoch starts above VCL + LAL (I5, I25).
+        assert!(to <= replicas.quorum.vcl() + format::LAL, "no write passes the limit ahead of VCL");
+        replicas.quorum.submitted(slot, from, to);
+        spans::sent(to);
+        let is_over_zeros = replicas.quorum.is_zeroed(slot, from, to) && to <= zeroing.durable_to(slot);
+        replicas.disk.write(LogWrite { slot, from, to, frame, is_over_zeros });
+        Ok(())
     }
+}
 
-    /// Hands closed groups to the quorum state. True if there were any.
-    fn take_closed(&mut self) -> bool {
-        let mut any = false;
-        while let Some(group) = self.replicas.log.next_closed() {
-            self.replicas.quorum.close_group(group);
-            self.zeroing.count_group(group.end - group.begin, self.replicas.now);
-            any = true;
-        }
-        any
+/// Checks a slot that takes no write now. It fails once the ring has dropped the log that the slot needs. A full slot
+/// also fails at a close, so that the close is clean without it, and once log ahead of its cursor is freed: it could
+/// neither punch before writing that log, nor write before punching.
+#[inline]
+fn check_lag(slot: Slot, replicas: &ReplicaSet, punching: &Punching) -> Result<(), FellBehind> {
+    let vcl = replicas.quorum.vcl();
+    let Some(cursor) = replicas.quorum.cursor(slot).filter(|cursor| *cursor < vcl) else { return Ok(()) };
+    let is_full = replicas[slot].full;
+    let is_behind = cursor + ring::SPAN / 2 < vcl && replicas.log.ring.get(cursor).is_none();
+    let must_skip = || replicas.closing || cursor < punching.end();
+    if is_behind || is_full && must_skip() && replicas.quorum.busy(slot).is_none() {
+        return Err(FellBehind::Blocked(if is_full { Away::Full } else { Away::Behind }));
     }
+    Ok(())
+}
+
+/// Chooses the block size to which groups are padded: the small one only while all live slots have small disk sectors.
+/// Returns the live slots with larger sectors.
+fn choose_padding(replicas: &ReplicaSet) -> SlotSet {
+    let ReplicaSet { geometry, quorum, disk, log, .. } = replicas;
+    if !geometry.has_small_blocks() {
+        return SlotSet::NONE;
+    }
+    let large: SlotSet = quorum.live().iter().filter(|slot| !disk.has_small_sectors(*slot)).collect();
+    log.lock().pad_groups_to(if large == SlotSet::NONE { format::SMALL_BLOCK } else { format::BLOCK_MIN });
+    large
+}
+
+/// Hands closed groups to the quorum state. True if there were any.
+fn take_closed(replicas: &mut ReplicaSet, zeroing: &mut Zeroing) -> bool {
+    let mut any = false;
+    while let Some(group) = replicas.log.next_closed() {
+        replicas.quorum.close_group(group);
+        zeroing.count_group(group.end - group.begin, replicas.now);
+        any = true;
+    }
+    any
+}
+
+/// Tells the disk how many log writes must end before VCL can move. True if four slots have nothing left to write.
+pub(super) fn expect_completions(replicas: &mut ReplicaSet) -> bool {
+    let ReplicaSet { quorum, disk, .. } = replicas;
+    let is_ahead = |slot: &Slot| quorum.cursor(*slot).is_some_and(|cursor| cursor > quorum.vcl());
+    let ahead = Slot::ALL.iter().filter(|slot| is_ahead(slot)).count();
+    let is_idle = quorum.wants_group();
+    disk.completions_needed(if is_idle { 1 } else { WRITE_QUORUM.saturating_sub(ahead).max(1) }, quorum.vcl());
+    is_idle
 }

@@ -2,22 +2,42 @@
 //!
 //! The replicator is a state machine that never blocks and has no thread. It submits writes and jobs to a `WriterDisk`
 //! and handles their completions later. A committing thread, a slot's worker, the background thread or the simulator
-//! calls [`Replicator::poll`] under the replicator's lock. Each part keeps its state in a file of its own, and `poll`
-//! repeats these steps until nothing changes:
+//! calls [`Replicator::poll`] under the replicator's lock.
 //!
-//! 1. `completions` applies finished writes and jobs. A successful log write advances its slot's cursor.
-//! 2. `fence` starts a fence check if four cursors are beyond VCL, or if something else waits for a check. A clear
-//!    result runs the actions that waited for it, advances VCL and VDL, and wakes commits (`acknowledge`).
-//! 3. `log_writes` closes the open group if four slots are idle, unless `gather` waits for more commits. Each slot gets
-//!    one write at a time, from its cursor to the last closed group in that frame. A slow slot simply gets longer
-//!    writes.
-//! 4. Once the log needs nothing more, `coding`, `repair` and `superblocks` take their turn.
+//! # Parts
 //!
-//! Finally, `space` allocates ahead of the log, and `zeroing` zeroes the allocated space.
+//! | part | responsible for |
+//! |---|---|
+//! | [`LogWriter`] | closing groups, and writing them to the slots |
+//! | [`FenceChecks`] | reading the claims before VCL moves or anything is destroyed |
+//! | [`Acknowledger`] | announcing VDL to commits, views and members |
+//! | [`StallWatch`] | making the volume read-only if commits wait for `stall_max` |
+//! | [`Rejoining`], [`Drill`] | retrying unavailable slots; taking healthy ones out |
+//! | [`Superblocks`] | writing manifest addresses, gaps and settings |
+//! | [`SpaceAhead`], [`Zeroing`] | allocating space ahead of the log; zeroing it |
+//! | [`Punching`] | returning freed log to the file system |
+//! | [`Repair`] | filling gaps, and scrubbing |
+//! | [`Coding`] | erasure coding of cold log |
 //!
-//! A slot is *live* or *unavailable*. It becomes unavailable if its I/O fails, its files disappear, or the ring has
-//! dropped log that it still needs. After a pause it rejoins at VDL (`rejoin`), and repair fills the gap. If commits
-//! wait and VCL stands still for `stall_max`, the volume becomes read-only (`stall`).
+//! Each part keeps its state private, and no part names the [`Replicator`]. Its methods take the [`ReplicaSet`], which
+//! is the state that all parts share, and the other parts that they call. The `Replicator` only routes: time in this
+//! file, completions and changes of a slot in `events`, and the calls of the rest of the writer in `interface`. Those
+//! callers read plain values (`facts`), or borrow one part through its *handle*.
+//!
+//! `poll` repeats these steps until nothing changes, and then allocates and zeroes space:
+//!
+//! 1. Finished writes and jobs are applied. A successful log write advances its slot's cursor.
+//! 2. A fence check starts if four cursors are beyond VCL, or if an action waits for one. A clear result runs the
+//!    actions that waited for it, advances VCL and VDL, and wakes commits.
+//! 3. The open group is closed if four slots are idle, and each idle slot gets its next write.
+//! 4. Once the log needs nothing more, erasure coding, repair and the superblocks take their turn.
+//!
+//! # Why there is one lock
+//!
+//! The rules below span several parts. A fence check authorizes only the actions that were requested before it began.
+//! A slot that becomes unavailable must leave the quorum, the running repair and the running conversion of a stripe in
+//! one step, before any of them counts it again. A range must not be punched while repair or coding works in it. Under
+//! one lock each of these is a plain sequence of calls. No part waits for a disk, so the lock is held only briefly.
 //!
 //! # Why it is safe
 //!
@@ -31,11 +51,15 @@
 //! - Before a destructive job reaches a slot, `job_bounds` asserts that its range is allowed.
 
 mod acknowledge;
+mod closing;
 mod coding;
-mod completions;
 mod drill;
+mod events;
+pub(super) mod facts;
 mod fence;
+mod forwarders;
 mod gather;
+mod interface;
 mod job_bounds;
 mod log_writes;
 mod merge;
@@ -43,7 +67,6 @@ mod punching;
 mod rejoin;
 mod repair;
 mod replica;
-mod requests;
 mod space;
 pub(super) mod stagger;
 mod stall;
@@ -52,23 +75,23 @@ mod zero_gain;
 mod zeroing;
 
 use crate::base::bugs::seeded_bug;
-use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
-use crate::base::printable::readable;
+use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::base::sync::Arc;
 use crate::config::options::Options;
 use crate::engine::checkpoint::freed::FreedRanges;
-use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::format::superblock::Superblock;
-use crate::engine::log::board::Board;
 use crate::engine::log::buffer::LogBuffer;
-use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::{FenceCheck, QuorumState};
 use crate::engine::quorum::epochs::EpochHistory;
-use crate::engine::repair::copies::{LogPart, SlotCopy};
 use crate::engine::slot::writer_disk::{Completion, WriterDisk};
 use crate::engine::writer::append::pacer::Pacer;
+use crate::engine::writer::replicator::acknowledge::Acknowledger;
+use crate::engine::writer::replicator::coding::Coding;
+use crate::engine::writer::replicator::drill::Drill;
 use crate::engine::writer::replicator::fence::{CheckResult, FenceChecks};
+use crate::engine::writer::replicator::log_writes::LogWriter;
 use crate::engine::writer::replicator::punching::Punching;
+use crate::engine::writer::replicator::rejoin::Rejoining;
 use crate::engine::writer::replicator::repair::Repair;
 use crate::engine::writer::replicator::replica::{Replica, ReplicaSet};
 use crate::engine::writer::replicator::space::SpaceAhead;
@@ -76,32 +99,26 @@ use crate::engine::writer::replicator::stall::StallWatch;
 use crate::engine::writer::replicator::superblocks::Superblocks;
 use crate::engine::writer::replicator::zeroing::Zeroing;
 use crate::engine::writer::tickets::{CommitTickets, EndReason};
-use crate::health::Away;
 use crate::health::event::{Event, Events};
 use std::time::Duration;
 
+/// The parts that keep the six copies of the log, and the state that they share.
 pub struct Replicator {
     /// Set while nothing uses the volume. Losing a slot then ends the writer, because the volume may be being deleted.
     pub ends_at_a_loss: bool,
     replicas: ReplicaSet,
+    log_writer: LogWriter,
     fence: FenceChecks,
-    gathering: gather::Gathering,
-    pacer: Arc<Pacer>,
-    /// None if all slots are written at once.
-    stagger: Option<stagger::Stagger>,
+    acknowledger: Acknowledger,
+    stall: StallWatch,
+    rejoining: Rejoining,
+    drill: Drill,
+    superblocks: Superblocks,
     space: SpaceAhead,
     zeroing: Zeroing,
-    superblocks: Superblocks,
-    repair: Repair,
-    coding: coding::Coding,
     punching: Punching,
-    stall: StallWatch,
-    /// Set while commits wait for the bucket.
-    bucket: Option<acknowledge::BucketWait>,
-    /// The shared log tail, once a member has joined, and the end of the log that was copied to it.
-    board: Option<(Arc<Board>, Lsn)>,
-    /// The slots that a drill has taken out, and the time at which the drill ends.
-    drill: Option<(SlotSet, Duration)>,
+    repair: Repair,
+    coding: Coding,
     /// A buffer that is empty between polls, and is kept to reuse its allocation.
     completions: Vec<Completion>,
 }
@@ -122,31 +139,44 @@ pub struct ReplicatorParts {
     pub epoch: u64,
     /// Slots that the open formatted on disks that were mounted over their former directories.
     pub covering: SlotSet,
+    /// The open found no tail files to merge, and no write of an earlier process can land.
+    pub drained: bool,
 }
 
 impl Replicator {
     pub fn new(parts: ReplicatorParts, options: &Options) -> Replicator {
-        let ReplicatorParts { quorum, log, tickets, pacer, disk, superblocks, history, freed, epoch, covering } = parts;
-        let begin = quorum.begin();
-        let (mounts, mut events) = (superblocks[0].mounts, Events::default());
-        covering.iter().for_each(|slot| events.push(Event::Covered { slot }));
-        let (geometry, unchecked, scrub) = (superblocks[0].geometry, superblocks[0].unchecked, superblocks[0].scrub);
-        Replicator {
-            fence: FenceChecks::default(),
-            gathering: gather::Gathering::default(),
+        let ReplicatorParts {
+            quorum,
+            log,
+            tickets,
             pacer,
-            stagger: options.stagger.then(stagger::Stagger::default),
-            space: SpaceAhead::new(begin),
-            zeroing: Zeroing::new(options.zero_chunk, options.stagger),
-            superblocks: Superblocks::default(),
-            repair: Repair::new(options.repair_share, scrub),
-            coding: coding::Coding::new(superblocks[0].redo),
-            punching: Punching::new(freed.clone()),
-            stall: StallWatch::new(options.stall_max),
-            bucket: superblocks[0].commit.lease.map(|_| acknowledge::BucketWait::begin(&tickets, options.stall_max)),
-            board: None,
+            disk,
+            superblocks,
+            history,
+            freed,
+            epoch,
+            covering,
+            drained,
+        } = parts;
+        let Superblock { geometry, mounts, unchecked, scrub, redo, commit, .. } = superblocks[0];
+        let mut events = Events::default();
+        for slot in covering.iter() {
+            events.push(Event::Covered { slot });
+        }
+        Replicator {
             ends_at_a_loss: false,
-            drill: None,
+            log_writer: LogWriter::new(pacer.clone(), options.stagger),
+            fence: FenceChecks::default(),
+            acknowledger: Acknowledger::new(commit, &tickets, options.stall_max),
+            stall: StallWatch::new(options.stall_max),
+            rejoining: Rejoining::new(),
+            drill: Drill::default(),
+            superblocks: Superblocks::default(),
+            space: SpaceAhead::new(quorum.begin()),
+            zeroing: Zeroing::new(pacer, options.zero_chunk, options.stagger),
+            punching: Punching::new(freed.clone()),
+            repair: Repair::new(options.repair_share, scrub),
+            coding: Coding::new(redo),
             completions: Vec::new(),
             replicas: ReplicaSet {
                 slots: superblocks.map(Replica::new),
@@ -157,14 +187,14 @@ impl Replicator {
                 events,
                 geometry,
                 epoch,
-                kept: freed.kept(&history),
-                freed,
+                kept: freed.kept(&history).into(),
+                freed: Arc::new(freed),
                 history,
                 unchecked,
                 mounts,
-                drained: false,
+                drained,
                 closing: false,
-                filling: false,
+                repairs_in_close: false,
                 now: Duration::ZERO,
             },
         }
@@ -181,19 +211,19 @@ impl Replicator {
                 moved = true;
             }
             let lost = self.replicas.lost();
-            if self.ends_at_a_loss && lost != crate::base::lsn::SlotSet::NONE {
+            if self.ends_at_a_loss && lost != SlotSet::NONE {
                 self.replicas.tickets.end(EndReason::Closed);
                 break;
             }
             for slot in lost.iter() {
-                self.mark_unavailable(slot, Away::Absent);
-                self.replicas.directory_changed(slot, now);
+                self.directory_lost(slot, now);
             }
             moved |= self.write_log();
-            // Repair gets its turn once the log has nothing left to do. It may ask for a fence check, which the next pass begins.
+            // Maintenance gets its turn once the log has nothing left to do. It may ask for a fence check, which the
+            // next pass begins.
             if !moved {
                 let had_request = self.fence.waiting.any();
-                moved = self.go_on_with_repair() || !had_request && self.fence.waiting.any();
+                moved = self.step_maintenance() || !had_request && self.fence.waiting.any();
             }
             self.replicas.disk.submit();
             if !moved {
@@ -201,47 +231,28 @@ impl Replicator {
             }
         }
         self.space.extend(&mut self.replicas, now);
-        self.zeroing.begin(&mut self.replicas, &self.pacer);
+        self.zeroing.begin(&mut self.replicas);
         self.replicas.disk.submit();
-        self.expect_writes()
-    }
-
-    /// Tells the disk how many log writes must end before VCL can move. True if four slots have nothing left to write.
-    fn expect_writes(&mut self) -> bool {
-        let ReplicaSet { quorum, disk, .. } = &mut self.replicas;
-        let is_ahead = |slot: &Slot| quorum.cursor(*slot).is_some_and(|cursor| cursor > quorum.vcl());
-        let ahead = Slot::ALL.iter().filter(|slot| is_ahead(slot)).count();
-        let is_idle = quorum.wants_group();
-        disk.completions_needed(if is_idle { 1 } else { WRITE_QUORUM.saturating_sub(ahead).max(1) }, quorum.vcl());
-        is_idle
+        log_writes::expect_completions(&mut self.replicas)
     }
 
     /// Handles timers: retries unavailable slots, and ends the volume if a stall lasts too long.
     pub fn tick(&mut self, now: Duration) {
-        self.watch_drill(now);
-        self.replicas.disk.read_events();
-        let news = self.replicas.disk.limits().map_or_else(Vec::new, |limits| limits.take_news());
-        news.into_iter().for_each(|event| self.replicas.events.push(event));
+        self.drill.end_if_due(&self.stall, &mut self.rejoining, &mut self.replicas, now);
+        self.replicas.read_disk_events();
         for slot in Slot::ALL {
-            if self.replicas.is_due_to_rejoin(slot, now) {
-                self.replicas.retry_later(slot, now);
+            if self.rejoining.is_due(slot, &self.replicas, now) {
+                self.rejoining.retry_later(slot, &mut self.replicas, now);
                 self.fence.waiting.rejoin.insert(slot);
-                seeded_bug!(RejoinUnfenced: self.rejoin_unfenced(slot));
+                seeded_bug!(RejoinUnfenced: {
+                    self.fence.waiting.rejoin = SlotSet::NONE;
+                    self.rejoining.begin(slot, self.repair.scrub_mark(), &mut self.replicas);
+                });
             }
         }
-        self.watch_bucket(now);
+        self.acknowledger.watch_bucket(&self.replicas, now);
         self.poll(now);
-        self.stall.has_unappended = self.stall.has_unappended && self.lacks_slots();
-        let quorum = &self.replicas.quorum;
-        let tail = self.replicas.log.tail() + u64::from(self.stall.has_unappended);
-        if self.stall.lasts_too_long(quorum.vcl(), tail, self.replicas.tickets.wants_check_after(), now) {
-            let able = quorum.live().iter().filter(|slot| quorum.busy(*slot).is_none()).count();
-            let limits = self.replicas.disk.limits().map_or_else(Vec::new, |limits| limits.now());
-            let limits: String = limits.iter().map(|limit| format!("; {limit}")).collect();
-            let why = match quorum.vcl() < tail {
-                true => format!("only {able} of six slots could be written for {}{limits}", readable(self.stall.max())),
-                false => format!("fewer than three slots could be read for {}{limits}", readable(self.stall.max())),
-            };
+        if let Some(why) = self.stall.check_commits(&self.replicas, now) {
             self.replicas.tickets.end(EndReason::Stalled(why));
             self.poll(now);
         }
@@ -250,78 +261,34 @@ impl Replicator {
     /// When [`Replicator::tick`] is due next, or `None` if no timer is pending.
     pub fn next_tick(&self) -> Option<Duration> {
         let replicas = &self.replicas;
-        let retries = Slot::ALL.into_iter().filter_map(|slot| replicas.retry_due(slot));
-        let repair = if replicas.tickets.is_over() {
+        let maintenance = if replicas.tickets.is_over() {
             [None, None]
         } else {
             [self.repair.due(replicas), self.superblocks.due(replicas)]
         };
-        let gathered =
-            Some(self.gathering.until()).max(self.gathering.holds_until()).filter(|until| *until > replicas.now);
-        let put_off = self.stagger.as_ref().and_then(|stagger| stagger.due(&replicas.quorum));
-        let drill = self.drill.map(|(_, until)| until);
-        let others = [self.stall.due(), self.bucket_due(), self.fence.due(replicas), gathered, put_off, drill];
-        retries.chain(others.into_iter().flatten()).chain(repair.into_iter().flatten()).min()
+        let others = [
+            self.rejoining.due(replicas),
+            self.stall.due(),
+            self.acknowledger.due(),
+            self.fence.due(replicas),
+            self.log_writer.due(replicas),
+            self.drill.due(),
+        ];
+        others.into_iter().chain(maintenance).flatten().min()
     }
 
-    /// Starts copying the durable log to the shared log tail.
-    pub fn post_to(&mut self, board: Arc<Board>) {
-        board.set_vdl(self.replicas.tickets.vdl());
-        board.set_synchronous(self.bucket.is_some());
-        self.board = Some((board, self.replicas.quorum.vcl()));
-    }
-
-    /// Makes the next poll run a fence check even if nothing was written.
-    pub fn want_fence_check(&mut self) {
-        self.fence.waiting.check = true;
-    }
-
-    /// The disk has reported a successor's claim. The next fence check ends the volume.
-    pub fn has_seen_claim(&mut self) -> bool {
-        self.replicas.disk.has_seen_claim()
-    }
-
-    /// See [`WriterDisk::close`].
-    pub fn close_disk(&mut self) -> Option<WorkEnd> {
-        self.replicas.disk.close()
-    }
-
-    /// See [`WriterDisk::close_idle_files`].
-    pub fn close_idle_files(&mut self) {
-        self.replicas.disk.close_idle_files();
-    }
-
-    /// Sets the channel on which repair requests groups from the bucket when no slot has them.
-    pub fn fetch_by(&mut self, fetcher: crossbeam_channel::Sender<LogPart>) {
-        self.repair.fetcher = Some(fetcher);
-    }
-
-    /// Passes the groups that were fetched from the bucket to repair.
-    pub fn fetched(&mut self, from: Lsn, copy: SlotCopy) {
-        self.repair.fetched(from, copy);
-    }
-
-    pub fn try_repairs_again(&mut self) {
-        self.repair.try_all_again();
-    }
-
-    /// The bucket from which a restore still has to fetch log.
-    pub fn upstream(&self) -> Option<crate::health::Upstream> {
-        self.replicas[Slot(0)].superblock.upstream.clone().filter(|_| self.replicas.needs_upstream())
-    }
-
-    /// Changes the URL of the bucket that is being restored, and retries the repairs that have failed.
-    #[cfg(feature = "backup")]
-    pub fn upstream_moved(&mut self, url: &str) {
-        for upstream in self.replicas.slots.iter_mut().filter_map(|replica| replica.superblock.upstream.as_mut()) {
-            upstream.url = url.into();
+    /// Closes the open group if it is due, and starts the slots' next log writes. Returns true if a group was closed.
+    fn write_log(&mut self) -> bool {
+        if self.replicas.tickets.is_over() {
+            return false;
         }
-        self.superblocks.are_outdated();
-        self.try_repairs_again();
-    }
-
-    pub fn report(&mut self, event: Event) {
-        self.replicas.events.push(event);
+        let plan = self.log_writer.plan(&mut self.replicas, &mut self.zeroing);
+        for slot in Slot::ALL {
+            if let Err(behind) = plan.write(slot, &mut self.replicas, &self.zeroing, &self.punching) {
+                self.fell_behind(slot, behind);
+            }
+        }
+        plan.has_closed_group
     }
 
     /// A fence check has ended. If it is clear, the actions that waited for it are carried out, and VCL and VDL move.
@@ -330,9 +297,11 @@ impl Replicator {
         if result == FenceCheck::Clear {
             let actions = self.fence.take_checked();
             let scrub = self.repair.scrub_mark();
-            actions.rejoin.iter().for_each(|slot| replicas.begin_rejoin(slot, scrub));
+            for slot in actions.rejoin.iter() {
+                self.rejoining.begin(slot, scrub, replicas);
+            }
             if let Some(unused) = actions.merge {
-                replicas.merge_tails(unused);
+                merge::begin(unused, replicas);
             }
             if actions.repair {
                 self.repair.write(replicas);
@@ -340,13 +309,15 @@ impl Replicator {
             if actions.coding {
                 self.coding.write(replicas);
             }
-            actions.end_join.iter().for_each(|slot| replicas.end_join(slot, scrub));
+            for slot in actions.end_join.iter() {
+                self.rejoining.end_join(slot, scrub, replicas);
+            }
             if actions.punch {
                 self.punch_now();
             }
         }
         let replicas = &mut self.replicas;
-        seeded_bug!(BoardBeforeFence: self.board.iter().for_each(|(board, _)| board.set_vdl(next_vcl)));
+        seeded_bug!(BoardBeforeFence: self.acknowledger.show_members(next_vcl));
         let vdl_moved = replicas.quorum.fence_checked(next_vcl, result);
         seeded_bug!(VdlBeforeFence: vdl_moved = vdl_moved || result == FenceCheck::Clear);
         if let Some(epoch) = replicas.quorum.fenced() {
@@ -359,24 +330,24 @@ impl Replicator {
             replicas.tickets.check_is_clear();
         }
         if vdl_moved {
-            self.acknowledge();
+            self.acknowledger.acknowledge(replicas);
         }
     }
 
-    /// Advances repair, erasure coding and superblock updates as far as possible without waiting. Returns true if
+    /// Advances erasure coding, repair and superblock updates as far as possible without waiting. Returns true if
     /// repair or coding made progress.
-    fn go_on_with_repair(&mut self) -> bool {
+    fn step_maintenance(&mut self) -> bool {
         if self.replicas.tickets.is_over() {
             return false;
         }
-        let has_coded = self.replicas.cold().is_on() && self.go_on_with_coding();
+        let has_coded = self.replicas.cold().is_on() && self.coding().step();
         let moved = self.repair.step(&mut self.replicas, &mut self.superblocks) || has_coded;
         // Request a fence check again if the last one ended without a result.
         if !self.fence.is_running() {
             self.fence.waiting.repair |= self.repair.needs_fence_check();
             self.fence.waiting.coding |= self.coding.needs_fence_check();
-            let whole = self.replicas.with_needless_join_point();
-            self.fence.waiting.end_join = self.fence.waiting.end_join.union(whole);
+            let complete = rejoin::with_needless_join_point(&self.replicas);
+            self.fence.waiting.end_join = self.fence.waiting.end_join.union(complete);
         }
         let scrub = self.repair.scrub_mark();
         self.superblocks.update(&mut self.replicas, scrub);
@@ -390,11 +361,5 @@ impl Replicator {
         if !self.repair.works_in(&self.replicas.freed) && !self.coding.works_in(&self.replicas.freed) {
             self.punching.begin(&mut self.replicas);
         }
-    }
-
-    #[cfg(quorate_bugs)]
-    fn rejoin_unfenced(&mut self, slot: Slot) {
-        self.fence.waiting.rejoin = crate::base::lsn::SlotSet::NONE;
-        self.replicas.begin_rejoin(slot, self.repair.scrub_mark());
     }
 }

@@ -10,6 +10,7 @@ use crate::base::lsn::{Lsn, SLOTS, Slot};
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::slot::job::{Job, JobKind};
+use crate::engine::writer::replicator::fence::FenceChecks;
 use crate::engine::writer::replicator::replica::ReplicaSet;
 use std::time::Duration;
 
@@ -51,9 +52,11 @@ impl Punching {
 
     /// Adds freed ranges that no view can read any more. Adjacent unused addresses between epochs are punched with
     /// them.
-    pub fn add(&mut self, ranges: &[LogRange], history: &EpochHistory) {
+    fn add(&mut self, ranges: &[LogRange], history: &EpochHistory) {
         let before = self.punchable.clone();
-        ranges.iter().for_each(|range| self.punchable.add(*range));
+        for range in ranges {
+            self.punchable.add(*range);
+        }
         self.punchable.absorb(history);
         // Queue only the new ranges, because the earlier ones may cover most of the address space.
         let new: Vec<LogRange> = self.punchable.ranges().iter().flat_map(|range| before.lacks(*range)).collect();
@@ -85,7 +88,7 @@ impl Punching {
     }
 
     /// The slot has ranges to punch, and can do it now.
-    pub fn can_punch(&self, slot: Slot, replicas: &ReplicaSet, now: Duration) -> bool {
+    fn can_punch(&self, slot: Slot, replicas: &ReplicaSet, now: Duration) -> bool {
         // The slot must first write its log up to the end of the freed ranges. A write after the punch would allocate
         // the space again.
         let end = self.end();
@@ -125,16 +128,54 @@ impl Punching {
         }
         replicas.publish_space();
     }
+}
+
+/// Takes freed ranges from the cleaner.
+pub struct PunchingHandle<'a> {
+    pub(super) punching: &'a mut Punching,
+    pub(super) replicas: &'a ReplicaSet,
+    pub(super) fence: &'a mut FenceChecks,
+}
+
+impl PunchingHandle<'_> {
+    /// Queues freed ranges for punching. No view may be able to read them any more.
+    pub fn add(&mut self, ranges: &[LogRange]) {
+        if !ranges.is_empty() {
+            self.punching.add(ranges, &self.replicas.history);
+            self.fence.check_punch_again();
+        }
+    }
+
+    /// Whether a live slot has ranges to punch, or is punching.
+    pub fn is_busy(&self) -> bool {
+        self.punching.is_busy(self.replicas)
+    }
+
+    /// Whether a slot can punch now.
+    pub fn is_ready(&self, now: Duration) -> bool {
+        Slot::ALL.into_iter().any(|slot| self.punching.can_punch(slot, self.replicas, now))
+    }
+
+    /// Freed ranges that no view reads.
+    #[cfg(feature = "sim")]
+    pub fn punchable(&self) -> &FreedRanges {
+        self.punching.punchable()
+    }
+
+    /// Makes the slot punch all freed ranges again.
+    #[cfg(test)]
+    pub fn punch_all_again(&mut self, slot: Slot) {
+        self.punching.may_have_missed(slot);
+    }
 
     /// Why slots have ranges left to punch.
     #[cfg(feature = "sim")]
-    pub fn report(&self, replicas: &ReplicaSet) -> String {
-        let of = |slot: Slot| {
-            let (cursor, merged) = (replicas.quorum.cursor(slot), replicas[slot].merged);
-            format!("{slot}: cursor {cursor:?}, merged {merged}")
+    pub fn report(&self) -> String {
+        let describe = |slot: Slot| {
+            format!("{slot}: cursor {:?}, merged {}", self.replicas.quorum.cursor(slot), self.replicas[slot].merged)
         };
-        let all: Vec<String> = Slot::ALL.into_iter().filter(|slot| self.has_work(*slot)).map(of).collect();
-        let (drained, last) = (replicas.drained, self.punchable.ranges().last());
-        format!("{all:?}, drained {drained}, last {last:?}")
+        let all: Vec<String> =
+            Slot::ALL.into_iter().filter(|slot| self.punching.has_work(*slot)).map(describe).collect();
+        format!("{all:?}, drained {}, last {:?}", self.replicas.drained, self.punchable().ranges().last())
     }
 }

@@ -2,6 +2,7 @@
 //! the workers write what is missing. [`RepairScheduler`] picks the next job, and [`judge`] decides which copy is
 //! right.
 
+pub(super) mod handle;
 mod progress;
 mod stripes;
 
@@ -53,11 +54,11 @@ pub struct Repair {
     /// The last search for a range to repair found none, although no live slot was busy.
     stuck: bool,
     /// Receives the parts of the log that must be fetched from a bucket.
-    pub fetcher: Option<crossbeam_channel::Sender<LogPart>>,
+    fetcher: Option<crossbeam_channel::Sender<LogPart>>,
     /// Erasure coding has its turn, so no repair job starts.
-    pub waits_for_coding: bool,
+    waits_for_coding: bool,
     /// The lowest stripe that a repair has left in the wrong form, until erasure coding picks it up.
-    pub unswapped: Option<Lsn>,
+    unswapped: Option<Lsn>,
 }
 
 /// The state of a repair job's request to the bucket.
@@ -157,7 +158,7 @@ impl Repair {
         }
         let has_space = |slot: &Slot| now >= self.slots[slot.index()].no_space_until;
         let inputs = RepairInputs {
-            history: &replicas.kept,
+            history: replicas.kept(),
             writer: &replicas.quorum,
             // The unchecked range is not compared while a write of an earlier process can still land there.
             unchecked: if replicas.is_quiet() { replicas.unchecked } else { Gap::NONE },
@@ -218,15 +219,6 @@ impl Repair {
         match copy {
             Some(copy) => running.copies[slot.index()] = Some(copy),
             None => running.failed.insert(slot),
-        }
-    }
-
-    /// Records the groups that the bucket has for the part that starts at `from`.
-    pub fn fetched(&mut self, from: Lsn, copy: SlotCopy) {
-        if let Some(running) =
-            self.reading.as_mut().filter(|running| matches!(running.fetching, Fetching::Asked(at) if at == from))
-        {
-            running.fetching = Fetching::Answered(copy);
         }
     }
 

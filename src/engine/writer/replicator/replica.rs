@@ -1,9 +1,8 @@
-//! The six slots as the writer sees them. All parts of the replicator read and change this state; it makes no
-//! decisions.
+//! The six slots as the writer sees them. All parts of the replicator read and change this state, and the rest of the
+//! writer may read it. It makes no decisions.
 
-use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
-use crate::base::lsn::{SLOTS, Slot, SlotSet};
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::base::sync::Arc;
 use crate::engine::checkpoint::freed::{self, FreedRanges};
 use crate::engine::format::file_name::FileName;
@@ -16,11 +15,9 @@ use crate::engine::quorum::mounts::SlotMounts;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::writer_disk::WriterDisk;
 use crate::engine::writer::replicator::job_bounds::assert_in_bounds;
-use crate::engine::writer::replicator::rejoin::BACKOFF;
-use crate::engine::writer::replicator::space::ALLOCATION_MAX;
 use crate::engine::writer::tickets::CommitTickets;
-use crate::health::Gap;
 use crate::health::event::Events;
+use crate::health::{Away, Gap, Upstream};
 use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
@@ -33,35 +30,20 @@ pub struct Replica {
     pub commit_sent: CommitSetting,
     /// Kinds of jobs that the slot's worker has not finished.
     jobs: [bool; JobKind::COUNT],
-    /// The last disk error since the slot rejoined.
-    pub fault: Option<String>,
     /// The last allocation found no space.
     pub full: bool,
     /// The slot was full and has punched holes since, but no allocation has shown yet whether that has helped.
     pub may_be_full: bool,
-    /// The maximum bytes that one job allocates. It shrinks as the disk fills up, so that the last free space is used
-    /// too.
-    pub allocation: u64,
     /// The slot's tail files are merged into the segments.
     pub merged: bool,
-    /// Obsolete claims and superblocks could not be removed. They are removed after the next superblock is written.
-    pub has_old_epochs: bool,
     /// The slot has failed or was lost, and may rejoin with an older state.
     pub may_be_stale: bool,
-    /// The slot's directory is being replaced, so the slot must not rejoin.
-    pub in_replacement: bool,
-    /// The slot's directory was replaced during a rejoin job, so that job's result is ignored.
-    pub rejoin_outdated: bool,
     /// An attempt to rejoin has failed since the slot became unavailable.
     pub rejoin_failed: bool,
     /// The slot is blank because its disk is not mounted.
     pub not_mounted: bool,
-    /// The superblock that is being written removes the slot's join point.
-    pub join_ends: bool,
+    /// When the slot may try to rejoin, or to allocate space if it is full.
     pub retry_at: Duration,
-    /// The retry delays after failures.
-    pub backoff: Backoff,
-    pub rejoined_at: Option<Duration>,
 }
 
 impl Replica {
@@ -71,21 +53,13 @@ impl Replica {
             commit_sent: superblock.commit,
             superblock,
             jobs: [false; JobKind::COUNT],
-            fault: None,
             full: false,
             may_be_full: false,
-            allocation: ALLOCATION_MAX,
             merged: false,
-            has_old_epochs: false,
             may_be_stale: false,
-            in_replacement: false,
-            rejoin_outdated: false,
             rejoin_failed: false,
             not_mounted: false,
-            join_ends: false,
             retry_at: Duration::ZERO,
-            backoff: BACKOFF,
-            rejoined_at: None,
         }
     }
 
@@ -105,53 +79,50 @@ impl Replica {
     /// Whether the slot has an outstanding job other than repair. Such a job may free space.
     pub fn has_job_beside_repair(&self) -> bool {
         let mut jobs = self.jobs;
-        (jobs[JobKind::ReadPart as usize], jobs[JobKind::Repair as usize]) = (false, false);
+        jobs[JobKind::ReadPart as usize] = false;
+        jobs[JobKind::Repair as usize] = false;
         jobs.contains(&true)
     }
 }
 
 /// All six slots, and the state that they share.
 pub struct ReplicaSet {
-    pub slots: [Replica; SLOTS],
-    pub quorum: QuorumState,
-    pub log: Arc<LogBuffer>,
-    pub tickets: Arc<CommitTickets>,
-    pub disk: Box<dyn WriterDisk>,
-    pub events: Events,
-    pub geometry: Geometry,
+    pub(super) slots: [Replica; SLOTS],
+    pub(super) quorum: QuorumState,
+    pub(super) log: Arc<LogBuffer>,
+    pub(super) tickets: Arc<CommitTickets>,
+    pub(super) disk: Box<dyn WriterDisk>,
+    pub(super) events: Events,
+    pub(super) geometry: Geometry,
     /// This writer's epoch.
-    pub epoch: u64,
-    pub history: EpochHistory,
+    pub(super) epoch: u64,
+    pub(super) history: EpochHistory,
     /// The ranges of the log that the newest referenced manifest has freed.
-    pub freed: FreedRanges,
+    pub(super) freed: Arc<FreedRanges>,
     /// The address ranges of all epochs, minus the freed ranges.
-    pub kept: Vec<EpochEntry>,
+    pub(super) kept: Arc<[EpochEntry]>,
     /// The range in which the slots have not been compared since a writer crashed.
-    pub unchecked: Gap,
+    pub(super) unchecked: Gap,
     /// The location of each slot. For an unavailable slot it is the last known location.
-    pub mounts: SlotMounts,
+    pub(super) mounts: SlotMounts,
     /// No write of an earlier process can land any more, and the tail files are merged on every slot.
-    pub drained: bool,
+    pub(super) drained: bool,
     /// The volume is closing: nothing is begun that a close would have to wait for.
-    pub closing: bool,
+    pub(super) closing: bool,
     /// The close waits for slots with gaps, so repair goes on.
-    pub filling: bool,
+    pub(super) repairs_in_close: bool,
     /// The time of the last poll.
-    pub now: Duration,
+    pub(super) now: Duration,
 }
 
 impl ReplicaSet {
     /// Slots for which `condition` holds.
-    pub fn which(&self, condition: impl Fn(&Replica) -> bool) -> SlotSet {
+    pub(super) fn which(&self, condition: impl Fn(&Replica) -> bool) -> SlotSet {
         Slot::ALL.into_iter().filter(|slot| condition(&self[*slot])).collect()
     }
 
-    pub fn full(&self) -> SlotSet {
-        self.which(|replica| replica.full)
-    }
-
     /// Hands a job to the slot's worker, unless one of its kind is outstanding there.
-    pub fn give(&mut self, slot: Slot, job: Job) {
+    pub(super) fn give(&mut self, slot: Slot, job: Job) {
         if !std::mem::replace(&mut self[slot].jobs[job.kind() as usize], true) {
             assert_in_bounds(&job, slot, &self.quorum, &self.history);
             self.disk.job(slot, job);
@@ -159,57 +130,168 @@ impl ReplicaSet {
     }
 
     /// The slot's next superblock: its own fields, and the gaps of all slots. `scrub` is the scrub's position.
-    pub fn superblock(&self, slot: Slot, scrub: ScrubMark) -> Superblock {
+    pub(super) fn superblock(&self, slot: Slot, scrub: ScrubMark) -> Superblock {
         let own = &self[slot].superblock;
         let gaps_of = |s: Slot| self.quorum.gaps_below(s, own.redo).into_iter().map(move |gap| (s, gap));
         let gaps = Slot::ALL.into_iter().flat_map(gaps_of).collect();
         seeded_bug!(GapForgotten: gaps = Vec::new());
-        let (unchecked, history, mounts) = (self.unchecked, self.history.clone(), self.mounts);
-        let upstream = own.upstream.clone().filter(|_| self.needs_upstream());
-        Superblock { gaps, unchecked, scrub, history, mounts, upstream, ..own.clone() }
+        let upstream = if own.upstream.is_some() && self.needs_upstream() { own.upstream.clone() } else { None };
+        let history = self.history.clone();
+        Superblock { gaps, unchecked: self.unchecked, scrub, history, mounts: self.mounts, upstream, ..own.clone() }
+    }
+
+    /// Starts writing the slot's next superblock. With `ends_join`, that superblock has no join point.
+    pub(super) fn write_superblock(&mut self, slot: Slot, scrub: ScrubMark, ends_join: bool) {
+        let superblock = Box::new(self.superblock(slot, scrub));
+        self[slot].cold_sent = superblock.cold;
+        self[slot].commit_sent = superblock.commit;
+        self.give(slot, Job::WriteSuperblock { superblock, whole: ends_join });
+    }
+
+    /// The redo point of the manifest that the superblocks reference, or are about to reference.
+    pub(super) fn redo(&self) -> Lsn {
+        self.slots[0].superblock.redo
     }
 
     /// Whether fewer than four slots are free of gaps, so that a restore still needs its bucket.
-    pub fn needs_upstream(&self) -> bool {
+    pub(super) fn needs_upstream(&self) -> bool {
         Slot::ALL.into_iter().filter(|slot| self.quorum.past_gaps(*slot).is_empty()).count() < WRITE_QUORUM
     }
 
     /// Whether repair may start a job.
-    pub fn may_repair(&self) -> bool {
-        !self.closing || self.filling
+    pub(super) fn may_repair(&self) -> bool {
+        !self.closing || self.repairs_in_close
     }
 
     /// A superblock is being written on a live slot.
-    pub fn writes_superblocks(&self) -> bool {
+    pub(super) fn writes_superblocks(&self) -> bool {
         self.quorum.live().iter().any(|slot| self[slot].has_job(JobKind::WriteSuperblock))
     }
 
     /// No write of an earlier process can land on a live slot.
-    pub fn is_quiet(&self) -> bool {
+    pub(super) fn is_quiet(&self) -> bool {
         seeded_bug!(WholeUndrained: return true);
         self.drained || self.quorum.live().iter().all(|slot| self[slot].merged)
     }
 
     /// Bytes of log that the slot lacks or may lack.
-    pub fn bytes_lacking(&self, slot: Slot) -> u64 {
+    pub(super) fn bytes_lacking(&self, slot: Slot) -> u64 {
         self.quorum.gaps(slot).iter().map(|gap| freed::bytes_in(&self.kept, gap.from, gap.to)).sum()
     }
 
     /// The slots that have lost their directory, or a file with log that is still needed.
-    pub fn lost(&mut self) -> SlotSet {
-        let (kept, pg_size) = (&self.kept, self.geometry.pg_size);
+    pub(super) fn lost(&mut self) -> SlotSet {
+        let kept = &self.kept;
+        let pg_size = self.geometry.pg_size;
         let cold = self.cold();
         let is_needed = |name: FileName| {
-            let pg = name.pg().filter(|_| cold.is_on() || matches!(name, FileName::Segment(_)));
-            let begin = pg.and_then(|pg| FileName::begin_of(pg, pg_size));
+            if !cold.is_on() && !matches!(name, FileName::Segment(_)) {
+                return false;
+            }
+            let begin = name.pg().and_then(|pg| FileName::begin_of(pg, pg_size));
             begin.is_some_and(|begin| freed::bytes_in(kept, begin, begin + pg_size) > 0)
         };
         self.disk.lost(&is_needed)
     }
 
     /// Tells the log buffer how far appends may go: as far as four live slots have space.
-    pub fn publish_space(&self) {
+    pub(super) fn publish_space(&self) {
         self.log.set_space(self.quorum.space());
+    }
+
+    /// Records that the slot has freed space, so that both slots of its AZ retry allocating at once.
+    pub(super) fn gave_space_back(&mut self, slot: Slot) {
+        for sibling in self.quorum.live().iter().filter(|other| other.az() == slot.az()) {
+            let replica = &mut self[sibling];
+            replica.may_be_full |= std::mem::take(&mut replica.full);
+        }
+    }
+
+    /// Has the disk read its notifications, and reports the limits that the process has run into.
+    pub(super) fn read_disk_events(&mut self) {
+        self.disk.read_events();
+        if let Some(limits) = self.disk.limits() {
+            for event in limits.take_news() {
+                self.events.push(event);
+            }
+        }
+    }
+}
+
+/// What the rest of the writer may read.
+impl ReplicaSet {
+    pub fn history(&self) -> &EpochHistory {
+        &self.history
+    }
+
+    /// The ranges that the newest referenced manifest has freed.
+    pub fn freed(&self) -> &FreedRanges {
+        &self.freed
+    }
+
+    /// The history without the freed ranges.
+    pub fn kept(&self) -> &[EpochEntry] {
+        &self.kept
+    }
+
+    /// The address and the redo point of the newest manifest.
+    pub fn manifest(&self) -> (Lsn, Lsn) {
+        (self.slots[0].superblock.manifest, self.redo())
+    }
+
+    /// The erasure coding setting.
+    pub fn cold(&self) -> ColdSetting {
+        self.slots[0].superblock.cold
+    }
+
+    /// The commit mode: synchronous or local.
+    pub fn commit_setting(&self) -> CommitSetting {
+        self.slots[0].superblock.commit
+    }
+
+    /// The bucket from which a restore still has to fetch log.
+    pub fn upstream(&self) -> Option<&Upstream> {
+        let upstream = self.slots[0].superblock.upstream.as_ref()?;
+        self.needs_upstream().then_some(upstream)
+    }
+
+    /// Why a slot is unavailable.
+    pub fn away(&self, slot: Slot) -> Option<Away> {
+        let why = self.quorum.away(slot)?;
+        Some(if self[slot].not_mounted { Away::NotMounted } else { why })
+    }
+
+    /// The slots whose last allocation found no space.
+    pub fn full(&self) -> SlotSet {
+        self.which(|replica| replica.full)
+    }
+
+    /// Whether a slot has run out of space, be it still live or not.
+    pub fn has_full_disk(&self) -> bool {
+        Slot::ALL.into_iter().any(|slot| self[slot].full || self.away(slot) == Some(Away::Full))
+    }
+
+    /// Slots that are read only when no other has a good copy, because they are unavailable or have gaps.
+    pub fn read_last(&self) -> SlotSet {
+        let is_last = |slot: &Slot| self.quorum.away(*slot).is_some() || !self.quorum.past_gaps(*slot).is_empty();
+        Slot::ALL.into_iter().filter(is_last).collect()
+    }
+
+    /// The lowest cursor of the slots that have log left to write, or `Lsn::MAX` if none has. Full slots are ignored.
+    pub fn lowest_cursor(&self) -> Lsn {
+        let cursors =
+            Slot::ALL.into_iter().filter(|slot| !self[*slot].full).filter_map(|slot| self.quorum.cursor(slot));
+        cursors.filter(|cursor| *cursor < self.quorum.closed_end()).min().unwrap_or(Lsn::MAX)
+    }
+
+    /// Whether a log write is in flight.
+    pub fn is_busy(&self) -> bool {
+        Slot::ALL.iter().any(|slot| self.quorum.busy(*slot).is_some())
+    }
+
+    /// Whether events wait to be delivered.
+    pub fn has_events(&self) -> bool {
+        self.events.any()
     }
 }
 

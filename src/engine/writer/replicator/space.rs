@@ -2,15 +2,14 @@
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::checkpoint::freed::bytes_in;
-use crate::engine::cleaner::room;
 use crate::engine::disk::SPACE_LEAST;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::reach;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::reserve::{self, ReserveParts, SpaceNeed};
 use crate::engine::writer::append::prepare::reserved_space;
-use crate::engine::writer::replicator::Replicator;
 use crate::engine::writer::replicator::replica::ReplicaSet;
+use crate::engine::writer::replicator::stall::StallWatch;
 use std::time::Duration;
 
 /// The first allocation step, and the minimum that a slot is asked for.
@@ -21,7 +20,7 @@ const LAST_STEP: u64 = format::BLOCK_MAX;
 /// A close leaves this much for the first commits of the next writer, so that they need not wait for space.
 const FIRST_COMMITS: u64 = 64 << 10;
 /// The largest allocation step.
-pub const ALLOCATION_MAX: u64 = format::EXTENT;
+const ALLOCATION_MAX: u64 = format::EXTENT;
 /// A new writer's allocation steps are limited to the bytes that it has written, or to this size if that is larger.
 const YOUNG_STEP: u64 = 4 << 20;
 /// Optional space is not allocated on a disk with fewer free bytes than this.
@@ -56,6 +55,9 @@ pub struct SpaceAhead {
     in_runs: u64,
     /// The slots whose reserve still has to be resized.
     to_resize: SlotSet,
+    /// The maximum bytes that one job allocates on each slot. It shrinks as the disk fills up, so that the last free
+    /// space is used too.
+    job_bytes_max: [u64; SLOTS],
     /// The priority of each slot's last allocation job.
     asked: [SpaceNeed; SLOTS],
     /// For each full slot, the highest priority for which it has no space.
@@ -78,6 +80,7 @@ impl SpaceAhead {
             inserted: 0,
             in_runs: 0,
             to_resize: SlotSet::NONE,
+            job_bytes_max: [ALLOCATION_MAX; SLOTS],
             asked: [SpaceNeed::Commit; SLOTS],
             spent: [SpaceNeed::Commit; SLOTS],
         }
@@ -111,22 +114,18 @@ impl SpaceAhead {
         if self.to_resize != SlotSet::NONE {
             self.resize_reserves(replicas);
         }
-        let (pg_size, epoch) = (replicas.geometry.pg_size, replicas.epoch);
+        let pg_size = replicas.geometry.pg_size;
+        let epoch = replicas.epoch;
         for slot in replicas.quorum.live().iter() {
-            let (from, replica) = (replicas.quorum.allocated_to(slot), &replicas[slot]);
-            let (need, until) = match replica.full {
-                true if from < self.reclaiming => (SpaceNeed::Reclaim, self.reclaiming.ceil(LAST_STEP)),
-                true if from < self.urgent => (SpaceNeed::Upkeep, self.urgent.ceil(LAST_STEP)),
-                true if from < self.removing => (SpaceNeed::Removal, self.removing.ceil(LAST_STEP)),
-                true if from < self.merging => (SpaceNeed::Merge, self.merging.ceil(LAST_STEP)),
-                _ => (SpaceNeed::Commit, self.target),
-            };
+            let from = replicas.quorum.allocated_to(slot);
+            let replica = &replicas[slot];
+            let (need, until) = if replica.full { self.highest_need(from) } else { (SpaceNeed::Commit, self.target) };
             if !replica.full {
                 self.spent[slot.index()] = SpaceNeed::Commit;
             }
             let waits = replica.full && need <= self.spent[slot.index()] && now < replica.retry_at;
             if from < until && !waits && !replica.has_job(JobKind::Allocate) {
-                let to = until.min(from + replica.allocation);
+                let to = until.min(from + self.job_bytes_max[slot.index()]);
                 self.asked[slot.index()] = need;
                 let log_bytes = if replicas.cold().is_on() { bytes_in(&replicas.kept, Lsn::NONE, to) } else { 0 };
                 let parts = ReserveParts {
@@ -140,6 +139,20 @@ impl SpaceAhead {
         }
     }
 
+    /// The most important need for space above `from`, and the address up to which a full slot allocates for it.
+    fn highest_need(&self, from: Lsn) -> (SpaceNeed, Lsn) {
+        let needs = [
+            (SpaceNeed::Reclaim, self.reclaiming),
+            (SpaceNeed::Upkeep, self.urgent),
+            (SpaceNeed::Removal, self.removing),
+            (SpaceNeed::Merge, self.merging),
+        ];
+        match needs.into_iter().find(|(_, end)| from < *end) {
+            Some((need, end)) => (need, end.ceil(LAST_STEP)),
+            None => (SpaceNeed::Commit, self.target),
+        }
+    }
+
     fn resize_reserves(&mut self, replicas: &mut ReplicaSet) {
         for slot in self.to_resize.and(replicas.quorum.live()).iter() {
             if !replicas[slot].has_job(JobKind::Reserve) {
@@ -150,7 +163,7 @@ impl SpaceAhead {
     }
 
     /// Requests space up to `end` for an append. Returns false if fewer than four slots can allocate it.
-    pub fn want(&mut self, end: Lsn, need: SpaceNeed, replicas: &mut ReplicaSet, now: Duration) -> bool {
+    fn want(&mut self, end: Lsn, need: SpaceNeed, replicas: &mut ReplicaSet, now: Duration) -> bool {
         match need {
             SpaceNeed::Commit => (),
             SpaceNeed::Merge => self.merging = self.merging.max(end),
@@ -161,7 +174,7 @@ impl SpaceAhead {
         if end > self.target {
             // Allocation was too slow, so double the step to spare the next appends a wait. If a disk is filling up,
             // keep the step, because its slots share the remaining space.
-            if replicas.which(|replica| replica.allocation == ALLOCATION_MAX) == SlotSet::ALL {
+            if self.job_bytes_max == [ALLOCATION_MAX; SLOTS] {
                 self.step = (self.step * 2).min(self.step_max);
             }
             self.moved_at = now;
@@ -179,18 +192,23 @@ impl SpaceAhead {
     /// Allocates optional space up to `end`, but only if no disk is short of space: after a kill, the next writer could
     /// not use it. The steps are small, so that no slot takes the rest of a quota from the others.
     #[cfg(feature = "mount")]
-    pub fn offer(&mut self, end: Lsn, replicas: &mut ReplicaSet, now: Duration) {
+    fn offer(&mut self, end: Lsn, replicas: &mut ReplicaSet, now: Duration) {
         let tail = replicas.log.tail();
         let most = (tail + ALLOCATION_MAX).min(replicas.quorum.space() + YOUNG_STEP);
         let end = end.min(most).ceil(ALLOCATION_MIN).min(reach(tail));
         let has_space = |slot: Slot| {
-            replicas[slot].allocation == ALLOCATION_MAX
+            self.job_bytes_max[slot.index()] == ALLOCATION_MAX
                 && replicas.disk.free_bytes(slot).is_none_or(|free| free >= SPARED)
         };
         if end > self.target && Slot::ALL.into_iter().all(has_space) {
             self.target = end;
             self.extend(replicas, now);
         }
+    }
+
+    /// Whether the reserve has a part for removals.
+    pub fn reserves_for_removals(&self) -> bool {
+        self.for_removals.is_some_and(|size| size > 0)
     }
 
     /// The slots that are reported as full. A slot that is being retried stays in the set until it has got space.
@@ -200,10 +218,19 @@ impl SpaceAhead {
         Slot::ALL.into_iter().filter(|slot| replicas[*slot].full || is_asked_again(*slot)).collect()
     }
 
+    /// Records that the slot has allocated space up to `to`.
+    pub fn allocated(&mut self, slot: Slot, to: Lsn, replicas: &mut ReplicaSet) {
+        replicas[slot].full = false;
+        replicas[slot].may_be_full = false;
+        self.job_bytes_max[slot.index()] = (self.job_bytes_max[slot.index()] * 2).min(ALLOCATION_MAX);
+        replicas.quorum.allocated(slot, to);
+        replicas.publish_space();
+    }
+
     /// Halves the amount that a slot allocates at once after its disk has refused an allocation, and lowers the target
     /// of all slots to match. Returns false if the amount is already minimal, which means that the slot is full.
     pub fn ask_for_less(&mut self, slot: Slot, replicas: &mut ReplicaSet) -> bool {
-        let allocation = &mut replicas[slot].allocation;
+        let allocation = &mut self.job_bytes_max[slot.index()];
         if *allocation <= ALLOCATION_MIN {
             self.spent[slot.index()] = self.spent[slot.index()].max(self.asked[slot.index()]);
             return false;
@@ -215,11 +242,43 @@ impl SpaceAhead {
     }
 }
 
-impl Replicator {
-    /// See [`room::spare_bytes`].
-    pub fn spare_bytes(&self) -> u64 {
-        let ReplicaSet { quorum, disk, mounts, .. } = &self.replicas;
-        room::spare_bytes(quorum.live().iter().map(|slot| (slot.index(), disk.free_bytes(slot))), mounts)
+/// Requests space for appends, and sizes the slots' reserve.
+pub struct SpaceHandle<'a> {
+    pub(super) space: &'a mut SpaceAhead,
+    pub(super) replicas: &'a mut ReplicaSet,
+    pub(super) stall: &'a mut StallWatch,
+}
+
+impl SpaceHandle<'_> {
+    /// Requests space up to `end` for an append. `need` selects the part of the reserve that the append may use. Returns
+    /// false if fewer than four slots can allocate the space.
+    pub fn want(&mut self, end: Lsn, need: SpaceNeed, now: Duration) -> bool {
+        self.space.want(end, need, self.replicas, now)
+    }
+
+    /// Like `want`, for relocated pages and checkpoints, which may use the reserve only if they are urgent. An
+    /// erasure-coded volume keeps part of its reserve for them.
+    pub fn want_to_reclaim(&mut self, end: Lsn, is_urgent: bool, now: Duration) -> bool {
+        let need = if !is_urgent {
+            SpaceNeed::Commit
+        } else if self.replicas.cold().is_on() {
+            SpaceNeed::Reclaim
+        } else {
+            SpaceNeed::Upkeep
+        };
+        self.want(end, need, now)
+    }
+
+    /// Records that a commit waits for space. If lost slots are the cause, the wait counts as a stall.
+    pub fn commit_waits(&mut self) {
+        self.stall.commit_waits_for_space(self.replicas);
+    }
+
+    /// Suggests allocating space up to `end`, although nothing waits for it.
+    #[cfg(feature = "mount")]
+    pub fn offer(&mut self, end: Lsn, now: Duration) {
+        self.space.offer(end, self.replicas, now);
+        self.replicas.disk.submit();
     }
 
     /// Sizes the reserve for a store that would need `bytes` of log to remove all its keys.
@@ -230,7 +289,7 @@ impl Replicator {
             self.space.for_removals = size;
             self.space.to_resize = SlotSet::ALL;
         }
-        self.space.extend(&mut self.replicas, now);
+        self.space.extend(self.replicas, now);
         self.replicas.disk.submit();
     }
 
@@ -250,13 +309,9 @@ impl Replicator {
         let size = reserve::merges_size(self.space.inserted, self.space.in_runs);
         if std::mem::replace(&mut self.space.for_merges, size) != size && self.space.for_removals.is_some() {
             self.space.to_resize = SlotSet::ALL;
-            self.space.extend(&mut self.replicas, now);
+            self.space.extend(self.replicas, now);
             self.replicas.disk.submit();
         }
-    }
-
-    pub fn reserves_for_removals(&self) -> bool {
-        self.space.for_removals.is_some_and(|size| size > 0)
     }
 
     /// Keeps allocations small, so that no slot takes space that the other slot on its disk is about to need.
@@ -266,38 +321,17 @@ impl Replicator {
     }
 }
 
-impl ReplicaSet {
-    /// Asks the live slots to release their preallocated space, except for what the next writer needs to free space on
-    /// a full disk. Appends must have stopped, and the log must be durable. A writer that takes over starts above the
-    /// released range.
-    pub fn give_back_space(&mut self) {
-        let end = self.log.tail();
-        let from = (end + reserved_space(&self.log, end) + FIRST_COMMITS).ceil(ALLOCATION_MIN);
-        let (pg_size, epoch) = (self.geometry.pg_size, self.epoch);
-        for slot in self.quorum.live().iter() {
-            let to = self.quorum.allocated_to(slot).min(reach(self.quorum.vcl()));
-            if from < to {
-                self.give(slot, Job::GiveBack { from, to, pg_size, epoch });
-            }
-        }
-        self.disk.submit();
-    }
-
-    /// Records that the slot has freed space, so that both slots of its AZ retry allocating at once.
-    pub fn gave_space_back(&mut self, slot: Slot) {
-        for beside in self.quorum.live().iter().filter(|other| other.az() == slot.az()) {
-            let replica = &mut self[beside];
-            replica.may_be_full |= std::mem::take(&mut replica.full);
+/// Asks the live slots to release their preallocated space, except for what the next writer needs to free space on a
+/// full disk. Appends must have stopped, and the log must be durable. A writer that takes over starts above the released
+/// range.
+pub fn give_back(replicas: &mut ReplicaSet) {
+    let end = replicas.log.tail();
+    let from = (end + reserved_space(&replicas.log, end) + FIRST_COMMITS).ceil(ALLOCATION_MIN);
+    for slot in replicas.quorum.live().iter() {
+        let to = replicas.quorum.allocated_to(slot).min(reach(replicas.quorum.vcl()));
+        if from < to {
+            replicas.give(slot, Job::GiveBack { from, to, pg_size: replicas.geometry.pg_size, epoch: replicas.epoch });
         }
     }
-
-    /// Records that the slot has allocated space up to `to`.
-    pub fn allocated(&mut self, slot: Slot, to: Lsn) {
-        let replica = &mut self[slot];
-        replica.full = false;
-        replica.may_be_full = false;
-        replica.allocation = (replica.allocation * 2).min(ALLOCATION_MAX);
-        self.quorum.allocated(slot, to);
-        self.publish_space();
-    }
+    replicas.disk.submit();
 }

@@ -2,6 +2,9 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
+use crate::base::printable::readable;
+use crate::engine::quorum::WRITE_QUORUM;
+use crate::engine::writer::replicator::replica::ReplicaSet;
 use std::time::Duration;
 
 /// The stall timeout is measured in this many steps.
@@ -12,7 +15,7 @@ pub struct StallWatch {
     stall: Option<Stall>,
     /// A commit got no space because slots are lost. Until they are back, stall detection treats the log as one byte
     /// longer, so that the commit counts as waiting.
-    pub has_unappended: bool,
+    has_unappended: bool,
 }
 
 struct Stall {
@@ -30,12 +33,35 @@ impl StallWatch {
         StallWatch { max, stall: None, has_unappended: false }
     }
 
+    /// Records that a commit waits for space. If lost slots are the cause, the wait counts as a stall.
+    pub fn commit_waits_for_space(&mut self, replicas: &ReplicaSet) {
+        self.has_unappended = lacks_slots(replicas);
+    }
+
+    /// Returns the reason for ending the volume if commits have waited for the slots for too long.
+    pub fn check_commits(&mut self, replicas: &ReplicaSet, now: Duration) -> Option<String> {
+        self.has_unappended = self.has_unappended && lacks_slots(replicas);
+        let quorum = &replicas.quorum;
+        let tail = replicas.log.tail() + u64::from(self.has_unappended);
+        if !self.lasts_too_long(quorum.vcl(), tail, replicas.tickets.wants_check_after(), now) {
+            return None;
+        }
+        let idle = quorum.live().iter().filter(|slot| quorum.busy(*slot).is_none()).count();
+        let limits = replicas.disk.limits().map(|limits| limits.now()).unwrap_or_default();
+        let limits: String = limits.iter().map(|limit| format!("; {limit}")).collect();
+        Some(if quorum.vcl() < tail {
+            format!("only {idle} of six slots could be written for {}{limits}", readable(self.max))
+        } else {
+            format!("fewer than three slots could be read for {}{limits}", readable(self.max))
+        })
+    }
+
     /// Returns true if VCL has stood still below the log's `tail` for too long. Slot states would not show a stall,
     /// because a hung slot stays live as long as the ring holds the log that it needs.
     ///
     /// Also returns true if a commit has waited too long for the fence check after number `check`.
     pub fn lasts_too_long(&mut self, vcl: Lsn, tail: Lsn, check: Option<u64>, now: Duration) -> bool {
-        let at = (vcl, check.filter(|_| vcl >= tail));
+        let at = (vcl, if vcl >= tail { check } else { None });
         if vcl >= tail && check.is_none() {
             self.stall = None;
             return false;
@@ -65,4 +91,9 @@ impl StallWatch {
     pub fn max(&self) -> Duration {
         self.max
     }
+}
+
+/// Whether fewer than four slots are live, and freeing space would not help.
+fn lacks_slots(replicas: &ReplicaSet) -> bool {
+    replicas.quorum.live().len() < WRITE_QUORUM && !replicas.has_full_disk()
 }

@@ -3,11 +3,14 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot, SlotSet};
-use crate::engine::format::superblock::ScrubMark;
+use crate::engine::format::superblock::{ScrubMark, Superblock};
 use crate::engine::quorum::WRITE_QUORUM;
+use crate::engine::quorum::vote::Join;
 use crate::engine::slot::job::{Job, JobKind};
+use crate::engine::slot::reflink;
 use crate::engine::writer::replicator::replica::ReplicaSet;
 use std::time::Duration;
+use uuid::Uuid;
 
 /// The minimum time between two superblock updates.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,7 +22,10 @@ pub struct Superblocks {
     /// The last round, which may have ended.
     round: Option<SuperblockRound>,
     /// Claims and superblocks of lower epochs are obsolete.
-    pub obsolete_below: u64,
+    obsolete_below: u64,
+    /// The slots whose obsolete claims and superblocks could not be removed. Removal is retried after the slot's next
+    /// superblock is written.
+    with_old_epochs: SlotSet,
     /// Gaps, or the scrub's progress, are not in the superblocks yet.
     outdated: bool,
     /// The slots whose slow or deferred writes the last round has listed as a gap. An update follows once they catch
@@ -41,35 +47,7 @@ struct SuperblockRound {
 }
 
 impl Superblocks {
-    /// Starts writing a new superblock version to every live slot. `manifest` has the manifest's address and redo
-    /// point.
-    pub fn begin_round(
-        &mut self,
-        replicas: &mut ReplicaSet,
-        manifest: Option<(Lsn, Lsn)>,
-        clean: Option<Lsn>,
-        scrub: ScrubMark,
-    ) {
-        assert!(clean.is_none_or(|end| end <= replicas.quorum.vdl()), "the clean mark lies within the durable log");
-        for replica in &mut replicas.slots {
-            if let Some((manifest, redo)) = manifest {
-                (replica.superblock.manifest, replica.superblock.redo) = (manifest, redo);
-            }
-            replica.superblock.clean = clean;
-        }
-        self.behind = replicas.behind_redo();
-        // A slot whose worker is still writing an older version does not count in this round.
-        let is_idle = |slot: &Slot| !replicas[*slot].has_job(JobKind::WriteSuperblock);
-        let waiting: SlotSet = replicas.quorum.live().iter().filter(is_idle).collect();
-        self.round = Some(SuperblockRound { waiting, written: SlotSet::NONE });
-        for slot in waiting.iter() {
-            replicas.write_superblock(slot, scrub, false);
-        }
-        replicas.disk.submit();
-    }
-
-    /// True once four slots have the round's superblock, false if that is impossible, and `None` until it is decided.
-    pub fn round(&self) -> Option<bool> {
+    fn round(&self) -> Option<bool> {
         let round = self.round.as_ref()?;
         if round.written.len() >= WRITE_QUORUM {
             Some(true)
@@ -81,7 +59,8 @@ impl Superblocks {
     /// Removes a replaced slot from the round, because its superblock may have been written to the old directory.
     pub fn leave_round(&mut self, slot: Slot) {
         if let Some(round) = &mut self.round {
-            (round.waiting, round.written) = (round.waiting.without(slot), round.written.without(slot));
+            round.waiting = round.waiting.without(slot);
+            round.written = round.written.without(slot);
         }
     }
 
@@ -93,22 +72,22 @@ impl Superblocks {
                 round.written.insert(slot);
             }
         }
-        let removes_again = written && replicas[slot].has_old_epochs;
+        let removes_again = written && self.with_old_epochs.contains(slot);
         seeded_bug!(RemoveOnce: removes_again = false);
         if removes_again {
-            replicas[slot].has_old_epochs = false;
+            self.with_old_epochs = self.with_old_epochs.without(slot);
             self.remove_old_epochs_of(slot, replicas);
         }
     }
 
-    /// Removes claims and superblocks of epochs below `below` from live slots; others follow when they rejoin.
-    pub fn remove_old_epochs(&mut self, below: u64, replicas: &mut ReplicaSet) {
-        self.obsolete_below = below;
-        for slot in replicas.quorum.live().iter() {
-            self.remove_old_epochs_of(slot, replicas);
-            replicas.give(slot, Job::Reserve { for_store: None });
-        }
-        replicas.disk.submit();
+    /// Records that the claims and superblocks of epochs below `epoch` are obsolete.
+    pub fn set_obsolete_below(&mut self, epoch: u64) {
+        self.obsolete_below = epoch;
+    }
+
+    /// Records that the slot could not remove its obsolete claims and superblocks.
+    pub fn removal_failed(&mut self, slot: Slot) {
+        self.with_old_epochs.insert(slot);
     }
 
     pub fn remove_old_epochs_of(&self, slot: Slot, replicas: &mut ReplicaSet) {
@@ -135,10 +114,12 @@ impl Superblocks {
         if self.urgent != SlotSet::NONE && !replicas.closing {
             let slots = self.urgent.and(replicas.quorum.live());
             self.urgent = slots.and(replicas.which(|replica| replica.has_job(JobKind::WriteSuperblock)));
-            slots.minus(self.urgent).iter().for_each(|slot| replicas.write_superblock(slot, scrub, false));
+            for slot in slots.minus(self.urgent).iter() {
+                replicas.write_superblock(slot, scrub, false);
+            }
         }
         if self.behind != SlotSet::NONE {
-            let still = self.behind.and(replicas.behind_redo());
+            let still = self.behind.and(behind_redo(replicas));
             self.outdated |= std::mem::replace(&mut self.behind, still) != still;
         }
         if !self.outdated || replicas.now < self.updated_at + UPDATE_INTERVAL || replicas.closing {
@@ -149,7 +130,8 @@ impl Superblocks {
         if replicas.writes_superblocks() || round_is_open {
             return;
         }
-        (self.outdated, self.repaired) = (false, 0);
+        self.outdated = false;
+        self.repaired = 0;
         for slot in replicas.quorum.live().iter() {
             replicas.write_superblock(slot, scrub, false);
         }
@@ -189,19 +171,95 @@ impl Superblocks {
     }
 }
 
-impl ReplicaSet {
-    /// The live slots whose cursor is below the redo point.
-    fn behind_redo(&self) -> SlotSet {
-        let is_behind =
-            |slot: &Slot| self.quorum.cursor(*slot).is_some_and(|cursor| cursor < self[*slot].superblock.redo);
-        Slot::ALL.into_iter().filter(is_behind).collect()
+/// The live slots whose cursor is below the redo point.
+fn behind_redo(replicas: &ReplicaSet) -> SlotSet {
+    let is_behind =
+        |slot: &Slot| replicas.quorum.cursor(*slot).is_some_and(|cursor| cursor < replicas[*slot].superblock.redo);
+    Slot::ALL.into_iter().filter(is_behind).collect()
+}
+
+/// Writes superblocks for opens, checkpoints, clones and closes.
+pub struct SuperblocksHandle<'a> {
+    pub(super) superblocks: &'a mut Superblocks,
+    pub(super) replicas: &'a mut ReplicaSet,
+    /// The scrub's position, which each superblock records.
+    pub(super) scrub: ScrubMark,
+}
+
+impl SuperblocksHandle<'_> {
+    /// Whether a round can succeed, because four live slots are not busy writing an older version.
+    pub fn can_begin_round(&self) -> bool {
+        self.idle_slots().len() >= WRITE_QUORUM
     }
 
-    /// Writes the slot's next superblock. With `whole`, that superblock has no join point.
-    pub fn write_superblock(&mut self, slot: Slot, scrub: ScrubMark, whole: bool) {
-        let superblock = Box::new(self.superblock(slot, scrub));
-        self[slot].cold_sent = superblock.cold;
-        self[slot].commit_sent = superblock.commit;
-        self.give(slot, Job::WriteSuperblock { superblock, whole });
+    /// The live slots that are not writing a superblock.
+    fn idle_slots(&self) -> SlotSet {
+        self.replicas.quorum.live().minus(self.replicas.which(|replica| replica.has_job(JobKind::WriteSuperblock)))
+    }
+
+    /// Starts a round. `manifest` has the address and the redo point of a checkpoint's manifest. `clean` is the end of
+    /// the log at a clean close.
+    pub fn begin_round(&mut self, manifest: Option<(Lsn, Lsn)>, clean: Option<Lsn>) {
+        assert!(
+            clean.is_none_or(|end| end <= self.replicas.quorum.vdl()),
+            "the clean mark lies within the durable log"
+        );
+        for replica in &mut self.replicas.slots {
+            if let Some((manifest, redo)) = manifest {
+                replica.superblock.manifest = manifest;
+                replica.superblock.redo = redo;
+            }
+            replica.superblock.clean = clean;
+        }
+        self.superblocks.behind = behind_redo(self.replicas);
+        // A slot whose worker is still writing an older version does not count in this round.
+        let waiting = self.idle_slots();
+        self.superblocks.round = Some(SuperblockRound { waiting, written: SlotSet::NONE });
+        for slot in waiting.iter() {
+            self.replicas.write_superblock(slot, self.scrub, false);
+        }
+        self.replicas.disk.submit();
+    }
+
+    /// True once four slots have the round's superblock, false if that is impossible, and `None` until it is decided.
+    pub fn round(&self) -> Option<bool> {
+        self.superblocks.round()
+    }
+
+    /// Whether a superblock is being written on a live slot.
+    pub fn is_writing(&self) -> bool {
+        self.replicas.writes_superblocks()
+    }
+
+    /// Removes the claims and superblocks of epochs below `below`, which a newer decision has made obsolete. Unavailable
+    /// slots follow when they rejoin.
+    pub fn remove_old_epochs(&mut self, below: u64) {
+        self.superblocks.obsolete_below = below;
+        for slot in self.replicas.quorum.live().iter() {
+            self.superblocks.remove_old_epochs_of(slot, self.replicas);
+            self.replicas.give(slot, Job::Reserve { for_store: None });
+        }
+        self.replicas.disk.submit();
+    }
+
+    /// The first superblocks of a reflink clone with the id `volume`, one for each slot that has all log below `vdl`.
+    pub fn for_clone(&self, volume: Uuid, vdl: Lsn) -> Vec<Superblock> {
+        let replicas = &*self.replicas;
+        let has_all = |slot: &Slot| {
+            let is_complete =
+                replicas[*slot].superblock.join == Join::Full && replicas.quorum.past_gaps(*slot).is_empty();
+            let is_written = replicas.quorum.cursor(*slot).is_some_and(|cursor| cursor >= vdl);
+            let is_merged = replicas.drained || replicas[*slot].merged;
+            is_complete && is_written && is_merged && replicas.unchecked.is_empty()
+        };
+        let superblock = |slot| reflink::first_superblock(&replicas.superblock(slot, self.scrub), volume, vdl);
+        Slot::ALL.into_iter().filter(has_all).map(superblock).collect()
+    }
+
+    /// Marks a clone as complete: from the next round on, its superblocks do not have the unfinished mark.
+    pub fn finish_clone(&mut self) {
+        for replica in &mut self.replicas.slots {
+            replica.superblock.unfinished = false;
+        }
     }
 }

@@ -28,6 +28,7 @@
 
 use crate::base::lsn::{Lsn, SLOTS, Slot};
 use crate::base::sort::sort_few_by_key;
+use crate::base::sync::Arc;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::QuorumState;
 use crate::engine::slot::job::Job;
@@ -62,6 +63,7 @@ const PIECES: u64 = 2;
 const TURN: Duration = Duration::from_millis(30);
 
 pub struct Zeroing {
+    pacer: Arc<Pacer>,
     /// The unit of zeroing, in bytes; 0 disables it.
     chunk: u64,
     /// `stagger` is on: commits are written to four slots first, and to the other two later.
@@ -180,8 +182,9 @@ impl Growth {
 }
 
 impl Zeroing {
-    pub fn new(chunk: u64, is_staggered: bool) -> Zeroing {
+    pub fn new(pacer: Arc<Pacer>, chunk: u64, is_staggered: bool) -> Zeroing {
         Zeroing {
+            pacer,
             chunk,
             is_staggered,
             slots: [SlotZeroing::default(); SLOTS],
@@ -220,7 +223,7 @@ impl Zeroing {
     }
 
     /// Begins jobs on the slots with the least zeroed space, if they have too little.
-    pub fn begin(&mut self, replicas: &mut ReplicaSet, pacer: &Pacer) {
+    pub fn begin(&mut self, replicas: &mut ReplicaSet) {
         let tail = replicas.log.tail();
         let now = replicas.now;
         let is_young = self.growth.groups < GROUPS_LEAST && tail < replicas.quorum.begin() + self.chunk / 4;
@@ -229,7 +232,7 @@ impl Zeroing {
             return;
         }
         let lead = self.growth.lead(self.chunk);
-        self.target.advance(tail, lead, replicas.tickets.vdl(), pacer, now);
+        self.target.advance(tail, lead, replicas.tickets.vdl(), &self.pacer, now);
         let wanted = self.target.address;
         // This is on the path of every commit, and most commits find enough zeroed space.
         if Slot::ALL.into_iter().all(|slot| replicas.quorum.zeroed_to(slot) >= wanted) {

@@ -8,6 +8,7 @@ use crate::engine::cleaner::reseal_space::{Pace, ResealWork};
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::slot::placement::{Azs, cold_health};
 use crate::engine::slot::reserve;
+use crate::engine::writer::replicator::facts::SpaceFacts;
 use crate::error::HistoryError;
 use crate::health::Away;
 use std::os::unix::fs::MetadataExt;
@@ -31,18 +32,18 @@ impl Cleaner {
     /// The address up to which log with old keys may be cleaned now. Fails only if space is short and none is being
     /// freed.
     pub(super) fn reseal_limit(&self, below: Lsn, azs: &Azs) -> Result<Lsn, HistoryError> {
-        let limit = self.state.lock().reseal_below;
-        let kept = self.replication.lock().kept().to_vec();
+        let limit = self.state.lock().request.reseal_below;
+        let kept = self.replication.space_facts().kept;
         let Some(next) = self.first_old(&self.state.lock(), &kept, below, format::FRAME) else { return Ok(below) };
         let is_step_done = self.is_freed_below(limit);
-        let is_blocked = self.replication.lock().is_short_of_space();
+        let is_blocked = self.replication.space_facts().is_short_of_space;
         let is_at_rest = (is_step_done || is_blocked && self.is_freed_below(next.from)) && !self.codes_settled_log();
         let work = self.reseal_work(&kept, next.from, below);
         let Some(disk) = self.disks(azs, is_blocked).into_iter().min_by_key(Disk::room_of_slot) else {
             return Ok(below);
         };
         let pace = work.pace(disk.room_of_slot());
-        self.replication.lock().allocate_sparingly(pace != Pace::AtOnce);
+        self.replication.lock().space().allocate_sparingly(pace != Pace::AtOnce);
         let step = match pace {
             Pace::AtOnce => return Ok(below),
             Pace::Stop if is_at_rest => return Err(self.no_room(&disk, &work, &kept, azs)),
@@ -57,13 +58,13 @@ impl Cleaner {
     /// is under way.
     fn codes_settled_log(&self) -> bool {
         let redo = self.checkpointer.redo();
-        if !self.replication.lock().codes_new_log() {
+        if !self.replication.coding_status().codes_new_log {
             return false;
         }
-        self.replication.lock().code_soon(redo);
+        self.replication.lock().coding().code_soon(redo);
         self.replication.poll();
-        let replicator = self.replication.lock();
-        replicator.is_coding() || replicator.needs_checkpoint_to_code()
+        let coding = self.replication.coding_status();
+        coding.is_active || coding.needs_checkpoint
     }
 
     fn reseal_work(&self, kept: &[EpochEntry], from: Lsn, below: Lsn) -> ResealWork {
@@ -73,12 +74,13 @@ impl Cleaner {
         let pinned_below = past.pins.iter().map(|pin| pin.lsn).max().unwrap_or(from).clamp(from, below);
         let by_window = if past.window.time_us > 0 { past.window.bytes } else { 0 };
         let held = bytes_in(kept, from, pinned_below).saturating_add(by_window).min(live);
-        let replicator = self.replication.lock();
-        let cold = replicator.cold();
-        let growth = match cold.is_on() {
-            true if replicator.codes_new_log() => held / u64::from(cold.wanted.number().max(1)),
-            true => live,
-            false => held,
+        let SpaceFacts { cold, coding, .. } = self.replication.space_facts();
+        let growth = if !cold.is_on() {
+            held
+        } else if coding.codes_new_log {
+            held / u64::from(cold.wanted.number().max(1))
+        } else {
+            live
         };
         ResealWork { left, growth, has_fragments: cold.is_on() }
     }
@@ -89,7 +91,7 @@ impl Cleaner {
         let mut disks: Vec<Disk> = Vec::new();
         for slot in Slot::ALL {
             let replicator = self.replication.lock();
-            let allocated_to = match replicator.away(slot) {
+            let allocated_to = match replicator.replicas().away(slot) {
                 None if !is_blocked => replicator.quorum().allocated_to(slot),
                 None | Some(Away::Full) => Lsn::NONE,
                 Some(_) => continue,

@@ -93,7 +93,7 @@ impl OpenVolume {
         let _ = workers.completions.hook.set(Box::new(hook));
         workers.finish_open();
         workers.wait_for_descriptors();
-        writer.replicator().remove_old_epochs(obsolete);
+        writer.replicator().superblocks().remove_old_epochs(obsolete);
         {
             let mut locks = az_files.locks.lock();
             // Keep the last writer's lock file while it may still be needed to show that its writes have ended.

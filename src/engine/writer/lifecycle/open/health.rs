@@ -20,28 +20,28 @@ impl OpenVolume {
         let (log_bytes, log_bytes_max) = writer.replication.log_bytes(tail);
         let checkpointing = writer.checkpointer.is_running();
         let (space, members) = (writer.space(), self.member_server.members(writer.tickets.vdl()));
-        let engine = writer.replicator();
+        let facts = writer.replication.health_facts();
         let slots = Slot::ALL.map(|slot| {
             let meter = self.real.as_ref().map(|real| &real.workers.dir(slot).meter);
             let meter = meter.or(self.memory.as_ref().map(|memory| &memory.slots.meters[slot.index()]));
             let count = |of: fn(&IoMeter) -> &AtomicU64| meter.map_or(0, |m| of(m).load(Ordering::Relaxed));
+            let own = &facts.slots[slot.index()];
             SlotHealth {
                 slot,
                 path: self.slot_path(slot),
-                away: engine.away(slot),
-                fault: engine.fault(slot),
-                scl: engine.quorum().cursor(slot),
-                gaps: engine.quorum().gaps(slot),
-                full: engine.seen_full().contains(slot),
+                away: own.away,
+                fault: own.fault.clone(),
+                scl: own.cursor,
+                gaps: own.gaps.clone(),
+                full: own.is_full,
                 write_calls: count(|m| &m.writes),
                 bytes_written: count(|m| &m.bytes_written),
                 bytes_read: count(|m| &m.bytes_read),
                 punches_refused: count(|m| &m.punches_refused),
             }
         });
-        let (manifest, redo) = engine.manifest();
         let (memory_bytes, memory_bytes_max) = writer.memory();
-        let sealing = report::sealing(writer.key_store(), engine.kept(), &writer.timeline.retention(), tail);
+        let sealing = report::sealing(writer.key_store(), &facts.kept, &writer.timeline.retention(), tail);
         let mut health = Health {
             conditions: Vec::new(),
             caught_up: None,
@@ -58,11 +58,11 @@ impl OpenVolume {
             }),
             volume: writer.geometry.volume,
             epoch: writer.epoch,
-            vcl: engine.quorum().vcl(),
-            vdl: engine.quorum().vdl(),
+            vcl: facts.vcl,
+            vdl: facts.vdl,
             tail,
-            manifest,
-            redo,
+            manifest: facts.manifest,
+            redo: facts.redo,
             page_size: writer.geometry.page_size,
             block_size: writer.geometry.block_size,
             pg_size: writer.geometry.pg_size,
@@ -81,20 +81,18 @@ impl OpenVolume {
             history: report::health(&writer.timeline.retention()),
             views: writer.reads.views.lock().count(),
             bad_copies: writer.reads.pages.reader.source.bad_copies.load(Ordering::Relaxed),
-            repair: engine.repair_health(),
+            repair: facts.repair,
             recovery_bytes: self.recovery_bytes,
             rescue: None,
             limits: self.real.as_ref().map_or_else(Vec::new, |real| real.workers.limits().now()),
             ended: writer.tickets.ended().map(|e| e.to_string()),
             backup: None,
-            synchronous: engine.lease(),
-            upstream: engine.upstream(),
+            synchronous: facts.lease,
+            upstream: facts.upstream,
         };
-        let kept = engine.kept().to_vec();
         // A disk may hang, so no lock is held here.
-        drop(engine);
         health.sealing.iter_mut().for_each(|it| report::ignore_log_without_pages(it, &writer.reads.pages.reader));
-        health.backup = writer.backup.health(&kept);
+        health.backup = writer.backup.health(&facts.kept);
         health.upstream.iter_mut().for_each(|upstream| upstream.trouble = writer.replication.fetch_trouble());
         health.conditions = self.conditions();
         health.cold = self.cold_health();

@@ -37,7 +37,7 @@ impl OpenVolume {
         // candidate, which does them while it commits.
         if self.member_server.has_heir() {
             self.writer.cleaner.set_free_step(None);
-            self.writer.replicator().hold_coding(true);
+            self.writer.replicator().coding().pause();
         }
         let was_open = !self.writer.tickets.is_over();
         let is_gone = self.is_temporary() && self.writer.options.backup.is_none();
@@ -47,7 +47,7 @@ impl OpenVolume {
             self.writer.conditions.keep_damage(azs, was_open && !is_fenced);
         }
         let shipped = self.writer.backup.finish(most).map_err(CloseError::NotShipped);
-        let is_quiet = result.is_ok() && self.writer.replicator().leaves_work();
+        let is_quiet = result.is_ok() && self.writer.replicator().closing().leaves_work();
         // Release the locks only after the slots' running I/O has ended, because another process can then open the
         // volume.
         self.free_disks(|| self.release(is_quiet));
@@ -67,7 +67,7 @@ impl OpenVolume {
         let deadline = clock::now() + FILES_CLOSED_MAX;
         self.writer.background.stop();
         self.writer.tickets.end(EndReason::Closed);
-        let writes = self.writer.replicator().close_disk();
+        let writes = self.writer.replicator().closing().close_disk();
         self.writer.views.drop_shared();
         // Views of a writer that was replaced can be read until they are dropped.
         if self.writer.reads.check_open().is_err() || self.writer.reads.views.lock().count() == 0 {
@@ -132,7 +132,7 @@ impl OpenVolume {
             *retired = true;
             drop(retired);
             self.close_control_socket();
-            self.writer.replicator().close_disk();
+            self.writer.replicator().closing().close_disk();
             self.release(false);
         }
     }

@@ -37,7 +37,7 @@ impl MemoryParts {
     /// Waits until the files are gone, and the threads have ended. The writer must have been stopped.
     pub fn free(&self, replication: &Replication) {
         let deadline = clock::now() + FILES_CLOSED_MAX;
-        let disk = replication.lock().close_disk();
+        let disk = replication.lock().closing().close_disk();
         for end in disk.iter().chain([&self.background]) {
             end.wait(deadline);
         }

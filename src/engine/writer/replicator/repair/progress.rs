@@ -1,29 +1,15 @@
-//! Requests to repair from readers and users, and reports of its progress.
+//! Reports how far repair has come, and lets erasure coding take turns with it.
 
-use crate::base::lsn::{Lsn, Slot, SlotSet};
+use crate::base::lsn::{Lsn, Slot};
 use crate::engine::checkpoint::freed;
 use crate::engine::format::superblock::ScrubMark;
-use crate::engine::quorum::vote::Join;
 use crate::engine::repair::damage::KnownDamage;
 use crate::engine::writer::replicator::repair::Repair;
 use crate::engine::writer::replicator::replica::ReplicaSet;
-use crate::engine::writer::replicator::superblocks::Superblocks;
-use crate::health::event::Event;
 use crate::health::{Gap, RepairHealth};
 use std::time::Duration;
 
 impl Repair {
-    /// Schedules the repair of a bad copy that a reader has found.
-    pub fn report_bad_copy(&mut self, lsn: Lsn, replicas: &mut ReplicaSet) {
-        self.scheduler.report_bad_copy(lsn);
-        replicas.events.push(Event::BadCopy { lsn });
-    }
-
-    /// Pauses or resumes repair. During a pause, only the bad copies that readers find are repaired.
-    pub fn pause(&mut self, paused: bool) {
-        self.scheduler.paused = paused;
-    }
-
     pub fn is_paused(&self) -> bool {
         self.scheduler.paused
     }
@@ -32,30 +18,14 @@ impl Repair {
         self.scheduler.mark
     }
 
-    /// Begins a scrub of the whole log, at full speed.
-    pub fn scrub_now(&mut self, replicas: &ReplicaSet, superblocks: &mut Superblocks, wall_us: u64) {
-        self.scheduler.scrub_now(replicas.quorum.vdl_group(), wall_us);
-        self.damage.scrub_begins();
-        superblocks.check_all();
+    /// Sets whether erasure coding has its turn, during which no repair job starts.
+    pub fn set_waits_for_coding(&mut self, waits: bool) {
+        self.waits_for_coding = waits;
     }
 
-    /// Advances the scrub if it is behind its schedule of one pass per `period`. Returns the time until the next call.
-    pub fn pace_scrub(
-        &mut self,
-        replicas: &ReplicaSet,
-        superblocks: &mut Superblocks,
-        wall_us: u64,
-        period: Duration,
-    ) -> Option<Duration> {
-        if replicas.closing || replicas.tickets.is_over() || self.scheduler.paused {
-            return None;
-        }
-        let at = self.scheduler.mark.at;
-        let wait = self.scheduler.pace(&replicas.kept, replicas.quorum.vdl_group(), wall_us, period);
-        if wait.is_zero() && at.is_none() {
-            superblocks.check_all();
-        }
-        Some(wait)
+    /// Takes the lowest stripe that repairs have left in the wrong form.
+    pub fn take_unswapped(&mut self) -> Option<Lsn> {
+        self.unswapped.take()
     }
 
     /// Something is to be repaired, checked or scrubbed now.
@@ -145,48 +115,5 @@ impl Repair {
             scrubs: scheduler.rounds,
             events_untold: counts.untold,
         }
-    }
-
-    /// True once all reachable slots are repaired, and false if the remaining gaps have no reachable good copy. None
-    /// while repair continues, or while a slot that became unavailable has not been retried yet.
-    pub fn outcome(&self, replicas: &ReplicaSet, superblocks: &Superblocks) -> Option<bool> {
-        let live = replicas.quorum.live();
-        let scheduler = &self.scheduler;
-        let untried = SlotSet::ALL.minus(live).minus(replicas.which(|replica| replica.rejoin_failed));
-        let goes_on = self.running().next().is_some() || scheduler.has_bad_copies() || scheduler.is_urgent();
-        if goes_on || !superblocks.are_settled(replicas) || untried.len() > 0 {
-            return None;
-        }
-        let is_full_copy =
-            |slot| replicas.quorum.past_gaps(slot).is_empty() && replicas[slot].superblock.join == Join::Full;
-        let is_checked = replicas.unchecked.is_empty();
-        if is_checked && live.iter().all(is_full_copy) {
-            return Some(true);
-        }
-        let is_stuck = self.stuck && scheduler.unrepairable() > 0 && !scheduler.paused && is_checked;
-        is_stuck.then_some(false)
-    }
-
-    /// Why there is something left to be repaired.
-    #[cfg(feature = "sim")]
-    pub fn report(&self, replicas: &ReplicaSet, superblocks: &Superblocks) -> String {
-        let scheduler = &self.scheduler;
-        let of = |slot: Slot| {
-            let (cursor, gaps) = (replicas.quorum.cursor(slot), replicas.quorum.gaps(slot));
-            format!("{slot}: cursor {cursor:?}, {:?}, gaps {gaps:?}", replicas[slot].superblock.join)
-        };
-        format!(
-            "to {}, slots {:?}, unchecked {:?}, drained {}, jobs {}, bad copies {}, \
-             scrub {}, superblocks settled {}, unrepairable {}",
-            replicas.quorum.vdl_group(),
-            Slot::ALL.map(of),
-            replicas.unchecked,
-            replicas.drained,
-            self.running().count(),
-            scheduler.has_bad_copies(),
-            scheduler.is_urgent(),
-            superblocks.are_settled(replicas),
-            scheduler.unrepairable()
-        )
     }
 }

@@ -5,7 +5,7 @@ use crate::engine::quorum::mounts::{SlotMount, SlotMounts};
 
 /// The maximum extra dead log per live byte. With [`KEPT_PER_LIVE`](super::choice::KEPT_PER_LIVE), the log may reach
 /// twice the live data.
-const ROOM_PER_LIVE: (u64, u64) = (4, 5);
+const ALLOWANCE_PER_LIVE: (u64, u64) = (4, 5);
 /// The free space of each disk that is never used for extra dead log.
 const FREE_LEAST: u64 = 512 << 20;
 
@@ -21,8 +21,8 @@ pub fn spare_bytes(free: impl Iterator<Item = (usize, Option<u64>)>, mounts: &Sl
 }
 
 /// The bytes of extra dead log that may accumulate while commits are running, beyond the cleaner's usual target.
-pub fn room(live: u64, spare_bytes: u64) -> u64 {
-    spare_bytes.min(live / ROOM_PER_LIVE.1 * ROOM_PER_LIVE.0)
+pub fn allowance(live: u64, spare_bytes: u64) -> u64 {
+    spare_bytes.min(live / ALLOWANCE_PER_LIVE.1 * ALLOWANCE_PER_LIVE.0)
 }
 
 #[cfg(test)]
@@ -30,9 +30,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_room_shrinks_with_the_fullest_disk() {
+    fn the_allowance_shrinks_with_the_fullest_disk() {
         const THREE: [u64; 6] = [1, 1, 2, 2, 3, 3];
-        // The slots' file systems, the free MiB of the last slot's disk, and the room for 1000 MiB of live data.
+        // The slots' file systems, the free MiB of the last slot's disk, and the allowance for 1000 MiB of live data.
         let rows = [
             (THREE, 100_000, 800),
             (THREE, 512 + 1600, 800),
@@ -45,7 +45,7 @@ mod tests {
         for (ids, last, want) in rows {
             let mounts = ids.map(|file_system| Some(SlotMount { own: true, depth: 1, file_system }));
             let free = [(0, Some(u64::MAX)), (2, None), (5, Some(last << 20))];
-            assert_eq!(room(1000 << 20, spare_bytes(free.into_iter(), &mounts)) >> 20, want, "{ids:?} {last}");
+            assert_eq!(allowance(1000 << 20, spare_bytes(free.into_iter(), &mounts)) >> 20, want, "{ids:?} {last}");
         }
         assert_eq!(spare_bytes([(0, None)].into_iter(), &[None; 6]), 0);
     }

@@ -1,17 +1,20 @@
-//! Processes the completions of log writes, jobs and fence checks. After a failure, the slot becomes unavailable or the
-//! job is retried.
+//! Routes events to the parts that they concern: the completions of log writes, jobs and fence checks, and slots that
+//! become unavailable or rejoin.
 
+use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot};
 use crate::base::spans;
-use crate::engine::slot::blank::is_not_mounted;
 use crate::engine::slot::job::{JobKind, JobOutput};
+use crate::engine::slot::rejoin::Rejoined;
 use crate::engine::slot::writer_disk::Completion;
 use crate::engine::writer::replicator::Replicator;
+use crate::engine::writer::replicator::log_writes::FellBehind;
 use crate::engine::writer::tickets::EndReason;
-use crate::error::{SlotFault, Undecodable};
+use crate::error::Undecodable;
 use crate::health::Away;
 use crate::health::event::Event;
 use std::io;
+use std::time::Duration;
 
 impl Replicator {
     /// Processes all pending completions. Returns true if there were any.
@@ -29,7 +32,7 @@ impl Replicator {
                     self.replicas[slot].job_ended(kind);
                     match output {
                         Ok(output) => self.job_done(slot, output),
-                        Err(e) => self.job_failed(slot, kind, &e),
+                        Err(error) => self.job_failed(slot, kind, &error),
                     }
                 }
                 Completion::FenceChecked { quorum, result } => {
@@ -43,26 +46,25 @@ impl Replicator {
     }
 
     fn log_written(&mut self, slot: Slot, result: io::Result<()>) {
-        self.stagger.iter_mut().for_each(|stagger| stagger.wrote(slot));
+        self.log_writer.wrote(slot);
+        let Err(error) = result else { return self.replicas.quorum.wrote(slot, None) };
         let was_live = self.replicas.quorum.away(slot).is_none();
-        let Err(e) = result else { return self.replicas.quorum.wrote(slot, None) };
-        let why = unavailable_by(&e);
-        self.replicas[slot].fault = Some(fault_text(&e));
+        let why = unavailable_by(&error);
         self.replicas.quorum.wrote(slot, Some(why));
         if was_live {
-            self.became_unavailable(slot, why);
+            self.slot_left(slot, why);
         }
-        self.replicas.retry_later(slot, self.replicas.now);
+        self.rejoining.record_error(slot, &error, &mut self.replicas);
     }
 
     fn job_done(&mut self, slot: Slot, output: JobOutput) {
         let replicas = &mut self.replicas;
         match output {
-            JobOutput::Allocated(to) => replicas.allocated(slot, to),
+            JobOutput::Allocated(to) => self.space.allocated(slot, to, replicas),
             JobOutput::Zeroed => self.zeroing.ended(slot, replicas),
             JobOutput::SuperblockWritten => {
                 self.superblocks.ended(slot, true, replicas);
-                replicas.superblock_written(slot);
+                self.rejoining.superblock_ended(slot, true, replicas);
             }
             JobOutput::SuperblockChecked(was_repaired) => {
                 if was_repaired {
@@ -74,7 +76,7 @@ impl Replicator {
                     self.fence_checked(result);
                 }
             }
-            JobOutput::Rejoined(found) => self.ready_to_rejoin(slot, *found),
+            JobOutput::Rejoined(found) => self.slot_rejoined(slot, *found),
             JobOutput::PartRead(from, copy) => self.repair.part_read(slot, from, Some(copy), replicas.now),
             JobOutput::Repaired(bytes) => self.repair.written(slot, Some(bytes), replicas),
             JobOutput::Merged => {
@@ -83,7 +85,7 @@ impl Replicator {
             }
             JobOutput::Punched => {
                 self.punching.ended(slot, true, replicas);
-                self.coding.pass.has_space_again();
+                self.coding.has_space_again();
             }
             JobOutput::Stripe(answer) => self.repair.stripe_answered(slot, answer, replicas),
             JobOutput::Coding(answer) => self.coding.answered(slot, Ok(answer)),
@@ -91,12 +93,13 @@ impl Replicator {
         }
     }
 
-    fn job_failed(&mut self, slot: Slot, kind: JobKind, e: &io::Error) {
+    fn job_failed(&mut self, slot: Slot, kind: JobKind, error: &io::Error) {
         // An undecodable superblock is a bug, not a fault of the slot: the other slots would get the same bytes (I83).
-        if let Some(defect) = e.get_ref().and_then(|e| e.downcast_ref::<Undecodable>()) {
+        if let Some(defect) = error.get_ref().and_then(|error| error.downcast_ref::<Undecodable>()) {
             self.replicas.tickets.end(EndReason::Stalled(defect.to_string()));
         }
-        let (why, now) = (unavailable_by(e), self.replicas.now);
+        let why = unavailable_by(error);
+        let now = self.replicas.now;
         let is_full = why == Away::Full;
         match kind {
             JobKind::Allocate if is_full => {
@@ -110,7 +113,7 @@ impl Replicator {
             JobKind::ReadPart => return self.repair.part_read(slot, Lsn::NONE, None, now),
             JobKind::Punch => return self.punching.ended(slot, false, &mut self.replicas),
             JobKind::Zero => {
-                if !self.zeroing.failed(slot, e, &mut self.replicas) {
+                if !self.zeroing.failed(slot, error, &mut self.replicas) {
                     return;
                 }
                 self.mark_unavailable(slot, why);
@@ -124,7 +127,7 @@ impl Replicator {
                 self.mark_unavailable(slot, why);
             }
             JobKind::Coding => {
-                if !self.coding_failed(slot, e) {
+                if !self.coding.failed(slot, error) {
                     return;
                 }
                 self.mark_unavailable(slot, why);
@@ -133,41 +136,82 @@ impl Replicator {
             JobKind::WriteSuperblock => {
                 self.mark_unavailable(slot, why);
                 self.superblocks.ended(slot, false, &mut self.replicas);
-                self.replicas[slot].join_ends = false;
+                self.rejoining.superblock_ended(slot, false, &mut self.replicas);
             }
             JobKind::ReadClaims => self.fence.end_without_answers(&self.replicas),
-            JobKind::Rejoin => {
-                let replica = &mut self.replicas[slot];
-                (replica.rejoin_failed, replica.rejoin_outdated) = (true, false);
-                let was_known = std::mem::replace(&mut replica.not_mounted, is_not_mounted(e));
-                if replica.not_mounted && !was_known {
-                    self.replicas.events.push(Event::SlotLeft { slot, why: Away::NotMounted });
-                }
-                if let Some(fault) = e.get_ref().and_then(|fault| fault.downcast_ref::<SlotFault>()) {
-                    self.found_apart(slot, fault);
-                }
-            }
-            JobKind::RemoveOldEpochs => self.replicas[slot].has_old_epochs = true,
+            JobKind::Rejoin => self.rejoining.failed(slot, error, &mut self.replicas),
+            JobKind::RemoveOldEpochs => self.superblocks.removal_failed(slot),
             // Make a slot unavailable if it cannot merge its tail files, because repair compares the slots only once
             // all live ones have merged theirs.
             JobKind::Merge if !is_full => self.mark_unavailable(slot, why),
             JobKind::Merge | JobKind::Reserve => (),
         }
-        self.replicas[slot].fault = Some(fault_text(e));
-        self.replicas.retry_later(slot, now);
+        self.rejoining.record_error(slot, error, &mut self.replicas);
+    }
+
+    /// Takes a slot out of the quorum because its directory is gone or is being replaced.
+    pub(super) fn directory_lost(&mut self, slot: Slot, now: Duration) {
+        self.mark_unavailable(slot, Away::Absent);
+        self.rejoining.directory_changed(slot, &mut self.replicas, now);
+    }
+
+    /// Takes a slot out of the quorum because it cannot follow the log.
+    pub(super) fn fell_behind(&mut self, slot: Slot, behind: FellBehind) {
+        let now = self.replicas.now;
+        match behind {
+            FellBehind::LogDropped => {
+                self.mark_unavailable(slot, Away::Behind);
+                self.replicas[slot].retry_at = now;
+            }
+            FellBehind::Blocked(why) => {
+                self.mark_unavailable(slot, why);
+                self.rejoining.retry_later(slot, &mut self.replicas, now);
+            }
+        }
+    }
+
+    /// Makes a slot unavailable, so that it gets no log writes until it rejoins.
+    fn mark_unavailable(&mut self, slot: Slot, why: Away) {
+        let is_replaced = why == Away::Absent;
+        seeded_bug!(SwappedNames: is_replaced = false);
+        if is_replaced {
+            self.superblocks.leave_round(slot);
+        }
+        if self.replicas.quorum.away(slot).is_none() {
+            self.replicas.quorum.mark_unavailable(slot, why);
+            self.slot_left(slot, why);
+        } else if why == Away::Absent {
+            self.replicas[slot].may_be_stale = true;
+            self.coding().stop();
+        }
+    }
+
+    /// Tells the parts about a slot that `QuorumState` has marked unavailable.
+    fn slot_left(&mut self, slot: Slot, why: Away) {
+        self.repair.forget_copies(slot);
+        if why != Away::Full {
+            self.coding().stop();
+        }
+        self.rejoining.slot_left(slot, why, &mut self.replicas);
+    }
+
+    /// Tells the parts about a slot whose rejoin job has succeeded.
+    fn slot_rejoined(&mut self, slot: Slot, found: Rejoined) {
+        if !self.rejoining.finish(slot, found, &mut self.replicas) {
+            return;
+        }
+        self.punching.may_have_missed(slot);
+        self.repair.try_all_again();
+        self.superblocks.are_outdated();
+        self.superblocks.remove_old_epochs_of(slot, &mut self.replicas);
+        self.replicas.publish_space();
     }
 }
 
 /// Maps a device error to the reason why the slot is unavailable.
-fn unavailable_by(e: &io::Error) -> Away {
-    match e.kind() {
+fn unavailable_by(error: &io::Error) -> Away {
+    match error.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Away::Full,
         _ => Away::Error,
     }
-}
-
-/// Describes an error. A missing directory gets the same text as in a reader.
-fn fault_text(e: &io::Error) -> String {
-    let is_missing = e.kind() == io::ErrorKind::NotFound && e.get_ref().is_none() && e.raw_os_error().is_none();
-    if is_missing { SlotFault::Missing.to_string() } else { e.to_string() }
 }

@@ -1,0 +1,145 @@
+//! Plain values that describe the replicator at one moment. A caller takes one under the lock, and decides without it.
+
+use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
+use crate::base::sync::Arc;
+use crate::engine::checkpoint::freed::FreedRanges;
+use crate::engine::cleaner::allowance;
+use crate::engine::format::superblock::ColdSetting;
+use crate::engine::quorum::WRITE_QUORUM;
+use crate::engine::quorum::epochs::EpochEntry;
+use crate::engine::repair::damage::KnownDamage;
+use crate::engine::writer::replicator::Replicator;
+use crate::health::{Away, Gap, RepairHealth, Upstream};
+use std::time::Duration;
+
+/// Everything that the cleaner needs to know about the slots.
+pub struct SpaceFacts {
+    /// The address ranges of all epochs, minus the freed ranges.
+    pub kept: Arc<[EpochEntry]>,
+    /// The ranges that the newest referenced manifest has freed.
+    pub freed: Arc<FreedRanges>,
+    /// The redo point of the manifest that the superblocks reference, or are about to reference.
+    pub redo: Lsn,
+    /// No write of an earlier process can land on a live slot any more.
+    pub is_quiet: bool,
+    pub has_all_slots: bool,
+    /// Fewer than four live slots can allocate more space.
+    pub is_short_of_space: bool,
+    /// See [`allowance::spare_bytes`].
+    pub spare_bytes: u64,
+    /// A live slot has ranges to punch, or is punching.
+    pub has_ranges_to_punch: bool,
+    /// A live slot has ranges to punch that this process's manifests freed.
+    pub has_new_ranges_to_punch: bool,
+    /// The ranges of log of which no reachable slot has a good copy.
+    pub no_copy: Vec<Gap>,
+    /// A restore still fetches log from its bucket.
+    pub is_restoring: bool,
+    pub cold: ColdSetting,
+    pub coding: CodingStatus,
+}
+
+/// What erasure coding is doing. The default describes a volume that has never used it.
+#[derive(Clone, Copy, Default)]
+pub struct CodingStatus {
+    /// Coding has work that it can do.
+    pub is_active: bool,
+    /// New log can be coded, because all six slots get it.
+    pub codes_new_log: bool,
+    /// A stripe is being converted to fragments, or can be without waiting for anything that may itself need space.
+    pub has_stripe_to_code: bool,
+    /// Space is short, and a checkpoint would let one more stripe be coded.
+    pub needs_checkpoint: bool,
+    /// No stripe above this address is known to have fragments.
+    pub coded_below: Lsn,
+}
+
+impl CodingStatus {
+    /// Whether coding is about to give space back.
+    pub fn frees_space(&self) -> bool {
+        self.has_stripe_to_code || self.needs_checkpoint
+    }
+}
+
+/// What the volume's health and its conditions report about the slots.
+pub struct HealthFacts {
+    pub slots: [SlotFacts; SLOTS],
+    pub live: SlotSet,
+    pub vcl: Lsn,
+    pub vdl: Lsn,
+    /// The address of the newest manifest.
+    pub manifest: Lsn,
+    pub redo: Lsn,
+    /// The address ranges of all epochs, minus the freed ranges.
+    pub kept: Arc<[EpochEntry]>,
+    pub repair: RepairHealth,
+    pub damage: KnownDamage,
+    /// The lease period. It is set if the superblocks say that commits wait for the bucket.
+    pub lease: Option<Duration>,
+    /// How long the bucket has kept commits waiting.
+    pub bucket_wait: Duration,
+    /// The bucket from which a restore still has to fetch log.
+    pub upstream: Option<Upstream>,
+}
+
+/// The state of one slot.
+pub struct SlotFacts {
+    /// Why the slot is unavailable.
+    pub away: Option<Away>,
+    /// The last error of the slot, if it is unavailable.
+    pub fault: Option<String>,
+    pub cursor: Option<Lsn>,
+    pub gaps: Vec<Gap>,
+    /// The slot has no space for new log, or for filling its gaps.
+    pub is_full: bool,
+}
+
+impl Replicator {
+    pub fn space_facts(&self) -> SpaceFacts {
+        let replicas = &self.replicas;
+        let live = replicas.quorum.live();
+        let free_bytes = live.iter().map(|slot| (slot.index(), replicas.disk.free_bytes(slot)));
+        SpaceFacts {
+            kept: replicas.kept.clone(),
+            freed: replicas.freed.clone(),
+            redo: replicas.redo(),
+            is_quiet: replicas.is_quiet(),
+            has_all_slots: live == SlotSet::ALL,
+            is_short_of_space: live.minus(replicas.full()).len() < WRITE_QUORUM,
+            spare_bytes: allowance::spare_bytes(free_bytes, &replicas.mounts),
+            has_ranges_to_punch: self.punching.is_busy(replicas),
+            has_new_ranges_to_punch: self.punching.has_new_ranges(replicas),
+            no_copy: self.repair.damage(replicas).no_copy,
+            is_restoring: replicas.upstream().is_some(),
+            cold: replicas.cold(),
+            coding: self.coding.status(replicas),
+        }
+    }
+
+    pub fn health_facts(&self) -> HealthFacts {
+        let replicas = &self.replicas;
+        let full_for_new_log = self.space.seen_full(replicas);
+        let slot_facts = |slot| SlotFacts {
+            away: replicas.away(slot),
+            fault: self.rejoining.fault(slot, replicas),
+            cursor: replicas.quorum.cursor(slot),
+            gaps: replicas.quorum.gaps(slot),
+            is_full: full_for_new_log.contains(slot) || self.repair.is_full(slot, replicas),
+        };
+        let (manifest, redo) = replicas.manifest();
+        HealthFacts {
+            slots: Slot::ALL.map(slot_facts),
+            live: replicas.quorum.live(),
+            vcl: replicas.quorum.vcl(),
+            vdl: replicas.quorum.vdl(),
+            manifest,
+            redo,
+            kept: replicas.kept.clone(),
+            repair: self.repair.health(replicas),
+            damage: self.repair.damage(replicas),
+            lease: replicas.commit_setting().lease,
+            bucket_wait: self.acknowledger.bucket_wait(),
+            upstream: replicas.upstream().cloned(),
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! The replicator's interface to the rest of the writer, beside `facts`: a handle for each part that takes requests, and
+//! the requests that involve several parts or a poll.
+
+use crate::base::bugs::seeded_bug;
+use crate::base::lsn::{Lsn, Slot, SlotSet};
+use crate::base::sync::Arc;
+use crate::engine::checkpoint::freed::FreedRanges;
+use crate::engine::log::board::Board;
+use crate::engine::quorum::WRITE_QUORUM;
+use crate::engine::quorum::cursors::QuorumState;
+#[cfg(feature = "backup")]
+use crate::engine::writer::replicator::acknowledge::CommitModeHandle;
+use crate::engine::writer::replicator::closing::ClosingHandle;
+use crate::engine::writer::replicator::coding::CodingHandle;
+use crate::engine::writer::replicator::log_writes::LogWriter;
+use crate::engine::writer::replicator::punching::PunchingHandle;
+use crate::engine::writer::replicator::repair::handle::RepairHandle;
+use crate::engine::writer::replicator::replica::ReplicaSet;
+use crate::engine::writer::replicator::space::SpaceHandle;
+use crate::engine::writer::replicator::superblocks::SuperblocksHandle;
+use crate::engine::writer::replicator::{Replicator, merge};
+use crate::error::{ReplaceError, SlotFault};
+use crate::health::event::Event;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// Access to single parts.
+impl Replicator {
+    pub fn replicas(&self) -> &ReplicaSet {
+        &self.replicas
+    }
+
+    /// Cursors, VCL and VDL.
+    pub fn quorum(&self) -> &QuorumState {
+        &self.replicas.quorum
+    }
+
+    pub fn log_writer(&self) -> &LogWriter {
+        &self.log_writer
+    }
+
+    pub fn space(&mut self) -> SpaceHandle<'_> {
+        SpaceHandle { space: &mut self.space, replicas: &mut self.replicas, stall: &mut self.stall }
+    }
+
+    pub fn superblocks(&mut self) -> SuperblocksHandle<'_> {
+        let scrub = self.repair.scrub_mark();
+        SuperblocksHandle { superblocks: &mut self.superblocks, replicas: &mut self.replicas, scrub }
+    }
+
+    pub fn punching(&mut self) -> PunchingHandle<'_> {
+        PunchingHandle { punching: &mut self.punching, replicas: &self.replicas, fence: &mut self.fence }
+    }
+
+    pub fn repair(&mut self) -> RepairHandle<'_> {
+        RepairHandle { repair: &mut self.repair, replicas: &mut self.replicas, superblocks: &mut self.superblocks }
+    }
+
+    pub fn coding(&mut self) -> CodingHandle<'_> {
+        let Replicator { coding, replicas, repair, superblocks, fence, punching, .. } = self;
+        CodingHandle { coding, replicas, repair, superblocks, fence, punchable: punching.punchable() }
+    }
+
+    #[cfg(feature = "backup")]
+    pub fn commit_mode(&mut self) -> CommitModeHandle<'_> {
+        let Replicator { acknowledger, replicas, superblocks, stall, .. } = self;
+        CommitModeHandle { acknowledger, replicas, superblocks, stall }
+    }
+
+    pub fn closing(&mut self) -> ClosingHandle<'_> {
+        ClosingHandle { replicas: &mut self.replicas, repair: &self.repair, coding: &self.coding }
+    }
+}
+
+/// Requests.
+impl Replicator {
+    /// Stops deferring writes of the log that was appended so far. The next poll starts the deferred writes.
+    pub fn hurry(&mut self) {
+        self.log_writer.hurry(&self.replicas);
+    }
+
+    /// Starts copying the durable log to the shared log tail.
+    pub fn post_to(&mut self, board: Arc<Board>) {
+        self.acknowledger.post_to(board, &self.replicas);
+    }
+
+    /// Makes the next poll run a fence check even if nothing was written.
+    pub fn want_fence_check(&mut self) {
+        self.fence.waiting.check = true;
+    }
+
+    /// Whether the disk has reported a successor's claim. The next fence check then ends the volume.
+    pub fn has_seen_claim(&mut self) -> bool {
+        self.replicas.disk.has_seen_claim()
+    }
+
+    /// See [`WriterDisk::close_idle_files`](crate::engine::slot::writer_disk::WriterDisk::close_idle_files).
+    pub fn close_idle_files(&mut self) {
+        self.replicas.disk.close_idle_files();
+    }
+
+    /// Queues an event for delivery.
+    pub fn report(&mut self, event: Event) {
+        self.replicas.events.push(event);
+    }
+
+    /// Queues an event if the fault that an open has found is a diverged slot.
+    pub fn report_if_diverged(&mut self, slot: Slot, fault: &SlotFault) {
+        self.rejoining.report_if_diverged(slot, fault, &mut self.replicas);
+    }
+
+    pub fn take_events(&mut self) -> VecDeque<Event> {
+        self.replicas.events.take()
+    }
+
+    /// Sets the ranges that are freed by a manifest that four superblocks reference. Repair ignores them from then on.
+    pub fn set_freed(&mut self, freed: FreedRanges) {
+        self.replicas.kept = freed.kept(&self.replicas.history).into();
+        self.replicas.freed = Arc::new(freed);
+        self.repair.try_all_again();
+    }
+
+    /// Requests a fence check, after which the slots punch what they can.
+    pub fn punch(&mut self, now: Duration) {
+        if self.punching().is_ready(now) {
+            seeded_bug!(PunchUnfenced: return self.punch_now());
+            self.fence.waiting.punch = true;
+            self.poll(now);
+        }
+    }
+
+    /// Asks the live slots to merge their tail files and punch the `unused` addresses, after a fence check. Call this
+    /// only when every earlier writer is gone (I31). Returns true once all six slots are done.
+    pub fn merge(&mut self, unused: (Lsn, Lsn), now: Duration) -> bool {
+        if !merge::is_done(&self.replicas) {
+            self.fence.waiting.merge = Some(unused);
+            self.poll(now);
+        }
+        self.replicas.drained = merge::is_done(&self.replicas);
+        self.replicas.drained
+    }
+
+    /// Erasure codes all cold log during a close, at most until `until`. Returns whether coding continues.
+    pub fn code_in_close(&mut self, now: Duration, until: Duration) -> bool {
+        if self.coding().begin_close_turn(now, until) {
+            self.poll(now);
+        }
+        self.coding().end_close_turn()
+    }
+
+    /// Takes the slot out of the quorum while its directory is replaced. If too few live slots would remain, this
+    /// changes nothing and returns them as the error.
+    pub fn begin_replacement(&mut self, slot: Slot, now: Duration) -> Result<(), SlotSet> {
+        let others = self.replicas.quorum.live().without(slot);
+        if others.len() < WRITE_QUORUM {
+            return Err(others);
+        }
+        self.replicas.now = now;
+        self.rejoining.begin_replacement(slot);
+        self.directory_lost(slot, now);
+        Ok(())
+    }
+
+    /// Ends a replacement, whether it succeeded or not, and retries the slot at once.
+    pub fn end_replacement(&mut self, slot: Slot, now: Duration) {
+        self.rejoining.end_replacement(slot, &mut self.replicas, now);
+    }
+
+    /// Takes healthy slots out of the quorum for `time`. Without slots or time, it ends the running drill.
+    pub fn drill(&mut self, slots: &[Slot], now: Duration, time: Duration) -> Result<(), ReplaceError> {
+        let taken = self.drill.begin(slots, time, &mut self.rejoining, &mut self.replicas, now)?;
+        for slot in taken.iter() {
+            self.begin_replacement(slot, now)
+                .map_err(|live| ReplaceError::TooFew { slot: slots[0], live: live.iter().collect() })?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(all(test, feature = "sim"))]
+impl Replicator {
+    pub fn quorum_mut(&mut self) -> &mut QuorumState {
+        &mut self.replicas.quorum
+    }
+
+    /// Changes `stall_max`, because scripted writers have a limit that is longer than any drill.
+    pub fn set_stall_max(&mut self, max: Duration) {
+        self.stall = super::stall::StallWatch::new(max);
+    }
+}
