@@ -122,7 +122,11 @@ pub fn choose(facts: &CleanerFacts<'_>) -> CleanerJob {
     let can_free = |run: LogRange| !facts.unreadable.contains(&run.from) && !facts.freed.is_full_for(run);
     let old = facts.old.filter(|run| run.to <= facts.held_from && can_free(*run));
     // Re-encryption has priority, unless space is low or appends are throttled.
-    if let Some(run) = old.filter(|_| !full && !pressure.low_space && !facts.is_throttled) {
+    if let Some(run) = old
+        && !full
+        && !pressure.low_space
+        && !facts.is_throttled
+    {
         return CleanerJob::Reseal(run);
     }
     let wanted = pressure.is_urgent || pressure.is_due() && !facts.is_deferred;

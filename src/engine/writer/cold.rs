@@ -54,7 +54,10 @@ impl ColdForm {
             .replication
             .done_as_writer(most, || self.replication.wait_for_replicator(most, |engine| engine.coding().is_stored()));
         self.core.check_open()?;
-        is_stored.then_some(()).ok_or_else(|| ColdError::Stuck("fewer than four slots can be written".into()))
+        if !is_stored {
+            return Err(ColdError::Stuck("fewer than four slots can be written".into()));
+        }
+        Ok(())
     }
 
     /// Converts the log below `to` to the configured form, waiting for at most `most`. Returns whether it is converted.
@@ -76,7 +79,8 @@ impl ColdForm {
             self.core.background.wake();
             let is_done = |engine: &mut Replicator| is_settled && engine.coding().has_coded(to);
             if self.replication.wait_for_replicator(POLL_INTERVAL, is_done) {
-                return self.wait_until_cold_is_stored().map(|()| true);
+                self.wait_until_cold_is_stored()?;
+                return Ok(true);
             } else if let Some(why) = self.replication.coding_trouble()
                 && !self.replication.coding_status().is_active
             {
@@ -98,7 +102,9 @@ impl OpenVolume {
                 return Err(ColdError::Temporary);
             }
             self.check_holes(wanted)?;
-            if let Some(pid) = self.member_server.member_without_fragments().filter(|_| wanted != Cold::Off) {
+            if let Some(pid) = self.member_server.member_without_fragments()
+                && wanted != Cold::Off
+            {
                 return Err(ColdError::OlderMember { pid });
             }
             if setting.with(wanted).goes_back() {
@@ -110,8 +116,12 @@ impl OpenVolume {
 
     pub(crate) fn check_holes(&self, wanted: Cold) -> Result<(), ColdError> {
         let live = self.writer.replication.live_slots();
-        let without = self.workers().and_then(|workers| slot_without_holes(workers, live, wanted));
-        without.map_or(Ok(()), |slot| Err(ColdError::NoHoles(self.slot_path(slot))))
+        if let Some(workers) = self.workers()
+            && let Some(slot) = slot_without_holes(workers, live, wanted)
+        {
+            return Err(ColdError::NoHoles(self.slot_path(slot)));
+        }
+        Ok(())
     }
 
     /// Checks that converting fragments back to full copies will not fill the disks, which would make commits fail.

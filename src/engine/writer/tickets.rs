@@ -153,7 +153,9 @@ impl CommitTickets {
 
     fn wake_after_check(&self) {
         let woken: Vec<_> = self.state.lock().waiters.extract_if(..=(Lsn::NONE, u64::MAX), |_, _| true).collect();
-        woken.into_iter().for_each(|(_, waiter)| waiter.wake());
+        for (_, waiter) in woken {
+            waiter.wake();
+        }
     }
 
     /// The number of the last fence check that has begun.
@@ -243,7 +245,9 @@ impl CommitTickets {
                 woken.push(entry.remove());
             }
         }
-        woken.into_iter().for_each(Waiter::wake);
+        for waiter in woken {
+            waiter.wake();
+        }
     }
 
     /// Stops acknowledging commits, and wakes all waiters. If called again, it keeps the first reason.
@@ -254,7 +258,9 @@ impl CommitTickets {
             self.over.store(true, Ordering::SeqCst);
             std::mem::take(&mut state.waiters)
         };
-        woken.into_values().for_each(Waiter::wake);
+        for waiter in woken.into_values() {
+            waiter.wake();
+        }
     }
 
     /// Whether any thread or task waits for a commit.

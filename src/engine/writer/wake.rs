@@ -46,7 +46,8 @@ impl BackgroundWaker {
     /// Ends the background thread after its current turn.
     pub fn stop(&self) {
         let mut state = self.state.lock();
-        (state.stop, state.work) = (true, true);
+        state.stop = true;
+        state.work = true;
         self.condition.notify_one();
     }
 
@@ -92,7 +93,8 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub fn new() -> Progress {
-        let (lock, condition) = (Mutex::new(()), Condvar::new());
+        let lock = Mutex::new(());
+        let condition = Condvar::new();
         Progress { turn: AtomicU64::new(0), waiting: AtomicU64::new(0), lock, condition }
     }
 

@@ -160,7 +160,8 @@ impl MtrContent {
                     d.own = d.own.max(d.now);
                 }
                 ChangeKind::Patch { ref patch, .. } => {
-                    (d.below, d.largest) = (d.below + 1, d.largest.max(patch.payload.len()));
+                    d.below = d.below + 1;
+                    d.largest = d.largest.max(patch.payload.len());
                 }
                 ChangeKind::Free => d.freed = true,
                 ChangeKind::Packed(..) => unreachable!("relocations are not folded"),

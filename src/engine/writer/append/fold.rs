@@ -67,7 +67,11 @@ impl Folded {
     fn new(core: &WriterCore, packer: &Packer, over: Option<Lsn>, page: Option<Bytes>, record: FoldedRecord) -> Folded {
         let packed = match &record {
             FoldedRecord::Merged { patch, .. } | FoldedRecord::Delta(patch) => {
-                packer.packs(core).then(|| packer.pack(core, &patch.payload)).flatten()
+                if packer.packs(core) {
+                    packer.pack(core, &patch.payload)
+                } else {
+                    None
+                }
             }
             FoldedRecord::Image(image) if packer.packs(core) => packer.pack(core, image),
             FoldedRecord::Image(image) => pack::without_zeros(image),
@@ -98,10 +102,11 @@ pub fn fold(
         let head = heads.get(&change.page).copied().flatten();
         all.extend(shortened(core, packer, change, *is_last, head).map(|folded| (change.page, folded)));
     }
-    let (mut spare, size) = (FOLDED_MAX, u64::from(core.geometry.page_size));
+    let mut spare = FOLDED_MAX;
+    let size = u64::from(core.geometry.page_size);
     for (page, depths) in content.depths() {
         let head = heads.get(&page).copied().flatten();
-        let below = head.filter(|_| depths.below > 0);
+        let below = if depths.below > 0 { head } else { None };
         let unknown = below.is_some_and(|h| h.deeper);
         let over_head = below.map_or(0, |h| usize::from(h.depth)) + depths.below;
         let must = unknown || over_head.max(depths.own) >= usize::from(DEPTH_MAX);
@@ -126,8 +131,10 @@ pub fn fold(
                 (None, None) => continue,
             };
             // A page that is written in small parts gets an image, which stays short when it is relocated.
-            let merged =
-                cached.filter(|_| !content.never_folds).and_then(|cached| merged_delta(&cached, content, page, &after));
+            let merged = match cached {
+                Some(cached) if !content.never_folds => merged_delta(&cached, content, page, &after),
+                _ => None,
+            };
             Folded::new(core, packer, Some(head.lsn), Some(after.clone()), merged.unwrap_or(FoldedRecord::Image(after)))
         };
         spare = spare.saturating_sub(size);
@@ -158,7 +165,11 @@ fn shortened(
         _ => return None,
     };
     #[cfg(feature = "sim")]
-    head.filter(|_| core.options.checks_overwrites).inspect(|head| assert_same(pages, change, *head, &record));
+    if let Some(head) = head
+        && core.options.checks_overwrites
+    {
+        assert_same(pages, change, head, &record);
+    }
     Some(Folded { summary: summary.map(Box::new), ..Folded::new(core, packer, over, page, record) })
 }
 
@@ -192,5 +203,8 @@ fn merged_delta(before: &CachedPage, content: &MtrContent, page: PageId, after: 
         changed.add(patch, after.len());
     }
     let is_short = !before.base.is_none() && changed.bytes(after.len()) <= merged_max(after.len());
-    is_short.then(|| Some(FoldedRecord::Merged { base: before.base, patch: changed.patch(after)? })).flatten()
+    if !is_short {
+        return None;
+    }
+    Some(FoldedRecord::Merged { base: before.base, patch: changed.patch(after)? })
 }

@@ -114,7 +114,12 @@ impl Appender {
 
     /// Returns a payload in the shortest encoding that the volume allows, or `None` if the plain encoding is shortest.
     pub fn shortest(&self, plain: &[u8]) -> Option<Bytes> {
-        self.packs().then(|| pack::pack(plain)).flatten().or_else(|| pack::without_zeros(plain))
+        if self.packs()
+            && let Some(packed) = pack::pack(plain)
+        {
+            return Some(packed);
+        }
+        pack::without_zeros(plain)
     }
 
     /// Records that space up to `end` was requested from the slots and may come from their reserve.
@@ -175,7 +180,8 @@ impl Appender {
     /// durable, as later records do for the other commits (I7). Returns the time until the filler is due, or `None` if
     /// none is needed.
     pub fn append_idle_filler(&self, now: Duration) -> Option<Duration> {
-        let (vdl, appended) = (self.core.tickets.vdl(), self.appended());
+        let vdl = self.core.tickets.vdl();
+        let appended = self.appended();
         if self.filler_covers.load(Ordering::Relaxed) >= appended.0 {
             return None;
         }

@@ -51,14 +51,20 @@ fn delta(chain: &mut KnownChain, new: &[u8], ranges: &[(usize, usize)], must_fol
     if bytes == 0 {
         return Some(FoldedRecord::Unchanged);
     }
-    let patch = (bytes <= new.len() / 2).then(|| patch_of(new, ranges))??;
+    if bytes > new.len() / 2 {
+        return None;
+    }
+    let patch = patch_of(new, ranges)?;
     chain.changed.add(&patch, new.len());
     if !must_fold && chain.depth < depth_target(new.len() as u64, patch.payload.len()) {
         return Some(FoldedRecord::Delta(patch));
     }
     let most = if must_fold { repeated_max(new.len()) } else { merged_max(new.len()) };
     let is_short = !chain.base.is_none() && chain.changed.bytes(new.len()) <= most;
-    is_short.then(|| Some(FoldedRecord::Merged { base: chain.base, patch: chain.changed.patch(new)? }))?
+    if !is_short {
+        return None;
+    }
+    Some(FoldedRecord::Merged { base: chain.base, patch: chain.changed.patch(new)? })
 }
 
 /// Chooses the record for a write of one range to a page of a database's redo log. The last write to the page is logged

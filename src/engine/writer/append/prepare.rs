@@ -241,14 +241,17 @@ impl Appender {
                 entry.insert(head.map(|head| self.core.reads.pages.with_cached_depth(head)));
             }
         }
-        let (folds, freed) = (fold(&self.core, &self.packer, content, &heads)?, content.freed());
-        let packed = match self.packs() {
-            _ if matches!(content.reserve, ReserveUse::Rewrite { .. }) => {
-                content.all_packed(|plain| self.shortest(plain))
-            }
-            true => content.packed(|plain| self.packer.pack(&self.core, plain)),
-            false if content.hands_over_images => content.without_zeros(),
-            false => &[],
+        let folds = fold(&self.core, &self.packer, content, &heads)?;
+        let freed = content.freed();
+        let packs = self.packs();
+        let packed = if matches!(content.reserve, ReserveUse::Rewrite { .. }) {
+            content.all_packed(|plain| self.shortest(plain))
+        } else if packs {
+            content.packed(|plain| self.packer.pack(&self.core, plain))
+        } else if content.hands_over_images {
+            content.without_zeros()
+        } else {
+            &[]
         };
         let steps = known_steps(&self.core, content, &heads, &folds);
         // If the volume has ended, report that instead of a conflict with its last state.
@@ -259,10 +262,13 @@ impl Appender {
         let mut append = self.core.log_buffer.lock();
         spans::mark(At::Locked);
         self.core.check_open()?;
-        match content.moved.is_empty() {
-            _ if self.core.is_gate_closed() => return Err(AppendError::Paused),
-            true => self.timeline.check(content.timeline)?,
-            false => self.timeline.check_move()?,
+        if self.core.is_gate_closed() {
+            return Err(AppendError::Paused);
+        }
+        if content.moved.is_empty() {
+            self.timeline.check(content.timeline)?;
+        } else {
+            self.timeline.check_move()?;
         }
         let map_now = self.core.reads.pages.map();
         if map_now.generation != map.generation {
@@ -297,11 +303,12 @@ impl Appender {
             _ if !content.wide && (!content.moved.is_empty() || exhausted) => TABLE_SPACE,
             _ => TABLE_SPACE + (reserved - TABLE_SPACE).min(RELOCATION_SPACE),
         };
-        let leaves = match content.uses_set_aside {
+        let leaves = if content.uses_set_aside {
             // The headroom and the limit were checked when the space was set aside. Other MTRs may have used them up
             // since.
-            true => Headroom { uses_set_aside: true, ..Headroom::NONE },
-            false => Headroom { bytes, limited: !frees_space, uses_set_aside: false },
+            Headroom { uses_set_aside: true, ..Headroom::NONE }
+        } else {
+            Headroom { bytes, limited: !frees_space, uses_set_aside: false }
         };
         let placed = self.place(&mut append, planned, (&heads, &steps), &map_now, leaves)?;
         drop(append);
@@ -332,7 +339,9 @@ impl Appender {
         let mut reserved = append.reserve_below(&planned.iter().enumerate().map(length).collect::<Vec<_>>(), leaves);
         if matches!(reserved, Err(ReserveError::TooLarge)) {
             // Without the lists of chain addresses the MTR may fit. Omitting them only slows down reads.
-            planned.iter_mut().for_each(|p| p.steps = 0);
+            for record in planned.iter_mut() {
+                record.steps = 0;
+            }
             reserved = append.reserve_below(&planned.iter().enumerate().map(length).collect::<Vec<_>>(), leaves);
         }
         let reservation = reserved.map_err(|refused| match refused {
@@ -351,7 +360,8 @@ impl Appender {
             if !matches!(fields.kind, RecordKind::Image | RecordKind::Delta | RecordKind::Free) {
                 continue;
             }
-            let (page, lsn) = (fields.page, reservation.records[i].0);
+            let page = fields.page;
+            let lsn = reservation.records[i].0;
             let (before, below, mut at) = match newest.get(&PageId(page)) {
                 Some((_, head, below, at)) => (*head, *below, *at),
                 None => {
@@ -422,10 +432,12 @@ impl Appender {
     /// Encodes and publishes the records. Returns the MTR's end.
     pub fn finish(&self, prepared: PreparedMtr) -> Lsn {
         let PreparedMtr { reservation, planned, cpl, sealer, changed } = prepared;
-        let (end, last) = (reservation.end, planned.len() - 1);
+        let end = reservation.end;
+        let last = planned.len() - 1;
         spans::mark(At::Placed);
         for (i, p) in planned.iter().enumerate() {
-            let (fields, cpl) = (&p.fields, (i == last).then_some(cpl));
+            let fields = &p.fields;
+            let cpl = (i == last).then_some(cpl);
             record::assert_readable(reservation.records[i].0, fields, cpl);
             match &sealer {
                 None => self.core.log_buffer.fill(&reservation, i, fields, cpl, p.logged()),
@@ -438,8 +450,9 @@ impl Appender {
         // them.
         self.end.fetch_max(end.0, Ordering::SeqCst);
         for (p, (lsn, ..)) in planned.iter().zip(&reservation.records) {
-            if let Some(new) =
-                p.after.as_ref().filter(|_| p.fields.kind == RecordKind::Image && p.fields.prev.is_none())
+            if let Some(new) = &p.after
+                && p.fields.kind == RecordKind::Image
+                && p.fields.prev.is_none()
             {
                 self.core.reads.pages.keep(*lsn, CachedPage::image(*lsn, new.clone(), Lsn::NONE));
             }
@@ -448,7 +461,9 @@ impl Appender {
                 let summary = summary.clone().ending_at(*lsn, &p.fields);
                 // Cache the page itself if possible, because comparing bytes gives shorter deltas than comparing
                 // digests.
-                if let Some(new) = p.after.as_ref().filter(|_| pages.has_room()) {
+                if let Some(new) = &p.after
+                    && pages.has_room()
+                {
                     pages.keep(*lsn, summary.with(new.clone().into()));
                 }
                 pages.keep_summary(*lsn, summary);
@@ -496,10 +511,16 @@ fn after_record(before: CachedPage, record: &PlannedRecord, lsn: Lsn, page_size:
         let copy = || if payload.is_empty() { vec![0; page_size] } else { payload.to_vec() }.into();
         return CachedPage::image(lsn, after.clone().unwrap_or_else(copy), Lsn::NONE);
     }
-    let (patch, mut changed) = (Patch::of(fields, payload.clone()), before.changed);
+    let patch = Patch::of(fields, payload.clone());
+    let mut changed = before.changed;
     changed.add(&patch, page_size);
-    let contents = after.clone().map_or_else(|| before.contents.patched(patch), Into::into);
-    let (base, depth, steps) = (before.base, fields.depth, fields.steps_from(lsn));
+    let contents = match after.clone() {
+        Some(after) => after.into(),
+        None => before.contents.patched(patch),
+    };
+    let base = before.base;
+    let depth = fields.depth;
+    let steps = fields.steps_from(lsn);
     CachedPage { contents, original_lsn: Lsn::NONE, base, depth, steps, changed }
 }
 
@@ -600,7 +621,9 @@ fn plan_records(
         }
     }
     if content.copies_inherited {
-        planned.iter_mut().for_each(|p| p.fields.original_lsn = INHERITED);
+        for record in &mut planned {
+            record.fields.original_lsn = INHERITED;
+        }
     }
     Ok(planned)
 }

@@ -287,7 +287,8 @@ impl Checkpointer {
     /// Takes a checkpoint that changes which past states are retained, and waits for its end. Its manifest is then as
     /// durable as a commit.
     pub fn take_with(&self, change: RetentionChange, deadline: Duration) -> Result<(), HistoryError> {
-        let (mut change, mut before) = (Some(change), None);
+        let mut change = Some(change);
+        let mut before = None;
         let taken = self.wait(deadline, || {
             if before.is_none() {
                 before = self.begin_alone(|| Checkpoint::begin_with(self, change.take()))?;
@@ -334,9 +335,13 @@ impl Checkpointer {
     /// undone.
     pub fn rewind(&self, view: ReadPoint, lsn: Lsn, deadline: Duration) -> Result<Lsn, HistoryError> {
         let mut rewind = Rewind::begin(self, view, lsn)?;
-        self.wait(deadline, || rewind.step(self)).map_err(|e| match rewind.give_up(self) {
-            false => HistoryError::Late("it is in the log, and takes effect once four slots have it".into()),
-            true => e,
+        self.wait(deadline, || rewind.step(self)).map_err(|e| {
+            let is_canceled = rewind.give_up(self);
+            if is_canceled {
+                e
+            } else {
+                HistoryError::Late("it is in the log, and takes effect once four slots have it".into())
+            }
         })
     }
 }

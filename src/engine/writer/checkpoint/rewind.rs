@@ -76,7 +76,8 @@ impl Rewind {
                     self.phase = RewindPhase::Rewind(undo.ok_or_else(|| HistoryError::Late(lost.into()))?, None);
                 }
                 RewindPhase::Rewind(undo, None) => {
-                    let (undo, map) = (*undo, self.view.layers().ok_or(ReadError::ReadPointGone(self.lsn))?);
+                    let undo = *undo;
+                    let map = self.view.layers().ok_or(ReadError::ReadPointGone(self.lsn))?;
                     // No other checkpoint can end, and free log, while this closure runs.
                     let begin = || {
                         // Nothing of a retained state is freed, but part of any other state may be gone.

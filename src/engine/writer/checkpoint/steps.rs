@@ -120,7 +120,8 @@ impl Checkpoint {
         owner: &Checkpointer,
         ask: impl Into<Option<RetentionChange>>,
     ) -> Result<Option<Checkpoint>, HistoryError> {
-        let (wall_us, age_us) = (owner.core.clock.wall_us(), owner.timeline.age_us(&owner.core));
+        let wall_us = owner.core.clock.wall_us();
+        let age_us = owner.timeline.age_us(&owner.core);
         let mut past = owner.timeline.retention().clone();
         // Change a copy of the retained states, so that a refused change has no effect. A new pin's redo point is
         // filled in below.
@@ -142,7 +143,10 @@ impl Checkpoint {
             ask.apply(&mut past, wall_us, age_us)?;
         }
         let Some(FrozenLayer { redo, layer: frozen, map, stamps }) = owner.freeze() else { return Ok(None) };
-        past.pins.iter_mut().filter(|p| p.redo.is_none()).for_each(|p| (p.lsn, p.redo) = (redo, redo));
+        for pin in past.pins.iter_mut().filter(|pin| pin.redo.is_none()) {
+            pin.lsn = redo;
+            pin.redo = redo;
+        }
         // Before a rewind nothing is freed, because the state to go back to may need it.
         let victims = if undo { Vec::new() } else { owner.cleaner_state.lock().ready(redo) };
         let base = RestoreBase { redo, wall_us, age_us, ..RestoreBase::default() };
@@ -181,10 +185,12 @@ impl Checkpoint {
     /// Starts the checkpoint of a rewind. It saves an older state, which becomes the current one once the checkpoint is
     /// durable. Nothing else is appended meanwhile, and the page table must already contain the present state.
     pub fn rewind(owner: &Checkpointer, state: &PageIndex, at: Lsn) -> Checkpoint {
-        let (wall_us, age_us) = (owner.core.clock.wall_us(), owner.timeline.age_us(&owner.core));
+        let wall_us = owner.core.clock.wall_us();
+        let age_us = owner.timeline.age_us(&owner.core);
         let mut append = owner.core.log_buffer.lock();
         append.close_group();
-        let (redo, stamps) = (append.tail(), owner.timeline.take_stamps());
+        let redo = append.tail();
+        let stamps = owner.timeline.take_stamps();
         drop(append);
         let mut past = owner.timeline.retention().clone();
         past.made_from(state.redo);
@@ -325,8 +331,10 @@ impl Checkpoint {
         assert!(self.changes.is_sorted_by(|a, b| a.0 < b.0), "each page has one change, and leaves can search them");
         // An open replays the log from the redo point on, on top of this table.
         assert!(self.changes.iter().all(|(_, entry)| entry.lsn() < self.redo), "entries lie below the redo point");
-        let (options, root) = (&owner.core.options, &self.root);
-        let (cheap, most) = (options.checkpoint_bytes / options.leaves_share, options.overlay_bytes);
+        let options = &owner.core.options;
+        let root = &self.root;
+        let cheap = options.checkpoint_bytes / options.leaves_share;
+        let most = options.overlay_bytes;
         let mut choice = pending::leaves_to_write(&root.pending, &self.changes, &self.moving, cheap, most);
         // If a run's record lies in an emptied range, all runs are replaced, because a single record does not show
         // which leaves still need it.
@@ -339,7 +347,8 @@ impl Checkpoint {
         }
         let parts = (0..).zip(pending::parts(&choice.run)).map(|(number, part)| CheckpointRecord::run(number, part));
         self.parts = parts.collect::<Result<_, _>>()?;
-        (self.choice, self.anew) = (choice, anew);
+        self.choice = choice;
+        self.anew = anew;
         Ok(())
     }
 
@@ -349,7 +358,8 @@ impl Checkpoint {
         let mut records = Vec::new();
         let mut made: Vec<(u64, Bytes)> = Vec::new();
         // The counters are stored only after the append has succeeded, so that a refused append changes nothing.
-        let (mut done, mut count) = (self.done, self.pages);
+        let mut done = self.done;
+        let mut count = self.pages;
         while let Some(leaf) = self.choice.leaves.get(done).copied()
             && made.len() < LEAVES
         {
@@ -386,7 +396,8 @@ impl Checkpoint {
                 numbers[(leaf % FANOUT) as usize] = lsn.0;
             }
         }
-        (self.done, self.pages) = (done, count);
+        self.done = done;
+        self.pages = count;
         Ok(CheckpointStep::More)
     }
 
@@ -401,7 +412,8 @@ impl Checkpoint {
         let records = self.uppers.iter().take(LEAVES).map(|(i, entries)| CheckpointRecord::node(1, *i, entries));
         let records = records.collect::<Result<Vec<_>, _>>()?;
         if records.is_empty() {
-            (self.phase, self.done) = (CheckpointPhase::Run, 0);
+            self.phase = CheckpointPhase::Run;
+            self.done = 0;
             return Ok(CheckpointStep::More);
         }
         let batch: Vec<(u64, Bytes)> = self.uppers.keys().zip(&records).map(|(i, node)| (*i, node.payload())).collect();

@@ -73,10 +73,11 @@ impl Cleaner {
         let is_short = begun < self.core.opened_at + self.core.options.merge_after;
         let is_strict = is_short || self.state.lock().pace.has_waited();
         let keeps = || is_strict && settled && self.keeps_dead_log() || self.keeps_too_much(1);
-        if !self.core.options.reclaim
-            || !(if settled { keeps() } else { self.keeps_too_much(2) })
-            || !quiet && !self.tail_merge.earlier().are_gone()
-        {
+        if !self.core.options.reclaim {
+            return;
+        }
+        let is_too_large = if settled { keeps() } else { self.keeps_too_much(2) };
+        if !is_too_large || !quiet && !self.tail_merge.earlier().are_gone() {
             return;
         }
         self.state.lock().pace.is_catching_up = true;

@@ -56,7 +56,9 @@ pub(super) fn chain(
         found.original_lsn = if cached.original_lsn.is_none() { head.lsn } else { cached.original_lsn };
         return Ok(Some(found));
     }
-    let (mut at, mut base, mut any) = (head.lsn, head.base, false);
+    let mut at = head.lsn;
+    let mut base = head.base;
+    let mut any = false;
     let mut depth = head.depth;
     loop {
         let record = match part.and_then(|part| part.record(at)) {

@@ -418,7 +418,9 @@ impl Relocator {
         if found.head.lsn >= self.core.log_buffer.published() {
             return Ok(RelocationPlan::NotNow);
         }
-        let (head, original_lsn, page_size) = (found.head, found.original_lsn, self.core.geometry.page_size as usize);
+        let head = found.head;
+        let original_lsn = found.original_lsn;
+        let page_size = self.core.geometry.page_size as usize;
         let image_at = found.chain.image;
         match relocation::plan(found.chain, extent, page_size) {
             Relocation::Nothing => Ok(RelocationPlan::Nothing),
@@ -472,7 +474,8 @@ pub(super) fn ranges_to_read(kept: &[EpochEntry], run: LogRange, block: u64) -> 
     let mut parts: Vec<(Lsn, Lsn)> = Vec::new();
     let first = kept.partition_point(|entry| entry.end <= run.from);
     for entry in kept[first..].iter().take_while(|entry| entry.begin < run.to) {
-        let (mut from, to) = (entry.begin.max(run.from), entry.end.min(run.to));
+        let mut from = entry.begin.max(run.from);
+        let to = entry.end.min(run.to);
         while from < to {
             let next = (from.floor(format::FRAME) + format::FRAME).min(to);
             // After a clean end the next epoch starts in the next block, so many short epochs are read at once.

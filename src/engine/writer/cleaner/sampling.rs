@@ -59,7 +59,8 @@ pub(super) fn sample(core: &WriterCore, kept: &[EpochEntry], stock: ExtentUsage,
     // Live table nodes are few, and records that free a page are never live, so both count as dead.
     let all = records.iter().map(|r| r.len).sum::<u64>().max(1);
     let of_pages: Vec<&RecordBrief> = records.iter().filter(|r| is_of_page(r)).collect();
-    let (mut of, mut live) = (0, 0);
+    let mut of = 0;
+    let mut live = 0;
     let each = of_pages.len().div_ceil(PICKS).max(1);
     let picked: Vec<&RecordBrief> = of_pages.iter().skip((draw >> 8) as usize % each).step_by(each).copied().collect();
     let find = |r: &&RecordBrief| chain(core, PageId(r.fields.page), stock.run, Some(&part)).ok().flatten();

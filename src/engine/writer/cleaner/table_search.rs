@@ -17,9 +17,11 @@ impl Relocator {
     pub(super) fn all_leaves(&self, run: LogRange) -> Result<Vec<u64>, ReadError> {
         let pages = &self.core.reads.pages;
         let map = pages.map();
-        let check_node = |page, lsn: Lsn| match run.from <= lsn && lsn < run.to {
-            true => pages.record(page, lsn, NODE).map(drop),
-            false => Ok(()),
+        let check_node = |page, lsn: Lsn| -> Result<(), ReadError> {
+            if run.from <= lsn && lsn < run.to {
+                pages.record(page, lsn, NODE)?;
+            }
+            Ok(())
         };
         let mut leaves: BTreeSet<u64> = map.root.pending.leaves(0, u64::MAX).collect();
         for layer in map.frozen.iter().chain([&map.current]) {

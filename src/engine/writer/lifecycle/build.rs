@@ -52,9 +52,11 @@ pub(crate) fn build(
     let used = recovered.changes.iter().map(|c| c.page.0 + 1).max().unwrap_or(0);
     let reader = recovered.survey.reader(dirs, &history);
     let gaps: Vec<(Slot, Gap)> = superblocks.iter().flatten().next().map(|s| s.gaps.clone()).unwrap_or_default();
-    let mut writer = QuorumState::new(begin, took_part);
+    let mut quorum = QuorumState::new(begin, took_part);
     for slot in Slot::ALL {
-        gaps.iter().filter(|(s, _)| *s == slot).for_each(|(_, gap)| writer.mark_possible_gap(slot, *gap));
+        for (_, gap) in gaps.iter().filter(|(owner, _)| *owner == slot) {
+            quorum.mark_possible_gap(slot, *gap);
+        }
     }
     let pages = Pages::new(reader, Some(log_buffer.clone()), options.cache_bytes, map);
     let tickets = Arc::new(CommitTickets::new(begin));
@@ -68,7 +70,8 @@ pub(crate) fn build(
     // between the slots, writes of earlier processes may still be in flight.
     let doubts = !any.gaps.is_empty() || !any.unchecked.is_empty();
     seeded_bug!(QuietAfterClean: doubts = false);
-    let (tails, all_seen) = (recovered.survey.has_tails(), recovered.survey.ours() == SlotSet::ALL);
+    let tails = recovered.survey.has_tails();
+    let all_seen = recovered.survey.ours() == SlotSet::ALL;
     // Before the first epoch there was no writer.
     let merges = number > 1 && (!recovered.clean || tails || !all_seen || doubts);
     let RecoveredState { manifest, .. } = recovered.newest();
@@ -81,7 +84,7 @@ pub(crate) fn build(
     log_buffer.set_limit(log_limit(&kept, options.extents_max()));
     let pacer = Arc::new(Pacer::default());
     let replicator = ReplicatorParts {
-        quorum: writer,
+        quorum,
         log: log_buffer.clone(),
         tickets: tickets.clone(),
         pacer: pacer.clone(),

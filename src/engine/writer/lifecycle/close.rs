@@ -74,6 +74,11 @@ enum ClosePhase {
     Marking(Duration),
 }
 
+/// The result of a step that waits for something: `None` to keep waiting, or the error once the wait has timed out.
+fn wait_or_fail(is_late: bool, why: &str) -> Option<Result<(), CloseError>> {
+    if is_late { Some(Err(CloseError::NotClean(why.into()))) } else { None }
+}
+
 impl Closing {
     /// Starts a close. From here on, new commits are refused.
     pub fn begin(core: &WriterCore, most: Duration) -> Closing {
@@ -114,7 +119,10 @@ impl Closing {
                 ClosePhase::Drain(tail) => {
                     let appended = w.appender.appended();
                     if w.log_buffer.published() < *tail || w.tickets.vdl() < appended {
-                        return late.then(|| Err(CloseError::NotDurable("they were not acknowledged in time".into())));
+                        if late {
+                            return Some(Err(CloseError::NotDurable("they were not acknowledged in time".into())));
+                        }
+                        return None;
                     }
                     if self.only_drains {
                         return Some(Ok(()));
@@ -154,8 +162,7 @@ impl Closing {
                 &mut ClosePhase::Stragglers(until, marks) => {
                     let mut engine = w.replication.lock();
                     if !engine.closing().is_clean() {
-                        return (now >= until)
-                            .then(|| Err(CloseError::NotClean("a slot still has writes in progress".into())));
+                        return wait_or_fail(now >= until, "a slot still has writes in progress");
                     }
                     // A slot that is still writing an older superblock would not get the clean mark.
                     let by = marks.unwrap_or(self.deadline.min(now + MARKS_MAX));
@@ -171,8 +178,8 @@ impl Closing {
                     let waits = engine.closing().gives_back_space();
                     seeded_bug!(CleanUnderGivingBack: waits = false);
                     if waits {
-                        let late = "a slot is still releasing the space reserved ahead of the log";
-                        return (now >= until).then(|| Err(CloseError::NotClean(late.into())));
+                        let why = "a slot is still releasing the space reserved ahead of the log";
+                        return wait_or_fail(now >= until, why);
                     }
                     // A slot may have rejoined meanwhile, and be receiving the log that it lacks.
                     let quiet = engine.closing().is_clean();
@@ -184,8 +191,7 @@ impl Closing {
                     // A synchronous volume may still be shipping a last filler. The clean mark must not end the log
                     // before that filler.
                     if w.tickets.vdl() < engine.quorum().vdl() {
-                        return late
-                            .then(|| Err(CloseError::NotClean("the bucket has not accepted the last record".into())));
+                        return wait_or_fail(late, "the bucket has not accepted the last record");
                     }
                     // The clean mark asserts that the last checkpoint includes all changes.
                     if w.key_store().is_locked() && !w.follows_clean {
@@ -201,16 +207,14 @@ impl Closing {
                     let mut engine = w.replication.lock();
                     return match engine.superblocks().round() {
                         Some(true) if !w.tickets.is_clear(self.check) => {
-                            late.then(|| Err(CloseError::NotClean("the slots' claims could not be read".into())))
+                            wait_or_fail(late, "the slots' claims could not be read")
                         }
                         Some(true) if engine.superblocks().is_writing() && now < by => None,
                         Some(true) => Some(Ok(())),
                         Some(false) => {
                             Some(Err(CloseError::NotClean("fewer than four slots could be marked as closed".into())))
                         }
-                        None => {
-                            late.then(|| Err(CloseError::NotClean("marking the slots as closed took too long".into())))
-                        }
+                        None => wait_or_fail(late, "marking the slots as closed took too long"),
                     };
                 }
             }
@@ -222,7 +226,8 @@ impl Closing {
     fn drive_checkpoint(&mut self, w: &Writer, now: Duration) -> ControlFlow<Option<Result<(), CloseError>>> {
         // Detect a checkpoint that cannot finish: the step appends nothing, and both before and after it the disks are
         // full with no work in progress that could free space.
-        let (starved, before) = (w.is_starved(), w.appender.appended());
+        let starved = w.is_starved();
+        let before = w.appender.appended();
         w.checkpointer.begin();
         if !w.checkpointer.drive() && !w.tickets.is_over() {
             return ControlFlow::Continue(());
@@ -231,7 +236,7 @@ impl Closing {
         let comes = w.cleaner.punches_now(now);
         let starved = starved && !comes && w.is_starved() && w.appender.appended() == before;
         // Do not fail at once: a full slot is retried after a pause, and may have space by then.
-        self.starved = starved.then(|| self.starved.unwrap_or(now));
+        self.starved = if starved { self.starved.or(Some(now)) } else { None };
         let starved = self.starved.is_some_and(|since| now >= since.saturating_add(STARVED_MAX));
         let why = match (now >= self.deadline, starved) {
             (_, true) => "there is no space for the last checkpoint",

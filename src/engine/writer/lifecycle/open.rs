@@ -119,18 +119,27 @@ impl OpenVolume {
             fork_places::make_missing(at);
         }
         let mut azs = Azs::open(at, options.allow_volatile, options.allow_remote)?;
-        if let Some(fence) = azs.backup.fence.as_ref().filter(|_| !mode.is_clone) {
+        if let Some(fence) = &azs.backup.fence
+            && !mode.is_clone
+        {
             return Err(fence.fenced().into());
         }
         if let Some((_, known)) = mode.heir {
             // With the short timeouts of a failover, a silent AZ may just have been slow, so reuse its earlier probe.
-            azs.silent.iter().for_each(|slot| azs.probes[slot.az()].clone_from(&known.probes[slot.az()]));
+            for slot in azs.silent.iter() {
+                azs.probes[slot.az()].clone_from(&known.probes[slot.az()]);
+            }
         } else {
             read_keys::check_root(&azs, options)?;
         }
-        let (workers, heir) = (start(&azs, options)?, mode.heir.map(|(heir, _)| heir));
-        heir.inspect(|heir| workers.key_store.copy_keys(&heir.reads.pages.reader.key_store));
-        mode.keys.inspect(|keys| workers.key_store.set_ring(keys.ring().as_deref().cloned()));
+        let workers = start(&azs, options)?;
+        let heir = mode.heir.map(|(heir, _)| heir);
+        if let Some(heir) = heir {
+            workers.key_store.copy_keys(&heir.reads.pages.reader.key_store);
+        }
+        if let Some(keys) = mode.keys {
+            workers.key_store.set_ring(keys.ring().as_deref().cloned());
+        }
         let mut locking = Locking { mode, workers: &workers, options, reached: azs.clone(), taken: None };
         let lock = |step| locking.step(step);
         let opened = match heir {
@@ -185,7 +194,7 @@ impl OpenVolume {
 
     /// Sets the history window of the options, if the volume has another one.
     fn set_window(&self, options: &Options) -> Result<(), OpenError> {
-        let wanted = options.window.filter(|w| *w != self.writer.timeline.retention().window);
+        let wanted = options.window.filter(|window| *window != self.writer.timeline.retention().window);
         let Some(window) = wanted else { return Ok(()) };
         let set = self.writer.checkpoint_with(RetentionChange::Window(window), self.writer.history_deadline());
         set.map_err(|e| OpenError::failed("the history window could not be set", e))
@@ -193,8 +202,13 @@ impl OpenVolume {
 
     /// Applies the erasure coding setting of the options, if the volume has another one.
     fn set_cold_of(&self, options: &Options) -> Result<(), OpenError> {
-        let wanted = options.cold.filter(|cold| !self.is_temporary() && *cold != self.writer.replication.cold().wanted);
-        wanted.map_or(Ok(()), |cold| self.set_cold(cold)).map_err(refused_cold)
+        if let Some(cold) = options.cold
+            && !self.is_temporary()
+            && cold != self.writer.replication.cold().wanted
+        {
+            self.set_cold(cold).map_err(refused_cold)?;
+        }
+        Ok(())
     }
 
     /// Adopts the erasure coding setting of the volume that this one is made from, if the file systems allow it.
@@ -310,15 +324,20 @@ impl OpenVolume {
 
     /// Opens the control socket for other processes, unless [`Options::door`] is off. A volume also works without one.
     pub fn open_control_socket(&self, answer: impl Fn(&str) -> Result<String, String> + Send + Sync + 'static) {
-        let Some(real) = self.real.as_ref().filter(|_| self.writer.options.door) else { return };
-        let (epoch, mode) = (self.writer.epoch, real.azs.file_mode);
+        let Some(real) = &self.real else { return };
+        if !self.writer.options.door {
+            return;
+        }
+        let epoch = self.writer.epoch;
+        let mode = real.azs.file_mode;
         // An AZ without a lock file may be a mount point without its disk, where nothing may be created.
         let azs = real.az_files.locks.lock().azs();
         let azs = real.azs.present().map(|az| az.filter(|az| azs.contains(az)));
         let (sockets, _) = each_az(azs, move |az| control_socket::listen(az, epoch, mode));
         let sockets: Vec<_> = sockets.into_iter().flatten().flatten().collect();
         if !sockets.is_empty() {
-            let (member_server, writer) = (self.member_server.clone(), Arc::downgrade(&self.writer));
+            let member_server = self.member_server.clone();
+            let writer = Arc::downgrade(&self.writer);
             let admit = move |socket: &_, hello: &str| {
                 let w = writer.upgrade().ok_or("it has closed the volume")?;
                 let peers = ServerPeers {
@@ -328,13 +347,16 @@ impl OpenVolume {
                 };
                 member_server.admit(&peers, socket, hello).map_err(|e| e.to_string())
             };
-            let (surroundings, writer) = (self.surroundings(), Arc::downgrade(&self.writer));
-            let answer = move |request: &str| match writer.upgrade().filter(|_| request == STATUS) {
-                Some(w) => {
+            let surroundings = self.surroundings();
+            let writer = Arc::downgrade(&self.writer);
+            let answer = move |request: &str| {
+                if request == STATUS
+                    && let Some(w) = writer.upgrade()
+                {
                     let conditions = w.conditions.check_for_other(&surroundings);
-                    Ok(ProcessStatus { conditions, caught_up: None }.encode())
+                    return Ok(ProcessStatus { conditions, caught_up: None }.encode());
                 }
-                None => answer(request),
+                answer(request)
             };
             *real.az_files.server.lock() = ControlServer::open(sockets, answer, admit).ok();
         }
@@ -342,8 +364,11 @@ impl OpenVolume {
 
     /// Appends the queued writes that a mount has already acknowledged.
     pub fn commit_queued(&self) -> Result<(), WriteError> {
-        let commit = self.writer.reads.is_here().then(|| self.queued.lock().clone());
-        commit.flatten().map_or(Ok(()), |commit| commit())
+        if !self.writer.reads.is_here() {
+            return Ok(());
+        }
+        let Some(commit) = self.queued.lock().clone() else { return Ok(()) };
+        commit()
     }
 
     /// All conditions that hold now.

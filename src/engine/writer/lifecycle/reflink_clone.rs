@@ -60,9 +60,10 @@ impl Writer {
         let until = self.clock.now() + BEHIND_MAX;
         loop {
             let beginning = self.beginning_now(volume);
-            let (slots, late) = (beginning.superblocks.len(), self.clock.now() >= until);
+            let slots = beginning.superblocks.len();
+            let late = self.clock.now() >= until;
             if slots == SLOTS && at <= beginning.end || late {
-                return Some(beginning).filter(|_| slots >= WRITE_QUORUM);
+                return (slots >= WRITE_QUORUM).then_some(beginning);
             }
             if self.options.stagger {
                 self.replication.hurry();
@@ -141,7 +142,10 @@ impl OpenVolume {
         options: &Options,
     ) -> Result<Option<OpenVolume>, HistoryError> {
         // A fork cannot be cloned by reflinks, because its segments lack the pages that it inherits.
-        let Some(origin) = self.azs().filter(|_| !self.writer.geometry.is_fork) else { return Ok(None) };
+        if self.writer.geometry.is_fork {
+            return Ok(None);
+        }
+        let Some(origin) = self.azs() else { return Ok(None) };
         options.check()?;
         fork_places::check_outside(to)?;
         let volume = new_id()?;
@@ -199,7 +203,9 @@ impl OpenVolume {
 fn name(azs: &Azs, options: &Options, superblocks: &[Superblock]) -> Result<(), OpenError> {
     let workers = start(azs, options)?;
     let mut all = [const { None }; SLOTS];
-    superblocks.iter().for_each(|s| all[s.slot.index()] = Some(s.clone()));
+    for superblock in superblocks.iter() {
+        all[superblock.slot.index()] = Some(superblock.clone());
+    }
     let slots = superblocks.iter().map(|s| s.slot).collect();
     let answers = workers.each(slots, move |slot, dir| -> io::Result<()> {
         let Some(superblock) = &all[slot.index()] else { return Ok(()) };

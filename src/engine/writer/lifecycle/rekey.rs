@@ -53,14 +53,17 @@ struct RekeyUnderWay {
 impl KeysAtOpen {
     /// `sealer` has the newest key. An interrupted key change starts over by writing a manifest with the new keyring.
     pub fn new(key_store: &KeyStore, sealer: Option<Sealer>) -> KeysAtOpen {
-        let (mut sealer, mut named, mut next) = (sealer, key_store.list(), None);
+        let mut sealer = sealer;
+        let mut named = key_store.list();
+        let mut next = None;
         if let Some(ring) = key_store.ring()
             && let Some(&(key, _)) = ring.list.older.iter().find(|(_, until)| *until == Lsn::MAX)
             && let Some(new) = sealer.take()
         {
-            let old = ring.key_at(key, Lsn::NONE).filter(|_| key != PLAIN);
+            let old = if key == PLAIN { None } else { ring.key_at(key, Lsn::NONE) };
             sealer = old.map(|old| Sealer::of(Run { key, ..new.run }, old, ring.list.newest.log));
-            (named, next) = (None, Some(new));
+            named = None;
+            next = Some(new);
         }
         KeysAtOpen { sealer, named, next }
     }
@@ -104,9 +107,10 @@ impl WriterKeys {
     /// Does the next step without waiting. Returns whether a change is under way.
     pub fn step(&self) -> bool {
         let mut change = self.change.lock();
-        let Some(ring) = self.core.key_store().ring().filter(|_| !self.core.reads.closed.load(Ordering::SeqCst)) else {
+        let Some(ring) = self.core.key_store().ring() else { return false };
+        if self.core.reads.closed.load(Ordering::SeqCst) {
             return false;
-        };
+        }
         if !self.checkpointer.has_named(&ring.list) {
             self.checkpointer.begin();
             return true;

@@ -77,15 +77,15 @@ fn behind_gate(
 ) -> Result<u64, HandOverError> {
     // `tail` takes the append lock, so every commit that has passed the gate lies below the result.
     let tail = core.log_buffer.tail();
-    wait(core, deadline, || (core.log_buffer.published() >= tail).then_some(()))?;
+    wait_until(core, deadline, || core.log_buffer.published() >= tail)?;
     replication.hurry();
     replication.poll();
-    wait(core, deadline, || (core.tickets.is_over() || replication.lock().quorum().vcl() >= tail).then_some(()))?;
+    wait_until(core, deadline, || core.tickets.is_over() || replication.lock().quorum().vcl() >= tail)?;
     // With synchronous commit, the durable commits must also be shipped.
     let durable = replication.lock().quorum().vdl();
-    wait(core, deadline, || (core.tickets.is_over() || core.tickets.vdl() >= durable).then_some(()))?;
+    wait_until(core, deadline, || core.tickets.is_over() || core.tickets.vdl() >= durable)?;
     core.check_open()?;
-    drop(wait(core, core.clock.now() + STRAGGLERS, || (!replication.lock().replicas().is_busy()).then_some(())));
+    drop(wait_until(core, core.clock.now() + STRAGGLERS, || !replication.lock().replicas().is_busy()));
     // The candidate must start claiming the volume within half of the remaining time, so that it has time to finish.
     let for_claim = deadline.saturating_sub(core.clock.now()) / 2;
     send_message(&heir.socket, &MemberMessage::Take(core.clock.wall_us() + for_claim.as_micros() as u64));
@@ -94,6 +94,10 @@ fn behind_gate(
         MemberMessage::Failed(why) => Some(Err(HandOverError::Heir(why))),
         _ => None,
     })?
+}
+
+fn wait_until(core: &WriterCore, deadline: Duration, holds: impl Fn() -> bool) -> Result<(), HandOverError> {
+    wait(core, deadline, || holds().then_some(()))
 }
 
 fn wait<T>(core: &WriterCore, deadline: Duration, check: impl Fn() -> Option<T>) -> Result<T, HandOverError> {

@@ -52,8 +52,12 @@ impl Members {
     }
 
     pub fn announce_end(&self) {
-        self.board.get().inspect(|board| mark_stopped(board.liveness_futex()));
-        self.on_end.get().inspect(|call| call());
+        if let Some(board) = self.board.get() {
+            mark_stopped(board.liveness_futex());
+        }
+        if let Some(call) = self.on_end.get() {
+            call();
+        }
     }
 
     /// Records that a checkpoint has freed log. Generation 0 stands for the checkpoints of earlier writers.

@@ -110,7 +110,8 @@ impl MemberServer {
 
     fn start(self: &Arc<Self>, peers: &ServerPeers) -> io::Result<(OwnedFd, Arc<Alarm>)> {
         let (memory, file) = SharedMemory::create(BOARD_BYTES)?;
-        let (board, alarm) = (Arc::new(Board::over(memory)), Arc::new(Alarm::new()?));
+        let board = Arc::new(Board::over(memory));
+        let alarm = Arc::new(Alarm::new()?);
         let own = (self.clone(), peers.clone(), board.clone(), alarm.clone());
         let (guard, end) = WorkEnd::new();
         let (starting, started) = crossbeam_channel::bounded::<()>(0);
@@ -137,7 +138,9 @@ impl MemberServer {
                 state.connections.retain(|other| other.number != connection.number);
                 // The list of dead failover candidates has at most `MEMBERS_MAX` entries: each was once a member, and
                 // each candidate that joins removes one entry.
-                state.heirs_dead.extend(has_died.then_some(connection.info.pid));
+                if has_died {
+                    state.heirs_dead.push(connection.info.pid);
+                }
                 drop(state);
                 peers.members.holds.lock().remove(&connection.number);
                 connection.heard.lock().answer.get_or_insert(MemberMessage::Failed("it has left".into()));
@@ -194,7 +197,9 @@ impl MemberServer {
 
     pub fn stop(&self) {
         let before = std::mem::replace(&mut *self.0.lock(), ServerState { is_stopped: true, ..ServerState::default() });
-        before.running.inspect(|(_, alarm)| alarm.ring());
+        if let Some((_, alarm)) = before.running {
+            alarm.ring();
+        }
     }
 }
 

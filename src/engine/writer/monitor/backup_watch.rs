@@ -115,7 +115,8 @@ impl BackupWatch {
 
     /// Applies a new backup note. `None` means that the backup was stopped permanently.
     pub fn set(&self, note: Option<BackupNote>) {
-        let (vdl, history) = (self.core.tickets.vdl(), self.core.reads.pages.reader.history());
+        let vdl = self.core.tickets.vdl();
+        let history = self.core.reads.pages.reader.history();
         if let Some(fence) = note.as_ref().filter(|note| note.is_fenced && !self.core.tickets.is_over()) {
             self.core.tickets.end(EndReason::Stalled(fence.fenced().to_string()));
             self.replication.lock().report(Event::Fenced { shipped: fence.shipped, vdl: self.core.tickets.vdl() });
@@ -166,13 +167,13 @@ impl BackupWatch {
         let was_late = std::mem::replace(is_late, left.is_some_and(|left| left.is_zero()));
         self.gate.store(note.is_paused && !note.is_fenced || *is_late && note.late == Late::Hold, Ordering::SeqCst);
         let shipped = note.shipped;
-        let event = (was_late != *is_late).then_some(if was_late {
-            Event::BackupCaughtUp { shipped }
-        } else {
-            Event::BackupLate { shipped }
-        });
+        let is_late = *is_late;
         drop(state);
-        event.into_iter().for_each(|event| self.replication.report(event));
+        if is_late && !was_late {
+            self.replication.report(Event::BackupLate { shipped });
+        } else if was_late && !is_late {
+            self.replication.report(Event::BackupCaughtUp { shipped });
+        }
         left.into_iter().chain(self.mode.lease_left()).filter(|left| !left.is_zero()).min()
     }
 
@@ -203,7 +204,8 @@ impl BackupWatch {
     /// The address from which the cleaner must leave the log alone. `kept` is the history without the freed ranges.
     pub fn held_from(&self, kept: &[EpochEntry], is_full: bool) -> Lsn {
         let Some((position, most)) = self.state.lock().hold else { return Lsn::MAX };
-        let (history, tail) = (self.core.reads.pages.reader.history(), self.core.log_buffer.tail());
+        let history = self.core.reads.pages.reader.history();
+        let tail = self.core.log_buffer.tail();
         let from = unbroken_from(history.entries(), kept, position, tail);
         if bytes_in(kept, from, tail) <= most && !is_full {
             return from;
@@ -260,7 +262,8 @@ impl BackupWatch {
     ) -> Result<(), RemoteError> {
         let deadline = self.core.clock.now().saturating_add(most.min(crate::base::time::NEVER));
         loop {
-            let (turn, left) = (self.bell.turn(), deadline.saturating_sub(self.core.clock.now()));
+            let turn = self.bell.turn();
+            let left = deadline.saturating_sub(self.core.clock.now());
             let checked = check(&self.state.lock());
             match checked {
                 Some(result) => return result,
@@ -300,7 +303,11 @@ impl BackupWatch {
         state.shipper = None;
         state.shipper_number += 1;
         // Without a shipper, nothing would ever end a pause of commits.
-        state.note.iter_mut().filter(|note| !note.is_fenced).for_each(|note| note.is_paused = false);
+        if let Some(note) = &mut state.note
+            && !note.is_fenced
+        {
+            note.is_paused = false;
+        }
         drop(state);
         self.turn(self.core.clock.now());
         self.bell.moved();

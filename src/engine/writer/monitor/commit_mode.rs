@@ -246,7 +246,7 @@ impl CommitMode {
     pub fn term_to_renew(&self, lease: Duration) -> Option<u64> {
         let works = !self.core.tickets.is_over() && self.replication.lock().commit_mode().may_renew(lease);
         let state = self.state.lock();
-        state.term.filter(|_| works && state.fulfilled.is_some())
+        if works && state.fulfilled.is_some() { state.term } else { None }
     }
 
     /// Records a successful renewal for the period `lease`. `begun` is the [`lease_time`] at which it began.
@@ -267,7 +267,10 @@ impl CommitMode {
     pub fn end_lease(&self) -> Option<u64> {
         let mut state = self.state.lock();
         let is_steady = state.plan.lease.is_some() && state.fulfilled == Some(state.plan.number);
-        let term = state.term.filter(|_| is_steady && !self.core.tickets.is_over())?;
+        let term = state.term?;
+        if !is_steady || self.core.tickets.is_over() {
+            return None;
+        }
         seeded_bug!(OfferWithLease: return Some(term));
         state.offered = lease_time();
         state.expiry = Some(state.offered);

@@ -29,7 +29,12 @@ impl CommitTimer {
 
     pub fn acknowledged(&self, core: &WriterCore) {
         let is_over = || (1..core.tickets.vdl().0).contains(&self.timed.load(Relaxed));
-        if let Some(mut state) = is_over().then(|| self.state.lock()).filter(|_| is_over()) {
+        if !is_over() {
+            return;
+        }
+        let mut state = self.state.lock();
+        // Another thread may have recorded the commit before this one got the lock.
+        if is_over() {
             let time = core.clock.now().saturating_sub(state.0);
             state.1.add(time);
             self.timed.store(0, Relaxed);

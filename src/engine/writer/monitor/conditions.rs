@@ -204,7 +204,10 @@ impl ConditionWatch {
                     condition_files::read_of(&azs.only(live), condition_files::OF_VERIFY),
                 );
             }
-            self.report(ConditionKind::CopiesIncomplete, self.replication.fork_upkeep().and_then(|it| it.failure()));
+            self.report(
+                ConditionKind::CopiesIncomplete,
+                self.replication.fork_upkeep().and_then(|forks| forks.failure()),
+            );
             self.damage.lock().read(azs, live);
             self.keep_damage(azs, !self.core.tickets.is_over());
         }
@@ -225,10 +228,13 @@ impl ConditionWatch {
         };
         let members = members.iter().enumerate().filter(|(_, member)| is_behind(member));
         let members = members.map(|(i, member)| (Laggard::Member(i, member.pid), member.seen));
-        let places =
-            members.chain(stalled_at.map(|vcl| (Laggard::Slots, vcl))).filter(|_| !self.core.tickets.is_over());
+        let places = members.chain(stalled_at.map(|vcl| (Laggard::Slots, vcl)));
         let since = |part, place| checks.behind.get(&part).filter(|old| old.0 == place).map_or(now, |old| old.1);
-        checks.behind = places.map(|(part, place)| (part, (place, since(part, place)))).collect();
+        checks.behind = if self.core.tickets.is_over() {
+            Default::default()
+        } else {
+            places.map(|(part, place)| (part, (place, since(part, place)))).collect()
+        };
         for (part, (_, since)) in &checks.behind {
             match part {
                 Laggard::Slots => facts.stalled = now - *since,
@@ -253,7 +259,11 @@ impl ConditionWatch {
         drop(reports);
         let events = checks.list.update(found);
         // In a simulation, report no events from here, because asking for the volume's health must not change the run.
-        events.into_iter().filter(|_| !self.core.is_driven()).for_each(|event| self.replication.report(event));
+        if !self.core.is_driven() {
+            for event in events {
+                self.replication.report(event);
+            }
+        }
     }
 
     /// The writer's own facts, and VCL if that is below the end of the log.
@@ -290,7 +300,9 @@ impl ConditionWatch {
         facts.is_switching = self.backup.note().is_some_and(|note| note.is_switching());
         facts.is_bucket_away = self.backup.mode().has_lost_lease();
         facts.is_held_for_backup = self.backup.holds_commits();
-        facts.upstream.iter_mut().for_each(|upstream| upstream.trouble = self.replication.fetch_trouble());
+        if let Some(upstream) = &mut facts.upstream {
+            upstream.trouble = self.replication.fetch_trouble();
+        }
         (facts, (vcl < tail).then_some(vcl))
     }
 }

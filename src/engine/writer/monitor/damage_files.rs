@@ -46,8 +46,12 @@ impl DamageFiles {
 
     /// The condition, if this writer or an earlier one has found it.
     pub fn condition(&self, kind: ConditionKind, damage: &KnownDamage) -> Option<Condition> {
-        let earlier = self.left_by_earlier(kind).filter(|_| !damage.is_complete).cloned();
-        earlier.or_else(|| Some(Condition::new(kind, cause(kind, damage)?)))
+        if !damage.is_complete
+            && let Some(earlier) = self.left_by_earlier(kind)
+        {
+            return Some(earlier.clone());
+        }
+        Some(Condition::new(kind, cause(kind, damage)?))
     }
 
     fn left_by_earlier(&self, kind: ConditionKind) -> Option<&Condition> {

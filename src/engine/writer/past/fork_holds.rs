@@ -169,7 +169,10 @@ impl OpenVolume {
     /// Updates the copy of the list of named forks that checks without a key use.
     pub fn copy_fork_list(&self) {
         let w = &*self.writer;
-        let Some(azs) = self.azs().filter(|_| !w.key_store().is_locked() && w.check_open().is_ok()) else { return };
+        let Some(azs) = self.azs() else { return };
+        if w.key_store().is_locked() || w.check_open().is_err() {
+            return;
+        }
         let _turn = w.forks.listing.lock();
         let forks = w.timeline.retention().named_forks().collect();
         // Ignore an error: the write fails only if two disks fail, which other conditions report. The next open or

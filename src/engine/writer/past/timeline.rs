@@ -32,7 +32,8 @@ pub(crate) struct Timeline {
 
 impl Timeline {
     pub fn new(retention: Retention, (low, high): (u64, u64), age_us: u64) -> Timeline {
-        let (on, taken) = (AtomicBool::new(false), AtomicBool::new(false));
+        let on = AtomicBool::new(false);
+        let taken = AtomicBool::new(false);
         let (timeline, from, end) = Default::default();
         Timeline {
             retention: Mutex::new(retention),

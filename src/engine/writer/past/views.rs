@@ -60,10 +60,12 @@ impl WriterViews {
 
     /// Pins the newest published state, which may not be durable yet. Once the volume has ended it is the durable one.
     pub fn newest(&self, appender: &Appender) -> ReadPoint {
-        self.pin(|append| match self.core.tickets.is_over() {
-            true => append.vdl(),
+        self.pin(|append| {
+            if self.core.tickets.is_over() {
+                return append.vdl();
+            }
             // If the volume ends after this check, it revokes the view, because revoking also takes the append lock.
-            false => appender.appended().min(self.core.log_buffer.published()),
+            appender.appended().min(self.core.log_buffer.published())
         })
     }
 
@@ -174,7 +176,9 @@ impl WriterViews {
         }
         let (old, views): (Vec<_>, Vec<_>) =
             views.into_iter().partition(|view| now.saturating_sub(view.since()) >= self.core.options.view_time);
-        old.iter().for_each(|view| self.core.reads.revoke(view));
+        for view in &old {
+            self.core.reads.revoke(view);
+        }
         // Revoke one view at a time, because only the next turn shows how much log it has kept.
         if self.cleaner_state.lock().held_by_views() > self.core.options.view_bytes
             && let Some(oldest) = views.first()

@@ -30,7 +30,8 @@ pub(crate) fn start(replication: &Arc<Replication>, fallback: Arc<BucketFallback
 }
 
 fn run(weak: &Weak<Replication>, fallback: &BucketFallback, geometry: &Geometry, parts: &Receiver<LogPart>) {
-    let (mut is_resting, mut met_outage) = (true, false);
+    let mut is_resting = true;
+    let mut met_outage = false;
     loop {
         let part = match parts.recv_timeout(if is_resting { crate::base::time::NEVER } else { REST_AFTER }) {
             Err(RecvTimeoutError::Disconnected) => return,
@@ -69,7 +70,10 @@ fn fetch(
     copy: &mut SlotCopy,
 ) -> Result<(), RemoteError> {
     // Reading ahead pays only during a restore, when all log is missing.
-    let until = part.entries.last().filter(|_| fallback.has_upstream()).map_or(part.to, |entry| entry.end);
+    let until = match part.entries.last() {
+        Some(last) if fallback.has_upstream() => last.end,
+        _ => part.to,
+    };
     let mut from = part.from;
     while let Some(one) = part_at(&part.entries, from, part.to, 1) {
         if let Some(frame) = fallback.frame(one.from, one.to, until)? {

@@ -240,7 +240,9 @@ impl Replication {
         let vdl = self.core.tickets.vdl();
         // Revoke the views above VDL, which are about to lose versions.
         let views = self.core.reads.views.lock().oldest();
-        views.iter().filter(|view| view.lsn() > vdl).for_each(|view| self.core.reads.revoke(view));
+        for view in views.iter().filter(|view| view.lsn() > vdl) {
+            self.core.reads.revoke(view);
+        }
         map.current.hide_from(vdl);
         if let Some(frozen) = &map.frozen {
             frozen.hide_from(vdl);
@@ -264,7 +266,9 @@ impl Replication {
             {
                 forks.check();
             }
-            events.into_iter().for_each(|event| self.core.options.deliver(event));
+            for event in events {
+                self.core.options.deliver(event);
+            }
         }
     }
 
@@ -286,10 +290,12 @@ impl Replication {
         self.lock().tick(self.core.clock.now());
         loop {
             let turn = self.core.progress.turn();
-            let healed = self.lock().repair().outcome();
+            let outcome = self.lock().repair().outcome();
             // Deliver the events of the repair before returning.
-            if let Some(whole) = healed.filter(|_| self.deliver_events()) {
-                return whole;
+            if let Some(is_complete) = outcome
+                && self.deliver_events()
+            {
+                return is_complete;
             }
             let now = self.core.clock.now();
             if now >= deadline || self.core.tickets.ended().is_some() {
@@ -455,7 +461,13 @@ impl Replication {
             return;
         }
         let weak = Arc::downgrade(self);
-        let poll = move || or_end(&weak, || weak.upgrade().iter().for_each(|replication| replication.poll_soon()));
+        let poll = move || {
+            or_end(&weak, || {
+                if let Some(replication) = weak.upgrade() {
+                    replication.poll_soon();
+                }
+            })
+        };
         if self.poller.submit(Box::new(poll)).is_err() {
             self.core.background.wake_now();
         }

@@ -85,7 +85,11 @@ impl FenceChecks {
         let is_wanted = self.is_wanted(replicas);
         seeded_bug!(VdlBeforeFence: is_wanted = is_wanted || replicas.tickets.vdl() < replicas.quorum.vdl());
         let quorum = &replicas.quorum;
-        let next_vcl = quorum.wants_fence_check().or(is_wanted.then(|| quorum.vcl()))?;
+        let next_vcl = match quorum.wants_fence_check() {
+            Some(next_vcl) => next_vcl,
+            None if is_wanted => quorum.vcl(),
+            None => return None,
+        };
         self.in_check = std::mem::take(&mut self.waiting);
         replicas.tickets.check_begins();
         seeded_bug!(NeverFenced: return Some((next_vcl, FenceCheck::Clear)));
@@ -117,7 +121,8 @@ impl FenceChecks {
         let began_before = self.in_check.punch;
         seeded_bug!(PunchByOldFence: began_before = false);
         if began_before {
-            (self.in_check.punch, self.waiting.punch) = (false, true);
+            self.in_check.punch = false;
+            self.waiting.punch = true;
         }
     }
 
@@ -146,7 +151,8 @@ impl FenceChecks {
             return None;
         }
         query.claims[slot.index()] = (claim > 0).then_some(claim);
-        let (next_vcl, result) = (query.next_vcl, FenceCheck::judge(replicas.epoch, &query.claims));
+        let next_vcl = query.next_vcl;
+        let result = FenceCheck::judge(replicas.epoch, &query.claims);
         if result == FenceCheck::Unsure {
             self.end_without_answers(replicas);
             return None;

@@ -61,7 +61,9 @@ struct Hold {
 impl Gathering {
     /// Records that a group is sent. `mtrs` is the total number of MTRs so far.
     pub fn sent(&mut self, now: Duration, mtrs: u64, waits: WaitCounts) {
-        (self.sent, self.until, self.counts) = (Some(now), Duration::ZERO, [self.counts[1], mtrs]);
+        self.sent = Some(now);
+        self.until = Duration::ZERO;
+        self.counts = [self.counts[1], mtrs];
         self.hold = None;
         self.threads = waits.threads - self.waits.threads;
         self.waits = waits;

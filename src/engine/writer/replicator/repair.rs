@@ -126,7 +126,9 @@ impl Repair {
             moved = true;
         }
         if self.reading.as_ref().is_some_and(|running| running.search.is_some()) {
-            moved |= has_ended(&self.reading) && self.go_on_with_search(replicas);
+            if has_ended(&self.reading) {
+                moved |= self.go_on_with_search(replicas);
+            }
         } else if self.writing.is_none() && has_ended(&self.reading) {
             self.judge(replicas, superblocks);
             moved = true;
@@ -153,7 +155,8 @@ impl Repair {
         let able: SlotSet = live.iter().filter(is_free).collect();
         // This is on the path of every commit, so return early in the common case.
         if !self.has_work(replicas) {
-            (self.begun_at, self.stuck) = (None, able == live);
+            self.begun_at = None;
+            self.stuck = able == live;
             return false;
         }
         let has_space = |slot: &Slot| now >= self.slots[slot.index()].no_space_until;
@@ -186,7 +189,8 @@ impl Repair {
             return moved;
         };
         if self.begun_at.is_none() {
-            (self.begun_at, self.bytes_at_begin) = (Some(now), self.bytes_left(replicas));
+            self.begun_at = Some(now);
+            self.bytes_at_begin = self.bytes_left(replicas);
         }
         let search = stripes::search_for(&mut job, replicas);
         let first = if search.is_some() { SlotSet::NONE } else { job.read };
@@ -238,7 +242,8 @@ impl Repair {
         let is_missed =
             !verdict.nowhere.is_empty() && unasked.len() == 0 && matches!(running.fetching, Fetching::Unasked);
         if is_missed && self.fetcher.as_ref().is_some_and(|fetcher| fetcher.try_send(job.part.clone()).is_ok()) {
-            (running.fetching, running.until) = (Fetching::Asked(job.part.from), replicas.now + FETCH_MAX);
+            running.fetching = Fetching::Asked(job.part.from);
+            running.until = replicas.now + FETCH_MAX;
             self.reading = Some(running);
             return;
         }
@@ -266,7 +271,9 @@ impl Repair {
             return;
         }
         let Some(running) = &mut self.writing else { return };
-        let (live, geometry, epoch) = (replicas.quorum.live(), replicas.geometry, replicas.epoch);
+        let live = replicas.quorum.live();
+        let geometry = replicas.geometry;
+        let epoch = replicas.epoch;
         let is_coded_later = replicas.cold().is_on();
         let slots = if running.stripe.is_some() { running.job.targets } else { running.verdict.to_repair() };
         for slot in slots.iter() {
@@ -358,7 +365,8 @@ impl Repair {
             let given_up = if is_late { running.waiting } else { running.waiting.minus(replicas.quorum.live()) };
             moved |= given_up.len() > 0;
             if is_late && matches!(running.fetching, Fetching::Asked(_)) {
-                (running.fetching, moved) = (Fetching::Answered(SlotCopy::new()), true);
+                running.fetching = Fetching::Answered(SlotCopy::new());
+                moved = true;
             }
             running.failed = running.failed.union(given_up);
             running.waiting = running.waiting.minus(given_up);
@@ -373,9 +381,13 @@ impl Repair {
 
     /// Whether a running job touches the freed ranges, because it began before they were freed.
     pub fn works_in(&self, freed: &FreedRanges) -> bool {
-        self.running().any(|running| match running.search.is_some() || running.stripe.is_some() {
-            true => freed.touches(running.job.part.from.floor(STRIPE), running.job.part.to.ceil(STRIPE)),
-            false => freed.touches(running.job.part.from, running.job.part.to),
+        self.running().any(|running| {
+            let part = &running.job.part;
+            if running.search.is_some() || running.stripe.is_some() {
+                freed.touches(part.from.floor(STRIPE), part.to.ceil(STRIPE))
+            } else {
+                freed.touches(part.from, part.to)
+            }
         })
     }
 
@@ -402,7 +414,9 @@ impl RunningJob {
         self.asked = self.asked.union(slots);
         self.waiting = slots;
         for slot in slots.iter() {
-            let (part, geometry, keep) = (self.job.part.clone(), replicas.geometry, self.job.keep.contains(slot));
+            let part = self.job.part.clone();
+            let geometry = replicas.geometry;
+            let keep = self.job.keep.contains(slot);
             let flush = self.job.counts(slot);
             seeded_bug!(CheckUnflushed: flush = false);
             replicas.give(slot, Job::ReadPart { part, geometry, keep, flush });

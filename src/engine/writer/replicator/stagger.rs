@@ -60,7 +60,7 @@ impl Stagger {
                 sent += 1;
             }
         }
-        self.since = (later != SlotSet::NONE).then(|| self.since.unwrap_or(now));
+        self.since = if later == SlotSet::NONE { None } else { self.since.or(Some(now)) };
         later
     }
 

@@ -119,7 +119,9 @@ impl OpenVolume {
             guard.run(move || background::run(&mine, &surroundings))
         })
         .map_err(OpenError::no_thread)?;
-        let (files, places, volume) = (az_files.clone(), azs.clone(), writer.geometry.volume);
+        let files = az_files.clone();
+        let places = azs.clone();
+        let volume = writer.geometry.volume;
         let _ = workers.rejoined.set(Box::new(move |slot| files.rejoined(&places, slot, volume)));
         let real = Some(RealParts { azs, workers, az_files, replacing: Mutex::new(()), listener, background });
         Ok(OpenVolume {

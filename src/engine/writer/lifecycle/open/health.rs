@@ -19,7 +19,8 @@ impl OpenVolume {
         let tail = writer.log_buffer.tail();
         let (log_bytes, log_bytes_max) = writer.replication.log_bytes(tail);
         let checkpointing = writer.checkpointer.is_running();
-        let (space, members) = (writer.space(), self.member_server.members(writer.tickets.vdl()));
+        let space = writer.space();
+        let members = self.member_server.members(writer.tickets.vdl());
         let facts = writer.replication.health_facts();
         let slots = Slot::ALL.map(|slot| {
             let meter = self.real.as_ref().map(|real| &real.workers.dir(slot).meter);
@@ -91,9 +92,13 @@ impl OpenVolume {
             upstream: facts.upstream,
         };
         // A disk may hang, so no lock is held here.
-        health.sealing.iter_mut().for_each(|it| report::ignore_log_without_pages(it, &writer.reads.pages.reader));
+        if let Some(sealing) = &mut health.sealing {
+            report::ignore_log_without_pages(sealing, &writer.reads.pages.reader);
+        }
         health.backup = writer.backup.health(&facts.kept);
-        health.upstream.iter_mut().for_each(|upstream| upstream.trouble = writer.replication.fetch_trouble());
+        if let Some(upstream) = &mut health.upstream {
+            upstream.trouble = writer.replication.fetch_trouble();
+        }
         health.conditions = self.conditions();
         health.cold = self.cold_health();
         health.device_bytes = match &self.memory {

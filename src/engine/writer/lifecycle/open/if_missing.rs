@@ -36,12 +36,17 @@ pub(crate) fn open_or_create<T>(
         let _turn = CreationTurn::take(at, options.stall_max);
         match new_place::judge(at)? {
             PlaceVerdict::Create => {
-                at.paths().iter().try_for_each(|path| new_place::sync_name(path).map_err(io_at(path)))?;
+                for path in at.paths() {
+                    new_place::sync_name(path).map_err(io_at(path))?;
+                }
                 created(OpenVolume::create_for(at, options, backup).map_err(|e| explain_one_of_three(at, e))?)
             }
             // Another process may have created the volume meanwhile.
             PlaceVerdict::Open => match open() {
-                Err(OpenError::Key(KeyError::NotSealed)) => seal_if_new(at, options).and_then(|()| open()),
+                Err(OpenError::Key(KeyError::NotSealed)) => {
+                    seal_if_new(at, options)?;
+                    open()
+                }
                 // The slots are links to directories that are empty or missing.
                 Err(OpenError::NoVolume(_)) => Err(was_here(at, &az_paths(at)?)),
                 opened => opened,

@@ -62,7 +62,10 @@ impl OpenVolume {
         }
         let Some(real) = &self.real else {
             release();
-            return self.memory.iter().for_each(|memory| memory.free(&self.writer.replication));
+            if let Some(memory) = &self.memory {
+                memory.free(&self.writer.replication);
+            }
+            return;
         };
         let deadline = clock::now() + FILES_CLOSED_MAX;
         self.writer.background.stop();

@@ -74,9 +74,11 @@ impl OpenVolume {
         let options = &options.clone().max_bytes(most).zero_ahead(false);
         let keyring = options.keys.as_ref().map(|keys| Keyring::new(volume, keys)).transpose()?;
         let mut files = Slot::ALL.map(|_| Arc::new(MemoryFiles::default()) as Arc<dyn TemporaryDir>);
-        for (i, files) in files.iter_mut().enumerate().filter(|_| !directories.is_empty()) {
-            let directory = &directories[i * directories.len() / SLOTS];
-            *files = Arc::new(UnnamedFiles::new(directory).map_err(io_at(directory))?);
+        if !directories.is_empty() {
+            for (i, files) in files.iter_mut().enumerate() {
+                let directory = &directories[i * directories.len() / SLOTS];
+                *files = Arc::new(UnnamedFiles::new(directory).map_err(io_at(directory))?);
+            }
         }
         let key_store = KeyStore::new(options);
         let slots =
@@ -97,7 +99,12 @@ impl OpenVolume {
         writer.begin_with_base(base);
         writer.backup.hold_at_open(options, None);
         let weak = Arc::downgrade(&writer);
-        slots.completions.hook.get_or_init(|| Box::new(move || weak.upgrade().iter().for_each(|w| w.poll())));
+        let hook = move || {
+            if let Some(writer) = weak.upgrade() {
+                writer.poll();
+            }
+        };
+        slots.completions.hook.get_or_init(|| Box::new(hook));
         writer.poll();
 
         let io = if directories.is_empty() { "memory" } else { "unnamed files" };

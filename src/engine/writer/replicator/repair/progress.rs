@@ -48,7 +48,9 @@ impl Repair {
 
     /// Resumes the repair of full slots after erasure coding has freed space.
     pub fn has_space_again(&mut self) {
-        self.slots.iter_mut().for_each(|slot| slot.no_space_until = Duration::ZERO);
+        for slot in &mut self.slots {
+            slot.no_space_until = Duration::ZERO;
+        }
     }
 
     /// Whether the gaps of live slots can be filled, as far as is known.
@@ -73,7 +75,7 @@ impl Repair {
         if !self.has_work(replicas) {
             return answers;
         }
-        let next_job = replicas.may_repair().then(|| self.scheduler.due(replicas.now)).flatten();
+        let next_job = if replicas.may_repair() { self.scheduler.due(replicas.now) } else { None };
         let pauses = self.slots.iter().flat_map(|slot| [slot.unreadable_until, slot.no_space_until]);
         let pause = pauses.filter(|until| *until > replicas.now).min();
         [answers, next_job, pause].into_iter().flatten().min()
@@ -93,7 +95,8 @@ impl Repair {
     }
 
     pub fn health(&self, replicas: &ReplicaSet) -> RepairHealth {
-        let (scheduler, counts) = (&self.scheduler, &replicas.events.counts);
+        let scheduler = &self.scheduler;
+        let counts = &replicas.events.counts;
         let left = self.bytes_left(replicas);
         let done = self.bytes_at_begin.saturating_sub(left);
         let took = self.begun_at.map_or(Duration::ZERO, |begun_at| replicas.now.saturating_sub(begun_at));

@@ -46,7 +46,9 @@ impl Repair {
         let stripe = match search.next(able) {
             SearchStep::Run(slots, job) => {
                 running.waiting = slots;
-                slots.iter().for_each(|slot| replicas.give(slot, Job::Stripe(slot, job.clone())));
+                for slot in slots.iter() {
+                    replicas.give(slot, Job::Stripe(slot, job.clone()));
+                }
                 return true;
             }
             SearchStep::Found(Some(stripe)) => stripe,
@@ -87,21 +89,20 @@ impl Repair {
 
     pub fn stripe_answered(&mut self, slot: Slot, answer: StripeAnswer, replicas: &mut ReplicaSet) {
         let waits = |running: &&mut RunningJob| running.waiting.contains(slot);
-        let at = self.writing.as_ref().map(|running| running.job.part.from);
         match answer {
             StripeAnswer::Repaired { bytes, has_copy } => {
                 // An answer that the current repair does not wait for belongs to an earlier stripe, whose address is
                 // unknown.
-                let at = self.writing.as_mut().filter(waits).and(at).unwrap_or_default();
+                let at = self.writing.as_mut().filter(waits).map(|running| running.job.part.from).unwrap_or_default();
                 if has_copy || replicas.cold().goes_back() {
                     self.unswapped = self.unswapped.into_iter().chain([at.floor(STRIPE)]).min();
                 }
                 self.written(slot, Some(bytes), replicas);
             }
             StripeAnswer::Differs => {
-                if let Some((running, at)) = self.writing.as_mut().filter(waits).zip(at) {
+                if let Some(running) = self.writing.as_mut().filter(waits) {
                     let other = Slot(u8::from(slot.0 == 0));
-                    running.verdict.differs.push(Differs { at, slots: (other, slot) });
+                    running.verdict.differs.push(Differs { at: running.job.part.from, slots: (other, slot) });
                 }
                 self.written(slot, Some(0), replicas);
             }
