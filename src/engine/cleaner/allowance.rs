@@ -7,7 +7,7 @@ use crate::engine::quorum::mounts::{SlotMount, SlotMounts};
 /// twice the live data.
 const ALLOWANCE_PER_LIVE: (u64, u64) = (4, 5);
 /// The free space of each disk that is never used for extra dead log.
-const FREE_LEAST: u64 = 512 << 20;
+const FREE_MIN: u64 = 512 << 20;
 
 /// The extra dead log per slot that the disks can spare: the smallest share of free space that any slot has. `free`
 /// yields the index of each live slot, and the free bytes of its disk if they are known.
@@ -15,7 +15,7 @@ pub fn spare_bytes(free: impl Iterator<Item = (usize, Option<u64>)>, mounts: &Sl
     let id = |mount: &Option<SlotMount>| mount.map(|mount| mount.file_system).filter(|id| *id != 0);
     let share = |(slot, free): (usize, Option<u64>)| {
         let may_share = |other: &&Option<SlotMount>| id(&mounts[slot]).zip(id(other)).is_none_or(|(a, b)| a == b);
-        Some(free?.saturating_sub(FREE_LEAST) / mounts.iter().filter(may_share).count() as u64)
+        Some(free?.saturating_sub(FREE_MIN) / mounts.iter().filter(may_share).count() as u64)
     };
     free.filter_map(share).min().unwrap_or(0)
 }

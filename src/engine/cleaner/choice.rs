@@ -55,7 +55,7 @@ impl SpacePressure {
     fn least_dead(&self) -> u64 {
         match self.requested {
             Some(_) if self.low_space => LEAST_DEAD_LOW_SPACE,
-            Some(least) => least,
+            Some(least_dead) => least_dead,
             None => LEAST_DEAD,
         }
     }
@@ -117,8 +117,8 @@ pub fn choose(facts: &CleanerFacts<'_>) -> CleanerJob {
     let pressure = &facts.pressure;
     let requested = pressure.requested.is_some();
     // When space is low, each cleaned range is freed before the next is cleaned.
-    let most = if pressure.low_space { 1 } else { facts.waiting_max };
-    let full = facts.waiting >= most || facts.retention_is_full;
+    let queue_max = if pressure.low_space { 1 } else { facts.waiting_max };
+    let full = facts.waiting >= queue_max || facts.retention_is_full;
     let can_free = |run: LogRange| !facts.unreadable.contains(&run.from) && !facts.freed.is_full_for(run);
     let old = facts.old.filter(|run| run.to <= facts.held_from && can_free(*run));
     // Re-encryption has priority, unless space is low or appends are throttled.
@@ -134,10 +134,10 @@ pub fn choose(facts: &CleanerFacts<'_>) -> CleanerJob {
     // Copies take up to three times the space of fragments, so an erasure-coded extent must be over 2/3 dead.
     let gains =
         |extent: &ExtentUsage| extent.run.from >= facts.costly_below || 3 * facts.liveness.dead_share(extent) > 2 * 256;
-    let may = |extent: &ExtentUsage| {
+    let is_eligible = |extent: &ExtentUsage| {
         gains(extent) && extent.run.from < below && can_free(extent.run) && extent.run.to <= facts.spared
     };
-    match facts.liveness.victim(facts.extents, pressure.least_dead(), may) {
+    match facts.liveness.victim(facts.extents, pressure.least_dead(), is_eligible) {
         Some(extent) if wanted && !full => {
             CleanerJob::Clean { run: extent.run, dead: facts.liveness.dead_share(&extent) }
         }

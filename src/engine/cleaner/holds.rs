@@ -13,7 +13,7 @@ pub const HOLD_TIME: Duration = Duration::from_secs(10);
 pub struct Hold {
     /// The redo point of the oldest page table that the member reads.
     pub redo: Lsn,
-    pub said_at: Duration,
+    pub reported_at: Duration,
 }
 
 /// A checkpoint that has freed log.
@@ -37,7 +37,7 @@ impl HeldCheckpoints {
     pub fn oldest(&mut self, holds: &[Hold], now: Duration, most: Duration) -> Option<u64> {
         while let Some(first) = self.0.front() {
             let is_held =
-                holds.iter().any(|hold| hold.redo < first.redo && now < hold.said_at.max(first.at) + HOLD_TIME);
+                holds.iter().any(|hold| hold.redo < first.redo && now < hold.reported_at.max(first.at) + HOLD_TIME);
             // After a fail-over the members need time to connect.
             let is_awaited = first.generation == 0 && now < first.at + HOLD_TIME;
             seeded_bug!(HoldsUnasked: is_held = false);
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn a_hold_lasts_while_its_member_repeats_it_and_no_longer_than_a_view() {
         let s = Duration::from_secs;
-        for (redo, said_at, now, want) in [
+        for (redo, reported_at, now, want) in [
             (300, 0, 9, Some(0)),
             (300, 0, 31, None),
             (50, 30, 31, Some(0)),
@@ -76,7 +76,7 @@ mod tests {
             for (generation, redo, at) in [(0, 100, 0), (1, 200, 20), (2, 300, 30)] {
                 held.add(generation, Lsn(redo), s(at));
             }
-            let hold = Hold { redo: Lsn(redo), said_at: s(said_at) };
+            let hold = Hold { redo: Lsn(redo), reported_at: s(reported_at) };
             assert_eq!(held.oldest(&[hold], s(now), s(100)), want, "{hold:?} at {now}");
         }
     }

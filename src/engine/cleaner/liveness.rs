@@ -116,12 +116,12 @@ impl Liveness {
     }
 
     /// The extent that frees most for its cost: its dead bytes, compared with the live bytes to relocate and the bytes
-    /// to read. Only extents that are sampled, that `may` allows, and of which at least one part in `least` is dead are
-    /// considered.
+    /// to read. Only extents that are sampled, that `may` allows, and of which at least one part in `least_dead` is
+    /// dead are considered.
     pub fn victim(
         &self,
         extents: &[ExtentUsage],
-        least: u64,
+        least_dead: u64,
         mut may: impl FnMut(&ExtentUsage) -> bool,
     ) -> Option<ExtentUsage> {
         let dead = |e: &ExtentUsage| e.bytes.saturating_sub(self.live_in(e));
@@ -130,7 +130,7 @@ impl Liveness {
             u128::from(dead(e)) * 1024 / u128::from(cost)
         };
         let sampled = |e: &&ExtentUsage| self.samples.contains_key(&e.run.from);
-        let enough = |e: &&ExtentUsage| dead(e) * least >= e.bytes && dead(e) > 0;
+        let enough = |e: &&ExtentUsage| dead(e) * least_dead >= e.bytes && dead(e) > 0;
         extents.iter().filter(sampled).filter(enough).filter(|e| may(e)).max_by_key(worth).copied()
     }
 
@@ -172,10 +172,10 @@ pub fn extents(kept: &[EpochEntry], below: Lsn, unit: u64) -> Vec<ExtentUsage> {
 }
 
 /// The number of bytes to clean at once, given `live` bytes of live data and the current unit `now`. The unit is about
-/// an eighth of the live data, but at least 8 MiB and at most `most`, so that cleaning a small volume needs little
+/// an eighth of the live data, but at least 8 MiB and at most `unit_max`, so that cleaning a small volume needs little
 /// extra space. It changes only by a factor of four or more.
-pub fn cleaning_unit(now: u64, live: u64, most: u64) -> u64 {
-    let wanted = (live / 8).max(1).next_power_of_two().clamp(UNIT_MIN.min(most), most);
+pub fn cleaning_unit(now: u64, live: u64, unit_max: u64) -> u64 {
+    let wanted = (live / 8).max(1).next_power_of_two().clamp(UNIT_MIN.min(unit_max), unit_max);
     if now >= wanted * 4 || wanted >= now * 4 { wanted } else { now }
 }
 
@@ -247,8 +247,8 @@ mod tests {
         liveness.record(Lsn(2 * E), 100, 40, 0);
         liveness.record(Lsn(3 * E), 100, 0, 0);
         liveness.record(Lsn(4 * E), 100, 100, 0);
-        let victim = |least, excluded: u64| {
-            liveness.victim(&extents, least, |s| s.run.from.0 != excluded * E).map(|s| s.run.from.0 / E)
+        let victim = |least_dead, excluded: u64| {
+            liveness.victim(&extents, least_dead, |s| s.run.from.0 != excluded * E).map(|s| s.run.from.0 / E)
         };
         assert_eq!(victim(10, 0), Some(3), "nothing in it is live, so nothing is relocated");
         assert_eq!(victim(10, 3), Some(2));

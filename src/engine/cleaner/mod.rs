@@ -20,8 +20,8 @@
 //!
 //! The later an extent is cleaned, the less of it is live. While commits are running and the disks have space, cleaning
 //! is therefore deferred until the log is about twice the live data (`allowance`). If the log outgrows the cleaner,
-//! appends are slowed to just below the rate of cleaning (`pace`). Re-encryption uses the same steps to empty log that is
-//! encrypted with an old key (`reseal_space`).
+//! appends are slowed to just below the rate of cleaning (`pace`). Re-encryption uses the same steps to empty log that
+//! is encrypted with an old key (`reseal_space`).
 //!
 //! # Why it is safe
 //!

@@ -22,7 +22,7 @@ pub struct ResealWork {
 
 /// How fast re-encryption may proceed. The variants are ordered from slowest to fastest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Pace {
+pub enum ResealPace {
     Stop,
     /// Each step rewrites, frees and erasure codes this many bytes of log before the next step begins.
     Steps(u64),
@@ -35,24 +35,24 @@ impl ResealWork {
         if self.has_fragments { STRIPE } else { FRAME }
     }
 
-    /// The re-encryption pace for a slot that can grow by `room` bytes.
-    pub fn pace(&self, room: u64) -> Pace {
-        if room >= self.room_for(UNFREED_MAX) + EXTENT {
-            return Pace::AtOnce;
+    /// The re-encryption pace for a slot that can grow by `free` bytes.
+    pub fn pace(&self, free: u64) -> ResealPace {
+        if free >= self.space_for(UNFREED_MAX) + EXTENT {
+            return ResealPace::AtOnce;
         }
-        let Some(spare) = room.checked_sub(self.room_for(self.unit())) else { return Pace::Stop };
-        Pace::Steps(((spare / 4 / self.unit() + 1) * self.unit()).min(EXTENT))
+        let Some(spare) = free.checked_sub(self.space_for(self.unit())) else { return ResealPace::Stop };
+        ResealPace::Steps(((spare / 4 / self.unit() + 1) * self.unit()).min(EXTENT))
     }
 
     /// The free space that a slot needs to finish re-encrypting. Only whole stripes are erasure coded, so one more
     /// stripe may be stored as copies later.
-    pub fn room_to_ask_for(&self) -> u64 {
-        self.room_for(self.unit()) + self.unit() + MARGIN + self.left / 32
+    pub fn space_to_ask_for(&self) -> u64 {
+        self.space_for(self.unit()) + self.unit() + MARGIN + self.left / 32
     }
 
     /// The space that a step of `step` bytes needs. Encryption overhead and block padding make rewritten records
     /// longer.
-    fn room_for(&self, step: u64) -> u64 {
+    fn space_for(&self, step: u64) -> u64 {
         let written = self.left.min(step) + self.growth;
         written + written / 8 + OVERHEAD
     }
@@ -60,13 +60,13 @@ impl ResealWork {
 
 #[cfg(test)]
 mod tests {
-    use super::Pace::{AtOnce, Steps, Stop};
+    use super::ResealPace::{AtOnce, Steps, Stop};
     use super::*;
 
     #[test]
-    fn the_room_decides_the_pace_and_the_room_that_is_asked_for_is_enough() {
+    fn the_free_space_decides_the_pace_and_the_space_that_is_asked_for_is_enough() {
         // In frames: left, growth, and room.
-        for (left, growth, has_fragments, room, want) in [
+        for (left, growth, has_fragments, free, want) in [
             (80, 0, false, 4, Stop),
             (80, 0, false, 5, Steps(FRAME)),
             (80, 0, false, 45, Steps(11 * FRAME)),
@@ -79,8 +79,8 @@ mod tests {
             (9000, 0, true, 1300, AtOnce),
         ] {
             let work = ResealWork { left: left * FRAME, growth: growth * FRAME, has_fragments };
-            assert_eq!(work.pace(room * FRAME), want, "{work:?} {room}");
-            assert!(work.pace(work.room_to_ask_for() - MARGIN - work.unit()) > Stop);
+            assert_eq!(work.pace(free * FRAME), want, "{work:?} {free}");
+            assert!(work.pace(work.space_to_ask_for() - MARGIN - work.unit()) > Stop);
         }
     }
 }

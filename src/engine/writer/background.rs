@@ -3,27 +3,27 @@
 
 use crate::engine::writer::Writer;
 use crate::engine::writer::monitor::conditions::Surroundings;
-use crate::engine::writer::replication::{AGAIN, or_end};
+use crate::engine::writer::replication::{TICK_INTERVAL, or_end};
 use crate::engine::writer::wake::SOON;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How often a waiting checkpoint is polled.
-const CHECKPOINT: Duration = Duration::from_millis(2);
+const CHECKPOINT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// A volume is idle if nothing is due for this long.
 const IDLE_MIN: Duration = Duration::from_secs(5);
 
 /// Runs until the volume is closed.
-pub(super) fn run(w: &Writer, surroundings: &Surroundings) {
-    or_end(&Arc::downgrade(&w.replication), || {
+pub(super) fn run(writer: &Writer, surroundings: &Surroundings) {
+    or_end(&Arc::downgrade(&writer.replication), || {
         loop {
-            let begun = w.background.begun();
-            w.forks.sweep(surroundings.azs.as_ref());
-            let most = w.conditions.after_turn(|| w.housekeep(), surroundings);
-            if most.is_none_or(|most| most >= IDLE_MIN) {
-                w.replicator().close_idle_files();
+            let begun = writer.background.begun();
+            writer.forks.sweep(surroundings.azs.as_ref());
+            let timeout = writer.conditions.after_turn(|| writer.housekeep(), surroundings);
+            if timeout.is_none_or(|timeout| timeout >= IDLE_MIN) {
+                writer.replicator().close_idle_files();
             }
-            if !w.background.sleep(most, begun) {
+            if !writer.background.sleep(timeout, begun) {
                 return;
             }
         }
@@ -36,18 +36,18 @@ impl Writer {
     pub fn housekeep(&self) -> Option<Duration> {
         let now = self.clock.now();
         let (next_tick, busy) = {
-            let mut engine = self.replication.lock();
-            self.replication.hand_over_bad_copies(&mut engine);
+            let mut replicator = self.replication.lock();
+            self.replication.hand_over_bad_copies(&mut replicator);
             // An idle volume makes no fence checks by itself, but watches must learn that the writer is fenced.
-            if self.notices.is_used() && !self.tickets.is_over() && engine.has_seen_claim() {
-                engine.want_fence_check();
+            if self.notices.is_used() && !self.tickets.is_over() && replicator.has_seen_claim() {
+                replicator.want_fence_check();
             }
-            engine.tick(now);
-            self.reads.pages.reader.source.set_read_last(engine.replicas().read_last());
-            (engine.next_tick(), engine.replicas().is_busy())
+            replicator.tick(now);
+            self.reads.pages.reader.source.set_read_last(replicator.replicas().read_last());
+            (replicator.next_tick(), replicator.replicas().is_busy())
         };
         self.replication.notify();
-        let told = self.replication.deliver_events();
+        let is_delivered = self.replication.deliver_events();
         let views = self.views.enforce(now);
         let is_for_coding = self.replication.coding_status().needs_checkpoint;
         if is_for_coding || self.checkpointer.is_due() {
@@ -68,10 +68,10 @@ impl Writer {
         due.push(self.replication.coding_due_in(now));
         due.push(views);
         due.push(self.backup.turn(now));
-        due.push(checkpoint.then_some(CHECKPOINT));
-        due.push((busy || !told).then_some(SOON));
+        due.push(checkpoint.then_some(CHECKPOINT_POLL_INTERVAL));
+        due.push((busy || !is_delivered).then_some(SOON));
         // A waiting task, unlike a waiting thread, does not run the replicator.
-        due.push(self.tickets.any().then_some(AGAIN));
+        due.push(self.tickets.any().then_some(TICK_INTERVAL));
         due.into_iter().flatten().min().map(|d| d.max(Duration::from_millis(1)))
     }
 }

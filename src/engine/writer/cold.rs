@@ -48,11 +48,11 @@ impl ColdForm {
     }
 
     fn wait_until_cold_is_stored(&self) -> Result<(), ColdError> {
-        self.replication.wait_for_replicator(SLOW_SLOTS_MAX, |engine| engine.coding().is_stored_on_all());
-        let most = self.core.options.stall_max;
-        let is_stored = self
-            .replication
-            .done_as_writer(most, || self.replication.wait_for_replicator(most, |engine| engine.coding().is_stored()));
+        self.replication.wait_for_replicator(SLOW_SLOTS_MAX, |replicator| replicator.coding().is_stored_on_all());
+        let timeout = self.core.options.stall_max;
+        let is_stored = self.replication.done_as_writer(timeout, || {
+            self.replication.wait_for_replicator(timeout, |replicator| replicator.coding().is_stored())
+        });
         self.core.check_open()?;
         if !is_stored {
             return Err(ColdError::Stuck("fewer than four slots can be written".into()));
@@ -60,9 +60,10 @@ impl ColdForm {
         Ok(())
     }
 
-    /// Converts the log below `to` to the configured form, waiting for at most `most`. Returns whether it is converted.
-    pub fn wait(&self, to: Lsn, most: Duration) -> Result<bool, ColdError> {
-        let deadline = self.core.clock.now().saturating_add(most);
+    /// Converts the log below `to` to the configured form, waiting for at most `timeout`. Returns whether it is
+    /// converted.
+    pub fn wait(&self, to: Lsn, timeout: Duration) -> Result<bool, ColdError> {
+        let deadline = self.core.clock.now().saturating_add(timeout);
         self.core.check_open()?;
         let redo = || self.checkpointer.redo();
         let is_wanted = self.replication.cold().wanted != Cold::Off;
@@ -77,11 +78,11 @@ impl ColdForm {
             }
             self.replication.poll();
             self.core.background.wake();
-            let is_done = |engine: &mut Replicator| is_settled && engine.coding().has_coded(to);
+            let is_done = |replicator: &mut Replicator| is_settled && replicator.coding().has_coded(to);
             if self.replication.wait_for_replicator(POLL_INTERVAL, is_done) {
                 self.wait_until_cold_is_stored()?;
                 return Ok(true);
-            } else if let Some(why) = self.replication.coding_trouble()
+            } else if let Some(why) = self.replication.coding_problem()
                 && !self.replication.coding_status().is_active
             {
                 return Err(ColdError::Stuck(why));
@@ -152,6 +153,6 @@ impl OpenVolume {
         let setting = self.writer.replication.cold();
         let bytes_left = self.writer.replication.bytes_to_code(Lsn::MAX);
         let slots = self.azs().into_iter().flat_map(|azs| azs.slots());
-        ColdHealth { bytes_left, trouble: self.writer.replication.coding_trouble(), ..cold_health(slots, setting) }
+        ColdHealth { bytes_left, trouble: self.writer.replication.coding_problem(), ..cold_health(slots, setting) }
     }
 }

@@ -126,7 +126,7 @@ pub(crate) struct WriterParts {
     pub redo: Lsn,
     pub retention: Retention,
     /// The superblocks do not reference the manifest of the newest state yet.
-    pub unnamed: bool,
+    pub is_unreferenced: bool,
     /// The earliest and latest wall-clock times of the MTRs since the newest checkpoint.
     pub stamps: (u64, u64),
     /// The time on the volume's monotonic clock, in microseconds.
@@ -146,7 +146,8 @@ impl Writer {
         let begin = replicator.quorum().begin();
         let core = Arc::new(WriterCore::new(&parts));
         let KeysAtOpen { sealer, named, next } = parts.keys;
-        let last = LastManifest { redo: parts.redo, pages: parts.pages, unnamed: parts.unnamed, keys: named };
+        let last =
+            LastManifest { redo: parts.redo, pages: parts.pages, is_unreferenced: parts.is_unreferenced, keys: named };
 
         let members = Arc::<Members>::default();
         let notices = Arc::new(Notices::new());
@@ -272,13 +273,13 @@ impl Writer {
         self.replication.poll()
     }
 
-    pub fn wait_repaired(&self, most: Duration) -> bool {
-        let deadline = self.clock.now().saturating_add(most);
+    pub fn wait_repaired(&self, timeout: Duration) -> bool {
+        let deadline = self.clock.now().saturating_add(timeout);
         let left = || deadline.saturating_sub(self.clock.now());
-        self.replication.done_as_writer(most, || {
-            let is_whole = self.replication.wait_repaired(most);
+        self.replication.done_as_writer(timeout, || {
+            let is_complete = self.replication.wait_repaired(timeout);
             // Damage that no page needs disappears when the cleaner frees that log.
-            self.cleaner.wait_for_damaged(left()) && (is_whole || self.replication.wait_repaired(left()))
+            self.cleaner.wait_for_damaged(left()) && (is_complete || self.replication.wait_repaired(left()))
         })
     }
 
@@ -315,8 +316,8 @@ impl Writer {
         self.cleaner.space()
     }
 
-    pub fn compact(&self, most: Duration) -> bool {
-        self.replication.done_as_writer(most, || self.cleaner.compact(&self.cold, most))
+    pub fn compact(&self, timeout: Duration) -> bool {
+        self.replication.done_as_writer(timeout, || self.cleaner.compact(&self.cold, timeout))
     }
 
     pub fn rewind(&self, view: ReadPoint, lsn: Lsn, deadline: Duration) -> Result<Lsn, HistoryError> {

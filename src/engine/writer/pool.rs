@@ -21,12 +21,12 @@ pub(crate) struct Pool {
     name: &'static str,
     threads_max: usize,
     opener: Opener,
-    state: Mutex<PoolState>,
+    state: Mutex<BlockingPoolState>,
     arrived: Condvar,
 }
 
 #[derive(Default)]
-struct PoolState {
+struct BlockingPoolState {
     /// The jobs that have not started, by job number.
     queue: BTreeMap<u64, PoolJob>,
     next: u64,

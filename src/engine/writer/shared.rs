@@ -96,11 +96,11 @@ impl WriterCore {
         false
     }
 
-    /// Waits for progress after `turn` was read, for at most `most`. In a simulated volume it may return early, so
+    /// Waits for progress after `turn` was read, for at most `timeout`. In a simulated volume it may return early, so
     /// callers must recheck their condition.
-    pub fn wait_for_progress(&self, turn: u64, most: Duration) {
+    pub fn wait_for_progress(&self, turn: u64, timeout: Duration) {
         if !self.drive() {
-            self.progress.wait(turn, most);
+            self.progress.wait(turn, timeout);
         }
     }
 

@@ -338,11 +338,11 @@ impl Parked {
         self.condition.notify_one();
     }
 
-    /// Sleeps until woken, for `most` at most.
-    pub fn park(&self, most: std::time::Duration) {
+    /// Sleeps until woken, for at most `timeout`.
+    pub fn park(&self, timeout: std::time::Duration) {
         let mut woken = self.woken.lock();
         if !*woken {
-            self.condition.wait_for(&mut woken, most);
+            self.condition.wait_for(&mut woken, timeout);
         }
         *woken = false;
     }

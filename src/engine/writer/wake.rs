@@ -57,21 +57,21 @@ impl BackgroundWaker {
         self.begun.load(Ordering::SeqCst)
     }
 
-    /// Sleeps until woken, for at most `most`, or for at most [`SOON`] if work arrived during the turn. Returns false
-    /// if the background thread must end.
-    pub fn sleep(&self, most: Option<Duration>, begun: u64) -> bool {
+    /// Sleeps until woken, for at most `timeout`, or for at most [`SOON`] if work arrived during the turn. Returns
+    /// false if the background thread must end.
+    pub fn sleep(&self, timeout: Option<Duration>, begun: u64) -> bool {
         let mut state = self.state.lock();
-        self.sleeps_long.store(most.is_none_or(|most| most > SOON), Ordering::SeqCst);
+        self.sleeps_long.store(timeout.is_none_or(|timeout| timeout > SOON), Ordering::SeqCst);
         // Write the counter, as `wake` does, to order the two calls: either `sleep` sees the new work, or `wake` sees
         // that the thread sleeps.
         let missed = self.begun.fetch_add(0, Ordering::SeqCst) != begun;
-        let most = if missed { Some(most.map_or(SOON, |most| most.min(SOON))) } else { most };
+        let timeout = if missed { Some(timeout.map_or(SOON, |timeout| timeout.min(SOON))) } else { timeout };
         if !state.work {
-            match most {
+            match timeout {
                 // loom has no clock, so a short sleep ends immediately.
-                Some(most) if cfg!(quorate_loom) && most <= SOON => (),
-                Some(most) => {
-                    self.condition.wait_for(&mut state, most);
+                Some(timeout) if cfg!(quorate_loom) && timeout <= SOON => (),
+                Some(timeout) => {
+                    self.condition.wait_for(&mut state, timeout);
                 }
                 None => self.condition.wait(&mut state),
             }
@@ -103,14 +103,14 @@ impl Progress {
         self.turn.load(Ordering::SeqCst)
     }
 
-    /// Waits for progress since `turn` was read, for at most `most`.
-    pub fn wait(&self, turn: u64, most: Duration) {
+    /// Waits for progress since `turn` was read, for at most `timeout`.
+    pub fn wait(&self, turn: u64, timeout: Duration) {
         let mut guard = self.lock.lock();
         self.waiting.fetch_add(1, Ordering::SeqCst);
         // Write the counter to order this call and `moved`: either `wait` sees the progress, or `moved` sees the
         // waiter.
         if self.turn.fetch_add(0, Ordering::SeqCst) == turn {
-            self.condition.wait_for(&mut guard, most);
+            self.condition.wait_for(&mut guard, timeout);
         }
         self.waiting.fetch_sub(1, Ordering::SeqCst);
     }

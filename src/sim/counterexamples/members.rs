@@ -87,7 +87,7 @@ pub fn nothing_that_a_member_holds_is_punched() -> Passed {
     let view = member.view(Duration::ZERO);
     let report = || {
         testbed.note_failure(testbed.follow(&member, None));
-        w.shared.members.set_hold(1, Hold { redo: member.hold().0, said_at: w.shared.clock.now() });
+        w.shared.members.set_hold(1, Hold { redo: member.hold().0, reported_at: w.shared.clock.now() });
         false
     };
     report();
@@ -159,7 +159,7 @@ pub fn a_member_verifies_the_board() -> Passed {
 fn a_full_volume_ends_the_holds_of_members() -> Passed {
     let (testbed, w) = old_page_in_a_dead_frame()?;
     let _member = testbed.join_as_member(ALL, Some(&w))?;
-    w.shared.members.set_hold(1, Hold { redo: Lsn::NONE, said_at: crate::base::time::NEVER });
+    w.shared.members.set_hold(1, Hold { redo: Lsn::NONE, reported_at: crate::base::time::NEVER });
     reclaim(&w, ALL, || false)?;
     ensure(has_first_frame(&testbed, "A"), "G2: a frame that is held was punched")?;
     w.shared.cleaner.request_free_space();

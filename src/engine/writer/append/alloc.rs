@@ -1,7 +1,7 @@
 //! Allocates page ids. An id is reused after its page was freed, or when the MTR that took it ends without using it.
 //!
-//! Free ids are remembered only in memory: the first ones in a stack, and those of a large removal in a bitmap. The page
-//! table is not searched for others, so an id that is free at a close or a rewind is not allocated again.
+//! Free ids are remembered only in memory: the first ones in a stack, and those of a large removal in a bitmap. The
+//! page table is not searched for others, so an id that is free at a close or a rewind is not allocated again.
 
 use crate::base::lsn::PageId;
 use crate::error::WriteError;

@@ -190,7 +190,7 @@ fn assert_same(pages: &crate::engine::page::cache::Pages, change: &MtrChange, he
     };
     let written = match &change.what {
         ChangeKind::Patch { patch, .. } => patched(head, patch),
-        whole => Some(whole.payload().to_vec()),
+        image => Some(image.payload().to_vec()),
     };
     assert!(logged.zip(written).is_none_or(|(a, b)| a == b), "the record of page {} loses a change", change.page);
 }

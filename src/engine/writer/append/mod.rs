@@ -159,7 +159,7 @@ impl Appender {
                 self.core.background.wake();
                 Ok(end)
             }
-            Err(AppendError::Wrong(e)) => Err(e),
+            Err(AppendError::Wrong(error)) => Err(error),
             Err(_) => Err(WriteError::ReadOnly("no space for a filler now".into())),
         }
     }

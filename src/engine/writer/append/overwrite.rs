@@ -59,8 +59,8 @@ fn delta(chain: &mut KnownChain, new: &[u8], ranges: &[(usize, usize)], must_fol
     if !must_fold && chain.depth < depth_target(new.len() as u64, patch.payload.len()) {
         return Some(FoldedRecord::Delta(patch));
     }
-    let most = if must_fold { repeated_max(new.len()) } else { merged_max(new.len()) };
-    let is_short = !chain.base.is_none() && chain.changed.bytes(new.len()) <= most;
+    let bytes_max = if must_fold { repeated_max(new.len()) } else { merged_max(new.len()) };
+    let is_short = !chain.base.is_none() && chain.changed.bytes(new.len()) <= bytes_max;
     if !is_short {
         return None;
     }

@@ -174,7 +174,8 @@ mod tests {
         assert_eq!(pacer.pace(0.0, Lsn(200), 901 * MS), Pace::FullSpeed);
     }
 
-    /// Two kinds of work share the budget. Each has to do so many bytes for each committed one, and lags by 1 if 8 MB are left.
+    /// Two kinds of work share the budget. Each has to do so many bytes for each committed one, and lags by 1 if 8 MB
+    /// are left.
     #[test]
     fn each_kind_of_work_settles_at_the_pace_that_it_needs() {
         for (commit, needs) in [(12_000, [1.0, 0.5]), (4096, [0.1, 6.0]), (30_000, [2.0, 2.0])] {

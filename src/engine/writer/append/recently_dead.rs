@@ -22,10 +22,11 @@ impl RecentlyDead {
         mut before: ByPage<Option<PageHead>>,
         is_image: impl Fn(PageId) -> Option<bool>,
     ) {
-        let whole =
+        let replaces_page =
             |c: &&MtrChange| !c.fresh && is_image(c.page).unwrap_or(!matches!(c.what, ChangeKind::Patch { .. }));
-        let whole = content.changes.iter().filter(whole);
-        let heads = whole.filter_map(|c| Some((before.remove(&c.page).flatten()?, matches!(c.what, ChangeKind::Free))));
+        let replaced = content.changes.iter().filter(replaces_page);
+        let heads =
+            replaced.filter_map(|c| Some((before.remove(&c.page).flatten()?, matches!(c.what, ChangeKind::Free))));
         let mut died = self.0.lock();
         for (head, is_freed) in heads.take(DIED_MAX - died.len()) {
             let image = if head.depth == 0 { Some(head.lsn) } else { Some(head.base).filter(|base| !base.is_none()) };

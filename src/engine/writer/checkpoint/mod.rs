@@ -1,33 +1,10 @@
-//! The writer's checkpoints. A checkpoint moves the overlay into the page table and advances the redo point, where
-//! recovery starts replaying. It is also how log is freed and how snapshots, the history window and rewinds take
-//! effect.
+//! Runs the writer's checkpoints. [`engine::checkpoint`](crate::engine::checkpoint) describes when a checkpoint starts,
+//! its steps, and why a crash is safe at each. This module appends the records. A checkpoint is also how log is freed,
+//! and how snapshots, the history window and rewinds (`rewind`) take effect.
 //!
-//! A checkpoint is due after `checkpoint_bytes` of log, when the overlay is half full, or after about 256 opens. The
-//! cleaner and users can also ask for one. At most one runs at a time. The background thread drives it in small steps
-//! (`steps`) that share the pacer's budget, while commits continue:
-//!
-//! 1. **Freeze.** Under the append lock, the open group is closed and its end becomes the new redo point. The overlay's
-//!    current layer is frozen, and commits go to a new layer. Reads consult both.
-//! 2. **Write the page table.** Changed nodes, and nodes in ranges that the cleaner has emptied, are appended as
-//!    ordinary MTRs. If too many leaves have changed, only those with the most changes are written. The other changes
-//!    stay in memory, and are logged as a compact list called a *run*.
-//! 3. **Append the manifest,** which has the table's root, the redo point, the freed ranges and the retained past
-//!    states.
-//! 4. **Reference the manifest.** Once VDL has passed it, its address is written to the superblocks of all live slots.
-//!    In the code, a manifest that the superblocks reference is *named*.
-//! 5. **Finish.** When four superblocks have the address, the new page table replaces the old one and the frozen layer.
-//!    The freed ranges go to the cleaner, which has them punched.
-//!
-//! # Why it is safe
-//!
-//! - Nodes are appended and never overwritten. After a crash before step 3 is durable, recovery replays from the
-//!   previous redo point, and the new nodes are merely dead log.
-//! - Superblocks reference only a durable manifest (I38), and the redo point is the start of a group, where a scan can
-//!   begin (I39). Any three slots include one of the four superblocks, so every later open finds the manifest.
-//! - After a crash between steps 3 and 5, the opener continues from the newest manifest in the log. It keeps the ranges
-//!   that only an unreferenced manifest frees, because another opener may still use the older one (I40, I41).
-//! - Each record is decoded before it is appended. If that fails, the writer stops instead of replicating an unreadable
-//!   manifest (I83).
+//! At most one checkpoint runs at a time. The background thread drives it in small steps (`steps`) that share the
+//! pacer's budget, while commits continue. Until it ends, reads consult both the frozen layer of the overlay and the
+//! new one. At its end, the freed ranges go to the cleaner, which has them punched.
 
 #[cfg(test)]
 mod cost;
@@ -75,7 +52,7 @@ pub(crate) struct LastManifest {
     pub redo: Lsn,
     pub pages: u64,
     /// The newest state has a later manifest, which no superblock references.
-    pub unnamed: bool,
+    pub is_unreferenced: bool,
     pub keys: Option<KeyList>,
 }
 
@@ -94,13 +71,13 @@ pub(crate) struct Checkpointer {
     pages: AtomicU64,
     /// The open continued from a manifest, such as a rewind's, that no superblock references. The next checkpoint
     /// clears this.
-    unnamed: AtomicBool,
+    is_unreferenced: AtomicBool,
     /// Steps that failed because a node of the page table could not be read.
     errors: AtomicU64,
     /// Until this time, in microseconds, a caller waits for a checkpoint.
     awaited_until_us: AtomicU64,
     /// The keys in the referenced manifest.
-    named_keys: Mutex<Option<KeyList>>,
+    referenced_keys: Mutex<Option<KeyList>>,
 }
 
 impl Checkpointer {
@@ -123,10 +100,10 @@ impl Checkpointer {
             running: Mutex::new(None),
             redo: AtomicU64::new(last.redo.0),
             pages: AtomicU64::new(last.pages),
-            unnamed: AtomicBool::new(last.unnamed),
+            is_unreferenced: AtomicBool::new(last.is_unreferenced),
             errors: AtomicU64::new(0),
             awaited_until_us: AtomicU64::new(0),
-            named_keys: Mutex::new(last.keys),
+            referenced_keys: Mutex::new(last.keys),
         }
     }
 
@@ -141,8 +118,8 @@ impl Checkpointer {
     }
 
     /// Whether the referenced manifest has these keys.
-    pub fn has_named(&self, keys: &KeyList) -> bool {
-        self.named_keys.lock().as_ref() == Some(keys)
+    pub fn has_referenced(&self, keys: &KeyList) -> bool {
+        self.referenced_keys.lock().as_ref() == Some(keys)
     }
 
     /// The checkpoint under way. None begins or ends until this is dropped.
@@ -166,9 +143,9 @@ impl Checkpointer {
         let map = self.core.reads.pages.map();
         let under_way = self.running.lock().is_some();
         // An open after a clean close does not scan the log, so it would miss a rewind that no superblock references.
-        let unnamed = self.unnamed.load(Ordering::SeqCst);
-        seeded_bug!(RewindUnnamed: unnamed = false);
-        under_way || unnamed || map.frozen.is_some() || map.current.pages() > 0 || self.has_many_epochs()
+        let is_unreferenced = self.is_unreferenced.load(Ordering::SeqCst);
+        seeded_bug!(RewindUnnamed: is_unreferenced = false);
+        under_way || is_unreferenced || map.frozen.is_some() || map.current.pages() > 0 || self.has_many_epochs()
     }
 
     /// Begins a checkpoint, unless one is under way.
@@ -295,7 +272,7 @@ impl Checkpointer {
             }
             Ok(before.filter(|before| self.core.reads.pages.map().generation > *before).map(|_| ()))
         });
-        taken.map_err(|e| if before.is_some() { e.after_begin() } else { e })
+        taken.map_err(|error| if before.is_some() { error.after_begin() } else { error })
     }
 
     /// Calls `check` until it returns a value, while the background thread drives checkpoints.
@@ -335,10 +312,10 @@ impl Checkpointer {
     /// undone.
     pub fn rewind(&self, view: ReadPoint, lsn: Lsn, deadline: Duration) -> Result<Lsn, HistoryError> {
         let mut rewind = Rewind::begin(self, view, lsn)?;
-        self.wait(deadline, || rewind.step(self)).map_err(|e| {
+        self.wait(deadline, || rewind.step(self)).map_err(|error| {
             let is_canceled = rewind.give_up(self);
             if is_canceled {
-                e
+                error
             } else {
                 HistoryError::Late("it is in the log, and takes effect once four slots have it".into())
             }

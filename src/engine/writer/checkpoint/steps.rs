@@ -1,10 +1,4 @@
-//! A checkpoint: writes the changes since the last one into the page table, and then a manifest with the table's root.
-//!
-//! A checkpoint runs in steps while commits continue. Each step appends some nodes as an ordinary MTR. A crash in
-//! between costs only the space of these nodes, because no manifest references them. The checkpoint is complete when
-//! four superblocks reference its manifest, which must lie below VDL.
-//!
-//! Leaves with few changes are not written: their changes go into a run, see [`pending`].
+//! The steps of one checkpoint, in the order of [`CheckpointPhase`]. Each appends at most one MTR, and none waits.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::format;
@@ -32,7 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// The number of leaves that one step appends. A commit that follows them waits for at most these 64 KiB.
-const LEAVES: usize = 4;
+const LEAVES_PER_STEP: usize = 4;
 
 /// A checkpoint under way.
 pub struct Checkpoint {
@@ -47,7 +41,7 @@ pub struct Checkpoint {
     /// How many of the leaves, and then of the run's records, were appended.
     done: usize,
     /// Ranges that the cleaner emptied of pages. Table nodes that lie there are relocated by this checkpoint.
-    victims: Vec<LogRange>,
+    cleaned: Vec<LogRange>,
     /// The ranges that this checkpoint frees: all emptied ranges, new or earlier, that no past state needs.
     gives_back: Vec<LogRange>,
     freed: FreedRanges,
@@ -58,7 +52,7 @@ pub struct Checkpoint {
     /// The state that a rewind restores; 0 for an ordinary checkpoint.
     rewound: Lsn,
     /// The rewind has already made the older state the current one.
-    taken_up: bool,
+    is_applied: bool,
     /// The page table leaves that must be rewritten because they lie in a range that the cleaner has emptied, in order.
     moving: Vec<u64>,
     /// The page table's root. Nodes and runs are entered as they are appended.
@@ -66,7 +60,7 @@ pub struct Checkpoint {
     /// The run's records.
     parts: Vec<CheckpointRecord>,
     /// This checkpoint's run of page table changes replaces all older runs.
-    anew: bool,
+    replaces_runs: bool,
     /// The upper nodes of the page table that must be written, because they point to newly written leaves.
     uppers: BTreeMap<u64, Vec<u64>>,
     pages: u64,
@@ -78,7 +72,7 @@ pub struct Checkpoint {
 
 enum CheckpointPhase {
     /// Searches for page table nodes in emptied ranges. The value counts the upper nodes that were searched.
-    Victims(usize),
+    Cleaned(usize),
     Leaves,
     Uppers,
     /// Appends the run of pending changes. It comes after the leaves, because a run overrides only leaves at lower
@@ -91,7 +85,7 @@ enum CheckpointPhase {
         end: Lsn,
     },
     /// Superblocks that reference the manifest are being written.
-    Naming {
+    Referencing {
         at: Lsn,
     },
 }
@@ -118,7 +112,7 @@ impl Checkpoint {
     /// Starts a checkpoint that also changes which past states are retained.
     pub fn begin_with(
         owner: &Checkpointer,
-        ask: impl Into<Option<RetentionChange>>,
+        change: impl Into<Option<RetentionChange>>,
     ) -> Result<Option<Checkpoint>, HistoryError> {
         let wall_us = owner.core.clock.wall_us();
         let age_us = owner.timeline.age_us(&owner.core);
@@ -126,13 +120,13 @@ impl Checkpoint {
         // Change a copy of the retained states, so that a refused change has no effect. A new pin's redo point is
         // filled in below.
         let mut undo = false;
-        if let Some(ask) = ask.into() {
-            undo = matches!(ask, RetentionChange::Undo);
+        if let Some(change) = change.into() {
+            undo = matches!(change, RetentionChange::Undo);
             // A rewind that is under way still needs its own pin.
-            if matches!(ask, RetentionChange::ForgetRewinds) && owner.timeline.is_on() {
+            if matches!(change, RetentionChange::ForgetRewinds) && owner.timeline.is_on() {
                 return Err(HistoryError::Busy);
             }
-            if let RetentionChange::HoldFork { data_key: Some(number), .. } = ask {
+            if let RetentionChange::HoldFork { data_key: Some(number), .. } = change {
                 // Refuse the fork's pin if a key change has begun since the fork was created.
                 let is_former = owner.core.key_store().newest_number() != number;
                 seeded_bug!(PinUnderFormerKey: is_former = false);
@@ -140,7 +134,7 @@ impl Checkpoint {
                     return Err(KeyError::Limit(FORMER_KEYS).into());
                 }
             }
-            ask.apply(&mut past, wall_us, age_us)?;
+            change.apply(&mut past, wall_us, age_us)?;
         }
         let Some(FrozenLayer { redo, layer: frozen, map, stamps }) = owner.freeze() else { return Ok(None) };
         for pin in past.pins.iter_mut().filter(|pin| pin.redo.is_none()) {
@@ -148,9 +142,9 @@ impl Checkpoint {
             pin.redo = redo;
         }
         // Before a rewind nothing is freed, because the state to go back to may need it.
-        let victims = if undo { Vec::new() } else { owner.cleaner_state.lock().ready(redo) };
+        let cleaned = if undo { Vec::new() } else { owner.cleaner_state.lock().ready(redo) };
         let base = RestoreBase { redo, wall_us, age_us, ..RestoreBase::default() };
-        past.checkpoint(base, stamps, &victims);
+        past.checkpoint(base, stamps, &cleaned);
         let mut freed = owner.replication.freed();
         let gives_back = if undo { Vec::new() } else { past.release(&mut freed) };
         freed.absorb(owner.replication.lock().replicas().history());
@@ -162,22 +156,22 @@ impl Checkpoint {
             changes,
             choice: LeafChoice::default(),
             done: 0,
-            victims,
+            cleaned,
             gives_back,
             freed,
             past,
             wall_us,
             age_us,
             rewound: Lsn::NONE,
-            taken_up: false,
+            is_applied: false,
             moving: Vec::new(),
             root: (*map.root).clone(),
             parts: Vec::new(),
-            anew: false,
+            replaces_runs: false,
             uppers: BTreeMap::new(),
             pages: map.pages,
             next_page: owner.appender.next_page(),
-            phase: CheckpointPhase::Victims(0),
+            phase: CheckpointPhase::Cleaned(0),
             keys: None,
         }))
     }
@@ -202,7 +196,7 @@ impl Checkpoint {
             changes: sorted(&layers, at),
             choice: LeafChoice::default(),
             done: 0,
-            victims: Vec::new(),
+            cleaned: Vec::new(),
             // A rewind frees no log. The next checkpoint frees whatever the rewind has made obsolete.
             gives_back: Vec::new(),
             freed: owner.replication.freed(),
@@ -210,15 +204,15 @@ impl Checkpoint {
             wall_us,
             age_us,
             rewound: at,
-            taken_up: false,
+            is_applied: false,
             moving: Vec::new(),
             root: (*state.root).clone(),
             parts: Vec::new(),
-            anew: false,
+            replaces_runs: false,
             uppers: BTreeMap::new(),
             pages: state.pages,
             next_page: owner.appender.next_page(),
-            phase: CheckpointPhase::Victims(0),
+            phase: CheckpointPhase::Cleaned(0),
             keys: None,
         }
     }
@@ -232,8 +226,8 @@ impl Checkpoint {
     /// last manifest and the log after it still have every acknowledged commit.
     pub fn step(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
         let step = self.next_step(owner);
-        if let Err(WriteError::Undecodable(e)) = step {
-            owner.core.tickets.end(EndReason::Stalled(e.to_string()));
+        if let Err(WriteError::Undecodable(error)) = step {
+            owner.core.tickets.end(EndReason::Stalled(error.to_string()));
             owner.replication.notify();
         }
         step
@@ -241,7 +235,7 @@ impl Checkpoint {
 
     fn next_step(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
         match self.phase {
-            CheckpointPhase::Victims(asked) => self.nodes_in_victims(owner, asked),
+            CheckpointPhase::Cleaned(searched) => self.nodes_in_cleaned(owner, searched),
             CheckpointPhase::Leaves if self.done == self.choice.leaves.len() => {
                 self.phase = CheckpointPhase::Uppers;
                 Ok(CheckpointStep::More)
@@ -258,17 +252,17 @@ impl Checkpoint {
                     return Ok(CheckpointStep::Wait);
                 }
                 // From now on every open starts from this manifest.
-                if self.rewinds() && !self.taken_up {
-                    self.take_up(owner);
+                if self.rewinds() && !self.is_applied {
+                    self.apply_rewind(owner);
                 }
-                if self.begin_naming(owner, at) {
-                    self.phase = CheckpointPhase::Naming { at };
+                if self.begin_referencing(owner, at) {
+                    self.phase = CheckpointPhase::Referencing { at };
                 }
                 Ok(CheckpointStep::Wait)
             }
-            CheckpointPhase::Naming { at } => {
-                let named = owner.replication.lock().superblocks().round();
-                match named {
+            CheckpointPhase::Referencing { at } => {
+                let referenced = owner.replication.lock().superblocks().round();
+                match referenced {
                     None => Ok(CheckpointStep::Wait),
                     Some(true) => {
                         self.end(owner);
@@ -276,7 +270,7 @@ impl Checkpoint {
                     }
                     // Fewer than four slots have written the superblock. Try again, because slots may have rejoined.
                     Some(false) => {
-                        self.begin_naming(owner, at);
+                        self.begin_referencing(owner, at);
                         Ok(CheckpointStep::Wait)
                     }
                 }
@@ -285,7 +279,7 @@ impl Checkpoint {
     }
 
     /// Starts writing superblocks that reference the manifest at `at`. Returns false if too few slots are ready.
-    fn begin_naming(&self, owner: &Checkpointer, at: Lsn) -> bool {
+    fn begin_referencing(&self, owner: &Checkpointer, at: Lsn) -> bool {
         let mut replicator = owner.replication.lock();
         if !replicator.superblocks().can_begin_round() {
             return false;
@@ -294,35 +288,35 @@ impl Checkpoint {
         seeded_bug!(ManifestAboveVdl: is_durable = true);
         assert!(is_durable, "superblocks name only a durable manifest");
         assert!(self.redo <= at, "a scan from the redo point finds the manifest");
-        let (named, redo) = replicator.replicas().manifest();
-        assert!(named <= at && redo <= self.redo, "the manifest and the redo point never go back");
+        let (referenced, redo) = replicator.replicas().manifest();
+        assert!(referenced <= at && redo <= self.redo, "the manifest and the redo point never go back");
         replicator.superblocks().begin_round(Some((at, self.redo)), None);
         true
     }
 
     /// Searches some upper nodes for leaves in emptied ranges. A node that the table points to is live, so it must be
     /// relocated.
-    fn nodes_in_victims(&mut self, owner: &Checkpointer, asked: usize) -> Result<CheckpointStep, WriteError> {
-        let within = |lsn: Lsn| self.victims.iter().any(|r| r.from <= lsn && lsn < r.to);
-        let to = (asked + LEAVES).min(self.root.top.len());
-        let done = self.victims.is_empty() || asked == to;
+    fn nodes_in_cleaned(&mut self, owner: &Checkpointer, searched: usize) -> Result<CheckpointStep, WriteError> {
+        let within = |lsn: Lsn| self.cleaned.iter().any(|r| r.from <= lsn && lsn < r.to);
+        let to = (searched + LEAVES_PER_STEP).min(self.root.top.len());
+        let done = self.cleaned.is_empty() || searched == to;
         seeded_bug!(NodesStay: done = true);
         if done {
             self.choose(owner)?;
             self.phase = CheckpointPhase::Leaves;
             return Ok(CheckpointStep::More);
         }
-        for (upper, lsn) in self.root.top.iter().enumerate().take(to).skip(asked).filter(|(_, lsn)| !lsn.is_none()) {
+        for (upper, lsn) in self.root.top.iter().enumerate().take(to).skip(searched).filter(|(_, lsn)| !lsn.is_none()) {
             let first = upper as u64 * FANOUT;
             let mut leaves = page_table::numbers(&owner.core.reads.pages.node(PageId(first * FANOUT), *lsn)?);
-            let in_victims = leaves.iter().enumerate().filter(|(_, leaf)| **leaf != 0 && within(Lsn(**leaf)));
-            self.moving.extend(in_victims.map(|(i, _)| first + i as u64));
+            let in_cleaned = leaves.iter().enumerate().filter(|(_, leaf)| **leaf != 0 && within(Lsn(**leaf)));
+            self.moving.extend(in_cleaned.map(|(i, _)| first + i as u64));
             if within(*lsn) {
                 leaves.resize(FANOUT as usize, 0);
                 self.uppers.insert(upper as u64, leaves);
             }
         }
-        self.phase = CheckpointPhase::Victims(to);
+        self.phase = CheckpointPhase::Cleaned(to);
         Ok(CheckpointStep::More)
     }
 
@@ -334,21 +328,21 @@ impl Checkpoint {
         let options = &owner.core.options;
         let root = &self.root;
         let cheap = options.checkpoint_bytes / options.leaves_share;
-        let most = options.overlay_bytes;
-        let mut choice = pending::leaves_to_write(&root.pending, &self.changes, &self.moving, cheap, most);
+        let pending_max = options.overlay_bytes;
+        let mut choice = pending::leaves_to_write(&root.pending, &self.changes, &self.moving, cheap, pending_max);
         // If a run's record lies in an emptied range, all runs are replaced, because a single record does not show
         // which leaves still need it.
-        let within = |lsn: &Lsn| self.victims.iter().any(|r| r.from <= *lsn && *lsn < r.to);
-        let in_victims = root.runs.iter().any(within);
-        seeded_bug!(NodesStay: in_victims = false);
-        let anew = in_victims || root.runs.len() + pending::parts(&choice.run).len() > RUNS_MAX / 2;
-        if anew {
+        let within = |lsn: &Lsn| self.cleaned.iter().any(|r| r.from <= *lsn && *lsn < r.to);
+        let in_cleaned = root.runs.iter().any(within);
+        seeded_bug!(NodesStay: in_cleaned = false);
+        let replaces_runs = in_cleaned || root.runs.len() + pending::parts(&choice.run).len() > RUNS_MAX / 2;
+        if replaces_runs {
             choice.run = choice.pending.all().collect();
         }
         let parts = (0..).zip(pending::parts(&choice.run)).map(|(number, part)| CheckpointRecord::run(number, part));
         self.parts = parts.collect::<Result<_, _>>()?;
         self.choice = choice;
-        self.anew = anew;
+        self.replaces_runs = replaces_runs;
         Ok(())
     }
 
@@ -361,7 +355,7 @@ impl Checkpoint {
         let mut done = self.done;
         let mut count = self.pages;
         while let Some(leaf) = self.choice.leaves.get(done).copied()
-            && made.len() < LEAVES
+            && made.len() < LEAVES_PER_STEP
         {
             let first = PageId(leaf * FANOUT);
             let mut entries = self.old_leaf(&owner.core, first)?;
@@ -409,7 +403,8 @@ impl Checkpoint {
     }
 
     fn upper_nodes(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
-        let records = self.uppers.iter().take(LEAVES).map(|(i, entries)| CheckpointRecord::node(1, *i, entries));
+        let records =
+            self.uppers.iter().take(LEAVES_PER_STEP).map(|(i, entries)| CheckpointRecord::node(1, *i, entries));
         let records = records.collect::<Result<Vec<_>, _>>()?;
         if records.is_empty() {
             self.phase = CheckpointPhase::Run;
@@ -432,7 +427,7 @@ impl Checkpoint {
 
     fn run(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
         let Some(part) = self.parts.get(self.done) else {
-            if std::mem::take(&mut self.anew) {
+            if std::mem::take(&mut self.replaces_runs) {
                 self.root.runs.drain(..self.root.runs.len() - self.parts.len());
             }
             // Without pending changes no run is needed.
@@ -502,13 +497,13 @@ impl Checkpoint {
             self.replace(owner, &map, map.current.clone());
         }
         owner.redo.store(self.redo.0, Ordering::Relaxed);
-        owner.unnamed.store(false, Ordering::SeqCst);
+        owner.is_unreferenced.store(false, Ordering::SeqCst);
         owner.pages.store(self.pages, Ordering::Relaxed);
         drop(append);
-        owner.named_keys.lock().clone_from(&self.keys);
+        owner.referenced_keys.lock().clone_from(&self.keys);
         // Four superblocks reference the manifest, so no later open reads the ranges that it frees. In this process,
         // only holders of the old page index may still read them.
-        owner.cleaner_state.lock().confirm_cleaned(&self.victims);
+        owner.cleaner_state.lock().confirm_cleaned(&self.cleaned);
         if !self.gives_back.is_empty() {
             owner.members.freed(map.generation + 1, self.redo, owner.core.clock.now());
             owner.replication.apply_freed(&self.freed);
@@ -534,18 +529,18 @@ impl Checkpoint {
     }
 
     /// Applies the rewind in memory: the restored state becomes the current one.
-    fn take_up(&mut self, owner: &Checkpointer) {
+    fn apply_rewind(&mut self, owner: &Checkpointer) {
         // Reset the cleaner too, because its knowledge describes the state before the rewind.
-        let mut reclaim = owner.cleaner_state.lock();
+        let mut cleaner = owner.cleaner_state.lock();
         let append = owner.core.log_buffer.lock();
         let map = owner.core.reads.pages.map();
         assert!(map.frozen.is_none() && map.current.pages() == 0, "nothing is appended during a rewind");
         self.replace(owner, &map, Arc::new(Layer::new()));
-        reclaim.reset_after_rewind();
+        cleaner.reset_after_rewind();
         owner.appender.reset_after_rewind();
         owner.timeline.reset_after_rewind();
-        self.taken_up = true;
-        drop((append, reclaim));
+        self.is_applied = true;
+        drop((append, cleaner));
         owner.core.progress.moved();
     }
 }
@@ -580,7 +575,7 @@ fn append(owner: &Checkpointer, records: Vec<CheckpointRecord>) -> Result<Option
             owner.replication.lock().space().want_to_reclaim(end, true, owner.core.clock.now());
             Ok(None)
         }
-        Err(AppendError::Wrong(e)) => Err(e),
+        Err(AppendError::Wrong(error)) => Err(error),
     }
 }
 

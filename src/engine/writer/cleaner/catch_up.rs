@@ -9,14 +9,14 @@ use crate::engine::writer::replicator::facts::SpaceFacts;
 use std::time::Duration;
 
 /// How long a close spends on reclaiming space, if the log is far too large.
-const CATCH_UP: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a close spends on reclaiming space if it has waited for a killed process's writes, and so must also compare
 /// the slots.
-const CATCH_UP_CHECKED: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT_AFTER_KILL: Duration = Duration::from_secs(5);
 /// How long an open reclaims space after a process was killed.
-const CATCH_UP_OPEN: Duration = Duration::from_millis(500);
+const OPEN_TIMEOUT: Duration = Duration::from_millis(500);
 /// The bytes of dead log that are tolerated by an open after a kill, and by the close of a short-lived process.
-const DEAD_LEFT: u64 = format::EXTENT / 4;
+const DEAD_BYTES_TOLERATED: u64 = format::EXTENT / 4;
 
 impl Cleaner {
     /// Reclaims space before an open after a kill returns, if far too much log is kept. A process that is killed early
@@ -31,16 +31,16 @@ impl Cleaner {
             let turn = self.core.progress.turn();
             // Only log below the redo point can be freed.
             let redo = self.checkpointer.redo();
-            let behind_redo = freed::bytes_in(&self.replication.space_facts().kept, redo, self.core.log_buffer.tail());
-            let is_long = behind_redo > self.core.options.checkpoint_bytes / 4;
+            let above_redo = freed::bytes_in(&self.replication.space_facts().kept, redo, self.core.log_buffer.tail());
+            let is_long = above_redo > self.core.options.checkpoint_bytes / 4;
             if is_long {
                 self.checkpointer.begin();
             }
             let is_idle = |state: &CleanerState| state.pace.is_stuck() || state.pace.idle_at.is_some();
             let merges = !self.replication.space_facts().is_quiet;
             let cleans = || !self.only_reads() && self.keeps_dead_log() && (merges || !is_idle(&self.state.lock()));
-            let works = is_long || cleans();
-            if !works || self.core.clock.now() >= begun + CATCH_UP_OPEN || self.core.tickets.is_over() {
+            let has_work = is_long || cleans();
+            if !has_work || self.core.clock.now() >= begun + OPEN_TIMEOUT || self.core.tickets.is_over() {
                 return;
             }
             self.core.background.wake_now();
@@ -48,8 +48,8 @@ impl Cleaner {
         }
     }
 
-    /// Reclaims space after a store's first commit, if the log is beyond its bound. The process may end without a close, and its
-    /// open may have reclaimed nothing.
+    /// Reclaims space after a store's first commit, if the log is beyond its bound. The process may end without a
+    /// close, and its open may have reclaimed nothing.
     pub fn catch_up_at_first_commit(&self) {
         let is_left_by_open = self.core.options.is_store && self.tail_merge.follows_unclean();
         if self.keeps_too_much(1) || is_left_by_open && self.keeps_dead_log() {
@@ -61,7 +61,7 @@ impl Cleaner {
     /// Reclaims space before a close, if the log is far too large. Otherwise a series of short-lived processes would
     /// leave more and more log, because each ends before the background thread has found anything. The close waits for
     /// a killed process's writes only if the log is twice that large.
-    pub fn catch_up(&self, most: Duration) {
+    pub fn catch_up(&self, timeout: Duration) {
         // Each open adds an epoch to the log, even without a commit.
         if self.only_reads() && !self.has_too_many_ranges(&self.replication.space_facts().kept) {
             return;
@@ -72,11 +72,11 @@ impl Cleaner {
         // This process may be one of many short-lived ones.
         let is_short = begun < self.core.opened_at + self.core.options.merge_after;
         let is_strict = is_short || self.state.lock().pace.has_waited();
-        let keeps = || is_strict && settled && self.keeps_dead_log() || self.keeps_too_much(1);
+        let keeps_excess = || is_strict && settled && self.keeps_dead_log() || self.keeps_too_much(1);
         if !self.core.options.reclaim {
             return;
         }
-        let is_too_large = if settled { keeps() } else { self.keeps_too_much(2) };
+        let is_too_large = if settled { keeps_excess() } else { self.keeps_too_much(2) };
         if !is_too_large || !quiet && !self.tail_merge.earlier().are_gone() {
             return;
         }
@@ -90,14 +90,17 @@ impl Cleaner {
             pause = Duration::from_millis(20);
             self.request_space();
         }
-        let deadline =
-            from.saturating_add(if quiet { CATCH_UP } else { CATCH_UP_CHECKED }).min(begun.saturating_add(most));
-        let comes = |state: &CleanerState| {
+        let deadline = from
+            .saturating_add(if quiet { CLOSE_TIMEOUT } else { CLOSE_TIMEOUT_AFTER_KILL })
+            .min(begun.saturating_add(timeout));
+        let makes_progress = |state: &CleanerState| {
             state.request.for_space
                 || !state.pace.is_stuck() && (state.pace.idle_at.is_none() || state.pace.is_deferred)
         };
-        let doubts = || !quiet && self.replication.lock().repair().outcome().is_none();
-        while keeps() && comes(&self.state.lock()) || self.replication.space_facts().has_new_ranges_to_punch || doubts()
+        let awaits_repair = || !quiet && self.replication.lock().repair().outcome().is_none();
+        while keeps_excess() && makes_progress(&self.state.lock())
+            || self.replication.space_facts().has_new_ranges_to_punch
+            || awaits_repair()
         {
             let turn = self.core.progress.turn();
             if self.core.clock.now() >= deadline || self.core.tickets.is_over() {
@@ -108,13 +111,14 @@ impl Cleaner {
         }
     }
 
-    /// Whether the log exceeds the cleaner's usual target by more than [`DEAD_LEFT`], even if all pages are live.
+    /// Whether the log exceeds the cleaner's usual target by more than [`DEAD_BYTES_TOLERATED`], even if all pages are
+    /// live.
     fn keeps_dead_log(&self) -> bool {
         let SpaceFacts { kept, redo, .. } = self.replication.space_facts();
         let held = self.timeline.retention().retained_bytes();
         let needed = held.window + held.pins + self.state.lock().estimate.unshipped;
-        let should = self.pages_bound() / KEPT_PER_LIVE.1 * KEPT_PER_LIVE.0 + DEAD_LEFT + needed;
-        freed::bytes_in(&kept, Lsn::NONE, redo) > should
+        let bytes_max = self.live_bytes_max() / KEPT_PER_LIVE.1 * KEPT_PER_LIVE.0 + DEAD_BYTES_TOLERATED + needed;
+        freed::bytes_in(&kept, Lsn::NONE, redo) > bytes_max
     }
 
     /// Whether the log is more than `times` times as large as its live data, past states and backup justify.
@@ -126,8 +130,9 @@ impl Cleaner {
             let state = self.state.lock();
             (self.sizes(&state).reserve() - state.pace.allowance, state.estimate.unshipped)
         };
-        let should = 2 * self.pages_bound() + reserve + unshipped + held.window + held.pins;
-        let pieces = self.core.options.epochs_told as u64;
-        freed::bytes_in(&kept, Lsn::NONE, redo) > should.saturating_mul(times) || kept.len() as u64 > times * pieces
+        let bytes_max = 2 * self.live_bytes_max() + reserve + unshipped + held.window + held.pins;
+        let ranges_max = self.core.options.epochs_told as u64;
+        freed::bytes_in(&kept, Lsn::NONE, redo) > bytes_max.saturating_mul(times)
+            || kept.len() as u64 > times * ranges_max
     }
 }

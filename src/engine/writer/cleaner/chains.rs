@@ -24,7 +24,7 @@ pub(super) struct LiveChain {
 /// that is true for most pages.
 pub(super) fn has_left(pages: &Pages, page: PageId, extent: LogRange) -> bool {
     let head = pages.newest(page, || Lsn::MAX);
-    head.is_ok_and(|head| head.is_none_or(|head| clears(pages, pages.with_cached_depth(head), extent)))
+    head.is_ok_and(|head| head.is_none_or(|head| lies_outside(pages, pages.with_cached_depth(head), extent)))
 }
 
 /// Finds the page's live records, as far as needed to relocate it out of the extent. None if the page was freed.
@@ -45,7 +45,7 @@ pub(super) fn chain(
     if head.lsn >= core.log_buffer.published() {
         return Ok(Some(found));
     }
-    if clears(pages, head, extent) {
+    if lies_outside(pages, head, extent) {
         found.chain.image = if head.depth == 0 { head.lsn } else { head.base };
         return Ok(Some(found));
     }
@@ -105,7 +105,7 @@ pub(super) fn chain(
 }
 
 /// Whether the page's index entry (`head`) and the cache prove that none of its live records lies in the extent.
-fn clears(pages: &Pages, head: PageHead, extent: LogRange) -> bool {
+fn lies_outside(pages: &Pages, head: PageHead, extent: LogRange) -> bool {
     let outside = |lsn: Lsn| lsn < extent.from || extent.to <= lsn;
     let all_steps = || pages.known_chain(head.lsn).filter(|chain| chain.steps.len() == usize::from(head.depth));
     outside(head.lsn)

@@ -46,9 +46,9 @@ impl Cleaner {
     }
 
     /// Before a close, asks the volume's store to free its unused pages, which the cleaner would otherwise count as
-    /// live. Takes at most `most` plus one step of freeing. Returns false on a timeout.
-    pub fn free_unused(&self, most: Duration) -> bool {
-        self.only_reads() || self.free_unused_while(self.appender.appended(), FreeingFor::Close, most, || true)
+    /// live. Takes at most `timeout` plus one step of freeing. Returns false on a timeout.
+    pub fn free_unused(&self, timeout: Duration) -> bool {
+        self.only_reads() || self.free_unused_while(self.appender.appended(), FreeingFor::Close, timeout, || true)
     }
 
     /// Like `free_unused`, for work that began when the log ended at `begun`. It stops once `is_needed` returns false.
@@ -56,11 +56,11 @@ impl Cleaner {
         &self,
         begun: Lsn,
         purpose: FreeingFor,
-        most: Duration,
+        timeout: Duration,
         is_needed: impl Fn() -> bool,
     ) -> bool {
         let Some(step) = self.free_step.lock().clone() else { return true };
-        let deadline = self.core.clock.now().saturating_add(most);
+        let deadline = self.core.clock.now().saturating_add(timeout);
         while !self.core.tickets.is_over() && is_needed() && step(begun, purpose) {
             if self.core.clock.now() >= deadline {
                 return false;
@@ -69,14 +69,14 @@ impl Cleaner {
         true
     }
 
-    /// Reclaims all space that can be reclaimed, for at most `most`. Returns whether nothing is left to reclaim.
-    pub fn compact(&self, cold: &ColdForm, most: Duration) -> bool {
+    /// Reclaims all space that can be reclaimed, for at most `timeout`. Returns whether nothing is left to reclaim.
+    pub fn compact(&self, cold: &ColdForm, timeout: Duration) -> bool {
         let called_at = self.core.clock.now();
         let resumed = self.unfinished.lock().take().filter(|work| called_at < work.left_at + RESUMED_WITHIN);
         let (begun, mut stage) =
             resumed.map_or((self.appender.appended(), CompactStage::Freeing), |work| (work.begun, work.stage));
         let leave = |stage| *self.unfinished.lock() = Some(Unfinished { begun, stage, left_at: self.core.clock.now() });
-        if !self.free_unused_while(begun, FreeingFor::Space, most, || true) {
+        if !self.free_unused_while(begun, FreeingFor::Space, timeout, || true) {
             leave(stage);
             return false;
         }
@@ -107,7 +107,7 @@ impl Cleaner {
                 }
             }
             self.core.background.wake_now();
-            if self.core.clock.now() >= called_at.saturating_add(most)
+            if self.core.clock.now() >= called_at.saturating_add(timeout)
                 || self.core.tickets.is_over()
                 || self.core.key_store().is_locked()
             {

@@ -1,7 +1,7 @@
 //! Frees log in which repair has found no good copy, once no page needs it.
 //!
-//! Such a range is cleaned like any other, however much of it is live, so past states and views keep it as they keep any
-//! other. Its pages are found in the page table. If one of them cannot be read, nothing is relocated or freed.
+//! Such a range is cleaned like any other, however much of it is live, so past states and views keep it as they keep
+//! any other. Its pages are found in the page table. If one of them cannot be read, nothing is relocated or freed.
 
 use super::chains::has_left;
 use super::extent::ExtentCleaner;
@@ -69,9 +69,9 @@ impl Cleaner {
         CleanerStep::More
     }
 
-    /// Waits for at most `most` while damaged log is being freed. Returns whether that has ended.
-    pub fn wait_for_damaged(&self, most: Duration) -> bool {
-        let deadline = self.core.clock.now().saturating_add(most);
+    /// Waits for at most `timeout` while damaged log is being freed. Returns whether that has ended.
+    pub fn wait_for_damaged(&self, timeout: Duration) -> bool {
+        let deadline = self.core.clock.now().saturating_add(timeout);
         loop {
             let turn = self.core.progress.turn();
             if !self.frees_damaged() {

@@ -1,7 +1,7 @@
 //! Cleans one extent: reads it part by part, and relocates the pages that are live in it.
 
 use super::sampling::{in_parallel, is_of_page};
-use super::throttle::GAINED;
+use super::throttle::APPEND_SHARE;
 use super::{CleanerStep, LOW_SPACE_FOR};
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId, format};
@@ -32,7 +32,7 @@ const BATCH_BYTES: usize = 512 << 10;
 const BATCH_LOW_SPACE: usize = 128 << 10;
 /// The number of pages that one cleaner step looks up per reading thread. It is large, so that the threads spend little
 /// of their time waiting for the slowest read.
-const PAGES_A_READER: usize = 16;
+const PAGES_PER_READER: usize = 16;
 /// The maximum total size of the pages that one cleaner step looks up, in bytes.
 const PLANNED_BYTES: usize = 2 << 20;
 /// The maximum number of pages that the cleaner remembers having looked up, per extent.
@@ -63,11 +63,11 @@ pub(super) struct ExtentCleaner {
     /// Space is low, so the range being cleaned is only a frame or a stripe. Nothing is relocated until all its live
     /// pages are known.
     low_space: bool,
-    purpose: Purpose,
+    purpose: CleaningPurpose,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+enum CleaningPurpose {
     Space,
     /// The extent is cleaned even if that takes more space than it frees.
     Damage,
@@ -90,12 +90,12 @@ impl ExtentCleaner {
             batch: RelocationBatch::default(),
             fits: !low_space,
             low_space,
-            purpose: Purpose::Space,
+            purpose: CleaningPurpose::Space,
         }
     }
 
     pub(super) fn is_damaged(&self) -> bool {
-        self.purpose != Purpose::Space
+        self.purpose != CleaningPurpose::Space
     }
 
     /// Returns about how much log the planned pages need, and a margin for the partly filled block at the end of each
@@ -181,7 +181,7 @@ impl Relocator {
     /// Starts cleaning a range that has no good copy. None if the page table cannot be read.
     pub(super) fn of_damaged(&self, run: LogRange, redo: Lsn) -> Option<ExtentCleaner> {
         let leaves = self.all_leaves(run).ok()?;
-        let purpose = if run.to <= redo { Purpose::Damage } else { Purpose::Trial };
+        let purpose = if run.to <= redo { CleaningPurpose::Damage } else { CleaningPurpose::Trial };
         Some(ExtentCleaner { leaves, purpose, ..ExtentCleaner::new(run, 0, &[], self.core.geometry.block(), true) })
     }
 
@@ -194,10 +194,10 @@ impl Relocator {
         mut extent: ExtentCleaner,
     ) -> Result<CleanerStep, WriteError> {
         let low_space = extent.low_space;
-        let most = if low_space { BATCH_LOW_SPACE } else { state.pace.turn_bytes.unwrap_or(BATCH_BYTES).max(1) };
+        let batch_bytes = if low_space { BATCH_LOW_SPACE } else { state.pace.turn_bytes.unwrap_or(BATCH_BYTES).max(1) };
         // A partly cleaned frame frees nothing, so nothing is relocated until everything is known to fit.
         let gathers = low_space && !(extent.pages.is_empty() && extent.parts.is_empty() && extent.leaves.is_empty());
-        if !gathers && extent.purpose == Purpose::Trial {
+        if !gathers && extent.purpose == CleaningPurpose::Trial {
             state.damage = DamageWork::AboveRedo(extent.run);
             return Ok(CleanerStep::More);
         }
@@ -213,17 +213,17 @@ impl Relocator {
             }
         }
         while !gathers
-            && extent.batch.bytes < most
+            && extent.batch.bytes < batch_bytes
             && let Some((page, planned)) = extent.planned.pop()
         {
             extent.batch.add(page, planned);
         }
-        let full = extent.batch.bytes >= most;
+        let full = extent.batch.bytes >= batch_bytes;
         if full || extent.pages.is_empty() && !extent.batch.content.changes.is_empty() {
             return self.append_batch(state, facts, extent);
         }
         if !extent.pages.is_empty() {
-            return self.look_up_pages(state, extent, low_space, most);
+            return self.look_up_pages(state, extent, low_space, batch_bytes);
         }
         Ok(self.read_part(state, throttle, extent))
     }
@@ -274,19 +274,19 @@ impl Relocator {
         Ok(step)
     }
 
-    /// Plans the relocation of the next pages. `most` is the size of a batch.
+    /// Plans the relocation of the next pages. `batch_bytes` is the size of a batch.
     fn look_up_pages(
         &self,
         state: &mut CleanerState,
         mut extent: ExtentCleaner,
         low_space: bool,
-        most: usize,
+        batch_bytes: usize,
     ) -> Result<CleanerStep, WriteError> {
         // Look up fewer pages per step if space is low or a caller waits for space.
-        let bytes = if state.request.for_space || low_space { most } else { PLANNED_BYTES };
-        let few = PAGES_A_READER * self.core.options.reclaim_readers;
-        let now = (bytes / self.core.geometry.page_size as usize).clamp(1, few).min(extent.pages.len());
-        let pages = extent.pages.split_off(extent.pages.len() - now);
+        let bytes = if state.request.for_space || low_space { batch_bytes } else { PLANNED_BYTES };
+        let pages_max = PAGES_PER_READER * self.core.options.reclaim_readers;
+        let count = (bytes / self.core.geometry.page_size as usize).clamp(1, pages_max).min(extent.pages.len());
+        let pages = extent.pages.split_off(extent.pages.len() - count);
         // Compressed pages stay compressed, because cleaning must not take more space than it frees.
         let packs = self.appender.packs()
             || extent.part.iter().flat_map(|part| &part.records).any(|record| record.fields.packed);
@@ -341,7 +341,7 @@ impl Relocator {
             return CleanerStep::More;
         };
         // Credit the reclaimed space to the write throttle: all of it if a caller waits for space, otherwise a share.
-        let share = if state.request.for_space { (1, 1) } else { GAINED };
+        let share = if state.request.for_space { (1, 1) } else { APPEND_SHARE };
         throttle.credit((to - from) * extent.dead / 256 / share.1 * share.0);
         for record in part.records.iter().filter(|record| is_of_page(record)) {
             let page = PageId(record.fields.page);
@@ -360,7 +360,7 @@ impl Relocator {
     /// Whether there is space for all pages that must be relocated, and whether cleaning the range gains more than it
     /// takes.
     fn fits(&self, state: &mut CleanerState, facts: &SpaceFacts, extent: &ExtentCleaner) -> Fits {
-        let (needs, more) = extent.needs(self.core.geometry.block());
+        let (needs, padding) = extent.needs(self.core.geometry.block());
         let now = self.core.clock.now();
         if now < state.pace.low_space_until || facts.is_short_of_space {
             let kept = freed::bytes_in(&facts.kept, extent.run.from, extent.run.to);
@@ -381,7 +381,7 @@ impl Relocator {
             return Fits::Yes;
         }
         let log_buffer = self.core.log_buffer.lock();
-        let end = log_buffer.tail() + needs + more + TABLE_SPACE + log_buffer.kept_from(false);
+        let end = log_buffer.tail() + needs + padding + TABLE_SPACE + log_buffer.kept_from(false);
         let space = log_buffer.space();
         drop(log_buffer);
         if end <= space {
@@ -425,9 +425,9 @@ impl Relocator {
         match relocation::plan(found.chain, extent, page_size) {
             Relocation::Nothing => Ok(RelocationPlan::Nothing),
             Relocation::Image => {
-                let mut at_hand = found.records;
-                at_hand.extend(part.and_then(|part| Some((image_at, part.record(image_at)?))));
-                let bytes = self.core.reads.pages.read_uncached(page, head, at_hand)?;
+                let mut records_read = found.records;
+                records_read.extend(part.and_then(|part| Some((image_at, part.record(image_at)?))));
+                let bytes = self.core.reads.pages.read_uncached(page, head, records_read)?;
                 let what = if bytes.iter().all(|b| *b == 0) { ChangeKind::Zero } else { ChangeKind::Put(bytes) };
                 let planned = PlannedPage { head, original_lsn, base: None, changes: vec![what], bytes: page_size };
                 // If the log was not read, only the image's own record shows whether the page is compressed.
@@ -457,11 +457,11 @@ impl Relocator {
             if let Some((structure, (lsn, _))) = structure.as_ref().zip(new.get(page)) {
                 structure.relocated(*page, *head, *lsn);
             }
-            let Some((lsn, now)) = new.get(page) else { continue };
+            let Some((lsn, fields)) = new.get(page) else { continue };
             let pages = &self.core.reads.pages;
-            pages.summaries.relocate(*head, *lsn, |summary| summary.ending_at(*lsn, now));
+            pages.summaries.relocate(*head, *lsn, |summary| summary.ending_at(*lsn, fields));
             if let Some(old) = pages.cached(*head) {
-                pages.keep(*lsn, old.ending_at(*lsn, now));
+                pages.keep(*lsn, old.ending_at(*lsn, fields));
                 pages.superseded.add([SupersededVersion { old: *head, new: *lsn }]);
             }
         }
@@ -479,8 +479,8 @@ pub(super) fn ranges_to_read(kept: &[EpochEntry], run: LogRange, block: u64) -> 
         while from < to {
             let next = (from.floor(format::FRAME) + format::FRAME).min(to);
             // After a clean end the next epoch starts in the next block, so many short epochs are read at once.
-            let goes_on = |(_, end): &&mut (Lsn, Lsn)| end.ceil(block) == from && from.0 % format::FRAME != 0;
-            match parts.last_mut().filter(goes_on) {
+            let continues = |(_, end): &&mut (Lsn, Lsn)| end.ceil(block) == from && from.0 % format::FRAME != 0;
+            match parts.last_mut().filter(continues) {
                 Some((_, end)) => *end = next,
                 None => parts.push((from, next)),
             }

@@ -3,11 +3,11 @@
 //!
 //! The background thread gives the cleaner *turns* ([`Cleaner::run`]). A turn hands freed ranges to the slots
 //! (`puncher`), sets the write throttle (`throttle`), and takes as many steps as the pacer's budget allows. A *step*
-//! (`step`) reads one [`SpaceFacts`] value from the replicator, and then takes a sample (`sampling`), chooses a unit, or
-//! cleans a part of it (`extent`). No step waits for commits, space or checkpoints.
+//! (`step`) reads one [`SpaceFacts`] value from the replicator, and then takes a sample (`sampling`), chooses a unit,
+//! or cleans a part of it (`extent`). No step waits for commits, space or checkpoints.
 //!
-//! The same steps serve requests for space (`requests`, `compact`, `catch_up`), damaged log (`damage`) and re-encryption
-//! (`reseal`). The cleaner's state (`state`) is only in memory.
+//! The same steps serve requests for space (`requests`, `compact`, `catch_up`), damaged log (`damage`) and
+//! re-encryption (`reseal`). The cleaner's state (`state`) is only in memory.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, format};
@@ -233,8 +233,8 @@ impl Cleaner {
         punch_in.into_iter().chain([rest.max(Duration::from_millis(1))]).min()
     }
 
-    /// Takes the steps of the turn that began at `begun`, and charges them to the pacer. `facts` are those for the first
-    /// step. Returns the result of the last step.
+    /// Takes the steps of the turn that began at `begun`, and charges them to the pacer. `facts` are those for the
+    /// first step. Returns the result of the last step.
     fn take_steps(
         &self,
         state: &mut CleanerState,
@@ -371,7 +371,7 @@ impl Cleaner {
     }
 
     /// An upper bound on the live bytes below the redo point.
-    fn pages_bound(&self) -> u64 {
+    fn live_bytes_max(&self) -> u64 {
         self.pages_at_most() * (u64::from(self.core.geometry.page_size) + DELTA_BYTES_PER_PAGE)
     }
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How soon slots that could not punch are asked again.
-const PUNCH_RETRY: Duration = Duration::from_millis(50);
+const PUNCH_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Passes freed ranges of the log to the slots for punching.
 pub(super) struct Puncher {
@@ -49,22 +49,22 @@ impl Puncher {
         {
             self.end_member_holds();
         }
-        let mut engine = self.replication.lock();
-        engine.punching().add(&runs);
-        if !engine.punching().is_busy() {
+        let mut replicator = self.replication.lock();
+        replicator.punching().add(&runs);
+        if !replicator.punching().is_busy() {
             return (state.queue.held() > 0).then_some(RETRY_DELAY);
         }
         // After a clean close, a short-lived process does not punch again what an earlier process may have missed.
         let from = self.core.opened_at + self.core.options.merge_after;
         if now < from && !state.request.for_space && !state.request.is_resealing {
-            let facts = engine.space_facts();
+            let facts = replicator.space_facts();
             let is_due = facts.has_new_ranges_to_punch || self.follows_unclean && facts.is_quiet;
             if !is_due {
                 return Some(from - now);
             }
         }
-        engine.punch(now);
-        Some(PUNCH_RETRY)
+        replicator.punch(now);
+        Some(PUNCH_RETRY_DELAY)
     }
 
     /// Whether a slot can punch now.

@@ -7,16 +7,16 @@ use crate::engine::writer::cleaner::Cleaner;
 
 /// After a request that found nothing to reclaim, another is accepted only once the appender's `progress` has grown by
 /// this many bytes.
-const WORTH_ASKING: u64 = 256 << 10;
+const REQUEST_PROGRESS_MIN: u64 = 256 << 10;
 
 /// The number of cleaner turns for which a writer without space waits for a checkpoint. Only a checkpoint frees log
 /// above the redo point, or log that has left the history window.
 const CHECKPOINT_TURNS: u32 = 200;
 /// A writer without space waits for a checkpoint only if this much log lies above the redo point.
-const WORTH_A_CHECKPOINT: u64 = format::EXTENT;
+const CHECKPOINT_LOG_MIN: u64 = format::EXTENT;
 /// On full disks, a writer without space waits for a checkpoint only if this much log lies above the redo point. Such
 /// disks are cleaned frame by frame, and may hold less than an extent.
-const WORTH_A_CHECKPOINT_LOW_SPACE: u64 = 4 * format::FRAME;
+const CHECKPOINT_LOG_MIN_LOW_SPACE: u64 = 4 * format::FRAME;
 
 impl Cleaner {
     /// Requests space for a commit that has none, unless the last request found nothing and little has changed since.
@@ -27,21 +27,23 @@ impl Cleaner {
         }
         let progress = self.appender.progress();
         let low_space = self.replication.space_facts().is_short_of_space;
-        let worth = if low_space { WORTH_A_CHECKPOINT_LOW_SPACE } else { WORTH_A_CHECKPOINT };
+        let log_min = if low_space { CHECKPOINT_LOG_MIN_LOW_SPACE } else { CHECKPOINT_LOG_MIN };
         let mut state = self.state.lock();
         state.request.below = Lsn::MAX;
         if state.pace.stuck_at.is_some_and(|at| progress > at) {
             // Pages were freed since, so the cleaner need not rest before it tries again.
             state.pace.wake();
         }
-        if !state.request.for_space && state.request.found_nothing_at.is_none_or(|at| progress >= at + WORTH_ASKING) {
+        if !state.request.for_space
+            && state.request.found_nothing_at.is_none_or(|at| progress >= at + REQUEST_PROGRESS_MIN)
+        {
             state.request_space(LEAST_DEAD);
             let above = self.appender.appended().0.saturating_sub(self.checkpointer.redo().0);
             let held = u64::from(!self.timeline.retention().retained.is_empty());
             // A checkpoint takes some of the space that a close needs, so a second one is requested only after
             // something was freed.
-            let once = state.request.checkpoints_asked_at.is_none_or(|at| at < state.freed_bytes);
-            if once && (above > worth || held > 0) {
+            let may_ask = state.request.checkpoints_asked_at.is_none_or(|at| at < state.freed_bytes);
+            if may_ask && (above > log_min || held > 0) {
                 state.request.checkpoints_asked_at = Some(state.freed_bytes);
                 state.request.redo_wanted = self.appender.appended() + held;
                 state.request.checkpoint_turns = CHECKPOINT_TURNS;

@@ -1,6 +1,6 @@
 //! Re-encrypts the log that was written with older keys: the cleaner empties all of it, however much is live.
 
-mod pace;
+mod free_space;
 
 use super::Cleaner;
 use crate::base::lsn::{Lsn, format};
@@ -43,11 +43,11 @@ impl Cleaner {
     }
 
     /// See [`Volume::reseal`](crate::Volume::reseal).
-    pub fn reseal(&self, most: Duration, azs: Option<&Azs>) -> Result<bool, HistoryError> {
+    pub fn reseal(&self, timeout: Duration, azs: Option<&Azs>) -> Result<bool, HistoryError> {
         self.core.check_open()?;
         self.core.key_store().check_key()?;
         self.state.lock().request.is_resealing = true;
-        let ended = self.reseal_for(most, azs);
+        let ended = self.reseal_for(timeout, azs);
         if !matches!(ended, Ok(false)) {
             self.replication.lock().space().allocate_sparingly(false);
             let mut state = self.state.lock();
@@ -57,8 +57,8 @@ impl Cleaner {
         ended
     }
 
-    fn reseal_for(&self, most: Duration, azs: Option<&Azs>) -> Result<bool, HistoryError> {
-        let deadline = self.core.clock.now().saturating_add(most);
+    fn reseal_for(&self, timeout: Duration, azs: Option<&Azs>) -> Result<bool, HistoryError> {
+        let deadline = self.core.clock.now().saturating_add(timeout);
         // Retry the ranges that the cleaner has skipped, for example for lack of space.
         self.state.lock().unreadable.clear();
         loop {

@@ -19,9 +19,9 @@ use std::time::Duration;
 /// The approximate overhead of a record, in bytes beyond its payload.
 pub(crate) const BESIDE_PAYLOAD: u64 = 100;
 /// A view that has been open for this time is not expected to end soon.
-const VIEW_IS_OLD: Duration = Duration::from_secs(1);
+const VIEW_AGE_OLD: Duration = Duration::from_secs(1);
 /// The time within which a watch replaces its view with a newer one.
-const VIEW_MOVES: Duration = Duration::from_millis(100);
+const VIEW_RENEWAL_TIME: Duration = Duration::from_millis(100);
 
 /// The live records in a unit of the log.
 pub(crate) struct UnitContents {
@@ -116,7 +116,7 @@ impl Cleaner {
         }
         let before = self.state.lock().freed_bytes;
         self.checkpointer.begin();
-        self.wait_until(self.step_max(), || self.checkpointer.redo() >= wanted);
+        self.wait_until(self.step_timeout(), || self.checkpointer.redo() >= wanted);
         self.reclaim_and_wait();
         self.state.lock().freed_bytes > before
     }
@@ -128,7 +128,7 @@ impl Cleaner {
         if self.core.options.extents_max() == format::EXTENTS_MAX {
             self.state.lock().pace.low_space_until = self.core.clock.now() + LOW_SPACE_FOR;
         }
-        self.wait_until(self.step_max(), || {
+        self.wait_until(self.step_timeout(), || {
             let is_done = self.checkpointer.redo() >= wanted;
             if !is_done {
                 self.checkpointer.begin();
@@ -137,11 +137,11 @@ impl Cleaner {
         });
         self.state.lock().request_space(LEAST_DEAD);
         let mut is_kept = false;
-        let has_ended = self.wait_until(self.step_max(), || {
+        let has_ended = self.wait_until(self.step_timeout(), || {
             if self.views_hold_log() {
                 renew_view();
                 // Other threads drop their views soon, unless the views belong to the user.
-                is_kept = !self.wait_until(VIEW_MOVES, || !self.views_hold_log());
+                is_kept = !self.wait_until(VIEW_RENEWAL_TIME, || !self.views_hold_log());
             }
             is_kept || !self.may_reclaim()
         });
@@ -151,7 +151,8 @@ impl Cleaner {
     /// Waits until the cleaner needs no space for itself. Returns false if it still does, or if views would pin a freed
     /// unit.
     pub fn is_ready_for_rewrite(&self) -> bool {
-        self.wait_until(self.step_max(), || !self.may_reclaim()) && self.wait_until(VIEW_MOVES, || !self.has_old_view())
+        self.wait_until(self.step_timeout(), || !self.may_reclaim())
+            && self.wait_until(VIEW_RENEWAL_TIME, || !self.has_old_view())
     }
 
     pub fn holder(&self) -> Option<LogHolder> {
@@ -171,7 +172,7 @@ impl Cleaner {
         let now = self.core.clock.now();
         let durable = self.core.tickets.vdl();
         let views = self.core.reads.views.lock().oldest();
-        holds_log || views.iter().any(|view| view.lsn() < durable && view.since() + VIEW_IS_OLD < now)
+        holds_log || views.iter().any(|view| view.lsn() < durable && view.since() + VIEW_AGE_OLD < now)
     }
 
     /// Has all freed log punched that no view needs, and returns whether any is left.
@@ -184,17 +185,17 @@ impl Cleaner {
 
     fn reclaim_and_wait(&self) {
         self.state.lock().request_space(LEAST_DEAD);
-        self.wait_until(self.step_max(), || !self.may_reclaim());
-        self.wait_until(VIEW_IS_OLD, || !self.views_hold_log() && !self.may_reclaim());
+        self.wait_until(self.step_timeout(), || !self.may_reclaim());
+        self.wait_until(VIEW_AGE_OLD, || !self.views_hold_log() && !self.may_reclaim());
     }
 
     /// The longest wait for the cleaner or for a checkpoint.
-    fn step_max(&self) -> Duration {
+    fn step_timeout(&self) -> Duration {
         self.core.options.stall_max / 2
     }
 
-    fn wait_until(&self, most: Duration, mut holds: impl FnMut() -> bool) -> bool {
-        let deadline = self.core.clock.now().saturating_add(most);
+    fn wait_until(&self, timeout: Duration, mut holds: impl FnMut() -> bool) -> bool {
+        let deadline = self.core.clock.now().saturating_add(timeout);
         loop {
             let turn = self.core.progress.turn();
             if holds() {

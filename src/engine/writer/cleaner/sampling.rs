@@ -13,7 +13,7 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The maximum number of records that are looked up when a frame is sampled.
-const PICKS: usize = 24;
+const LOOKUPS_PER_SAMPLE: usize = 24;
 
 /// Calls `f` for all items on several threads, because most of the time is spent waiting for a disk. Each thread takes
 /// the next free item, so that a slow read holds up only itself.
@@ -45,35 +45,37 @@ pub(super) fn in_parallel<T: Sync, R: Send>(readers: usize, items: &[T], f: impl
     all.into_iter().map(|(_, found)| found).collect()
 }
 
-pub(super) fn is_of_page(r: &RecordBrief) -> bool {
-    matches!(r.fields.kind, RecordKind::Image | RecordKind::Delta)
+pub(super) fn is_of_page(record: &RecordBrief) -> bool {
+    matches!(record.fields.kind, RecordKind::Image | RecordKind::Delta)
 }
 
 /// Samples a frame of the extent. Returns its bytes, how many of them are live, and the mean length of its images
 /// with their deltas.
-pub(super) fn sample(core: &WriterCore, kept: &[EpochEntry], stock: ExtentUsage, draw: u64) -> Option<[u64; 3]> {
-    let parts = ranges_to_read(kept, stock.run, core.geometry.group_alignment());
+pub(super) fn sample(core: &WriterCore, kept: &[EpochEntry], extent: ExtentUsage, draw: u64) -> Option<[u64; 3]> {
+    let parts = ranges_to_read(kept, extent.run, core.geometry.group_alignment());
     let (from, to) = *parts.get((draw % parts.len().max(1) as u64) as usize)?;
     let part = core.reads.pages.reader.part(from, to).ok()?;
     let records = &part.records;
     // Live table nodes are few, and records that free a page are never live, so both count as dead.
-    let all = records.iter().map(|r| r.len).sum::<u64>().max(1);
-    let of_pages: Vec<&RecordBrief> = records.iter().filter(|r| is_of_page(r)).collect();
-    let mut of = 0;
+    let all = records.iter().map(|record| record.len).sum::<u64>().max(1);
+    let of_pages: Vec<&RecordBrief> = records.iter().filter(|record| is_of_page(record)).collect();
+    let mut picked_bytes = 0;
     let mut live = 0;
-    let each = of_pages.len().div_ceil(PICKS).max(1);
-    let picked: Vec<&RecordBrief> = of_pages.iter().skip((draw >> 8) as usize % each).step_by(each).copied().collect();
-    let find = |r: &&RecordBrief| chain(core, PageId(r.fields.page), stock.run, Some(&part)).ok().flatten();
-    for (r, found) in picked.iter().zip(in_parallel(core.options.reclaim_readers, &picked, find)) {
-        of += r.len;
-        let holds = |c: Chain| c.image == r.lsn || c.deltas.iter().any(|d| d.lsn == r.lsn);
-        live += if found.is_some_and(|f| holds(f.chain)) { r.len } else { 0 };
+    let stride = of_pages.len().div_ceil(LOOKUPS_PER_SAMPLE).max(1);
+    let picked: Vec<&RecordBrief> =
+        of_pages.iter().skip((draw >> 8) as usize % stride).step_by(stride).copied().collect();
+    let find = |record: &&RecordBrief| chain(core, PageId(record.fields.page), extent.run, Some(&part)).ok().flatten();
+    for (record, found) in picked.iter().zip(in_parallel(core.options.reclaim_readers, &picked, find)) {
+        picked_bytes += record.len;
+        let holds = |c: Chain| c.image == record.lsn || c.deltas.iter().any(|d| d.lsn == record.lsn);
+        live += if found.is_some_and(|f| holds(f.chain)) { record.len } else { 0 };
     }
-    let pages = of_pages.iter().map(|r| r.len).sum::<u64>();
+    let pages = of_pages.iter().map(|record| record.len).sum::<u64>();
     // Deltas die with their image, so they count toward its length. A journal page has all its bytes in deltas.
-    let images = || of_pages.iter().filter(|r| r.fields.kind == RecordKind::Image);
-    let with_image: HashSet<u64> = images().map(|r| r.fields.page).collect();
-    let chains = of_pages.iter().filter(|r| with_image.contains(&r.fields.page)).map(|r| r.len).sum::<u64>();
+    let images = || of_pages.iter().filter(|record| record.fields.kind == RecordKind::Image);
+    let with_image: HashSet<u64> = images().map(|record| record.fields.page).collect();
+    let chains =
+        of_pages.iter().filter(|record| with_image.contains(&record.fields.page)).map(|record| record.len).sum::<u64>();
     let image = chains / images().count().max(1) as u64;
-    Some([all, (u128::from(pages) * u128::from(live) / u128::from(of.max(1))) as u64, image])
+    Some([all, (u128::from(pages) * u128::from(live) / u128::from(picked_bytes.max(1))) as u64, image])
 }

@@ -94,7 +94,8 @@ pub(super) struct PaceState {
     /// Cleaning is due, but deferred while commits run. They make more of the extent dead, so less must be relocated
     /// later.
     pub is_deferred: bool,
-    /// The extra dead log that deferred cleaning may leave, in bytes: see [`allowance`](crate::engine::cleaner::allowance).
+    /// The extra dead log that deferred cleaning may leave, in bytes: see
+    /// [`allowance`](crate::engine::cleaner::allowance).
     pub allowance: u64,
     /// The log is large enough to use some of the allowance.
     pub uses_allowance: bool,

@@ -130,7 +130,7 @@ impl Cleaner {
         // Bound the live bytes: each page that existed at the redo point has at most one live image and its deltas. It
         // is unknown how many page table changes outside the leaves created a page, but the number of page ids bounds
         // that.
-        let live_max = self.pages_bound();
+        let live_max = self.live_bytes_max();
         let with_unsampled =
             |sum: LivenessSum| LivenessSum { kept: sum.kept + unsampled, live: (sum.live + unsampled).min(live_max) };
         let live = with_unsampled(estimate.liveness.sum(extents)).live;
@@ -159,8 +159,8 @@ impl Cleaner {
         Some(Sampled { sum, more_are_due })
     }
 
-    /// Fits the unit of cleaning to the live data. Returns true if it has changed. It never does in a volume with a size
-    /// limit, which counts whole extents.
+    /// Fits the unit of cleaning to the live data. Returns true if it has changed. It never does in a volume with a
+    /// size limit, which counts whole extents.
     fn resize_unit(&self, state: &mut CleanerState) -> bool {
         if self.core.options.extents_max() != format::EXTENTS_MAX {
             return false;

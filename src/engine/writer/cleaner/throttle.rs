@@ -4,12 +4,12 @@ use crate::engine::cleaner::pace::UNLIMITED;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-/// The maximum credit of the write throttle: the bytes that appends may write before they must wait. The next constant
-/// limits how far they may overdraw it.
+/// The maximum credit of the write throttle: the bytes that appends may write before they must wait.
 const CREDIT_MAX: i64 = 16 << 20;
+/// How far appends may overdraw the write throttle's credit.
 const CREDIT_MIN: i64 = -(4 << 20);
 /// The share of reclaimed space that appends may use. With the rest the cleaner catches up.
-pub(super) const GAINED: (u64, u64) = (7, 8);
+pub(super) const APPEND_SHARE: (u64, u64) = (7, 8);
 /// The longest that one append waits for credit.
 pub const CREDIT_WAIT: Duration = Duration::from_millis(100);
 

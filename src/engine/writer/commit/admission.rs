@@ -155,7 +155,7 @@ impl<'a> AppendAdmission<'a> {
         supply: &impl SpaceSupply,
     ) -> AppendVerdict {
         match failure {
-            AppendError::Wrong(e) => AppendVerdict::Refuse(e),
+            AppendError::Wrong(error) => AppendVerdict::Refuse(error),
             AppendError::Again => AppendVerdict::Wait(AppendWait::Publication),
             AppendError::Paused => AppendVerdict::Wait(AppendWait::Pause),
             AppendError::RingFull => self.without_space(0, supply),
@@ -196,8 +196,8 @@ impl<'a> AppendAdmission<'a> {
 
     /// Decides for an append that lacks `needed` bytes of space. `needed` is 0 if only the ring is full.
     fn without_space(&self, needed: u64, supply: &impl SpaceSupply) -> AppendVerdict {
-        if let Err(e) = supply.check_writable() {
-            return AppendVerdict::Refuse(e);
+        if let Err(error) = supply.check_writable() {
+            return AppendVerdict::Refuse(error);
         }
         if !self.is_late() {
             return AppendVerdict::Wait(if needed == 0 { AppendWait::Ring } else { AppendWait::Space });

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum overhead of a record, in bytes beyond its payload.
-const RECORD: usize = 128;
+const RECORD_OVERHEAD_MAX: usize = 128;
 /// If full images would make an MTR longer than this, the inherited pages are copied by separate MTRs first.
 const INLINE_MAX: usize = format::MTR_MAX as usize / 8 * 7;
 /// The maximum bytes of inherited pages that one MTR of `copy_ahead` copies.
@@ -35,18 +35,18 @@ pub(super) fn append(committer: &Committer, content: &MtrContent) -> Result<Lsn,
     committer.core.check_open()?;
     let base = committer.core.reads.needed_base()?.ok_or(ReadError::ParentGone)?;
     // Two MTRs must not both write a page's first record in the fork.
-    let alone = committer.first_writes.lock();
+    let serialized = committer.first_writes.lock();
     let mut first = first_changes(&committer.core, &base, content)?;
     let marked = unmarked(&committer.core, &base, content)?;
     if first.is_empty() && marked.is_empty() {
-        drop(alone);
+        drop(serialized);
         return committer.append_admitted(content);
     }
     if logged_bytes(&committer.core, content, &first) > INLINE_MAX {
         copy_ahead(committer, &base, content, &first)?;
         first.retain(|_, change| *change != FirstChange::Patched);
     }
-    let mut own = with_whole_pages(&committer.core, &base, content, &first)?;
+    let mut own = with_images(&committer.core, &base, content, &first)?;
     let marks = add_marks(&committer.core, &base, &marked, &mut own)?;
     let end = committer.append_admitted(&own)?;
     // Count the inherited pages that the MTR changes as allocated in the fork, because freeing one is counted like
@@ -108,14 +108,14 @@ fn unmarked(core: &WriterCore, base: &ForkBase, content: &MtrContent) -> Result<
 
 fn logged_bytes(core: &WriterCore, content: &MtrContent, first: &FirstChanges) -> usize {
     let others = content.changes.iter().filter(|change| !first.contains_key(&change.page));
-    let whole = first.values().filter(|change| matches!(change, FirstChange::Patched | FirstChange::Replaced));
-    others.map(|change| change.what.payload().len() + RECORD).sum::<usize>()
-        + whole.count() * (core.geometry.page_size as usize + RECORD)
+    let with_image = first.values().filter(|change| matches!(change, FirstChange::Patched | FirstChange::Replaced));
+    others.map(|change| change.what.payload().len() + RECORD_OVERHEAD_MAX).sum::<usize>()
+        + with_image.count() * (core.geometry.page_size as usize + RECORD_OVERHEAD_MAX)
 }
 
 /// An empty MTR that, like `like`, may use space set aside for queued writes, and fails if the volume was rewound since
 /// `like` began.
-fn beside(like: &MtrContent) -> MtrContent {
+fn empty_like(like: &MtrContent) -> MtrContent {
     MtrContent { timeline: like.timeline, uses_set_aside: like.uses_set_aside, ..MtrContent::default() }
 }
 
@@ -128,7 +128,7 @@ fn copy_ahead(
 ) -> Result<(), WriteError> {
     let patched = first.iter().filter(|(_, change)| **change == FirstChange::Patched).map(|(page, _)| *page);
     for pages in patched.collect::<Vec<_>>().chunks(COPIED_MAX / committer.core.geometry.page_size as usize) {
-        let mut copies = MtrContent { copies_inherited: true, ..beside(content) };
+        let mut copies = MtrContent { copies_inherited: true, ..empty_like(content) };
         for page in pages {
             let what = ChangeKind::Put(base.read(*page)?.into_bytes());
             copies.changes.push(MtrChange { page: *page, what, fresh: true });
@@ -140,7 +140,7 @@ fn copy_ahead(
 }
 
 /// Rewrites the MTR so that each page inherited from the parent gets one full image in place of its changes.
-fn with_whole_pages(
+fn with_images(
     core: &WriterCore,
     base: &ForkBase,
     content: &MtrContent,
@@ -157,7 +157,7 @@ fn with_whole_pages(
         reserve: content.reserve,
         never_folds: content.never_folds,
         hands_over_images: content.hands_over_images,
-        ..beside(content)
+        ..empty_like(content)
     };
     for (page, change) in first {
         let before = match change {

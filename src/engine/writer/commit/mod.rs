@@ -126,7 +126,7 @@ impl Committer {
                 match admission.after_wait(reason, &self.backup) {
                     AppendVerdict::Go => (),
                     AppendVerdict::Wait(_) => continue,
-                    AppendVerdict::Refuse(e) => return Err(e),
+                    AppendVerdict::Refuse(error) => return Err(error),
                 }
             }
             let failure = match self.appender.prepare(content) {
@@ -148,11 +148,11 @@ impl Committer {
                 AppendVerdict::Go => (),
                 AppendVerdict::Wait(reason) => {
                     self.wait(reason, turn)?;
-                    if let AppendVerdict::Refuse(e) = admission.after_wait(reason, &self.backup) {
-                        return Err(e);
+                    if let AppendVerdict::Refuse(error) = admission.after_wait(reason, &self.backup) {
+                        return Err(error);
                     }
                 }
-                AppendVerdict::Refuse(e) => return Err(e),
+                AppendVerdict::Refuse(error) => return Err(error),
             }
         }
     }

@@ -111,7 +111,7 @@ pub(crate) fn build(
         pages: manifest.pages,
         redo: recovered.named.1.max(Lsn(format::BLOCK_MIN)),
         retention: past,
-        unnamed: recovered.newest().lsn != recovered.named.0,
+        is_unreferenced: recovered.newest().lsn != recovered.named.0,
         stamps: recovered.stamps,
         age_us,
         merge: merges.then(|| {

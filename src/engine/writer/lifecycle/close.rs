@@ -81,13 +81,13 @@ fn wait_or_fail(is_late: bool, why: &str) -> Option<Result<(), CloseError>> {
 
 impl Closing {
     /// Starts a close. From here on, new commits are refused.
-    pub fn begin(core: &WriterCore, most: Duration) -> Closing {
+    pub fn begin(core: &WriterCore, timeout: Duration) -> Closing {
         core.reads.closed.store(true, Ordering::SeqCst);
         // A commit that has already passed the check of `closed` holds the append lock. Once the lock is free, the last
         // MTR has its addresses.
         drop(core.log_buffer.lock());
         Closing {
-            deadline: core.clock.now().saturating_add(most),
+            deadline: core.clock.now().saturating_add(timeout),
             phase: ClosePhase::Drain(core.log_buffer.tail()),
             starved: None,
             check: core.tickets.next_check(),
@@ -102,12 +102,12 @@ impl Closing {
     }
 
     /// Advances the close as far as possible without waiting. Returns `None` if it must be called again.
-    pub fn step(&mut self, w: &Writer) -> Option<Result<(), CloseError>> {
-        let now = w.clock.now();
+    pub fn step(&mut self, writer: &Writer) -> Option<Result<(), CloseError>> {
+        let now = writer.clock.now();
         let late = now >= self.deadline;
-        w.replication.poll();
-        if let Some(ended) = w.tickets.ended() {
-            let durable = w.tickets.vdl() >= w.appender.appended();
+        writer.replication.poll();
+        if let Some(ended) = writer.tickets.ended() {
+            let durable = writer.tickets.vdl() >= writer.appender.appended();
             return Some(Err(if durable {
                 CloseError::NotClean(ended.to_string())
             } else {
@@ -117,8 +117,8 @@ impl Closing {
         loop {
             match &mut self.phase {
                 ClosePhase::Drain(tail) => {
-                    let appended = w.appender.appended();
-                    if w.log_buffer.published() < *tail || w.tickets.vdl() < appended {
+                    let appended = writer.appender.appended();
+                    if writer.log_buffer.published() < *tail || writer.tickets.vdl() < appended {
                         if late {
                             return Some(Err(CloseError::NotDurable("they were not acknowledged in time".into())));
                         }
@@ -127,12 +127,12 @@ impl Closing {
                     if self.only_drains {
                         return Some(Ok(()));
                     }
-                    w.replication.lock().closing().begin();
+                    writer.replication.lock().closing().begin();
                     self.phase = ClosePhase::Checkpoint;
                 }
                 ClosePhase::Checkpoint => {
-                    if w.checkpointer.has_work() && !w.key_store().is_locked() {
-                        match self.drive_checkpoint(w, now) {
+                    if writer.checkpointer.has_work() && !writer.key_store().is_locked() {
+                        match self.drive_checkpoint(writer, now) {
                             ControlFlow::Continue(()) => continue,
                             ControlFlow::Break(result) => return result,
                         }
@@ -140,13 +140,14 @@ impl Closing {
                     self.phase = ClosePhase::Coding(now + CODING_MAX.min(self.deadline.saturating_sub(now) / 4));
                 }
                 &mut ClosePhase::Coding(until) => {
-                    if w.replication.lock().code_in_close(now, until) {
+                    if writer.replication.lock().code_in_close(now, until) {
                         return None;
                     }
-                    self.phase = ClosePhase::Copies(CopiesWait::begin(w.clock.now(), self.whole_max, self.deadline));
+                    self.phase =
+                        ClosePhase::Copies(CopiesWait::begin(writer.clock.now(), self.whole_max, self.deadline));
                 }
                 ClosePhase::Copies(wait) => {
-                    if !wait.is_over(&w.core, &w.replication) {
+                    if !wait.is_over(&writer.core, &writer.replication) {
                         return None;
                     }
                     // Shutting the log buffer also stops the background thread's fillers. That is necessary because,
@@ -156,33 +157,33 @@ impl Closing {
                         self.phase = next;
                         continue;
                     });
-                    w.log_buffer.lock().shut();
+                    writer.log_buffer.lock().shut();
                     self.phase = next;
                 }
                 &mut ClosePhase::Stragglers(until, marks) => {
-                    let mut engine = w.replication.lock();
-                    if !engine.closing().is_clean() {
+                    let mut replicator = writer.replication.lock();
+                    if !replicator.closing().is_clean() {
                         return wait_or_fail(now >= until, "a slot still has writes in progress");
                     }
                     // A slot that is still writing an older superblock would not get the clean mark.
                     let by = marks.unwrap_or(self.deadline.min(now + MARKS_MAX));
-                    if engine.superblocks().is_writing() && now < by {
+                    if replicator.superblocks().is_writing() && now < by {
                         self.phase = ClosePhase::Stragglers(until, Some(by));
                         return None;
                     }
-                    engine.closing().give_back_space();
+                    replicator.closing().give_back_space();
                     self.phase = ClosePhase::GivingBack(until);
                 }
                 &mut ClosePhase::GivingBack(until) => {
-                    let mut engine = w.replication.lock();
-                    let waits = engine.closing().gives_back_space();
+                    let mut replicator = writer.replication.lock();
+                    let waits = replicator.closing().gives_back_space();
                     seeded_bug!(CleanUnderGivingBack: waits = false);
                     if waits {
                         let why = "a slot is still releasing the space reserved ahead of the log";
                         return wait_or_fail(now >= until, why);
                     }
                     // A slot may have rejoined meanwhile, and be receiving the log that it lacks.
-                    let quiet = engine.closing().is_clean();
+                    let quiet = replicator.closing().is_clean();
                     seeded_bug!(CleanBesideRejoin: quiet = true);
                     if !quiet {
                         self.phase = ClosePhase::Stragglers(until, None);
@@ -190,26 +191,26 @@ impl Closing {
                     }
                     // A synchronous volume may still be shipping a last filler. The clean mark must not end the log
                     // before that filler.
-                    if w.tickets.vdl() < engine.quorum().vdl() {
+                    if writer.tickets.vdl() < replicator.quorum().vdl() {
                         return wait_or_fail(late, "the bucket has not accepted the last record");
                     }
                     // The clean mark asserts that the last checkpoint includes all changes.
-                    if w.key_store().is_locked() && !w.follows_clean {
+                    if writer.key_store().is_locked() && !writer.follows_clean {
                         return Some(Err(CloseError::NotClean("a checkpoint needs the key".into())));
                     }
-                    engine.superblocks().begin_round(None, Some(w.tickets.vdl()));
+                    replicator.superblocks().begin_round(None, Some(writer.tickets.vdl()));
                     self.phase = ClosePhase::Marking(self.deadline.min(now + MARKS_MAX));
                 }
                 &mut ClosePhase::Marking(by) => {
-                    if !w.tickets.is_clear(self.check) {
-                        w.replication.check_fence();
+                    if !writer.tickets.is_clear(self.check) {
+                        writer.replication.check_fence();
                     }
-                    let mut engine = w.replication.lock();
-                    return match engine.superblocks().round() {
-                        Some(true) if !w.tickets.is_clear(self.check) => {
+                    let mut replicator = writer.replication.lock();
+                    return match replicator.superblocks().round() {
+                        Some(true) if !writer.tickets.is_clear(self.check) => {
                             wait_or_fail(late, "the slots' claims could not be read")
                         }
-                        Some(true) if engine.superblocks().is_writing() && now < by => None,
+                        Some(true) if replicator.superblocks().is_writing() && now < by => None,
                         Some(true) => Some(Ok(())),
                         Some(false) => {
                             Some(Err(CloseError::NotClean("fewer than four slots could be marked as closed".into())))
@@ -223,18 +224,18 @@ impl Closing {
 
     /// Advances the last checkpoint. Returns `Continue` if the checkpoint has ended, and otherwise `Break` with the
     /// result for `step`.
-    fn drive_checkpoint(&mut self, w: &Writer, now: Duration) -> ControlFlow<Option<Result<(), CloseError>>> {
+    fn drive_checkpoint(&mut self, writer: &Writer, now: Duration) -> ControlFlow<Option<Result<(), CloseError>>> {
         // Detect a checkpoint that cannot finish: the step appends nothing, and both before and after it the disks are
         // full with no work in progress that could free space.
-        let starved = w.is_starved();
-        let before = w.appender.appended();
-        w.checkpointer.begin();
-        if !w.checkpointer.drive() && !w.tickets.is_over() {
+        let starved = writer.is_starved();
+        let before = writer.appender.appended();
+        writer.checkpointer.begin();
+        if !writer.checkpointer.drive() && !writer.tickets.is_over() {
             return ControlFlow::Continue(());
         }
         // Log that the previous checkpoint has freed yields space once it is punched.
-        let comes = w.cleaner.punches_now(now);
-        let starved = starved && !comes && w.is_starved() && w.appender.appended() == before;
+        let comes = writer.cleaner.punches_now(now);
+        let starved = starved && !comes && writer.is_starved() && writer.appender.appended() == before;
         // Do not fail at once: a full slot is retried after a pause, and may have space by then.
         self.starved = if starved { self.starved.or(Some(now)) } else { None };
         let starved = self.starved.is_some_and(|since| now >= since.saturating_add(STARVED_MAX));
@@ -256,19 +257,19 @@ impl Writer {
 
     /// Closes a volume that will never be opened again, and so needs no checkpoint or clean mark. Pending commits are
     /// still acknowledged.
-    pub fn close_for_good(&self, most: Duration) -> Result<(), CloseError> {
-        let mut closing = Closing::begin(self, most);
+    pub fn close_for_good(&self, timeout: Duration) -> Result<(), CloseError> {
+        let mut closing = Closing::begin(self, timeout);
         closing.only_drains = true;
         self.replication.check_fence();
         self.finish_closing(closing)
     }
 
-    /// Closes the volume, with `most` as the timeout.
-    pub fn close(&self, most: Duration) -> Result<(), CloseError> {
+    /// Closes the volume, within `timeout`.
+    pub fn close(&self, timeout: Duration) -> Result<(), CloseError> {
         // Reclaim space for a limited time. The next writer frees the rest.
-        self.cleaner.free_unused(most / 2);
-        self.cleaner.catch_up(most / 2);
-        self.finish_closing(Closing::begin(self, most))
+        self.cleaner.free_unused(timeout / 2);
+        self.cleaner.catch_up(timeout / 2);
+        self.finish_closing(Closing::begin(self, timeout))
     }
 
     fn finish_closing(&self, mut closing: Closing) -> Result<(), CloseError> {

@@ -7,7 +7,7 @@ use crate::engine::writer::shared::WriterCore;
 use std::time::Duration;
 
 /// The close stops waiting if repair makes no progress for this time, because a slot may hang.
-const PATIENCE: Duration = Duration::from_secs(2);
+const NO_PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state of a close's wait for complete copies.
 pub(super) struct CopiesWait {
@@ -17,10 +17,11 @@ pub(super) struct CopiesWait {
 }
 
 impl CopiesWait {
-    /// Begins to wait, for at most `most`. Half of the time until `deadline` is left to what a close does afterwards.
-    pub fn begin(now: Duration, most: Duration, deadline: Duration) -> CopiesWait {
-        let most = most.min(deadline.saturating_sub(now) / 2);
-        CopiesWait { until: now + most, last: (u64::MAX, now) }
+    /// Begins to wait, for at most `timeout`. Half of the time until `deadline` is left to what a close does
+    /// afterwards.
+    pub fn begin(now: Duration, timeout: Duration, deadline: Duration) -> CopiesWait {
+        let timeout = timeout.min(deadline.saturating_sub(now) / 2);
+        CopiesWait { until: now + timeout, last: (u64::MAX, now) }
     }
 
     /// Lets repair continue. Returns true once every writable slot is complete, or cannot become complete in time.
@@ -34,7 +35,8 @@ impl CopiesWait {
         }
         // Filling a new disk may take hours, so that is left to the next writer.
         let takes = lacks.checked_div(replicator.health_facts().repair.bytes_per_second).unwrap_or(0);
-        let is_hopeless = now.saturating_add(Duration::from_secs(takes)) > self.until || now >= self.last.1 + PATIENCE;
+        let is_hopeless =
+            now.saturating_add(Duration::from_secs(takes)) > self.until || now >= self.last.1 + NO_PROGRESS_TIMEOUT;
         let is_over = lacks == 0 || now >= self.until || is_hopeless;
         replicator.closing().fill_gaps(!is_over);
         is_over

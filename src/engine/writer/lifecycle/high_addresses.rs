@@ -103,9 +103,9 @@ fn alone() {
     };
     // Turn reclaiming off: no page lies in the log that the test only pretends to have, so the cleaner would free it.
     let options = Options { reclaim: false, ..Options::default() }.stall_max(Duration::from_secs(20));
-    // A writer finds that the log is missing, and repairs it at once. A reader reads the same to open the volume, and no
-    // more: superblocks, the end of the log, the frame with the newest checkpoint, and two blocks of each segment that
-    // might be another volume's.
+    // A writer finds that the log is missing, and repairs it at once. A reader reads the same to open the volume, and
+    // no more: superblocks, the end of the log, the frame with the newest checkpoint, and two blocks of each segment
+    // that might be another volume's.
     let reader = Volume::open_read_only(at, &options).unwrap();
     let read = read_of_a_slot(&reader.health());
     drop(reader);

@@ -89,10 +89,10 @@ impl std::fmt::Debug for OpenVolume {
     }
 }
 
-fn refused_cold(e: ColdError) -> OpenError {
-    match e.kind() {
-        ErrorKind::Invalid => OpenError::Options(e.to_string()),
-        _ => OpenError::failed("the erasure coding could not be set", e),
+fn refused_cold(error: ColdError) -> OpenError {
+    match error.kind() {
+        ErrorKind::Invalid => OpenError::Options(error.to_string()),
+        _ => OpenError::failed("the erasure coding could not be set", error),
     }
 }
 
@@ -147,7 +147,7 @@ impl OpenVolume {
             Some(heir) => open::open_warm(&*workers, &|| heir.witness(), lock),
             None => open::open(&*workers, lock),
         };
-        let opened = opened.map_err(|e| explain(e, &azs, options))?;
+        let opened = opened.map_err(|error| explain(error, &azs, options))?;
         // A failover candidate leaves reclaiming to its background thread.
         let follows_kill = !opened.recovered.clean && heir.is_none();
         let Some((_, locks)) = locking.taken else { unreachable!("an open that succeeds has called for its lock") };
@@ -161,22 +161,25 @@ impl OpenVolume {
         };
         fork_backup::inherit_note(&mut azs, &opened.geometry);
         let handle = OpenVolume::assemble(opened, azs, workers, locks, options, heir.is_some(), base)?;
-        let w = &*handle.writer;
-        if w.backup.mode().lease().is_some() {
+        let writer = &*handle.writer;
+        if writer.backup.mode().lease().is_some() {
             let started = mode.synchronous_steps().map_err(OpenError::from).and_then(|steps| (steps.start)(&handle));
             // If synchronous commit cannot start, end the volume: a clean mark would make readers show log that the
             // bucket lacks.
-            started.inspect_err(|e| w.tickets.end(EndReason::Stalled(e.to_string())))?;
+            started.inspect_err(|error| writer.tickets.end(EndReason::Stalled(error.to_string())))?;
         }
-        if w.key_store().list().is_some_and(|list| list.newest_from() == Lsn::MAX) && !w.key_store().is_locked() {
-            let ended = w.checkpointer.wait(w.history_deadline(), || Ok((!w.keys.step()).then_some(())));
-            ended.map_err(|e| OpenError::failed("an interrupted key change could not be finished", e))?;
+        if writer.key_store().list().is_some_and(|list| list.newest_from() == Lsn::MAX)
+            && !writer.key_store().is_locked()
+        {
+            let ended = writer.checkpointer.wait(writer.history_deadline(), || Ok((!writer.keys.step()).then_some(())));
+            ended.map_err(|error| OpenError::failed("an interrupted key change could not be finished", error))?;
         }
         // A failover candidate read the root volume's keys long ago, so they may be out of date.
-        if heir.is_none() && w.keys.lacks_keys_of_root() {
-            w.keys
+        if heir.is_none() && writer.keys.lacks_keys_of_root() {
+            writer
+                .keys
                 .take_key_of_root()
-                .map_err(|e| OpenError::failed("the fork could not adopt its parent's keys", e))?;
+                .map_err(|error| OpenError::failed("the fork could not adopt its parent's keys", error))?;
         }
         if follows_kill {
             handle.writer.cleaner.catch_up_at_open();
@@ -184,7 +187,7 @@ impl OpenVolume {
         let young = handle.writer.checkpointer.pages() == 0;
         // A killed creation may have left a volume without page 0.
         if young && matches!(handle.writer.read_newest(crate::PageId::ROOT), Err(crate::ReadError::NoSuchPage(_))) {
-            let keyring = mode.first_keys.map(|keys| Keyring::new(w.geometry.log, keys)).transpose()?;
+            let keyring = mode.first_keys.map(|keys| Keyring::new(writer.geometry.log, keys)).transpose()?;
             return handle.begin_new(keyring, options);
         }
         handle.set_window(options)?;
@@ -197,7 +200,7 @@ impl OpenVolume {
         let wanted = options.window.filter(|window| *window != self.writer.timeline.retention().window);
         let Some(window) = wanted else { return Ok(()) };
         let set = self.writer.checkpoint_with(RetentionChange::Window(window), self.writer.history_deadline());
-        set.map_err(|e| OpenError::failed("the history window could not be set", e))
+        set.map_err(|error| OpenError::failed("the history window could not be set", error))
     }
 
     /// Applies the erasure coding setting of the options, if the volume has another one.
@@ -287,7 +290,7 @@ impl OpenVolume {
             // A fence check that finds a successor ends this writer. Without an answer the slot may still be replaced.
             self.writer.replication.is_still_writer(Duration::ZERO);
         }
-        self.writer.check_open().map_err(|e| match e {
+        self.writer.check_open().map_err(|error| match error {
             WriteError::ReadOnly(why) => ReplaceError::ReadOnly(why),
             WriteError::Forked => ReplaceError::Forked,
             _ => ReplaceError::Closed,
@@ -339,21 +342,21 @@ impl OpenVolume {
             let member_server = self.member_server.clone();
             let writer = Arc::downgrade(&self.writer);
             let admit = move |socket: &_, hello: &str| {
-                let w = writer.upgrade().ok_or("it has closed the volume")?;
+                let writer = writer.upgrade().ok_or("it has closed the volume")?;
                 let peers = ServerPeers {
-                    core: w.core.clone(),
-                    replication: w.replication.clone(),
-                    members: w.members.clone(),
+                    core: writer.core.clone(),
+                    replication: writer.replication.clone(),
+                    members: writer.members.clone(),
                 };
-                member_server.admit(&peers, socket, hello).map_err(|e| e.to_string())
+                member_server.admit(&peers, socket, hello).map_err(|error| error.to_string())
             };
             let surroundings = self.surroundings();
             let writer = Arc::downgrade(&self.writer);
             let answer = move |request: &str| {
                 if request == STATUS
-                    && let Some(w) = writer.upgrade()
+                    && let Some(writer) = writer.upgrade()
                 {
-                    let conditions = w.conditions.check_for_other(&surroundings);
+                    let conditions = writer.conditions.check_for_other(&surroundings);
                     return Ok(ProcessStatus { conditions, caught_up: None }.encode());
                 }
                 answer(request)
@@ -385,8 +388,10 @@ impl OpenVolume {
 /// A new volume's id.
 pub(crate) fn new_id() -> Result<Uuid, OpenError> {
     let mut random = [0; 10];
-    getrandom::fill(&mut random)
-        .map_err(|e| OpenError::Io { path: "/dev/urandom".into(), source: std::io::Error::other(e.to_string()) })?;
+    getrandom::fill(&mut random).map_err(|error| OpenError::Io {
+        path: "/dev/urandom".into(),
+        source: std::io::Error::other(error.to_string()),
+    })?;
     let millis = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).map_or(0, |d| d.as_millis());
     Ok(uuid::Builder::from_unix_timestamp_millis(millis as u64, &random).into_uuid())
 }

@@ -32,7 +32,7 @@ use uuid::Uuid;
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a clone waits for the proof that this process is still the writer. After that the pages are copied instead.
-const STILL_MAX: Duration = Duration::from_secs(5);
+const FENCE_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The log and the superblocks with which a clone starts.
 pub(crate) struct CloneBase {
@@ -105,7 +105,7 @@ impl Writer {
     /// proves that no writer has taken over.
     fn was_there(&self, beginning: &CloneBase) -> bool {
         let still = |end| {
-            self.replication.wait_decided(end, STILL_MAX);
+            self.replication.wait_decided(end, FENCE_CHECK_TIMEOUT);
             matches!(self.tickets.status(end), CommitStatus::Durable)
         };
         self.appender.append_filler().is_ok_and(still) && beginning.is_held()

@@ -111,7 +111,7 @@ impl WriterKeys {
         if self.core.reads.closed.load(Ordering::SeqCst) {
             return false;
         }
-        if !self.checkpointer.has_named(&ring.list) {
+        if !self.checkpointer.has_referenced(&ring.list) {
             self.checkpointer.begin();
             return true;
         }

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 /// The longest polling interval while a writer waits for space, because nothing can be reclaimed before the tail files
 /// are merged.
-const MERGE_ASKED: Duration = Duration::from_secs(1);
+const POLL_INTERVAL_REQUESTED: Duration = Duration::from_secs(1);
 /// The first interval for polling whether earlier writes have ended. Each later interval is twice as long.
-const ASK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 /// Tail files and unused addresses that an open left.
 pub(crate) struct TailMerge {
@@ -48,7 +48,7 @@ impl TailMerge {
         range: Option<(Lsn, Lsn)>,
         earlier: Box<dyn EarlierWriters>,
     ) -> TailMerge {
-        let backoff = Backoff::new(ASK_AGAIN, Duration::MAX);
+        let backoff = Backoff::new(POLL_INTERVAL_MIN, Duration::MAX);
         let late = Mutex::new(LateWrites { gone_since: None, ended: false, ask_at: Duration::ZERO, backoff });
         TailMerge {
             core,
@@ -79,23 +79,27 @@ impl TailMerge {
             seeded_bug!(MergeBesideZombie: gone = true);
             late.gone_since = gone.then_some(now);
         }
-        let by = late.gone_since.map(|since| since + self.core.options.merge_after);
-        let told = by.is_some() && self.earlier.have_no_writes();
-        seeded_bug!(EndedUnasked: told = true);
-        if told {
+        let deadline = late.gone_since.map(|since| since + self.core.options.merge_after);
+        let is_proven = deadline.is_some() && self.earlier.have_no_writes();
+        seeded_bug!(EndedUnasked: is_proven = true);
+        if is_proven {
             self.earlier.remember_quiet();
         }
-        late.ended = told || by.is_some_and(|by| now >= by);
+        late.ended = is_proven || deadline.is_some_and(|deadline| now >= deadline);
         if late.ended {
             return None;
         }
         // Use `try_lock`, because the cleaner calls this while it holds its own lock.
         let asked =
             self.core.options.reclaim && self.cleaner_state.try_lock().is_none_or(|cleaner| cleaner.is_requested());
-        let most = if asked { MERGE_ASKED.min(self.core.options.merge_after) } else { self.core.options.merge_after };
-        late.backoff.set_limit(most.max(ASK_AGAIN));
-        let again = now + late.backoff.advance();
-        late.ask_at = by.map_or(again, |by| by.min(again));
+        let interval_max = if asked {
+            POLL_INTERVAL_REQUESTED.min(self.core.options.merge_after)
+        } else {
+            self.core.options.merge_after
+        };
+        late.backoff.set_limit(interval_max.max(POLL_INTERVAL_MIN));
+        let next_poll = now + late.backoff.advance();
+        late.ask_at = deadline.map_or(next_poll, |deadline| deadline.min(next_poll));
         Some(late.ask_at - now)
     }
 
@@ -112,7 +116,7 @@ impl TailMerge {
             return None;
         }
         Some(if self.cleaner_state.lock().is_requested() {
-            MERGE_ASKED.min(self.core.options.merge_after)
+            POLL_INTERVAL_REQUESTED.min(self.core.options.merge_after)
         } else {
             self.core.options.merge_after
         })

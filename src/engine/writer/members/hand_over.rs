@@ -8,7 +8,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::sort::sort_few_by_key;
 use crate::engine::disk::connection::send_message;
 use crate::engine::format::member_message::MemberMessage;
-use crate::engine::writer::members::server::{Connection, MemberServer};
+use crate::engine::writer::members::server::{MemberConnection, MemberServer};
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::HandOverError;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest wait for the slots that lag behind the quorum. The candidate copies the log that they miss.
-const STRAGGLERS: Duration = Duration::from_millis(5);
+const STRAGGLERS_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// Hands the volume over, and returns the new writer's epoch. `to` restricts the candidates to one process.
 pub(crate) fn hand_over(
@@ -24,11 +24,11 @@ pub(crate) fn hand_over(
     replication: &Replication,
     member_server: &MemberServer,
     to: Option<u32>,
-    most: Duration,
+    timeout: Duration,
 ) -> Result<u64, HandOverError> {
     core.check_open()?;
     // New commits wait during the handover, so limit it to half of `stall_max` to keep them from timing out.
-    let deadline = core.clock.now() + most.min(core.options.stall_max / 2).min(Duration::from_secs(3600));
+    let deadline = core.clock.now() + timeout.min(core.options.stall_max / 2).min(Duration::from_secs(3600));
     let heir = ready_heir(core, member_server, to, deadline)?;
     core.set_gate(true);
     seeded_bug!(GateOpen: core.set_gate(false));
@@ -48,20 +48,20 @@ fn ready_heir(
     member_server: &MemberServer,
     to: Option<u32>,
     deadline: Duration,
-) -> Result<Arc<Connection>, HandOverError> {
+) -> Result<Arc<MemberConnection>, HandOverError> {
     let mut heirs: Vec<_> =
         member_server.connections().into_iter().rev().filter(|connection| connection.info.tier.is_some()).collect();
     heirs.retain(|connection| {
-        to.is_none_or(|pid| pid == connection.info.pid) && connection.heard.lock().stuck.is_none()
+        to.is_none_or(|pid| pid == connection.info.pid) && connection.reports.lock().stuck.is_none()
     });
     sort_few_by_key(&mut heirs, |connection| connection.info.tier);
     for (i, heir) in heirs.iter().enumerate() {
-        heir.heard.lock().answer = None;
+        heir.reports.lock().answer = None;
         send_message(&heir.socket, &MemberMessage::Ping);
         // After a quarter of the remaining time, the next candidate is asked as well.
         let until = if i + 1 < heirs.len() { (core.clock.now() * 3 + deadline) / 4 } else { deadline };
         let is_ready =
-            |connection: &&Arc<Connection>| connection.heard.lock().answer.take() == Some(MemberMessage::Pong);
+            |connection: &&Arc<MemberConnection>| connection.reports.lock().answer.take() == Some(MemberMessage::Pong);
         if let Ok(ready) = wait(core, until, || heirs[..=i].iter().find(is_ready).cloned()) {
             return Ok(ready);
         }
@@ -72,7 +72,7 @@ fn ready_heir(
 fn behind_gate(
     core: &WriterCore,
     replication: &Replication,
-    heir: &Connection,
+    heir: &MemberConnection,
     deadline: Duration,
 ) -> Result<u64, HandOverError> {
     // `tail` takes the append lock, so every commit that has passed the gate lies below the result.
@@ -85,11 +85,11 @@ fn behind_gate(
     let durable = replication.lock().quorum().vdl();
     wait_until(core, deadline, || core.tickets.is_over() || core.tickets.vdl() >= durable)?;
     core.check_open()?;
-    drop(wait_until(core, core.clock.now() + STRAGGLERS, || !replication.lock().replicas().is_busy()));
+    drop(wait_until(core, core.clock.now() + STRAGGLERS_TIMEOUT, || !replication.lock().replicas().is_busy()));
     // The candidate must start claiming the volume within half of the remaining time, so that it has time to finish.
     let for_claim = deadline.saturating_sub(core.clock.now()) / 2;
     send_message(&heir.socket, &MemberMessage::Take(core.clock.wall_us() + for_claim.as_micros() as u64));
-    wait(core, deadline, || match heir.heard.lock().answer.take()? {
+    wait(core, deadline, || match heir.reports.lock().answer.take()? {
         MemberMessage::Took(epoch) => Some(Ok(epoch)),
         MemberMessage::Failed(why) => Some(Err(HandOverError::Heir(why))),
         _ => None,

@@ -29,14 +29,14 @@ const MEMBERS_MAX: usize = 15;
 const MESSAGES_MAX: u32 = 1000;
 
 #[derive(Default)]
-pub(crate) struct MemberServer(Mutex<ServerState>, OnceLock<WorkEnd>);
+pub(crate) struct MemberServer(Mutex<MemberServerState>, OnceLock<WorkEnd>);
 
 #[derive(Default)]
-struct ServerState {
+struct MemberServerState {
     /// The memory of the shared log tail, and the alarm that wakes the server's thread.
     running: Option<(OwnedFd, Arc<Alarm>)>,
     is_stopped: bool,
-    connections: Vec<Arc<Connection>>,
+    connections: Vec<Arc<MemberConnection>>,
     admitted: u64,
     /// The process ids of failover candidates that have exited without notice. Each candidate that joins removes one
     /// entry.
@@ -52,15 +52,15 @@ pub(crate) struct ServerPeers {
 }
 
 /// One member.
-pub(crate) struct Connection {
+pub(crate) struct MemberConnection {
     number: u64,
     pub socket: OwnedFd,
     pub info: MemberInfo,
-    pub heard: Mutex<Heard>,
+    pub reports: Mutex<MemberReports>,
 }
 
 #[derive(Default)]
-pub(crate) struct Heard {
+pub(crate) struct MemberReports {
     seen: Lsn,
     pub stuck: Option<Stuck>,
     /// Whether the member can read fragments, which it announces before its first hold. None until either message
@@ -90,7 +90,7 @@ impl MemberServer {
         if state.connections.len() >= MEMBERS_MAX {
             return Err(io::Error::other(format!("it already has {MEMBERS_MAX} members")));
         }
-        let ServerState { running, connections, admitted, .. } = &mut *state;
+        let MemberServerState { running, connections, admitted, .. } = &mut *state;
         let (memory, alarm) = match running {
             Some(running) => running,
             none => none.insert(self.start(peers)?),
@@ -100,9 +100,9 @@ impl MemberServer {
         }
         *admitted += 1;
         let info = MemberInfo { pid: peer(socket)?.pid, tier, address, bytes_behind: 0, seen: Lsn::NONE, stuck: None };
-        let heard = Mutex::new(Heard::default());
-        connections.push(Arc::new(Connection { number: *admitted, socket: socket.try_clone()?, info, heard }));
-        peers.members.set_hold(*admitted, Hold { redo: Lsn::NONE, said_at: peers.core.clock.now() });
+        let reports = Mutex::new(MemberReports::default());
+        connections.push(Arc::new(MemberConnection { number: *admitted, socket: socket.try_clone()?, info, reports }));
+        peers.members.set_hold(*admitted, Hold { redo: Lsn::NONE, reported_at: peers.core.clock.now() });
         alarm.ring();
         let welcome = MemberMessage::Welcome(peers.core.reads.pages.reader.history());
         send(socket, Kind::Member, &welcome.encode(), Some(memory.as_fd()))
@@ -133,7 +133,7 @@ impl MemberServer {
         while !self.0.lock().is_stopped {
             alarm.sleep(self.connections().iter().map(|connection| connection.socket.as_fd()), None);
             for connection in self.connections().iter().filter(|connection| connection.listen(self, peers).is_err()) {
-                let has_died = connection.heard.lock().pause_max.is_some();
+                let has_died = connection.reports.lock().pause_max.is_some();
                 let mut state = self.0.lock();
                 state.connections.retain(|other| other.number != connection.number);
                 // The list of dead failover candidates has at most `MEMBERS_MAX` entries: each was once a member, and
@@ -143,13 +143,13 @@ impl MemberServer {
                 }
                 drop(state);
                 peers.members.holds.lock().remove(&connection.number);
-                connection.heard.lock().answer.get_or_insert(MemberMessage::Failed("it has left".into()));
+                connection.reports.lock().answer.get_or_insert(MemberMessage::Failed("it has left".into()));
                 peers.core.background.wake();
             }
         }
     }
 
-    pub fn connections(&self) -> Vec<Arc<Connection>> {
+    pub fn connections(&self) -> Vec<Arc<MemberConnection>> {
         self.0.lock().connections.clone()
     }
 
@@ -157,31 +157,33 @@ impl MemberServer {
     pub fn has_heir(&self) -> bool {
         self.connections()
             .iter()
-            .any(|connection| connection.info.tier.is_some() && connection.heard.lock().stuck.is_none())
+            .any(|connection| connection.info.tier.is_some() && connection.reports.lock().stuck.is_none())
     }
 
     /// The process id of a member whose release cannot read fragments.
     pub fn member_without_fragments(&self) -> Option<u32> {
         self.connections()
             .iter()
-            .find(|connection| connection.heard.lock().reads_fragments == Some(false))
+            .find(|connection| connection.reports.lock().reads_fragments == Some(false))
             .map(|connection| connection.info.pid)
     }
 
     pub fn members(&self, vdl: Lsn) -> Vec<MemberInfo> {
-        let info = |connection: &Arc<Connection>| {
-            let heard = connection.heard.lock();
-            let bytes_behind = if heard.seen.is_none() { 0 } else { vdl.0.saturating_sub(heard.seen.0) };
-            MemberInfo { bytes_behind, seen: heard.seen, stuck: heard.stuck.clone(), ..connection.info.clone() }
+        let info = |connection: &Arc<MemberConnection>| {
+            let reports = connection.reports.lock();
+            let bytes_behind = if reports.seen.is_none() { 0 } else { vdl.0.saturating_sub(reports.seen.0) };
+            MemberInfo { bytes_behind, seen: reports.seen, stuck: reports.stuck.clone(), ..connection.info.clone() }
         };
         self.connections().iter().map(info).collect()
     }
 
     /// The process ids of members that are stopped, and of failover candidates that have been silent for too long.
     pub fn silent(&self, now: Duration) -> Vec<u32> {
-        let is_overdue = |heard: &Heard| heard.pause_max.is_some_and(|most| now.saturating_sub(heard.at) > most);
-        let is_silent =
-            |connection: &Arc<Connection>| is_stopped(connection.info.pid) || is_overdue(&connection.heard.lock());
+        let is_overdue =
+            |reports: &MemberReports| reports.pause_max.is_some_and(|timeout| now.saturating_sub(reports.at) > timeout);
+        let is_silent = |connection: &Arc<MemberConnection>| {
+            is_stopped(connection.info.pid) || is_overdue(&connection.reports.lock())
+        };
         self.connections().into_iter().filter(is_silent).map(|connection| connection.info.pid).collect()
     }
 
@@ -196,31 +198,34 @@ impl MemberServer {
     }
 
     pub fn stop(&self) {
-        let before = std::mem::replace(&mut *self.0.lock(), ServerState { is_stopped: true, ..ServerState::default() });
+        let before = std::mem::replace(
+            &mut *self.0.lock(),
+            MemberServerState { is_stopped: true, ..MemberServerState::default() },
+        );
         if let Some((_, alarm)) = before.running {
             alarm.ring();
         }
     }
 }
 
-impl Connection {
+impl MemberConnection {
     /// Handles the messages that have arrived.
     fn listen(&self, member_server: &MemberServer, peers: &ServerPeers) -> io::Result<()> {
         while let Some(message) = next_message(&self.socket)? {
-            let (mut heard, now) = (self.heard.lock(), peers.core.clock.now());
-            heard.rate = (now.as_secs(), if heard.rate.0 == now.as_secs() { heard.rate.1 + 1 } else { 1 });
-            heard.at = now;
+            let (mut reports, now) = (self.reports.lock(), peers.core.clock.now());
+            reports.rate = (now.as_secs(), if reports.rate.0 == now.as_secs() { reports.rate.1 + 1 } else { 1 });
+            reports.at = now;
             match message {
-                _ if heard.rate.1 > MESSAGES_MAX => return Err(io::ErrorKind::QuotaExceeded.into()),
+                _ if reports.rate.1 > MESSAGES_MAX => return Err(io::ErrorKind::QuotaExceeded.into()),
                 MemberMessage::Hold { redo, seen, stuck } => {
-                    heard.seen = seen;
-                    heard.reads_fragments.get_or_insert(false);
-                    if heard.stuck.is_some() != stuck.is_some() {
+                    reports.seen = seen;
+                    reports.reads_fragments.get_or_insert(false);
+                    if reports.stuck.is_some() != stuck.is_some() {
                         // The background thread reports the changed condition.
                         peers.core.background.wake();
                     }
-                    heard.stuck = stuck;
-                    peers.members.set_hold(self.number, Hold { redo, said_at: now });
+                    reports.stuck = stuck;
+                    peers.members.set_hold(self.number, Hold { redo, reported_at: now });
                 }
                 MemberMessage::BadCopy(lsn) if lsn < peers.core.tickets.vdl() => {
                     peers.replication.lock().repair().report_bad_copy(lsn);
@@ -232,16 +237,16 @@ impl Connection {
                     send_message(&self.socket, &MemberMessage::Pong);
                 }
                 MemberMessage::Stays(micros) => {
-                    heard.pause_max = Some(Duration::from_micros(micros));
-                    drop(heard);
+                    reports.pause_max = Some(Duration::from_micros(micros));
+                    drop(reports);
                     if member_server.0.lock().heirs_dead.pop().is_some() {
                         peers.core.background.wake();
                     }
                 }
-                MemberMessage::Leaves => heard.pause_max = None,
-                MemberMessage::ReadsFragments => heard.reads_fragments = Some(true),
+                MemberMessage::Leaves => reports.pause_max = None,
+                MemberMessage::ReadsFragments => reports.reads_fragments = Some(true),
                 MemberMessage::Pong | MemberMessage::Took(_) | MemberMessage::Failed(_) => {
-                    heard.answer = Some(message);
+                    reports.answer = Some(message);
                     peers.core.progress.moved();
                 }
                 _ => return Err(io::ErrorKind::InvalidData.into()),

@@ -195,7 +195,7 @@ impl BackupWatch {
         let note = self.state.lock().note.clone().unwrap_or_default();
         let why = match note.trouble {
             _ if note.is_paused => "a standby is being promoted; wait for the outcome".into(),
-            Some(trouble) => trouble,
+            Some(error) => error,
             None => otherwise.into(),
         };
         RemoteError::Late { bucket: note.bucket, shipped: note.shipped, why }
@@ -203,11 +203,11 @@ impl BackupWatch {
 
     /// The address from which the cleaner must leave the log alone. `kept` is the history without the freed ranges.
     pub fn held_from(&self, kept: &[EpochEntry], is_full: bool) -> Lsn {
-        let Some((position, most)) = self.state.lock().hold else { return Lsn::MAX };
+        let Some((position, bytes_max)) = self.state.lock().hold else { return Lsn::MAX };
         let history = self.core.reads.pages.reader.history();
         let tail = self.core.log_buffer.tail();
         let from = unbroken_from(history.entries(), kept, position, tail);
-        if bytes_in(kept, from, tail) <= most && !is_full {
+        if bytes_in(kept, from, tail) <= bytes_max && !is_full {
             return from;
         }
         let is_concerned = from < self.checkpointer.redo();
@@ -225,11 +225,11 @@ impl BackupWatch {
     }
 
     /// Waits until the state at `lsn` can be restored. A shipper in this process ships it at once.
-    pub fn wait_shipped(&self, lsn: Lsn, most: Duration) -> Result<(), RemoteError> {
+    pub fn wait_shipped(&self, lsn: Lsn, timeout: Duration) -> Result<(), RemoteError> {
         self.wanted.fetch_max(lsn.0, Ordering::SeqCst);
         self.bell.moved();
         let history = self.core.reads.pages.reader.history();
-        self.wait(most, |state| match (&state.note, &state.shipper) {
+        self.wait(timeout, |state| match (&state.note, &state.shipper) {
             (None, _) => Some(Err(RemoteError::NoBackup { bucket: "the volume".into() })),
             (Some(note), _) if !note.shipped.is_none() && bytes_in(history.entries(), note.shipped, lsn) == 0 => {
                 Some(Ok(()))
@@ -242,13 +242,13 @@ impl BackupWatch {
 
     /// Has this process's shipper ship the remaining log and end. If it has lost the bucket to another shipper, that
     /// one must have shipped everything.
-    pub fn finish(&self, most: Duration) -> Result<(), RemoteError> {
+    pub fn finish(&self, timeout: Duration) -> Result<(), RemoteError> {
         self.is_closing.store(true, Ordering::SeqCst);
         self.bell.moved();
         self.core.progress.moved();
         let history = self.core.reads.pages.reader.history();
         let is_shipped = |note: &BackupNote| bytes_in(history.entries(), note.position, self.core.tickets.vdl()) == 0;
-        self.wait(most, |state| match &state.shipper {
+        self.wait(timeout, |state| match &state.shipper {
             None => Some(Ok(())),
             Some(Some(Err(RemoteError::Outbid { .. }))) if state.note.as_ref().is_some_and(is_shipped) => Some(Ok(())),
             Some(result) => result.clone(),
@@ -257,10 +257,10 @@ impl BackupWatch {
 
     fn wait(
         &self,
-        most: Duration,
+        timeout: Duration,
         check: impl Fn(&WatchState) -> Option<Result<(), RemoteError>>,
     ) -> Result<(), RemoteError> {
-        let deadline = self.core.clock.now().saturating_add(most.min(crate::base::time::NEVER));
+        let deadline = self.core.clock.now().saturating_add(timeout.min(crate::base::time::NEVER));
         loop {
             let turn = self.bell.turn();
             let left = deadline.saturating_sub(self.core.clock.now());
@@ -321,7 +321,7 @@ impl BackupWatch {
         let position = || self.note().map(|note| note.position.min(goal));
         let mut last = (position(), self.core.clock.now());
         // Allow one lease period more, because a dead standby's claim in the bucket delays the shipper for that long.
-        let most = self.core.options.stall_max.saturating_add(self.mode.lease().unwrap_or_default());
+        let timeout = self.core.options.stall_max.saturating_add(self.mode.lease().unwrap_or_default());
         loop {
             let turn = self.core.progress.turn();
             if let Some(fence) = self.note().filter(|note| note.is_fenced) {
@@ -334,7 +334,7 @@ impl BackupWatch {
                 return Ok(());
             } else if position() > last.0 {
                 last = (position(), self.core.clock.now());
-            } else if self.core.clock.now() - last.1 >= most {
+            } else if self.core.clock.now() - last.1 >= timeout {
                 return Err(self.late("it is not responding in time; check the network, or choose a longer lease"));
             }
             self.core.progress.wait(turn, POLL_INTERVAL);

@@ -101,9 +101,10 @@ impl CommitMode {
         }
         self.replication.lock().commit_mode().store(lease, is_forced);
         self.replication.poll();
-        let most = self.core.options.stall_max;
-        let stored = || self.replication.wait_for_replicator(most, |engine| engine.commit_mode().is_stored());
-        if !self.replication.done_as_writer(most, stored) {
+        let timeout = self.core.options.stall_max;
+        let stored =
+            || self.replication.wait_for_replicator(timeout, |replicator| replicator.commit_mode().is_stored());
+        if !self.replication.done_as_writer(timeout, stored) {
             let why = "the commit mode could not be written to four slots";
             self.core.tickets.end(EndReason::Stalled(why.into()));
             self.replication.notify();
@@ -215,14 +216,14 @@ impl CommitMode {
         std::mem::take(&mut self.state.lock().is_in_doubt)
     }
 
-    /// Waits for the next commits of the callers that the last upload has woken, until `most` after that upload.
+    /// Waits for the next commits of the callers that the last upload has woken, until `timeout` after that upload.
     /// Otherwise the callers would form two groups that take turns, and each commit would wait for two uploads.
     #[cfg(feature = "backup")]
-    pub fn gather(&self, most: Duration) {
+    pub fn gather(&self, timeout: Duration) {
         let (callers, since) = self.state.lock().last_group;
         loop {
             let turn = self.core.progress.turn();
-            let left = (since + most).saturating_sub(self.core.clock.now());
+            let left = (since + timeout).saturating_sub(self.core.clock.now());
             let are_back = || self.core.tickets.waiting() >= callers && self.is_all_written();
             if callers <= 1 || left.is_zero() || are_back() {
                 return;

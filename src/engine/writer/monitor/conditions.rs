@@ -30,7 +30,7 @@ use std::time::Duration;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long a commit that was refused for lack of space stays reported as a condition. The second, shorter time applies
 /// once the log has grown again.
-const REFUSAL_COUNTS: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(5));
+const REFUSAL_REPORTED_FOR: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(5));
 /// The background thread counts as hung if one turn takes longer than this.
 const TURN_MAX: Duration = Duration::from_secs(60);
 
@@ -244,10 +244,11 @@ impl ConditionWatch {
         facts.limits = surroundings.limits.now();
         let mut found = facts.conditions(crate::base::time::wall_now());
         found.extend(panics::first());
-        found.extend(self.replication.coding_trouble().map(|why| Condition::new(ConditionKind::ColdStuck, why)));
+        found.extend(self.replication.coding_problem().map(|why| Condition::new(ConditionKind::ColdStuck, why)));
         let mut reports = self.reports.lock();
         reports.refusal.take_if(|(_, at, end)| {
-            now.saturating_sub(*at) >= if self.appender.appended() > *end { REFUSAL_COUNTS.1 } else { REFUSAL_COUNTS.0 }
+            now.saturating_sub(*at)
+                >= if self.appender.appended() > *end { REFUSAL_REPORTED_FOR.1 } else { REFUSAL_REPORTED_FOR.0 }
         });
         found.extend(reports.refusal.iter().map(|(why, ..)| Condition::new(ConditionKind::OutOfSpace, why)));
         if reports.turn_began.is_some_and(|began| now.saturating_sub(began) > TURN_MAX) {
@@ -301,7 +302,7 @@ impl ConditionWatch {
         facts.is_bucket_away = self.backup.mode().has_lost_lease();
         facts.is_held_for_backup = self.backup.holds_commits();
         if let Some(upstream) = &mut facts.upstream {
-            upstream.trouble = self.replication.fetch_trouble();
+            upstream.trouble = self.replication.fetch_error();
         }
         (facts, (vcl < tail).then_some(vcl))
     }

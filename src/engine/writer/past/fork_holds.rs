@@ -120,15 +120,15 @@ impl OpenVolume {
         state: Option<FoundState>,
         data_key: Option<u32>,
     ) -> Result<(), HistoryError> {
-        let w = &*self.writer;
-        w.check_open()?;
+        let writer = &*self.writer;
+        writer.check_open()?;
         self.commit_queued()?;
         let is_former = |(id, name)| id != fork.id && Some(name) == fork.name;
-        let replaces = w.timeline.retention().named_forks().any(is_former);
+        let replaces = writer.timeline.retention().named_forks().any(is_former);
         let hold = || {
-            let ended = [w.forks.ended(self.azs()), self.replaced_by(&fork)?].concat();
+            let ended = [writer.forks.ended(self.azs()), self.replaced_by(&fork)?].concat();
             let change = RetentionChange::HoldFork { fork: fork.clone(), state: state.clone(), ended, data_key };
-            w.checkpoint_with(change, w.history_deadline())
+            writer.checkpoint_with(change, writer.history_deadline())
         };
         let held = match hold() {
             // A late request from a killed creation has pinned the same name meanwhile, so try again to replace that
@@ -138,7 +138,7 @@ impl OpenVolume {
         };
         if let Some(name) = &fork.name {
             let action = if replaces { Action::ForkReset } else { Action::ForkCreated };
-            w.record(action, name, held.as_ref().err().map(ToString::to_string));
+            writer.record(action, name, held.as_ref().err().map(ToString::to_string));
             self.copy_fork_list();
         }
         held
@@ -156,11 +156,11 @@ impl OpenVolume {
     }
 
     pub fn release_fork(&self, id: Uuid) -> Result<(), HistoryError> {
-        let w = &*self.writer;
-        let named = w.timeline.retention().named_forks().find(|(other, _)| *other == id);
-        let released = w.checkpoint_with(RetentionChange::ReleaseForks(vec![id]), w.history_deadline());
+        let writer = &*self.writer;
+        let named = writer.timeline.retention().named_forks().find(|(other, _)| *other == id);
+        let released = writer.checkpoint_with(RetentionChange::ReleaseForks(vec![id]), writer.history_deadline());
         if let Some((_, name)) = named {
-            w.record(Action::ForkRemoved, &name, released.as_ref().err().map(ToString::to_string));
+            writer.record(Action::ForkRemoved, &name, released.as_ref().err().map(ToString::to_string));
             self.copy_fork_list();
         }
         released
@@ -168,13 +168,13 @@ impl OpenVolume {
 
     /// Updates the copy of the list of named forks that checks without a key use.
     pub fn copy_fork_list(&self) {
-        let w = &*self.writer;
+        let writer = &*self.writer;
         let Some(azs) = self.azs() else { return };
-        if w.key_store().is_locked() || w.check_open().is_err() {
+        if writer.key_store().is_locked() || writer.check_open().is_err() {
             return;
         }
-        let _turn = w.forks.listing.lock();
-        let forks = w.timeline.retention().named_forks().collect();
+        let _turn = writer.forks.listing.lock();
+        let forks = writer.timeline.retention().named_forks().collect();
         // Ignore an error: the write fails only if two disks fail, which other conditions report. The next open or
         // scrub tries again.
         drop(fork_list_files::write(azs, forks));
@@ -188,29 +188,29 @@ impl OpenVolume {
         }
     }
 
-    /// Releases the states of scratch forks that have ended, within `most`.
-    pub fn release_ended_forks(&self, most: Duration) -> Result<(), HistoryError> {
-        let w = &*self.writer;
-        w.reads.check_here()?;
-        let ended = w.forks.ended(self.azs());
+    /// Releases the states of scratch forks that have ended, within `timeout`.
+    pub fn release_ended_forks(&self, timeout: Duration) -> Result<(), HistoryError> {
+        let writer = &*self.writer;
+        writer.reads.check_here()?;
+        let ended = writer.forks.ended(self.azs());
         if ended.is_empty() {
             return Ok(());
         }
-        w.checkpoint_with(RetentionChange::ReleaseForks(ended), w.clock.now().saturating_add(most))
+        writer.checkpoint_with(RetentionChange::ReleaseForks(ended), writer.clock.now().saturating_add(timeout))
     }
 
     /// Holds a state for a scratch fork in this process, which shares this handle's cache.
     pub fn scratch_base(&self, id: Uuid, state: Option<FoundState>) -> Result<ForkBase, ForkError> {
-        let w = &*self.writer;
-        w.check_open().map_err(HistoryError::from)?;
+        let writer = &*self.writer;
+        writer.check_open().map_err(HistoryError::from)?;
         let locks = self.azs().map(|azs| DirectoryLocks::of_fork(azs.present(), id)).transpose()?;
-        w.forks.state.lock().own.push(id);
-        let own = OwnFork { id, holds: Arc::downgrade(&w.forks), locks };
+        writer.forks.state.lock().own.push(id);
+        let own = OwnFork { id, holds: Arc::downgrade(&writer.forks), locks };
         self.hold_fork(ForkPin { id, name: None }, state, None)?;
-        Ok(w.views.look_back(|finder, _| {
+        Ok(writer.views.look_back(|finder, _| {
             let lost = || HistoryError::Late("the fork's state was not kept: please report this".into());
             let (_, pin) = finder.past.forks().find(|(fork, _)| fork.id == id).ok_or_else(lost)?;
-            finder.fork_base(&finder.below(finder.past.base_of(pin), pin.lsn)?, &w.reads, own)
+            finder.fork_base(&finder.below(finder.past.base_of(pin), pin.lsn)?, &writer.reads, own)
         })?)
     }
 }

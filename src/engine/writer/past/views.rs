@@ -155,9 +155,9 @@ impl WriterViews {
 
     /// Ends views that passed a limit. Returns how long until the next one is too old.
     pub fn enforce(&self, now: Duration) -> Option<Duration> {
-        let most = SHARED_MAX.min(self.core.options.view_time / 100);
+        let shared_max = SHARED_MAX.min(self.core.options.view_time / 100);
         let since = self.shared.iter().filter_map(|shared| shared.load().as_ref().map(|shared| shared.since)).min();
-        let shared = since.map(|since| (since + most).saturating_sub(now));
+        let shared = since.map(|since| (since + shared_max).saturating_sub(now));
         if shared == Some(Duration::ZERO) {
             self.drop_shared();
         }

@@ -23,9 +23,9 @@ impl Drop for CodingHold<'_> {
 }
 
 impl Replication {
-    /// Waits until `holds` is true, for at most `most`. Returns whether it is.
-    pub fn wait_for_replicator(&self, most: Duration, holds: impl Fn(&mut Replicator) -> bool) -> bool {
-        let deadline = self.core.clock.now().saturating_add(most);
+    /// Waits until `holds` is true, for at most `timeout`. Returns whether it is.
+    pub fn wait_for_replicator(&self, timeout: Duration, holds: impl Fn(&mut Replicator) -> bool) -> bool {
+        let deadline = self.core.clock.now().saturating_add(timeout);
         loop {
             let turn = self.core.progress.turn();
             if holds(&mut self.lock()) {
@@ -43,7 +43,7 @@ impl Replication {
     }
 
     /// Why coding has been stuck for a while.
-    pub fn coding_trouble(&self) -> Option<String> {
+    pub fn coding_problem(&self) -> Option<String> {
         let (why, since) = self.lock().coding().problem()?;
         (self.core.clock.now() >= since + STUCK_AFTER).then(|| why.to_string())
     }
@@ -61,13 +61,13 @@ impl Replication {
     pub fn hold_coding(&self) -> Option<CodingHold<'_>> {
         self.lock().coding().pause();
         let hold = CodingHold(self);
-        self.wait_for_replicator(SLOW_SLOTS_MAX, |engine| !engine.coding().has_task()).then_some(hold)
+        self.wait_for_replicator(SLOW_SLOTS_MAX, |replicator| !replicator.coding().has_task()).then_some(hold)
     }
 
     /// How long until the background thread must look at coding again.
     pub fn coding_due_in(&self, now: Duration) -> Option<Duration> {
-        let mut engine = self.lock();
-        let told_at = engine.coding().problem().map(|(_, since)| since + STUCK_AFTER).filter(|at| *at > now);
-        engine.coding().due().into_iter().chain(told_at).min().map(|at| at.saturating_sub(now))
+        let mut replicator = self.lock();
+        let reported_at = replicator.coding().problem().map(|(_, since)| since + STUCK_AFTER).filter(|at| *at > now);
+        replicator.coding().due().into_iter().chain(reported_at).min().map(|at| at.saturating_sub(now))
     }
 }

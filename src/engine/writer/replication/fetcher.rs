@@ -39,20 +39,20 @@ fn run(weak: &Weak<Replication>, fallback: &BucketFallback, geometry: &Geometry,
         };
         is_resting = part.is_none();
         let mut copy = SlotCopy::new();
-        let trouble = part.as_ref().and_then(|part| fetch(fallback, part, geometry, &mut copy).err());
+        let error = part.as_ref().and_then(|part| fetch(fallback, part, geometry, &mut copy).err());
         let Some(replication) = weak.upgrade().filter(|replication| !replication.core.tickets.is_over()) else {
             return;
         };
-        let is_away = matches!(trouble, Some(RemoteError::Unavailable { .. } | RemoteError::Moved { .. }));
-        if !is_away && met_outage {
+        let is_unreachable = matches!(error, Some(RemoteError::Unavailable { .. } | RemoteError::Moved { .. }));
+        if !is_unreachable && met_outage {
             replication.lock().repair().try_all_again();
-        } else if is_away && !met_outage {
+        } else if is_unreachable && !met_outage {
             replication.report(Event::BackupFailed);
         }
-        met_outage = is_away;
+        met_outage = is_unreachable;
         match part {
             Some(part) => {
-                replication.set_fetch_trouble(trouble.as_ref().map(RemoteError::to_string));
+                replication.set_fetch_trouble(error.as_ref().map(RemoteError::to_string));
                 replication.lock().repair().fetched(part.from, copy);
             }
             None => fallback.rest(),

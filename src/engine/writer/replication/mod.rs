@@ -32,7 +32,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// How often a waiting thread runs the replicator, because nothing else drives its timers.
-pub(crate) const AGAIN: Duration = Duration::from_millis(100);
+pub(crate) const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The minimum sleep of the thread that times a group's hold. Another thread may have the replicator's lock when the
 /// hold ends.
@@ -46,9 +46,9 @@ pub(crate) trait ForkUpkeep: Send + Sync {
     /// Starts a scrub of all forks.
     fn scrub(self: Arc<Self>);
 
-    /// Waits for the scrub of the forks, for at most `most`. True if it has left all forks complete, or none was
+    /// Waits for the scrub of the forks, for at most `timeout`. True if it has left all forks complete, or none was
     /// started.
-    fn wait_scrubbed(&self, most: Duration) -> bool;
+    fn wait_scrubbed(&self, timeout: Duration) -> bool;
 
     /// Why a scrub that is due or was requested cannot be done.
     fn failure(&self) -> Option<String>;
@@ -88,7 +88,7 @@ pub(crate) struct Replication {
     /// The thread pool that runs the replicator on behalf of async tasks.
     poller: Arc<Pool>,
     /// The error of the last fetch from the bucket for repair, if it failed.
-    fetch_trouble: Mutex<Option<String>>,
+    fetch_error: Mutex<Option<String>>,
 }
 
 /// The locked replicator. Dropping the guard runs any poll that was requested meanwhile.
@@ -152,7 +152,7 @@ impl Replication {
             fork_upkeep: OnceLock::new(),
             kept: RwLock::new(kept),
             poller: Pool::new("quorate-pump", 1),
-            fetch_trouble: Mutex::default(),
+            fetch_error: Mutex::default(),
         }
     }
 
@@ -282,9 +282,10 @@ impl Replication {
         self.fork_upkeep.get().cloned()
     }
 
-    /// Waits until nothing is left to repair, for at most `most`. Returns whether every reachable slot has everything.
-    pub fn wait_repaired(&self, most: Duration) -> bool {
-        let deadline = self.core.clock.now().saturating_add(most);
+    /// Waits until nothing is left to repair, for at most `timeout`. Returns whether every reachable slot has
+    /// everything.
+    pub fn wait_repaired(&self, timeout: Duration) -> bool {
+        let deadline = self.core.clock.now().saturating_add(timeout);
         self.hurry();
         // The directories may have been changed immediately before this call.
         self.lock().tick(self.core.clock.now());
@@ -306,13 +307,13 @@ impl Replication {
         }
     }
 
-    /// Waits for a fence check that begins after this call, for at most `most`. Returns whether it was clear. Unlike
+    /// Waits for a fence check that begins after this call, for at most `timeout`. Returns whether it was clear. Unlike
     /// the wait of a commit it does not count as a stall.
-    pub fn is_still_writer(&self, most: Duration) -> bool {
+    pub fn is_still_writer(&self, timeout: Duration) -> bool {
         let check = self.core.tickets.next_check();
         // Wait for a minimum time: without inotify, the slots' worker threads must read the claims, which takes a
         // moment.
-        let deadline = self.core.clock.now().saturating_add(most.max(AGAIN));
+        let deadline = self.core.clock.now().saturating_add(timeout.max(TICK_INTERVAL));
         while !self.core.tickets.is_over() && self.core.clock.now() < deadline {
             self.check_fence();
             let turn = self.core.progress.turn();
@@ -324,14 +325,14 @@ impl Replication {
         self.core.tickets.is_clear(check)
     }
 
-    /// Waits until a commit is acknowledged or the volume ends, for at most `most`.
-    pub fn wait_decided(&self, awaited: impl Into<Awaited>, most: Duration) {
+    /// Waits until a commit is acknowledged or the volume ends, for at most `timeout`.
+    pub fn wait_decided(&self, awaited: impl Into<Awaited>, timeout: Duration) {
         let awaited = awaited.into();
-        let deadline = self.core.clock.now().saturating_add(most);
+        let deadline = self.core.clock.now().saturating_add(timeout);
         let parked = Arc::new(Parked::new());
         let mut ticked = self.core.clock.now();
         // With `stagger`, wake up early: nothing else notices in time that one of the first four slots is late.
-        let mut backoff = Backoff::new(if self.core.options.stagger { LATE } else { AGAIN }, AGAIN);
+        let mut backoff = Backoff::new(if self.core.options.stagger { LATE } else { TICK_INTERVAL }, TICK_INTERVAL);
         let mut timed_hold_us = 0;
         loop {
             if self.core.tickets.ask_for_check(awaited) {
@@ -347,7 +348,7 @@ impl Replication {
                 }
                 return;
             }
-            if now >= ticked + AGAIN {
+            if now >= ticked + TICK_INTERVAL {
                 // The background thread may be in the user's callback, possibly waiting right here. Slots must still
                 // rejoin, and stalls must still time out.
                 ticked = now;
@@ -419,8 +420,8 @@ impl Replication {
 
     /// The error for an MTR that is refused because the log has reached its limit.
     pub fn volume_full(&self, tail: Lsn) -> WriteError {
-        let (holds, most) = self.log_bytes(tail);
-        WriteError::VolumeFull { holds, most }
+        let (holds, limit) = self.log_bytes(tail);
+        WriteError::VolumeFull { holds, most: limit }
     }
 
     /// Has the background thread deliver an event.
@@ -446,8 +447,8 @@ impl Replication {
 
     /// Calls `work`, which might write nothing and so pass no fence check. Its success counts only if no other writer
     /// has taken over (I79).
-    pub fn done_as_writer(&self, most: Duration, work: impl FnOnce() -> bool) -> bool {
-        let deadline = self.core.clock.now().saturating_add(most);
+    pub fn done_as_writer(&self, timeout: Duration, work: impl FnOnce() -> bool) -> bool {
+        let deadline = self.core.clock.now().saturating_add(timeout);
         self.core.reads.is_here() && work() && self.is_still_writer(deadline.saturating_sub(self.core.clock.now()))
     }
 
@@ -499,12 +500,12 @@ impl Replication {
     }
 
     /// The error of the last fetch from the bucket for repair, if it failed.
-    pub fn fetch_trouble(&self) -> Option<String> {
-        self.fetch_trouble.lock().clone()
+    pub fn fetch_error(&self) -> Option<String> {
+        self.fetch_error.lock().clone()
     }
 
     pub fn set_fetch_trouble(&self, why: Option<String>) {
-        *self.fetch_trouble.lock() = why;
+        *self.fetch_error.lock() = why;
     }
 }
 

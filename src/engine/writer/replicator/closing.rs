@@ -27,7 +27,7 @@ impl ClosingHandle<'_> {
     pub fn is_starved(&self) -> bool {
         SLOTS - self.replicas.full().len() < WRITE_QUORUM
             && !self.replicas.is_busy()
-            && self.replicas.which(Replica::has_job_beside_repair) == SlotSet::NONE
+            && self.replicas.which(Replica::has_job_other_than_repair) == SlotSet::NONE
     }
 
     /// Sets whether repair continues during the close.

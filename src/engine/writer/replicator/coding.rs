@@ -16,18 +16,18 @@ use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::reserve::is_out_of_space;
 use crate::engine::writer::replicator::facts::CodingStatus;
 use crate::engine::writer::replicator::fence::FenceChecks;
-use crate::engine::writer::replicator::merge;
 use crate::engine::writer::replicator::repair::Repair;
 use crate::engine::writer::replicator::replica::{Replica, ReplicaSet};
 use crate::engine::writer::replicator::superblocks::Superblocks;
+use crate::engine::writer::replicator::tail_merge;
 use crate::health::{Away, Gap};
 use std::io;
 use std::time::Duration;
 
 /// A coding task ends if a slot takes longer than this to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// If a disk has less free space than this, all cold log is erasure coded at full speed.
-const FREE_LEAST: u64 = 256 << 20;
+const FREE_MIN: u64 = 256 << 20;
 /// How long coding pauses while a slot gets a newer superblock.
 const SUPERBLOCK_PAUSE: Duration = Duration::from_millis(20);
 /// How often the background thread polls while there is work. Workers that end a task set no timer.
@@ -140,7 +140,7 @@ impl Coding {
 impl RunningTask {
     fn give(&mut self, slots: SlotSet, job: &StripeJob, replicas: &mut ReplicaSet) {
         self.waiting = slots;
-        self.until = replicas.now + ANSWER_MAX;
+        self.until = replicas.now + ANSWER_TIMEOUT;
         for slot in slots.iter() {
             replicas.give(slot, Job::Coding(slot, job.clone()));
         }
@@ -170,7 +170,7 @@ fn is_nearly_full(replicas: &ReplicaSet) -> bool {
     let is_short = |slot: Slot| {
         replicas[slot].full
             || replicas[slot].may_be_full
-            || replicas.disk.free_bytes(slot).is_some_and(|free| free < FREE_LEAST)
+            || replicas.disk.free_bytes(slot).is_some_and(|free| free < FREE_MIN)
     };
     Slot::ALL.into_iter().any(is_short)
 }
@@ -203,7 +203,7 @@ impl CodingHandle<'_> {
         // A slot may still be working on a stripe conversion that was abandoned. That work must end before the next
         // conversion starts.
         let busy = replicas.which(|replica| replica.has_job(JobKind::Coding) && coding.running.is_none());
-        let is_quiet = replicas.drained || merge::is_done(replicas);
+        let is_quiet = replicas.drained || tail_merge::is_done(replicas);
         seeded_bug!(SwapUndrained: is_quiet = true);
         let facts = CodingFacts {
             now,
@@ -253,7 +253,7 @@ impl CodingHandle<'_> {
         }
         match CodingTask::begin(&coding.step, &facts) {
             Some(task) => {
-                let until = now + ANSWER_MAX;
+                let until = now + ANSWER_TIMEOUT;
                 coding.running = Some(RunningTask { task, waiting: SlotSet::NONE, unfenced: None, begun: now, until });
             }
             None => {
@@ -283,7 +283,7 @@ impl CodingHandle<'_> {
             }
             TaskStep::Ended(gaps) => {
                 if !gaps.is_empty() {
-                    self.superblocks.are_outdated();
+                    self.superblocks.mark_outdated();
                 }
                 for (slot, gap) in gaps {
                     replicas.quorum.mark_possible_gap(slot, gap);

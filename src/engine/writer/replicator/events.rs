@@ -202,7 +202,7 @@ impl Replicator {
         }
         self.punching.may_have_missed(slot);
         self.repair.try_all_again();
-        self.superblocks.are_outdated();
+        self.superblocks.mark_outdated();
         self.superblocks.remove_old_epochs_of(slot, &mut self.replicas);
         self.replicas.publish_space();
     }

@@ -118,7 +118,7 @@ impl Replicator {
 
     pub fn health_facts(&self) -> HealthFacts {
         let replicas = &self.replicas;
-        let full_for_new_log = self.space.seen_full(replicas);
+        let full_for_new_log = self.space.reported_full(replicas);
         let slot_facts = |slot| SlotFacts {
             away: replicas.away(slot),
             fault: self.rejoining.fault(slot, replicas),

@@ -5,7 +5,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::slot::job::{Job, JobKind};
-use crate::engine::writer::replicator::rejoin::PAUSE_MIN;
+use crate::engine::writer::replicator::rejoin::RETRY_DELAY_MIN;
 use crate::engine::writer::replicator::replica::ReplicaSet;
 use std::time::Duration;
 
@@ -168,7 +168,7 @@ impl FenceChecks {
     pub fn end_without_answers(&mut self, replicas: &ReplicaSet) {
         if replicas.which(|replica| replica.has_job(JobKind::ReadClaims)).len() == 0 {
             self.query = None;
-            self.not_before = replicas.now + PAUSE_MIN;
+            self.not_before = replicas.now + RETRY_DELAY_MIN;
         }
     }
 

@@ -37,21 +37,21 @@ pub struct Gathering {
     /// The total number of MTRs at the times when the last two groups were sent.
     counts: [u64; 2],
     until: Duration,
-    /// The counters of waits for commits, as of when the last group was sent. The next field is the number of threads
-    /// that waited for that group.
+    /// The counters of waits for commits, as of when the last group was sent.
     waits: WaitCounts,
+    /// The number of threads that waited for the last group.
     threads: u64,
-    hold: Option<Hold>,
-    /// How many groups are sent without waiting for threads, after a group has waited for them in vain. The next field
-    /// counts these groups down.
+    hold: Option<GatherDelay>,
+    /// How many groups are sent without waiting for threads, after a group has waited for them in vain.
     skipped: u32,
+    /// How many of the `skipped` groups are still to come.
     skips_left: u32,
     /// The last group that was sent contains a foreground commit.
     has_commits: bool,
     background_until: Duration,
 }
 
-struct Hold {
+struct GatherDelay {
     /// How many times threads had waited for a commit when this delay began. The delay ends once as many threads wait
     /// again as waited for the last group.
     from: u64,
@@ -98,7 +98,7 @@ impl Gathering {
             return;
         }
         match self.skips_left {
-            0 => self.hold = Some(Hold { from: waits.threads, until: now + self.trip / 2 }),
+            0 => self.hold = Some(GatherDelay { from: waits.threads, until: now + self.trip / 2 }),
             _ => self.skips_left -= 1,
         }
     }
@@ -150,8 +150,8 @@ mod tests {
         }
     }
 
-    /// Runs threads that commit again `pause_us` after each acknowledgement, each a little later than the one before. Returns the
-    /// mean time of a commit, in trips.
+    /// Runs threads that commit again `pause_us` after each acknowledgement, each a little later than the one before.
+    /// Returns the mean time of a commit, in trips.
     fn trips_per_commit(threads: u64, trip_us: u64, pause_us: u64) -> f64 {
         let mut gathering = Gathering::default();
         let mut waits = WaitCounts::default();

@@ -1,5 +1,5 @@
-//! The replicator's interface to the rest of the writer, beside `facts`: a handle for each part that takes requests, and
-//! the requests that involve several parts or a poll.
+//! The replicator's interface to the rest of the writer, beside `facts`: a handle for each part that takes requests,
+//! and the requests that involve several parts or a poll.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot, SlotSet};
@@ -18,7 +18,7 @@ use crate::engine::writer::replicator::repair::handle::RepairHandle;
 use crate::engine::writer::replicator::replica::ReplicaSet;
 use crate::engine::writer::replicator::space::SpaceHandle;
 use crate::engine::writer::replicator::superblocks::SuperblocksHandle;
-use crate::engine::writer::replicator::{Replicator, merge};
+use crate::engine::writer::replicator::{Replicator, tail_merge};
 use crate::error::{ReplaceError, SlotFault};
 use crate::health::event::Event;
 use std::collections::VecDeque;
@@ -132,11 +132,11 @@ impl Replicator {
     /// Asks the live slots to merge their tail files and punch the `unused` addresses, after a fence check. Call this
     /// only when every earlier writer is gone (I31). Returns true once all six slots are done.
     pub fn merge(&mut self, unused: (Lsn, Lsn), now: Duration) -> bool {
-        if !merge::is_done(&self.replicas) {
+        if !tail_merge::is_done(&self.replicas) {
             self.fence.waiting.merge = Some(unused);
             self.poll(now);
         }
-        self.replicas.drained = merge::is_done(&self.replicas);
+        self.replicas.drained = tail_merge::is_done(&self.replicas);
         self.replicas.drained
     }
 

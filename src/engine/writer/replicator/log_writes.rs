@@ -69,7 +69,7 @@ impl LogWriter {
         if replicas.closing {
             stagger.hurry(Lsn::MAX);
         }
-        stagger.put_off(&replicas.quorum, replicas.which(Replica::has_any_job), replicas.now)
+        stagger.defer(&replicas.quorum, replicas.which(Replica::has_any_job), replicas.now)
     }
 
     /// Whether the open group waits for more commits, although the slots are idle.

@@ -62,7 +62,6 @@ mod gather;
 mod interface;
 mod job_bounds;
 mod log_writes;
-mod merge;
 mod punching;
 mod rejoin;
 mod repair;
@@ -71,6 +70,7 @@ mod space;
 pub(super) mod stagger;
 mod stall;
 mod superblocks;
+mod tail_merge;
 mod zero_gain;
 mod zeroing;
 
@@ -301,7 +301,7 @@ impl Replicator {
                 self.rejoining.begin(slot, scrub, replicas);
             }
             if let Some(unused) = actions.merge {
-                merge::begin(unused, replicas);
+                tail_merge::begin(unused, replicas);
             }
             if actions.repair {
                 self.repair.write(replicas);

@@ -15,7 +15,7 @@ use crate::engine::writer::replicator::replica::ReplicaSet;
 use std::time::Duration;
 
 /// The pause after a failure.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub struct Punching {
     /// Freed ranges that no view can read.
@@ -122,7 +122,7 @@ impl Punching {
         let ranges = std::mem::take(&mut work.in_work);
         if !punched {
             work.pending.extend(ranges);
-            work.retry_at = replicas.now + RETRY_PAUSE;
+            work.retry_at = replicas.now + RETRY_DELAY;
         } else if replicas.quorum.away(slot).is_none() {
             replicas.gave_space_back(slot);
         }

@@ -1,8 +1,8 @@
 //! Brings unavailable slots back.
 //!
 //! A slot is *live* or *unavailable*. It becomes unavailable if its I/O fails, its files disappear, or the ring has
-//! dropped log that it still needs. After a delay and a fence check it rejoins at VDL, with a gap below. Once repair has
-//! filled the gap, the slot's join point is removed.
+//! dropped log that it still needs. After a delay and a fence check it rejoins at VDL, with a gap below. Once repair
+//! has filled the gap, the slot's join point is removed.
 
 use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
@@ -20,12 +20,13 @@ use std::io;
 use std::time::Duration;
 
 /// The retry delay after a slot's first failure. It doubles after each further failure.
-pub const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// The longest retry delay for a slot whose directory is gone, so that a blank disk in its place is found within seconds.
-const PAUSE_ABSENT_MAX: Duration = Duration::from_secs(2);
+pub const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
+/// The longest retry delay for a slot whose directory is gone, so that a blank disk in its place is found within
+/// seconds.
+const RETRY_DELAY_ABSENT_MAX: Duration = Duration::from_secs(2);
 /// A slot that has stayed live for this many times its retry delay gets the shortest delay again.
-const STEADY_PAUSES: u32 = 10;
+const STEADY_DELAYS: u32 = 10;
 
 /// The failures and retries of the slots.
 pub struct Rejoining {
@@ -49,7 +50,7 @@ impl Rejoining {
     pub fn new() -> Rejoining {
         let slot = |_| SlotRetries {
             fault: None,
-            backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
+            backoff: Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX),
             rejoined_at: None,
             in_replacement: false,
             is_job_outdated: false,
@@ -67,7 +68,7 @@ impl Rejoining {
         replicas[slot].rejoin_failed = false;
         let retries = &mut self.slots[slot.index()];
         if let Some(rejoined_at) = retries.rejoined_at.take()
-            && replicas.now > rejoined_at + retries.backoff.peek() * STEADY_PAUSES
+            && replicas.now > rejoined_at + retries.backoff.peek() * STEADY_DELAYS
         {
             retries.backoff.reset();
         }
@@ -104,7 +105,7 @@ impl Rejoining {
         let is_absent = replicas.quorum.away(slot) == Some(Away::Absent);
         let backoff = &mut self.slots[slot.index()].backoff;
         replicas[slot].retry_at = now + backoff.advance();
-        backoff.set_limit(if is_absent { PAUSE_ABSENT_MAX } else { PAUSE_MAX });
+        backoff.set_limit(if is_absent { RETRY_DELAY_ABSENT_MAX } else { RETRY_DELAY_MAX });
     }
 
     /// Records that the slot's directory may have been replaced, which invalidates a running rejoin job.

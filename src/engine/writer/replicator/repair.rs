@@ -29,9 +29,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A repair continues without a slot that takes longer than this to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for fetching from a bucket. The bucket's own requests time out long before.
-const FETCH_MAX: Duration = Duration::from_secs(600);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(600);
 /// The pause before a slot that could not be read is read again.
 const UNREADABLE_PAUSE: Duration = Duration::from_secs(2);
 /// The delay before repair retries a slot that had no space to fill its gaps.
@@ -127,7 +127,7 @@ impl Repair {
         }
         if self.reading.as_ref().is_some_and(|running| running.search.is_some()) {
             if has_ended(&self.reading) {
-                moved |= self.go_on_with_search(replicas);
+                moved |= self.continue_search(replicas);
             }
         } else if self.writing.is_none() && has_ended(&self.reading) {
             self.judge(replicas, superblocks);
@@ -182,7 +182,7 @@ impl Repair {
         if self.scheduler.rounds > scrubs {
             self.damage.scrub_ended();
             replicas.events.push(Event::Scrubbed);
-            superblocks.are_outdated();
+            superblocks.mark_outdated();
         }
         let Some(mut job) = job else {
             self.begun_at = None;
@@ -204,7 +204,7 @@ impl Repair {
             fetching: Fetching::Unasked,
             search,
             stripe: None,
-            until: now + ANSWER_MAX,
+            until: now + ANSWER_TIMEOUT,
         });
         running.read(first, replicas);
         true
@@ -243,7 +243,7 @@ impl Repair {
             !verdict.nowhere.is_empty() && unasked.len() == 0 && matches!(running.fetching, Fetching::Unasked);
         if is_missed && self.fetcher.as_ref().is_some_and(|fetcher| fetcher.try_send(job.part.clone()).is_ok()) {
             running.fetching = Fetching::Asked(job.part.from);
-            running.until = replicas.now + FETCH_MAX;
+            running.until = replicas.now + FETCH_TIMEOUT;
             self.reading = Some(running);
             return;
         }
@@ -289,7 +289,7 @@ impl Repair {
             };
             replicas.give(slot, job);
         }
-        running.until = replicas.now + ANSWER_MAX;
+        running.until = replicas.now + ANSWER_TIMEOUT;
     }
 
     /// Records the bytes that a repair has written to the slot. `bytes` is `None` if the write failed.
@@ -340,7 +340,7 @@ impl Repair {
             replicas.unchecked.from = job.stretch.to.max(replicas.unchecked.from);
             if replicas.unchecked.is_empty() {
                 replicas.unchecked = Gap::NONE;
-                superblocks.are_outdated();
+                superblocks.mark_outdated();
             }
         }
         self.scheduler.ended(job, replicas.now);
@@ -430,8 +430,8 @@ impl RunningJob {
         let has_failed = self.failed.contains(slot);
         // The slot counts as repaired only if it stayed live throughout and was read (I34).
         let was_read = self.copies[slot.index()].is_some() && replicas.quorum.live().contains(slot);
-        let is_whole = is_complete && was_read && !has_failed;
-        seeded_bug!(SilenceFills: is_whole = is_complete && was_read);
+        let has_range = is_complete && was_read && !has_failed;
+        seeded_bug!(SilenceFills: has_range = is_complete && was_read);
         // The slot was compared only up to its address in `limits`. A slot that was unavailable has no such address,
         // and any of its log may be bad.
         let limit = Some(job.limits[slot.index()]).filter(|limit| !limit.is_none());
@@ -441,9 +441,9 @@ impl RunningJob {
         // the log durably, so it closes no gap.
         let counts = job.counts(slot);
         seeded_bug!(ReadFillsGap: counts = counts || job.targets.contains(slot));
-        if is_whole && counts {
+        if has_range && counts {
             repaired(slot, Gap { from: job.stretch.from, to }, replicas, superblocks);
-        } else if matches!(job.why, RepairReason::Check | RepairReason::Scrub) && !is_whole {
+        } else if matches!(job.why, RepairReason::Check | RepairReason::Scrub) && !has_range {
             // The other slots were compared without this slot, so a possible gap makes repair read it separately.
             let was_asked = self.asked.contains(slot);
             seeded_bug!(ScrubForgets: was_asked = true);
@@ -461,14 +461,14 @@ fn repaired(slot: Slot, gap: Gap, replicas: &mut ReplicaSet, superblocks: &mut S
     if !replicas.is_quiet() && replicas.quorum.past_gaps(slot).touches(gap.from, gap.to) {
         replicas.unchecked = replicas.unchecked.hull(gap);
     }
-    let was_whole = replicas.quorum.past_gaps(slot).is_empty();
+    let was_complete = replicas.quorum.past_gaps(slot).is_empty();
     replicas.quorum.repaired(slot, gap);
-    if was_whole || gap.is_empty() {
+    if was_complete || gap.is_empty() {
         return;
     }
     superblocks.repaired(freed::bytes_in(&replicas.kept, gap.from, gap.to));
     if replicas.quorum.past_gaps(slot).is_empty() {
-        superblocks.are_outdated();
+        superblocks.mark_outdated();
         if replicas[slot].superblock.join == Join::Full {
             replicas.events.push(Event::SlotWhole { slot });
         }

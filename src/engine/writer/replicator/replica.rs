@@ -77,7 +77,7 @@ impl Replica {
     }
 
     /// Whether the slot has an outstanding job other than repair. Such a job may free space.
-    pub fn has_job_beside_repair(&self) -> bool {
+    pub fn has_job_other_than_repair(&self) -> bool {
         let mut jobs = self.jobs;
         jobs[JobKind::ReadPart as usize] = false;
         jobs[JobKind::Repair as usize] = false;

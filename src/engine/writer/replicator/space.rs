@@ -16,16 +16,16 @@ use std::time::Duration;
 const ALLOCATION_MIN: u64 = SPACE_LEAST;
 /// The bytes that a full slot tries to allocate at once. This is small, because the other slot on its disk may need the
 /// remaining space.
-const LAST_STEP: u64 = format::BLOCK_MAX;
+const FULL_SLOT_STEP: u64 = format::BLOCK_MAX;
 /// A close leaves this much for the first commits of the next writer, so that they need not wait for space.
-const FIRST_COMMITS: u64 = 64 << 10;
+const FIRST_COMMITS_BYTES: u64 = 64 << 10;
 /// The largest allocation step.
 const ALLOCATION_MAX: u64 = format::EXTENT;
 /// A new writer's allocation steps are limited to the bytes that it has written, or to this size if that is larger.
-const YOUNG_STEP: u64 = 4 << 20;
+const NEW_WRITER_STEP: u64 = 4 << 20;
 /// Optional space is not allocated on a disk with fewer free bytes than this.
 #[cfg(feature = "mount")]
-const SPARED: u64 = 64 << 20;
+const OFFER_FREE_MIN: u64 = 64 << 20;
 /// The amount of space allocated at once is doubled if the last allocation is used up within this time.
 const STEP_TIME_MIN: Duration = Duration::from_secs(1);
 
@@ -61,7 +61,7 @@ pub struct SpaceAhead {
     /// The priority of each slot's last allocation job.
     asked: [SpaceNeed; SLOTS],
     /// For each full slot, the highest priority for which it has no space.
-    spent: [SpaceNeed; SLOTS],
+    exhausted: [SpaceNeed; SLOTS],
 }
 
 impl SpaceAhead {
@@ -82,7 +82,7 @@ impl SpaceAhead {
             to_resize: SlotSet::NONE,
             job_bytes_max: [ALLOCATION_MAX; SLOTS],
             asked: [SpaceNeed::Commit; SLOTS],
-            spent: [SpaceNeed::Commit; SLOTS],
+            exhausted: [SpaceNeed::Commit; SLOTS],
         }
     }
 
@@ -96,20 +96,20 @@ impl SpaceAhead {
         let tail = replicas.log.tail() + reserved_space(&replicas.log, replicas.log.tail());
         // Allocate only below the address at which a successor's epoch could begin, because a clean close releases no
         // space above it.
-        let most = reach(replicas.log.tail());
+        let limit = reach(replicas.log.tail());
         if replicas.log.tail() <= replicas.quorum.begin() {
             // Nothing is appended yet. Ask only for as much space as the last close left allocated, so that a writer
             // that only reads neither allocates nor releases any.
-            self.target = self.target.max((tail + FIRST_COMMITS).ceil(ALLOCATION_MIN).min(most));
-        } else if !replicas.closing && tail + self.step / 2 >= self.target && self.target < most {
+            self.target = self.target.max((tail + FIRST_COMMITS_BYTES).ceil(ALLOCATION_MIN).min(limit));
+        } else if !replicas.closing && tail + self.step / 2 >= self.target && self.target < limit {
             if self.target > replicas.quorum.begin() && now < self.moved_at + STEP_TIME_MIN {
                 self.step = (self.step * 2).min(self.step_max);
             }
             self.moved_at = now;
             // The space that a killed process leaves unused is in proportion to the bytes that it wrote.
             let written = replicas.log.tail() - replicas.quorum.begin();
-            self.step = self.step.min(written.max(YOUNG_STEP));
-            self.target = (tail + self.step).ceil(ALLOCATION_MIN).min(most);
+            self.step = self.step.min(written.max(NEW_WRITER_STEP));
+            self.target = (tail + self.step).ceil(ALLOCATION_MIN).min(limit);
         }
         if self.to_resize != SlotSet::NONE {
             self.resize_reserves(replicas);
@@ -121,9 +121,9 @@ impl SpaceAhead {
             let replica = &replicas[slot];
             let (need, until) = if replica.full { self.highest_need(from) } else { (SpaceNeed::Commit, self.target) };
             if !replica.full {
-                self.spent[slot.index()] = SpaceNeed::Commit;
+                self.exhausted[slot.index()] = SpaceNeed::Commit;
             }
-            let waits = replica.full && need <= self.spent[slot.index()] && now < replica.retry_at;
+            let waits = replica.full && need <= self.exhausted[slot.index()] && now < replica.retry_at;
             if from < until && !waits && !replica.has_job(JobKind::Allocate) {
                 let to = until.min(from + self.job_bytes_max[slot.index()]);
                 self.asked[slot.index()] = need;
@@ -148,7 +148,7 @@ impl SpaceAhead {
             (SpaceNeed::Merge, self.merging),
         ];
         match needs.into_iter().find(|(_, end)| from < *end) {
-            Some((need, end)) => (need, end.ceil(LAST_STEP)),
+            Some((need, end)) => (need, end.ceil(FULL_SLOT_STEP)),
             None => (SpaceNeed::Commit, self.target),
         }
     }
@@ -183,7 +183,7 @@ impl SpaceAhead {
         self.extend(replicas, now);
         replicas.disk.submit();
         let live = replicas.quorum.live();
-        let has_reserve = |slot: &Slot| need > self.spent[slot.index()];
+        let has_reserve = |slot: &Slot| need > self.exhausted[slot.index()];
         let can_have =
             |slot: &Slot| !replicas[*slot].full || has_reserve(slot) || replicas.quorum.allocated_to(*slot) >= end;
         live.iter().filter(can_have).count() >= WRITE_QUORUM || live.len() < WRITE_QUORUM
@@ -194,11 +194,11 @@ impl SpaceAhead {
     #[cfg(feature = "mount")]
     fn offer(&mut self, end: Lsn, replicas: &mut ReplicaSet, now: Duration) {
         let tail = replicas.log.tail();
-        let most = (tail + ALLOCATION_MAX).min(replicas.quorum.space() + YOUNG_STEP);
-        let end = end.min(most).ceil(ALLOCATION_MIN).min(reach(tail));
+        let limit = (tail + ALLOCATION_MAX).min(replicas.quorum.space() + NEW_WRITER_STEP);
+        let end = end.min(limit).ceil(ALLOCATION_MIN).min(reach(tail));
         let has_space = |slot: Slot| {
             self.job_bytes_max[slot.index()] == ALLOCATION_MAX
-                && replicas.disk.free_bytes(slot).is_none_or(|free| free >= SPARED)
+                && replicas.disk.free_bytes(slot).is_none_or(|free| free >= OFFER_FREE_MIN)
         };
         if end > self.target && Slot::ALL.into_iter().all(has_space) {
             self.target = end;
@@ -212,7 +212,7 @@ impl SpaceAhead {
     }
 
     /// The slots that are reported as full. A slot that is being retried stays in the set until it has got space.
-    pub fn seen_full(&self, replicas: &ReplicaSet) -> SlotSet {
+    pub fn reported_full(&self, replicas: &ReplicaSet) -> SlotSet {
         let is_asked_again =
             |slot: Slot| replicas[slot].may_be_full && replicas.quorum.allocated_to(slot) < self.target;
         Slot::ALL.into_iter().filter(|slot| replicas[*slot].full || is_asked_again(*slot)).collect()
@@ -232,7 +232,7 @@ impl SpaceAhead {
     pub fn ask_for_less(&mut self, slot: Slot, replicas: &mut ReplicaSet) -> bool {
         let allocation = &mut self.job_bytes_max[slot.index()];
         if *allocation <= ALLOCATION_MIN {
-            self.spent[slot.index()] = self.spent[slot.index()].max(self.asked[slot.index()]);
+            self.exhausted[slot.index()] = self.exhausted[slot.index()].max(self.asked[slot.index()]);
             return false;
         }
         *allocation = (*allocation / 2).max(ALLOCATION_MIN);
@@ -250,8 +250,8 @@ pub struct SpaceHandle<'a> {
 }
 
 impl SpaceHandle<'_> {
-    /// Requests space up to `end` for an append. `need` selects the part of the reserve that the append may use. Returns
-    /// false if fewer than four slots can allocate the space.
+    /// Requests space up to `end` for an append. `need` selects the part of the reserve that the append may use.
+    /// Returns false if fewer than four slots can allocate the space.
     pub fn want(&mut self, end: Lsn, need: SpaceNeed, now: Duration) -> bool {
         self.space.want(end, need, self.replicas, now)
     }
@@ -322,11 +322,11 @@ impl SpaceHandle<'_> {
 }
 
 /// Asks the live slots to release their preallocated space, except for what the next writer needs to free space on a
-/// full disk. Appends must have stopped, and the log must be durable. A writer that takes over starts above the released
-/// range.
+/// full disk. Appends must have stopped, and the log must be durable. A writer that takes over starts above the
+/// released range.
 pub fn give_back(replicas: &mut ReplicaSet) {
     let end = replicas.log.tail();
-    let from = (end + reserved_space(&replicas.log, end) + FIRST_COMMITS).ceil(ALLOCATION_MIN);
+    let from = (end + reserved_space(&replicas.log, end) + FIRST_COMMITS_BYTES).ceil(ALLOCATION_MIN);
     for slot in replicas.quorum.live().iter() {
         let to = replicas.quorum.allocated_to(slot).min(reach(replicas.quorum.vcl()));
         if from < to {

@@ -41,7 +41,7 @@ impl Stagger {
     }
 
     /// The slots whose next write is deferred. The `occupied` slots have other work, so they may be slow.
-    pub fn put_off(&mut self, quorum: &QuorumState, occupied: SlotSet, now: Duration) -> SlotSet {
+    pub fn defer(&mut self, quorum: &QuorumState, occupied: SlotSet, now: Duration) -> SlotSet {
         let end = quorum.closed_end();
         if self.closed.0 != end {
             self.closed = (end, now);
@@ -101,7 +101,7 @@ mod tests {
 
         /// Begins the writes that are not put off, and returns their slots.
         fn send(&mut self) -> Vec<u8> {
-            let later = self.stagger.put_off(&self.quorum, self.occupied, self.now);
+            let later = self.stagger.defer(&self.quorum, self.occupied, self.now);
             let mut send = |slot: Slot| {
                 let (from, to) = self.quorum.next_write(slot).filter(|_| !later.contains(slot))?;
                 self.quorum.submitted(slot, from, to);

@@ -95,7 +95,7 @@ impl Superblocks {
     }
 
     /// Schedules an update, because the superblocks do not list the newest gaps.
-    pub fn are_outdated(&mut self) {
+    pub fn mark_outdated(&mut self) {
         self.outdated = true;
     }
 
@@ -231,8 +231,8 @@ impl SuperblocksHandle<'_> {
         self.replicas.writes_superblocks()
     }
 
-    /// Removes the claims and superblocks of epochs below `below`, which a newer decision has made obsolete. Unavailable
-    /// slots follow when they rejoin.
+    /// Removes the claims and superblocks of epochs below `below`, which a newer decision has made obsolete.
+    /// Unavailable slots follow when they rejoin.
     pub fn remove_old_epochs(&mut self, below: u64) {
         self.superblocks.obsolete_below = below;
         for slot in self.replicas.quorum.live().iter() {

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 /// Space is always zeroed while the mean group is smaller than this.
 const SMALL_GROUP: u64 = 8 << 10;
-/// The number of groups before the first trial. The next two constants bound the number between later trials, which get
-/// rarer while their result stays the same.
+/// The number of groups before the first trial.
 const FIRST_INTERVAL: u32 = 1024;
+/// The least and the greatest number of groups between later trials, which get rarer while their result stays the same.
 const INTERVAL_MIN: u32 = 8192;
 const INTERVAL_MAX: u32 = 8 * INTERVAL_MIN;
 /// The number of groups in a trial without zeros. The trial ends after `GROUPS_IF_SLOWER` if they are clearly slower.
@@ -33,7 +33,7 @@ pub enum GroupSpace {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stage {
+enum TrialStage {
     With,
     TryingWithout,
     Without,
@@ -68,7 +68,7 @@ impl Trips {
 }
 
 pub struct ZeroGain {
-    stage: Stage,
+    stage: TrialStage,
     /// The number of groups until the next trial of whether zeroing pays, or until a trial with zeros starts timing
     /// groups.
     left: u32,
@@ -81,14 +81,21 @@ pub struct ZeroGain {
 impl Default for ZeroGain {
     fn default() -> ZeroGain {
         let none = Trips::default();
-        ZeroGain { stage: Stage::With, left: FIRST_INTERVAL, interval: 0, mean_group: 0, with: none, without: none }
+        ZeroGain {
+            stage: TrialStage::With,
+            left: FIRST_INTERVAL,
+            interval: 0,
+            mean_group: 0,
+            with: none,
+            without: none,
+        }
     }
 }
 
 impl ZeroGain {
     #[inline]
     pub fn wants_zeros(&self) -> bool {
-        matches!(self.stage, Stage::With | Stage::TryingWith)
+        matches!(self.stage, TrialStage::With | TrialStage::TryingWith)
     }
 
     /// Counts a group of `bytes` that is being sent. Returns whether its round trip must be [reported](Self::record).
@@ -96,8 +103,8 @@ impl ZeroGain {
     pub fn counts_group(&mut self, bytes: u64) -> bool {
         self.mean_group = (31 * self.mean_group + bytes) / 32;
         let is_small = self.mean_group < SMALL_GROUP;
-        if is_small && self.stage != Stage::With {
-            self.stage = Stage::With;
+        if is_small && self.stage != TrialStage::With {
+            self.stage = TrialStage::With;
             self.left = INTERVAL_MIN;
         }
         !is_small
@@ -106,36 +113,38 @@ impl ZeroGain {
     pub fn record(&mut self, bytes: u64, space: GroupSpace, trip: Duration) {
         self.left = self.left.saturating_sub(1);
         match (self.stage, space) {
-            (Stage::With, GroupSpace::Zeroed) => self.with.add(bytes, trip),
-            (Stage::TryingWith, GroupSpace::Zeroed) if self.left == 0 => self.with.add(bytes, trip),
-            (Stage::Without | Stage::TryingWithout, GroupSpace::Unwritten) => self.without.add(bytes, trip),
+            (TrialStage::With, GroupSpace::Zeroed) => self.with.add(bytes, trip),
+            (TrialStage::TryingWith, GroupSpace::Zeroed) if self.left == 0 => self.with.add(bytes, trip),
+            (TrialStage::Without | TrialStage::TryingWithout, GroupSpace::Unwritten) => self.without.add(bytes, trip),
             _ => (),
         }
         let is_slower = self.without.mean_seconds() > 1.7 * self.with.mean_seconds();
         match self.stage {
-            Stage::With if self.left == 0 && self.with.count >= GROUPS_WITH => {
-                self.stage = Stage::TryingWithout;
+            TrialStage::With if self.left == 0 && self.with.count >= GROUPS_WITH => {
+                self.stage = TrialStage::TryingWithout;
                 self.without = Trips::default();
             }
-            Stage::Without if self.left == 0 => {
-                self.stage = Stage::TryingWith;
+            TrialStage::Without if self.left == 0 => {
+                self.stage = TrialStage::TryingWith;
                 self.with = Trips::default();
                 self.left = GROUPS_WITH;
             }
-            Stage::TryingWithout if self.without.count >= if is_slower { GROUPS_IF_SLOWER } else { GROUPS_WITHOUT } => {
-                self.decide(Stage::With);
+            TrialStage::TryingWithout
+                if self.without.count >= if is_slower { GROUPS_IF_SLOWER } else { GROUPS_WITHOUT } =>
+            {
+                self.decide(TrialStage::With);
             }
-            Stage::TryingWith if self.with.count >= GROUPS_WITH => self.decide(Stage::Without),
+            TrialStage::TryingWith if self.with.count >= GROUPS_WITH => self.decide(TrialStage::Without),
             _ => (),
         }
     }
 
-    fn decide(&mut self, before: Stage) {
+    fn decide(&mut self, before: TrialStage) {
         // Round trips of groups of different sizes are not comparable. Keep zeroing then, because that mistake costs
         // less.
         let are_alike = (0.5..=2.0).contains(&(self.with.mean_bytes() / self.without.mean_bytes()));
         let gains = self.with.mean_seconds() < 0.95 * self.without.mean_seconds();
-        self.stage = if gains || !are_alike { Stage::With } else { Stage::Without };
+        self.stage = if gains || !are_alike { TrialStage::With } else { TrialStage::Without };
         self.interval =
             if self.stage == before { (2 * self.interval).clamp(INTERVAL_MIN, INTERVAL_MAX) } else { INTERVAL_MIN };
         self.left = self.interval;
@@ -146,7 +155,8 @@ impl ZeroGain {
 mod tests {
     use super::*;
 
-    /// Sends 200,000 groups, whose trips take so many microseconds with zeros and without. Returns the share that met zeros.
+    /// Sends 200,000 groups, whose trips take so many microseconds with zeros and without. Returns the share that met
+    /// zeros.
     fn share_zeroed(gain: &mut ZeroGain, kib: u64, with_us: u64, without_us: u64) -> f64 {
         let mut zeroed_ahead = 0;
         let mut zeroed = 0;

@@ -8,8 +8,8 @@
 //! by bandwidth. A burst, such as a database's checkpoint, is not a bulk load. Groups of medium size get zeros only
 //! while [trials](super::zero_gain) show a gain.
 //!
-//! The [pacer](crate::engine::writer::append::pacer) decides how fast the zeros advance, from the budget that all background
-//! work shares. This module decides how far, and cuts that range into jobs.
+//! The [pacer](crate::engine::writer::append::pacer) decides how fast the zeros advance, from the budget that all
+//! background work shares. This module decides how far, and cuts that range into jobs.
 //!
 //! On a disk with a cache, a commit's flush waits for all zeros in that cache. Slots that share their flushes are
 //! therefore zeroed in small pieces, in step with the log, and flush them only once in a while. Other slots get larger,
@@ -18,7 +18,8 @@
 //!
 //! Other ways do not pay:
 //!
-//! - `FALLOC_FL_ZERO_RANGE` leaves the space unwritten. `FALLOC_FL_WRITE_ZEROES` needs a drive that zeroes by unmapping.
+//! - `FALLOC_FL_ZERO_RANGE` leaves the space unwritten. `FALLOC_FL_WRITE_ZEROES` needs a drive that zeroes by
+//!   unmapping.
 //! - Zeroing all six slots at once more than doubles the p99 of commits, so AZs take turns. With only four live slots
 //!   neither the size of a job nor the order makes a measurable difference.
 //! - Zeroing only four slots saves a sixth of the bytes, and makes a lone commit a fifth slower. With `stagger` it
@@ -47,20 +48,20 @@ const GROUP_MAX: u64 = 96 << 10;
 const BURST: u64 = 8 << 20;
 /// A writer zeroes nothing ahead of the log until it has written this many groups, or a quarter of the unit of zeroing.
 /// For so short a run, zeroing would take longer than the commits.
-const GROUPS_LEAST: u64 = 8;
+const GROUPS_MIN: u64 = 8;
 /// Space is zeroed as far ahead as the log grows in about this time.
 const LEAD_TIME: Duration = Duration::from_secs(1);
 /// The minimum and maximum space that is kept zeroed ahead of the log, in units of zeroing (chunks).
 const LEAD_CHUNKS: (u64, u64) = (2, 32);
 /// Zeroing asks the pacer for budget only once per this many bytes of log, which spares most small commits the call.
-const ASK_EVERY: u64 = 16 << 10;
+const PACER_INTERVAL_BYTES: u64 = 16 << 10;
 /// The maximum space that one request to a slot zeroes, in units of zeroing (chunks).
 const JOB_CHUNKS: u64 = 4;
 /// The number of writes (pieces) into which a unit of zeroing is split. Smaller pieces slow down the median commit,
 /// because more commits coincide with one. Larger pieces raise the p99.
 const PIECES: u64 = 2;
 /// AZs take turns zeroing, but an AZ waits for another's job for at most this time.
-const TURN: Duration = Duration::from_millis(30);
+const AZ_TURN_MAX: Duration = Duration::from_millis(30);
 
 pub struct Zeroing {
     pacer: Arc<Pacer>,
@@ -69,7 +70,7 @@ pub struct Zeroing {
     /// `stagger` is on: commits are written to four slots first, and to the other two later.
     is_staggered: bool,
     slots: [SlotZeroing; SLOTS],
-    target: Target,
+    target: ZeroTarget,
     growth: Growth,
     gain: ZeroGain,
     /// The group in flight, if its round trip is measured: its bytes, whether its space was zeroed, and when it was
@@ -108,21 +109,21 @@ impl SlotZeroing {
 
 /// The address up to which the pacer has allowed zeros on every slot.
 #[derive(Default)]
-struct Target {
+struct ZeroTarget {
     address: Lsn,
-    /// Zeroing next asks the pacer for budget when the log reaches this address, or at the time in the next field.
+    /// Zeroing next asks the pacer for budget when the log reaches this address, or at the time `ask_at`.
     ask_at_tail: Lsn,
     ask_at: Duration,
 }
 
-impl Target {
+impl ZeroTarget {
     /// Keeps the address to be zeroed up to about `lead` bytes ahead of the log's tail. The urgency (lag) reported to
     /// the pacer is 0 at 9/8 of `lead`, and 1 at 7/8.
     fn advance(&mut self, tail: Lsn, lead: u64, vdl: Lsn, pacer: &Pacer, now: Duration) {
         if tail < self.ask_at_tail && now < self.ask_at {
             return;
         }
-        self.ask_at_tail = tail + ASK_EVERY;
+        self.ask_at_tail = tail + PACER_INTERVAL_BYTES;
         self.ask_at = now + PAUSE;
         self.address = self.address.max(tail + lead * 7 / 8);
         let missing = (tail + lead * 9 / 8).0.saturating_sub(self.address.0);
@@ -188,7 +189,7 @@ impl Zeroing {
             chunk,
             is_staggered,
             slots: [SlotZeroing::default(); SLOTS],
-            target: Target::default(),
+            target: ZeroTarget::default(),
             growth: Growth::default(),
             gain: ZeroGain::default(),
             timed: None,
@@ -226,9 +227,9 @@ impl Zeroing {
     pub fn begin(&mut self, replicas: &mut ReplicaSet) {
         let tail = replicas.log.tail();
         let now = replicas.now;
-        let is_young = self.growth.groups < GROUPS_LEAST && tail < replicas.quorum.begin() + self.chunk / 4;
+        let is_new_writer = self.growth.groups < GROUPS_MIN && tail < replicas.quorum.begin() + self.chunk / 4;
         let is_over = replicas.closing || replicas.tickets.is_over();
-        if self.chunk == 0 || self.growth.is_bulk_load() || !self.gain.wants_zeros() || is_over || is_young {
+        if self.chunk == 0 || self.growth.is_bulk_load() || !self.gain.wants_zeros() || is_over || is_new_writer {
             return;
         }
         let lead = self.growth.lead(self.chunk);
@@ -249,7 +250,7 @@ impl Zeroing {
             }
             let in_pieces = !self.is_staggered && replicas.disk.shares_flushes(slot);
             // One AZ zeroes at a time, because the other two are enough for a commit. A hung slot is not waited for.
-            let has_turn = |s: &Slot| replicas.quorum.is_zeroing(*s) && now < self.slots[s.index()].begun + TURN;
+            let has_turn = |s: &Slot| replicas.quorum.is_zeroing(*s) && now < self.slots[s.index()].begun + AZ_TURN_MAX;
             if !in_pieces && Slot::ALL.iter().any(|s| s.az() != slot.az() && has_turn(s)) {
                 continue;
             }
@@ -282,10 +283,10 @@ impl Zeroing {
             let piece = self.chunk / PIECES;
             // Zero more at once while the slot is far behind. The slots' writes end at different offsets, so that a
             // commit coincides with at most one of them.
-            let least = from + wanted.0.saturating_sub(from.0) / 16 + piece / 2;
+            let end_min = from + wanted.0.saturating_sub(from.0) / 16 + piece / 2;
             let phase = slot.index() as u64 * piece / SLOTS as u64;
-            let end = (least.ceil(piece) + phase).ceil(block);
-            let end = if end >= least + piece { Lsn(end.0 - piece) } else { end };
+            let end = (end_min.ceil(piece) + phase).ceil(block);
+            let end = if end >= end_min + piece { Lsn(end.0 - piece) } else { end };
             to = end.ceil(block).min((from + 1).ceil(replicas.geometry.pg_size)).min(allocated);
         } else {
             to = to.min(wanted.ceil(self.chunk));
@@ -358,7 +359,7 @@ mod tests {
         const LEAD: u64 = 8 << 20;
         for commit in [1000, 4096, 12_000] {
             let pacer = Pacer::default();
-            let mut target = Target::default();
+            let mut target = ZeroTarget::default();
             let mut tail = Lsn(1);
             let mut unmerged = 0;
             let mut now = Duration::ZERO;

@@ -65,12 +65,12 @@ impl OpenVolume {
         let disk = Box::new(RealDisk::new(workers.clone(), writes, watch));
         let clock: Arc<dyn VolumeClock> = Arc::new(SystemClock::new());
         let dirs = opened.recovered.survey.own_dirs(&*workers);
-        let (mut parts, engine) = build(opened, dirs, disk, clock, options);
+        let (mut parts, replicator) = build(opened, dirs, disk, clock, options);
         let number = parts.epoch;
         let az_files = Arc::new(AzFiles::new(number, azs.file_mode, locks));
         let files = az_files.clone();
         parts.earlier = Box::new(EarlierProcesses { azs: azs.clone(), previous, own: number, files });
-        let writer = Arc::new(Writer::new(parts, engine));
+        let writer = Arc::new(Writer::new(parts, replicator));
         writer.begin_with_base(base);
         writer.backup.hold_at_open(options, azs.backup.note.as_deref());
         if is_heir {

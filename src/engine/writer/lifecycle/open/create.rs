@@ -61,9 +61,9 @@ impl OpenVolume {
 
     /// Appends a filler, so that even a fork without commits has a state to back up. A close makes the filler durable.
     pub fn append_first_state(&self) -> Result<(), OpenError> {
-        let w = &self.writer;
-        let appended = w.checkpointer.wait(w.history_deadline(), || Ok(w.appender.append_padding(0)));
-        appended.map(drop).map_err(|e| OpenError::failed("the fork's first record could not be written", e))
+        let writer = &self.writer;
+        let appended = writer.checkpointer.wait(writer.history_deadline(), || Ok(writer.appender.append_padding(0)));
+        appended.map(drop).map_err(|error| OpenError::failed("the fork's first record could not be written", error))
     }
 
     fn create_as(at: &Placement, options: &Options, kind: NewVolume) -> Result<OpenVolume, OpenError> {
@@ -101,10 +101,10 @@ impl OpenVolume {
         // done only after the creation, so that the mark also proves that a volume existed here.
         Locks::tell_quiet(&locks);
         let volume = OpenVolume::assemble(opened, azs.clone(), workers, locks, options, false, None)?;
-        if let Err(e) = volume.check_holes(options.cold.unwrap_or_default()) {
+        if let Err(error) = volume.check_holes(options.cold.unwrap_or_default()) {
             drop(volume);
             azs.remove(at).map_err(|(path, source)| OpenError::Io { path, source })?;
-            return Err(refused_cold(e));
+            return Err(refused_cold(error));
         }
         volume.begin_new(keyring, options)
     }
@@ -112,7 +112,10 @@ impl OpenVolume {
     /// Gives a new volume its keys, page 0 and its history window.
     pub(super) fn begin_new(self, keyring: Option<Keyring>, options: &Options) -> Result<OpenVolume, OpenError> {
         if let Some(keyring) = keyring {
-            self.writer.keys.rekey_to(&keyring).map_err(|e| OpenError::failed("the keys could not be written", e))?;
+            self.writer
+                .keys
+                .rekey_to(&keyring)
+                .map_err(|error| OpenError::failed("the keys could not be written", error))?;
         }
         if !self.writer.geometry.is_fork {
             self.make_root()?;
@@ -126,7 +129,7 @@ impl OpenVolume {
     pub fn make_root(&self) -> Result<(), OpenError> {
         let mut content = MtrContent::default();
         content.changes.push(MtrChange { page: crate::PageId::ROOT, what: ChangeKind::Zero, fresh: true });
-        let failed = |e: WriteError| OpenError::failed("page 0 could not be written", e);
+        let failed = |error: WriteError| OpenError::failed("page 0 could not be written", error);
         let end = match self.writer.append(&content) {
             Err(WriteError::OutOfSpace { .. }) => {
                 let first = self.real.as_ref().map(|real| real.azs.paths[0].clone());

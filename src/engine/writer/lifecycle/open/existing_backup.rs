@@ -22,12 +22,12 @@ pub(crate) fn check_none(backup: Option<&Backup>, own_log: Option<Uuid>) -> Resu
             Err(OpenError::BackupExists { bucket: bucket.name().into(), volume: line.geometry.volume })
         }
         Ok(_) => Ok(()),
-        Err(e) if e.kind() == ErrorKind::Damaged => {
-            Err(OpenError::failed("no empty volume was started, because its bucket holds a damaged backup", e))
+        Err(error) if error.kind() == ErrorKind::Damaged => {
+            Err(OpenError::failed("no empty volume was started, because its bucket holds a damaged backup", error))
         }
-        Err(e) => Err(OpenError::failed(
+        Err(error) => Err(OpenError::failed(
             "no empty volume was started, because its bucket may hold a backup (`Backup::start_empty` skips this check)",
-            e,
+            error,
         )),
     }
 }
@@ -54,14 +54,14 @@ impl OpenVolume {
     /// Fails if the volume is empty, has never had a backup, and its bucket may hold another log's backup.
     /// Such a volume is usually created by the `quorate` command before a program first opens it.
     pub(crate) fn check_first_use(&self) -> Result<(), OpenError> {
-        let w = &self.writer;
+        let writer = &self.writer;
         let had_backup = self.azs().is_some_and(|azs| azs.backup.note.is_some());
-        if w.options.backup.is_none() || had_backup {
+        if writer.options.backup.is_none() || had_backup {
             return Ok(());
         }
         // An unreadable page 0 does not prove that the volume has data.
-        let has_root = || w.read_newest(PageId::ROOT).is_ok_and(|root| root.iter().any(|byte| *byte != 0));
-        let is_empty = w.appender.next_page() <= 1 && !has_root();
-        if is_empty { check_none(w.options.backup.as_ref(), Some(w.geometry.log)) } else { Ok(()) }
+        let has_root = || writer.read_newest(PageId::ROOT).is_ok_and(|root| root.iter().any(|byte| *byte != 0));
+        let is_empty = writer.appender.next_page() <= 1 && !has_root();
+        if is_empty { check_none(writer.options.backup.as_ref(), Some(writer.geometry.log)) } else { Ok(()) }
     }
 }

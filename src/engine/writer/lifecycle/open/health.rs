@@ -97,7 +97,7 @@ impl OpenVolume {
         }
         health.backup = writer.backup.health(&facts.kept);
         if let Some(upstream) = &mut health.upstream {
-            upstream.trouble = writer.replication.fetch_trouble();
+            upstream.trouble = writer.replication.fetch_error();
         }
         health.conditions = self.conditions();
         health.cold = self.cold_health();

@@ -23,7 +23,7 @@ pub(crate) fn open_or_create<T>(
     created: impl FnOnce(OpenVolume) -> Result<T, OpenError>,
 ) -> Result<T, OpenError> {
     let failed = match open() {
-        Err(e) if may_lack_volume(&e) => e,
+        Err(error) if may_lack_volume(&error) => error,
         opened => return opened,
     };
     if !new_place::answers(at)? {
@@ -39,7 +39,7 @@ pub(crate) fn open_or_create<T>(
                 for path in at.paths() {
                     new_place::sync_name(path).map_err(io_at(path))?;
                 }
-                created(OpenVolume::create_for(at, options, backup).map_err(|e| explain_one_of_three(at, e))?)
+                created(OpenVolume::create_for(at, options, backup).map_err(|error| explain_one_of_three(at, error))?)
             }
             // Another process may have created the volume meanwhile.
             PlaceVerdict::Open => match open() {
@@ -58,9 +58,9 @@ pub(crate) fn open_or_create<T>(
 }
 
 /// Whether this error of an open can mean that the volume was never created, or that its creation was interrupted.
-fn may_lack_volume(e: &OpenError) -> bool {
+fn may_lack_volume(error: &OpenError) -> bool {
     use OpenError::{Key, Missing, NoVolume, Quorum};
-    matches!(e, NoVolume(_) | Missing(_) | Quorum { .. } | Key(KeyError::NotSealed))
+    matches!(error, NoVolume(_) | Missing(_) | Quorum { .. } | Key(KeyError::NotSealed))
 }
 
 /// Refuses a missing path that looks like the command line's comma-separated list of directories.
@@ -84,9 +84,11 @@ fn check_is_no_list(path: &Path) -> Result<(), OpenError> {
 }
 
 /// A single directory that is not empty may be one of a volume's three.
-fn explain_one_of_three(at: &Placement, e: OpenError) -> OpenError {
-    let ([only], OpenError::NotEmpty(_)) = (at.paths(), &e) else { return e };
-    let Some(slot) = Slot::ALL.into_iter().find(|slot| only.join(format!("slot-{slot}")).is_dir()) else { return e };
+fn explain_one_of_three(at: &Placement, error: OpenError) -> OpenError {
+    let ([only], OpenError::NotEmpty(_)) = (at.paths(), &error) else { return error };
+    let Some(slot) = Slot::ALL.into_iter().find(|slot| only.join(format!("slot-{slot}")).is_dir()) else {
+        return error;
+    };
     let which = ["first", "second", "third"][slot.az()];
     OpenError::Placement(format!(
         "{}: is the {which} of a volume's three directories; pass all three as an array, in their original order",

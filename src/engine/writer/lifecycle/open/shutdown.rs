@@ -14,14 +14,14 @@ const DROP_MAX: Duration = Duration::from_secs(1);
 
 impl OpenVolume {
     /// See [`Volume::close`](crate::Volume::close).
-    pub fn close(&self, most: Duration) -> Result<(), CloseError> {
+    pub fn close(&self, timeout: Duration) -> Result<(), CloseError> {
         if !self.writer.reads.is_here() {
             // In a forked child process, the volume belongs to the parent process.
             return Ok(());
         }
         self.leaving.fetch_add(1, Ordering::SeqCst);
-        let lost = |e| {
-            CloseError::NotDurable(format!("the mount cannot commit writes that it has already acknowledged ({e})"))
+        let lost = |error| {
+            CloseError::NotDurable(format!("the mount cannot commit writes that it has already acknowledged ({error})"))
         };
         let queued = self.commit_queued().map_err(lost);
         if self.closing.swap(true, Ordering::SeqCst) {
@@ -41,12 +41,12 @@ impl OpenVolume {
         }
         let was_open = !self.writer.tickets.is_over();
         let is_gone = self.is_temporary() && self.writer.options.backup.is_none();
-        let result = if is_gone { self.writer.close_for_good(most) } else { self.writer.close(most) };
+        let result = if is_gone { self.writer.close_for_good(timeout) } else { self.writer.close(timeout) };
         if let Some(azs) = self.azs() {
             let is_fenced = matches!(self.writer.tickets.ended(), Some(EndReason::Fenced(_)));
             self.writer.conditions.keep_damage(azs, was_open && !is_fenced);
         }
-        let shipped = self.writer.backup.finish(most).map_err(CloseError::NotShipped);
+        let shipped = self.writer.backup.finish(timeout).map_err(CloseError::NotShipped);
         let is_quiet = result.is_ok() && self.writer.replicator().closing().leaves_work();
         // Release the locks only after the slots' running I/O has ended, because another process can then open the
         // volume.
@@ -106,18 +106,18 @@ impl OpenVolume {
     }
 
     /// See [`Volume::hand_over`](crate::Volume::hand_over).
-    pub fn hand_over(&self, to: Option<u32>, most: Duration) -> Result<u64, HandOverError> {
+    pub fn hand_over(&self, to: Option<u32>, timeout: Duration) -> Result<u64, HandOverError> {
         self.writer.check_open()?;
         self.leaving.fetch_add(1, Ordering::SeqCst);
-        let result = self.hand_over_with_queued(to, most);
+        let result = self.hand_over_with_queued(to, timeout);
         self.leaving.fetch_sub(1, Ordering::SeqCst);
         result
     }
 
-    fn hand_over_with_queued(&self, to: Option<u32>, most: Duration) -> Result<u64, HandOverError> {
+    fn hand_over_with_queued(&self, to: Option<u32>, timeout: Duration) -> Result<u64, HandOverError> {
         self.commit_queued()?;
-        let alone = self.retired.try_lock_for(most).ok_or(HandOverError::Late)?;
-        let result = hand_over(&self.writer.core, &self.writer.replication, &self.member_server, to, most);
+        let alone = self.retired.try_lock_for(timeout).ok_or(HandOverError::Late)?;
+        let result = hand_over(&self.writer.core, &self.writer.replication, &self.member_server, to, timeout);
         drop(alone);
         self.writer.record(
             crate::health::event::Action::HandedOver,

@@ -70,8 +70,8 @@ impl OpenVolume {
         options.check()?;
         // In memory, the six copies take at most half of the memory limit, but each gets the minimum that a log needs.
         let in_memory = (memory::limit() / 2 / SLOTS as u64).max(2 * format::EXTENT);
-        let most = if directories.is_empty() { options.max_bytes.min(in_memory) } else { options.max_bytes };
-        let options = &options.clone().max_bytes(most).zero_ahead(false);
+        let max_bytes = if directories.is_empty() { options.max_bytes.min(in_memory) } else { options.max_bytes };
+        let options = &options.clone().max_bytes(max_bytes).zero_ahead(false);
         let keyring = options.keys.as_ref().map(|keys| Keyring::new(volume, keys)).transpose()?;
         let mut files = Slot::ALL.map(|_| Arc::new(MemoryFiles::default()) as Arc<dyn TemporaryDir>);
         if !directories.is_empty() {

@@ -74,7 +74,7 @@ impl RepairHandle<'_> {
         for upstream in self.replicas.slots.iter_mut().filter_map(|replica| replica.superblock.upstream.as_mut()) {
             upstream.url = url.into();
         }
-        self.superblocks.are_outdated();
+        self.superblocks.mark_outdated();
         self.try_all_again();
     }
 

@@ -10,7 +10,7 @@ use crate::engine::slot::cold::assembly::StripeSpec;
 use crate::engine::slot::cold::jobs::StripeAnswer;
 use crate::engine::slot::cold::search::{SearchPurpose, SearchStep, StripeSearch};
 use crate::engine::slot::job::{Job, JobKind};
-use crate::engine::writer::replicator::repair::{ANSWER_MAX, FETCH_MAX, Fetching, Repair, RunningJob};
+use crate::engine::writer::replicator::repair::{ANSWER_TIMEOUT, FETCH_TIMEOUT, Fetching, Repair, RunningJob};
 use crate::engine::writer::replicator::replica::ReplicaSet;
 
 /// Prepares the search for the fragments of the first stripe to be repaired, if that stripe may be erasure coded. This
@@ -32,7 +32,7 @@ pub(super) fn search_for(job: &mut RepairJob, replicas: &ReplicaSet) -> Option<B
 impl Repair {
     /// Continues the search for a stripe's fragments, once all slots have answered the last request. Returns false if
     /// it must wait for the previous repair.
-    pub(super) fn go_on_with_search(&mut self, replicas: &mut ReplicaSet) -> bool {
+    pub(super) fn continue_search(&mut self, replicas: &mut ReplicaSet) -> bool {
         let Some(running) = &mut self.reading else { return false };
         let Some(search) = &mut running.search else { return false };
         if let Fetching::Answered(fetched) = &mut running.fetching
@@ -42,7 +42,7 @@ impl Repair {
         }
         let idle = replicas.which(|replica| !replica.has_job(JobKind::ReadPart));
         let able = replicas.quorum.live().and(idle).minus(running.failed);
-        running.until = replicas.now + ANSWER_MAX;
+        running.until = replicas.now + ANSWER_TIMEOUT;
         let stripe = match search.next(able) {
             SearchStep::Run(slots, job) => {
                 running.waiting = slots;
@@ -66,7 +66,7 @@ impl Repair {
             && fetcher.try_send(part.clone()).is_ok()
         {
             running.fetching = Fetching::Asked(part.from);
-            running.until = replicas.now + FETCH_MAX;
+            running.until = replicas.now + FETCH_TIMEOUT;
             return true;
         }
         if self.writing.is_some() {

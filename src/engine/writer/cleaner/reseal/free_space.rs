@@ -4,7 +4,7 @@
 use super::Cleaner;
 use crate::base::lsn::{Lsn, Slot, format};
 use crate::engine::checkpoint::freed::bytes_in;
-use crate::engine::cleaner::reseal_space::{Pace, ResealWork};
+use crate::engine::cleaner::reseal_space::{ResealPace, ResealWork};
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::slot::placement::{Azs, cold_health};
 use crate::engine::slot::reserve;
@@ -14,7 +14,7 @@ use crate::health::Away;
 use std::os::unix::fs::MetadataExt;
 
 /// A file system that holds live or full slots.
-struct Disk {
+struct SlotsFileSystem {
     device: u64,
     slots: Vec<Slot>,
     free: u64,
@@ -22,8 +22,8 @@ struct Disk {
     ahead: u64,
 }
 
-impl Disk {
-    fn room_of_slot(&self) -> u64 {
+impl SlotsFileSystem {
+    fn free_per_slot(&self) -> u64 {
         self.free / self.slots.len() as u64 + self.ahead
     }
 }
@@ -39,16 +39,16 @@ impl Cleaner {
         let is_blocked = self.replication.space_facts().is_short_of_space;
         let is_at_rest = (is_step_done || is_blocked && self.is_freed_below(next.from)) && !self.codes_settled_log();
         let work = self.reseal_work(&kept, next.from, below);
-        let Some(disk) = self.disks(azs, is_blocked).into_iter().min_by_key(Disk::room_of_slot) else {
+        let Some(disk) = self.disks(azs, is_blocked).into_iter().min_by_key(SlotsFileSystem::free_per_slot) else {
             return Ok(below);
         };
-        let pace = work.pace(disk.room_of_slot());
-        self.replication.lock().space().allocate_sparingly(pace != Pace::AtOnce);
+        let pace = work.pace(disk.free_per_slot());
+        self.replication.lock().space().allocate_sparingly(pace != ResealPace::AtOnce);
         let step = match pace {
-            Pace::AtOnce => return Ok(below),
-            Pace::Stop if is_at_rest => return Err(self.no_room(&disk, &work, &kept, azs)),
-            Pace::Stop => work.unit(),
-            Pace::Steps(step) => step,
+            ResealPace::AtOnce => return Ok(below),
+            ResealPace::Stop if is_at_rest => return Err(self.out_of_space(&disk, &work, &kept, azs)),
+            ResealPace::Stop => work.unit(),
+            ResealPace::Steps(step) => step,
         };
         let end = (next.from.floor(work.unit()) + step).min(below);
         Ok(if is_at_rest { end } else { end.min(limit) })
@@ -69,7 +69,7 @@ impl Cleaner {
 
     fn reseal_work(&self, kept: &[EpochEntry], from: Lsn, below: Lsn) -> ResealWork {
         let left = bytes_in(kept, from, below);
-        let live = left.min(self.pages_bound());
+        let live = left.min(self.live_bytes_max());
         let past = self.timeline.retention().clone();
         let pinned_below = past.pins.iter().map(|pin| pin.lsn).max().unwrap_or(from).clamp(from, below);
         let by_window = if past.window.time_us > 0 { past.window.bytes } else { 0 };
@@ -87,8 +87,8 @@ impl Cleaner {
 
     /// Lists the file systems of the slots. With `is_blocked`, preallocated space does not count, because the cleaner
     /// re-encrypts nothing on full slots.
-    fn disks(&self, azs: &Azs, is_blocked: bool) -> Vec<Disk> {
-        let mut disks: Vec<Disk> = Vec::new();
+    fn disks(&self, azs: &Azs, is_blocked: bool) -> Vec<SlotsFileSystem> {
+        let mut disks: Vec<SlotsFileSystem> = Vec::new();
         for slot in Slot::ALL {
             let replicator = self.replication.lock();
             let allocated_to = match replicator.replicas().away(slot) {
@@ -110,7 +110,7 @@ impl Cleaner {
                 None if space.f_blocks == 0 => (),
                 None => {
                     let free = space.f_bavail.saturating_mul(space.f_frsize);
-                    disks.push(Disk { device: directory.dev(), slots: vec![slot], free, ahead });
+                    disks.push(SlotsFileSystem { device: directory.dev(), slots: vec![slot], free, ahead });
                 }
             }
         }
@@ -119,7 +119,7 @@ impl Cleaner {
 
     /// The error for a disk with too little space to re-encrypt. The needed amount includes what refilling the slots'
     /// reserves and gaps takes, because they get any new space first.
-    fn no_room(&self, disk: &Disk, work: &ResealWork, kept: &[EpochEntry], azs: &Azs) -> HistoryError {
+    fn out_of_space(&self, disk: &SlotsFileSystem, work: &ResealWork, kept: &[EpochEntry], azs: &Azs) -> HistoryError {
         let tail = self.core.log_buffer.tail();
         let for_fragments = if work.has_fragments { reserve::cold_size(bytes_in(kept, Lsn::NONE, tail)) } else { 0 };
         let full_size = reserve::full_size(self.core.log_buffer.written_below(tail));
@@ -127,7 +127,7 @@ impl Cleaner {
             let reserved = cold_health([azs.slot(*slot)], Default::default()).reserve_bytes;
             let gaps = self.replication.lock().quorum().gaps(*slot);
             let missing: u64 = gaps.iter().map(|gap| bytes_in(kept, gap.from, gap.to.min(tail))).sum();
-            work.room_to_ask_for() + missing + (full_size + for_fragments).saturating_sub(reserved)
+            work.space_to_ask_for() + missing + (full_size + for_fragments).saturating_sub(reserved)
         };
         let needed = disk.slots.iter().map(of_slot).sum::<u64>().next_multiple_of(1 << 20);
         HistoryError::NoRoom { slot: disk.slots[0], needed, free: disk.free }
