@@ -39,9 +39,9 @@ pub struct StoreCalls {
 
 /// An object store in memory. Its faults follow from a seed and the order of the calls. Clones are the same store.
 #[derive(Clone)]
-pub struct SimulatedStore(Arc<Mutex<Objects>>);
+pub struct SimulatedStore(Arc<Mutex<StoredObjects>>);
 
-struct Objects {
+struct StoredObjects {
     stored: BTreeMap<String, Vec<u8>>,
     /// Creates that have not landed yet.
     late: Vec<(String, Vec<u8>)>,
@@ -54,7 +54,7 @@ impl SimulatedStore {
     /// An empty store without faults.
     pub fn new(seed: u64) -> SimulatedStore {
         let (stored, late, faults, calls) = Default::default();
-        SimulatedStore(Arc::new(Mutex::new(Objects { stored, late, random: Random::new(seed), faults, calls })))
+        SimulatedStore(Arc::new(Mutex::new(StoredObjects { stored, late, random: Random::new(seed), faults, calls })))
     }
 
     /// The store as a bucket that is not on this machine.
@@ -80,7 +80,7 @@ impl SimulatedStore {
     fn call<T>(
         &self,
         count: fn(&mut StoreCalls) -> &mut u64,
-        effect: impl FnOnce(&mut Objects) -> io::Result<T>,
+        effect: impl FnOnce(&mut StoredObjects) -> io::Result<T>,
     ) -> io::Result<T> {
         let [before, after] = {
             let mut objects = self.0.lock();
@@ -104,7 +104,7 @@ impl SimulatedStore {
     }
 }
 
-impl Objects {
+impl StoredObjects {
     fn chance(&mut self, per_cent: u32) -> bool {
         self.random.below(100) < per_cent as usize
     }

@@ -7,7 +7,7 @@ use crate::engine::slot::reserve::SpaceNeed;
 use crate::engine::writer::append::prepare::AppendError;
 use crate::error::{ReadError, WriteError};
 use crate::sim::dir::do_job;
-use crate::sim::model::{Effect, Image, ModelMtr, PageImages};
+use crate::sim::model::{Image, ModelMtr, PageEffect, PageImages};
 use crate::sim::run::{EXTENT_EDGE, PAGE, Passed, ReservedMtr, Running, Sim};
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
@@ -70,7 +70,13 @@ impl Sim {
     }
 
     /// Makes some MTRs so large that they span several groups, because a crash may then leave half of one.
-    fn rewrite_many_pages(&self, running: &Running, mtr: &mut Mtr, state: &mut PageImages, effects: &mut Vec<Effect>) {
+    fn rewrite_many_pages(
+        &self,
+        running: &Running,
+        mtr: &mut Mtr,
+        state: &mut PageImages,
+        effects: &mut Vec<PageEffect>,
+    ) {
         let near_edge = self.profile.extent_edge && running.shared.log_buffer.tail() < EXTENT_EDGE;
         let large = (self.profile.large_log || near_edge) && self.one_in(if near_edge { 2 } else { 4 })
             || self.profile.large && self.one_in(40);
@@ -119,7 +125,7 @@ impl Sim {
     }
 
     /// Makes one random change of one page.
-    fn change_page(&self, mtr: &mut Mtr, state: &mut PageImages, effects: &mut Vec<Effect>) {
+    fn change_page(&self, mtr: &mut Mtr, state: &mut PageImages, effects: &mut Vec<PageEffect>) {
         let pages: Vec<PageId> = state.keys().copied().collect();
         let mut w = self.world.lock();
         let Some(page) = w.random.pick(&pages) else { return };
@@ -131,26 +137,26 @@ impl Sim {
                 let behind = at + first + w.random.below(PAGE - at - first - second);
                 let (first, second) = (w.random.bytes(first), w.random.bytes(second));
                 mtr.patch_ranges(page, &[(at as u32, &first), (behind as u32, &second)]);
-                let effect = Effect::Patch(page, at, first);
+                let effect = PageEffect::Patch(page, at, first);
                 effect.apply(state);
                 effects.push(effect);
-                Effect::Patch(page, behind, second)
+                PageEffect::Patch(page, behind, second)
             }
             2..5 => {
                 let len = 1 + w.random.below(200);
                 let at = w.random.below(PAGE - len);
                 let bytes = w.random.bytes(len);
                 mtr.patch(page, at as u32, &bytes);
-                Effect::Patch(page, at, bytes)
+                PageEffect::Patch(page, at, bytes)
             }
             5..7 => {
                 let image = w.random.bytes(PAGE);
                 mtr.put(page, image.clone());
-                Effect::Put(page, image.into())
+                PageEffect::Put(page, image.into())
             }
             7 if pages.len() > 8 && page != PageId::ROOT => {
                 mtr.free(page);
-                Effect::Free(page)
+                PageEffect::Free(page)
             }
             _ if pages.len() < 24 => {
                 let Ok(page) = mtr.alloc() else { return };
@@ -158,7 +164,7 @@ impl Sim {
                 if image.iter().any(|b| *b != 0) {
                     mtr.put(page, image.clone());
                 }
-                Effect::Put(page, image.into())
+                PageEffect::Put(page, image.into())
             }
             _ => return,
         };
@@ -167,7 +173,7 @@ impl Sim {
     }
 
     /// Writes the whole of a random page again.
-    fn rewrite_page(&self, pages: &[PageId], mtr: &mut Mtr, effects: &mut Vec<Effect>) {
+    fn rewrite_page(&self, pages: &[PageId], mtr: &mut Mtr, effects: &mut Vec<PageEffect>) {
         let mut w = self.world.lock();
         let Some(page) = w.random.pick(pages) else { return };
         let image = &PLAIN[usize::from(w.random.next() as u8)];
@@ -175,7 +181,7 @@ impl Sim {
         let half = self.profile.packs.then(|| Arc::new([&w.random.bytes(PAGE / 2), &image[PAGE / 2..]].concat()));
         let image = half.as_ref().unwrap_or(image);
         mtr.put(page, disk::owned(image.clone()));
-        effects.push(Effect::Put(page, image.clone()));
+        effects.push(PageEffect::Put(page, image.clone()));
     }
 
     pub fn publish(&self, which: usize) {

@@ -14,7 +14,7 @@ pub type Image = Arc<Vec<u8>>;
 
 /// One change of a page.
 #[derive(Clone, Debug)]
-pub enum Effect {
+pub enum PageEffect {
     Put(PageId, Image),
     Patch(PageId, usize, Vec<u8>),
     Free(PageId),
@@ -22,28 +22,28 @@ pub enum Effect {
     Rewind(Arc<PageImages>),
 }
 
-impl Effect {
+impl PageEffect {
     pub fn touches(&self, page: PageId) -> bool {
         match self {
-            Effect::Put(p, _) | Effect::Patch(p, ..) | Effect::Free(p) => *p == page,
-            Effect::Rewind(_) => true,
+            PageEffect::Put(p, _) | PageEffect::Patch(p, ..) | PageEffect::Free(p) => *p == page,
+            PageEffect::Rewind(_) => true,
         }
     }
 
     pub fn apply(&self, state: &mut PageImages) {
         match self {
-            Effect::Put(page, image) => {
+            PageEffect::Put(page, image) => {
                 state.insert(*page, image.clone());
             }
-            Effect::Patch(page, at, bytes) => {
+            PageEffect::Patch(page, at, bytes) => {
                 if let Some(image) = state.get_mut(page) {
                     Arc::make_mut(image)[*at..at + bytes.len()].copy_from_slice(bytes);
                 }
             }
-            Effect::Free(page) => {
+            PageEffect::Free(page) => {
                 state.remove(page);
             }
-            Effect::Rewind(old) => state.clone_from(old),
+            PageEffect::Rewind(old) => state.clone_from(old),
         }
     }
 }
@@ -53,7 +53,7 @@ impl Effect {
 pub struct ModelMtr {
     pub epoch: u64,
     pub end: Lsn,
-    pub effects: Vec<Effect>,
+    pub effects: Vec<PageEffect>,
     pub acknowledged: bool,
     /// Whether it is in the log, once an open has shown it.
     pub seen: Option<bool>,

@@ -26,7 +26,7 @@ use crate::engine::writer::lifecycle::build::build;
 use crate::error::{ErrorKind, OpenError, ReadError};
 use crate::sim::dir::{SimDir, SimDisk, do_job};
 use crate::sim::faults::Fault;
-use crate::sim::model::{Effect, ModelMtr, PageImages};
+use crate::sim::model::{ModelMtr, PageEffect, PageImages};
 use crate::sim::profile::Profile;
 use crate::sim::run::{Attempt, EXTENT_EDGE, HIGH_ADDRESSES, PAGE, PG, Passed, Running, Sim, SimClock, SimEarlier};
 use crate::sim::world::newest_superblock;
@@ -136,7 +136,7 @@ impl Sim {
         }
         running.shared.poll();
         let prepared = running.shared.prepare(&content).map_err(|e| format!("the root page: {e:?}"))?;
-        let effects = vec![Effect::Put(PageId::ROOT, vec![0; PAGE].into())];
+        let effects = vec![PageEffect::Put(PageId::ROOT, vec![0; PAGE].into())];
         let end = running.shared.finish(prepared);
         effects[0].apply(&mut running.newest);
         let mut model = self.model.borrow_mut();

@@ -7,7 +7,7 @@ use crate::engine::writer::checkpoint::rewind::Rewind;
 use crate::engine::writer::checkpoint::steps::Checkpoint;
 use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::error::{HistoryError, ReadError};
-use crate::sim::model::{Effect, Model, ModelMtr, PageImages};
+use crate::sim::model::{Model, ModelMtr, PageEffect, PageImages};
 use crate::sim::run::{Passed, Running, Sim};
 use crate::volume::history::{Point, find_state};
 use std::sync::Arc;
@@ -271,7 +271,7 @@ impl Sim {
         let mut model = self.model.borrow_mut();
         let index = model.mtrs.len();
         self.world.lock().note(format_args!("p{} has MTR {index}, a rewind, ends at {end}", running.process));
-        let effects = vec![Effect::Rewind(rewind.state.clone())];
+        let effects = vec![PageEffect::Rewind(rewind.state.clone())];
         let epoch = running.shared.epoch;
         model.mtrs.push(ModelMtr { epoch, end, effects, acknowledged: false, seen: None });
         running.mtrs.push(index);

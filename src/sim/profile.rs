@@ -6,7 +6,7 @@ use crate::sim::random::Random;
 
 /// The profile of one run.
 pub struct Profile {
-    steps: [(Step, usize); 17],
+    steps: [(StepKind, usize); 17],
     total: usize,
     /// A second opener may open between two calls of the first.
     pub races: bool,
@@ -50,7 +50,7 @@ pub struct Profile {
 
 /// The kinds of steps of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Step {
+pub enum StepKind {
     Disks,
     Job,
     Reserve,
@@ -71,24 +71,24 @@ pub enum Step {
 }
 
 /// Weights of the steps in half of all runs.
-const USUAL: [(Step, usize); 17] = [
-    (Step::Disks, 300),
-    (Step::Job, 120),
-    (Step::Reserve, 200),
-    (Step::Publish, 140),
-    (Step::Time, 70),
-    (Step::Read, 60),
-    (Step::TakeView, 20),
-    (Step::ReadView, 20),
-    (Step::SlotCondition, 15),
-    (Step::Kill, 7),
-    (Step::PowerCut, 4),
-    (Step::Close, 5),
-    (Step::ReadOnly, 10),
-    (Step::TakeOver, 5),
-    (Step::Damage, 7),
-    (Step::Scrub, 6),
-    (Step::Open, 17),
+const USUAL: [(StepKind, usize); 17] = [
+    (StepKind::Disks, 300),
+    (StepKind::Job, 120),
+    (StepKind::Reserve, 200),
+    (StepKind::Publish, 140),
+    (StepKind::Time, 70),
+    (StepKind::Read, 60),
+    (StepKind::TakeView, 20),
+    (StepKind::ReadView, 20),
+    (StepKind::SlotCondition, 15),
+    (StepKind::Kill, 7),
+    (StepKind::PowerCut, 4),
+    (StepKind::Close, 5),
+    (StepKind::ReadOnly, 10),
+    (StepKind::TakeOver, 5),
+    (StepKind::Damage, 7),
+    (StepKind::Scrub, 6),
+    (StepKind::Open, 17),
 ];
 
 impl Profile {
@@ -99,8 +99,8 @@ impl Profile {
         if unusual {
             for (step, weight) in &mut steps {
                 let factors = match step {
-                    Step::Disks | Step::Job | Step::Reserve | Step::Publish => [1, 1, 1, 2],
-                    Step::Open => [1, 1, 2, 4],
+                    StepKind::Disks | StepKind::Job | StepKind::Reserve | StepKind::Publish => [1, 1, 1, 2],
+                    StepKind::Open => [1, 1, 2, 4],
                     _ => [0, 1, 1, 6],
                 };
                 *weight *= factors[random.below(4)];
@@ -111,9 +111,11 @@ impl Profile {
         if long_writers {
             for (step, weight) in &mut steps {
                 match step {
-                    Step::Reserve | Step::Publish => *weight *= 2,
-                    Step::Time => *weight *= 3,
-                    Step::Kill | Step::PowerCut | Step::TakeOver | Step::Close => *weight = weight.div_ceil(4),
+                    StepKind::Reserve | StepKind::Publish => *weight *= 2,
+                    StepKind::Time => *weight *= 3,
+                    StepKind::Kill | StepKind::PowerCut | StepKind::TakeOver | StepKind::Close => {
+                        *weight = weight.div_ceil(4)
+                    }
                     _ => (),
                 }
             }
@@ -152,7 +154,7 @@ impl Profile {
         if self.small_blocks { 512 } else { 4096 }
     }
 
-    pub fn next(&self, random: &mut Random) -> Step {
+    pub fn next(&self, random: &mut Random) -> StepKind {
         let mut left = random.below(self.total);
         for (step, weight) in self.steps {
             if left < weight {
@@ -160,7 +162,7 @@ impl Profile {
             }
             left -= weight;
         }
-        Step::Disks
+        StepKind::Disks
     }
 }
 

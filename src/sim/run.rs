@@ -20,7 +20,7 @@ use crate::sim::faults::Fault;
 use crate::sim::model::{Image, Model, PageImages};
 use crate::sim::openers::KeptReader;
 use crate::sim::past_states::RewindInProgress;
-use crate::sim::profile::{Profile, Step};
+use crate::sim::profile::{Profile, StepKind};
 use crate::sim::world::{Counts, Disks, Files, World};
 use crate::sim::{Failure, Mode, Report, Simulation};
 use crate::volume::commit::Commit;
@@ -215,31 +215,31 @@ impl Sim {
         }
         let step = self.profile.next(&mut self.world.lock().random);
         match step {
-            Step::Job => self.job_step(),
-            Step::Reserve => self.reserve(which)?,
-            Step::Publish => self.publish(which),
-            Step::Time => {
+            StepKind::Job => self.job_step(),
+            StepKind::Reserve => self.reserve(which)?,
+            StepKind::Publish => self.publish(which),
+            StepKind::Time => {
                 let ms = [1, 5, 50, 400][self.below(4)];
                 self.pass(Duration::from_millis(ms));
                 self.housekeep(which);
             }
-            Step::Read => self.read(which)?,
-            Step::TakeView => self.take_view(which),
-            Step::ReadView if self.one_in(4) => self.check_kept_reader()?,
-            Step::ReadView => self.read_view(which)?,
-            Step::SlotCondition => self.change_slot_condition(),
-            Step::Kill if has_writer => self.kill_one(which),
-            Step::PowerCut => self.power_cut(),
-            Step::Close if has_writer => self.begin_close(),
-            Step::ReadOnly if self.one_in(2) => self.check_kept_reader()?,
-            Step::ReadOnly => self.read_only()?,
-            Step::TakeOver if has_writer => self.take_over()?,
-            Step::Damage => self.inject_damage(),
-            Step::Scrub if self.profile.undisturbed_scrubs => self.scrub_undisturbed()?,
-            Step::Scrub => self.scrub()?,
+            StepKind::Read => self.read(which)?,
+            StepKind::TakeView => self.take_view(which),
+            StepKind::ReadView if self.one_in(4) => self.check_kept_reader()?,
+            StepKind::ReadView => self.read_view(which)?,
+            StepKind::SlotCondition => self.change_slot_condition(),
+            StepKind::Kill if has_writer => self.kill_one(which),
+            StepKind::PowerCut => self.power_cut(),
+            StepKind::Close if has_writer => self.begin_close(),
+            StepKind::ReadOnly if self.one_in(2) => self.check_kept_reader()?,
+            StepKind::ReadOnly => self.read_only()?,
+            StepKind::TakeOver if has_writer => self.take_over()?,
+            StepKind::Damage => self.inject_damage(),
+            StepKind::Scrub if self.profile.undisturbed_scrubs => self.scrub_undisturbed()?,
+            StepKind::Scrub => self.scrub()?,
             // A reader sometimes sees what a dead process left before the next writer cleans it up.
-            Step::Open if !has_writer && self.one_in(6) => self.read_only()?,
-            Step::Open | Step::Kill | Step::Close | Step::TakeOver if !has_writer => {
+            StepKind::Open if !has_writer && self.one_in(6) => self.read_only()?,
+            StepKind::Open | StepKind::Kill | StepKind::Close | StepKind::TakeOver if !has_writer => {
                 self.lose_file();
                 self.restart_without_disks();
                 self.open(0, false)?;

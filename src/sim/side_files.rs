@@ -28,7 +28,7 @@ const BREAKS: BreakFiles = BreakFiles { volume: VOLUME, mode: 0o600 };
 const FENCE_FILE: NoteFile = NoteFile { is_fence: true, mode: 0o600 };
 
 #[derive(Default)]
-struct Machine {
+struct SideFileMachine {
     /// The files of six slots, and then of three AZs.
     files: [BTreeMap<String, Vec<u8>>; 9],
     away: Option<usize>,
@@ -39,7 +39,7 @@ struct Machine {
 }
 
 struct SimulatedDir {
-    machine: Arc<Mutex<Machine>>,
+    machine: Arc<Mutex<SideFileMachine>>,
     number: usize,
 }
 
@@ -133,7 +133,7 @@ fn step_of(record: &SettingsRecord) -> u64 {
 /// Returns the number of acknowledged changes, or the first wrong read. Without `fills` a new disk stays empty.
 fn run(seed: u64, fills: bool) -> Result<usize, String> {
     let mut random = Random::new(seed);
-    let machine = Arc::new(Mutex::new(Machine::default()));
+    let machine = Arc::new(Mutex::new(SideFileMachine::default()));
     let dir = |number| Arc::new(SimulatedDir { machine: machine.clone(), number }) as Arc<dyn SideDir>;
     let slots = SideDirs::simulated((0..6).map(dir), 4);
     let azs = SideDirs::simulated((6..9).map(dir), 2);
@@ -170,7 +170,7 @@ fn run(seed: u64, fills: bool) -> Result<usize, String> {
             fault => {
                 let disk = random.below(3);
                 let mut now = machine.lock();
-                *now = Machine { files: std::mem::take(&mut now.files), ..Machine::default() };
+                *now = SideFileMachine { files: std::mem::take(&mut now.files), ..SideFileMachine::default() };
                 if fault == 6 {
                     (0..9).filter(|dir| disk_of(*dir) == disk).for_each(|dir| now.files[dir].clear());
                     // A new disk does not get the fence: one that was away may have a fence that has ended.

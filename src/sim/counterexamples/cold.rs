@@ -7,7 +7,7 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::STRIPE;
 use crate::sim::counterexamples::reclaiming::{dead_frames, reclaim};
 use crate::sim::fragments::StripeBlocks;
-use crate::sim::scenario::{Call, Fate, Op, Passed, ScriptedWriter, Testbed, ensure, slot};
+use crate::sim::scenario::{Call, CallFate, Op, Passed, ScriptedWriter, Testbed, ensure, slot};
 
 const ALL: &str = "ABCDEF";
 const FRAGMENTS: FileName = FileName::Cold(0);
@@ -52,7 +52,7 @@ impl FirstStripe {
     /// The writer dies before the first call that `is_last` names. Returns the next one.
     fn after_a_kill(is_last: fn(Call) -> bool, cuts_power: bool) -> Passed<(FirstStripe, ScriptedWriter)> {
         let (stripe, w) = FirstStripe::settled("")?;
-        w.hook(move |call| if is_last(call) { Fate::DieBefore } else { Fate::Proceed });
+        w.hook(move |call| if is_last(call) { CallFate::DieBefore } else { CallFate::Proceed });
         work(&w, Cold::ThreePlusThree)?;
         ensure(!stripe.testbed.is_alive(w.process), "script: the writer has not died")?;
         if cuts_power {
@@ -75,10 +75,10 @@ impl FirstStripe {
                 stripe.testbed.note_failure(stripe.check());
             }
             has_changed = matches!(call.op, Op::Write | Op::Punch) && call.name.and_then(FileName::pg) == Some(0);
-            Fate::Proceed
+            CallFate::Proceed
         });
         let worked = work(w, wanted);
-        w.hook(|_| Fate::Proceed);
+        w.hook(|_| CallFate::Proceed);
         self.testbed.take_failure().and(worked).and_then(|()| self.check())
     }
 
@@ -177,11 +177,11 @@ pub fn nothing_swaps_beside_an_earlier_writer() -> Passed {
     let testbed = stripe.testbed.clone();
     old.hook(move |call| {
         if !call.is(Op::Write, FRAGMENTS) || call.slot != slot("C") {
-            return Fate::Proceed;
+            return CallFate::Proceed;
         }
         let next = testbed.open(ALL).inspect(|next| next.report_free(200 << 20));
         testbed.note_failure(next.and_then(|next| work(&next, Cold::ThreePlusThree)));
-        Fate::DieDuring
+        CallFate::DieDuring
     });
     work(&old, Cold::ThreePlusThree)?;
     ensure(!stripe.testbed.is_alive(old.process), "script: the writer has not died")?;
@@ -211,7 +211,7 @@ pub fn a_read_asks_for_copies_again() -> Passed {
         if let Some(w) = writer.take_if(|_| call.is(Op::Read, FRAGMENTS)) {
             testbed.note_failure(work(&w, Cold::Off));
         }
-        Fate::Proceed
+        CallFate::Proceed
     };
     stripe.testbed.read_only_with(ALL, hook)?.map_err(|e| format!("S1: {e}"))?;
     ensure(stripe.has_copy("F"), "script: the slots have not gone back")
@@ -245,7 +245,7 @@ pub fn the_bit_stays_until_all_slots_have_gone_back() -> Passed {
         if call.is(Op::Punch, FRAGMENTS) && call.slot == slot("E") {
             testbed.fail_all_calls("F");
         }
-        Fate::Proceed
+        CallFate::Proceed
     });
     work(&w, Cold::Off)?;
     ensure(stripe.has_copy("E") && !stripe.has_copy("F"), "script: F has not stayed behind")?;

@@ -72,7 +72,7 @@ pub fn an_old_disk_does_not_undo_a_restore() -> Passed {
 pub fn a_slot_that_went_on_apart_keeps_its_commits() -> Passed {
     let (testbed, _) = restored(true)?;
     let before = names(&testbed, "ABCE");
-    match testbed.open_with("ABCE", |_| crate::sim::scenario::Fate::Proceed)? {
+    match testbed.open_with("ABCE", |_| crate::sim::scenario::CallFate::Proceed)? {
         Opening::Refused(OpenError::Quorum { slots, .. }) => {
             ensure(slots.to_string().contains("slot 4: it has diverged"), "script: E is not named")?;
         }
@@ -108,7 +108,7 @@ pub fn nobody_chooses_between_equal_histories() -> Passed {
     testbed.put_back("CD", &backup);
     let before = names(&testbed, "ABCDEF");
     for visible in ["ABCDEF", "ABCEF"] {
-        match testbed.open_with(visible, |_| crate::sim::scenario::Fate::Proceed)? {
+        match testbed.open_with(visible, |_| crate::sim::scenario::CallFate::Proceed)? {
             Opening::Refused(OpenError::Diverged(branches)) => ensure(branches.0.len() == 2, "script: two histories")?,
             Opening::Refused(e) => return Err(format!("script: expected two histories: {e}")),
             _ => return Err("S1: an open has chosen one of two histories".into()),

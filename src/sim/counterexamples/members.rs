@@ -6,7 +6,7 @@ use crate::engine::follower::Follower;
 use crate::error::{FollowError, OpenError};
 use crate::sim::counterexamples::reclaiming::{dead_frames, has_first_frame, old_page_in_a_dead_frame, reclaim};
 use crate::sim::counterexamples::votes::{decides_only_on, x_on_a};
-use crate::sim::scenario::{Fate, Passed, STALL_MAX, ScriptedWriter, Testbed, ensure, slot};
+use crate::sim::scenario::{CallFate, Passed, STALL_MAX, ScriptedWriter, Testbed, ensure, slot};
 use std::time::Duration;
 
 const ALL: &str = "ABCDEF";
@@ -22,7 +22,7 @@ fn followed(by_board: bool) -> Passed<(Testbed, ScriptedWriter, Follower)> {
 pub fn the_board_moves_only_after_a_clear_fence_check() -> Passed {
     let (testbed, w, member) = followed(true)?;
     w.append(&[(1, 1)])?;
-    testbed.open_with(ALL, |_| Fate::Proceed)?;
+    testbed.open_with(ALL, |_| CallFate::Proceed)?;
     w.land_on(ALL)?;
     testbed.follow(&member, None)
 }

@@ -6,26 +6,30 @@ use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::slot::forks::changes::{ForkChange, ForkParent};
 use crate::engine::slot::forks::files::ForkFiles;
 use crate::engine::writer::lifecycle::open::OpenVolume;
-use crate::sim::forks::family::{Change, Crash, Family, Layout, Outcome, broken};
-use crate::sim::forks::power::{Call, Cut};
+use crate::sim::forks::family::{ChangeOutcome, Crash, FamilyChange, FamilyLayout, SimFamily, broken};
+use crate::sim::forks::power::{DurableCall, PowerCutPoint};
 use crate::sim::forks::runs::{cut_in_turn, with_fork};
 use crate::sim::scenario::{Passed, ensure};
 use crate::{Keys, PageId, Secret, Volume};
 use uuid::Uuid;
 
 /// Kills a change of the fork `a` after some calls of one kind.
-fn kill(family: &mut Family, change: Change, kind: Call, after: usize) -> Passed {
-    let crash = Crash { cut: Cut { kind: Some(kind), after }, is_power_cut: false };
-    ensure(family.change(change, "a", Some(crash))? == Outcome::Crashed, "script: the change has ended")
+fn kill(family: &mut SimFamily, change: FamilyChange, kind: DurableCall, after: usize) -> Passed {
+    let crash = Crash { cut: PowerCutPoint { kind: Some(kind), after }, is_power_cut: false };
+    ensure(family.change(change, "a", Some(crash))? == ChangeOutcome::Crashed, "script: the change has ended")
 }
 
 /// A family after a power cut in the checkpoint of a change. Readers do not see the change, and the next writer keeps it.
-fn with_pin_in_doubt(change: Change) -> Passed<Family> {
+fn with_pin_in_doubt(change: FamilyChange) -> Passed<SimFamily> {
     let interrupted = |after| {
-        let layout = Layout::default();
-        let mut family = if change == Change::Create { Family::new(1, layout)? } else { with_fork(1, layout)? };
-        let crash = Crash { cut: Cut { kind: Some(Call::Slot), after }, is_power_cut: true };
-        ensure(family.change(change, "a", Some(crash))? == Outcome::Crashed, "script: the pin was never in doubt")?;
+        let layout = FamilyLayout::default();
+        let mut family =
+            if change == FamilyChange::Create { SimFamily::new(1, layout)? } else { with_fork(1, layout)? };
+        let crash = Crash { cut: PowerCutPoint { kind: Some(DurableCall::Slot), after }, is_power_cut: true };
+        ensure(
+            family.change(change, "a", Some(crash))? == ChangeOutcome::Crashed,
+            "script: the pin was never in doubt",
+        )?;
         Ok::<_, String>(family)
     };
     let mut after = 0;
@@ -43,8 +47,8 @@ fn with_pin_in_doubt(change: Change) -> Passed<Family> {
 /// The power fails when the creation has returned.
 pub fn a_forks_directories_are_durable_before_its_pin() -> Passed {
     for seed in 0..3 {
-        let mut family = Family::new(seed, Layout::default())?;
-        family.change(Change::Create, "a", None)?;
+        let mut family = SimFamily::new(seed, FamilyLayout::default())?;
+        family.change(FamilyChange::Create, "a", None)?;
         family.crash(true);
         family.open("a")?;
     }
@@ -53,21 +57,21 @@ pub fn a_forks_directories_are_durable_before_its_pin() -> Passed {
 
 /// A removal is killed when it begins its checkpoint.
 pub fn a_forks_pin_goes_before_its_files() -> Passed {
-    let mut family = with_fork(1, Layout::default())?;
-    kill(&mut family, Change::Remove, Call::Slot, 0)?;
+    let mut family = with_fork(1, FamilyLayout::default())?;
+    kill(&mut family, FamilyChange::Remove, DurableCall::Slot, 0)?;
     family.check_all()
 }
 
 /// A creation is interrupted. A removal finds no pin and deletes the directories, and the next writer recovers the pin.
 pub fn leftovers_are_deleted_only_after_a_checkpoint() -> Passed {
-    let mut family = with_pin_in_doubt(Change::Create)?;
-    family.change(Change::Remove, "a", None)?;
+    let mut family = with_pin_in_doubt(FamilyChange::Create)?;
+    family.change(FamilyChange::Remove, "a", None)?;
     family.check_all()
 }
 
 /// A removal is interrupted. The fork is written, and then the next writer of the parent recovers the removal.
 pub fn a_fork_is_not_written_while_its_removal_is_in_doubt() -> Passed {
-    let mut family = with_pin_in_doubt(Change::Remove)?;
+    let mut family = with_pin_in_doubt(FamilyChange::Remove)?;
     family.open("a")?;
     family.write_fork(None)?;
     family.check_all()
@@ -75,8 +79,8 @@ pub fn a_fork_is_not_written_while_its_removal_is_in_doubt() -> Passed {
 
 /// After a kill the parent's log goes on in another extent. It overwrites its pages there, and frees all that it can.
 pub fn a_parent_frees_nothing_that_a_fork_reads() -> Passed {
-    let mut family = with_fork(1, Layout::default())?;
-    family.change(Change::Create, "b", None)?;
+    let mut family = with_fork(1, FamilyLayout::default())?;
+    family.change(FamilyChange::Create, "b", None)?;
     family.crash(false);
     family.write_parent(None)?;
     family.clean_parent(None)?;
@@ -89,18 +93,18 @@ pub fn a_parent_frees_nothing_that_a_fork_reads() -> Passed {
 
 /// The parent is rewound to a state from before the fork.
 pub fn a_rewind_keeps_the_pins_of_forks() -> Passed {
-    let mut family = Family::new(1, Layout::default())?;
+    let mut family = SimFamily::new(1, FamilyLayout::default())?;
     family.toggle_snapshot()?;
     family.write_parent(None)?;
-    family.change(Change::Create, "a", None)?;
+    family.change(FamilyChange::Create, "a", None)?;
     family.rewind_parent(None)?;
     family.check_all()
 }
 
 /// The parent cleans while a scratch fork is open, and again after its close.
 pub fn a_scratch_fork_keeps_its_pin_while_it_is_open() -> Passed {
-    let mut family = Family::new(1, Layout::default())?;
-    let pins = |family: &Family| family.writer.as_ref().map(|open| open.writer.timeline.retention().forks().count());
+    let mut family = SimFamily::new(1, FamilyLayout::default())?;
+    let pins = |family: &SimFamily| family.writer.as_ref().map(|open| open.writer.timeline.retention().forks().count());
     let scratch = family.open_parent()?.scratch_fork(None, &Options::default()).map_err(broken("script"))?;
     family.clean_parent(None)?;
     ensure(pins(&family) == Some(1), "N1: an open scratch fork has lost its pin")?;
@@ -111,28 +115,28 @@ pub fn a_scratch_fork_keeps_its_pin_while_it_is_open() -> Passed {
 
 /// The power fails at some writes of the parent during a reset.
 pub fn a_reset_takes_effect_in_one_checkpoint() -> Passed {
-    cut_in_turn(Change::Reset, Some(Call::Slot), 5, Family::check_all).map(drop)
+    cut_in_turn(FamilyChange::Reset, Some(DurableCall::Slot), 5, SimFamily::check_all).map(drop)
 }
 
 /// A reset is interrupted. The fork's next writer finds the old pin, and the parent's next writer recovers the new one.
 pub fn an_interrupted_reset_is_decided_by_a_checkpoint() -> Passed {
-    let mut family = with_pin_in_doubt(Change::Reset)?;
+    let mut family = with_pin_in_doubt(FamilyChange::Reset)?;
     family.open("a")?;
     family.check_all()
 }
 
 /// The same, but a removal comes in place of the fork's writer.
 pub fn a_removal_decides_an_interrupted_reset_first() -> Passed {
-    let mut family = with_pin_in_doubt(Change::Reset)?;
-    family.change(Change::Remove, "a", None)?;
+    let mut family = with_pin_in_doubt(FamilyChange::Reset)?;
+    family.change(FamilyChange::Remove, "a", None)?;
     family.check_all()
 }
 
 /// A reset is killed between the two renames of the last AZ, which is away when the new fork is opened. It comes back, and the
 /// fork's writer makes its directory there again.
 pub fn a_reset_keeps_a_directory_that_was_rebuilt() -> Passed {
-    let mut family = with_fork(1, Layout::default())?;
-    kill(&mut family, Change::Reset, Call::Rename, 5)?;
+    let mut family = with_fork(1, FamilyLayout::default())?;
+    kill(&mut family, FamilyChange::Reset, DurableCall::Rename, 5)?;
     family.unmount(2, false);
     family.open("a")?;
     let fork = family.open_fork.take().ok_or("script: there is no fork")?.fork;
@@ -148,10 +152,10 @@ pub fn a_reset_keeps_a_directory_that_was_rebuilt() -> Passed {
 
 /// A fork is removed and created again while a mount point lacks its disk. That disk comes back with the first fork.
 pub fn a_fork_is_created_only_with_all_disks() -> Passed {
-    let mut family = with_fork(1, Layout::default())?;
+    let mut family = with_fork(1, FamilyLayout::default())?;
     family.unmount(2, true);
-    family.change(Change::Remove, "a", None)?;
-    family.change(Change::Create, "a", None)?;
+    family.change(FamilyChange::Remove, "a", None)?;
+    family.change(FamilyChange::Create, "a", None)?;
     family.mount();
     family.open("a").map(drop)
 }
@@ -159,7 +163,7 @@ pub fn a_fork_is_created_only_with_all_disks() -> Passed {
 /// An AZ has missed the creation of a fork by an earlier release, and still has the mark of the fork before. A scrub runs, first
 /// while another AZ is away.
 pub fn an_old_mark_deletes_no_fork() -> Passed {
-    let mut family = with_fork(1, Layout::default())?;
+    let mut family = with_fork(1, FamilyLayout::default())?;
     family.files.remove_tree(&family.tree().paths("a")[0]).map_err(broken("script"))?;
     family.files.make_file(&family.azs[0].join(FORKS), ".removed-a").map_err(broken("script"))?;
     family.unmount(1, false);
@@ -172,9 +176,9 @@ pub fn an_old_mark_deletes_no_fork() -> Passed {
 /// The file system ignores case. A reset of `a` is killed before its first rename, and then `A` is opened, created, reset and
 /// removed.
 pub fn a_name_in_another_case_changes_no_fork() -> Passed {
-    let mut family = with_fork(1, Layout { ignores_case: true, ..Layout::default() })?;
-    kill(&mut family, Change::Reset, Call::Rename, 0)?;
-    for change in [Change::Settle, Change::Create, Change::Reset, Change::Remove] {
+    let mut family = with_fork(1, FamilyLayout { ignores_case: true, ..FamilyLayout::default() })?;
+    kill(&mut family, FamilyChange::Reset, DurableCall::Rename, 0)?;
+    for change in [FamilyChange::Settle, FamilyChange::Create, FamilyChange::Reset, FamilyChange::Remove] {
         family.change(change, "A", None)?;
         family.check_all()?;
     }
@@ -183,8 +187,8 @@ pub fn a_name_in_another_case_changes_no_fork() -> Passed {
 
 /// Somebody renames the directories of the fork `a` to `b`, and back after a removal of `b`.
 pub fn directories_are_deleted_only_if_no_pin_names_them() -> Passed {
-    let mut family = with_fork(1, Layout::default())?;
-    let rename = |family: &Family, from, to| {
+    let mut family = with_fork(1, FamilyLayout::default())?;
+    let rename = |family: &SimFamily, from, to| {
         let mut both = family.tree().paths(from).into_iter().zip(family.tree().paths(to));
         both.try_for_each(|(from, to)| family.files.rename(&from, &to)).map_err(broken("N1: the fork is gone"))
     };
@@ -197,11 +201,11 @@ pub fn directories_are_deleted_only_if_no_pin_names_them() -> Passed {
 
 /// A reset gives the new fork its history window before it has any record.
 pub fn a_checkpoint_may_be_the_first_record_of_a_fork() -> Passed {
-    let mut family = with_fork(1, Layout::default())?;
+    let mut family = with_fork(1, FamilyLayout::default())?;
     family.open("a")?;
     family.set_window_of_fork()?;
     family.open_fork = None;
-    family.change(Change::Reset, "a", None)?;
+    family.change(FamilyChange::Reset, "a", None)?;
     family.open("a")?;
     family.write_fork(None)?;
     family.set_window_of_fork()?;
@@ -214,7 +218,7 @@ fn key(byte: u8) -> Keys {
 
 /// The parent is encrypted after a fork was built and before it has its pin, so the change does not find the fork.
 pub fn a_fork_gets_no_pin_after_a_key_change() -> Passed {
-    let mut family = Family::new(1, Layout::default())?;
+    let mut family = SimFamily::new(1, FamilyLayout::default())?;
     let parent = family.open_parent()?;
     let data_key = family.writer.as_ref().map(|open| open.writer.key_store().newest_number());
     parent.rekey(key(1)).map_err(broken("script"))?;

@@ -3,7 +3,7 @@
 use crate::base::lsn::{Lsn, format};
 use crate::engine::format::file_name::FileName;
 use crate::error::OpenError;
-use crate::sim::scenario::{Appended, Fate, Op, Opening, Passed, ScriptedWriter, Testbed, ensure};
+use crate::sim::scenario::{Appended, CallFate, Op, Opening, Passed, ScriptedWriter, Testbed, ensure};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -68,7 +68,7 @@ pub fn the_end_of_the_log_is_copied_before_the_decision() -> Passed {
     w.land_on("A")?;
     w.kill();
     testbed.open_and_die("ABCD", |call| {
-        if call.is(Op::Write, FileName::Tail(2)) { Fate::DieBefore } else { Fate::Proceed }
+        if call.is(Op::Write, FileName::Tail(2)) { CallFate::DieBefore } else { CallFate::Proceed }
     })?;
     testbed.open("BCDE").map(drop)
 }
@@ -76,7 +76,7 @@ pub fn the_end_of_the_log_is_copied_before_the_decision() -> Passed {
 /// x is on A. An opener dies before or during each of its calls in turn, and later openers and readers reach other
 /// slots. A dead opener's files are adopted or overruled, never undone.
 pub fn an_opener_may_die_at_any_of_its_calls() -> Passed {
-    for death in [Fate::DieBefore, Fate::DieDuring] {
+    for death in [CallFate::DieBefore, CallFate::DieDuring] {
         for at in 0.. {
             let testbed = Testbed::new();
             let w = testbed.create()?;
@@ -85,7 +85,7 @@ pub fn an_opener_may_die_at_any_of_its_calls() -> Passed {
             w.kill();
             let made = Arc::new(AtomicU64::new(0));
             let count = made.clone();
-            let hook = move |_| if count.fetch_add(1, Ordering::Relaxed) == at { death } else { Fate::Proceed };
+            let hook = move |_| if count.fetch_add(1, Ordering::Relaxed) == at { death } else { CallFate::Proceed };
             let opening = testbed.open_with("ABCD", hook)?;
             if !matches!(opening, Opening::Died) {
                 ensure(made.load(Ordering::Relaxed) <= at, "script: the opener was not killed")?;
@@ -105,7 +105,7 @@ pub fn an_opener_may_die_at_any_of_its_calls() -> Passed {
 /// A release that knows only format 1 has written the volume. An opener dies before or during each of its calls in turn,
 /// and later ones go on. The testbed checks at the end of each open that the older release would refuse the volume.
 pub fn an_older_release_refuses_a_newer_log() -> Passed {
-    for death in [Fate::DieBefore, Fate::DieDuring] {
+    for death in [CallFate::DieBefore, CallFate::DieDuring] {
         for at in 0.. {
             let testbed = Testbed::new();
             let w = testbed.create()?;
@@ -116,7 +116,7 @@ pub fn an_older_release_refuses_a_newer_log() -> Passed {
             ensure(testbed.speak_format_1().len() == 6, "script: a slot has no superblock of format 1")?;
             let made = Arc::new(AtomicU64::new(0));
             let count = made.clone();
-            let hook = move |_| if count.fetch_add(1, Ordering::Relaxed) == at { death } else { Fate::Proceed };
+            let hook = move |_| if count.fetch_add(1, Ordering::Relaxed) == at { death } else { CallFate::Proceed };
             if !matches!(testbed.open_with("ABCDE", hook)?, Opening::Died) {
                 ensure(made.load(Ordering::Relaxed) <= at, "script: the opener was not killed")?;
                 break;
@@ -149,7 +149,7 @@ pub fn a_slot_may_fail_at_any_of_an_openers_calls() -> Passed {
             if count.fetch_add(1, Ordering::Relaxed) == at {
                 inner.fail_all_calls("A");
             }
-            Fate::Proceed
+            CallFate::Proceed
         };
         let broken = |e: String| format!("{e} (A fails at call {at})");
         match testbed.open_with("ABCDE", hook).map_err(broken)? {
@@ -265,7 +265,7 @@ pub fn a_refused_open_takes_its_claims_back() -> Passed {
     w.kill();
     ["A", "B"].into_iter().for_each(|slot| testbed.corrupt_log(slot, x.begin + 1000));
     for _ in 0..3 {
-        match testbed.open_with("ABEF", |_| Fate::Proceed)? {
+        match testbed.open_with("ABEF", |_| CallFate::Proceed)? {
             Opening::Refused(OpenError::Lost { .. }) => (),
             Opening::Refused(e) => return Err(format!("script: expected a lost record: {e}")),
             _ => return Err("script: the volume was opened".into()),

@@ -5,7 +5,7 @@ use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
 use crate::error::OpenError;
 use crate::sim::counterexamples::votes::{decides_only_on, x_on_a};
-use crate::sim::scenario::{Call, Fate, Op, Opening, Passed, Testbed, ensure, slot};
+use crate::sim::scenario::{Call, CallFate, Op, Opening, Passed, Testbed, ensure, slot};
 use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
 use std::time::Duration;
@@ -61,7 +61,7 @@ pub fn an_opener_claims_before_it_reads() -> Passed {
             if call.is(at.0, at.1) && !std::mem::replace(&mut met, true) {
                 inner.note_failure(old_writer.land_on("ABCD"));
             }
-            Fate::Proceed
+            CallFate::Proceed
         })?;
         ensure(matches!(opening, Opening::Open(_)), "script: the opener did not succeed")?;
     }
@@ -93,7 +93,7 @@ pub fn an_opener_checks_the_fence_after_its_decision() -> Passed {
         if call.is(Op::Write, FileName::Epoch(2)) && !std::mem::replace(&mut paused, true) {
             inner.note_failure(inner.open("ADEF").map(drop));
         }
-        Fate::Proceed
+        CallFate::Proceed
     })?;
     outbid(opening)
 }
@@ -116,7 +116,7 @@ pub fn a_number_is_claimed_by_one_opener_only() -> Passed {
         if call.is(Op::Create, FileName::Claim(2)) && !std::mem::replace(&mut met, true) {
             inner.note_failure(inner.open_and_die("BCDE", decides_only_on("B", 2)));
         }
-        Fate::Proceed
+        CallFate::Proceed
     })?;
     let w = match opening {
         Opening::Open(both) => both,
@@ -136,8 +136,8 @@ pub fn a_number_is_claimed_by_one_opener_only() -> Passed {
 pub fn a_late_superblock_replaces_no_newer_one() -> Passed {
     let (testbed, _) = x_on_a()?;
     let in_flight = |c: Call| match c.is(Op::Write, FileName::Epoch(2)) && c.slot == slot("B") {
-        true => Fate::DieDuring,
-        false => Fate::Proceed,
+        true => CallFate::DieDuring,
+        false => CallFate::Proceed,
     };
     testbed.open_and_die("ABCD", in_flight)?;
     let w = testbed.open("ABCDEF")?;
@@ -166,7 +166,7 @@ pub fn a_slot_rejoins_only_after_a_fence_check() -> Passed {
             inner.note_failure(old_writer.tick(200));
             inner.note_failure(old_writer.land_on("BCEF"));
         }
-        Fate::Proceed
+        CallFate::Proceed
     })?;
     match opening {
         Opening::Died => Err("script: the opener died".into()),

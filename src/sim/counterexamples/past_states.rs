@@ -6,7 +6,7 @@ use crate::error::OpenError;
 use crate::sim::counterexamples::reclaiming::{
     TURNS, dead_frames, has_first_frame, named_next, old_page_in_a_dead_frame, reclaim,
 };
-use crate::sim::scenario::{Fate, Opening, Passed, ScriptedWriter, Testbed, ensure};
+use crate::sim::scenario::{CallFate, Opening, Passed, ScriptedWriter, Testbed, ensure};
 use crate::volume::history::Point;
 
 /// Page 1 holds x at the snapshot "x", and y afterwards.
@@ -216,7 +216,7 @@ pub fn an_unfinished_clone_is_no_volume() -> Passed {
     w.append(&[(1, 1)])?;
     w.land_on("ABCDEF")?;
     w.kill();
-    refused(testbed.open_with("ABCDEF", |_| Fate::Proceed)?)?;
+    refused(testbed.open_with("ABCDEF", |_| CallFate::Proceed)?)?;
 
     let testbed = Testbed::new();
     let w = testbed.create_clone()?;

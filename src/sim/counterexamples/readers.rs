@@ -2,7 +2,7 @@
 
 use crate::engine::format::file_name::FileName;
 use crate::sim::counterexamples::votes::{decides_only_on, x_on_a};
-use crate::sim::scenario::{Call, Fate, Op, Passed, Testbed, ensure, slot};
+use crate::sim::scenario::{Call, CallFate, Op, Passed, Testbed, ensure, slot};
 
 /// x is on A. An opener that reaches B to E decides that x is absent, writes this to B only, and dies. A reader reaches
 /// B, E and F. The next opener reaches A, C, D and F, and finds x.
@@ -25,7 +25,7 @@ pub fn nothing_is_settled_under_a_higher_claim() -> Passed {
             w.land_without_completion("ABCD");
             inner.note_failure(inner.read_only("ABCD").map(drop));
         }
-        Fate::Proceed
+        CallFate::Proceed
     })?;
     Ok(())
 }
@@ -87,7 +87,7 @@ pub fn an_opener_flushes_tail_files_before_it_counts_them() -> Passed {
     w.kill();
     testbed.drop_writes(&w, "BCDEF");
     let on_d = |call: Call| call.is(Op::Write, FileName::Tail(2)) && call.slot == slot("D");
-    testbed.open_and_die("ABCD", move |call| if on_d(call) { Fate::DieDuring } else { Fate::Proceed })?;
+    testbed.open_and_die("ABCD", move |call| if on_d(call) { CallFate::DieDuring } else { CallFate::Proceed })?;
     testbed.land_all_late_writes();
     ensure(testbed.has("D", FileName::Tail(2)), "script: D did not get its copy")?;
     testbed.open("ABCD")?;

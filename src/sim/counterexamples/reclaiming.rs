@@ -3,7 +3,7 @@
 use crate::base::lsn::{Lsn, Slot, format};
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::format::file_name::FileName;
-use crate::sim::scenario::{Fate, Op, Passed, ScriptedWriter, Testbed, ensure, slot};
+use crate::sim::scenario::{CallFate, Op, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -62,7 +62,7 @@ fn punches(w: &ScriptedWriter) -> impl Fn() -> bool {
     let seen = punched.clone();
     w.hook(move |c| {
         seen.fetch_or(c.op == Op::Punch, Ordering::Relaxed);
-        Fate::Proceed
+        CallFate::Proceed
     });
     move || punched.load(Ordering::Relaxed)
 }
@@ -326,7 +326,7 @@ pub fn a_lost_segment_is_allocated_before_it_is_written() -> Passed {
             has.fetch_or(c.op == Op::Allocate, Ordering::Relaxed);
             writes.fetch_or(c.op == Op::Write && !has.load(Ordering::Relaxed), Ordering::Relaxed);
         }
-        Fate::Proceed
+        CallFate::Proceed
     });
     w.tick(200)?;
     ensure(w.is_live("F"), "script: F did not rejoin")?;

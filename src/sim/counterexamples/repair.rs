@@ -5,7 +5,7 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::vote::Join;
 use crate::engine::repair::scheduler::IDLE_FRAMES;
 use crate::engine::writer::lifecycle::close::Closing;
-use crate::sim::scenario::{Appended, Call, Fate, Op, Opening, PG, Passed, ScriptedWriter, Testbed, ensure, slot};
+use crate::sim::scenario::{Appended, Call, CallFate, Op, Opening, PG, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -54,7 +54,7 @@ fn writes_into_segments(w: &ScriptedWriter, set: &'static str) -> impl Fn() -> b
     w.hook(move |c| {
         let writes = c.op == Op::Write && matches!(c.name, Some(FileName::Segment(_)));
         seen.fetch_or(writes && set.chars().any(|s| slot(&s.to_string()) == c.slot), Ordering::Relaxed);
-        Fate::Proceed
+        CallFate::Proceed
     });
     move || repaired.load(Ordering::Relaxed)
 }
@@ -67,7 +67,7 @@ fn before_repair_of(w: &ScriptedWriter, name: &'static str, act: impl FnOnce() +
         if let Some(act) = act.take_if(|_| writes) {
             act();
         }
-        Fate::Proceed
+        CallFate::Proceed
     });
 }
 
@@ -188,7 +188,7 @@ pub fn repair_writes_nothing_into_a_blank_directory() -> Passed {
     let (inner, mut blank) = (testbed.clone(), false);
     w.hook(move |c| {
         if c.op != Op::Write || !matches!(c.name, Some(FileName::Segment(_))) {
-            return Fate::Proceed;
+            return CallFate::Proceed;
         }
         if c.slot == slot("E") && !blank {
             inner.blank("F");
@@ -196,7 +196,7 @@ pub fn repair_writes_nothing_into_a_blank_directory() -> Passed {
         } else if c.slot == slot("F") && blank && !inner.has("F", FileName::Epoch(1)) {
             inner.note_failure(Err("L2: repair writes into a blank directory".into()));
         }
-        Fate::Proceed
+        CallFate::Proceed
     });
     w.scrub();
     w.tick(10)?;
@@ -450,7 +450,7 @@ pub fn a_group_that_repair_finds_in_place_is_flushed() -> Passed {
         if c.op == Op::Drain && c.slot == slot("F") {
             lands.land_unflushed("F", x.begin, &lands.log("A", x.begin, x.end.ceil(4096) - x.begin));
         }
-        Fate::Proceed
+        CallFate::Proceed
     });
     w.pause_workers("");
     repair_and_check(&testbed, &w, "F", x)?;
@@ -527,7 +527,7 @@ pub fn acknowledged_writes_that_a_slot_lost_are_a_gap() -> Passed {
         if let Some(act) = act.take_if(|_| c.slot == slot("F") && c.op == Op::Write) {
             act();
         }
-        Fate::Proceed
+        CallFate::Proceed
     });
     w.tick(200)?;
     testbed.take_failure()?;
@@ -641,12 +641,12 @@ pub fn an_opener_reads_past_the_page_cache_after_a_failed_flush() -> Passed {
 }
 
 /// A hook that lets one flush of the slot's segment fail, and a flag that says whether it did.
-fn fails_a_flush(name: &'static str) -> (impl FnMut(Call) -> Fate + Send, Arc<AtomicBool>) {
+fn fails_a_flush(name: &'static str) -> (impl FnMut(Call) -> CallFate + Send, Arc<AtomicBool>) {
     let failed = Arc::new(AtomicBool::new(false));
     let fails = failed.clone();
     let hook = move |c: Call| {
         let flushes = c.op == Op::Flush && matches!(c.name, Some(FileName::Segment(_))) && c.slot == slot(name);
-        if flushes && !fails.swap(true, Ordering::Relaxed) { Fate::FailFlush } else { Fate::Proceed }
+        if flushes && !fails.swap(true, Ordering::Relaxed) { CallFate::FailFlush } else { CallFate::Proceed }
     };
     (hook, failed)
 }
@@ -753,8 +753,8 @@ pub fn a_tail_file_proves_that_a_slot_belongs_to_the_volume() -> Passed {
     w.kill();
     testbed.drop_writes(&w, "EF");
     testbed.open_and_die("ABCDEF", |c| match (c.op, c.name) {
-        (Op::Write, Some(FileName::Epoch(_))) => Fate::DieBefore,
-        _ => Fate::Proceed,
+        (Op::Write, Some(FileName::Epoch(_))) => CallFate::DieBefore,
+        _ => CallFate::Proceed,
     })?;
     let mut left = testbed.copy_files("F");
     left.retain(|name, _| matches!(name, FileName::Tail(_) | FileName::Claim(_)));
@@ -774,8 +774,8 @@ pub fn old_superblocks_are_removed_by_a_later_attempt() -> Passed {
     let next = testbed.open("ABCDEF")?;
     let mut fails = true;
     next.hook(move |c| match c.op {
-        Op::Remove if c.slot == slot("F") && std::mem::take(&mut fails) => Fate::FailFlush,
-        _ => Fate::Proceed,
+        Op::Remove if c.slot == slot("F") && std::mem::take(&mut fails) => CallFate::FailFlush,
+        _ => CallFate::Proceed,
     });
     next.shared.replicator().superblocks().remove_old_epochs(2);
     next.run_jobs()?;

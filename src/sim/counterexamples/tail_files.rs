@@ -3,7 +3,7 @@
 use crate::base::lsn::{Lsn, format};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::vote::Join;
-use crate::sim::scenario::{Call, Fate, Op, Opening, Passed, ScriptedWriter, Testbed, ensure, slot};
+use crate::sim::scenario::{Call, CallFate, Op, Opening, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -43,8 +43,8 @@ pub fn groups_are_copied_whole_as_they_were_sealed() -> Passed {
     w.kill();
     testbed.drop_writes(&w, "BCDEF");
     let copied = |c: Call| match c.is(Op::Write, FileName::Tail(2)) && c.slot == slot("C") {
-        true => Fate::DieBefore,
-        false => Fate::Proceed,
+        true => CallFate::DieBefore,
+        false => CallFate::Proceed,
     };
     testbed.open_and_die("BCDE", copied)?;
     ensure(testbed.has("B", FileName::Tail(2)), "script: B has no tail file")?;
@@ -104,7 +104,7 @@ pub fn a_merge_writes_over_no_group_that_verifies() -> Passed {
     w.hook(move |c| {
         let writes = c.op == Op::Write && matches!(c.name, Some(FileName::Segment(_))) && c.slot == slot("B");
         seen.fetch_or(writes, Ordering::Relaxed);
-        Fate::Proceed
+        CallFate::Proceed
     });
     w.run_background(400)?;
     ensure(!testbed.has("B", FileName::Tail(2)), "script: B's tail file was not merged")?;
@@ -125,7 +125,7 @@ pub fn a_slot_that_cannot_merge_does_not_delay_the_others() -> Passed {
     let w = testbed.open("ABCDEF")?;
     w.hook(|c| {
         let merged = c.op == Op::Remove && c.name == Some(FileName::Tail(2));
-        if merged && c.slot == slot("B") { Fate::FailFlush } else { Fate::Proceed }
+        if merged && c.slot == slot("B") { CallFate::FailFlush } else { CallFate::Proceed }
     });
     w.land_on("ABCDEF")?;
     testbed.blank("F");
@@ -157,7 +157,7 @@ pub fn a_successors_tail_file_is_not_merged() -> Passed {
     w.pause_workers("F");
     (0..5).try_for_each(|_| w.run_background(100))?;
     testbed.open_and_die("ABCDEF", |c| {
-        if c.op == Op::Write && c.name == Some(FileName::Epoch(3)) { Fate::DieBefore } else { Fate::Proceed }
+        if c.op == Op::Write && c.name == Some(FileName::Epoch(3)) { CallFate::DieBefore } else { CallFate::Proceed }
     })?;
     ensure(testbed.has("F", FileName::Tail(3)), "script: the opener copied nothing to F")?;
     w.pause_workers("");
@@ -183,7 +183,7 @@ pub fn a_claim_stays_where_its_tail_file_does() -> Passed {
         if call.slot == slot("D") && call.name == Some(FileName::Tail(2)) {
             inner.fail_all_calls("D");
         }
-        Fate::Proceed
+        CallFate::Proceed
     })?;
     ensure(matches!(refused, Opening::Refused(_)), "script: the volume was opened without D")?;
     testbed.fail_all_calls("");

@@ -3,15 +3,15 @@
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock;
 use crate::error::OpenError;
-use crate::sim::scenario::{Call, Fate, Op, Opening, Passed, ScriptedWriter, Testbed, ensure, slot};
+use crate::sim::scenario::{Call, CallFate, Op, Opening, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A hook that lets an opener write decision `number` to the slot `name` only, and then kills it.
-pub fn decides_only_on(name: &'static str, number: u64) -> impl FnMut(Call) -> Fate + Send + 'static {
+pub fn decides_only_on(name: &'static str, number: u64) -> impl FnMut(Call) -> CallFate + Send + 'static {
     move |call| match call.is(Op::Write, FileName::Epoch(number)) && call.slot != slot(name) {
-        true => Fate::DieBefore,
-        false => Fate::Proceed,
+        true => CallFate::DieBefore,
+        false => CallFate::Proceed,
     }
 }
 
@@ -122,11 +122,12 @@ pub fn blank_slots_have_no_vote() -> Passed {
 pub fn formatted_slots_have_no_vote_before_a_decision() -> Passed {
     let testbed = x_on_abcd()?;
     testbed.blank("AB");
-    let dies_at_c = |c: Call| if c.op == Op::Create && c.slot == slot("C") { Fate::DieBefore } else { Fate::Proceed };
+    let dies_at_c =
+        |c: Call| if c.op == Op::Create && c.slot == slot("C") { CallFate::DieBefore } else { CallFate::Proceed };
     testbed.open_and_die("ABCEF", dies_at_c)?;
     ensure(testbed.has("B", FileName::Epoch(1)), "script: B was not formatted")?;
     refused(&testbed, "ABEF")?;
-    match testbed.open_with("ABEF", |_| Fate::Proceed)? {
+    match testbed.open_with("ABEF", |_| CallFate::Proceed)? {
         Opening::Refused(OpenError::Quorum { .. }) => (),
         _ => return Err("S1: two slots with a vote were enough to open".into()),
     }
@@ -161,19 +162,19 @@ pub fn a_join_point_counts_only_with_its_decision() -> Passed {
 /// dies before its own claim. The old writer checks the fence by A, E and F, and completes x; then the first opener
 /// decides. Without the claim on A the old writer would acknowledge x.
 pub fn a_formatted_slot_gets_the_highest_claim() -> Passed {
-    let dies = |c: Call| if c.is(Op::Create, FileName::Claim(3)) { Fate::DieBefore } else { Fate::Proceed };
+    let dies = |c: Call| if c.is(Op::Create, FileName::Claim(3)) { CallFate::DieBefore } else { CallFate::Proceed };
     ensure(formatted_by_another(dies)?, "script: the second opener did not die")
 }
 
 /// As before, but the second opener dies before or during each of its calls in turn. With a superblock and without the
 /// claim, A would count in the old writer's fence check.
 pub fn a_formatted_slot_gets_its_claim_before_its_superblock() -> Passed {
-    for death in [Fate::DieBefore, Fate::DieDuring] {
+    for death in [CallFate::DieBefore, CallFate::DieDuring] {
         for at in 0.. {
             let mut calls = 0;
             let dies = move |_| {
                 calls += 1;
-                if calls > at { death } else { Fate::Proceed }
+                if calls > at { death } else { CallFate::Proceed }
             };
             let died = formatted_by_another(dies);
             if !died.map_err(|e| format!("{e} (the second opener died at call {at}, {death:?})"))? {
@@ -185,7 +186,7 @@ pub fn a_formatted_slot_gets_its_claim_before_its_superblock() -> Passed {
 }
 
 /// Plays both of the above; `hook` kills the second opener. Returns whether it died.
-fn formatted_by_another(hook: impl FnMut(Call) -> Fate + Send + 'static) -> Passed<bool> {
+fn formatted_by_another(hook: impl FnMut(Call) -> CallFate + Send + 'static) -> Passed<bool> {
     let testbed = Testbed::new();
     let w = testbed.create()?;
     w.append(&[(1, 1)])?;
@@ -203,7 +204,7 @@ fn formatted_by_another(hook: impl FnMut(Call) -> Fate + Send + 'static) -> Pass
             w.limit_fence_checks("AEF");
             inner.note_failure(w.land_on("BCEF"));
         }
-        Fate::Proceed
+        CallFate::Proceed
     })?;
     Ok(died.load(Ordering::Relaxed))
 }
@@ -227,7 +228,7 @@ pub fn claims_in_swapped_slots_refuse_no_open() -> Passed {
     testbed.create()?.kill();
     for number in [2, 3] {
         let dies_at_b =
-            |c: Call| if c.op == Op::Create && c.slot == slot("B") { Fate::DieBefore } else { Fate::Proceed };
+            |c: Call| if c.op == Op::Create && c.slot == slot("B") { CallFate::DieBefore } else { CallFate::Proceed };
         testbed.open_and_die("ABCD", dies_at_b)?;
         ensure(testbed.has("A", FileName::Claim(number)), "script: A was not claimed")?;
     }

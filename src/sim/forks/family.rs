@@ -15,8 +15,8 @@ use crate::engine::slot::forks::tree::{ForkTree, may_be_confused};
 use crate::error::{ForkError, OpenError};
 use crate::sim::forks::files::SimFiles;
 use crate::sim::forks::parent::SimBuilder;
-use crate::sim::forks::power::{Cut, Power};
-use crate::sim::forks::volume::{PATIENCE, Pages, SimVolume, SimWriter};
+use crate::sim::forks::power::{Power, PowerCutPoint};
+use crate::sim::forks::volume::{PATIENCE, PageFills, SimVolume, SimWriter};
 use crate::sim::random::Random;
 use crate::sim::run::Passed;
 use crate::volume::Volume;
@@ -37,7 +37,7 @@ const UNMOUNTED: &str = "/unmounted";
 const STAND_IN: [FileName; 3] = [FileName::Claim(1), FileName::Epoch(1), FileName::Segment(0)];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Change {
+pub enum FamilyChange {
     Create,
     Reset,
     Remove,
@@ -48,20 +48,20 @@ pub enum Change {
 /// How a step is interrupted.
 #[derive(Clone, Copy, Debug)]
 pub struct Crash {
-    pub cut: Cut,
+    pub cut: PowerCutPoint,
     /// Otherwise the processes are killed, and nothing that they have written is lost.
     pub is_power_cut: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum ChangeOutcome {
     Done,
     Refused,
     Crashed,
 }
 
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Layout {
+pub struct FamilyLayout {
     pub ignores_case: bool,
     pub has_moved_slot: bool,
 }
@@ -79,7 +79,7 @@ pub struct OpenFork {
     pub open: SimWriter,
 }
 
-pub struct Family {
+pub struct SimFamily {
     pub power: Arc<Power>,
     pub files: SimFiles,
     pub azs: [PathBuf; 3],
@@ -90,7 +90,7 @@ pub struct Family {
     pub forks: BTreeMap<Uuid, Rc<SimFork>>,
     pub open_fork: Option<OpenFork>,
     /// The parent's snapshot, at which new forks begin if `forks_snapshot` is set.
-    snapshot: Option<Pages>,
+    snapshot: Option<PageFills>,
     pub forks_snapshot: bool,
     /// The forks that each name may stand for. There are several after a change whose outcome is unknown.
     possible: BTreeMap<String, BTreeSet<Option<Uuid>>>,
@@ -144,15 +144,15 @@ impl SimFork {
     }
 }
 
-impl Family {
+impl SimFamily {
     /// A parent with some pages, and its writer.
-    pub fn new(seed: u64, layout: Layout) -> Passed<Family> {
+    pub fn new(seed: u64, layout: FamilyLayout) -> Passed<SimFamily> {
         let power = Arc::<Power>::default();
         let mut random = Random::new(seed);
         let parent = SimVolume::new(random.next(), power.clone(), [(PageId::ROOT, Some(0))].into());
         let (handle, process) = parent.create(false).map_err(broken("script"))?;
         handle.make_root().map_err(broken("script"))?;
-        let mut family = Family {
+        let mut family = SimFamily {
             files: SimFiles::new(power.clone(), layout.ignores_case),
             power,
             azs: ["/az-0", "/az-1", "/az-2"].map(PathBuf::from),
@@ -242,7 +242,7 @@ impl Family {
     }
 
     /// Runs work on the parent's writer. If it crashes, the next writer finds out what it has done.
-    fn on_parent(&mut self, crash: Option<Crash>, work: impl FnOnce(&mut Family, Volume) -> Passed) -> Passed {
+    fn on_parent(&mut self, crash: Option<Crash>, work: impl FnOnce(&mut SimFamily, Volume) -> Passed) -> Passed {
         let volume = self.open_parent()?;
         self.power.switch_on(crash.map(|crash| crash.cut));
         let result = work(self, volume);
@@ -305,7 +305,7 @@ impl Family {
     }
 
     /// Runs the real steps of a change, and checks their result.
-    pub fn change(&mut self, change: Change, name: &str, crash: Option<Crash>) -> Passed<Outcome> {
+    pub fn change(&mut self, change: FamilyChange, name: &str, crash: Option<Crash>) -> Passed<ChangeOutcome> {
         let seed = self.random.next();
         let snapshot = self.snapshot.clone().filter(|_| self.forks_snapshot);
         let at = snapshot.as_ref().map(|_| "snapshot".into());
@@ -314,42 +314,44 @@ impl Family {
         let mut new = SimBuilder { family: self, name, seed, at, pages, window: Window::default(), built: None };
         let steps = ForkChange { parent: self, tree: self.tree(), name };
         let result = match change {
-            Change::Create => steps.create(&mut new),
-            Change::Reset => steps.reset(&mut new),
-            Change::Remove => steps.remove().map(drop),
-            Change::Settle => steps.settle(),
+            FamilyChange::Create => steps.create(&mut new),
+            FamilyChange::Reset => steps.reset(&mut new),
+            FamilyChange::Remove => steps.remove().map(drop),
+            FamilyChange::Settle => steps.settle(),
         };
         let built = new.built;
         let id = built.as_ref().map(|fork| fork.volume.id);
         self.forks.extend(id.zip(built));
-        let changes_pin = id.is_some() || change == Change::Remove;
+        let changes_pin = id.is_some() || change == FamilyChange::Remove;
         if self.has_crashed(crash) {
             let mut possible = self.possible(name);
             possible.extend(changes_pin.then_some(id));
             self.possible.insert(name.into(), possible);
-            return Ok(Outcome::Crashed);
+            return Ok(ChangeOutcome::Crashed);
         }
         match result {
             Ok(()) if changes_pin => self.decide(name, id),
             Ok(()) => (),
-            Err(ForkError::Missing(_)) if change == Change::Remove && self.possible(name).contains(&None) => {
+            Err(ForkError::Missing(_)) if change == FamilyChange::Remove && self.possible(name).contains(&None) => {
                 self.decide(name, None);
             }
-            Err(e) if self.may_refuse(change, name, &e) => return Ok(Outcome::Refused),
+            Err(e) if self.may_refuse(change, name, &e) => return Ok(ChangeOutcome::Refused),
             Err(e) => return Err(format!("N2: {change:?} of {name} fails: {e}")),
         }
-        Ok(Outcome::Done)
+        Ok(ChangeOutcome::Done)
     }
 
-    fn may_refuse(&self, change: Change, name: &str, e: &ForkError) -> bool {
+    fn may_refuse(&self, change: FamilyChange, name: &str, e: &ForkError) -> bool {
         let is_confused = self.files.ignores_case && self.possible.keys().any(|other| may_be_confused(name, other));
         match (change, e) {
-            (Change::Create, ForkError::Exists(_)) => self.possible(name).iter().any(Option::is_some),
-            (Change::Create, ForkError::Open(OpenError::Missing(_))) => self.away.is_some(),
-            (Change::Create, ForkError::Open(OpenError::Placement(_))) => self.away.is_some() || is_confused,
-            (Change::Reset, ForkError::Missing(_)) => self.possible(name).contains(&None),
-            (Change::Reset, ForkError::DiskAway { .. }) => self.away.is_some(),
-            (Change::Reset | Change::Remove, ForkError::InUse(_)) => self.has_writer(name).is_ok_and(|has| has),
+            (FamilyChange::Create, ForkError::Exists(_)) => self.possible(name).iter().any(Option::is_some),
+            (FamilyChange::Create, ForkError::Open(OpenError::Missing(_))) => self.away.is_some(),
+            (FamilyChange::Create, ForkError::Open(OpenError::Placement(_))) => self.away.is_some() || is_confused,
+            (FamilyChange::Reset, ForkError::Missing(_)) => self.possible(name).contains(&None),
+            (FamilyChange::Reset, ForkError::DiskAway { .. }) => self.away.is_some(),
+            (FamilyChange::Reset | FamilyChange::Remove, ForkError::InUse(_)) => {
+                self.has_writer(name).is_ok_and(|has| has)
+            }
             _ => false,
         }
     }
@@ -380,7 +382,7 @@ impl Family {
     /// Opens a fork for writing in place of the one that is open. False if there is no such fork.
     pub fn open(&mut self, name: &str) -> Passed<bool> {
         self.open_fork = None;
-        self.change(Change::Settle, name, None)?;
+        self.change(FamilyChange::Settle, name, None)?;
         let Some(id) = self.pinned(name)? else { return Ok(false) };
         let fork = self.forks[&id].clone();
         let place = self.tree().paths(name);
@@ -490,7 +492,7 @@ impl Family {
         self.mount();
         self.open_fork = None;
         for name in self.names() {
-            self.change(Change::Remove, &name, None)?;
+            self.change(FamilyChange::Remove, &name, None)?;
         }
         self.crash(true);
         self.names().iter().try_for_each(|name| self.pinned(name).map(drop))?;

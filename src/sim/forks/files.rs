@@ -2,7 +2,7 @@
 //! whatever the other directories do. Only a rename between two directories is durable at once, because it is atomic.
 
 use crate::engine::slot::forks::files::{EntryKind, ForkFiles};
-use crate::sim::forks::power::{Call, Power};
+use crate::sim::forks::power::{DurableCall, Power};
 use crate::sim::random::Random;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,40 +13,40 @@ use std::sync::Arc;
 const ROOT: usize = 0;
 
 #[derive(Clone)]
-enum Entry {
+enum DirectoryEntry {
     File(Arc<[u8]>),
     /// The number of a directory.
     Directory(usize),
     Link(PathBuf),
 }
 
-type Entries = BTreeMap<String, Entry>;
+type DirectoryEntries = BTreeMap<String, DirectoryEntry>;
 
 #[derive(Default)]
-struct Directory {
-    entries: Entries,
+struct DirectoryNode {
+    entries: DirectoryEntries,
     /// Its earlier states since the last sync, oldest first.
-    unsynced: Vec<Entries>,
+    unsynced: Vec<DirectoryEntries>,
 }
 
 pub struct SimFiles {
     power: Arc<Power>,
     /// It keeps the case of names, and ignores it in lookups.
     pub ignores_case: bool,
-    directories: RefCell<Vec<Directory>>,
+    directories: RefCell<Vec<DirectoryNode>>,
 }
 
 /// A place in a directory, which may be free.
-struct Place {
+struct EntryPlace {
     directory: usize,
     /// As the directory spells it.
     name: String,
-    entry: Option<Entry>,
+    entry: Option<DirectoryEntry>,
 }
 
 impl SimFiles {
     pub fn new(power: Arc<Power>, ignores_case: bool) -> SimFiles {
-        SimFiles { power, ignores_case, directories: RefCell::new(vec![Directory::default()]) }
+        SimFiles { power, ignores_case, directories: RefCell::new(vec![DirectoryNode::default()]) }
     }
 
     pub fn power_cut(&self, random: &mut Random) {
@@ -60,7 +60,7 @@ impl SimFiles {
     }
 
     pub fn write(&self, path: &Path, bytes: Arc<[u8]>) -> io::Result<()> {
-        self.make(path, Entry::File(bytes))
+        self.make(path, DirectoryEntry::File(bytes))
     }
 
     /// The files and links at or below a path.
@@ -74,21 +74,25 @@ impl SimFiles {
         }
     }
 
-    fn place(&self, path: &Path) -> io::Result<Place> {
+    fn place(&self, path: &Path) -> io::Result<EntryPlace> {
         let (Some(above), Some(name)) = (path.parent(), path.file_name()) else {
-            return Ok(Place { directory: ROOT, name: String::new(), entry: Some(Entry::Directory(ROOT)) });
+            return Ok(EntryPlace {
+                directory: ROOT,
+                name: String::new(),
+                entry: Some(DirectoryEntry::Directory(ROOT)),
+            });
         };
         let directory = self.directory(above)?;
         let name = name.to_str().unwrap();
         let is_same = |listed: &str| listed == name || self.ignores_case && listed.eq_ignore_ascii_case(name);
         let all = self.directories.borrow();
         Ok(match all[directory].entries.iter().find(|(listed, _)| is_same(listed)) {
-            Some((listed, entry)) => Place { directory, name: listed.clone(), entry: Some(entry.clone()) },
-            None => Place { directory, name: name.into(), entry: None },
+            Some((listed, entry)) => EntryPlace { directory, name: listed.clone(), entry: Some(entry.clone()) },
+            None => EntryPlace { directory, name: name.into(), entry: None },
         })
     }
 
-    fn entry(&self, path: &Path) -> io::Result<Entry> {
+    fn entry(&self, path: &Path) -> io::Result<DirectoryEntry> {
         if self.power.is_off() {
             return Err(ErrorKind::Interrupted.into());
         }
@@ -97,18 +101,18 @@ impl SimFiles {
 
     fn directory(&self, path: &Path) -> io::Result<usize> {
         match self.entry(path)? {
-            Entry::Directory(number) => Ok(number),
-            Entry::Link(target) => self.directory(&target),
-            Entry::File(_) => Err(ErrorKind::NotADirectory.into()),
+            DirectoryEntry::Directory(number) => Ok(number),
+            DirectoryEntry::Link(target) => self.directory(&target),
+            DirectoryEntry::File(_) => Err(ErrorKind::NotADirectory.into()),
         }
     }
 
-    fn call(&self, call: Call) -> io::Result<()> {
+    fn call(&self, call: DurableCall) -> io::Result<()> {
         if self.power.allows(call) { Ok(()) } else { Err(ErrorKind::Interrupted.into()) }
     }
 
     /// Changes a directory in one step.
-    fn change(&self, directory: usize, change: impl FnOnce(&mut Entries)) {
+    fn change(&self, directory: usize, change: impl FnOnce(&mut DirectoryEntries)) {
         let directory = &mut self.directories.borrow_mut()[directory];
         directory.unsynced.push(directory.entries.clone());
         change(&mut directory.entries);
@@ -118,8 +122,8 @@ impl SimFiles {
         self.directories.borrow_mut()[directory].unsynced.clear();
     }
 
-    fn make(&self, path: &Path, entry: Entry) -> io::Result<()> {
-        self.call(Call::Make)?;
+    fn make(&self, path: &Path, entry: DirectoryEntry) -> io::Result<()> {
+        self.call(DurableCall::Make)?;
         let place = self.place(path)?;
         if place.entry.is_some() {
             return Err(ErrorKind::AlreadyExists.into());
@@ -129,9 +133,9 @@ impl SimFiles {
     }
 
     /// Fails for a directory with entries.
-    fn check_replaceable(&self, place: &Place) -> io::Result<()> {
+    fn check_replaceable(&self, place: &EntryPlace) -> io::Result<()> {
         match place.entry {
-            Some(Entry::Directory(number)) if !self.directories.borrow()[number].entries.is_empty() => {
+            Some(DirectoryEntry::Directory(number)) if !self.directories.borrow()[number].entries.is_empty() => {
                 Err(ErrorKind::DirectoryNotEmpty.into())
             }
             _ => Ok(()),
@@ -139,8 +143,8 @@ impl SimFiles {
     }
 
     fn remove(&self, path: &Path, is_directory: bool) -> io::Result<()> {
-        self.call(Call::Remove)?;
-        if matches!(self.entry(path)?, Entry::Directory(_)) != is_directory {
+        self.call(DurableCall::Remove)?;
+        if matches!(self.entry(path)?, DirectoryEntry::Directory(_)) != is_directory {
             return Err(if is_directory { ErrorKind::NotADirectory } else { ErrorKind::IsADirectory }.into());
         }
         let place = self.place(path)?;
@@ -158,26 +162,30 @@ impl ForkFiles for SimFiles {
 
     fn kind(&self, path: &Path) -> io::Result<EntryKind> {
         Ok(match self.entry(path)? {
-            Entry::File(_) => EntryKind::File,
-            Entry::Directory(_) => EntryKind::Directory,
-            Entry::Link(_) => EntryKind::Link,
+            DirectoryEntry::File(_) => EntryKind::File,
+            DirectoryEntry::Directory(_) => EntryKind::Directory,
+            DirectoryEntry::Link(_) => EntryKind::Link,
         })
     }
 
     fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
         match (self.entry(path)?, path.parent().zip(path.file_name())) {
-            (Entry::Link(target), _) => self.resolve(&target),
+            (DirectoryEntry::Link(target), _) => self.resolve(&target),
             (_, Some((above, name))) => Ok(self.resolve(above)?.join(name)),
             (_, None) => Ok(path.into()),
         }
     }
 
     fn read_link(&self, link: &Path) -> io::Result<PathBuf> {
-        if let Entry::Link(target) = self.entry(link)? { Ok(target) } else { Err(ErrorKind::InvalidInput.into()) }
+        if let DirectoryEntry::Link(target) = self.entry(link)? {
+            Ok(target)
+        } else {
+            Err(ErrorKind::InvalidInput.into())
+        }
     }
 
     fn read_superblock(&self, file: &Path) -> io::Result<Vec<u8>> {
-        if let Entry::File(bytes) = self.entry(file)? {
+        if let DirectoryEntry::File(bytes) = self.entry(file)? {
             Ok(bytes.to_vec())
         } else {
             Err(ErrorKind::IsADirectory.into())
@@ -186,12 +194,12 @@ impl ForkFiles for SimFiles {
 
     fn make_dir(&self, path: &Path, _like: &Path) -> io::Result<()> {
         let number = self.directories.borrow().len();
-        self.directories.borrow_mut().push(Directory::default());
-        self.make(path, Entry::Directory(number))
+        self.directories.borrow_mut().push(DirectoryNode::default());
+        self.make(path, DirectoryEntry::Directory(number))
     }
 
     fn make_link(&self, target: &Path, link: &Path, _like: &Path) -> io::Result<()> {
-        self.make(link, Entry::Link(target.into()))
+        self.make(link, DirectoryEntry::Link(target.into()))
     }
 
     fn make_file(&self, directory: &Path, name: &str) -> io::Result<()> {
@@ -199,7 +207,7 @@ impl ForkFiles for SimFiles {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.call(Call::Rename)?;
+        self.call(DurableCall::Rename)?;
         let entry = self.entry(from)?;
         let (from, to) = (self.place(from)?, self.place(to)?);
         self.check_replaceable(&to)?;
@@ -239,7 +247,7 @@ impl ForkFiles for SimFiles {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.call(Call::Sync)?;
+        self.call(DurableCall::Sync)?;
         self.sync(self.directory(path)?);
         Ok(())
     }

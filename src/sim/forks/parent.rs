@@ -6,15 +6,15 @@ use crate::engine::slot::forks::changes::{ForkParent, NewFork};
 use crate::engine::slot::placement::io_at;
 use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::error::{ForkError, HistoryError};
-use crate::sim::forks::family::{Family, SimFork};
-use crate::sim::forks::volume::{Pages, SimVolume, SimWriter};
+use crate::sim::forks::family::{SimFamily, SimFork};
+use crate::sim::forks::volume::{PageFills, SimVolume, SimWriter};
 use crate::volume::history::Point;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use uuid::Uuid;
 
-impl Family {
+impl SimFamily {
     fn check_power(&self) -> Result<(), ForkError> {
         if self.power.is_off() { Err(HistoryError::Late("the power is off".into()).into()) } else { Ok(()) }
     }
@@ -29,7 +29,7 @@ impl Family {
     }
 }
 
-impl ForkParent for Family {
+impl ForkParent for SimFamily {
     fn pins(&self) -> Result<Vec<(Uuid, String)>, ForkError> {
         self.check_power()?;
         let Some(open) = &self.writer else {
@@ -57,12 +57,12 @@ impl ForkParent for Family {
 }
 
 pub struct SimBuilder<'a> {
-    pub family: &'a Family,
+    pub family: &'a SimFamily,
     pub name: &'a str,
     pub seed: u64,
     pub at: Option<Point>,
     /// The parent's pages at that point.
-    pub pages: Pages,
+    pub pages: PageFills,
     pub window: Window,
     pub built: Option<Rc<SimFork>>,
 }

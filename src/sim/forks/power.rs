@@ -4,7 +4,7 @@ use crate::base::locks::Mutex;
 
 /// The calls that change something durable, and so are the moments at which a crash can come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Call {
+pub enum DurableCall {
     Make,
     Rename,
     Remove,
@@ -15,9 +15,9 @@ pub enum Call {
 
 /// When the machine stops.
 #[derive(Clone, Copy, Debug)]
-pub struct Cut {
+pub struct PowerCutPoint {
     /// None if all kinds count.
-    pub kind: Option<Call>,
+    pub kind: Option<DurableCall>,
     /// The number of calls that still succeed.
     pub after: usize,
 }
@@ -27,13 +27,13 @@ pub struct Power(Mutex<PowerState>);
 
 #[derive(Default)]
 struct PowerState {
-    cut: Option<Cut>,
+    cut: Option<PowerCutPoint>,
     is_off: bool,
 }
 
 impl Power {
     /// Switches the power on, until `cut`.
-    pub fn switch_on(&self, cut: Option<Cut>) {
+    pub fn switch_on(&self, cut: Option<PowerCutPoint>) {
         *self.0.lock() = PowerState { cut, is_off: false };
     }
 
@@ -42,7 +42,7 @@ impl Power {
     }
 
     /// Counts a call that is about to be made. False if the power is off by then.
-    pub fn allows(&self, call: Call) -> bool {
+    pub fn allows(&self, call: DurableCall) -> bool {
         let state = &mut *self.0.lock();
         if let Some(cut) = state.cut.as_mut().filter(|cut| cut.kind.is_none_or(|kind| kind == call)) {
             state.is_off |= cut.after == 0;

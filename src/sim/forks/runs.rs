@@ -1,15 +1,15 @@
 //! Crashes at every call of a change, and random runs.
 
-use crate::sim::forks::family::{Change, Crash, Family, Layout, Outcome};
-use crate::sim::forks::power::{Call, Cut};
+use crate::sim::forks::family::{ChangeOutcome, Crash, FamilyChange, FamilyLayout, SimFamily};
+use crate::sim::forks::power::{DurableCall, PowerCutPoint};
 use crate::sim::run::Passed;
 
 const STEPS: usize = 40;
 
 /// A family whose fork `a` has commits of its own, and an older state of the parent.
-pub fn with_fork(seed: u64, layout: Layout) -> Passed<Family> {
-    let mut family = Family::new(seed, layout)?;
-    family.change(Change::Create, "a", None)?;
+pub fn with_fork(seed: u64, layout: FamilyLayout) -> Passed<SimFamily> {
+    let mut family = SimFamily::new(seed, layout)?;
+    family.change(FamilyChange::Create, "a", None)?;
     family.open("a")?;
     family.write_fork(None)?;
     family.open_fork = None;
@@ -20,26 +20,27 @@ pub fn with_fork(seed: u64, layout: Layout) -> Passed<Family> {
 /// Cuts the power at every `stride`th call of one kind, or of all kinds, that a change of the fork `a` makes, each time in a new
 /// family. `then` goes on from there. Returns the number of calls.
 pub fn cut_in_turn(
-    change: Change,
-    kind: Option<Call>,
+    change: FamilyChange,
+    kind: Option<DurableCall>,
     stride: usize,
-    then: impl Fn(&mut Family) -> Passed,
+    then: impl Fn(&mut SimFamily) -> Passed,
 ) -> Passed<usize> {
-    let layout = Layout { has_moved_slot: true, ..Layout::default() };
+    let layout = FamilyLayout { has_moved_slot: true, ..FamilyLayout::default() };
     for after in (0..).step_by(stride) {
-        let mut family = if change == Change::Create { Family::new(1, layout)? } else { with_fork(1, layout)? };
-        let crash = Crash { cut: Cut { kind, after }, is_power_cut: true };
+        let mut family =
+            if change == FamilyChange::Create { SimFamily::new(1, layout)? } else { with_fork(1, layout)? };
+        let crash = Crash { cut: PowerCutPoint { kind, after }, is_power_cut: true };
         match family.change(change, "a", Some(crash))? {
-            Outcome::Crashed => then(&mut family).map_err(|what| format!("{what} (after {after} calls)"))?,
-            Outcome::Done => return Ok(after),
-            Outcome::Refused => break,
+            ChangeOutcome::Crashed => then(&mut family).map_err(|what| format!("{what} (after {after} calls)"))?,
+            ChangeOutcome::Done => return Ok(after),
+            ChangeOutcome::Refused => break,
         }
     }
     Err(format!("script: {change:?} is refused"))
 }
 
 /// The fork must be whole or absent for a reader, with a disk away, and for a writer. Then it must be possible to remove it.
-fn recover(family: &mut Family) -> Passed {
+fn recover(family: &mut SimFamily) -> Passed {
     family.read_fork("a")?;
     let az = family.random.below(3);
     family.unmount(az, false);
@@ -52,7 +53,7 @@ fn recover(family: &mut Family) -> Passed {
     family.remove_all()
 }
 
-fn assert_recovers_from_each_cut(change: Change) {
+fn assert_recovers_from_each_cut(change: FamilyChange) {
     let cuts = cut_in_turn(change, None, 1, recover).unwrap();
     println!("{change:?}: {cuts} cuts");
     assert!(cuts > 40, "only {cuts} cuts");
@@ -61,24 +62,24 @@ fn assert_recovers_from_each_cut(change: Change) {
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn the_power_may_fail_at_every_call_of_a_creation() {
-    assert_recovers_from_each_cut(Change::Create);
+    assert_recovers_from_each_cut(FamilyChange::Create);
 }
 
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn the_power_may_fail_at_every_call_of_a_reset() {
-    assert_recovers_from_each_cut(Change::Reset);
+    assert_recovers_from_each_cut(FamilyChange::Reset);
 }
 
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn the_power_may_fail_at_every_call_of_a_removal() {
-    assert_recovers_from_each_cut(Change::Remove);
+    assert_recovers_from_each_cut(FamilyChange::Remove);
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    Change(Change),
+    Change(FamilyChange),
     WriteFork,
     /// The fork stays open, and reads its parent only later.
     OpenFork,
@@ -97,10 +98,10 @@ enum Step {
 }
 
 const WEIGHTS: [(Step, usize); 17] = [
-    (Step::Change(Change::Create), 6),
-    (Step::Change(Change::Reset), 5),
-    (Step::Change(Change::Remove), 3),
-    (Step::Change(Change::Settle), 1),
+    (Step::Change(FamilyChange::Create), 6),
+    (Step::Change(FamilyChange::Reset), 5),
+    (Step::Change(FamilyChange::Remove), 3),
+    (Step::Change(FamilyChange::Settle), 1),
     (Step::WriteFork, 5),
     (Step::OpenFork, 1),
     (Step::ReadFork, 2),
@@ -127,7 +128,7 @@ struct Tally {
     hash: u64,
 }
 
-fn take_step(family: &mut Family, step: Step, name: &str, crash: Option<Crash>, tally: &mut Tally) -> Passed {
+fn take_step(family: &mut SimFamily, step: Step, name: &str, crash: Option<Crash>, tally: &mut Tally) -> Passed {
     let az = family.random.below(3);
     let coin = family.random.one_in(2);
     match step {
@@ -137,8 +138,8 @@ fn take_step(family: &mut Family, step: Step, name: &str, crash: Option<Crash>, 
                 family.open_fork = None;
             }
             let outcome = family.change(change, name, crash)?;
-            tally.changes += u64::from(outcome == Outcome::Done);
-            tally.crashed_changes += u64::from(outcome == Outcome::Crashed);
+            tally.changes += u64::from(outcome == ChangeOutcome::Done);
+            tally.crashed_changes += u64::from(outcome == ChangeOutcome::Crashed);
         }
         Step::WriteFork => {
             if family.open_fork.is_none() || coin {
@@ -166,7 +167,8 @@ fn take_step(family: &mut Family, step: Step, name: &str, crash: Option<Crash>, 
         Step::Mount | Step::LoseDisk => {
             family.repair()?;
             // The disk may fail in the middle of a change.
-            let change = family.random.pick(&[Change::Create, Change::Reset, Change::Remove]).unwrap();
+            let change =
+                family.random.pick(&[FamilyChange::Create, FamilyChange::Reset, FamilyChange::Remove]).unwrap();
             family.change(change, name, crash)?;
             match step {
                 Step::Mount => family.unmount(az, coin),
@@ -179,8 +181,8 @@ fn take_step(family: &mut Family, step: Step, name: &str, crash: Option<Crash>, 
 }
 
 fn run(seed: u64) -> Passed<Tally> {
-    let layout = Layout { ignores_case: seed % 2 == 1, has_moved_slot: seed % 3 == 1 };
-    let mut family = Family::new(seed, layout)?;
+    let layout = FamilyLayout { ignores_case: seed % 2 == 1, has_moved_slot: seed % 3 == 1 };
+    let mut family = SimFamily::new(seed, layout)?;
     let mut tally = Tally::default();
     let steps: Vec<Step> = WEIGHTS.iter().flat_map(|(step, weight)| vec![*step; *weight]).collect();
     for number in 0..STEPS {
@@ -188,9 +190,14 @@ fn run(seed: u64) -> Passed<Tally> {
         let is_mounted_again = family.away.is_some() && random.one_in(4);
         let step = if is_mounted_again { Step::Mount } else { random.pick(&steps).unwrap() };
         let name = random.pick(&["a", "a", "a", "A", "b"]).unwrap();
-        let cuts = [(None, 150), (Some(Call::Slot), 30), (Some(Call::Rename), 8), (Some(Call::Remove), 30)];
+        let cuts = [
+            (None, 150),
+            (Some(DurableCall::Slot), 30),
+            (Some(DurableCall::Rename), 8),
+            (Some(DurableCall::Remove), 30),
+        ];
         let (kind, calls) = random.pick(&cuts).unwrap();
-        let crash = Crash { cut: Cut { kind, after: random.below(calls) }, is_power_cut: !random.one_in(3) };
+        let crash = Crash { cut: PowerCutPoint { kind, after: random.below(calls) }, is_power_cut: !random.one_in(3) };
         let crash = random.one_in(2).then_some(crash);
         println!("seed {seed}, step {number}: {step:?} {name} {crash:?}");
         take_step(&mut family, step, name, crash, &mut tally)?;

@@ -17,7 +17,7 @@ use crate::engine::writer::tickets::EndReason;
 use crate::error::{OpenError, ReadError, WriteError};
 use crate::sim::Simulation;
 use crate::sim::dir::{SimDisk, do_job};
-use crate::sim::forks::power::{Call, Power};
+use crate::sim::forks::power::{DurableCall, Power};
 use crate::sim::openers::SimFleet;
 use crate::sim::random::Random;
 use crate::sim::run::{PAGE, PG, Passed, Sim, SimClock, SimEarlier};
@@ -31,7 +31,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// The byte that fills each page. None for a page that was freed.
-pub type Pages = BTreeMap<PageId, Option<u8>>;
+pub type PageFills = BTreeMap<PageId, Option<u8>>;
 
 /// Simulated time within which cleaning and repair must end.
 pub const PATIENCE: Duration = Duration::from_secs(600);
@@ -41,16 +41,16 @@ pub struct SimVolume {
     pub id: Uuid,
     pub power: Arc<Power>,
     /// The states that it may be in. There are several after a change whose outcome is unknown.
-    pub states: RefCell<Vec<Pages>>,
+    pub states: RefCell<Vec<PageFills>>,
 }
 
 /// A process, which ends when this is dropped.
-pub struct Process {
+pub struct ForkProcess {
     world: World,
     number: usize,
 }
 
-impl Drop for Process {
+impl Drop for ForkProcess {
     fn drop(&mut self) {
         self.world.lock().kill(self.number);
     }
@@ -61,11 +61,11 @@ pub struct SimWriter {
     pub volume: Volume,
     pub writer: Arc<Writer>,
     /// It ends after the close.
-    _process: Process,
+    _process: ForkProcess,
 }
 
 impl SimWriter {
-    pub fn new(handle: OpenVolume, process: Process) -> SimWriter {
+    pub fn new(handle: OpenVolume, process: ForkProcess) -> SimWriter {
         SimWriter { writer: handle.writer.clone(), volume: handle.into(), _process: process }
     }
 }
@@ -86,7 +86,7 @@ impl Driver for WriterDriver {
         let (world, process) = (&self.world, self.process);
         let is_alive = world.lock().is_alive(process);
         let is_quiet = world.lock().is_quiet();
-        if !is_alive || self.power.is_off() || !is_quiet && !self.power.allows(Call::Slot) {
+        if !is_alive || self.power.is_off() || !is_quiet && !self.power.allows(DurableCall::Slot) {
             world.lock().kill(process);
             writer.reads.closed.store(true, Ordering::SeqCst);
             return writer.tickets.end(EndReason::Stalled("the process was killed".into()));
@@ -107,7 +107,7 @@ fn options() -> Options {
 
 impl SimVolume {
     /// Slots without a volume.
-    pub fn new(seed: u64, power: Arc<Power>, pages: Pages) -> SimVolume {
+    pub fn new(seed: u64, power: Arc<Power>, pages: PageFills) -> SimVolume {
         let mut sim = Sim::new(&Simulation::new(seed));
         sim.profile.seals = false;
         sim.world.lock().allocation_extends_files = false;
@@ -118,13 +118,13 @@ impl SimVolume {
         &self.sim.world
     }
 
-    fn start_process(&self) -> (Process, SimFleet<'_>) {
+    fn start_process(&self) -> (ForkProcess, SimFleet<'_>) {
         let number = self.world().lock().start_process();
         let fleet = SimFleet { sim: &self.sim, process: number, visible: SlotSet::ALL };
-        (Process { world: self.world().clone(), number }, fleet)
+        (ForkProcess { world: self.world().clone(), number }, fleet)
     }
 
-    pub fn create(&self, is_fork: bool) -> Result<(OpenVolume, Process), OpenError> {
+    pub fn create(&self, is_fork: bool) -> Result<(OpenVolume, ForkProcess), OpenError> {
         let (process, fleet) = self.start_process();
         let block_size = self.sim.profile.block_size();
         let geometry =
@@ -167,7 +167,7 @@ impl SimVolume {
         OpenVolume::simulated(writer, 0)
     }
 
-    pub fn open_read_only(&self) -> Result<(ReadOnlyVolume, Process), OpenError> {
+    pub fn open_read_only(&self) -> Result<(ReadOnlyVolume, ForkProcess), OpenError> {
         let (process, fleet) = self.start_process();
         self.world().lock().reads_only(process.number);
         let recovered = open::recover(&fleet)?;
@@ -207,7 +207,7 @@ impl SimVolume {
     }
 
     /// The one of its possible states that `read` shows.
-    pub fn check(&self, read: impl Fn(PageId) -> Result<Page, ReadError>) -> Passed<Pages> {
+    pub fn check(&self, read: impl Fn(PageId) -> Result<Page, ReadError>) -> Passed<PageFills> {
         let compare = |(page, byte): (&PageId, &Option<u8>)| match (read(*page), byte) {
             (Ok(found), Some(byte)) if found[..] == [*byte; PAGE] => Ok(()),
             (Err(ReadError::NoSuchPage(_)), None) => Ok(()),
@@ -221,7 +221,7 @@ impl SimVolume {
     }
 
     /// Checks what a writer shows, which is the volume's state from then on.
-    pub fn check_writer(&self, volume: &Volume) -> Passed<Pages> {
+    pub fn check_writer(&self, volume: &Volume) -> Passed<PageFills> {
         let state = self.check(|page| volume.read(page))?;
         *self.states.borrow_mut() = vec![state.clone()];
         Ok(state)
@@ -259,7 +259,7 @@ impl SimVolume {
     }
 
     /// Makes a change that leads to `state`, and may also do so if it fails.
-    pub fn change_to<E>(&self, state: Pages, change: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
+    pub fn change_to<E>(&self, state: PageFills, change: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
         // The newer state is compared first, because it also names the pages that were allocated.
         self.states.borrow_mut().insert(0, state);
         change()?;

@@ -11,7 +11,7 @@ use crate::engine::slot::job::Job;
 use crate::engine::slot::writer_disk::{Completion, LogWrite, WriterDisk};
 use crate::engine::writer::clock::VolumeClock;
 use crate::sim::file::{BLOCK, SimFile};
-use crate::sim::scenario::{Call, Content, Fate, Op, PG, Testbed, WriteInFlight};
+use crate::sim::scenario::{Call, CallFate, Content, Op, PG, Testbed, WriteInFlight};
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
@@ -97,12 +97,12 @@ impl TestbedDir {
     }
 
     /// Asks the process's hook what happens to a call.
-    fn call_hook(&self, op: Op, name: Option<FileName>) -> Fate {
+    fn call_hook(&self, op: Op, name: Option<FileName>) -> CallFate {
         let process = self.process;
         // The hook is not asked about calls of a dead process.
         let alive = self.testbed.is_alive(process);
         let hook = self.testbed.0.hooks.lock().remove(&process).filter(|_| alive);
-        let Some(mut hook) = hook else { return Fate::Proceed };
+        let Some(mut hook) = hook else { return CallFate::Proceed };
         let act = hook(Call { slot: self.slot, op, name });
         self.testbed.0.hooks.lock().insert(process, hook);
         act
@@ -111,17 +111,17 @@ impl TestbedDir {
     fn make<T>(&self, op: Op, name: Option<FileName>, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let process = self.process;
         match self.call_hook(op, name) {
-            Fate::Proceed => call(),
-            Fate::DieBefore => {
+            CallFate::Proceed => call(),
+            CallFate::DieBefore => {
                 self.testbed.kill(process);
                 call()
             }
-            Fate::DieDuring => {
+            CallFate::DieDuring => {
                 let _ = call();
                 self.testbed.kill(process);
                 Err(io::Error::other("the process was killed"))
             }
-            Fate::FailFlush => {
+            CallFate::FailFlush => {
                 name.map_or(Ok(false), |name| self.file(name, |file| file.fail_flush(std::iter::empty())))?;
                 Err(io::Error::from_raw_os_error(5))
             }
@@ -133,9 +133,9 @@ impl TestbedDir {
         let mut bytes = bytes.to_vec();
         bytes.resize(bytes.len().next_multiple_of(BLOCK), 0);
         match self.call_hook(Op::Write, Some(name)) {
-            Fate::Proceed | Fate::FailFlush => (),
-            Fate::DieBefore => self.testbed.kill(process),
-            Fate::DieDuring => {
+            CallFate::Proceed | CallFate::FailFlush => (),
+            CallFate::DieBefore => self.testbed.kill(process),
+            CallFate::DieDuring => {
                 let bytes = Content::Own(bytes.clone());
                 let flight = WriteInFlight {
                     process,

@@ -104,7 +104,7 @@ impl Call {
 
 /// The hook's answer: it decides how a call ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum CallFate {
     /// The call is made.
     Proceed,
     /// The process dies before the call.
@@ -115,7 +115,7 @@ pub enum Fate {
     FailFlush,
 }
 
-pub type Hook = Box<dyn FnMut(Call) -> Fate + Send>;
+pub type Hook = Box<dyn FnMut(Call) -> CallFate + Send>;
 
 /// A write that has not landed.
 struct WriteInFlight {
@@ -357,7 +357,7 @@ impl Testbed {
 
     /// Opens for writing with the slots in `visible`. It is an error if the open is refused.
     pub fn open(&self, visible: &str) -> Passed<ScriptedWriter> {
-        match self.open_with(visible, |_| Fate::Proceed)? {
+        match self.open_with(visible, |_| CallFate::Proceed)? {
             Opening::Open(writer) => Ok(writer),
             Opening::Refused(e) => Err(format!("A1: an open over {visible} is refused: {e}")),
             Opening::Died => Err("script: the opener died".into()),
@@ -365,7 +365,7 @@ impl Testbed {
     }
 
     /// As `open`, and `hook` decides what happens to each call of the opener. A refused open is not an error.
-    pub fn open_with(&self, visible: &str, hook: impl FnMut(Call) -> Fate + Send + 'static) -> Passed<Opening> {
+    pub fn open_with(&self, visible: &str, hook: impl FnMut(Call) -> CallFate + Send + 'static) -> Passed<Opening> {
         let process = self.start();
         self.0.hooks.lock().insert(process, Box::new(hook));
         let fleet = TestbedFleet { testbed: self.clone(), process, visible: slots(visible) };
@@ -390,7 +390,7 @@ impl Testbed {
     }
 
     /// An open that dies at a call for which `hook` says so.
-    pub fn open_and_die(&self, visible: &str, hook: impl FnMut(Call) -> Fate + Send + 'static) -> Passed {
+    pub fn open_and_die(&self, visible: &str, hook: impl FnMut(Call) -> CallFate + Send + 'static) -> Passed {
         match self.open_with(visible, hook)? {
             Opening::Died => Ok(()),
             Opening::Open(_) => Err("script: the opener did not die".into()),
@@ -464,13 +464,13 @@ impl Testbed {
 
     /// As `read_only`, and a refused open is not an error.
     pub fn try_read_only(&self, visible: &str) -> Passed<Result<Lsn, OpenError>> {
-        self.read_only_with(visible, |_| Fate::Proceed)
+        self.read_only_with(visible, |_| CallFate::Proceed)
     }
 
     pub fn read_only_with(
         &self,
         visible: &str,
-        hook: impl FnMut(Call) -> Fate + Send + 'static,
+        hook: impl FnMut(Call) -> CallFate + Send + 'static,
     ) -> Passed<Result<Lsn, OpenError>> {
         let process = self.start();
         self.0.hooks.lock().insert(process, Box::new(hook));

@@ -15,8 +15,8 @@ use crate::engine::writer::checkpoint::steps::Checkpoint;
 use crate::engine::writer::lifecycle::close::Closing;
 use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::engine::writer::tickets::EndReason;
-use crate::sim::model::{Effect, ModelMtr, PageImages};
-use crate::sim::scenario::{Appended, Call, Fate, PAGE, Passed, Testbed, WriteInFlight, ensure, slot, slots};
+use crate::sim::model::{ModelMtr, PageEffect, PageImages};
+use crate::sim::scenario::{Appended, Call, CallFate, PAGE, Passed, Testbed, WriteInFlight, ensure, slot, slots};
 use crate::volume::history::{Point, find_state};
 use std::io;
 use std::sync::Arc;
@@ -57,7 +57,8 @@ impl ScriptedWriter {
     pub fn append_zeros(&self, page: u64) -> Passed<Appended> {
         let mut content = MtrContent::default();
         content.changes.push(MtrChange { page: PageId(page), what: ChangeKind::Zero, fresh: true });
-        let (prepared, made) = self.reserve_content(&content, vec![Effect::Put(PageId(page), vec![0; PAGE].into())])?;
+        let (prepared, made) =
+            self.reserve_content(&content, vec![PageEffect::Put(PageId(page), vec![0; PAGE].into())])?;
         self.shared.finish(prepared);
         self.shared.log_buffer.close_group();
         self.shared.poll();
@@ -75,10 +76,13 @@ impl ScriptedWriter {
                 fresh: true,
             });
         }
-        self.reserve_content(&content, pages.iter().map(|(p, b)| Effect::Put(PageId(*p), image(*b).into())).collect())
+        self.reserve_content(
+            &content,
+            pages.iter().map(|(p, b)| PageEffect::Put(PageId(*p), image(*b).into())).collect(),
+        )
     }
 
-    fn reserve_content(&self, content: &MtrContent, effects: Vec<Effect>) -> Passed<(PreparedMtr, Appended)> {
+    fn reserve_content(&self, content: &MtrContent, effects: Vec<PageEffect>) -> Passed<(PreparedMtr, Appended)> {
         let content = &MtrContent { timeline: self.shared.timeline.timeline(), ..content.clone() };
         for _ in 0..50 {
             let begin = self.shared.log_buffer.tail();
@@ -212,7 +216,7 @@ impl ScriptedWriter {
     }
 
     /// A hook that decides what happens to the workers' calls.
-    pub fn hook(&self, hook: impl FnMut(Call) -> Fate + Send + 'static) {
+    pub fn hook(&self, hook: impl FnMut(Call) -> CallFate + Send + 'static) {
         self.testbed.0.hooks.lock().insert(self.process, Box::new(hook));
     }
 
@@ -373,7 +377,7 @@ impl ScriptedWriter {
         let what = ChangeKind::Patch { patch: Patch::one(at, &[byte]), after: None };
         content.changes.push(MtrChange { page: PageId(page), what, fresh: false });
         let (prepared, made) =
-            self.reserve_content(&content, vec![Effect::Patch(PageId(page), at as usize, vec![byte])])?;
+            self.reserve_content(&content, vec![PageEffect::Patch(PageId(page), at as usize, vec![byte])])?;
         self.shared.finish(prepared);
         self.shared.log_buffer.close_group();
         self.shared.poll();
@@ -481,7 +485,7 @@ impl ScriptedWriter {
             if let Some(end) = end.filter(|_| end > before) {
                 let mut model = self.testbed.0.model.lock();
                 self.mine.lock().push(model.mtrs.len());
-                let effects = vec![Effect::Rewind(state.clone())];
+                let effects = vec![PageEffect::Rewind(state.clone())];
                 model.mtrs.push(ModelMtr { epoch: self.number, end, effects, acknowledged: false, seen: None });
             }
             self.run_jobs()?;

@@ -104,7 +104,7 @@ struct SentGroup {
 }
 
 /// One process, as the disks see it.
-pub(super) struct Process {
+pub(super) struct SimProcess {
     alive: bool,
     /// It writes nothing, so that no writer waits for its end.
     reads_only: bool,
@@ -161,7 +161,7 @@ pub struct Disks {
     pub(super) verified_count: usize,
     pub(super) in_flight: Vec<InFlight>,
     next_id: u64,
-    pub(super) processes: Vec<Process>,
+    pub(super) processes: Vec<SimProcess>,
     pub random: Random,
     /// Openers draw from a stream of their own, so that their number changes nothing else in a run.
     pub draws: Random,
@@ -310,7 +310,7 @@ impl Disks {
         let alone = self.in_flight.is_empty() && self.processes.iter().all(|p| !p.alive || p.reads_only);
         self.invariants.process_begins(alone);
         Slot::ALL.into_iter().for_each(|slot| self.read_anew(slot));
-        self.processes.push(Process {
+        self.processes.push(SimProcess {
             alive: true,
             reads_only: false,
             dies_in: None,
