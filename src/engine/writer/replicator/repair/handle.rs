@@ -1,6 +1,8 @@
 //! Requests to repair from readers, users and the thread that fetches from the bucket.
 
-use crate::base::lsn::{Lsn, Slot, SlotSet};
+#[cfg(feature = "sim")]
+use crate::base::lsn::Slot;
+use crate::base::lsn::{Lsn, SlotSet};
 use crate::engine::quorum::vote::Join;
 use crate::engine::repair::copies::{LogPart, SlotCopy};
 use crate::engine::writer::replicator::repair::{Fetching, Repair};
