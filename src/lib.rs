@@ -134,10 +134,10 @@ pub use crate::{
     store::api::no_wait::NoWaitStore,
     store::api::range::{Range, RangeKeys},
     store::api::read::{Held, HeldEntry, ReadTable, ReadTxn, TableInfo},
-    store::api::run::RunFuture,
+    store::api::run_future::RunFuture,
     store::api::since::{Change, Changes},
     store::api::stats::TableStats,
-    store::api::stream::{StreamValue, ValueWriter},
+    store::api::value_stream::{StreamValue, ValueWriter},
     store::api::watch::{ChangeBatch, ChangedFuture, Watch},
     store::api::write::{Extract, WriteTable, WriteTxn},
     store::types::{

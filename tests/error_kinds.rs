@@ -255,7 +255,7 @@ fn library() -> Vec<(String, String)> {
 fn every_public_error_has_a_kind() {
     // These are `pub` in modules that are private, or only for the command.
     let inner =
-        ["Lost", "NoDecision", "InvalidHistory", "RecordFault", "HistoryTooLong", "CodingTrouble", "SettingsError"];
+        ["Lost", "NoDecision", "InvalidHistory", "RecordFault", "HistoryTooLong", "CodingError", "SettingsError"];
     let kinds = ["src/error_kind.rs", "src/error/chain.rs"]
         .map(|file| std::fs::read_to_string(root().join(file)).unwrap())
         .concat();

@@ -10,7 +10,7 @@ use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::{KEEP, Lineage};
 use crate::engine::remote::prune::NeededLog;
 use crate::engine::seal::key_store::KeyStore;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::stored_states::{OpenState, StoredState, StoredStates};
 use crate::engine::snapshots::find::FoundState;
@@ -70,7 +70,7 @@ impl Archive {
     /// [`RemoteError::NoBackup`], and the other errors of a bucket.
     pub fn open(bucket: Bucket, options: &Options) -> Result<Archive, BackupError> {
         let calls = Calls(bucket);
-        let lineage = log::newest_line(&calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?;
+        let lineage = log::newest_lineage(&calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?;
         Archive::of(&calls, lineage, options)
     }
 
@@ -88,7 +88,7 @@ impl Archive {
         Ok(Archive { is_branch: true, ..Archive::of(&calls, log::lineage_with_term(&calls, term)?, options)? })
     }
 
-    fn of(calls: &Calls, lineage: Lineage, options: &Options) -> Outcome<Archive> {
+    fn of(calls: &Calls, lineage: Lineage, options: &Options) -> BackupResult<Archive> {
         let is_rescue = options.rescue;
         let (log, damage) = Archive::read_log(calls, lineage, is_rescue)?;
         log.check_is_root()?;
@@ -110,7 +110,7 @@ impl Archive {
         calls: &Calls,
         lineage: Lineage,
         is_rescue: bool,
-    ) -> Outcome<(RemoteLog, Option<RemoteError>)> {
+    ) -> BackupResult<(RemoteLog, Option<RemoteError>)> {
         let mut damage = None;
         let mut read = |lineage| {
             let (log, found) =
@@ -187,7 +187,7 @@ impl Archive {
         self.moment_of(&self.locate_state(at)?)
     }
 
-    pub(super) fn moment_of(&self, source: &StateSource) -> Outcome<Moment> {
+    pub(super) fn moment_of(&self, source: &StateSource) -> BackupResult<Moment> {
         match source {
             StateSource::Direct(state) => self.states.moment(state.as_ref().unwrap_or(&self.states.newest)),
             StateSource::Kept(_, found) => Ok(found.moment),
@@ -208,7 +208,7 @@ impl Archive {
         view.map(View::new)
     }
 
-    pub(super) fn locate_state(&self, at: Option<Point>) -> Outcome<StateSource> {
+    pub(super) fn locate_state(&self, at: Option<Point>) -> BackupResult<StateSource> {
         let states = &self.states;
         let log = &*self.states.log;
         let Some(point) = at else { return Ok(StateSource::Direct(None)) };
@@ -254,7 +254,7 @@ impl Archive {
         Ok((latest.1.time > self.find(Some(Point::Time(time)))?.time).then_some(latest))
     }
 
-    fn not_kept(&self, what: &str) -> Outcome<BackupError> {
+    fn not_kept(&self, what: &str) -> BackupResult<BackupError> {
         let oldest = self.oldest()?;
         let newest = self.newest();
         let [from, to] =
@@ -271,8 +271,8 @@ impl Archive {
     }
 }
 
-fn has_branch(calls: &Calls, term: u64) -> Outcome<bool> {
-    let newest = log::newest_line(calls)?;
+fn has_branch(calls: &Calls, term: u64) -> BackupResult<bool> {
+    let newest = log::newest_lineage(calls)?;
     Ok(newest.is_some_and(|lineage| lineage.term == term || lineage.branches.iter().any(|(kept, _)| *kept == term)))
 }
 

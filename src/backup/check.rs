@@ -13,7 +13,7 @@ use crate::engine::remote::prune::NeededLog;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::restore_test::Drilled;
 use crate::engine::shipping::stored_states::{StoredState, each_commit};
-use crate::engine::shipping::{Outcome, comparison, restore_test, wall_seconds};
+use crate::engine::shipping::{BackupResult, comparison, restore_test, wall_seconds};
 use crate::volume::reader::Reader;
 use crate::volume::view::View;
 use std::time::SystemTime;
@@ -61,7 +61,7 @@ pub struct Checked {
 
 /// Verifies each record of the log object that contains `at`, and returns that object's end. The log objects up to
 /// `until` are read ahead.
-pub(super) fn check_log_object(log: &RemoteLog, at: Lsn, until: Lsn, checked: &mut Checked) -> Outcome<Lsn> {
+pub(super) fn check_log_object(log: &RemoteLog, at: Lsn, until: Lsn, checked: &mut Checked) -> BackupResult<Lsn> {
     let object = log.object_at(at, until)?;
     each_commit(log, &object, |_| ())?;
     checked.pieces += 1;
@@ -71,7 +71,7 @@ pub(super) fn check_log_object(log: &RemoteLog, at: Lsn, until: Lsn, checked: &m
 
 /// Whether the oldest page in a log is unencrypted. No unencrypted page follows an encrypted one, so only the first
 /// page is examined.
-fn begins_plain(log: &RemoteLog) -> Outcome<bool> {
+fn begins_plain(log: &RemoteLog) -> BackupResult<bool> {
     let mut at = Lsn::NONE;
     for range in NeededLog::at(log, log.lineage.horizon)?.ranges() {
         at = at.max(range.begin);
@@ -107,7 +107,7 @@ impl Archive {
         self.states.moment(state).unwrap_or(rough)
     }
 
-    pub(super) fn oldest(&self) -> Outcome<Moment> {
+    pub(super) fn oldest(&self) -> BackupResult<Moment> {
         let log = &self.states.log;
         let mut first = None;
         let (header, base) = StoredState::oldest(log)?;
@@ -124,7 +124,7 @@ impl Archive {
     }
 
     /// Whether the log or a branch has an unencrypted page. Also true if damage makes it impossible to tell.
-    fn may_have_plain(&self) -> Outcome<bool> {
+    fn may_have_plain(&self) -> BackupResult<bool> {
         let log = &self.states.log;
         let of_branch = |term| begins_plain(&RemoteLog::of(&log.calls, log::lineage_with_term(&log.calls, term)?)?);
         let branches = log.lineage.branches.iter().map(|(term, _)| of_branch(*term));
@@ -183,7 +183,7 @@ impl Archive {
         self.check_forks_of(volume)
     }
 
-    fn check_own_volume(&self, volume: &Reader) -> Outcome<()> {
+    fn check_own_volume(&self, volume: &Reader) -> BackupResult<()> {
         let log = &self.states.log;
         let health = volume.own_health();
         let bucket = log.calls.name();

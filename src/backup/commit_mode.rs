@@ -7,7 +7,7 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::control::request::Request;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::{Outcome, commit_mode};
+use crate::engine::shipping::{BackupResult, commit_mode};
 use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::error::{AskError, CloseError, ErrorKind, OpenError};
 use crate::volume::{Volume, shipping};
@@ -53,7 +53,7 @@ pub fn force_asynchronous(at: impl Into<Placement>, options: &Options) -> Result
     in_writer(&at, &options.clone().backup(None), &Request::ForceAsynchronous, mode)
 }
 
-fn lease_of(at: &Placement, options: &Options) -> Outcome<Option<Duration>> {
+fn lease_of(at: &Placement, options: &Options) -> BackupResult<Option<Duration>> {
     let health = Volume::open_read_only(at.clone(), options)?.inner.health();
     if health.upstream.is_some_and(|upstream| upstream.follows) {
         let why = "a standby uses the commit mode of its primary: change it there";
@@ -63,7 +63,7 @@ fn lease_of(at: &Placement, options: &Options) -> Outcome<Option<Duration>> {
 }
 
 /// Sends `request` to the running writer. If there is none, opens the volume in `mode`, which has the same effect.
-fn in_writer(at: &Placement, options: &Options, request: &Request, mode: OpenMode<'_>) -> Outcome<()> {
+fn in_writer(at: &Placement, options: &Options, request: &Request, mode: OpenMode<'_>) -> BackupResult<()> {
     let open = || {
         let opened = shipping::open(at, options, mode)?;
         if let Some(backup) = &options.backup {

@@ -6,7 +6,7 @@ use crate::engine::remote::calls::Calls;
 use crate::engine::remote::fork_list::{ForkState, ListedFork};
 use crate::engine::remote::log;
 use crate::engine::remote::objects::Lineage;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::forks::{DEPTH_MAX, identity_of_copy};
@@ -78,7 +78,7 @@ impl Archive {
     }
 
     /// Calls `work` with the backup of each of the volume's own forks, which shows only that fork's own pages.
-    pub(super) fn each_fork(&self, mut work: impl FnMut(&ListedFork, Archive) -> Outcome<()>) -> Outcome<()> {
+    pub(super) fn each_fork(&self, mut work: impl FnMut(&ListedFork, Archive) -> BackupResult<()>) -> BackupResult<()> {
         for listed in self.stored_forks() {
             let done = self.open_fork(listed.id, false).and_then(|fork| work(listed, fork));
             done.map_err(|e| e.into_loss().of_fork(&listed.name))?;
@@ -88,12 +88,12 @@ impl Archive {
 
     /// Opens the backup of the fork `id`. With `inherits`, its views also show the pages that it shares with its
     /// parent.
-    pub(super) fn open_fork(&self, id: Uuid, inherits: bool) -> Outcome<Archive> {
+    pub(super) fn open_fork(&self, id: Uuid, inherits: bool) -> BackupResult<Archive> {
         if self.depth >= DEPTH_MAX {
             return Err(BackupError::too_deep());
         }
         let calls = Calls(self.states.log.calls.0.of_fork(id));
-        let newest = log::newest_line(&calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?;
+        let newest = log::newest_lineage(&calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?;
         if newest.geometry.log != id || !newest.geometry.is_fork {
             return Err(RemoteError::OtherVolume { bucket: calls.name(), volume: newest.geometry.volume }.into());
         }
@@ -112,7 +112,7 @@ impl Archive {
     }
 
     /// The newest of a fork's lineages that belongs to the same instance of the volume as this branch.
-    fn matching_branch(&self, calls: &Calls, newest: Lineage) -> Outcome<Lineage> {
+    fn matching_branch(&self, calls: &Calls, newest: Lineage) -> BackupResult<Lineage> {
         let id = newest.geometry.log;
         let mut lineages = vec![newest.clone()];
         for (term, _) in newest.branches.iter().rev() {
@@ -124,7 +124,7 @@ impl Archive {
     }
 
     /// Does for the forks of `volume` what [`Archive::check_volume`] does.
-    pub(super) fn check_forks_of(&self, volume: &Reader) -> Outcome<()> {
+    pub(super) fn check_forks_of(&self, volume: &Reader) -> BackupResult<()> {
         let Some(azs) = volume.inner.azs() else { return Ok(()) };
         let options = self.options.clone().keys(None).caretaker(true).allow_volatile(azs.allow_volatile);
         for listed in self.stored_forks() {

@@ -6,9 +6,9 @@ use crate::config::backup::Backup;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::format::backup_note::BackupNote;
-use crate::engine::member::{Membership, Opener};
+use crate::engine::member::{Membership, PromotionSteps};
 use crate::engine::remote::calls::Calls;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::forks::scheduler::ship_family;
@@ -112,7 +112,7 @@ fn shipped_by_writer(azs: &Azs) -> BackupError {
     RemoteError::Synchronous { bucket, why: "so its writers run the backup themselves".into() }.into()
 }
 
-fn check_asynchronous(azs: &Azs) -> Outcome<()> {
+fn check_asynchronous(azs: &Azs) -> BackupResult<()> {
     if VolumeDirs::root(azs).superblock().is_some_and(|own| own.commit.lease.is_some() && !own.is_standby()) {
         Err(shipped_by_writer(azs))
     } else {
@@ -121,7 +121,7 @@ fn check_asynchronous(azs: &Azs) -> Outcome<()> {
 }
 
 /// Opens the directories of a root volume. Fails for a fork, which has no backup of its own.
-pub(super) fn azs_of(at: &Placement, options: &Options) -> Outcome<Azs> {
+pub(super) fn azs_of(at: &Placement, options: &Options) -> BackupResult<Azs> {
     let azs = Azs::open(at, options.allow_volatile, options.allow_remote)?;
     if VolumeDirs::root(&azs).is_fork() {
         Err(OpenError::of_kind(ErrorKind::Invalid, NO_BACKUP_OF_FORK).into())
@@ -137,9 +137,9 @@ pub(super) fn ship_up_to(
     is_done: &dyn Fn() -> bool,
     lsn_min: Lsn,
     of_forks: BTreeMap<Uuid, Lsn>,
-) -> Outcome<Lsn> {
+) -> BackupResult<Lsn> {
     let options = Options { tier: None, backup: None, ..options.clone() }.cache_bytes(MEMBER_CACHE);
-    let member = Membership::join(at.clone(), &options, Opener::PLAIN)?;
+    let member = Membership::join(at.clone(), &options, PromotionSteps::PLAIN)?;
     let shipped = azs_of(&at, &options).and_then(|azs| {
         let note = BackupNote::of(backup, azs.backup.note.as_deref());
         let is_superseded = || member.follower.is_synchronous() && !options.sees_unshipped;

@@ -3,7 +3,7 @@
 use crate::backup::check::{Checked, check_log_object};
 use crate::base::lsn::Lsn;
 use crate::engine::remote::log::RemoteLog;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -14,7 +14,7 @@ const BATCH_MAX: usize = 4096;
 const THREADS: usize = 48;
 
 /// Checks the next log objects from `at` on, up to `until` at most. Returns the end of the last one.
-pub fn check(log: &RemoteLog, mut at: Lsn, until: Lsn, checked: &mut Checked) -> Outcome<Lsn> {
+pub fn check(log: &RemoteLog, mut at: Lsn, until: Lsn, checked: &mut Checked) -> BackupResult<Lsn> {
     let objects = log.list_objects(at, until, BATCH_MAX)?;
     let results: Vec<OnceLock<_>> = objects.iter().map(|_| OnceLock::new()).collect();
     let next = AtomicUsize::new(0);
@@ -49,7 +49,7 @@ pub fn check(log: &RemoteLog, mut at: Lsn, until: Lsn, checked: &mut Checked) ->
 }
 
 /// Checks the log object that contains `at`, and that is listed with `len` bytes. Returns its end.
-fn check_one(log: &RemoteLog, at: Lsn, len: u64) -> Outcome<(Lsn, Checked)> {
+fn check_one(log: &RemoteLog, at: Lsn, len: u64) -> BackupResult<(Lsn, Checked)> {
     let mut checked = Checked::default();
     if getrandom::u32().unwrap_or(0).is_multiple_of(SAMPLE_EVERY) {
         return check_log_object(log, at, at, &mut checked).map(|end| (end, checked));

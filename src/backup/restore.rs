@@ -13,7 +13,7 @@ use crate::engine::page::fork_base::ForkBase;
 use crate::engine::quorum::epochs::reach;
 use crate::engine::remote::fork_list::ForkState;
 use crate::engine::seal::keyring::KeyList;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::identity_of_copy;
 use crate::engine::shipping::forks::place::VolumeDirs;
@@ -86,7 +86,7 @@ impl Archive {
         Volume::in_new_directory(&to, || self.restore_to(at, &to))
     }
 
-    fn restore_to(&self, at: Option<Point>, to: &Placement) -> Outcome<Restored> {
+    fn restore_to(&self, at: Option<Point>, to: &Placement) -> BackupResult<Restored> {
         self.states.log.check_is_root()?;
         let opened = self.open_unfinished(self.locate_state(at.clone())?, to, new_id()?, None)?;
         let w = &opened.writer;
@@ -103,7 +103,7 @@ impl Archive {
     }
 
     /// The time that a restore point stands for. Forks may have commits between the volume's last one and that time.
-    fn time_of(&self, point: Point) -> Outcome<SystemTime> {
+    fn time_of(&self, point: Point) -> BackupResult<SystemTime> {
         let named = match &point {
             Point::Time(time) => Some(*time),
             Point::Snapshot(name) => {
@@ -118,7 +118,7 @@ impl Archive {
     }
 
     /// Restores the forks whose states `parent` holds, and releases the states of those that the backup lacks.
-    fn restore_forks(&self, parent: &OpenVolume, place: &VolumeDirs, forks: &mut ForksRestore) -> Outcome<()> {
+    fn restore_forks(&self, parent: &OpenVolume, place: &VolumeDirs, forks: &mut ForksRestore) -> BackupResult<()> {
         let w = &parent.writer;
         let past = w.timeline.retention().clone();
         let mut released = Vec::new();
@@ -156,15 +156,15 @@ impl Archive {
         pin: &Pin,
         place: &VolumeDirs,
         forks: &mut ForksRestore,
-    ) -> Outcome<()> {
+    ) -> BackupResult<()> {
         let options = Options { window: None, door: false, on_event: None, ..self.options.of_fork() };
         let fork = Archive { options, ..self.open_fork(id, false)? };
         let source = fork.locate_state(forks.time.map(Point::Time))?;
         let moment = fork.moment_of(&source)?;
         let w = &parent.writer;
-        let base = w
-            .views
-            .look_back(|finder, _| finder.fork_base(&finder.below(finder.past.base_of(pin), pin.lsn)?, &w.reads, ()))?;
+        let base = w.views.with_state_finder(|finder, _| {
+            finder.fork_base(&finder.below(finder.past.base_of(pin), pin.lsn)?, &w.reads, ())
+        })?;
         place.make(&self.options)?;
         let volume = identity_of_copy(id, w.geometry.volume);
         let opened = fork.open_unfinished(source, &place.placement(), volume, Some(&Arc::new(base)))?;
@@ -178,7 +178,7 @@ impl Archive {
     }
 
     /// Deletes the forks of a restore that was cut short.
-    fn clear_forks(&self, to: &Placement) -> Outcome<()> {
+    fn clear_forks(&self, to: &Placement) -> BackupResult<()> {
         // The creation reports directories that cannot be used.
         let Ok(azs) = Azs::open(to, self.options.allow_volatile, self.options.allow_remote) else { return Ok(()) };
         let root = VolumeDirs::root(&azs);
@@ -205,7 +205,7 @@ impl Archive {
         to: &Placement,
         volume: Uuid,
         base: Option<&Arc<ForkBase>>,
-    ) -> Outcome<OpenVolume> {
+    ) -> BackupResult<OpenVolume> {
         let log = &self.states.log;
         let state = if let StateSource::Direct(Some(state)) = &source { state } else { &self.states.newest };
         let key_store = self.states.key_store(state.keyring())?;
@@ -249,7 +249,7 @@ impl Archive {
         // If the user has given a current key, a past state must not bring back a removed key in its place.
         let is_past = base.is_none() && state.keyring() != self.states.newest.keyring();
         let present = if is_past {
-            match self.states.key_store.fitting_keys() {
+            match self.states.key_store.matching_keys() {
                 Ok(present) => present,
                 Err(e @ crate::error::KeyError::Unavailable { .. }) => return Err(e.into()),
                 // Any other error means that no current key was given.
@@ -283,14 +283,14 @@ impl Volume {
     pub fn set_upstream(&self, bucket: Bucket) -> Result<(), RemoteError> {
         let w = &self.clone().into_handle().writer;
         let url = bucket.own_url();
-        let is_needed = w.replicator().upstream().is_some();
+        let is_needed = w.replicator().replicas().upstream().is_some();
         let Some(fallback) = w.reads.pages.reader.fallback() else { return Ok(()) };
         if !is_needed {
             return Ok(());
         }
         fallback.move_to(bucket)?;
-        w.replication.set_fetch_trouble(None);
-        w.replicator().upstream_moved(&url);
+        w.replication.set_fetch_error(None);
+        w.replicator().repair().upstream_moved(&url);
         w.poll();
         w.background.wake_now();
         Ok(())

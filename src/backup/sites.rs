@@ -7,7 +7,7 @@ use crate::engine::remote::log;
 use crate::engine::remote::site_table::{self, SiteRecord, Sites};
 use crate::engine::seal::cipher;
 use crate::engine::seal::keyring::Keyring;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::error::{ErrorKind, OpenError};
 use crate::health::KeyUse;
 use crate::volume::view::View;
@@ -40,7 +40,7 @@ impl Sites {
     /// The identity of the volume that has last begun to ship its log to the bucket, or was last promoted.
     #[doc(hidden)]
     pub fn owner(bucket: &Bucket) -> Result<Option<Uuid>, BackupError> {
-        Ok(log::newest_line(&Calls(bucket.clone()))?.map(|lineage| lineage.geometry.volume))
+        Ok(log::newest_lineage(&Calls(bucket.clone()))?.map(|lineage| lineage.geometry.volume))
     }
 
     /// Encrypts a text for the other sites, under the newest data key of the view's volume. None if it has no key.
@@ -150,7 +150,7 @@ impl Sites {
     }
 }
 
-fn change<T>(bucket: &Bucket, edit: impl Fn(&mut Sites) -> Outcome<T>) -> Outcome<T> {
+fn change<T>(bucket: &Bucket, edit: impl Fn(&mut Sites) -> BackupResult<T>) -> BackupResult<T> {
     let calls = Calls(bucket.clone());
     let mut table = Sites::list(&calls)?;
     for _ in 0..site_table::TRIES {

@@ -10,7 +10,7 @@ use crate::engine::format::backup_note::BackupNote;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::lease::{Renewal, Renewer, Renewing};
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::origin::{check_writer, tell_writer};
@@ -65,7 +65,7 @@ pub fn switch_over_to(
     switch(&at.into(), backup, options, Some(site.volume))
 }
 
-fn switch(at: &Placement, backup: &Backup, options: &Options, successor: Option<Uuid>) -> Outcome<Lsn> {
+fn switch(at: &Placement, backup: &Backup, options: &Options, successor: Option<Uuid>) -> BackupResult<Lsn> {
     let is_unfinished = || azs_of(at, options).is_ok_and(|azs| azs.backup.fence.is_some_and(|fence| fence.is_paused));
     // Shipping needs the key, so a missing one must be refused before the commits stop.
     let lease = Volume::open_read_only(at.clone(), &options.clone().caretaker(false))?.inner.health().synchronous;
@@ -93,7 +93,7 @@ struct Switchover<'a> {
 }
 
 impl Switchover<'_> {
-    fn run(mut self, lease: Option<Duration>, successor: Option<Uuid>) -> Outcome<Lsn> {
+    fn run(mut self, lease: Option<Duration>, successor: Option<Uuid>) -> BackupResult<Lsn> {
         // Ship most of the log before stopping commits, so that a failing bucket does not stop the volume.
         let shipped = if lease.is_some() { self.check_bucket()? } else { self.ship_most()? };
         let azs = azs_of(self.at, self.options)?;
@@ -122,7 +122,8 @@ impl Switchover<'_> {
                 }
                 drop(renewing);
                 // This tells the standby sites to take over.
-                if let Some(lineage) = log::newest_line(&calls)?.filter(|lineage| lineage.geometry.volume == volume) {
+                if let Some(lineage) = log::newest_lineage(&calls)?.filter(|lineage| lineage.geometry.volume == volume)
+                {
                     Renewer::new(calls).renew(&Renewal::offer(volume, lineage.term, successor))?;
                 }
                 finish(&azs, BackupNote { shipped, ..fence })?;
@@ -141,7 +142,7 @@ impl Switchover<'_> {
     }
 
     /// Returns the newest state in the bucket of a synchronous volume.
-    fn check_bucket(&self) -> Outcome<Lsn> {
+    fn check_bucket(&self) -> BackupResult<Lsn> {
         let note = azs_of(self.at, self.options)?.backup.note;
         if let Some(note) = note.filter(|note| note.bucket != self.backup.bucket.name()) {
             let why = "so the switch must use that bucket".into();
@@ -150,7 +151,7 @@ impl Switchover<'_> {
         Ok(RemoteLog::open(&Calls(self.backup.bucket.clone()))?.newest_complete()?.position.complete)
     }
 
-    fn ship(&self, lsn_min: Lsn, of_forks: BTreeMap<Uuid, Lsn>) -> Outcome<Lsn> {
+    fn ship(&self, lsn_min: Lsn, of_forks: BTreeMap<Uuid, Lsn>) -> BackupResult<Lsn> {
         let ship = || ship_up_to(self.at.clone(), self.backup, self.options, &|| true, lsn_min, of_forks.clone());
         for _ in 1..SHIP_TRIES_MAX {
             match ship() {
@@ -165,7 +166,7 @@ impl Switchover<'_> {
     }
 
     /// Ships without stopping commits. If a running backup takes the term back, waits for that backup instead.
-    fn ship_most(&self) -> Outcome<Lsn> {
+    fn ship_most(&self) -> BackupResult<Lsn> {
         let durable = Volume::open_read_only(self.at.clone(), self.options)?.settled();
         match ship_up_to(self.at.clone(), self.backup, self.options, &|| true, Lsn::NONE, BTreeMap::new()) {
             Err(BackupError::Remote(RemoteError::Outbid { term, .. })) => match self.wait_for_backup(term, durable)? {
@@ -178,7 +179,7 @@ impl Switchover<'_> {
 
     /// Waits until another process has shipped this volume up to `lsn_min`, in `term` or a later one. Returns its
     /// newest state, or none if it makes no progress.
-    fn wait_for_backup(&self, term: u64, lsn_min: Lsn) -> Outcome<Option<Lsn>> {
+    fn wait_for_backup(&self, term: u64, lsn_min: Lsn) -> BackupResult<Option<Lsn>> {
         let mut position = Lsn::NONE;
         let mut moved_at = clock::now();
         while clock::since(moved_at) < PROGRESS_MAX {
@@ -196,7 +197,7 @@ impl Switchover<'_> {
     }
 
     /// Stops all commits, and ships them.
-    fn round(&mut self, root: &VolumeDirs, fence: &BackupNote) -> Outcome<Lsn> {
+    fn round(&mut self, root: &VolumeDirs, fence: &BackupNote) -> BackupResult<Lsn> {
         let end = self.stop_commits(root.azs(self.options)?, fence)?;
         let mut ends = BTreeMap::new();
         // Repeat until no new fork appears, because a fork can get forks of its own until it is fenced.
@@ -215,7 +216,7 @@ impl Switchover<'_> {
     }
 
     /// Fences one volume, and tells its running writer to stop. Returns the end of that writer's commits.
-    fn stop_commits(&mut self, azs: Azs, fence: &BackupNote) -> Outcome<Lsn> {
+    fn stop_commits(&mut self, azs: Azs, fence: &BackupNote) -> BackupResult<Lsn> {
         if azs.backup.fence.is_none() {
             self.newly_fenced.push(azs.clone());
         }
@@ -237,17 +238,17 @@ fn fence_of(azs: &Azs, backup: &Backup) -> BackupNote {
 }
 
 /// Fails if the volume's writer does not answer. It must then get no request to stop, which could not be withdrawn.
-fn check_answers(azs: &Azs) -> Outcome<()> {
+fn check_answers(azs: &Azs) -> BackupResult<()> {
     let advice = "resume or terminate it, then run the switchover again: this one has not started";
     check_writer(azs).map_err(|why| OpenError::of_kind(ErrorKind::Unavailable, format!("{why}; {advice}")).into())
 }
 
-fn stop_server_of(azs: &Azs) -> Outcome<()> {
+fn stop_server_of(azs: &Azs) -> BackupResult<()> {
     let refused = |why| OpenError::of_kind(ErrorKind::Retry, format!("the switchover has not started: {why}")).into();
     stop_server::ask(azs, SERVER_STOP_MAX).map_err(refused)
 }
 
-fn finish(azs: &Azs, fence: BackupNote) -> Outcome<()> {
+fn finish(azs: &Azs, fence: BackupNote) -> BackupResult<()> {
     let finished = BackupNote { is_paused: false, ..fence };
     backup_files::write(azs, &finished)?;
     // Ignore a failure: the writer has stopped anyway, and merely advises running the switchover again.

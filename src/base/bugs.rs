@@ -477,7 +477,7 @@ bugs! {
     HalfFreed,
     /// Parts are freed that a commit on a full volume has freed meanwhile. Test: `parts_are_freed_once`.
     FreedTwice,
-    /// A removed table keeps its entry in the catalogue. Test: `a_removed_table_has_no_entry_in_the_catalogue`.
+    /// A removed table keeps its entry in the catalog. Test: `a_removed_table_has_no_entry_in_the_catalog`.
     TableEntryStays,
     /// A range that is read from behind misses the last entry of each further leaf. Test:
     /// `a_range_is_read_whole_from_behind`.

@@ -352,7 +352,7 @@ impl ReadOnlyVolume {
     }
 
     /// Calls `find` with a `StateFinder`, which searches the past states up to the newest one that this reader shows.
-    pub(crate) fn look_back<R>(
+    pub(crate) fn with_state_finder<R>(
         &self,
         find: impl FnOnce(&StateFinder<'_>) -> Result<R, HistoryError>,
     ) -> Result<R, HistoryError> {
@@ -362,7 +362,7 @@ impl ReadOnlyVolume {
         find(&StateFinder { reader: &self.reads.pages.reader, history, past, durable: self.shown })
     }
 
-    /// A view of a past state that was found by [`look_back`](ReadOnlyVolume::look_back).
+    /// A view of a past state that was found by [`with_state_finder`](ReadOnlyVolume::look_back).
     pub(crate) fn view_of(&self, map: PageIndex, at: Lsn) -> ReadPoint {
         self.reads.view_of(Arc::new(map), at, Duration::ZERO)
     }

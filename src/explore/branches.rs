@@ -73,7 +73,7 @@ impl SearchState {
             Slot::ALL.map(|slot| if ours.contains(slot) { self.evidence(&self.slot(slot).disk, &ends) } else { None });
         let decisions: Vec<_> = decisions.iter().map(|(number, history)| (*number, history)).collect();
         let chosen = branches::choose_history(&slot_evidence, &decisions).chosen;
-        chosen.map(|b| b.apart).ok_or_else(|| "the volume has two histories".into())
+        chosen.map(|b| b.diverged).ok_or_else(|| "the volume has two histories".into())
     }
 
     /// Restates the engine's `evidence::read`.
@@ -104,7 +104,7 @@ impl SearchState {
             return false;
         }
         let Some(history) = engine_history(history) else { return false };
-        self.evidence(disk, &evidence::ends([&history])).is_some_and(|t| t.is_apart_from(&history))
+        self.evidence(disk, &evidence::ends([&history])).is_some_and(|t| t.has_diverged_from(&history))
     }
 
     /// Whether a fence check of epoch `own` passes over the slot's claims: the slot has diverged, and not with a

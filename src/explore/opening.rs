@@ -220,7 +220,7 @@ impl SearchState {
     fn copies_for(&self, o: &OpeningProcess, found: &OpenerFindings, slot: Slot) -> Option<Vec<GroupId>> {
         let epoch = found.history.last().epoch;
         let read = |at: Lsn| {
-            let whole = found.seen.get(&at)?.whole.and(o.reach);
+            let whole = found.seen.get(&at)?.complete.and(o.reach);
             whole.iter().find_map(|s| self.slot(s).disk.group_at(&self.world, at, epoch))
         };
         log_end::lacking(&found.ruling, &found.seen, slot).into_iter().map(|(at, _)| read(at)).collect()

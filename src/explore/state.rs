@@ -315,7 +315,7 @@ impl ProcessState {
                 if let Some(f) = &o.found {
                     (f.joins[slot.index()], f.holders.contains(slot)).hash(h);
                     for s in f.seen.values() {
-                        s.whole.contains(slot).hash(h);
+                        s.complete.contains(slot).hash(h);
                     }
                 }
             }

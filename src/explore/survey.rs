@@ -116,7 +116,7 @@ impl SearchState {
             let whole = |s: &Slot| self.slot(*s).disk.group_at(&self.world, at, open.epoch).is_some();
             let g = self.world.group(id);
             let vdl = if g.cpl.is_some() { g.vdl } else { Lsn::NONE };
-            seen.insert(at, GroupCopies { end: g.end, whole: set.iter().filter(whole).collect(), cpl: g.cpl, vdl });
+            seen.insert(at, GroupCopies { end: g.end, complete: set.iter().filter(whole).collect(), cpl: g.cpl, vdl });
             at = g.end;
         }
         self.look_beyond(set, open, at, &mut seen)?;
@@ -150,7 +150,7 @@ impl SearchState {
                 if cell.at > end && matches!(cell.visible(), GroupState::Whole(_)) {
                     s.end = g.end;
                     s.cpl = g.cpl;
-                    s.whole.insert(slot);
+                    s.complete.insert(slot);
                 }
             }
         }

@@ -1,5 +1,5 @@
 //! The targets `journal` and `damaged_journal`: a store finds journals that the input has filled, reads them and merges
-//! them. It is compared with a map. After damage to the journals' pages, and to the catalogue's entries for journals and
+//! them. It is compared with a map. After damage to the journals' pages, and to the catalog's entries for journals and
 //! trees, any result is right but a panic, an endless loop and a huge allocation.
 
 use super::alone::Alone;
@@ -7,9 +7,9 @@ use super::{PAGE, options};
 use crate::base::lsn::PageId;
 use crate::engine::log::ring;
 use crate::store::buffer::journal::{JournalBatch, JournalEnd, JournalEntry, JournalKind};
-use crate::store::catalogue::Catalogue;
-use crate::store::catalogue::journals::{Journal, JournalSize};
-use crate::store::catalogue::page_list;
+use crate::store::catalog::Catalog;
+use crate::store::catalog::journals::{Journal, JournalSize};
+use crate::store::catalog::page_list;
 use crate::store::tree::Tree;
 use crate::store::tree::edit::Edit;
 use crate::store::tree::node::CellValue;
@@ -54,11 +54,11 @@ pub fn journal(data: &[u8]) {
 /// Writes journals, damages them, and uses the store.
 pub fn damaged_journal(data: &[u8]) {
     let mut u = Unstructured::new(data);
-    let JournalStore { store, catalogue, table, journals, .. } = JournalStore::new(&mut u);
+    let JournalStore { store, catalog, table, journals, .. } = JournalStore::new(&mut u);
     for _ in 0..DAMAGES_MAX {
         let mut edit = edit(&store);
         // Earlier damage may be in the way.
-        if !u.is_empty() && damage(&mut u, &mut edit, (catalogue, table), &journals).is_some() {
+        if !u.is_empty() && damage(&mut u, &mut edit, (catalog, table), &journals).is_some() {
             drop(edit.finish().commit().unwrap());
         }
     }
@@ -71,7 +71,7 @@ pub fn damaged_journal(data: &[u8]) {
 /// A store in memory with one table, and with journals for it.
 struct JournalStore {
     store: Store,
-    catalogue: Catalogue,
+    catalog: Catalog,
     table: u32,
     journals: Vec<Journal>,
     model: JournalModel,
@@ -84,13 +84,13 @@ impl JournalStore {
         let (volume, _) = LOADED.copy().open();
         let store = Store::over(volume).unwrap();
         let mut model = tree_entries();
-        let catalogue = store.inner.catalogue().unwrap();
-        let table = catalogue.table(&edit(&store), TABLE.name()).unwrap().unwrap().number;
+        let catalog = store.inner.catalog().unwrap();
+        let table = catalog.table(&edit(&store), TABLE.name()).unwrap().unwrap().number;
         let mut buffered = BTreeMap::new();
         let mut journals = Vec::new();
         for _ in 0..u.int_in_range(1..=3).unwrap_or(1) {
             let mut edit = edit(&store);
-            let journal = catalogue.make_journal(&mut edit, store.volume().appended(), LIMITS).unwrap();
+            let journal = catalog.make_journal(&mut edit, store.volume().appended(), LIMITS).unwrap();
             drop(edit.finish().commit().unwrap());
             let mut mtr = store.volume().begin();
             JournalEnd::new(journal.list).write(&mut mtr, PAGE, &entries(u, table, &mut buffered)).unwrap();
@@ -100,7 +100,7 @@ impl JournalStore {
         for (key, value) in buffered {
             drop(if let Some(value) = value { model.insert(key, value) } else { model.remove(&key) });
         }
-        JournalStore { store, catalogue, table, journals, model }
+        JournalStore { store, catalog, table, journals, model }
     }
 }
 
@@ -155,7 +155,7 @@ fn number(u: &mut Unstructured<'_>) -> Option<u64> {
 fn damage(
     u: &mut Unstructured<'_>,
     edit: &mut Edit,
-    (catalogue, table): (Catalogue, u32),
+    (catalog, table): (Catalog, u32),
     journals: &[Journal],
 ) -> Option<()> {
     let journal = *u.choose(journals).ok()?;
@@ -166,22 +166,22 @@ fn damage(
         }
         1 => {
             let limits = JournalSize { entries: number(u)? as u32 >> 8, bytes: number(u)? as u32 >> 1 };
-            catalogue.set_journal(edit, &Journal { limits, ..journal }).ok()?;
+            catalog.set_journal(edit, &Journal { limits, ..journal }).ok()?;
         }
         2 => {
             let place = if u.arbitrary().ok()? { journal.number } else { number(u)? };
-            catalogue.set_journal(edit, &Journal { number: place, list: PageId(number(u)?), ..journal }).ok()?;
+            catalog.set_journal(edit, &Journal { number: place, list: PageId(number(u)?), ..journal }).ok()?;
         }
         3 => {
-            let old = catalogue.tree_entry(edit, table).ok()??;
+            let old = catalog.tree_entry(edit, table).ok()??;
             let tree = if u.arbitrary().ok()? { old.tree } else { Tree { root: PageId(number(u)?) } };
-            catalogue.set_tree_entry(edit, table, old.recounted(tree, number(u)?)).ok()?;
+            catalog.set_tree_entry(edit, table, old.recounted(tree, number(u)?)).ok()?;
         }
         4 => {
             // Any bytes as an entry of one of the two kinds.
             let [kind, key, value]: [u8; 3] = u.arbitrary().ok()?;
             let key = [&[4 + kind % 2], u.bytes(usize::from(key % 10)).ok()?].concat();
-            catalogue.tree().insert(edit, &key, CellValue::Inline(u.bytes(usize::from(value % 24)).ok()?)).ok()?;
+            catalog.tree().insert(edit, &key, CellValue::Inline(u.bytes(usize::from(value % 24)).ok()?)).ok()?;
         }
         _ => {
             let (_, pages) = page_list::listed(&edit.read(journal.list).ok()?);

@@ -6,7 +6,7 @@ use crate::store::tree::check::below;
 use crate::store::tree::node::{CellValue, inline_max, key_max};
 use crate::store::tree::pages::memory::MemoryPages;
 use crate::store::tree::pages::{PagesMut, ReadPages};
-use crate::store::tree::range::Entries;
+use crate::store::tree::range::TreeCursor;
 use crate::store::tree::{Stored, Tree};
 use arbitrary::Unstructured;
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,7 +64,7 @@ fn grow(u: &mut Unstructured<'_>, page_size: usize, steps: usize) -> (MemoryPage
     let mut seen = BTreeSet::new();
     tree.check(&pages, &mut |page, _| assert!(seen.insert(page))).unwrap();
     assert!(seen.iter().eq(pages.pages.keys()), "no page is lost");
-    let mut entries = Entries::new(tree, Bound::Unbounded, Bound::Unbounded);
+    let mut entries = TreeCursor::new(tree, Bound::Unbounded, Bound::Unbounded);
     for (key, value) in &model {
         assert_eq!(entries.next(&pages).unwrap(), Some((key.clone().into(), Stored::Inline(value.clone().into()))));
     }
@@ -143,7 +143,7 @@ fn damage(u: &mut Unstructured<'_>, mut pages: MemoryPages, tree: Tree) -> arbit
             pages = before;
         }
         for forward in [true, false] {
-            let (mut entries, mut count) = (Entries::new(tree, Bound::Unbounded, Bound::Unbounded), 0);
+            let (mut entries, mut count) = (TreeCursor::new(tree, Bound::Unbounded, Bound::Unbounded), 0);
             while let Ok(Some(_)) = if forward { entries.next(&pages) } else { entries.next_back(&pages) } {
                 count += 1;
                 assert!(count < ENTRIES_MAX, "a range ends");

@@ -352,7 +352,7 @@ mod tests {
     }
 
     fn backup(lag: u32, trouble: Option<&str>) -> Option<BackupHealth> {
-        let note = BackupNote { rpo: 10 * SECOND, trouble: trouble.map(String::from), ..BackupNote::default() };
+        let note = BackupNote { rpo: 10 * SECOND, error: trouble.map(String::from), ..BackupNote::default() };
         Some(unshipped::health(&note, lag * SECOND, &[], Lsn::NONE))
     }
 

@@ -6,7 +6,7 @@ use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::engine::disk::{SlotDir, SlotSite};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{Geometry, PLACE, Superblock, SuperblockCopies};
-use crate::engine::format::tail_file::{self, Seeds, Stretches};
+use crate::engine::format::tail_file::{self, GroupRanges, Seeds};
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::repair::copies::GroupCopy;
 use crate::engine::slot::frames;
@@ -211,7 +211,7 @@ impl SlotDir for SimDir {
         self.world.lock().files_of(self.process, self.slot).0?.get(&name)?.places(bytes)
     }
 
-    fn groups(&self, name: FileName, bytes: &Arc<Vec<u8>>, of: Seeds) -> Stretches {
+    fn groups(&self, name: FileName, bytes: &Arc<Vec<u8>>, of: Seeds) -> GroupRanges {
         let find = || tail_file::verified_groups(bytes, of);
         let mut w = self.world.lock();
         let file = w.files_of(self.process, self.slot).0.and_then(|files| files.get(&name));

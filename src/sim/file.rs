@@ -5,7 +5,7 @@ mod frame;
 pub use frame::{BlockHash, block_hash, hashed_len};
 
 use crate::engine::format::superblock::{PLACE, Superblock, SuperblockCopies};
-use crate::engine::format::tail_file::{Seeds, Stretches};
+use crate::engine::format::tail_file::{GroupRanges, Seeds};
 use crate::error::SuperFault;
 use crate::sim::random::Random;
 use frame::{BLOCKS, FRAME, FileFrame, zero_fill};
@@ -49,7 +49,7 @@ pub struct SimFile {
     /// The bytes of a file of several frames, since somebody read all of it. Tail files are read again and again.
     whole: Option<Arc<Vec<u8>>>,
     /// The groups of a tail file, until its bytes change.
-    groups: OnceCell<(Seeds, Stretches)>,
+    groups: OnceCell<(Seeds, GroupRanges)>,
 }
 
 impl SimFile {
@@ -172,7 +172,7 @@ impl SimFile {
 
     /// The groups in a tail file, if `bytes` are the ones that this file has shared. `find` searches them the first
     /// time.
-    pub fn groups(&self, bytes: &Arc<Vec<u8>>, of: Seeds, find: &dyn Fn() -> Stretches) -> Option<Stretches> {
+    pub fn groups(&self, bytes: &Arc<Vec<u8>>, of: Seeds, find: &dyn Fn() -> GroupRanges) -> Option<GroupRanges> {
         let frame = self.frames.get(&0).map(|frame| &frame.bytes);
         if !frame.into_iter().chain(&self.whole).any(|own| Arc::ptr_eq(own, bytes)) {
             return None;

@@ -7,7 +7,7 @@ use crate::engine::follower::Follower;
 use crate::engine::log::board::Board;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::recovery::open::recover;
-use crate::engine::recovery::recover::Witness;
+use crate::engine::recovery::recover::FollowedEpoch;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::writer::Writer;
@@ -70,10 +70,10 @@ pub fn expected(follower: &Follower, model: &mut Model) -> Result<PageImages, St
 }
 
 impl Sim {
-    pub fn witness(&self) -> Option<Witness> {
+    pub fn followed_epoch(&self) -> Option<FollowedEpoch> {
         let member = self.member.borrow();
         let lives = |member: &&SimMember| self.world.lock().is_alive(member.process);
-        member.as_ref().filter(lives).filter(|_| !self.beyond_promise.get())?.follower.witness()
+        member.as_ref().filter(lives).filter(|_| !self.beyond_promise.get())?.follower.followed_epoch()
     }
 
     pub fn member_leaves(&self) {

@@ -234,7 +234,7 @@ impl Sim {
             self.raced.set(false);
         }
         self.opening.set(openers + 1);
-        let opened = open::open_warm(&fleet, &|| self.witness(), |_| Ok(()));
+        let opened = open::open_warm(&fleet, &|| self.followed_epoch(), |_| Ok(()));
         self.opening.set(openers);
         if let Some(what) = self.failure.borrow_mut().take() {
             return Err(what);

@@ -10,7 +10,7 @@ use crate::engine::format::settings::SettingsRecord;
 use crate::engine::slot::side::SideFile;
 use crate::engine::slot::side::backup_files::NoteFile;
 use crate::engine::slot::side::break_files::BreakFiles;
-use crate::engine::slot::side::dir::{Access, Contents, SideDir, WriteMode};
+use crate::engine::slot::side::dir::{SideAccess, SideContents, SideDir, SideWriteMode};
 use crate::engine::slot::side::dirs::SideDirs;
 use crate::engine::slot::side::settings_file::{self, SettingsFile};
 use crate::error::SettingsError;
@@ -76,13 +76,13 @@ impl SideDir for SimulatedDir {
         self.with_files(|files| files.keys().cloned().collect())
     }
 
-    fn read(&self, name: &str, _: usize) -> io::Result<Option<Contents>> {
-        let contents = |bytes: &Vec<u8>| Contents { bytes: Ok(bytes.clone()), modified: UNIX_EPOCH, locker: None };
+    fn read(&self, name: &str, _: usize) -> io::Result<Option<SideContents>> {
+        let contents = |bytes: &Vec<u8>| SideContents { bytes: Ok(bytes.clone()), modified: UNIX_EPOCH, locker: None };
         self.with_files(|files| files.get(name).map(contents))
     }
 
-    fn write(&self, name: &str, bytes: &[u8], _: Access, mode: WriteMode) -> io::Result<()> {
-        assert!(mode != WriteMode::New || !self.with_files(|files| files.contains_key(name))?, "{name} exists");
+    fn write(&self, name: &str, bytes: &[u8], _: SideAccess, mode: SideWriteMode) -> io::Result<()> {
+        assert!(mode != SideWriteMode::New || !self.with_files(|files| files.contains_key(name))?, "{name} exists");
         if self.machine.lock().full[disk_of(self.number)] {
             return Err(io::ErrorKind::StorageFull.into());
         }

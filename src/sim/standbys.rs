@@ -12,8 +12,8 @@ use crate::engine::page::views::Reads;
 use crate::engine::recovery::open::recover;
 use crate::engine::recovery::redo::redo_map;
 use crate::engine::remote::calls::Calls;
-use crate::engine::shipping::Outcome;
-use crate::engine::shipping::standby::Following;
+use crate::engine::shipping::BackupResult;
+use crate::engine::shipping::following::Following;
 use crate::engine::slot::access::VolumeAccess;
 use crate::sim::dir::SimDir;
 use crate::sim::fragments::whole_fragment;
@@ -148,7 +148,7 @@ impl StandbyRun {
     fn follow(&mut self, writes: u64) -> bool {
         let slots = Arc::new(self.slots(SlotSet::ALL));
         self.world.lock().dies_in(slots.process, writes, true);
-        let followed = || -> Outcome<()> {
+        let followed = || -> BackupResult<()> {
             let at = self.directory.path().into();
             let calls = Calls(self.store.bucket());
             let mut standby = Following::start_on(&at, &calls, &options().cold(self.wanted), |_, _| Ok(slots.clone()))?;

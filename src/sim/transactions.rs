@@ -8,7 +8,7 @@ use crate::error::{HistoryError, ReadError, WriteError};
 use crate::sim::run::Sim;
 use crate::sim::{Others, Stage};
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalogue::runs::SortedRun;
+use crate::store::catalog::runs::SortedRun;
 use crate::store::locks::journals::Admission;
 use crate::{Commit, CommitId, Options, ReadTxn, Store, StoreError, Table, Volume, WriteTxn};
 use footprint::{ALL, TxnFootprint};
@@ -367,7 +367,7 @@ fn has_journal(store: &Store) -> Result<bool, StoreError> {
 /// Those of the durable state.
 fn sorted_runs(store: &Store) -> Result<Vec<SortedRun>, StoreError> {
     let pages = TxnSnapshot::new(store.volume().view());
-    pages.catalogue_of_runs()?.map_or(Ok(Vec::new()), |catalogue| catalogue.all_runs(&pages))
+    pages.catalog_of_runs()?.map_or(Ok(Vec::new()), |catalog| catalog.all_runs(&pages))
 }
 
 /// The steps of a transaction so far.
@@ -711,7 +711,7 @@ impl History {
     }
 
     /// Reads the state at an address at which it may still be kept.
-    fn look_back(&mut self, store: &Store) -> Result<(), StoreError> {
+    fn with_state_finder(&mut self, store: &Store) -> Result<(), StoreError> {
         let which = self.random.below(self.states.len() as u64) as usize;
         let at = self.states[which].0.lsn + self.random.below(3000);
         match store.read_at(at) {
@@ -806,7 +806,7 @@ impl History {
                 self.count("reads of merged runs", sorted_runs(store)?.iter().any(|run| run.id.level > 0));
                 self.check(&store.read()?)
             }
-            9 => self.look_back(store),
+            9 => self.with_state_finder(store),
             10 if self.random.below(2) == 0 => self.rewind(store, clients),
             11 => self.write_exclusive(store),
             12..14 => self.write_many(store),

@@ -3,7 +3,7 @@
 //! Another thread may hold any lock at a fork, and the child would wait for it for ever. So no lock of the VFS is a static:
 //! they are all here, and a child has its own.
 
-use crate::engine::disk::opener::Opener;
+use crate::engine::disk::owning_process::OwningProcess;
 use crate::sqlite::database::WriteLocks;
 use crate::sqlite::database_source::WeakDatabaseSource;
 use crate::sqlite::lingering::PastOpens;
@@ -32,7 +32,7 @@ pub(super) struct ProcessVolumes {
 
 /// The state of one process. A forked child appends its own state to the chain, and never touches its parent's.
 struct ProcessGeneration {
-    opener: Opener,
+    owning_process: OwningProcess,
     volumes: ProcessVolumes,
     child: OnceLock<Box<ProcessGeneration>>,
 }
@@ -45,13 +45,13 @@ pub(super) fn volumes() -> &'static ProcessVolumes {
     static FIRST: OnceLock<Box<ProcessGeneration>> = OnceLock::new();
     let new = || {
         Box::new(ProcessGeneration {
-            opener: Opener::new(),
+            owning_process: OwningProcess::new(),
             volumes: ProcessVolumes::default(),
             child: OnceLock::new(),
         })
     };
     let mut generation = FIRST.get_or_init(new);
-    while !generation.opener.is_here() {
+    while !generation.owning_process.is_here() {
         generation = generation.child.get_or_init(new);
     }
     &generation.volumes

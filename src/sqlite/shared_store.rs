@@ -8,8 +8,8 @@
 use crate::base::clock;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::disk::limits::{PATIENCE, start_thread};
-use crate::engine::disk::opener::Opener;
+use crate::engine::disk::limits::{RESOURCE_TIMEOUT, start_thread};
+use crate::engine::disk::owning_process::OwningProcess;
 use crate::error::OpenError;
 use crate::sqlite::database_source::DatabaseSource;
 use crate::sqlite::error::SqliteError;
@@ -38,7 +38,7 @@ pub(super) struct SharedStore {
     paths: Vec<PathBuf>,
     settings: OpenSettings,
     options: Options,
-    opener: Opener,
+    owning_process: OwningProcess,
     files: TurnFiles,
     state: Mutex<SharedStoreState>,
     changed: Condvar,
@@ -179,7 +179,7 @@ impl SharedStore {
             paths: paths.to_vec(),
             settings: settings.clone(),
             options,
-            opener: Opener::new(),
+            owning_process: OwningProcess::new(),
             state: Mutex::new(state),
             changed: Condvar::new(),
         }))
@@ -270,7 +270,7 @@ impl SharedConnection {
         if lingers {
             let own = shared.clone();
             // Without the thread the last connection closes the volume.
-            let started = start_thread("quorate-linger", 2 << 20, PATIENCE, move || own.end_when_idle());
+            let started = start_thread("quorate-linger", 2 << 20, RESOURCE_TIMEOUT, move || own.end_when_idle());
             locked(&shared.state).lingers = started.is_ok();
         }
         Ok(connection)
@@ -288,7 +288,7 @@ impl SharedConnection {
 
     /// False in a forked child.
     pub fn is_here(&self) -> bool {
-        self.shared.opener.is_here()
+        self.shared.owning_process.is_here()
     }
 
     /// A connection of this process to the same volume.

@@ -9,10 +9,10 @@ pub mod tables {
     pub use crate::store::api::no_wait::NoWaitStore;
     pub use crate::store::api::range::{Range, RangeKeys};
     pub use crate::store::api::read::{Held, HeldEntry, ReadTable, ReadTxn, TableInfo};
-    pub use crate::store::api::run::RunFuture;
+    pub use crate::store::api::run_future::RunFuture;
     pub use crate::store::api::since::{Change, Changes};
     pub use crate::store::api::stats::TableStats;
-    pub use crate::store::api::stream::ValueWriter;
+    pub use crate::store::api::value_stream::ValueWriter;
     pub use crate::store::api::watch::{ChangeBatch, ChangedFuture, Watch};
     pub use crate::store::api::write::{Extract, WriteTable, WriteTxn};
     #[doc(no_inline)]
@@ -26,7 +26,7 @@ pub mod values {
     //! [the guide to your own types](crate::manual::own_types).
 
     pub use crate::store::api::counter::Countable;
-    pub use crate::store::api::stream::StreamValue;
+    pub use crate::store::api::value_stream::StreamValue;
     #[cfg(feature = "serde")]
     pub use crate::store::types::serialized::{Json, Postcard};
     pub use crate::store::types::{

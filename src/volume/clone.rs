@@ -65,7 +65,7 @@ impl View {
     fn options_of_clone(&self, options: &Options) -> Result<Options, KeyError> {
         let key_store = &self.state().reads().pages.reader.key_store;
         key_store.check_key()?;
-        let keys = if options.keys.is_some() { options.keys.clone() } else { key_store.fitting_keys()? };
+        let keys = if options.keys.is_some() { options.keys.clone() } else { key_store.matching_keys()? };
         let small_blocks = options.small_blocks || self.state().reads().pages.reader.geometry().has_small_blocks();
         Ok(Options { page_size: self.page_size() as u32, small_blocks, keys, backup: None, ..options.clone() })
     }
@@ -104,7 +104,7 @@ impl View {
         let clone = Volume::from(OpenVolume::create_clone(to, options)?);
         let writer = clone.handle.writer.clone();
         if options.cold.is_none() {
-            let own = self.origin().map(|origin| origin.writer.replicator().cold().wanted);
+            let own = self.origin().map(|origin| origin.writer.replicator().replicas().cold().wanted);
             clone.handle.inherit_cold(own.unwrap_or(self.state().reads().pages.reader.cold))?;
         }
         let mut batch = Batch::default();

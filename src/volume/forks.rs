@@ -98,7 +98,7 @@ impl Volume {
         let at = Placement::from(azs.paths.clone()).fork(name)?;
         let keys = match &options.keys {
             Some(keys) => Some(keys.clone()),
-            None => writer.key_store().fitting_keys().map_err(HistoryError::from)?,
+            None => writer.key_store().matching_keys().map_err(HistoryError::from)?,
         };
         if !writer.timeline.retention().named_forks().any(|(_, held)| held == name) {
             return Err(ForkError::Missing(name.into()));
@@ -274,7 +274,7 @@ fn open_scratch(
 ) -> Result<Volume, ForkError> {
     let reader = &base.state().reads().pages.reader;
     let is_encrypted = reader.key_store.list().is_some();
-    let keys = if is_encrypted { Some(reader.key_store.drawn_keys().map_err(HistoryError::from)?) } else { None };
+    let keys = if is_encrypted { Some(reader.key_store.random_keys().map_err(HistoryError::from)?) } else { None };
     let options = Options { page_size: reader.page_size(), keys, ..options.of_fork() };
     Ok(OpenVolume::scratch_fork(id, base, &directories, &options)?.into())
 }

@@ -260,7 +260,7 @@ impl Reader {
     /// The errors of [`Volume::find`].
     pub fn find(&self, point: impl Into<Point>) -> Result<Moment, HistoryError> {
         let point = point.into();
-        self.inner.look_back(|finder| Ok(find_state(finder, &point)?.moment))
+        self.inner.with_state_finder(|finder| Ok(find_state(finder, &point)?.moment))
     }
 
     /// Like [`Volume::view_at`], for states that are final. A writer in another process may free log that the view needs: its
@@ -270,7 +270,7 @@ impl Reader {
     /// The errors of [`Volume::view_at`].
     pub fn view_at(&self, point: impl Into<Point>) -> Result<View, HistoryError> {
         let point = point.into();
-        self.inner.look_back(|finder| {
+        self.inner.with_state_finder(|finder| {
             let found = find_state(finder, &point)?;
             Ok(View::new(self.inner.view_of(finder.map(&found, 0)?, found.moment.lsn)))
         })

@@ -8,7 +8,7 @@ use crate::base::time::NEVER;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::control::{self, request::Request};
-use crate::engine::member::{Membership, Opener};
+use crate::engine::member::{Membership, PromotionSteps};
 use crate::engine::snapshots::report;
 use crate::engine::writer::Writer;
 use crate::error::{CloseError, CommitId, FollowError, HandOverError, HistoryError, NotHere, OpenError, ReadError};
@@ -95,7 +95,7 @@ impl Volume {
         }
         let publish = |opened| Volume::recorded(crate::health::event::Action::TakenOver, opened).handle;
         Ok(Member(Arc::new(Joined {
-            membership: Membership::join(at, options, Opener { open: super::shipping::open_in_mode, publish })?,
+            membership: Membership::join(at, options, PromotionSteps { open: super::shipping::open_in_mode, publish })?,
             visible: Mutex::default(),
             #[cfg(feature = "backup")]
             site: Default::default(),
@@ -232,7 +232,7 @@ impl Member {
                 }
                 Err(NotHere::Elsewhere { epoch, .. }) => {
                     let ask = |az: &std::path::PathBuf| {
-                        control::ask(az, epoch, &Request::Confirm { most: left }, left.max(LEASE_POLL)).ok()
+                        control::ask(az, epoch, &Request::Confirm { timeout: left }, left.max(LEASE_POLL)).ok()
                     };
                     m.azs.present().into_iter().flatten().find_map(ask).is_some_and(|reply| reply.unwrap_or(false))
                 }
@@ -260,7 +260,9 @@ impl Member {
         match self.inner().source() {
             _ if self.inner().stuck().is_some() => Vec::new(),
             Some(handle) => Volume { handle }.snapshots(),
-            None => self.inner().follower.look_back(|finder| Ok(report::snapshots(finder.past))).unwrap_or_default(),
+            None => {
+                self.inner().follower.with_state_finder(|finder| Ok(report::snapshots(finder.past))).unwrap_or_default()
+            }
         }
     }
 
@@ -425,7 +427,7 @@ pub(super) fn view_at(member: &Membership, point: &Point) -> Result<View, Histor
     if let Some(handle) = source {
         return Volume { handle }.view_at(point.clone());
     }
-    follower.look_back(|finder| {
+    follower.with_state_finder(|finder| {
         let found = find_state(finder, point)?;
         Ok(View::new(follower.reads.view_of(Arc::new(finder.map(&found, 0)?), found.moment.lsn, member.now())))
     })

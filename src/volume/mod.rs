@@ -9,6 +9,8 @@ pub(crate) mod commit;
 pub(crate) mod family;
 pub(crate) mod feed;
 mod forks;
+#[cfg(test)]
+mod free_space_tests;
 pub(crate) mod history;
 pub(crate) mod member;
 #[cfg(feature = "mount")]
@@ -17,8 +19,6 @@ pub(crate) mod mtr;
 mod opening;
 pub(crate) mod reader;
 pub(crate) mod requests;
-#[cfg(test)]
-mod room_tests;
 pub(crate) mod shipping;
 pub mod side_files;
 #[cfg(feature = "backup")]
@@ -39,7 +39,7 @@ use crate::config::placement::Placement;
 use crate::engine;
 use crate::engine::writer::lifecycle::locking::{BY_FORCE, OpenMode};
 use crate::engine::writer::lifecycle::open::OpenVolume;
-use crate::engine::writer::past::views::{SharedState, SharedView};
+use crate::engine::writer::past::views::{SharedView, SharedViewState};
 use crate::error::{CloseError, CommitId, HistoryError, OpenError, ReadError, ReplaceError, WriteError};
 use crate::health::Health;
 use crate::health::event::Action;
@@ -218,7 +218,7 @@ impl Volume {
         &self,
         make: impl FnOnce(View) -> Result<T, E>,
     ) -> Result<T, E> {
-        self.share(SharedState::Durable, self.handle.writer.log_buffer.vdl(), || self.view(), make)
+        self.share(SharedViewState::Durable, self.handle.writer.log_buffer.vdl(), || self.view(), make)
     }
 
     /// Like `shared_state`, for a view of everything appended so far. Fails once the volume accepts no more writes.
@@ -232,12 +232,15 @@ impl Volume {
         let view = || {
             // An idle writer makes no fence checks, so make one here. The cached view expires regularly, so this
             // periodically detects a writer that has taken over.
-            if writer.views.shared(SharedState::Newest).is_none() && writer.reads.is_here() && self.may_be_replaced() {
+            if writer.views.shared(SharedViewState::Newest).is_none()
+                && writer.reads.is_here()
+                && self.may_be_replaced()
+            {
                 writer.replication.is_still_writer(std::time::Duration::ZERO);
             }
             self.newest()
         };
-        let state = self.share(SharedState::Newest, lsn_min, view, make);
+        let state = self.share(SharedViewState::Newest, lsn_min, view, make);
         // Check last, because a view taken after the volume has stopped shows only the durable state.
         writer.check_open()?;
         state
@@ -247,7 +250,7 @@ impl Volume {
     #[inline]
     fn share<T: Any + Clone + Send + Sync, E>(
         &self,
-        of: SharedState,
+        of: SharedViewState,
         lsn_min: Lsn,
         view: impl FnOnce() -> View,
         make: impl FnOnce(View) -> Result<T, E>,
@@ -448,7 +451,7 @@ impl Volume {
         if let Some(azs) = self.handle.azs() {
             drop(engine::slot::fork_removal::finish(azs));
         }
-        writer.replicator().scrub_now(writer.clock.wall_us());
+        writer.replicator().repair().scrub_now(writer.clock.wall_us());
         writer.poll();
         writer.background.wake_now();
     }
@@ -457,7 +460,7 @@ impl Volume {
     pub fn pause_repair(&self, pause: bool) {
         let writer = &self.handle.writer;
         if writer.reads.is_here() {
-            writer.replicator().pause_repair(pause);
+            writer.replicator().repair().pause(pause);
             writer.background.wake_now();
             if let Some(forks) = writer.replication.fork_upkeep()
                 && !pause

@@ -16,7 +16,7 @@ impl super::Volume {
         let Err(wanted) = append.set_aside(bytes, headroom) else { return true };
         let end = append.tail() + headroom + 2 * wanted;
         drop(append);
-        w.replication.lock().offer_space(end, w.clock.now());
+        w.replication.lock().space().offer(end, w.clock.now());
         false
     }
 

@@ -6,12 +6,12 @@ use crate::base::spans;
 use crate::base::spans::At;
 use crate::engine::format::patch::{Patch, WrongRanges};
 use crate::engine::quorum::WRITE_QUORUM;
-use crate::engine::slot::reserve::FREE_BESIDE_REMOVALS;
+use crate::engine::slot::reserve::REMOVALS_FREE_SPACE_MIN;
 use crate::engine::writer::Writer;
 use crate::engine::writer::append::content::{ChangeKind, KnownPage, MtrChange, MtrContent, ReserveUse};
 use crate::engine::writer::append::pacer::Pace;
 use crate::engine::writer::append::prepare::reserved_space;
-use crate::engine::writer::cleaner::rewrite::BESIDE_PAYLOAD;
+use crate::engine::writer::cleaner::rewrite::RECORD_OVERHEAD_ESTIMATE;
 use crate::engine::writer::cleaner::{Cleaner, FreeingFor};
 use crate::error::{ReadError, WriteError};
 use crate::volume::commit::Commit;
@@ -57,8 +57,8 @@ impl super::Volume {
         let tail = w.log_buffer.tail();
         let (held, limit) = w.replication.log_bytes(tail);
         let free = Slot::ALL.map(|slot| self.handle.disk_free(slot));
-        let engine = w.replicator();
-        let left_free = if engine.reserves_for_removals() { FREE_BESIDE_REMOVALS } else { 0 };
+        let mut engine = w.replicator();
+        let left_free = if engine.space().reserves_for_removals() { REMOVALS_FREE_SPACE_MIN } else { 0 };
         // All slots may share one disk, so count only a sixth of the free space for each.
         let shares = free.map(|free| free.map_or(u64::MAX, |free| free.saturating_sub(left_free) / SLOTS as u64));
         let live = engine.quorum().live();
@@ -66,26 +66,26 @@ impl super::Volume {
             let ahead = engine.quorum().allocated_to(*slot).0.saturating_sub(tail.0);
             ahead.saturating_add(shares[slot.index()]) >= bytes + reserved_space(&w.log_buffer, tail)
         };
-        let with_space = live.minus(engine.full()).iter().filter(has_space).count();
+        let with_space = live.minus(engine.replicas().full()).iter().filter(has_space).count();
         held + bytes <= limit && with_space >= WRITE_QUORUM.min(live.len())
     }
 
     /// Sizes the slots' reserve for a store whose keys would take `bytes` of log to remove.
     pub(crate) fn reserve_for_removals(&self, bytes: u64) {
         let w = &self.handle.writer;
-        w.replicator().reserve_for_removals(bytes, w.clock.now());
+        w.replicator().space().reserve_for_removals(bytes, w.clock.now());
     }
 
     /// Sizes the slots' reserve for a store that must merge `inserted` bytes of inserts before it can free them.
     pub(crate) fn reserve_for_merges(&self, inserted: u64) {
         let w = &self.handle.writer;
-        w.replicator().reserve_for_merges(inserted, w.clock.now());
+        w.replicator().space().reserve_for_merges(inserted, w.clock.now());
     }
 
     /// Sizes the slots' reserve for a store that has `bytes` in sorted runs.
     pub(crate) fn reserve_for_runs(&self, bytes: u64) {
         let w = &self.handle.writer;
-        w.replicator().reserve_for_runs(bytes, w.clock.now());
+        w.replicator().space().reserve_for_runs(bytes, w.clock.now());
     }
 
     /// How much background work may append now. `lag` tells how far behind the work is: from 1 on, it runs at full
@@ -146,7 +146,8 @@ impl super::Volume {
 
     /// Estimates the bytes of log that a [rewrite](ReserveUse::Rewrite) of this page takes.
     pub(crate) fn shortest_image(&self, page: &[u8]) -> u64 {
-        self.handle.writer.appender.shortest(page).map_or(page.len(), |packed| packed.len()) as u64 + BESIDE_PAYLOAD
+        self.handle.writer.appender.shortest(page).map_or(page.len(), |packed| packed.len()) as u64
+            + RECORD_OVERHEAD_ESTIMATE
     }
 }
 

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
     use crate::config::placement::Placement;
     use crate::engine::disk::control_socket::{self, ControlServer};
-    use crate::engine::slot::locks::Locks;
+    use crate::engine::slot::locks::WriterLocks;
     use crate::engine::slot::placement::Azs;
 
     #[test]
@@ -171,15 +171,15 @@ mod tests {
         let asks = |epoch| ask(Holder { pid: std::process::id(), epoch, inherited: false }, &[az]);
         // It has ended, it takes no requests, and it runs a release without this one.
         assert_eq!(asks(1), Ok(None));
-        let _without_socket = Locks::take(&azs, 2, false, "").unwrap();
+        let _without_socket = WriterLocks::take(&azs, 2, false, "").unwrap();
         assert_eq!(asks(2), Ok(None));
-        let _older = Locks::take(&azs, 3, true, "").unwrap();
+        let _older = WriterLocks::take(&azs, 3, true, "").unwrap();
         let refuses = |_: &str| Err("this process knows no such request".into());
         let _server =
             ControlServer::open(vec![control_socket::listen(az, 3, 0o600).unwrap()], refuses, |_, _| Ok(())).unwrap();
         assert_eq!(asks(3), Ok(None));
         // Nothing accepts the connection, as in a process that is frozen.
-        let _frozen = (Locks::take(&azs, 4, true, "").unwrap(), control_socket::listen(az, 4, 0o600).unwrap());
+        let _frozen = (WriterLocks::take(&azs, 4, true, "").unwrap(), control_socket::listen(az, 4, 0o600).unwrap());
         assert!(asks(4).is_err_and(|why| why.contains("has not responded")));
     }
 }

@@ -75,9 +75,9 @@ fn a_superblock_that_cannot_be_decoded_is_not_written() {
         while !w.tickets.is_over() {
             assert!(begun.elapsed() < PATIENCE);
             let mut replicator = w.replication.lock();
-            if replicator.can_begin_round() {
-                let (_, redo) = replicator.manifest();
-                replicator.begin_round(Some((Lsn(format::NUMBER_LIMIT), redo)), None);
+            if replicator.superblocks().can_begin_round() {
+                let (_, redo) = replicator.replicas().manifest();
+                replicator.superblocks().begin_round(Some((Lsn(format::NUMBER_LIMIT), redo)), None);
             }
             drop(replicator);
             w.poll();

@@ -60,7 +60,7 @@ fn files_are_imported_and_exported() {
         ok(&["rm", v, name]);
     }
     assert_eq!(ok(&["ls", v]), "");
-    assert_eq!(pages(&at), 4, "page 0, and one page of the catalogue and of each table of files");
+    assert_eq!(pages(&at), 4, "page 0, and one page of the catalog and of each table of files");
     fails(&["rm", v, "file"], 1, &["file", "no such file", "quorate ls"]);
     fails(&["export", v, "file", text(&other)], 1, &["no such file"]);
     assert_eq!(std::fs::read(&other).unwrap(), b"other", "a failed export leaves the target alone");

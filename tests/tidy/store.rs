@@ -5,7 +5,7 @@ use super::{Source, sources};
 use std::collections::BTreeSet;
 
 /// The types that do the work of an open store.
-const PARTS: [&str; 7] = ["Committer", "Stager", "Merger", "MergeWorker", "Recounter", "Freeing", "Locks"];
+const PARTS: [&str; 7] = ["StoreCommitter", "Stager", "Merger", "MergeWorker", "Recounter", "Freeing", "StoreLocks"];
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())

@@ -194,7 +194,7 @@ impl Retention {
 
     /// Records a rewind to a state of the older base with the redo point `redo`. That state may need the ranges that
     /// were cleaned after the base, so they become ordinary log again.
-    pub fn made_from(&mut self, redo: Lsn) {
+    pub fn record_rewind(&mut self, redo: Lsn) {
         seeded_bug!(DeadByLsn: return);
         seeded_bug!(RewindDropsForks: self.pins.retain(|p| !p.is_fork() || p.redo <= redo));
         self.retained.retain(|r| r.since <= redo);
@@ -203,7 +203,7 @@ impl Retention {
     /// Moves the ranges that the newest checkpoint's manifest frees to the retained ranges. After a crash, possibly no
     /// superblock references that manifest, so the ranges are not free yet (I40). No state needs them, and the next
     /// checkpoint frees them again. `kept` is the epoch history minus the ranges that a referenced manifest has freed.
-    pub fn retain_unnamed(&mut self, freed: &FreedRanges, kept: &[EpochEntry]) {
+    pub fn retain_unreferenced(&mut self, freed: &FreedRanges, kept: &[EpochEntry]) {
         let since = self.newest_redo();
         // Addresses that belong to no epoch hold nothing, so they do not count as retained.
         let mut unreferenced = FreedRanges::default();
@@ -560,7 +560,7 @@ mod tests {
             // Epochs may begin and end inside a range.
             let between = Lsn(self.end().0 / 2 + 24);
             let kept = [(1, Lsn(24), between), (2, between + 8, Lsn::MAX)];
-            self.past.retain_unnamed(&freed, &kept.map(|(epoch, begin, end)| EpochEntry { epoch, begin, end }));
+            self.past.retain_unreferenced(&freed, &kept.map(|(epoch, begin, end)| EpochEntry { epoch, begin, end }));
             self.cleaned.clear();
             Ok(())
         }
@@ -590,7 +590,7 @@ mod tests {
                 self.states.insert(redo, self.now.clone());
             }
             if let Some((at, base)) = rewind {
-                self.past.made_from(base.redo);
+                self.past.record_rewind(base.redo);
                 self.now = self.states[&at].clone();
                 self.cleaned.clear();
             }

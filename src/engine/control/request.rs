@@ -63,7 +63,7 @@ pub(crate) enum Request {
     },
     /// Re-encrypts old log. Reply: a `bool` for whether it has finished.
     Reseal {
-        most: Duration,
+        timeout: Duration,
     },
     /// Asks the SQLite extension to close the volume. Reply: a `bool` for whether it did.
     LetGo {
@@ -72,7 +72,7 @@ pub(crate) enum Request {
     /// Hands the volume over to a failover candidate. Reply: the new writer's epoch, as a `u64`.
     HandOver {
         to: Option<u32>,
-        most: Duration,
+        timeout: Duration,
     },
     Drill {
         time: Duration,
@@ -90,7 +90,7 @@ pub(crate) enum Request {
     },
     /// Waits until the cold log below `to` has its chosen form. Reply: `ColdProgress`.
     WaitCold {
-        most: Duration,
+        timeout: Duration,
         to: Lsn,
     },
     Scrub,
@@ -98,15 +98,15 @@ pub(crate) enum Request {
     ScrubForks,
     /// Waits for the scrub of the forks. Reply: whether all forks are scrubbed and complete.
     WaitForksScrubbed {
-        most: Duration,
+        timeout: Duration,
     },
     /// Waits for repair to finish. Reply: `UpkeepProgress`.
     WaitRepaired {
-        most: Duration,
+        timeout: Duration,
     },
     /// Reclaims space. Reply: `UpkeepProgress`.
     Compact {
-        most: Duration,
+        timeout: Duration,
     },
     /// Switches synchronous commit on or off.
     SetCommitMode {
@@ -118,7 +118,7 @@ pub(crate) enum Request {
     ForceAsynchronous,
     /// Makes an empty commit. Reply: a `bool` for whether it was acknowledged in time.
     Confirm {
-        most: Duration,
+        timeout: Duration,
     },
     /// Stops following the bucket. Only a standby accepts this request.
     StopFollowing,
@@ -186,10 +186,12 @@ impl Request {
                 if *walks_family { "rekey_family" } else { "rekey" },
                 vec![numbers(message.iter().copied().map(u64::from))],
             ),
-            Self::Reseal { most } => ("reseal", vec![time(most)]),
+            Self::Reseal { timeout } => ("reseal", vec![time(timeout)]),
             Self::LetGo { only_if_idle: true } => ("let_go", vec!["idle".into()]),
             Self::LetGo { only_if_idle: false } => ("let_go", vec![]),
-            Self::HandOver { to, most } => ("hand_over", vec![to.map_or(u64::MAX, u64::from).to_string(), time(most)]),
+            Self::HandOver { to, timeout } => {
+                ("hand_over", vec![to.map_or(u64::MAX, u64::from).to_string(), time(timeout)])
+            }
             Self::Drill { time: length, slots } => {
                 ("drill", [time(length)].into_iter().chain(slots.iter().map(|slot| slot.0.to_string())).collect())
             }
@@ -197,18 +199,18 @@ impl Request {
             Self::Backup { note: Some(note) } => ("backup", note.encode().split('\n').map(String::from).collect()),
             Self::SetUpstream { url } => ("upstream", vec![url.clone()]),
             Self::SetCold { cold } => ("set_cold", vec![cold.to_string()]),
-            Self::WaitCold { most, to } => ("wait_cold", vec![time(most), to.0.to_string()]),
+            Self::WaitCold { timeout, to } => ("wait_cold", vec![time(timeout), to.0.to_string()]),
             Self::Scrub => ("scrub", vec![]),
             Self::ScrubForks => ("scrub_forks", vec![]),
-            Self::WaitForksScrubbed { most } => ("wait_forks_scrubbed", vec![time(most)]),
-            Self::WaitRepaired { most } => ("wait_repaired", vec![time(most)]),
-            Self::Compact { most } => ("compact", vec![time(most)]),
+            Self::WaitForksScrubbed { timeout } => ("wait_forks_scrubbed", vec![time(timeout)]),
+            Self::WaitRepaired { timeout } => ("wait_repaired", vec![time(timeout)]),
+            Self::Compact { timeout } => ("compact", vec![time(timeout)]),
             Self::SetCommitMode { bucket, lease, keep } => {
                 let [lease, keep] = [lease, keep].map(|value| value.as_ref().map_or(NONE.into(), time));
                 ("set_commit_mode", vec![bucket.clone(), lease, keep])
             }
             Self::ForceAsynchronous => ("force_asynchronous", vec![]),
-            Self::Confirm { most } => ("confirm", vec![time(most)]),
+            Self::Confirm { timeout } => ("confirm", vec![time(timeout)]),
             Self::StopServer { hold } => ("stop_server", vec![time(hold)]),
             Self::StopFollowing => ("stop_following", vec![]),
         }
@@ -250,11 +252,11 @@ impl Request {
             [name @ ("rekey" | "rekey_family"), message] => {
                 Self::Rekey { message: parse_all(message.split(' '))?, walks_family: name != "rekey" }
             }
-            ["reseal", most] => Self::Reseal { most: time(most)? },
+            ["reseal", timeout] => Self::Reseal { timeout: time(timeout)? },
             ["let_go"] => Self::LetGo { only_if_idle: false },
             ["let_go", "idle"] => Self::LetGo { only_if_idle: true },
-            ["hand_over", to, most] => {
-                Self::HandOver { to: to.parse::<u64>().ok()?.try_into().ok(), most: time(most)? }
+            ["hand_over", to, timeout] => {
+                Self::HandOver { to: to.parse::<u64>().ok()?.try_into().ok(), timeout: time(timeout)? }
             }
             ["drill", length, ref slots @ ..] => {
                 let slots = parse_all(slots.iter().copied())?.into_iter().map(Slot).collect();
@@ -264,18 +266,18 @@ impl Request {
             ["backup", ref note @ ..] => Self::Backup { note: Some(BackupNote::decode(&note.join("\n"))?) },
             ["upstream", url] => Self::SetUpstream { url: url.into() },
             ["set_cold", cold] => Self::SetCold { cold: cold.parse().ok()? },
-            ["wait_cold", most, to] => Self::WaitCold { most: time(most)?, to: Lsn(to.parse().ok()?) },
+            ["wait_cold", timeout, to] => Self::WaitCold { timeout: time(timeout)?, to: Lsn(to.parse().ok()?) },
             ["scrub"] => Self::Scrub,
             ["scrub_forks"] => Self::ScrubForks,
-            ["wait_forks_scrubbed", most] => Self::WaitForksScrubbed { most: time(most)? },
-            ["wait_repaired", most] => Self::WaitRepaired { most: time(most)? },
-            ["compact", most] => Self::Compact { most: time(most)? },
+            ["wait_forks_scrubbed", timeout] => Self::WaitForksScrubbed { timeout: time(timeout)? },
+            ["wait_repaired", timeout] => Self::WaitRepaired { timeout: time(timeout)? },
+            ["compact", timeout] => Self::Compact { timeout: time(timeout)? },
             ["set_commit_mode", bucket, lease, keep] => {
                 let optional = |text| if text == NONE { Some(None) } else { time(text).map(Some) };
                 Self::SetCommitMode { bucket: bucket.into(), lease: optional(lease)?, keep: optional(keep)? }
             }
             ["force_asynchronous"] => Self::ForceAsynchronous,
-            ["confirm", most] => Self::Confirm { most: time(most)? },
+            ["confirm", timeout] => Self::Confirm { timeout: time(timeout)? },
             ["stop_server", hold] => Self::StopServer { hold: time(hold)? },
             ["stop_following"] => Self::StopFollowing,
             _ => return None,
@@ -293,7 +295,7 @@ mod tests {
 
     /// Each request with the text that release 0.3.0 sends and understands.
     fn table() -> Vec<(Request, String)> {
-        let most = Duration::from_millis(2);
+        let timeout = Duration::from_millis(2);
         let id = Uuid::from_u128(1);
         let named = ForkPin { id, name: Some("trial".into()) };
         let scratch = ForkPin { id, name: None };
@@ -305,7 +307,7 @@ mod tests {
             (Request::Snapshot { name: "a b".into() }, "snapshot\na b"),
             (Request::DeleteSnapshot { name: "a".into() }, "delete_snapshot\na"),
             (Request::ForgetRewinds, "forget_rewinds"),
-            (Request::SetWindow { time: most, bytes: 5 }, "set_window\n2000\n5"),
+            (Request::SetWindow { time: timeout, bytes: 5 }, "set_window\n2000\n5"),
             (Request::Backtrack { to: StateName::Lsn(Lsn(8)) }, "backtrack\nlsn\n8"),
             (Request::Backtrack { to: StateName::Time(time_of(9)) }, "backtrack\ntime\n9"),
             (Request::ShareTo { at: None, paths: vec!["/a".into()] }, "share_to\nnewest\n-\n/a"),
@@ -320,29 +322,29 @@ mod tests {
             (Request::ReleaseFork { id }, "release_fork\n00000000-0000-0000-0000-000000000001"),
             (Request::Rekey { message: vec![0, 255], walks_family: false }, "rekey\n0 255"),
             (Request::Rekey { message: vec![7], walks_family: true }, "rekey_family\n7"),
-            (Request::Reseal { most }, "reseal\n2000"),
+            (Request::Reseal { timeout }, "reseal\n2000"),
             (Request::LetGo { only_if_idle: false }, "let_go"),
             (Request::LetGo { only_if_idle: true }, "let_go\nidle"),
-            (Request::HandOver { to: Some(7), most }, "hand_over\n7\n2000"),
-            (Request::HandOver { to: None, most }, "hand_over\n18446744073709551615\n2000"),
-            (Request::Drill { time: most, slots: vec![Slot(0), Slot(5)] }, "drill\n2000\n0\n5"),
+            (Request::HandOver { to: Some(7), timeout }, "hand_over\n7\n2000"),
+            (Request::HandOver { to: None, timeout }, "hand_over\n18446744073709551615\n2000"),
+            (Request::Drill { time: timeout, slots: vec![Slot(0), Slot(5)] }, "drill\n2000\n0\n5"),
             (Request::Backup { note: None }, "backup"),
             (Request::Backup { note: Some(note) }, "backup\n3 0 0 0 0 0 0 0 0 0 0\nb\n"),
             (Request::SetUpstream { url: "file:///b".into() }, "upstream\nfile:///b"),
             (Request::SetCold { cold: Cold::TwoPlusFour }, "set_cold\n2+4"),
-            (Request::WaitCold { most, to: Lsn(8) }, "wait_cold\n2000\n8"),
+            (Request::WaitCold { timeout, to: Lsn(8) }, "wait_cold\n2000\n8"),
             (Request::Scrub, "scrub"),
             (Request::ScrubForks, "scrub_forks"),
-            (Request::WaitForksScrubbed { most }, "wait_forks_scrubbed\n2000"),
-            (Request::WaitRepaired { most }, "wait_repaired\n2000"),
-            (Request::Compact { most }, "compact\n2000"),
+            (Request::WaitForksScrubbed { timeout }, "wait_forks_scrubbed\n2000"),
+            (Request::WaitRepaired { timeout }, "wait_repaired\n2000"),
+            (Request::Compact { timeout }, "compact\n2000"),
             (
-                Request::SetCommitMode { bucket: "b".into(), lease: Some(most), keep: None },
+                Request::SetCommitMode { bucket: "b".into(), lease: Some(timeout), keep: None },
                 "set_commit_mode\nb\n2000\n-",
             ),
             (Request::ForceAsynchronous, "force_asynchronous"),
-            (Request::Confirm { most }, "confirm\n2000"),
-            (Request::StopServer { hold: most }, "stop_server\n2000"),
+            (Request::Confirm { timeout }, "confirm\n2000"),
+            (Request::StopServer { hold: timeout }, "stop_server\n2000"),
             (Request::StopFollowing, "stop_following"),
         ];
         rows.map(|(request, text)| (request, text.into())).into()

@@ -19,7 +19,7 @@ use crate::engine::disk::file::open_files::OpenFiles;
 use crate::engine::disk::mount::mount_of;
 use crate::engine::disk::owner::Owner;
 use crate::engine::disk::timed_reads::{FileRead, READ_MAX, TimedReads};
-use crate::engine::disk::{FilePart, SPACE_LEAST, SlotDir, SlotDirs, SlotSite};
+use crate::engine::disk::{ALLOCATION_STEP_MIN, FilePart, SlotDir, SlotDirs, SlotSite};
 use crate::engine::format::file_name::FileName;
 use crate::os::{self, WriteMode};
 use bytes::Bytes;
@@ -454,7 +454,7 @@ impl SlotDir for FileDir {
         // of the other.
         let disk = rustix::fs::fstatvfs(&fd)?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        let is_too_long = len > SPACE_LEAST && len > free / 8;
+        let is_too_long = len > ALLOCATION_STEP_MIN && len > free / 8;
         self.meter.disk_free.store(free.saturating_sub(if is_too_long { 0 } else { len }).max(1), Ordering::Relaxed);
         if is_too_long {
             // A range that is allocated already needs no space, so that repair works on a full disk, too. Moving the

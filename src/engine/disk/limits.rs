@@ -49,7 +49,7 @@ impl ProcessLimits {
     }
 
     /// Takes the limit events that were recorded since the last call.
-    pub fn take_news(&self) -> Vec<Event> {
+    pub fn take_events(&self) -> Vec<Event> {
         std::mem::take(&mut *self.events.lock())
     }
 
@@ -70,7 +70,7 @@ pub(crate) fn is_out_of_files(e: &io::Error) -> bool {
 pub(crate) const PAUSE: Duration = Duration::from_millis(10);
 
 /// How long an open waits for a thread, or for a file descriptor.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const RESOURCE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A thread that was not started, with the work that it should have done.
 pub(crate) struct NoThread<F> {
@@ -128,7 +128,7 @@ mod tests {
         limits.over(Limit::Files);
         limits.over(Limit::Files);
         let (met, over) = (|limit| Event::LimitMet { limit }, Event::LimitOver { limit: Limit::Files });
-        assert_eq!(limits.take_news(), [met(Limit::Files), met(Limit::Inotify), over]);
-        assert_eq!((limits.now(), limits.take_news().len()), (vec![Limit::Inotify], 0));
+        assert_eq!(limits.take_events(), [met(Limit::Files), met(Limit::Inotify), over]);
+        assert_eq!((limits.now(), limits.take_events().len()), (vec![Limit::Inotify], 0));
     }
 }

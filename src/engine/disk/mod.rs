@@ -15,9 +15,9 @@ pub(crate) mod limits;
 pub(crate) mod memory_files;
 pub(crate) mod mount;
 pub(crate) mod mount_table;
-pub(crate) mod opener;
 pub(crate) mod own_ring;
 pub(crate) mod owner;
+pub(crate) mod owning_process;
 pub(crate) mod process_wide;
 pub(crate) mod read_rings;
 pub(crate) mod scratch_file;
@@ -33,7 +33,7 @@ use crate::base::sync::Arc;
 use crate::config::options::EPOCHS_LISTED;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::SuperblockCopies;
-use crate::engine::format::tail_file::{self, Seeds, Stretches};
+use crate::engine::format::tail_file::{self, GroupRanges, Seeds};
 use crate::engine::quorum::mounts::{SlotMount, SlotMounts};
 use crate::error::SlotFault;
 use crate::os::WriteMode;
@@ -137,7 +137,7 @@ pub(crate) trait SlotDir: Send + Sync {
 
     /// Lists the valid groups in `bytes`, which were just read from a tail file. An in-memory directory caches the
     /// result.
-    fn groups(&self, _: FileName, bytes: &std::sync::Arc<Vec<u8>>, of: Seeds) -> Stretches {
+    fn groups(&self, _: FileName, bytes: &std::sync::Arc<Vec<u8>>, of: Seeds) -> GroupRanges {
         tail_file::verified_groups(bytes, of)
     }
 
@@ -282,7 +282,7 @@ pub const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// The smallest step in which space is allocated for the log. Larger steps are refused if they take more than an eighth
 /// of the free space, because another slot may lie on the same disk.
-pub(crate) const SPACE_LEAST: u64 = 256 << 10;
+pub(crate) const ALLOCATION_STEP_MIN: u64 = 256 << 10;
 
 /// The fault that an error of a slot's call stands for.
 pub fn fault_of(e: io::Error) -> SlotFault {

@@ -1,7 +1,7 @@
 //! Finds out on which mount a slot's directory lies.
 
 use crate::engine::disk::file_system;
-use crate::engine::format::file_name::is_litter;
+use crate::engine::format::file_name::is_system_entry;
 use crate::engine::quorum::mounts::SlotMount;
 use crate::os;
 use rustix::fs::Dir;
@@ -46,7 +46,7 @@ pub(crate) fn is_mount_point(dir: impl AsFd) -> bool {
 /// Whether an open directory is the root of a mounted file system that is empty and survives a restart.
 pub(crate) fn is_new_disk(dir: &OwnedFd) -> bool {
     let is_persistent = || os::file_system::name(dir).is_ok_and(|kind| !file_system::is_volatile(kind));
-    let is_expected = |name: &[u8]| matches!(name, b"." | b"..") || is_litter(OsStr::from_bytes(name));
+    let is_expected = |name: &[u8]| matches!(name, b"." | b"..") || is_system_entry(OsStr::from_bytes(name));
     let is_empty = |entries: Dir| {
         entries.into_iter().all(|entry| entry.is_ok_and(|entry| is_expected(entry.file_name().to_bytes())))
     };

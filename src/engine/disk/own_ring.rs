@@ -1,6 +1,6 @@
 //! An io_uring that is freed only by the process that created it.
 
-use crate::engine::disk::opener::Opener;
+use crate::engine::disk::owning_process::OwningProcess;
 use crate::os::ring::Ring;
 use std::io;
 use std::ops::{Deref, DerefMut};
@@ -10,13 +10,13 @@ use std::ops::{Deref, DerefMut};
 pub(crate) struct OwnRing {
     /// The ring; `None` only while it is being dropped in a forked child.
     ring: Option<Ring>,
-    creator: Opener,
+    creator: OwningProcess,
 }
 
 impl OwnRing {
     /// Fails if the kernel has no io_uring, denies it, or does not support waiting with a timeout.
     pub fn new(entries: u32) -> io::Result<OwnRing> {
-        Ok(OwnRing { ring: Some(Ring::new(entries)?), creator: Opener::new() })
+        Ok(OwnRing { ring: Some(Ring::new(entries)?), creator: OwningProcess::new() })
     }
 
     /// Whether this process made the ring, so that its memory is there.

@@ -1,7 +1,7 @@
 //! Values that the volumes of one process share for as long as one of them uses them.
 
 use crate::base::locks::Mutex;
-use crate::engine::disk::opener::Opener;
+use crate::engine::disk::owning_process::OwningProcess;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use std::time::Duration;
 /// holder is waiting for a thread.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 
-pub(crate) struct ProcessWide<K, V>(Mutex<Vec<(K, Opener, Weak<V>)>>);
+pub(crate) struct ProcessWide<K, V>(Mutex<Vec<(K, OwningProcess, Weak<V>)>>);
 
 impl<K: PartialEq, V> ProcessWide<K, V> {
     pub const fn new() -> Self {
@@ -21,12 +21,12 @@ impl<K: PartialEq, V> ProcessWide<K, V> {
     /// get its parent's values, because it does not have their threads.
     pub fn get_or_make(&self, key: Option<K>, make: impl FnOnce() -> io::Result<V>) -> io::Result<Arc<V>> {
         let (Some(key), Some(mut all)) = (key, self.0.try_lock_for(LOCK_TIMEOUT)) else { return make().map(Arc::new) };
-        all.retain(|(_, opener, value)| opener.is_here() && value.strong_count() > 0);
+        all.retain(|(_, owning_process, value)| owning_process.is_here() && value.strong_count() > 0);
         if let Some(value) = all.iter().filter(|(other, ..)| *other == key).find_map(|(.., value)| value.upgrade()) {
             return Ok(value);
         }
         let value = Arc::new(make()?);
-        all.push((key, Opener::new(), Arc::downgrade(&value)));
+        all.push((key, OwningProcess::new(), Arc::downgrade(&value)));
         Ok(value)
     }
 }

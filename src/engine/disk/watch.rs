@@ -13,7 +13,7 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::disk::file_system;
 use crate::engine::disk::limits::{ProcessLimits, start_thread};
-use crate::engine::disk::watch_thread::{Subscription, subscribe};
+use crate::engine::disk::watch_thread::{WatchSubscription, subscribe};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::READ_QUORUM;
 use crate::engine::quorum::cursors::FenceCheck;
@@ -40,7 +40,7 @@ pub struct DirectoryWatch {
     /// When another thread was last asked for a new instance.
     restart_requested_at: Option<Instant>,
     /// The subscription that calls `wake`. Dropping it ends those calls.
-    pub listener: Arc<Mutex<Option<Subscription>>>,
+    pub listener: Arc<Mutex<Option<WatchSubscription>>>,
     trust: WatchTrust,
     /// The highest claim that an event has reported. All later fence checks return it.
     claimed: Option<u64>,
@@ -70,7 +70,7 @@ struct WatchPlan {
 struct WatchInstance {
     events: Arc<Watcher>,
     slots: [SlotWatch; SLOTS],
-    listener: Option<Subscription>,
+    listener: Option<WatchSubscription>,
 }
 
 /// The state of the slots as far as events have reported it.
@@ -365,7 +365,7 @@ mod tests {
         fs::create_dir(dir(Slot(1))).unwrap();
         assert_eq!(watch.fence_check(), FenceCheck::Unsure, "a claim may be among the lost events");
         // The new watch may have begun already, and then the limit is over.
-        assert_eq!(watch.plan.limits.take_news()[0], Event::LimitMet { limit: Limit::Inotify });
+        assert_eq!(watch.plan.limits.take_events()[0], Event::LimitMet { limit: Limit::Inotify });
         // Claims that were read before the new watch began do not count.
         watch.claims_read();
         crate::waits::until(|| {

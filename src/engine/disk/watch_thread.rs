@@ -6,7 +6,7 @@
 use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::engine::disk::limits::start_thread;
-use crate::engine::disk::opener::Opener;
+use crate::engine::disk::owning_process::OwningProcess;
 use crate::engine::disk::process_wide::ProcessWide;
 use crate::health::panics;
 use crate::os::watch::Watcher;
@@ -36,27 +36,27 @@ struct Subscribers {
 struct WatchThread {
     subscribers: Arc<Mutex<Subscribers>>,
     changed: PipeWriter,
-    opener: Opener,
+    owning_process: OwningProcess,
 }
 
 /// One volume's subscription to directory events. Dropping it ends the volume's wake-ups.
-pub struct Subscription {
+pub struct WatchSubscription {
     thread: Arc<WatchThread>,
     own: Arc<Subscriber>,
 }
 
 /// Calls `wake` whenever the watcher `events` has events to read.
-pub fn subscribe(events: Arc<Watcher>, wake: impl Fn() + Send + Sync + 'static) -> io::Result<Subscription> {
+pub fn subscribe(events: Arc<Watcher>, wake: impl Fn() + Send + Sync + 'static) -> io::Result<WatchSubscription> {
     let thread = THREAD.get_or_make(events.descriptor().map(drop), WatchThread::start)?;
     let own = Arc::new(Subscriber { events, wake: Box::new(wake) });
     thread.change(|all| all.push(own.clone()));
-    Ok(Subscription { thread, own })
+    Ok(WatchSubscription { thread, own })
 }
 
-impl Drop for Subscription {
+impl Drop for WatchSubscription {
     fn drop(&mut self) {
         // A forked child shares the pipe with the thread of its parent.
-        if self.thread.opener.is_here() {
+        if self.thread.owning_process.is_here() {
             self.thread.change(|all| all.retain(|other| !Arc::ptr_eq(other, &self.own)));
         }
     }
@@ -68,7 +68,7 @@ impl WatchThread {
         let subscribers = Arc::<Mutex<Subscribers>>::default();
         let own = subscribers.clone();
         start_thread("quorate-watch", 256 << 10, Duration::ZERO, move || run(&own, &pipe))?;
-        Ok(WatchThread { subscribers, changed, opener: Opener::new() })
+        Ok(WatchThread { subscribers, changed, owning_process: OwningProcess::new() })
     }
 
     fn change(&self, change: impl FnOnce(&mut Vec<Arc<Subscriber>>)) {

@@ -20,7 +20,7 @@ use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::reader::acknowledged::acknowledged;
 use crate::engine::reader::settled;
 use crate::engine::recovery::open::Recovered;
-use crate::engine::recovery::recover::Witness;
+use crate::engine::recovery::recover::FollowedEpoch;
 use crate::engine::recovery::unsettled::LastChanges;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::snapshots::find::StateFinder;
@@ -253,7 +253,7 @@ impl Follower {
     }
 
     /// Calls `find` with a finder of past states.
-    pub fn look_back<R>(
+    pub fn with_state_finder<R>(
         &self,
         find: impl FnOnce(&StateFinder<'_>) -> Result<R, HistoryError>,
     ) -> Result<R, HistoryError> {
@@ -270,7 +270,7 @@ impl Follower {
 
     /// Returns what the follower has read of the log, so that an opener need not read it again (I71). The opener calls
     /// this after its claim, when the shared log tail's VDL can hardly advance any more.
-    pub fn witness(&self) -> Option<Witness> {
+    pub fn followed_epoch(&self) -> Option<FollowedEpoch> {
         let mut replay = self.replay.lock();
         let acknowledged = self.board_vdl()?;
         let epoch = self.history().last().epoch;
@@ -279,7 +279,7 @@ impl Follower {
             Ok(()) => Some(replay.known_log()),
             Err(_) => None,
         };
-        Some(Witness { epoch, acknowledged: replay.acknowledged, read })
+        Some(FollowedEpoch { epoch, acknowledged: replay.acknowledged, read })
     }
 }
 

@@ -20,7 +20,7 @@ pub struct BackupNote {
     pub shipped: Lsn,
     /// The end of the acknowledged commits, if the bucket's lineage uses synchronous commit. Otherwise 0.
     pub acknowledged: Lsn,
-    /// True if a volume with synchronous commit could not be opened. `trouble` holds the error.
+    /// True if a volume with synchronous commit could not be opened. `error` holds the error.
     pub is_away: bool,
     /// The end of the newest gap in the backup, until the states before it expire. Otherwise 0. It is only reported.
     pub gap_below: Lsn,
@@ -35,10 +35,10 @@ pub struct BackupNote {
     /// So many small log objects follow the last manifest that a restore would be slow.
     pub wants_checkpoint: bool,
     /// When the note was written, in microseconds since 1970.
-    pub told_us: u64,
+    pub written_us: u64,
     /// When a restore test last passed, in seconds since 1970.
     pub proved: u64,
-    pub trouble: Option<String>,
+    pub error: Option<String>,
 }
 
 impl BackupNote {
@@ -49,17 +49,7 @@ impl BackupNote {
         let rpo = backup.rpo;
         let hold = backup.hold;
         let late = backup.late;
-        BackupNote {
-            bucket,
-            rpo,
-            hold,
-            late,
-            is_paused: false,
-            is_fenced: false,
-            is_away: false,
-            trouble: None,
-            ..last
-        }
+        BackupNote { bucket, rpo, hold, late, is_paused: false, is_fenced: false, is_away: false, error: None, ..last }
     }
 
     /// True if the volume is fenced for a switchover that has not yet shipped the whole log.
@@ -79,7 +69,7 @@ impl BackupNote {
     pub fn encode(&self) -> String {
         let flags = [self.late == Late::Hold, self.is_paused, self.is_fenced, self.wants_checkpoint].map(u64::from);
         let rpo = self.rpo.as_millis() as u64;
-        let numbers = [self.term, self.position.0, self.shipped.0, rpo, self.hold, self.told_us, self.proved];
+        let numbers = [self.term, self.position.0, self.shipped.0, rpo, self.hold, self.written_us, self.proved];
         let optional = [self.acknowledged.0, self.is_away.into(), self.gap_below.0];
         let optional = match optional {
             [0, 0, 0] => &optional[..0],
@@ -87,14 +77,14 @@ impl BackupNote {
             _ => &optional[..],
         };
         let numbers: Vec<String> = numbers.iter().chain(&flags).chain(optional).map(u64::to_string).collect();
-        let trouble = self.trouble.iter().flat_map(|text| text.chars().filter(|c| !c.is_control()));
-        format!("{}\n{}\n{}", numbers.join(" "), self.bucket, trouble.take(ERROR_CHARS_MAX).collect::<String>())
+        let error = self.error.iter().flat_map(|text| text.chars().filter(|c| !c.is_control()));
+        format!("{}\n{}\n{}", numbers.join(" "), self.bucket, error.take(ERROR_CHARS_MAX).collect::<String>())
     }
 
     pub fn decode(text: &str) -> Option<BackupNote> {
-        let [numbers, bucket, trouble] = text.split('\n').collect::<Vec<_>>()[..] else { return None };
+        let [numbers, bucket, error] = text.split('\n').collect::<Vec<_>>()[..] else { return None };
         let numbers: Vec<u64> = numbers.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
-        let [term, position, shipped, rpo, hold, told_us, proved, late, paused, fenced, checkpoint, ref rest @ ..] =
+        let [term, position, shipped, rpo, hold, written_us, proved, late, paused, fenced, checkpoint, ref rest @ ..] =
             numbers[..]
         else {
             return None;
@@ -117,9 +107,9 @@ impl BackupNote {
             is_paused: paused == 1,
             is_fenced: fenced == 1,
             wants_checkpoint: checkpoint == 1,
-            told_us,
+            written_us,
             proved,
-            trouble: (!trouble.is_empty()).then(|| trouble.into()),
+            error: (!error.is_empty()).then(|| error.into()),
         })
     }
 
@@ -148,8 +138,8 @@ mod tests {
 
     #[test]
     fn a_note_returns_from_its_file_unless_that_is_torn() {
-        let (bucket, trouble) = ("ä".repeat(512), Some("𝄞".repeat(ERROR_CHARS_MAX)));
-        let note = BackupNote { bucket, trouble, hold: u64::MAX, late: Late::Hold, ..BackupNote::default() };
+        let (bucket, error) = ("ä".repeat(512), Some("𝄞".repeat(ERROR_CHARS_MAX)));
+        let note = BackupNote { bucket, error, hold: u64::MAX, late: Late::Hold, ..BackupNote::default() };
         let mut file = note.to_file().unwrap();
         assert_eq!(BackupNote::of_file(&file), Some(note));
         file[9] = b'7';

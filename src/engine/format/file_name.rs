@@ -45,7 +45,7 @@ pub fn is_beside_slots(name: &str) -> bool {
 
 /// Whether file systems or file managers create an entry of this name on their own. A directory with only such entries
 /// counts as empty. Trash and snapshot folders are included, because they hold only deleted or past data.
-pub fn is_litter(name: impl AsRef<OsStr>) -> bool {
+pub fn is_system_entry(name: impl AsRef<OsStr>) -> bool {
     const NAMES: [&str; 18] = [
         "lost+found",
         "aquota.user",

@@ -34,7 +34,7 @@ struct RawSealed {
 
 /// Identifies the key with which a record is encrypted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Run {
+pub struct EncryptionRun {
     /// The number of the data key.
     pub key: u32,
     pub drawn: [u8; 8],
@@ -44,7 +44,7 @@ pub struct Run {
 /// The parts of an encrypted record.
 pub struct SealedParts<'a> {
     header: &'a RawSealed,
-    pub run: Run,
+    pub run: EncryptionRun,
     pub tag: [u8; 16],
     pub preamble: &'a [u8],
     pub text: &'a [u8],
@@ -60,7 +60,7 @@ impl<'a> SealedParts<'a> {
         };
         let parts = body.split_at_checked(len as usize).filter(|(_, text)| text.len() >= OVERHEAD);
         let (preamble, text) = parts.ok_or(RecordFault::Length)?;
-        let run = Run { key: header.key.get(), drawn: header.drawn, epoch: header.epoch.get() };
+        let run = EncryptionRun { key: header.key.get(), drawn: header.drawn, epoch: header.epoch.get() };
         Ok(SealedParts { header, run, tag: header.tag, preamble, text })
     }
 
@@ -78,7 +78,7 @@ fn associated<'a>(header: &'a RawSealed, preamble: &[u8]) -> Cow<'a, [u8]> {
 pub fn encode<'t>(
     out: &mut [u8],
     seed: u32,
-    (lsn, run): (Lsn, Run),
+    (lsn, run): (Lsn, EncryptionRun),
     cpl: Option<Cpl>,
     preamble: &[u8],
     seal: impl FnOnce(&[u8]) -> ([u8; 16], &'t [u8]),

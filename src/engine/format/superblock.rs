@@ -192,7 +192,7 @@ impl Superblock {
         let marks = [raw.unchecked_from, raw.unchecked_to, raw.scrub_at, raw.scrub_begun];
         let gaps_are_valid =
             gaps.iter().all(|g| (g.slot as usize) < SLOTS && g.from.get() <= g.to.get() && in_range(g.to));
-        if !geometry_is_sane(&geometry) || !gaps_are_valid || !numbers.into_iter().chain(marks).all(in_range) {
+        if !is_valid_geometry(&geometry) || !gaps_are_valid || !numbers.into_iter().chain(marks).all(in_range) {
             return Err(SuperFault::Damaged);
         }
         let history = EpochHistory::from_entries(entries.collect()).map_err(|_| SuperFault::Damaged)?;
@@ -332,7 +332,7 @@ impl ColdSetting {
     }
 
     /// True if the fragments must be converted back to copies.
-    pub fn goes_back(self) -> bool {
+    pub fn is_reverting(self) -> bool {
         self.present != self.wanted
     }
 
@@ -343,7 +343,7 @@ impl ColdSetting {
     }
 
     /// Returns the cold log setting after all six slots have converted their fragments back to full copies.
-    pub fn after_going_back(self) -> ColdSetting {
+    pub fn after_reverting(self) -> ColdSetting {
         ColdSetting { present: self.wanted, ..self.with(self.wanted) }
     }
 
@@ -421,7 +421,7 @@ fn decode_upstream(mut bytes: &[u8], follows: bool) -> Result<Option<Upstream>, 
     Ok(Some(Upstream { url: url.into(), follows, trouble: None, term }))
 }
 
-pub fn geometry_is_sane(g: &Geometry) -> bool {
+pub fn is_valid_geometry(g: &Geometry) -> bool {
     let block = u64::from(g.block_size);
     g.page_size.is_power_of_two()
         && (format::PAGE_MIN..=format::PAGE_MAX).contains(&g.page_size)

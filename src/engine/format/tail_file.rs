@@ -32,7 +32,7 @@ struct RawTailGroup {
 /// A volume's identity, and the seed of its log's checksums.
 pub type Seeds = (uuid::Uuid, u32);
 /// The address of each group, and its range in the tail file's bytes.
-pub type Stretches = Arc<[(Lsn, Range<usize>)]>;
+pub type GroupRanges = Arc<[(Lsn, Range<usize>)]>;
 
 /// The maximum size of a tail file: enough for all log that a writer can have beyond VDL, and the group that contains
 /// VDL.
@@ -86,7 +86,7 @@ pub fn decode(bytes: &[u8], volume: uuid::Uuid) -> Option<Vec<(Lsn, &[u8])>> {
 }
 
 /// The groups of a tail file that verify.
-pub fn verified_groups(bytes: &[u8], (volume, seed): Seeds) -> Stretches {
+pub fn verified_groups(bytes: &[u8], (volume, seed): Seeds) -> GroupRanges {
     let is_valid =
         |at, group: &[u8]| group::verify(group, at, seed, |_| ()).is_ok_and(|s| s.header.len == group.len() as u64);
     let locate = |(at, group): (Lsn, &[u8])| {

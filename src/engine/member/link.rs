@@ -7,7 +7,7 @@ use crate::base::time::NEVER;
 use crate::engine::cleaner::holds::HOLD_TIME;
 use crate::engine::disk::connection::{Kind, receive, send, send_message};
 use crate::engine::disk::control_socket;
-use crate::engine::disk::limits::{PATIENCE, start_thread};
+use crate::engine::disk::limits::{RESOURCE_TIMEOUT, start_thread};
 use crate::engine::format::member_message::MemberMessage;
 use crate::engine::log::board::{BOARD_BYTES, Board};
 use crate::engine::member::Membership;
@@ -120,10 +120,12 @@ impl WriterLink {
     pub fn start(self: &Arc<Self>, m: &Arc<Membership>) -> io::Result<()> {
         let link = self.clone();
         let member = m.clone();
-        start_thread("quorate-follow", 512 << 10, PATIENCE, move || member.or_give_up(|| link.follow(&member)))?;
+        start_thread("quorate-follow", 512 << 10, RESOURCE_TIMEOUT, move || {
+            member.or_give_up(|| link.follow(&member))
+        })?;
         let link = self.clone();
         let alarm = m.alarm.clone();
-        start_thread("quorate-heart", 64 << 10, PATIENCE, move || {
+        start_thread("quorate-heart", 64 << 10, RESOURCE_TIMEOUT, move || {
             let liveness_futex = link.board.liveness_futex();
             loop {
                 let seen = liveness_futex.load(Relaxed);

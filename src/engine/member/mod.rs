@@ -18,7 +18,7 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::disk::Fleet;
 use crate::engine::disk::alarm::Alarm;
-use crate::engine::disk::limits::{PATIENCE, start_thread};
+use crate::engine::disk::limits::{RESOURCE_TIMEOUT, start_thread};
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::disk::work_end::FILES_CLOSED_MAX;
 use crate::engine::follower::Follower;
@@ -58,7 +58,7 @@ pub(crate) struct Membership {
     pub options: Options,
     pub azs: Azs,
     workers: Arc<Workers>,
-    opener: Opener,
+    promotion: PromotionSteps,
     joined: Instant,
     status: Mutex<Status>,
     supervisor: Mutex<Supervisor>,
@@ -78,15 +78,15 @@ pub(crate) struct Membership {
 
 /// How a member becomes the writer.
 #[derive(Clone, Copy)]
-pub(crate) struct Opener {
+pub(crate) struct PromotionSteps {
     pub open: fn(&Placement, &Options, OpenMode<'_>) -> Result<OpenVolume, OpenError>,
     /// Opens the control socket.
     pub publish: fn(OpenVolume) -> Arc<OpenVolume>,
 }
 
 #[cfg(any(test, feature = "backup"))]
-impl Opener {
-    pub const PLAIN: Opener = Opener { open: OpenVolume::open_as, publish: Arc::new };
+impl PromotionSteps {
+    pub const PLAIN: PromotionSteps = PromotionSteps { open: OpenVolume::open_as, publish: Arc::new };
 }
 
 struct Status {
@@ -113,8 +113,8 @@ enum MemberRole {
 }
 
 impl Membership {
-    pub fn join(at: Placement, options: &Options, opener: Opener) -> Result<Arc<Membership>, OpenError> {
-        Membership::join_as(at, options, opener, true, None)
+    pub fn join(at: Placement, options: &Options, promotion: PromotionSteps) -> Result<Arc<Membership>, OpenError> {
+        Membership::join_as(at, options, promotion, true, None)
     }
 
     /// Joins a fork only to read its log, without marking it as in use. `root` has the keys of the fork's root volume.
@@ -124,9 +124,9 @@ impl Membership {
         options: &Options,
         root: &KeyStore,
     ) -> Result<Arc<Membership>, OpenError> {
-        match Membership::join_as(at.clone(), options, Opener::PLAIN, false, None) {
+        match Membership::join_as(at.clone(), options, PromotionSteps::PLAIN, false, None) {
             // Retry with the root's keys: after another process's key change, a writer has only the new data key.
-            Err(OpenError::Key(_)) => Membership::join_as(at, options, Opener::PLAIN, false, Some(root)),
+            Err(OpenError::Key(_)) => Membership::join_as(at, options, PromotionSteps::PLAIN, false, Some(root)),
             joined => joined,
         }
     }
@@ -134,7 +134,7 @@ impl Membership {
     fn join_as(
         at: Placement,
         options: &Options,
-        opener: Opener,
+        promotion: PromotionSteps,
         reads_parent: bool,
         known: Option<&KeyStore>,
     ) -> Result<Arc<Membership>, OpenError> {
@@ -184,7 +184,7 @@ impl Membership {
             options,
             azs,
             workers,
-            opener,
+            promotion,
             thread: Default::default(),
             joined,
             alarm,
@@ -195,7 +195,7 @@ impl Membership {
         });
         member.supervisor.lock().step(&member);
         let own = member.clone();
-        if let Err(error) = start_thread("quorate-member", 2 << 20, PATIENCE, move || supervisor::run(&own)) {
+        if let Err(error) = start_thread("quorate-member", 2 << 20, RESOURCE_TIMEOUT, move || supervisor::run(&own)) {
             drop(member.leave());
             return Err(OpenError::no_thread(error));
         }

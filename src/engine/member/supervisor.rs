@@ -474,7 +474,7 @@ impl Supervisor {
         seeded_bug!(LockAwaited: overrules = 0);
         let mode = OpenMode { overrules, claim_by, heir: Some((&m.follower, &m.azs)), ..OpenMode::default() };
         let inherit = |opened: &OpenVolume| opened.writer.reads.inherit_structure(&m.follower.reads);
-        let open = || (m.opener.open)(&m.at, &m.options, mode).inspect(inherit).map(m.opener.publish);
+        let open = || (m.promotion.open)(&m.at, &m.options, mode).inspect(inherit).map(m.promotion.publish);
         seeded_bug!(ShortTimeoutOnce: return with_short_timeout(open));
         let first_attempt = if m.follower.board_vdl().is_some() { Some(with_short_timeout(open)) } else { None };
         let opened = match first_attempt {

@@ -32,7 +32,12 @@ fn linked(at: Placement) -> Leaves {
         volume
     };
     let heir = Leaves(
-        Membership::join(at, &options().heir(0).silent_after(TIMEOUT), Opener { publish, ..Opener::PLAIN }).unwrap(),
+        Membership::join(
+            at,
+            &options().heir(0).silent_after(TIMEOUT),
+            PromotionSteps { publish, ..PromotionSteps::PLAIN },
+        )
+        .unwrap(),
     );
     heir.0.wait(TIMEOUT, || Ok((heir.0.health().via == Via::Board).then_some(()))).unwrap();
     heir

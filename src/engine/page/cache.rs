@@ -202,7 +202,7 @@ impl Pages {
     }
 
     /// Whether another page can be cached without evicting one.
-    pub fn has_room(&self) -> bool {
+    pub fn has_free_space(&self) -> bool {
         self.cache.weight() < self.cache.capacity() / 8 * 7
     }
 
@@ -224,7 +224,7 @@ impl Pages {
             Some(PageSummary::Digest { digest, folds_left }) => (Some(digest), folds_left),
             _ => (self.summaries.digest(&bytes), 0),
         };
-        let folds_left = if is_cold && !self.has_room() { FOLDS_AFTER_READ } else { folds_left };
+        let folds_left = if is_cold && !self.has_free_space() { FOLDS_AFTER_READ } else { folds_left };
         if let Some(digest) = digest {
             self.keep_summary(head.lsn, cached.with(PageSummary::Digest { digest, folds_left }));
         }

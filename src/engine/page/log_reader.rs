@@ -215,7 +215,7 @@ impl LogReader {
             return Ok(record);
         }
         let in_bucket = self.fallback.as_ref().map(|fallback| {
-            fallback.ask(lsn, |log| Ok(log.record(lsn, hint)?.and_then(|bytes| self.check(&bytes, lsn).ok())))
+            fallback.first_answer(lsn, |log| Ok(log.record(lsn, hint)?.and_then(|bytes| self.check(&bytes, lsn).ok())))
         });
         match in_bucket {
             Some(Ok(Some(record))) => {
@@ -234,7 +234,7 @@ impl LogReader {
             }
         }
         if faults.iter().all(|(_, fault)| matches!(fault, SlotFault::NoCopy)) {
-            let problem = self.fallback.as_ref().and_then(|fallback| fallback.lack());
+            let problem = self.fallback.as_ref().and_then(|fallback| fallback.missing_log_error());
             faults.extend(problem.map(|e| (Slot(0), SlotFault::Bucket(e))));
         }
         sort_few_by_key(&mut faults, |(slot, _)| *slot);

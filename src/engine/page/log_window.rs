@@ -63,7 +63,7 @@ impl LogWindow {
 impl Drop for LogWindow {
     fn drop(&mut self) {
         if let Some(buckets) = &self.buckets {
-            buckets.rest();
+            buckets.clear_cache();
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
 use crate::base::page::Page;
 use crate::engine::checkpoint::page_table;
-use crate::engine::disk::opener::Opener;
+use crate::engine::disk::owning_process::OwningProcess;
 use crate::engine::page::cache::{PREFETCH_MAX, PageHead, PageIndex, Pages};
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::page::log_window::LogWindow;
@@ -62,7 +62,7 @@ pub(crate) struct Reads {
     pub structure: Mutex<Option<Arc<dyn SharedStructure>>>,
     /// In a fork: the parent state that the fork started from.
     pub base: ArcSwapOption<ForkBase>,
-    opener: Opener,
+    owning_process: OwningProcess,
     ahead: Arc<ReadAhead>,
 }
 
@@ -84,7 +84,7 @@ impl Reads {
             stuck: Mutex::new(None),
             structure: Mutex::new(None),
             base: ArcSwapOption::empty(),
-            opener: Opener::new(),
+            owning_process: OwningProcess::new(),
             ahead: Arc::default(),
         }
     }
@@ -111,11 +111,11 @@ impl Reads {
     /// Fails in a forked child of the process that opened the volume. Each call on a handle checks this before it takes
     /// a lock, which a thread of the parent may have held at the fork.
     pub fn check_here(&self) -> Result<(), ReadError> {
-        if self.opener.is_here() { Ok(()) } else { Err(ReadError::Forked) }
+        if self.owning_process.is_here() { Ok(()) } else { Err(ReadError::Forked) }
     }
 
     pub fn is_here(&self) -> bool {
-        self.opener.is_here()
+        self.owning_process.is_here()
     }
 
     /// The page's newest version below `at`.

@@ -89,7 +89,7 @@ impl SlotEvidence {
     }
 
     /// Whether the slot has diverged from `history`, which must reach as far back as a manifest's list.
-    pub fn is_apart_from(&self, history: &EpochHistory) -> bool {
+    pub fn has_diverged_from(&self, history: &EpochHistory) -> bool {
         match self.is_in(history) {
             Containment::Contains => false,
             Containment::Lacks => true,
@@ -105,7 +105,7 @@ pub struct PossibleHistory {
     pub number: u64,
     pub slots: SlotSet,
     /// The slots that have diverged from this branch.
-    pub apart: SlotSet,
+    pub diverged: SlotSet,
 }
 
 /// The branches of a volume, and the active one.
@@ -131,8 +131,8 @@ pub fn choose_history(
         decisions.iter().map(|(number, h)| branch(*number, h, slot_evidence)).collect();
     sort_few_by_key(&mut branches, |b| std::cmp::Reverse(b.number));
     branches.dedup_by_key(|b| b.number);
-    let undisputed = branches.iter().find(|b| b.apart == SlotSet::NONE).cloned();
-    seeded_bug!(HighestGoesOn: undisputed = branches.first().map(|b| PossibleHistory { apart: SlotSet::NONE, ..b.clone() }));
+    let undisputed = branches.iter().find(|b| b.diverged == SlotSet::NONE).cloned();
+    seeded_bug!(HighestGoesOn: undisputed = branches.first().map(|b| PossibleHistory { diverged: SlotSet::NONE, ..b.clone() }));
     if let Some(undisputed) = undisputed {
         return ChosenHistory { all: vec![undisputed.clone()], chosen: Some(undisputed) };
     }
@@ -146,7 +146,7 @@ pub fn choose_history(
     // The number of slots that must have been lost or restored if this branch is the active one.
     let faults_implied = |b: &PossibleHistory| {
         let own = b.slots.minus(shared).len();
-        (SLOTS - voters.len() + b.apart.len()).max(WRITE_QUORUM.saturating_sub(own))
+        (SLOTS - voters.len() + b.diverged.len()).max(WRITE_QUORUM.saturating_sub(own))
     };
     let within = |faults_max: usize| all.iter().filter(|b| faults_implied(b) <= faults_max).collect::<Vec<_>>();
     let mut likely = within(SLOTS - WRITE_QUORUM);
@@ -159,11 +159,11 @@ pub fn choose_history(
 }
 
 fn branch(number: u64, history: &EpochHistory, slot_evidence: &[Option<SlotEvidence>; SLOTS]) -> PossibleHistory {
-    let mut branch = PossibleHistory { number, slots: SlotSet::NONE, apart: SlotSet::NONE };
+    let mut branch = PossibleHistory { number, slots: SlotSet::NONE, diverged: SlotSet::NONE };
     for (slot, evidence) in Slot::ALL.into_iter().zip(slot_evidence) {
-        match evidence.as_ref().map(|t| t.is_apart_from(history)) {
+        match evidence.as_ref().map(|t| t.has_diverged_from(history)) {
             Some(false) => branch.slots.insert(slot),
-            Some(true) => branch.apart.insert(slot),
+            Some(true) => branch.diverged.insert(slot),
             None => (),
         }
     }
@@ -197,7 +197,7 @@ mod tests {
     fn chosen(slot_evidence: &[Option<SlotEvidence>; SLOTS]) -> Result<(u64, SlotSet), Vec<u64>> {
         let decisions: Vec<_> = slot_evidence.iter().flatten().map(|t| (t.number, &t.history)).collect();
         let ChosenHistory { all, chosen } = choose_history(slot_evidence, &decisions);
-        chosen.map(|b| (b.number, b.apart)).ok_or_else(|| all.iter().map(|b| b.number).collect())
+        chosen.map(|b| (b.number, b.diverged)).ok_or_else(|| all.iter().map(|b| b.number).collect())
     }
 
     fn set(slots: &[u8]) -> SlotSet {
@@ -273,7 +273,7 @@ mod tests {
             (&[1, 2], 4, &later, false),
             (&[1, 2], 5, &later, true),
         ] {
-            assert_eq!(own(epochs, limit).is_apart_from(history), has_diverged, "{epochs:?} {limit} {history:?}");
+            assert_eq!(own(epochs, limit).has_diverged_from(history), has_diverged, "{epochs:?} {limit} {history:?}");
         }
     }
 

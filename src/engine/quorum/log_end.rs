@@ -33,7 +33,7 @@ pub struct GroupCopies {
     /// The end of the group; `Lsn::NONE` if no slot has a complete copy.
     pub end: Lsn,
     /// The slots on which the entire group verifies, in the segment or in a tail file.
-    pub whole: SlotSet,
+    pub complete: SlotSet,
     /// The end of the last record in the group that ends an MTR.
     pub cpl: Option<Lsn>,
     /// The highest VDL that a valid record of the group carries, on any slot.
@@ -59,14 +59,14 @@ pub fn decide_log_end(open: EpochEntry, from: Lsn, found: &FoundGroups, proven_v
     let vdl_floor = found.values().map(|g| g.vdl).max().unwrap_or(Lsn::NONE).max(proven_vdl);
     let mut vcl = from;
     let mut end = from;
-    while let Some(group) = found.get(&vcl).filter(|g| g.whole.len() > 0) {
+    while let Some(group) = found.get(&vcl).filter(|g| g.complete.len() > 0) {
         end = group.cpl.unwrap_or(end);
         vcl = group.end;
         seeded_bug!(HalfMtr: end = vcl;);
     }
     let is_lost = vdl_floor > end;
     seeded_bug!(MissingEndsLog: is_lost = false);
-    seeded_bug!(StrictGarbage: is_lost = is_lost || found.get(&vcl).is_some_and(|g| g.whole.len() == 0));
+    seeded_bug!(StrictGarbage: is_lost = is_lost || found.get(&vcl).is_some_and(|g| g.complete.len() == 0));
     if is_lost {
         return Err(Lost { at: vcl, vdl_floor });
     }
@@ -81,7 +81,7 @@ pub fn decide_log_end(open: EpochEntry, from: Lsn, found: &FoundGroups, proven_v
 
 /// The groups of the log's tail that are missing or damaged on `slot`.
 pub fn lacking(log_end: &LogEnd, found: &FoundGroups, slot: Slot) -> Vec<(Lsn, Lsn)> {
-    let missing = |begin: &Lsn| found.get(begin).is_none_or(|g| !g.whole.contains(slot));
+    let missing = |begin: &Lsn| found.get(begin).is_none_or(|g| !g.complete.contains(slot));
     log_end.tail.iter().filter(|(begin, _)| missing(begin)).copied().collect()
 }
 
@@ -105,7 +105,7 @@ pub fn settled(
     let mut settled = log_end.vdl_floor;
     if decided {
         settled = settled.max(open.begin.min(log_end.end));
-        let on_four = |begin: &Lsn| found.get(begin).filter(|g| g.whole.and(flushed).len() >= WRITE_QUORUM);
+        let on_four = |begin: &Lsn| found.get(begin).filter(|g| g.complete.and(flushed).len() >= WRITE_QUORUM);
         // Use only contiguous groups: after a gap, four copies prove nothing.
         let end = log_end.tail.iter().map_while(|(begin, _)| on_four(begin)).filter_map(|group| group.cpl).max();
         seeded_bug!(SettledAcrossGap: end = log_end.tail.iter().filter_map(|(begin, _)| on_four(begin)?.cpl).max());
@@ -134,11 +134,11 @@ mod tests {
     fn found(groups: &[(u64, &[u8], bool, u64)]) -> FoundGroups {
         groups
             .iter()
-            .map(|&(n, whole, cpl, vdl)| {
+            .map(|&(n, complete, cpl, vdl)| {
                 let begin = Lsn(n * B);
-                let whole: SlotSet = whole.iter().map(|&s| Slot(s)).collect();
-                let end = if whole.len() > 0 { begin + B } else { Lsn::NONE };
-                (begin, GroupCopies { end, whole, cpl: cpl.then_some(begin + 200), vdl: Lsn(vdl) })
+                let complete: SlotSet = complete.iter().map(|&s| Slot(s)).collect();
+                let end = if complete.len() > 0 { begin + B } else { Lsn::NONE };
+                (begin, GroupCopies { end, complete, cpl: cpl.then_some(begin + 200), vdl: Lsn(vdl) })
             })
             .collect()
     }
@@ -224,9 +224,9 @@ mod tests {
             assert_eq!((r.tail, r.end, r.vcl), (tail, Lsn(3 * B + 200), Lsn(5 * B)), "{from} {proven_vdl}");
         }
         // The end is where a group ends: the next one holds half an MTR.
-        let mut whole = s.clone();
-        whole.entry(Lsn(3 * B)).and_modify(|group| group.cpl = Some(Lsn(4 * B)));
-        assert_eq!(decide_log_end(open(), Lsn(B), &whole, Lsn(2 * B)).unwrap().tail, vec![two, three]);
+        let mut complete = s.clone();
+        complete.entry(Lsn(3 * B)).and_modify(|group| group.cpl = Some(Lsn(4 * B)));
+        assert_eq!(decide_log_end(open(), Lsn(B), &complete, Lsn(2 * B)).unwrap().tail, vec![two, three]);
         // The VDL floor may be the end itself, and no higher.
         assert!(decide_log_end(open(), Lsn(B), &s, Lsn(3 * B + 201)).is_err());
     }

@@ -40,7 +40,7 @@ impl ReadOnlyVolume {
     fn slot_health(&self, slot: Slot) -> SlotHealth {
         let r = &self.recovered;
         let fault = r.survey.fault_text(slot);
-        let lacks = r.log_end.tail.iter().find(|(b, _)| r.seen.get(b).is_none_or(|s| !s.whole.contains(slot)));
+        let lacks = r.log_end.tail.iter().find(|(b, _)| r.seen.get(b).is_none_or(|s| !s.complete.contains(slot)));
         let scl = lacks.map_or(r.log_end.vcl, |(begin, _)| *begin);
         let real = self.real_slots();
         let meter = real.map(|(workers, _)| &workers.dir(slot).meter);

@@ -134,6 +134,6 @@ impl ReadOnlyVolume {
         find: impl FnOnce(&StateFinder<'_>) -> Result<FoundState, HistoryError>,
         hold: impl Any + Send + Sync,
     ) -> Result<ForkBase, HistoryError> {
-        self.look_back(|finder| finder.fork_base(&find(finder)?, &self.reads, hold))
+        self.with_state_finder(|finder| finder.fork_base(&find(finder)?, &self.reads, hold))
     }
 }

@@ -60,7 +60,7 @@ impl<'a> Evidence<'a> {
             let own = found.all.iter().find(|b| b.slots.contains(slot)).map_or(chosen.number, |b| b.number);
             (slot, SlotFault::Apart { epoch: own, volume: chosen.number })
         };
-        Ok(Some(Judgement { number: chosen.number, diverged: chosen.apart.iter().map(diverged).collect() }))
+        Ok(Some(Judgement { number: chosen.number, diverged: chosen.diverged.iter().map(diverged).collect() }))
     }
 
     /// All branches, the active one first.
@@ -114,7 +114,7 @@ impl<'a> Evidence<'a> {
             epoch: b.number,
             own_epochs: own_epochs(b.number),
             slots: b.slots.iter().collect(),
-            apart: b.apart.iter().collect(),
+            apart: b.diverged.iter().collect(),
             last_commit: None,
             in_work: in_work == Some(b.number),
         };

@@ -11,7 +11,7 @@ use crate::engine::recovery::forks_kept;
 use crate::engine::recovery::rescue::rescue;
 use crate::engine::recovery::survey::Survey;
 use crate::engine::slot::fork_places;
-use crate::engine::slot::locks::{self, Locks};
+use crate::engine::slot::locks::{self, WriterLocks};
 use crate::engine::slot::placement::{Azs, with_path};
 use crate::engine::slot::set_aside::set_aside;
 use crate::engine::slot::workers::start;
@@ -85,7 +85,7 @@ pub(crate) fn set_other_branches_aside(
         return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
     }
     // Hold the locks until the directories are renamed, so that no process opens the volume meanwhile.
-    let _locks = Locks::take(&azs, epoch, false, "")?;
+    let _locks = WriterLocks::take(&azs, epoch, false, "")?;
     locks::give_way(&azs, epoch, 0)?;
     if !branch.apart.is_empty() {
         let workers = start(&azs, &options.clone().branch(branch.epoch))?;

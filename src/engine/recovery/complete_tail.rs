@@ -3,7 +3,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{SLOTS, SlotSet};
-use crate::engine::disk::{Fleet, SPACE_LEAST, SlotDir};
+use crate::engine::disk::{ALLOCATION_STEP_MIN, Fleet, SlotDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::format::tail_file;
@@ -70,8 +70,8 @@ fn write_tail(dir: &dyn SlotDir, name: FileName, bytes: &[u8]) -> io::Result<()>
     let len = bytes.len() as u64;
     // Allocate in small steps, because a nearly full disk refuses large ones.
     let allocate = || {
-        for at in (0..len).step_by(SPACE_LEAST as usize) {
-            dir.allocate(name, at, SPACE_LEAST.min(len - at))?;
+        for at in (0..len).step_by(ALLOCATION_STEP_MIN as usize) {
+            dir.allocate(name, at, ALLOCATION_STEP_MIN.min(len - at))?;
         }
         Ok(())
     };

@@ -16,7 +16,7 @@ use crate::engine::recovery::answers::{succeeded, too_few};
 use crate::engine::recovery::claim::{claim, next_epoch, withdraw_claims};
 use crate::engine::recovery::complete_tail::complete_tail;
 use crate::engine::recovery::decision::write_decision;
-use crate::engine::recovery::recover::{Witness, recover_any};
+use crate::engine::recovery::recover::{FollowedEpoch, recover_any};
 use crate::engine::recovery::survey::Survey;
 use crate::engine::recovery::unlock;
 use crate::engine::seal::sealer::Sealer;
@@ -61,9 +61,9 @@ pub enum LockStep {
     /// The opener is about to claim `epoch` on `slots`, so the locks must be taken. `synchronous` is the newest
     /// superblock if the volume uses synchronous commit.
     Claim { epoch: u64, slots: SlotSet, synchronous: Option<Box<Superblock>> },
-    /// The opener is about to write its decision, and so succeed the writer of epoch `previous`. `whole` means that the
+    /// The opener is about to write its decision, and so succeed the writer of epoch `previous`. `is_complete` means that the
     /// previous writer closed the volume cleanly, and that all six slots are complete.
-    Decide { previous: u64, whole: bool },
+    Decide { previous: u64, is_complete: bool },
 }
 
 /// No epoch may begin at or above this address, which leaves addresses for the last epoch's checkpoints.
@@ -86,7 +86,7 @@ pub fn open<F: VolumeAccess>(
 /// the process knows of that writer's epoch.
 pub fn open_warm<F: VolumeAccess>(
     fleet: &F,
-    followed: &dyn Fn() -> Option<Witness>,
+    followed: &dyn Fn() -> Option<FollowedEpoch>,
     lock: impl FnMut(LockStep) -> Result<(), OpenError>,
 ) -> Result<Opened, OpenError> {
     let before = Survey::take(fleet)?;
@@ -110,7 +110,7 @@ pub fn open_clone<F: VolumeAccess>(
 fn open_any<F: VolumeAccess>(
     fleet: &F,
     before: Survey,
-    followed: &dyn Fn() -> Option<Witness>,
+    followed: &dyn Fn() -> Option<FollowedEpoch>,
     mut lock: impl FnMut(LockStep) -> Result<(), OpenError>,
 ) -> Result<Opened, OpenError> {
     let writable: SlotSet = before.ours().iter().chain(before.blank().iter()).collect();
@@ -139,7 +139,7 @@ fn open_any<F: VolumeAccess>(
     }
     let recovered = recovered?;
     let previous = recovered.choice.decision.number;
-    lock(LockStep::Decide { previous, whole: was_left_complete(&recovered) })?;
+    lock(LockStep::Decide { previous, is_complete: was_left_complete(&recovered) })?;
     let opened = begin_epoch(fleet, recovered, claimed, number)?;
     Ok(Opened { covering: covering.and(opened.took_part), ..opened })
 }

@@ -121,7 +121,7 @@ impl RecoveredState {
 }
 
 /// What a process that has followed a writer knows of that writer's epoch.
-pub struct Witness {
+pub struct FollowedEpoch {
     pub epoch: u64,
     /// The log does not end below this address, although no record may say so.
     pub acknowledged: Lsn,
@@ -156,7 +156,7 @@ pub fn recover<F: VolumeAccess>(fleet: &F) -> Result<Recovered, OpenError> {
 pub fn recover_any<F: VolumeAccess>(
     fleet: &F,
     mut survey: Survey,
-    followed: Option<&Witness>,
+    followed: Option<&FollowedEpoch>,
 ) -> Result<Recovered, OpenError> {
     let newest_manifest = |survey: &Survey| survey.manifests().last().map(|(lsn, ..)| *lsn);
     for _ in 1..TRIES {
@@ -174,7 +174,7 @@ pub fn recover_any<F: VolumeAccess>(
     recover_from(fleet, survey, followed)
 }
 
-fn recover_from<F: Fleet>(fleet: &F, survey: Survey, followed: Option<&Witness>) -> Result<Recovered, OpenError> {
+fn recover_from<F: Fleet>(fleet: &F, survey: Survey, followed: Option<&FollowedEpoch>) -> Result<Recovered, OpenError> {
     let votes = survey.votes();
     let unreadable = |e: vote::NoDecision| survey.quorum_error(format!("the volume cannot be read: {e}"));
     let mut choice = vote::choose_decision(&votes).map_err(unreadable)?;
@@ -276,7 +276,7 @@ pub(super) fn read_manifest(
     lsn: Lsn,
 ) -> Result<NamedManifest, OpenError> {
     let mut record = LogReader::new(survey.geometry, dirs.clone(), history.clone()).record(lsn, 4096);
-    if record.as_ref().is_ok_and(|record| record.fields.preamble_len() > 0 || survey.key_store.insists) {
+    if record.as_ref().is_ok_and(|record| record.fields.preamble_len() > 0 || survey.key_store.requires_encryption) {
         unlock::by_manifest(survey, dirs, &history, lsn)?;
         record = survey.reader(dirs.clone(), &history).record(lsn, 4096);
     }
@@ -355,7 +355,7 @@ fn scan_log<F: Fleet>(
     history: &EpochHistory,
     redo: Lsn,
     vdl_floor: Lsn,
-    followed: Option<&Witness>,
+    followed: Option<&FollowedEpoch>,
 ) -> Result<ScannedLog, OpenError> {
     let followed = followed.filter(|followed| followed.epoch == history.last().epoch);
     seeded_bug!(WitnessForgotten: followed = None);

@@ -167,8 +167,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         changes: &mut Vec<LoggedChange>,
     ) -> Lsn {
         while let Some((slot, sum)) = self.find_group(at, epoch, changes) {
-            let whole = SlotSet::NONE.with(slot);
-            seen.insert(at, GroupCopies { end: at + sum.header.len, whole, cpl: sum.cpl_end, vdl: sum.vdl });
+            let complete = SlotSet::NONE.with(slot);
+            seen.insert(at, GroupCopies { end: at + sum.header.len, complete, cpl: sum.cpl_end, vdl: sum.vdl });
             at = at + sum.header.len;
         }
         at
@@ -208,7 +208,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
                         if at > end {
                             copies.end = at + sum.header.len;
                             copies.cpl = sum.cpl_end;
-                            copies.whole.insert(slot);
+                            copies.complete.insert(slot);
                         }
                         step = sum.header.len;
                     }
@@ -250,19 +250,19 @@ impl<'a, F: Fleet> Scanner<'a, F> {
     fn read_tail(&mut self, log_end: &LogEnd, epoch: u64, seen: &mut FoundGroups) -> Groups {
         let mut groups = Groups::new();
         for &(begin, _) in &log_end.tail {
-            let mut whole = SlotSet::NONE;
+            let mut complete = SlotSet::NONE;
             for slot in self.slots.iter() {
                 if let Some(group) = groups.get(&begin) {
                     if self.has_group(slot, begin, epoch, group) {
-                        whole.insert(slot);
+                        complete.insert(slot);
                     }
                 } else if let Some(bytes) = self.group_bytes(slot, begin, epoch) {
                     groups.insert(begin, bytes);
-                    whole.insert(slot);
+                    complete.insert(slot);
                 }
             }
             if let Some(copies) = seen.get_mut(&begin) {
-                copies.whole = whole;
+                copies.complete = complete;
             }
         }
         groups

@@ -84,7 +84,7 @@ pub fn before_claim<F: Fleet>(fleet: &F, survey: &Survey) -> Result<(), OpenErro
 /// Fails if keys were given for an unencrypted volume. A fork may be unencrypted if its root once was.
 pub fn check_sealed(survey: &Survey) -> Result<(), KeyError> {
     let key_store = &survey.key_store;
-    if !key_store.insists || key_store.ring().is_some() {
+    if !key_store.requires_encryption || key_store.ring().is_some() {
         return Ok(());
     }
     let root_was_plain = root_keyring(survey)?.is_some_and(|root| root.data_key(PLAIN).is_some());

@@ -61,8 +61,9 @@ impl LastChanges {
 
 /// The highest VDL that the epoch from `begin` on can have reached, if each slot without a vote has all of the log.
 fn highest_vdl(begin: Lsn, log_end: &LogEnd, found: &FoundGroups, voters: SlotSet) -> Lsn {
-    let may_have_quorum =
-        |at: &Lsn| found.get(at).filter(|group| group.whole.and(voters).len() + SLOTS - voters.len() >= WRITE_QUORUM);
+    let may_have_quorum = |at: &Lsn| {
+        found.get(at).filter(|group| group.complete.and(voters).len() + SLOTS - voters.len() >= WRITE_QUORUM)
+    };
     let ends = log_end.tail.iter().map_while(|(at, _)| may_have_quorum(at)).filter_map(|group| group.cpl);
     ends.fold(log_end.vdl_floor.max(begin), Lsn::max)
 }
@@ -88,7 +89,7 @@ mod tests {
         ] {
             let tail = vec![(Lsn(100), Lsn(200)), (Lsn(200), Lsn(300))];
             let group =
-                |(&(at, end), copies)| (at, GroupCopies { end, whole: first(copies), cpl: Some(end), vdl: Lsn(0) });
+                |(&(at, end), copies)| (at, GroupCopies { end, complete: first(copies), cpl: Some(end), vdl: Lsn(0) });
             let found: FoundGroups = tail.iter().zip(copies).map(group).collect();
             let log_end = LogEnd { vdl_floor: Lsn(0), vcl: Lsn(300), end: Lsn(300), tail, next_begin: Lsn::MAX };
             assert_eq!(highest_vdl(Lsn(100), &log_end, &found, first(voters)), Lsn(vdl), "{voters} {copies:?}");

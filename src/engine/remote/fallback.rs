@@ -110,7 +110,7 @@ impl BucketFallback {
 
     /// The error to report when the upstream lacks log that it should have, for example because its bucket is an older
     /// copy.
-    pub fn lack(&self) -> Option<RemoteError> {
+    pub fn missing_log_error(&self) -> Option<RemoteError> {
         let cached = self.logs[UPSTREAM].lock();
         let log = cached.as_ref()?;
         if self.has_upstream() { Some(RemoteError::Moved { bucket: log.calls.name() }) } else { None }
@@ -122,7 +122,7 @@ impl BucketFallback {
 
     /// The log of the [`UPSTREAM`] or of the [`BACKUP`]. It is reopened if it ends at or below `at`.
     fn log(&self, which: usize, at: Lsn) -> RemoteResult<Option<Arc<RemoteLog>>> {
-        // Release the lock on `upstream` first, because `lack` takes the two locks in the other order.
+        // Release the lock on `upstream` first, because `missing_log_error` takes the two locks in the other order.
         let upstream = self.upstream.lock().clone();
         let mut log = self.logs[which].lock();
         if log.as_ref().is_none_or(|log| log.end() <= at) {
@@ -145,7 +145,11 @@ impl BucketFallback {
 
     /// Calls `read` with the upstream's log and then the backup's. Returns the first value found, or else the first
     /// error.
-    pub fn ask<T>(&self, at: Lsn, read: impl Fn(&RemoteLog) -> RemoteResult<Option<T>>) -> RemoteResult<Option<T>> {
+    pub fn first_answer<T>(
+        &self,
+        at: Lsn,
+        read: impl Fn(&RemoteLog) -> RemoteResult<Option<T>>,
+    ) -> RemoteResult<Option<T>> {
         let mut result = Ok(None);
         for which in 0..self.logs.len() {
             let answer = match self.log(which, at) {
@@ -171,11 +175,13 @@ impl BucketFallback {
 
     /// Returns [`RemoteLog::frame`] from the first log that has any group in the range.
     pub fn frame(&self, from: Lsn, to: Lsn, until: Lsn) -> RemoteResult<Option<Vec<u8>>> {
-        self.ask(from, |log| Ok(Some(log.frame(from, to, until)?).filter(|frame| frame.iter().any(|byte| *byte != 0))))
+        self.first_answer(from, |log| {
+            Ok(Some(log.frame(from, to, until)?).filter(|frame| frame.iter().any(|byte| *byte != 0)))
+        })
     }
 
     /// Frees the log objects that were read ahead.
-    pub fn rest(&self) {
+    pub fn clear_cache(&self) {
         for log in self.logs.iter().filter_map(|log| log.lock().clone()) {
             log.clear_object_cache();
         }

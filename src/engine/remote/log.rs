@@ -178,7 +178,7 @@ pub fn lineage_with_term(calls: &Calls, term: u64) -> RemoteResult<Lineage> {
 }
 
 /// The newest lineage, or `None` if the bucket has no backup.
-pub fn newest_line(calls: &Calls) -> RemoteResult<Option<Lineage>> {
+pub fn newest_lineage(calls: &Calls) -> RemoteResult<Option<Lineage>> {
     // List the log objects before the lineages, because a term gets its lineage before its first log object.
     let shipped = shipped_term(calls)?;
     let mut term = 0;
@@ -202,7 +202,7 @@ pub fn is_newest(calls: &Calls, term: u64) -> RemoteResult<bool> {
 impl RemoteLog {
     /// Opens the log in effect: that of the newest lineage, or of its stand-in (I80).
     pub fn open(calls: &Calls) -> RemoteResult<RemoteLog> {
-        let lineage = newest_line(calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?;
+        let lineage = newest_lineage(calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?;
         RemoteLog::of(calls, lineage)?.or_stand_in(|lineage| RemoteLog::of(calls, lineage))
     }
 

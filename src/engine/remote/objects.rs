@@ -6,7 +6,7 @@
 
 use crate::base::lsn::{Lsn, format};
 use crate::config::backup::lease_of;
-use crate::engine::format::superblock::{Geometry, geometry_is_sane};
+use crate::engine::format::superblock::{Geometry, is_valid_geometry};
 use crate::engine::remote::fork_list::{self, ListedFork};
 #[cfg(feature = "backup")]
 use crate::error::Undecodable;
@@ -337,7 +337,7 @@ impl Lineage {
             lease,
             must_be_closed: version == WITH_CLOSING,
         };
-        (is_ordered && rest.is_empty() && geometry_is_sane(&geometry)).then_some(lineage)
+        (is_ordered && rest.is_empty() && is_valid_geometry(&geometry)).then_some(lineage)
     }
 }
 

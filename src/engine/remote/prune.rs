@@ -136,7 +136,7 @@ pub fn delete_forks(calls: &Calls, list: &[ListedFork]) -> RemoteResult<u64> {
     let mut found = Vec::new();
     while let Some(id) = waiting.pop() {
         let fork = Calls(calls.0.of_fork(id));
-        match log::newest_line(&fork) {
+        match log::newest_lineage(&fork) {
             Err(e) if e.is_damage() => (),
             lineage => waiting.extend(
                 lineage?

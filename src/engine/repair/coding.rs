@@ -34,7 +34,7 @@ const REPAIR_ADVICE: &str = "`quorate repair` fixes it, or reports why it cannot
 
 /// Why a stripe cannot change its form now.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum CodingTrouble {
+pub enum CodingError {
     #[error("slot {0} is unavailable, and all six are needed; `quorate info --check` shows what to do")]
     Away(Slot),
     #[error("slot {0} is missing part of the log; {REPAIR_ADVICE}")]
@@ -68,26 +68,26 @@ pub struct CodingFacts<'a> {
     /// Whether a slot may lack any log in a range.
     pub lacks: &'a dyn Fn(Slot, Gap) -> bool,
     /// Repair is filling gaps, so a stripe with a gap is waited for instead of skipped.
-    pub repair_goes_on: bool,
+    pub is_repair_running: bool,
     /// No earlier writer is alive, and none of their writes can land (K6).
     pub is_quiet: bool,
     /// Coding should yield to running commits, because it is not urgent.
-    pub gives_way: bool,
+    pub yields_to_commits: bool,
 }
 
 impl CodingFacts<'_> {
     /// Why a range cannot be swapped, if a slot is unavailable or has a gap in it (K4).
-    fn obstacle(&self, range: Gap) -> Option<CodingTrouble> {
-        let away = SlotSet::ALL.minus(self.usable).iter().next().map(CodingTrouble::Away);
+    fn obstacle(&self, range: Gap) -> Option<CodingError> {
+        let away = SlotSet::ALL.minus(self.usable).iter().next().map(CodingError::Away);
         seeded_bug!(SwapBesideGap: return away);
-        away.or_else(|| Slot::ALL.into_iter().find(|slot| (self.lacks)(*slot, range)).map(CodingTrouble::Incomplete))
+        away.or_else(|| Slot::ALL.into_iter().find(|slot| (self.lacks)(*slot, range)).map(CodingError::Incomplete))
     }
 
     /// Whether converting a stripe back to copies must wait for a view. The conversion omits freed groups, which the
     /// view may still read.
     fn is_held(&self, at: Lsn) -> bool {
         let mut frames = (0..STRIPE).step_by(crate::base::lsn::format::FRAME as usize).map(|offset| at + offset);
-        self.setting.goes_back() && frames.any(|frame| self.freed.holds(frame) && !self.punchable.holds(frame))
+        self.setting.is_reverting() && frames.any(|frame| self.freed.holds(frame) && !self.punchable.holds(frame))
     }
 }
 
@@ -99,10 +99,10 @@ pub enum PassStep {
     },
     Swap(Lsn),
     /// All six slots hold only copies, so the erasure code may change (K13).
-    WentBack,
+    Reverted,
     /// The pass must wait for repair to fill a gap, or for earlier writers to end.
     Wait,
-    Stuck(CodingTrouble),
+    Stuck(CodingError),
     /// All stripes that are due have the wanted form.
     Done,
 }
@@ -126,7 +126,7 @@ pub struct CodingPass {
 struct SkippedStripes {
     first: Lsn,
     count: u64,
-    why: CodingTrouble,
+    why: CodingError,
     retry_at: Duration,
 }
 
@@ -167,9 +167,9 @@ impl CodingPass {
         while let Some(&at) = self.queue.front() {
             match facts.obstacle(stripe(at)) {
                 _ if bytes_in(facts.kept, at, at + STRIPE) == 0 => drop(self.queue.pop_front()),
-                Some(CodingTrouble::Incomplete(_)) if facts.repair_goes_on => return PassStep::Wait,
+                Some(CodingError::Incomplete(_)) if facts.is_repair_running => return PassStep::Wait,
                 Some(why) => self.skip(at, why, facts.now),
-                None if facts.is_held(at) => self.skip(at, CodingTrouble::Held(at), facts.now),
+                None if facts.is_held(at) => self.skip(at, CodingError::Held(at), facts.now),
                 None if !facts.is_quiet => return PassStep::Wait,
                 None => return PassStep::Swap(at),
             }
@@ -188,14 +188,14 @@ impl CodingPass {
         if let Some(skipped) = &self.skipped {
             return PassStep::Stuck(skipped.why.clone());
         }
-        if !facts.setting.goes_back() {
+        if !facts.setting.is_reverting() {
             return PassStep::Done;
         }
-        seeded_bug!(BitClearedEarly: return PassStep::WentBack);
+        seeded_bug!(BitClearedEarly: return PassStep::Reverted);
         match facts.obstacle(Gap { from: Lsn::NONE, to: facts.due }) {
-            Some(CodingTrouble::Incomplete(_)) if facts.repair_goes_on => PassStep::Wait,
+            Some(CodingError::Incomplete(_)) if facts.is_repair_running => PassStep::Wait,
             Some(why) => PassStep::Stuck(why),
-            None if facts.is_quiet => PassStep::WentBack,
+            None if facts.is_quiet => PassStep::Reverted,
             None => PassStep::Wait,
         }
     }
@@ -224,7 +224,7 @@ impl CodingPass {
                 self.coded_below = self.coded_below.max(self.at);
             }
             let has_work = match longest {
-                _ if facts.setting.goes_back() => longest > 0,
+                _ if facts.setting.is_reverting() => longest > 0,
                 0 => !facts.freed.touches(at, self.at),
                 _ => found().any(|(_, place)| place.has_copy),
             };
@@ -245,10 +245,10 @@ impl CodingPass {
     }
 
     /// Postpones the stripe at `at`, or the survey that begins with it.
-    pub fn skip(&mut self, at: Lsn, why: CodingTrouble, now: Duration) {
+    pub fn skip(&mut self, at: Lsn, why: CodingError, now: Duration) {
         self.queue.pop_front_if(|first| *first == at);
         // After a slot's failure the whole pass pauses, because the next stripe would fail as well.
-        let is_of_slot = matches!(why, CodingTrouble::Full(_) | CodingTrouble::Failed(..));
+        let is_of_slot = matches!(why, CodingError::Full(_) | CodingError::Failed(..));
         if self.skipped.is_none() || is_of_slot {
             self.backoff.advance();
         }
@@ -262,7 +262,7 @@ impl CodingPass {
     }
 
     /// Makes the pass survey a stripe again, because repair has changed it.
-    pub fn look_again(&mut self, at: Lsn) {
+    pub fn resurvey(&mut self, at: Lsn) {
         if at < self.at && !self.queue.contains(&at) {
             self.at = at;
             self.queue.retain(|queued| *queued < at);
@@ -272,7 +272,7 @@ impl CodingPass {
     /// Retries stripes that a full disk or a view held up, because freed log was punched.
     pub fn has_space_again(&mut self) {
         if let Some(skipped) = &self.skipped
-            && matches!(skipped.why, CodingTrouble::Full(_) | CodingTrouble::Held(_))
+            && matches!(skipped.why, CodingError::Full(_) | CodingError::Held(_))
         {
             self.end_pause();
         }
@@ -289,7 +289,7 @@ impl CodingPass {
 
     /// When skipped stripes are retried. None if they wait for an unavailable slot, whose return starts a new pass.
     pub fn retry_at(&self, now: Duration) -> Option<Duration> {
-        let skipped = self.skipped.as_ref().filter(|skipped| !matches!(skipped.why, CodingTrouble::Away(_)))?;
+        let skipped = self.skipped.as_ref().filter(|skipped| !matches!(skipped.why, CodingError::Away(_)))?;
         Some(if now < self.paused_until { self.paused_until } else { skipped.retry_at })
     }
 
@@ -311,8 +311,8 @@ impl CodingPass {
 impl SkippedStripes {
     fn is_due(&self, facts: &CodingFacts<'_>) -> bool {
         match self.why {
-            CodingTrouble::Away(_) => facts.usable == SlotSet::ALL,
-            CodingTrouble::Incomplete(_) if facts.obstacle(stripe(self.first)).is_none() => true,
+            CodingError::Away(_) => facts.usable == SlotSet::ALL,
+            CodingError::Incomplete(_) if facts.obstacle(stripe(self.first)).is_none() => true,
             _ => facts.now >= self.retry_at,
         }
     }
@@ -398,9 +398,9 @@ mod tests {
             due: Lsn(STRIPE),
             usable: SlotSet::ALL,
             lacks: &|_, _| false,
-            repair_goes_on: false,
+            is_repair_running: false,
             is_quiet: true,
-            gives_way: false,
+            yields_to_commits: false,
         };
         changes.iter().for_each(|change| change(&mut facts));
         let mut pass = CodingPass::default();
@@ -411,7 +411,7 @@ mod tests {
 
     #[test]
     fn a_stripe_swaps_only_while_all_six_slots_have_it() {
-        use PassStep::{Done, Stuck, Swap, Wait, WentBack};
+        use PassStep::{Done, Reverted, Stuck, Swap, Wait};
         let away: FactsChange = |f| f.usable = SlotSet::ALL.without(Slot(5));
         let gap: FactsChange = |f| f.lacks = &|slot, _| slot == Slot(4);
         let off: FactsChange = |f| f.setting = f.setting.with(Cold::Off);
@@ -420,15 +420,15 @@ mod tests {
             (COPY, FRAGMENT, true, &[], Swap(Lsn::NONE)),
             (FRAGMENT, FRAGMENT, false, &[], Done),
             (COPY, COPY, true, &[], Done),
-            (COPY, COPY, false, &[away], Stuck(CodingTrouble::Away(Slot(5)))),
-            (COPY, COPY, false, &[gap], Stuck(CodingTrouble::Incomplete(Slot(4)))),
-            (COPY, COPY, false, &[gap, |f| f.repair_goes_on = true], Wait),
+            (COPY, COPY, false, &[away], Stuck(CodingError::Away(Slot(5)))),
+            (COPY, COPY, false, &[gap], Stuck(CodingError::Incomplete(Slot(4)))),
+            (COPY, COPY, false, &[gap, |f| f.is_repair_running = true], Wait),
             (COPY, COPY, false, &[|f| f.is_quiet = false], Wait),
             (FRAGMENT, COPY, false, &[off], Swap(Lsn::NONE)),
-            (FRAGMENT, COPY, true, &[off], Stuck(CodingTrouble::Held(Lsn::NONE))),
-            (COPY, COPY, false, &[off], WentBack),
-            (COPY, COPY, false, &[off, away], Stuck(CodingTrouble::Away(Slot(5)))),
-            (COPY, COPY, false, &[off, gap], Stuck(CodingTrouble::Incomplete(Slot(4)))),
+            (FRAGMENT, COPY, true, &[off], Stuck(CodingError::Held(Lsn::NONE))),
+            (COPY, COPY, false, &[off], Reverted),
+            (COPY, COPY, false, &[off, away], Stuck(CodingError::Away(Slot(5)))),
+            (COPY, COPY, false, &[off, gap], Stuck(CodingError::Incomplete(Slot(4)))),
         ];
         for (row, (first, others, is_freed, changes, want)) in table.iter().enumerate() {
             assert_eq!(after_survey(*first, *others, *is_freed, changes), (want.clone(), 0), "row {row}");

@@ -129,7 +129,7 @@ pub struct RepairInputs<'a> {
     /// The volume has a bucket, which may have groups that no slot has.
     pub has_bucket: bool,
     /// The job that is being written while the next job is read. Its part must not be chosen again.
-    pub in_hand: Option<&'a RepairJob>,
+    pub being_written: Option<&'a RepairJob>,
     pub now: Duration,
 }
 
@@ -137,7 +137,7 @@ impl RepairInputs<'_> {
     /// Where to continue a range that begins at `from`: after the job being written, if that job has the same reason
     /// and covers `from`.
     fn resume_at(&self, why: RepairReason, from: Lsn) -> Lsn {
-        match self.in_hand {
+        match self.being_written {
             Some(job) if job.why == why && job.stretch.from <= from && from < job.stretch.to => job.stretch.to,
             _ => from,
         }
@@ -269,7 +269,7 @@ impl RepairScheduler {
         // A job of an earlier scrub must end first, because its part is read again.
         let of_earlier = |job: &RepairJob| job.why == why && job.scrubs_requested != self.scrubs_requested;
         let round = self.scrub?;
-        if inputs.in_hand.is_some_and(of_earlier) {
+        if inputs.being_written.is_some_and(of_earlier) {
             return None;
         }
         let end = round.burst.min(to);
@@ -297,7 +297,7 @@ impl RepairScheduler {
     /// The number of frames to read from `from` on, and whether hashes are enough instead of the bytes of all slots.
     fn width(&self, from: Lsn, now: Duration) -> (u64, bool) {
         let in_full = self.in_full.from <= from && from < self.in_full.to;
-        let wide = !in_full && self.unrepairable.is_empty() && !self.gives_way(now);
+        let wide = !in_full && self.unrepairable.is_empty() && !self.yields_to_commits(now);
         (if wide { IDLE_FRAMES } else { 1 }, !in_full)
     }
 
@@ -314,7 +314,11 @@ impl RepairScheduler {
 
     /// The pause that keeps work to its share of the time while commits are made.
     pub fn pause_after(&self, took: Duration, now: Duration) -> Duration {
-        if self.gives_way(now) { (took * (100 - self.share) / self.share).min(PAUSE_MAX) } else { Duration::ZERO }
+        if self.yields_to_commits(now) {
+            (took * (100 - self.share) / self.share).min(PAUSE_MAX)
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// When the next job may begin; none if it may begin now.
@@ -333,7 +337,7 @@ impl RepairScheduler {
     }
 
     /// True while commits are being made.
-    pub fn gives_way(&self, now: Duration) -> bool {
+    pub fn yields_to_commits(&self, now: Duration) -> bool {
         self.active_at.is_some_and(|at| now < at + ACTIVE_AFTER_COMMIT)
     }
 
@@ -483,7 +487,7 @@ mod tests {
         writer: QuorumState,
         unchecked: Gap,
         able: SlotSet,
-        in_hand: Option<RepairJob>,
+        being_written: Option<RepairJob>,
         now: Duration,
         without_log: Vec<(Slot, Gap)>,
         /// True if commits are made, so that jobs have one frame.
@@ -499,7 +503,7 @@ mod tests {
             writer: QuorumState::new(OPEN, SlotSet::ALL),
             unchecked: Gap::NONE,
             able: SlotSet::ALL,
-            in_hand: None,
+            being_written: None,
             now: Duration::from_secs(100),
             without_log: Vec::new(),
             busy: true,
@@ -509,13 +513,14 @@ mod tests {
 
     impl Scene {
         fn next(&mut self) -> Option<RepairJob> {
-            let (unchecked, able, in_hand, now) = (self.unchecked, self.able, self.in_hand.as_ref(), self.now);
+            let (unchecked, able, being_written, now) =
+                (self.unchecked, self.able, self.being_written.as_ref(), self.now);
             let (history, writer) = (self.history.entries(), &self.writer);
             if self.busy {
                 self.scheduler.active_at = Some(now);
             }
             let (with_space, has_bucket) = (able, self.has_bucket);
-            let inputs = RepairInputs { history, writer, unchecked, able, with_space, has_bucket, in_hand, now };
+            let inputs = RepairInputs { history, writer, unchecked, able, with_space, has_bucket, being_written, now };
             self.scheduler.next(&inputs, &mut self.without_log)
         }
 
@@ -646,11 +651,11 @@ mod tests {
         assert_eq!((job.part.from, job.targets, job.stretch), (Lsn(MIB), set(&[4]), gap(MIB + 1, 2 * MIB)));
         // The sources 0, 2, 3 and 5 take turns every eight frames.
         assert_eq!(job.read, set(&[4, 0]));
-        s.in_hand = Some(job);
+        s.being_written = Some(job);
         let job = s.next().unwrap();
         assert_eq!((job.part.from, job.targets, job.read), (Lsn(2 * MIB), set(&[1, 4]), set(&[0, 1, 4])));
         // If every able slot has a gap, all are read.
-        (s.in_hand, s.able) = (None, set(&[1, 4]));
+        (s.being_written, s.able) = (None, set(&[1, 4]));
         assert_eq!(s.next().map(|u| u.read), Some(set(&[1, 4])));
         s.able = set(&[0, 2, 3, 5]);
         assert!(s.next().is_none(), "the slots that lack it are not able");
@@ -662,7 +667,7 @@ mod tests {
         s.writer.mark_possible_gap(Slot(1), gap(2 * MIB, 3 * MIB));
         let job = s.next().unwrap();
         assert!(job.counts(Slot(1)) && !job.counts(Slot(0)), "only slot 1 has the gap");
-        s.in_hand = Some(job);
+        s.being_written = Some(job);
         assert!(s.next().is_none());
         s.writer.mark_possible_gap(Slot(4), gap(MIB, 2 * MIB));
         assert_eq!(s.next_part(), Some((RepairReason::Gap, gap(MIB, 2 * MIB))));
@@ -678,7 +683,7 @@ mod tests {
         // The rest of this gap holds no log, but its first part is in hand, so the gap is not reported as empty.
         let mut s = scene();
         s.writer.mark_possible_gap(Slot(1), Gap { from: Lsn(5 * MIB), to: OPEN });
-        s.in_hand = s.next();
+        s.being_written = s.next();
         assert!(s.next().is_none() && s.without_log.is_empty());
     }
 
@@ -784,7 +789,7 @@ mod tests {
         let mut s = scene();
         let ms = Duration::from_millis;
         s.scheduler.saw_tail(OPEN, s.now);
-        assert!(!s.scheduler.gives_way(s.now), "the first tail that is seen does not show a commit");
+        assert!(!s.scheduler.yields_to_commits(s.now), "the first tail that is seen does not show a commit");
         s.scheduler.saw_tail(OPEN + 1, s.now);
         s.scheduler.scrub_now(OPEN, 1);
         let job = s.next().unwrap();
@@ -816,14 +821,14 @@ mod tests {
         // The same tail again, or a lower one that is reported late, changes nothing.
         s.scheduler.saw_tail(OPEN + 1, moved + ACTIVE_AFTER_COMMIT / 2);
         s.scheduler.saw_tail(OPEN, moved + ACTIVE_AFTER_COMMIT / 2);
-        for (now, gives_way) in [
+        for (now, yields_to_commits) in [
             (moved, true),
             (moved + ACTIVE_AFTER_COMMIT - Duration::from_nanos(1), true),
             (moved + ACTIVE_AFTER_COMMIT, false),
         ] {
-            assert_eq!(s.scheduler.gives_way(now), gives_way, "{now:?}");
+            assert_eq!(s.scheduler.yields_to_commits(now), yields_to_commits, "{now:?}");
             s.scheduler.ended(&job, now);
-            assert_eq!(s.scheduler.due(now).is_some(), gives_way, "{now:?}");
+            assert_eq!(s.scheduler.due(now).is_some(), yields_to_commits, "{now:?}");
         }
     }
 
@@ -836,11 +841,11 @@ mod tests {
             read.push(job.part.from.0 / MIB);
             assert_eq!((job.targets, job.read), (SlotSet::ALL, SlotSet::ALL));
             // While one job is in hand the next part is read.
-            s.in_hand = Some(job.clone());
+            s.being_written = Some(job.clone());
             if let Some(next) = s.next() {
                 assert_eq!(next.part.from, job.part.to);
             }
-            s.in_hand = None;
+            s.being_written = None;
             s.scheduler.ended(&job, s.now);
         }
         assert_eq!(read, [0, 1, 2, 3, 4, 5]);
@@ -852,7 +857,7 @@ mod tests {
     fn a_scrub_ends_after_its_last_job() {
         let mut s = scene();
         s.writer.mark_possible_gap(Slot(1), gap(2 * MIB, 3 * MIB));
-        s.in_hand = s.next();
+        s.being_written = s.next();
         s.scheduler.scrub_now(Lsn(MIB), 7);
         assert!(s.scheduler.is_urgent());
         // The job for the gap began before the scrub, and is not part of it.
@@ -860,10 +865,10 @@ mod tests {
         assert_eq!((job.why, job.stretch), (RepairReason::Scrub, gap(0, MIB)));
         assert_eq!(s.scheduler.scrub_left(), Some(gap(0, MIB)));
         s.writer.repaired(Slot(1), gap(2 * MIB, 3 * MIB));
-        s.in_hand = Some(job.clone());
+        s.being_written = Some(job.clone());
         assert!(s.next().is_none());
         assert_eq!((s.scheduler.rounds, s.scheduler.is_urgent()), (0, true), "its last job is in hand");
-        s.in_hand = None;
+        s.being_written = None;
         // A job with another reason does not move the scrub on.
         s.scheduler.ended(&RepairJob { why: RepairReason::Check, ..job.clone() }, s.now);
         assert_eq!(s.scheduler.scrub_left(), Some(gap(0, MIB)));
@@ -879,9 +884,9 @@ mod tests {
         s.scheduler.scrub_now(OPEN, 7);
         let job = s.next().unwrap();
         s.scheduler.scrub_now(OPEN, 8);
-        s.in_hand = Some(job.clone());
+        s.being_written = Some(job.clone());
         assert!(s.next().is_none(), "the job of the earlier scrub is in hand");
-        s.in_hand = None;
+        s.being_written = None;
         s.scheduler.ended(&job, s.now);
         assert_eq!(s.next().map(|u| u.part.from), Some(job.part.from));
     }

@@ -6,7 +6,7 @@ use crate::config::keys::Keys;
 use crate::config::options::Options;
 use crate::engine::format::group::{self, GroupFault, GroupSummary};
 use crate::engine::format::record::{Record, RecordFault, RecordKind};
-use crate::engine::format::sealed::{self, Run, SealedParts};
+use crate::engine::format::sealed::{self, EncryptionRun, SealedParts};
 use crate::engine::seal::keyring::{KeyList, Keyring, PLAIN};
 use crate::engine::seal::sealer::Sealer;
 use crate::error::KeyError;
@@ -35,13 +35,13 @@ pub struct KeyStore {
     /// Whether opening an encrypted volume without a key is refused.
     needs_key: bool,
     /// Whether an unencrypted volume is refused, because keys were given.
-    pub insists: bool,
+    pub requires_encryption: bool,
     ring: ArcSwapOption<Keyring>,
     /// Set if the volume is encrypted, and was opened without a key.
     locked: OnceLock<KeyList>,
     /// The keys of a named fork's root, if they were given. The fork's data keys are derived from them.
     root: OnceLock<Arc<Keyring>>,
-    runs: RwLock<HashMap<Run, Arc<Sealer>>>,
+    runs: RwLock<HashMap<EncryptionRun, Arc<Sealer>>>,
 }
 
 impl KeyStore {
@@ -49,7 +49,7 @@ impl KeyStore {
         Arc::new(KeyStore {
             user_keys: Mutex::new(options.keys.clone()),
             needs_key: !options.caretaker,
-            insists: options.keys.is_some(),
+            requires_encryption: options.keys.is_some(),
             ..KeyStore::default()
         })
     }
@@ -85,7 +85,7 @@ impl KeyStore {
     }
 
     /// The user keys of this handle that open the volume. None for an unencrypted volume.
-    pub fn fitting_keys(&self) -> Result<Option<Keys>, KeyError> {
+    pub fn matching_keys(&self) -> Result<Option<Keys>, KeyError> {
         self.check_key()?;
         let Some(list) = self.list() else { return Ok(None) };
         // The handle may have been given keys that the volume no longer has.
@@ -118,7 +118,7 @@ impl KeyStore {
     }
 
     /// A new key that only this process knows.
-    pub fn drawn_keys(&self) -> Result<Keys, KeyError> {
+    pub fn random_keys(&self) -> Result<Keys, KeyError> {
         self.check_key()?;
         #[cfg(feature = "encrypt")]
         {

@@ -7,7 +7,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::base::secret::Secret;
 use crate::engine::format::record::{self, Cpl, HEADER, Record, RecordFault, RecordFields};
-use crate::engine::format::sealed::{self, OVERHEAD, Run, SealedParts};
+use crate::engine::format::sealed::{self, EncryptionRun, OVERHEAD, SealedParts};
 use crate::engine::seal::cipher::{self, Nonce};
 use crate::engine::seal::keyring::Keyring;
 use crate::error::KeyError;
@@ -15,7 +15,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 pub struct Sealer {
-    pub run: Run,
+    pub run: EncryptionRun,
     key: Secret,
 }
 
@@ -31,10 +31,10 @@ impl Sealer {
         let mut drawn = [0; 8];
         cipher::draw(&mut drawn)?;
         seeded_bug!(RunNotDrawn: drawn = [0; 8]);
-        Ok(Sealer::of(Run { key: ring.list.newest.number, drawn, epoch }, &ring.newest, ring.list.newest.log))
+        Ok(Sealer::of(EncryptionRun { key: ring.list.newest.number, drawn, epoch }, &ring.newest, ring.list.newest.log))
     }
 
-    pub fn of(run: Run, data_key: &Secret, log: Uuid) -> Sealer {
+    pub fn of(run: EncryptionRun, data_key: &Secret, log: Uuid) -> Sealer {
         let salt = [run.drawn, run.epoch.to_le_bytes()];
         Sealer { run, key: cipher::derive(data_key, salt.as_flattened(), &[b"quorate record 1", log.as_bytes()]) }
     }

@@ -11,8 +11,8 @@ use crate::engine::remote::log_object::{LogObjectHeader, Position};
 use crate::engine::remote::objects::{LINEAGES, Lineage, STANDS_IN};
 use crate::engine::remote::ownership::{self, Claimed};
 use crate::engine::shipping::origin::Origin;
-use crate::engine::shipping::{Outcome, comparison};
-use crate::engine::snapshots::unshipped::next_stretch;
+use crate::engine::shipping::{BackupResult, comparison};
+use crate::engine::snapshots::unshipped::next_range;
 use crate::error::RemoteError;
 use std::sync::Arc;
 
@@ -23,10 +23,10 @@ pub type ResumePoint = (Option<RemoteLog>, Option<Arc<LogObjectHeader>>);
 pub trait LocalLog {
     fn geometry(&self) -> Geometry;
     fn history(&self) -> EpochHistory;
-    fn durable(&self) -> Outcome<Lsn>;
+    fn durable(&self) -> BackupResult<Lsn>;
     /// Whether the last group of a log object is byte-identical to this volume's. It differs on a cloned machine.
     /// `None` if the volume has freed the group.
-    fn has_last_group(&self, log: &RemoteLog, object: &LogObjectHeader) -> Outcome<Option<bool>>;
+    fn has_last_group(&self, log: &RemoteLog, object: &LogObjectHeader) -> BackupResult<Option<bool>>;
 }
 
 impl LocalLog for &dyn Origin {
@@ -38,11 +38,11 @@ impl LocalLog for &dyn Origin {
         self.reader().history()
     }
 
-    fn durable(&self) -> Outcome<Lsn> {
+    fn durable(&self) -> BackupResult<Lsn> {
         Origin::durable(*self)
     }
 
-    fn has_last_group(&self, log: &RemoteLog, object: &LogObjectHeader) -> Outcome<Option<bool>> {
+    fn has_last_group(&self, log: &RemoteLog, object: &LogObjectHeader) -> BackupResult<Option<bool>> {
         let (reader, Some(last)) = (self.reader(), object.groups.last()) else { return Ok(Some(true)) };
         match reader.own_groups(last.at, last.at + 1) {
             Ok(own) => Ok(Some(log.bytes_at(last.at, last.len.into())? == Some(own))),
@@ -71,9 +71,9 @@ pub struct Claimant<'a> {
 impl Claimant<'_> {
     /// Reads the newest lineage, and finds where this volume continues its log. Fails if the volume may not continue
     /// it.
-    pub fn resume_point(&self) -> Outcome<ResumePoint> {
+    pub fn resume_point(&self) -> BackupResult<ResumePoint> {
         let bucket = self.calls.name();
-        let lineage = match log::newest_line(self.calls) {
+        let lineage = match log::newest_lineage(self.calls) {
             Err(e) if self.anew && e.is_damage() => {
                 self.check_last_claim()?;
                 None
@@ -151,7 +151,7 @@ impl Claimant<'_> {
 
     /// Whether the lineage's owner was promoted over this volume in a bucket that has lost this volume's last term.
     /// Term numbers are then used twice, so comparing them proves nothing.
-    fn is_replaced_in_older_copy(&self, lineage: &Lineage) -> Outcome<bool> {
+    fn is_replaced_in_older_copy(&self, lineage: &Lineage) -> BackupResult<bool> {
         let own = self.own.geometry().volume;
         let claimant = |term| ownership::read_claim(self.calls, term).map(|claim| claim.map(|claim| claim.volume));
         Ok(lineage.promoted > 0
@@ -161,7 +161,7 @@ impl Claimant<'_> {
     }
 
     /// Fails unless this volume may finish a lineage that has not caught up, and thereby replace its stand-in.
-    fn check_stand_in(&self, term: u64, is_mine: bool) -> Outcome<()> {
+    fn check_stand_in(&self, term: u64, is_mine: bool) -> BackupResult<()> {
         if is_mine && !self.goal.is_none() {
             return Ok(());
         }
@@ -186,7 +186,7 @@ impl Claimant<'_> {
     }
 
     /// Fails if the unreadable newest lineage belongs to another volume, according to its claim.
-    fn check_last_claim(&self) -> Outcome<()> {
+    fn check_last_claim(&self) -> BackupResult<()> {
         let term = log::highest(self.calls, LINEAGES)?.max(log::shipped_term(self.calls)?);
         let owner =
             ownership::read_claim(self.calls, term)?.map(|claim| claim.volume).filter(|volume| !volume.is_nil());
@@ -200,7 +200,7 @@ impl Claimant<'_> {
     }
 
     /// Stops all earlier owners (I73), and returns the `resume_point` in the log that they have left.
-    pub fn close_earlier_terms(&self, claimed: &mut Claimed) -> Outcome<ResumePoint> {
+    pub fn close_earlier_terms(&self, claimed: &mut Claimed) -> BackupResult<ResumePoint> {
         loop {
             let (log, last) = self.resume_point()?;
             if self.anew {
@@ -213,7 +213,7 @@ impl Claimant<'_> {
     }
 
     /// The address up to which a lineage that continues from `position` must ship in order to catch up (I80).
-    pub fn next_goal(&self, log: Option<&RemoteLog>, position: &Position) -> Outcome<Lsn> {
+    pub fn next_goal(&self, log: Option<&RemoteLog>, position: &Position) -> BackupResult<Lsn> {
         let continues = log.is_some_and(|log| log.end() == position.end);
         let has_caught_up = !position.complete.is_none() && log.is_some_and(|log| log.stand_in().is_none());
         if continues && has_caught_up {
@@ -233,7 +233,7 @@ impl Claimant<'_> {
         last: Option<&LogObjectHeader>,
         first: Lineage,
         now: u64,
-    ) -> Outcome<Lineage> {
+    ) -> BackupResult<Lineage> {
         let mut lineage = claimed.lineage(log, last, first);
         if let Some(log) = log {
             self.date_branches(&mut lineage, log, now)?;
@@ -243,8 +243,8 @@ impl Claimant<'_> {
 
     /// Records when each branch of a new lineage was cut off, which starts its retention period. A log that the lineage
     /// truncates stays in effect, as its *stand-in*, until the lineage has caught up.
-    fn date_branches(&self, lineage: &mut Lineage, log: &RemoteLog, now: u64) -> Outcome<()> {
-        let has_more = next_stretch(&self.own.history(), lineage.first().from, self.goal).is_some();
+    fn date_branches(&self, lineage: &mut Lineage, log: &RemoteLog, now: u64) -> BackupResult<()> {
+        let has_more = next_range(&self.own.history(), lineage.first().from, self.goal).is_some();
         let has_state = log.head.as_ref().is_some_and(|head| !head.position.complete.is_none());
         let stand_in = log.stand_in().or((has_more && has_state).then_some(log.lineage.term));
         seeded_bug!(CutWithoutStandIn: stand_in = None);

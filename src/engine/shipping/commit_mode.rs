@@ -75,7 +75,7 @@ fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(),
     let backup = backup_of(options, note)?;
     let calls = Calls(newest.commit.lease.map_or(backup.bucket.clone(), |lease| backup.bucket.hedged(lease)));
     let shipped = note.map_or(Lsn::NONE, |note| note.shipped);
-    let lineage = log::newest_line(&calls);
+    let lineage = log::newest_lineage(&calls);
     if let Some(note) = note.filter(|note| note.bucket != calls.name())
         && lineage
             .clone()?
@@ -107,8 +107,8 @@ fn note_failure(azs: &Azs, error: &OpenError) {
     if let Some(note) = backup_files::read_note(&azs.paths)
         && !matches!(error, OpenError::Backup(RemoteError::Fenced { .. }))
     {
-        let told_us = micros_of(wall_now()).max(note.told_us + 1);
-        let note = BackupNote { is_away: true, trouble: Some(error.to_string()), told_us, ..(*note).clone() };
+        let written_us = micros_of(wall_now()).max(note.written_us + 1);
+        let note = BackupNote { is_away: true, error: Some(error.to_string()), written_us, ..(*note).clone() };
         // A failure to write the note is ignored, so that the caller gets the original error.
         drop(backup_files::write(azs, &note));
     }

@@ -9,8 +9,8 @@ use crate::engine::page::log_reader::LogReader;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::remote::log_object::{LogObjectBody, LogObjectHeader, Position};
 use crate::engine::remote::objects::LogObjectName;
-use crate::engine::shipping::Outcome;
-use crate::engine::snapshots::unshipped::next_stretch;
+use crate::engine::shipping::BackupResult;
+use crate::engine::snapshots::unshipped::next_range;
 use crate::error::{ReadError, RemoteError, SlotFaults};
 
 /// A log object that is ready to upload.
@@ -54,13 +54,13 @@ impl Cutter {
         durable: Lsn,
         bytes_max: u64,
         fields: &HeaderFields,
-    ) -> Outcome<Option<CutLogObject>> {
+    ) -> BackupResult<Option<CutLogObject>> {
         let history = reader.history();
         let mut position = *before;
         let mut body = LogObjectBody::default();
         let mut has_plain_pages = false;
         let mut at = before.end;
-        while let Some(stretch) = next_stretch(&history, at, durable)
+        while let Some(stretch) = next_range(&history, at, durable)
             && body.log_bytes < bytes_max
         {
             if let Some(freed) = self.skip.1.ranges().iter().find(|r| (r.from..r.to).contains(&stretch.begin)) {
@@ -95,7 +95,7 @@ impl Cutter {
             at = position.end;
         }
         let Some(last) = body.groups.last() else { return Ok(None) };
-        if next_stretch(&history, position.end, self.goal).is_some() {
+        if next_range(&history, position.end, self.goal).is_some() {
             position.complete = before.complete;
         }
         let history = epochs_of(&history, before.base, last.at);

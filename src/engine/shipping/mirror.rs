@@ -24,10 +24,10 @@ use crate::engine::remote::objects::{Span, end_of_term};
 use crate::engine::repair::copies::{RepairPiece, add_fetched};
 use crate::engine::repair::judge::judge;
 use crate::engine::repair::scheduler::part_at;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::comparison::common_end;
 use crate::engine::slot::access::VolumeAccess;
-use crate::engine::slot::locks::{self, Locks};
+use crate::engine::slot::locks::{self, WriterLocks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::Workers;
 use crate::engine::slot::{frames, missing, possible_gaps, punch, superblock_io};
@@ -49,7 +49,7 @@ pub struct Mirror<F = Workers> {
     pub azs: Azs,
     workers: Arc<F>,
     /// The volume's locks, and their epoch. Members use these locks to find the process that writes the log.
-    lock: Option<(u64, Locks)>,
+    lock: Option<(u64, WriterLocks)>,
     /// The superblock that all slots get, apart from their slot numbers and gaps.
     pub shown: Superblock,
     /// All log below this address has arrived, except for the gaps.
@@ -143,7 +143,7 @@ impl<F: VolumeAccess> Mirror<F> {
     /// Takes the locks of `epoch`, and releases those of the previous epoch.
     pub fn lock(&mut self, epoch: u64) -> Result<(), OpenError> {
         if self.lock.as_ref().is_none_or(|(held, _)| *held != epoch) {
-            let (taken, _) = Locks::take(&self.azs, epoch, self.options.door, &self.options.address)?;
+            let (taken, _) = WriterLocks::take(&self.azs, epoch, self.options.door, &self.options.address)?;
             self.lock = Some((epoch, taken));
         }
         Ok(())
@@ -161,7 +161,7 @@ impl<F: VolumeAccess> Mirror<F> {
     /// Makes `target` the slots' current state, and fetches its log from the redo point on. The log already on the
     /// slots is known to be correct at least up to `common`. With `is_hidden`, the volume is marked as unfinished until
     /// [`Mirror::unhide`].
-    pub fn show(&mut self, target: MirrorTarget, common: Lsn, is_hidden: bool, log: &RemoteLog) -> Outcome<()> {
+    pub fn show(&mut self, target: MirrorTarget, common: Lsn, is_hidden: bool, log: &RemoteLog) -> BackupResult<()> {
         let MirrorTarget { history, named: (manifest, redo), freed, end } = target;
         self.lock(history.last().epoch)?;
         let number = history.last().epoch;
@@ -175,13 +175,13 @@ impl<F: VolumeAccess> Mirror<F> {
         self.punch()
     }
 
-    pub fn unhide(&mut self) -> Outcome<()> {
+    pub fn unhide(&mut self) -> BackupResult<()> {
         self.shown.unfinished = false;
         self.publish()
     }
 
     /// Drops slots whose directories were emptied, and readmits slots that can be written again.
-    pub fn check_slots(&mut self) -> Outcome<()> {
+    pub fn check_slots(&mut self) -> BackupResult<()> {
         let name = FileName::Epoch(self.shown.number);
         self.live = succeeded(&self.workers.each(self.live, move |_, dir| {
             dir.reopen();
@@ -195,7 +195,7 @@ impl<F: VolumeAccess> Mirror<F> {
     }
 
     /// Updates the slots that are not live to the shown state, and makes them live.
-    fn take_slots(&mut self, common: Lsn) -> Outcome<()> {
+    fn take_slots(&mut self, common: Lsn) -> BackupResult<()> {
         let away = SlotSet::ALL.minus(self.live);
         let dirs = self.workers.dirs();
         for dir in away.iter().flat_map(|slot| &dirs[slot.index()]) {
@@ -280,7 +280,7 @@ impl<F: VolumeAccess> Mirror<F> {
     }
 
     /// Fails unless four slots are live.
-    fn check_quorum<T>(&self, answers: Answers<T>, survey: Option<&Survey>) -> Outcome<()> {
+    fn check_quorum<T>(&self, answers: Answers<T>, survey: Option<&Survey>) -> BackupResult<()> {
         if self.live.len() >= WRITE_QUORUM {
             Ok(())
         } else {
@@ -292,14 +292,14 @@ impl<F: VolumeAccess> Mirror<F> {
     fn on_live(
         &mut self,
         change: impl Fn(Slot, &dyn SlotDir) -> io::Result<()> + Send + Sync + 'static,
-    ) -> Outcome<()> {
+    ) -> BackupResult<()> {
         let answers = self.workers.each(self.live, change);
         self.live = succeeded(&answers);
         self.check_quorum(answers, None)
     }
 
     /// Writes the superblocks.
-    pub fn publish(&mut self) -> Outcome<()> {
+    pub fn publish(&mut self) -> BackupResult<()> {
         let had = FileName::Epoch(std::mem::replace(&mut self.shown.number, self.shown.history.last().epoch));
         self.lock(self.shown.number)?;
         let everything = [Gap { from: self.shown.history.entries()[0].begin, to: self.end }];
@@ -316,7 +316,7 @@ impl<F: VolumeAccess> Mirror<F> {
         })
     }
 
-    fn punch(&mut self) -> Outcome<()> {
+    fn punch(&mut self) -> BackupResult<()> {
         let freed = self.freed.clone();
         let geometry = self.shown.geometry;
         let number = self.shown.number;
@@ -336,7 +336,7 @@ impl<F: VolumeAccess> Mirror<F> {
 
     /// Fills the lowest frame at or after `from` that a slot lacks, from another slot or from the bucket. Returns false
     /// if there is no such frame.
-    pub fn fill(&mut self, from: Lsn, log: &RemoteLog) -> Outcome<bool> {
+    pub fn fill(&mut self, from: Lsn, log: &RemoteLog) -> BackupResult<bool> {
         let kept = self.kept();
         let geometry = self.shown.geometry;
         let end = self.end;
@@ -386,7 +386,7 @@ impl<F: VolumeAccess> Mirror<F> {
 
     /// Writes a log object that begins at or below `end`. The superblocks record an epoch before its groups are
     /// written, and reference a manifest afterward (I78).
-    pub fn apply(&mut self, object: &LogObject, log: &RemoteLog) -> Outcome<()> {
+    pub fn apply(&mut self, object: &LogObject, log: &RemoteLog) -> BackupResult<()> {
         let history = &object.header.history;
         for groups in object.header.groups.chunk_by(|a, b| history.at(a.at) == history.at(b.at)) {
             let first = groups[0].at;
@@ -432,7 +432,7 @@ fn verify_groups(
     object: &LogObject,
     groups: &[StoredGroup],
     log: &RemoteLog,
-) -> Outcome<(Vec<RepairPiece>, Option<FoundManifest>)> {
+) -> BackupResult<(Vec<RepairPiece>, Option<FoundManifest>)> {
     let end = object.header.history.at(groups[0].at).map_or(Lsn::NONE, |entry| entry.end);
     let mut writes = Vec::new();
     let mut newest = None;

@@ -27,7 +27,7 @@
 //! (I80).
 //!
 //! In the other direction, a [`mirror`] writes a bucket's log to six slots at its original addresses (I78), for a
-//! restore or for a [`standby`], which keeps polling for the next log object (I76).
+//! restore or for a standby ([`following`]), which keeps polling for the next log object (I76).
 //! [`stored_states`] finds a state in a bucket, and a [`restore_test`] reads one. [`forks`] ships and follows named
 //! forks, each with its own backup.
 //!
@@ -39,6 +39,7 @@ pub(crate) mod commit_mode;
 pub(crate) mod comparison;
 pub(crate) mod cutter;
 pub(crate) mod error;
+pub(crate) mod following;
 pub(crate) mod forks;
 mod lease_holder;
 pub(crate) mod mirror;
@@ -48,13 +49,12 @@ pub(crate) mod restore_test;
 pub(crate) mod shipper;
 pub(crate) mod site_reporter;
 pub(crate) mod site_watch;
-pub(crate) mod standby;
 pub(crate) mod stored_states;
 mod times;
 pub(crate) mod vacancy;
 
 /// The result of work with a volume and a bucket.
-pub(crate) type Outcome<T> = Result<T, error::BackupError>;
+pub(crate) type BackupResult<T> = Result<T, error::BackupError>;
 
 /// The wall clock in seconds since 1970.
 pub(crate) fn wall_seconds() -> u64 {

@@ -12,7 +12,7 @@ use crate::engine::member::Membership;
 use crate::engine::page::log_reader::LogReader;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::remote::site_table::SiteRecord;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::site_reporter::{FindingsFile, ReportedSite, primary_record};
@@ -60,7 +60,7 @@ pub trait Origin {
     fn options(&self) -> &Options;
     fn azs(&self) -> &Azs;
     /// The end of the last MTR that four slots have.
-    fn durable(&self) -> Outcome<Lsn>;
+    fn durable(&self) -> BackupResult<Lsn>;
     fn view(&self) -> ReadPoint;
     /// The forks that the volume has pins for now. These pins may not be durable yet.
     fn named_forks(&self) -> Vec<(Uuid, String)>;
@@ -74,7 +74,7 @@ pub trait Origin {
     fn wait_for_request(&self, wanted: Lsn, order: ShipperOrder, timeout: Duration);
     /// Tells the writer of the backup's progress. If `is_own`, the volume owns the backup, and the note is also written
     /// to its files.
-    fn deliver_note(&self, note: &BackupNote, is_own: bool) -> Outcome<()>;
+    fn deliver_note(&self, note: &BackupNote, is_own: bool) -> BackupResult<()>;
     fn report(&self, event: Event);
     /// Whether a caller waits for the shipper's result. Such a caller gets errors instead of endless retries.
     fn is_awaited(&self) -> bool;
@@ -177,7 +177,7 @@ impl<'a> JoinedOrigin<'a> {
 
     /// Calls `ship` once the member has reached `lsn_min`. Fails if commits that may have been acknowledged are still
     /// unsettled, and so were not shipped.
-    pub fn ship_settled(&self, lsn_min: Lsn, ship: impl FnOnce() -> Outcome<Lsn>) -> Outcome<Lsn> {
+    pub fn ship_settled(&self, lsn_min: Lsn, ship: impl FnOnce() -> BackupResult<Lsn>) -> BackupResult<Lsn> {
         self.member.wait_until(lsn_min, SEEN_MAX)?;
         // A running writer soon proves that its last commits are durable. If not, they are reported below.
         if let Some(unsettled) = self.member.unsettled() {
@@ -191,7 +191,7 @@ impl<'a> JoinedOrigin<'a> {
     }
 
     /// Calls `work`, unless the volume is a fork that has been removed or reset.
-    fn if_here<T>(&self, work: impl FnOnce() -> T) -> Outcome<Option<T>> {
+    fn if_here<T>(&self, work: impl FnOnce() -> T) -> BackupResult<Option<T>> {
         let Some(place) = self.fork else { return Ok(Some(work())) };
         let Some(_locks) = place.hold(self.reader().geometry().log)? else { return Ok(None) };
         Ok(Some(work()))
@@ -222,7 +222,7 @@ impl Origin for JoinedOrigin<'_> {
         &self.azs
     }
 
-    fn durable(&self) -> Outcome<Lsn> {
+    fn durable(&self) -> BackupResult<Lsn> {
         if self.order() == ShipperOrder::Finish {
             // Read the log to its end, because another writer may have opened and closed the volume since the member
             // last read it.
@@ -246,8 +246,8 @@ impl Origin for JoinedOrigin<'_> {
     }
 
     fn named_forks(&self) -> Vec<(Uuid, String)> {
-        // `look_back` fails only after the member has left.
-        self.member.follower.look_back(|finder| Ok(finder.past.named_forks().collect())).unwrap_or_default()
+        // `with_state_finder` fails only after the member has left.
+        self.member.follower.with_state_finder(|finder| Ok(finder.past.named_forks().collect())).unwrap_or_default()
     }
 
     fn order(&self) -> ShipperOrder {
@@ -269,7 +269,7 @@ impl Origin for JoinedOrigin<'_> {
         clock::sleep(timeout.min(POLL_INTERVAL));
     }
 
-    fn deliver_note(&self, note: &BackupNote, is_own: bool) -> Outcome<()> {
+    fn deliver_note(&self, note: &BackupNote, is_own: bool) -> BackupResult<()> {
         if is_own {
             let written = self.if_here(|| backup_files::write(&self.azs, note));
             *self.told.borrow_mut() = Some((note.clone(), 0));

@@ -15,7 +15,7 @@ use crate::engine::page::views::ReadPoint;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::lease::Renewer;
 use crate::engine::remote::site_table::{SiteRecord, Sites};
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::scheduler::ship_family;
 use crate::engine::shipping::lease_holder::LeaseHolder;
@@ -71,7 +71,7 @@ pub fn start(volume: &OpenVolume, backup: Backup) {
                 origin.offer_at_close();
                 FindingsFile::default().set(origin.azs(), None);
             }
-            Outcome::Ok(shipped)
+            BackupResult::Ok(shipped)
         });
         if !w.backup.is_shipper(number) {
             return;
@@ -115,8 +115,8 @@ impl NoteFiles {
         // override the successor's.
         self.writer.replication.check_fence();
         // After a failover the files belong to the new writer. A temporary volume has no files.
-        if *written < note.told_us && self.are_own() && self.azs.present().iter().any(Option::is_some) {
-            *written = note.told_us;
+        if *written < note.written_us && self.are_own() && self.azs.present().iter().any(Option::is_some) {
+            *written = note.written_us;
             backup_files::write(&self.azs, note)?;
         }
         Ok(())
@@ -188,7 +188,7 @@ struct OwnWriter {
     files: Arc<NoteFiles>,
     bucket: Bucket,
     threads: RefCell<Option<SynchronousThreads>>,
-    /// The version of the requested lineage settings (`LinePlan`) when the shipper last waited for log.
+    /// The version of the requested lineage settings (`LineagePlan`) when the shipper last waited for log.
     plan_seen: Cell<u64>,
 }
 
@@ -273,7 +273,7 @@ impl Origin for OwnWriter {
         &self.files.azs
     }
 
-    fn durable(&self) -> Outcome<Lsn> {
+    fn durable(&self) -> BackupResult<Lsn> {
         Ok(self.writer.backup.mode().durable())
     }
 
@@ -323,7 +323,7 @@ impl Origin for OwnWriter {
         }
     }
 
-    fn deliver_note(&self, note: &BackupNote, is_own: bool) -> Outcome<()> {
+    fn deliver_note(&self, note: &BackupNote, is_own: bool) -> BackupResult<()> {
         let watch = &self.writer.backup;
         if !watch.is_shipper(self.files.number) {
             return Ok(());
@@ -331,7 +331,7 @@ impl Origin for OwnWriter {
         let started = self.follow_mode();
         let threads = self.threads.borrow();
         let before = watch.note();
-        let facts = |note: &BackupNote| (note.term, note.is_fenced, note.acknowledged.is_none(), note.trouble.clone());
+        let facts = |note: &BackupNote| (note.term, note.is_fenced, note.acknowledged.is_none(), note.error.clone());
         let is_news = before.as_ref().map(facts) != Some(facts(note));
         let is_deferred = threads.is_some() && !is_news && !watch.is_closing();
         let written = if is_own && !is_deferred { self.files.write(note) } else { Ok(()) };
@@ -344,7 +344,7 @@ impl Origin for OwnWriter {
                 _ = threads.note.try_send(());
             }
             let lacks_lease = watch.mode().lease_left().is_none_or(|left| left.is_zero());
-            if lacks_lease && note.trouble.is_none() {
+            if lacks_lease && note.error.is_none() {
                 _ = threads.renewal.try_send(());
             }
         }

@@ -9,7 +9,7 @@ use crate::engine::remote::log::RemoteLog;
 use crate::engine::remote::objects::{MARK, RESTORE_TESTS, numbered};
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::stored_states::{StoredState, StoredStates};
-use crate::engine::shipping::{Outcome, wall_seconds};
+use crate::engine::shipping::{BackupResult, wall_seconds};
 use crate::error::{ReadError, RemoteError};
 
 /// The maximum number of page IDs that a restore test tries.
@@ -26,7 +26,7 @@ pub struct Drilled {
 }
 
 /// Compares a state of the volume with the same state in the bucket. Returns the number of pages that were read.
-pub fn compare_with(calls: &Calls, own: &ReadPoint, options: &Options) -> Outcome<u64> {
+pub fn compare_with(calls: &Calls, own: &ReadPoint, options: &Options) -> BackupResult<u64> {
     let options = options.clone().cache_bytes(8 << 20);
     let states = StoredStates::new(RemoteLog::open(calls)?, &options, Some(&own.reads().pages.reader.key_store))?;
     let gone = || BackupError::NotKept(format!("{} does not contain the state at LSN {}", calls.name(), own.lsn()));
@@ -40,7 +40,7 @@ pub fn compare_with(calls: &Calls, own: &ReadPoint, options: &Options) -> Outcom
 }
 
 /// Reads random pages of a state, and compares them with `own` if that is given.
-pub fn run(states: &StoredStates, state: &StoredState, own: Option<&ReadPoint>) -> Outcome<Drilled> {
+pub fn run(states: &StoredStates, state: &StoredState, own: Option<&ReadPoint>) -> BackupResult<Drilled> {
     let open = states.open(state)?;
     let view = open.view()?;
     let changed = view.map()?.current.sorted(Lsn::MAX).last().map_or(0, |(page, _)| page.0 + 1);

@@ -29,9 +29,9 @@ use crate::engine::shipping::cutter::{Cutter, HeaderFields};
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::scheduler::FamilyBackup;
 use crate::engine::shipping::origin::{Origin, ShipperOrder};
-use crate::engine::shipping::{Outcome, restore_test, wall_seconds};
-use crate::engine::snapshots::unshipped::next_stretch;
-use crate::engine::writer::monitor::commit_mode::LinePlan;
+use crate::engine::shipping::{BackupResult, restore_test, wall_seconds};
+use crate::engine::snapshots::unshipped::next_range;
+use crate::engine::writer::monitor::commit_mode::LineagePlan;
 use crate::error::RemoteError;
 use crate::health::event::Event;
 use pace::{ShipperStep, UploadPace};
@@ -77,7 +77,7 @@ pub struct Shipper<'a> {
     has_reported_note_error: bool,
     /// When a search for space in the bucket last found nothing to delete.
     space_sought: Option<Instant>,
-    plan: LinePlan,
+    plan: LineagePlan,
 }
 
 impl<'a> Shipper<'a> {
@@ -106,12 +106,12 @@ impl<'a> Shipper<'a> {
             was_attached: false,
             has_reported_note_error: false,
             space_sought: None,
-            plan: LinePlan::default(),
+            plan: LineagePlan::default(),
         }
     }
 
     /// Ships until the origin orders an end. Returns the newest state in the bucket.
-    pub fn run(mut self) -> Outcome<Lsn> {
+    pub fn run(mut self) -> BackupResult<Lsn> {
         let mut backoff = Backoff::new(RETRY_DELAY_MIN, self.backup.rpo.min(RETRY_DELAY_MAX));
         loop {
             let order = self.origin.order();
@@ -143,7 +143,7 @@ impl<'a> Shipper<'a> {
     }
 
     /// Performs the next step, or waits for one. Returns true if the shipper has finished.
-    fn turn(&mut self, order: ShipperOrder) -> Outcome<bool> {
+    fn turn(&mut self, order: ShipperOrder) -> BackupResult<bool> {
         self.read_plan();
         self.confirm_uploads_if_due()?;
         let attached = match self.stage.position() {
@@ -186,7 +186,7 @@ impl<'a> Shipper<'a> {
         Ok(false)
     }
 
-    fn finish(&mut self, durable: Lsn) -> Outcome<()> {
+    fn finish(&mut self, durable: Lsn) -> BackupResult<()> {
         self.ship_rest(durable)?;
         self.list_forks()?;
         if !self.origin.reader().geometry().is_fork {
@@ -199,7 +199,7 @@ impl<'a> Shipper<'a> {
     }
 
     /// Does the work of an idle shipper, and waits for new log. All log was confirmed at the time `begun`.
-    fn idle(&mut self, begun: Instant, durable: Lsn) -> Outcome<()> {
+    fn idle(&mut self, begun: Instant, durable: Lsn) -> BackupResult<()> {
         self.check_while_idle()?;
         self.list_forks()?;
         // Log that arrives during a slow check must be dated from before the check.
@@ -220,7 +220,7 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
-    fn write_end_marker(&mut self) -> Outcome<()> {
+    fn write_end_marker(&mut self) -> BackupResult<()> {
         if self.pace.unmarked.is_some()
             && let Some(term) = self.stage.term()
             && let Some(position) = self.stage.position()
@@ -234,12 +234,12 @@ impl<'a> Shipper<'a> {
 
     /// Ships until the bucket has a complete state at or above `durable`. That needs log beyond `durable` if a new
     /// lineage has a later goal, or if the writer frees log meanwhile.
-    fn ship_rest(&mut self, mut durable: Lsn) -> Outcome<()> {
+    fn ship_rest(&mut self, mut durable: Lsn) -> BackupResult<()> {
         let wanted = durable;
         for _ in 0..FINAL_PASSES_MAX {
             self.ship(durable, true)?;
             let history = self.origin.reader().history();
-            let lacks = |p: Position| p.complete < p.state || next_stretch(&history, p.end, wanted).is_some();
+            let lacks = |p: Position| p.complete < p.state || next_range(&history, p.end, wanted).is_some();
             if !self.stage.position().is_some_and(lacks) || self.origin.order() == ShipperOrder::Quit {
                 return Ok(());
             }
@@ -252,7 +252,7 @@ impl<'a> Shipper<'a> {
 
     /// Ships the log below `durable`. Unless `all` is set, a remainder that does not fill a log object is left for
     /// later.
-    fn ship(&mut self, durable: Lsn, all: bool) -> Outcome<()> {
+    fn ship(&mut self, durable: Lsn, all: bool) -> BackupResult<()> {
         let period = self.backup.drill.as_secs();
         let mut view =
             if all && self.maintenance.is_test_due(wall_seconds(), period) { Some(self.origin.view()) } else { None };
@@ -260,7 +260,7 @@ impl<'a> Shipper<'a> {
         let history = self.origin.reader().history();
         let mut has_shipped = false;
         while let Some(before) = self.stage.sent()
-            && next_stretch(&history, before.end, durable).is_some()
+            && next_range(&history, before.end, durable).is_some()
         {
             if self.origin.order() == ShipperOrder::Quit
                 || !all && bytes_in(history.entries(), before.end, durable) < LOG_MAX
@@ -303,7 +303,7 @@ impl<'a> Shipper<'a> {
     }
 
     /// Cuts the next log object and makes it the pending one, unless one is already pending.
-    fn cut_log_object(&mut self, before: &Position, durable: Lsn) -> Outcome<()> {
+    fn cut_log_object(&mut self, before: &Position, durable: Lsn) -> BackupResult<()> {
         let Some(term) = self.stage.term().filter(|term| term.pending.is_none()) else { return Ok(()) };
         let check = self.begin_check();
         // An unreadable audit file is ignored, because the failure to write it has already been reported.
@@ -312,7 +312,7 @@ impl<'a> Shipper<'a> {
         let object = self.cutter.cut(self.origin.reader(), before, durable, self.object_bytes_max(), &fields)?;
         if let Some(object) = &object {
             let Position { end, complete, .. } = object.header.position;
-            let has_caught_up = || next_stretch(&self.origin.reader().history(), end, self.cutter.goal).is_none();
+            let has_caught_up = || next_range(&self.origin.reader().history(), end, self.cutter.goal).is_none();
             assert!(
                 complete == before.complete || has_caught_up(),
                 "I80: a lineage would count before it has caught up"
@@ -334,7 +334,7 @@ impl<'a> Shipper<'a> {
 
     /// Uploads the pending or next log object. Returns false if there was nothing to ship, or the upload must be
     /// repeated.
-    fn ship_log_object(&mut self, before: &Position, durable: Lsn) -> Outcome<bool> {
+    fn ship_log_object(&mut self, before: &Position, durable: Lsn) -> BackupResult<bool> {
         let checks_during_upload = self.checks_during_upload();
         if !checks_during_upload {
             self.check_before_upload()?;
@@ -391,7 +391,7 @@ impl<'a> Shipper<'a> {
         Ok(true)
     }
 
-    fn confirm_uploads_if_due(&mut self) -> Outcome<()> {
+    fn confirm_uploads_if_due(&mut self) -> BackupResult<()> {
         let is_due = |(_, since)| clock::since(since) >= FENCE_CHECK_EVERY || self.lease().is_some();
         if self.stage.term().and_then(|term| term.unconfirmed).is_some_and(is_due) {
             self.confirm_uploads()
@@ -401,7 +401,7 @@ impl<'a> Shipper<'a> {
     }
 
     /// Confirms the log objects that have been uploaded (I74, F13), and tells the writer.
-    fn confirm_uploads(&mut self) -> Outcome<()> {
+    fn confirm_uploads(&mut self) -> BackupResult<()> {
         let Some(term) = self.stage.term().filter(|term| term.unconfirmed.is_some()) else { return Ok(()) };
         let now = clock::now();
         let wall = wall_now();
@@ -423,7 +423,7 @@ impl<'a> Shipper<'a> {
         self.acknowledge(check);
         self.pace.confirmed_at = (now, wall);
         self.pace.is_failing = false;
-        self.note.trouble = self.maintenance.error();
+        self.note.error = self.maintenance.error();
         self.send_note();
         Ok(())
     }
@@ -444,13 +444,13 @@ impl<'a> Shipper<'a> {
             self.note.shipped = position.complete;
         }
         self.note.acknowledged = self.noted_acknowledged();
-        self.note.told_us = micros_of(wall_now()).max(self.note.told_us + 1);
+        self.note.written_us = micros_of(wall_now()).max(self.note.written_us + 1);
         if let Err(e) = self.origin.deliver_note(&self.note, is_own)
             && !std::mem::replace(&mut self.has_reported_note_error, true)
         {
             // The shipped log is still in the bucket, but the next writer may not retain the unshipped log for the
             // backup.
-            self.note.trouble = Some(format!("the backup status cannot be written: {e}"));
+            self.note.error = Some(format!("the backup status cannot be written: {e}"));
             drop(self.origin.deliver_note(&self.note, false));
             self.origin.report(Event::BackupFailed);
         }
@@ -458,7 +458,7 @@ impl<'a> Shipper<'a> {
     }
 
     /// Records an error. Returns `Ok` if the shipper should retry, and otherwise the error.
-    fn failed(&mut self, error: BackupError, order: ShipperOrder) -> Outcome<()> {
+    fn failed(&mut self, error: BackupError, order: ShipperOrder) -> BackupResult<()> {
         use RemoteError::{Fenced, Outbid, Vanished};
         match &error {
             BackupError::Remote(Outbid { term, .. }) if !matches!(self.stage, ShipperStage::Replaced { .. }) => {
@@ -483,7 +483,7 @@ impl<'a> Shipper<'a> {
         // cause.
         let caller_gets_error = !continues && self.origin.is_awaited() && !matches!(error, BackupError::Remote(_));
         // Being fenced is not a bucket failure. The writer reports it, and a caller gets it as the error.
-        if self.note.trouble.replace(error.to_string()) == self.maintenance.error()
+        if self.note.error.replace(error.to_string()) == self.maintenance.error()
             && !caller_gets_error
             && !self.note.is_fenced
         {

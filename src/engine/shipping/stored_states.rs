@@ -18,7 +18,7 @@ use crate::engine::remote::fallback::BucketFallback;
 use crate::engine::remote::log::{ManifestOutline, RemoteLog};
 use crate::engine::remote::log_object::{LogObject, LogObjectHeader, Position};
 use crate::engine::seal::key_store::KeyStore;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
 use crate::error::KeyError;
@@ -41,20 +41,20 @@ pub struct StoredState {
 }
 
 impl StoredState {
-    pub fn of(log: &RemoteLog, object: Arc<LogObjectHeader>, lsn: Lsn, base: Lsn) -> Outcome<StoredState> {
+    pub fn of(log: &RemoteLog, object: Arc<LogObjectHeader>, lsn: Lsn, base: Lsn) -> BackupResult<StoredState> {
         let outline = log.outline(base)?;
         let mut history = object.history.up_to(lsn);
         history.extend_back(outline.as_ref().map_or(&[], |outline| &outline.manifest.history));
         Ok(StoredState { lsn, base, outline, history, object, clock: Clock::Steady })
     }
 
-    pub fn newest(log: &RemoteLog) -> Outcome<StoredState> {
+    pub fn newest(log: &RemoteLog) -> BackupResult<StoredState> {
         let object = log.newest_complete()?;
         StoredState::of(log, object.clone(), object.position.state, object.position.base)
     }
 
     /// The newest state at or below `at`. `None` if that state is incomplete, or lies below the horizon.
-    pub fn at(log: &RemoteLog, mut at: Lsn) -> Outcome<Option<StoredState>> {
+    pub fn at(log: &RemoteLog, mut at: Lsn) -> BackupResult<Option<StoredState>> {
         while at > log.lineage.horizon && at <= log.end() {
             let header = log.header_below(at)?;
             let mut lsn = header.position.state;
@@ -83,7 +83,7 @@ impl StoredState {
     }
 
     /// The log object with the oldest state that can be restored, and the address of that state's manifest.
-    pub fn oldest(log: &RemoteLog) -> Outcome<(Arc<LogObjectHeader>, Lsn)> {
+    pub fn oldest(log: &RemoteLog) -> BackupResult<(Arc<LogObjectHeader>, Lsn)> {
         let horizon = log.lineage.horizon;
         // Try the first log object before searching: it is usually the answer, and each step of a search may cost a
         // listing.
@@ -118,7 +118,7 @@ impl StoredState {
 }
 
 /// Calls `each` with every record in a log object that ends an MTR within its epoch.
-pub fn each_commit(log: &RemoteLog, object: &LogObject, mut each: impl FnMut(Record<'_>)) -> Outcome<()> {
+pub fn each_commit(log: &RemoteLog, object: &LogObject, mut each: impl FnMut(Record<'_>)) -> BackupResult<()> {
     for group in &object.header.groups {
         let bytes = object.group(group);
         let end = object.header.history.at(group.at).map_or(Lsn::NONE, |e| e.end);
@@ -144,7 +144,7 @@ pub struct StoredStates {
 
 impl StoredStates {
     /// Opens the states of `log`. `known` has the data keys that the process already holds.
-    pub fn new(log: RemoteLog, options: &Options, known: Option<&KeyStore>) -> Outcome<StoredStates> {
+    pub fn new(log: RemoteLog, options: &Options, known: Option<&KeyStore>) -> BackupResult<StoredStates> {
         let newest = Arc::new(StoredState::newest(&log)?);
         let key_store = KeyStore::new(options);
         if let Some(known) = known {
@@ -154,14 +154,14 @@ impl StoredStates {
             // An error is ignored, because the user's keys may still open an older state. Opening a state checks its
             // own keys.
             Some(keyring) => drop(key_store.unlock(log.lineage.geometry.log, keyring)),
-            None if key_store.insists && known.is_none() => return Err(KeyError::NotSealed.into()),
+            None if key_store.requires_encryption && known.is_none() => return Err(KeyError::NotSealed.into()),
             None => (),
         }
         Ok(StoredStates { log: log.into(), newest, key_store, parent: None, options: options.clone() })
     }
 
     /// Unlocks the data keys in a manifest's keyring.
-    pub fn key_store(&self, keyring: Option<&[u8]>) -> Outcome<Arc<KeyStore>> {
+    pub fn key_store(&self, keyring: Option<&[u8]>) -> BackupResult<Arc<KeyStore>> {
         let key_store = KeyStore::new(&self.options);
         key_store.copy_keys(&self.key_store);
         match keyring {
@@ -173,7 +173,7 @@ impl StoredStates {
     }
 
     /// The end and the time of each MTR in a log object.
-    pub fn commits(&self, header: &LogObjectHeader) -> Outcome<Vec<(Lsn, u64)>> {
+    pub fn commits(&self, header: &LogObjectHeader) -> BackupResult<Vec<(Lsn, u64)>> {
         let object = self.log.object_at(header.name.from, Lsn::NONE)?;
         let mut commits = Vec::new();
         // Skip manifests below the object's `floor` or the retention horizon: they may be gone, and their states are
@@ -190,7 +190,7 @@ impl StoredStates {
             if base < oldest || failed.is_some() {
                 return;
             }
-            let mut read_stamp = || -> Outcome<u64> {
+            let mut read_stamp = || -> BackupResult<u64> {
                 let keys = match key_store.take() {
                     Some(keys) => keys,
                     None => self.key_store(self.log.outline(base)?.and_then(|outline| outline.keyring).as_deref())?,
@@ -210,7 +210,7 @@ impl StoredStates {
     }
 
     /// A state with its time, and whether the clock went back before it.
-    pub fn moment(&self, state: &StoredState) -> Outcome<Moment> {
+    pub fn moment(&self, state: &StoredState) -> BackupResult<Moment> {
         let commits = self.commits(&state.object)?;
         let stamp = commits.iter().find(|(end, _)| *end == state.lsn).map_or(0, |(_, stamp)| *stamp);
         let highest = commits.iter().filter(|(end, _)| *end < state.lsn).map(|(_, stamp)| *stamp).max().unwrap_or(0);
@@ -225,7 +225,7 @@ impl StoredStates {
     ///
     /// A view of the first state after a rewind has an address below the rewind's manifest. In the bucket, that address
     /// still means the state before the rewind.
-    pub fn of_view(&self, own: &ReadPoint) -> Outcome<Option<StoredState>> {
+    pub fn of_view(&self, own: &ReadPoint) -> BackupResult<Option<StoredState>> {
         let state = StoredState::at(&self.log, own.lsn().min(self.log.end()))?;
         let redo = own.map()?.redo;
         if state.as_ref().is_some_and(|state| state.redo() >= redo) {
@@ -242,7 +242,7 @@ impl StoredStates {
     }
 
     /// Opens a state for reading.
-    pub fn open(&self, state: &StoredState) -> Outcome<OpenState> {
+    pub fn open(&self, state: &StoredState) -> BackupResult<OpenState> {
         let reader = LogReader::new(self.log.lineage.geometry, Default::default(), state.history.clone());
         let reader =
             reader.with_keys(&self.key_store(state.keyring())?).with_fallback(Some(BucketFallback::of(&self.log)));
@@ -277,7 +277,7 @@ impl OpenState {
     }
 
     /// The past state that is pinned for the fork `id`.
-    fn held_base(&self, id: Uuid) -> Outcome<ForkBase> {
+    fn held_base(&self, id: Uuid) -> BackupResult<ForkBase> {
         let removed = || BackupError::NotKept("the fork was removed: `quorate restore --at` recovers it".into());
         let (_, pin) = self.past.forks().find(|(fork, _)| fork.id == id).ok_or_else(removed)?;
         let finder = self.finder();
@@ -285,12 +285,12 @@ impl OpenState {
     }
 
     /// A view of this state, and not of one of the past states that it retains.
-    pub fn view(&self) -> Outcome<ReadPoint> {
+    pub fn view(&self) -> BackupResult<ReadPoint> {
         let base: RestoreBase = self.past.bases.last().copied().unwrap_or_default();
         self.view_of(&FoundState { moment: Moment { lsn: self.lsn, time: time_of(0), clock: Clock::Steady }, base })
     }
 
-    pub fn view_of(&self, found: &FoundState) -> Outcome<ReadPoint> {
+    pub fn view_of(&self, found: &FoundState) -> BackupResult<ReadPoint> {
         let map: PageIndex = self.finder().map(found, 0)?;
         Ok(self.reads.view_of(Arc::new(map), found.moment.lsn, Duration::ZERO))
     }

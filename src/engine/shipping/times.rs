@@ -3,7 +3,7 @@
 
 use crate::base::lsn::Lsn;
 use crate::engine::remote::log_object::LogObjectHeader;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::stored_states::{StoredState, StoredStates};
 use crate::engine::snapshots::stamps::{Stamped, TimeSearch, doubt, outranks};
@@ -18,7 +18,7 @@ fn last_commit(object: &LogObjectHeader) -> Stamped {
 impl StoredStates {
     /// The state after the last MTR with a timestamp at or before `wall_us`: see [`TimeSearch`]. `None` if that state
     /// is incomplete.
-    pub fn at_time(&self, wall_us: u64) -> Outcome<Option<StoredState>> {
+    pub fn at_time(&self, wall_us: u64) -> BackupResult<Option<StoredState>> {
         let log = &*self.log;
         let first = match StoredState::oldest(log) {
             // The loss of old states does not affect later ones.

@@ -9,7 +9,7 @@
 //! 1. **Wait.** A standby sees no new renewal, claim or lineage for 1.1 lease periods, plus a second for each tier. It
 //!    counts on its own clock, so clocks need not agree. A failed or slow request restarts the wait, because the
 //!    primary may be waiting for the bucket too (F7). A last listing confirms the silence, and yields the `Vacancy`.
-//! 2. **Claim** (`standby/promotion.rs`). The standby creates the claim for exactly the next term, so only one of
+//! 2. **Claim** (`following/promotion.rs`). The standby creates the claim for exactly the next term, so only one of
 //!    several standbys wins. It gives up if there is a newer lineage than it watched, since the mode may have changed
 //!    (F11).
 //! 3. **Take the lease.** It creates the renewal after the last one that it saw, and gives up if the primary was faster
@@ -170,7 +170,7 @@ fn list(known: &LeaseWatch, calls: &Calls) -> RemoteResult<WatchEvent> {
     let claim = log::highest(calls, CLAIMS)?;
     let lineage = match &known.lineage {
         Some(lineage) if lineage.term == claim => Some(lineage.clone()),
-        _ => log::newest_line(calls)?,
+        _ => log::newest_lineage(calls)?,
     };
     let renewal =
         if number == known.seen.renewal { known.renewal.clone() } else { Renewal::read(calls, number)?.flatten() };

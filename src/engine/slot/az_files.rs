@@ -4,7 +4,7 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::{Slot, SlotSet};
 use crate::engine::disk::control_socket;
 use crate::engine::disk::control_socket::ControlServer;
-use crate::engine::slot::locks::Locks;
+use crate::engine::slot::locks::WriterLocks;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::{backup_files, new_disks};
 use std::path::Path;
@@ -14,13 +14,13 @@ use uuid::Uuid;
 pub(crate) struct AzFiles {
     epoch: u64,
     file_mode: u32,
-    pub locks: Mutex<Locks>,
+    pub locks: Mutex<WriterLocks>,
     /// The control socket's server. None if it is disabled, or could not be started.
     pub server: Mutex<Option<ControlServer>>,
 }
 
 impl AzFiles {
-    pub fn new(epoch: u64, file_mode: u32, locks: Mutex<Locks>) -> AzFiles {
+    pub fn new(epoch: u64, file_mode: u32, locks: Mutex<WriterLocks>) -> AzFiles {
         AzFiles { epoch, file_mode, locks, server: Mutex::new(None) }
     }
 
@@ -36,7 +36,7 @@ impl AzFiles {
     /// Recreates the writer's files in an AZ whose directory was replaced. Otherwise no process could find the writer
     /// once all three AZs were replaced.
     fn renew(&self, azs: &Azs, az: &Path) {
-        Locks::renew(&self.locks, az);
+        WriterLocks::renew(&self.locks, az);
         let all = self.locks.lock().azs();
         // Ignore a failure: the other AZs still have the backup note, and the next open or upload tries again.
         drop(backup_files::renew(az, &all, self.file_mode, azs.writer.clone()));

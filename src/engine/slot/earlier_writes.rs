@@ -11,7 +11,7 @@ use crate::engine::disk::file::epoch_lock::EpochLock;
 use crate::engine::disk::file_system::is_remote;
 use crate::engine::slot::az_files::AzFiles;
 use crate::engine::slot::lock_holder::LockText;
-use crate::engine::slot::locks::{self, Locks, lock_files};
+use crate::engine::slot::locks::{self, WriterLocks, lock_files};
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::os;
 use std::fs::File;
@@ -113,7 +113,7 @@ impl EarlierWriters for EarlierProcesses {
 
     fn remember_quiet(&self) {
         if !self.files.locks.lock().is_quiet() {
-            Locks::tell_quiet(&self.files.locks);
+            WriterLocks::record_quiet(&self.files.locks);
             self.files.locks.lock().remove_old(self.own, None);
         }
     }
@@ -132,7 +132,7 @@ mod tests {
         let azs = Azs::create(&Placement::from(temp.path()), false, false, false).unwrap();
         let is_local = os::file_system::name(File::open(temp.path()).unwrap()).is_ok_and(|kind| !is_remote(kind));
         let ended = if is_local { LockEvidence::Ended } else { LockEvidence::Unknown };
-        let take = |epoch| Mutex::new(Locks::take(&azs, epoch, true, "").unwrap().0);
+        let take = |epoch| Mutex::new(WriterLocks::take(&azs, epoch, true, "").unwrap().0);
         assert_eq!(lock_evidence(&azs, 1, 2), LockEvidence::Unknown);
         assert!(have_ended(&azs, 1, 2, true) && !have_ended(&azs, 1, 2, false));
 
@@ -144,7 +144,7 @@ mod tests {
         assert_eq!(lock_evidence(&azs, 1, 2), LockEvidence::Unknown);
 
         let second = take(2);
-        Locks::tell_quiet(&second);
+        WriterLocks::record_quiet(&second);
         assert_eq!(
             (lock_evidence(&azs, 2, 3), lock_evidence(&azs, 1, 2)),
             (LockEvidence::InFlight, LockEvidence::Unknown)
@@ -158,7 +158,7 @@ mod tests {
         assert_eq!(lock_evidence(&azs, 2, 4), LockEvidence::InFlight);
 
         // After a close the files stay only if they have something to tell.
-        Locks::tell_quiet(&third);
+        WriterLocks::record_quiet(&third);
         third.into_inner().release(true);
         assert_eq!(lock_evidence(&azs, 3, 4), ended);
         take(4).into_inner().release(true);

@@ -56,7 +56,7 @@ pub fn read(dir: &dyn SlotDir, newest: &Superblock, ends: &EpochEnds) -> SlotEvi
 
 /// The fault of a slot that has diverged from `history`, given its newest superblock. None if the slot may rejoin.
 pub fn divergence(dir: &dyn SlotDir, newest: &Superblock, history: &EpochHistory) -> Option<SlotFault> {
-    let has_diverged = read(dir, newest, &ends([history])).is_apart_from(history);
+    let has_diverged = read(dir, newest, &ends([history])).has_diverged_from(history);
     seeded_bug!(ApartRejoins: has_diverged = false);
     has_diverged.then(|| SlotFault::Apart { epoch: newest.number, volume: history.last().epoch })
 }

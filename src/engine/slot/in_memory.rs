@@ -3,7 +3,7 @@
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::disk::file::IoMeter;
-use crate::engine::disk::limits::{PATIENCE, start_thread};
+use crate::engine::disk::limits::{RESOURCE_TIMEOUT, start_thread};
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs, TemporaryDir};
 use crate::engine::format::file_name::FileName;
@@ -92,7 +92,7 @@ impl MemoryDisk {
             }
         };
         let (guard, end) = WorkEnd::new();
-        start_thread("quorate-memory", 256 << 10, PATIENCE, move || guard.run(serve))?;
+        start_thread("quorate-memory", 256 << 10, RESOURCE_TIMEOUT, move || guard.run(serve))?;
         Ok(MemoryDisk { slots, queue: Some(queue), end })
     }
 

@@ -34,9 +34,9 @@ pub enum Job {
     GiveBack { from: Lsn, to: Lsn, pg_size: u64, epoch: u64 },
     /// Writes zeros over allocated space. With `flushes`, these and all earlier zeros in the segment become durable.
     Zero { from: Lsn, to: Lsn, pg_size: u64, epoch: u64, flushes: bool },
-    /// Writes the next version of this epoch's superblock. `whole` says that the slot has the entire log, which clears
+    /// Writes the next version of this epoch's superblock. `is_complete` says that the slot has the entire log, which clears
     /// its join point.
-    WriteSuperblock { superblock: Box<Superblock>, whole: bool },
+    WriteSuperblock { superblock: Box<Superblock>, is_complete: bool },
     /// Reads the slot's highest claim for this volume, for a fence check by the writer with this history.
     ReadClaims(Uuid, EpochHistory),
     /// Gives the slot the newest claim and decision, and reads back the log that was sent to it. A `stale` slot may
@@ -170,8 +170,8 @@ fn carry_out(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io:
             zero(dir, from, to, pg_size, epoch, if flushes { WriteMode::Durable } else { WriteMode::Unflushed })?;
             JobOutput::Zeroed
         }
-        Job::WriteSuperblock { superblock, whole } => {
-            next_version(dir, *superblock, whole)?;
+        Job::WriteSuperblock { superblock, is_complete } => {
+            next_version(dir, *superblock, is_complete)?;
             JobOutput::SuperblockWritten
         }
         Job::ReadClaims(volume, history) => JobOutput::Claims(claim_of(dir, volume, &history)?),

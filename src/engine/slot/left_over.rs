@@ -4,7 +4,7 @@
 use crate::base::lsn::SLOTS;
 use crate::config::placement::FORKS;
 use crate::engine::disk::file::sync_dir;
-use crate::engine::format::file_name::{FileName, is_litter};
+use crate::engine::format::file_name::{FileName, is_system_entry};
 use crate::engine::format::superblock::{self, Superblock};
 use crate::engine::quorum::READ_QUORUM;
 use crate::error::SuperFault;
@@ -44,7 +44,7 @@ pub(crate) fn examine(slots: &[PathBuf; SLOTS]) -> Option<LeftOver> {
         };
         for entry in entries {
             let entry = entry.ok()?;
-            if is_litter(entry.file_name()) {
+            if is_system_entry(entry.file_name()) {
                 continue;
             }
             match entry.file_name().to_str().and_then(FileName::parse)? {

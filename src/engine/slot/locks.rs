@@ -7,8 +7,8 @@ use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::SlotSet;
 use crate::engine::disk::limits::start_thread;
-use crate::engine::disk::opener::Opener;
 use crate::engine::disk::owner;
+use crate::engine::disk::owning_process::OwningProcess;
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::slot::lock_holder::{self, LockText};
 use crate::engine::slot::placement::{Azs, each_az};
@@ -25,14 +25,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The locks that this process holds for one epoch.
-pub(crate) struct Locks {
+pub(crate) struct WriterLocks {
     held: Vec<HeldLock>,
     epoch: u64,
     text: LockText,
     is_released: bool,
-    /// Signals the end of the background work of [`Locks::remove_old`].
+    /// Signals the end of the background work of [`WriterLocks::remove_old`].
     removal: Option<WorkEnd>,
-    opener: Opener,
+    owning_process: OwningProcess,
 }
 
 /// The lock in one AZ.
@@ -56,10 +56,15 @@ const GIVE_WAY_TRIES: usize = 50;
 /// next writer.
 const REMOVAL_TIMEOUT: Duration = Duration::from_millis(500);
 
-impl Locks {
+impl WriterLocks {
     /// Takes the locks of `epoch` in every AZ that is present. Their text tells whether this process `takes_requests`.
     /// Also returns the slots of the AZs that did not answer.
-    pub fn take(azs: &Azs, epoch: u64, takes_requests: bool, address: &str) -> Result<(Locks, SlotSet), OpenError> {
+    pub fn take(
+        azs: &Azs,
+        epoch: u64,
+        takes_requests: bool,
+        address: &str,
+    ) -> Result<(WriterLocks, SlotSet), OpenError> {
         let mut text = LockText::own();
         text.takes_requests = takes_requests;
         text.address = address.into();
@@ -69,7 +74,10 @@ impl Locks {
         for answer in answers.into_iter().flatten() {
             held.extend(answer?);
         }
-        Ok((Locks { held, epoch, text, is_released: false, removal: None, opener: Opener::new() }, silent))
+        Ok((
+            WriterLocks { held, epoch, text, is_released: false, removal: None, owning_process: OwningProcess::new() },
+            silent,
+        ))
     }
 
     /// Descriptors that must stay open until the last write of this process has ended.
@@ -84,7 +92,7 @@ impl Locks {
 
     /// Records in the lock files that no write of an earlier process is in flight. The disks may hang, so the mutex
     /// `locks` is not held during the writes.
-    pub fn tell_quiet(locks: &Mutex<Locks>) {
+    pub fn record_quiet(locks: &Mutex<WriterLocks>) {
         let (paths, epoch, line) = {
             let mut locks = locks.lock();
             if std::mem::replace(&mut locks.text.quiet, true) {
@@ -108,7 +116,7 @@ impl Locks {
 
     /// Takes the lock in an AZ again if its directory was replaced, by a new disk or by a move. The disk may hang, so
     /// the mutex `locks` is not held meanwhile.
-    pub fn renew(locks: &Mutex<Locks>, az: &Path) {
+    pub fn renew(locks: &Mutex<WriterLocks>, az: &Path) {
         let (epoch, text, held) = {
             let locks = locks.lock();
             let held = locks.held.iter().find(|held| held.path.parent() == Some(az));
@@ -160,7 +168,7 @@ impl Locks {
         in_background(move || guard.run(remove));
     }
 
-    /// A handle for waiting until the last [`Locks::remove_old`] has finished.
+    /// A handle for waiting until the last [`WriterLocks::remove_old`] has finished.
     pub fn removal(&self) -> Option<WorkEnd> {
         self.removal.clone()
     }
@@ -171,7 +179,7 @@ impl Locks {
     pub fn release(&mut self, keep_files: bool) {
         let held = std::mem::take(&mut self.held);
         self.is_released = true;
-        if !self.opener.is_here() {
+        if !self.owning_process.is_here() {
             // A forked child shares the locks: unlocking here would take them from its parent.
             return;
         }
@@ -200,7 +208,7 @@ impl Locks {
     }
 }
 
-impl Drop for Locks {
+impl Drop for WriterLocks {
     fn drop(&mut self) {
         self.release(false);
     }
@@ -382,7 +390,7 @@ mod tests {
         let old = azs.paths[0].join("lock-1");
         let asking = File::create(&old).unwrap();
         asking.try_lock_shared().unwrap();
-        let (mut locks, _) = Locks::take(&azs, 2, false, "").unwrap();
+        let (mut locks, _) = WriterLocks::take(&azs, 2, false, "").unwrap();
         locks.remove_old(2, None);
         crate::waits::until(|| !old.exists());
     }

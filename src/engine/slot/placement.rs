@@ -8,7 +8,7 @@ use crate::engine::disk::block_size::StorageStack;
 use crate::engine::disk::file_system;
 use crate::engine::disk::owner::{self, Owner};
 use crate::engine::disk::short_timeout::AnswerDeadline;
-use crate::engine::format::file_name::{FileName, HAS_FORK, is_litter};
+use crate::engine::format::file_name::{FileName, HAS_FORK, is_system_entry};
 use crate::engine::format::superblock;
 use crate::engine::format::superblock::ColdSetting;
 use crate::engine::slot::left_over;
@@ -341,7 +341,7 @@ pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Re
 /// create one.
 fn direct_io_below(path: &Path) -> io::Result<DirectIo> {
     let files = Slot::ALL.iter().filter_map(|s| fs::read_dir(path.join(format!("slot-{s}"))).ok()).flatten();
-    let own = files.flatten().filter(|entry| !is_litter(entry.file_name()));
+    let own = files.flatten().filter(|entry| !is_system_entry(entry.file_name()));
     let file = own.map(|entry| entry.path()).find(|path| path.is_file());
     match file.map(|file| rustix::fs::open(file, os::file::TO_INSPECT | OFlags::CLOEXEC, Mode::empty())) {
         Some(Ok(file)) => Ok(os::file_system::direct_io(file)),
@@ -389,7 +389,7 @@ fn must_be_empty(path: &Path, left_over: &[PathBuf]) -> Result<(), OpenError> {
     must_be_directory(path)?;
     for entry in fs::read_dir(path).map_err(io_at(path))? {
         let entry = entry.map_err(io_at(path))?;
-        if !is_litter(entry.file_name()) && !is_left_over(&entry, left_over) {
+        if !is_system_entry(entry.file_name()) && !is_left_over(&entry, left_over) {
             return Err(OpenError::NotEmpty(path.to_path_buf()));
         }
     }
@@ -406,7 +406,8 @@ fn is_left_over(entry: &fs::DirEntry, left_over: &[PathBuf]) -> bool {
         Ok(kind) if kind.is_file() || kind.is_socket() => named("lock-") || named(HAS_FORK),
         Ok(_) if std::path::absolute(entry.path()).is_ok_and(|dir| left_over.contains(&dir)) => true,
         Ok(kind) if kind.is_dir() && (named("az-") || named("slot-")) => {
-            let is_harmless = |inner: fs::DirEntry| is_litter(inner.file_name()) || is_left_over(&inner, left_over);
+            let is_harmless =
+                |inner: fs::DirEntry| is_system_entry(inner.file_name()) || is_left_over(&inner, left_over);
             fs::read_dir(entry.path()).is_ok_and(|mut all| all.all(|inner| inner.is_ok_and(is_harmless)))
         }
         _ => false,

@@ -2,7 +2,7 @@
 //! workers; fence checks through inotify.
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
-use crate::engine::disk::limits::{PATIENCE, ProcessLimits, start_thread};
+use crate::engine::disk::limits::{ProcessLimits, RESOURCE_TIMEOUT, start_thread};
 use crate::engine::disk::watch::DirectoryWatch;
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::format::file_name::FileName;
@@ -140,7 +140,7 @@ impl LogWrites {
             let (send, queue) = sync_channel::<LogWrite>(1);
             let dir = workers.dir(slot).clone();
             let completions = workers.completions.clone();
-            start_thread(&format!("quorate-w{slot}"), 256 << 10, PATIENCE, move || {
+            start_thread(&format!("quorate-w{slot}"), 256 << 10, RESOURCE_TIMEOUT, move || {
                 for write in queue {
                     let result = write_blocking(&dir, &write, pg_size);
                     drop(write);

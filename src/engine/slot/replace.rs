@@ -13,7 +13,7 @@ use crate::base::lsn::Slot;
 use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::mount;
 use crate::engine::disk::owner::{self, Owner};
-use crate::engine::format::file_name::{FileName, is_litter};
+use crate::engine::format::file_name::{FileName, is_system_entry};
 use crate::engine::format::superblock::{self, Superblock};
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::{Azs, probe};
@@ -256,7 +256,7 @@ fn absolute(directory: &Path) -> Result<PathBuf, ReplaceError> {
 
 fn must_be_empty(path: &Path) -> Result<(), ReplaceError> {
     for entry in fs::read_dir(path).map_err(io_at(path))? {
-        if !is_litter(entry.map_err(io_at(path))?.file_name()) {
+        if !is_system_entry(entry.map_err(io_at(path))?.file_name()) {
             return Err(ReplaceError::NotEmpty(path.to_path_buf()));
         }
     }

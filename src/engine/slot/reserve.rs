@@ -26,7 +26,7 @@
 //! Two slots share a disk, and each can take the space that the other gives up. So the reserve is given up in small
 //! steps, and it is allocated again before the log or a repair gets space.
 
-use crate::engine::disk::{SPACE_LEAST, SlotDir};
+use crate::engine::disk::{ALLOCATION_STEP_MIN, SlotDir};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::STRIPE;
 use std::io;
@@ -58,7 +58,7 @@ const REMOVALS_STEP: u64 = 2 << 20;
 /// The disk space that must stay free when the reserve's part for key removals is allocated, and therefore before each
 /// commit. A slot refuses to allocate more than an eighth of the free space at once. So no slot takes the space that
 /// another slot needs to reclaim a frame.
-pub const FREE_BESIDE_REMOVALS: u64 = 8 * REMOVALS_STEP;
+pub const REMOVALS_FREE_SPACE_MIN: u64 = 8 * REMOVALS_STEP;
 
 /// The largest size of the part for merges.
 const MERGES_MAX: u64 = 512 << 20;
@@ -210,7 +210,7 @@ pub fn with_part_for_merges(
 /// The size of the reserve of a volume that has written `written` bytes of log. A young volume has little to relocate,
 /// and needs less.
 pub fn full_size(written: u64) -> u64 {
-    FIRST + (written / 8).min(REST_MAX) / SPACE_LEAST * SPACE_LEAST
+    FIRST + (written / 8).min(REST_MAX) / ALLOCATION_STEP_MIN * ALLOCATION_STEP_MIN
 }
 
 /// Makes a call that writes a claim or a decision. On a full disk it may get the whole reserve.
@@ -323,8 +323,8 @@ fn allocate_in_steps(dir: &dyn SlotDir, name: FileName, range: Range<u64>) -> io
         return Ok(());
     }
     // A nearly full disk refuses large allocations, so retry in small ones.
-    for at in range.clone().step_by(SPACE_LEAST as usize) {
-        dir.allocate(name, at, SPACE_LEAST.min(range.end - at))?;
+    for at in range.clone().step_by(ALLOCATION_STEP_MIN as usize) {
+        dir.allocate(name, at, ALLOCATION_STEP_MIN.min(range.end - at))?;
     }
     Ok(())
 }
@@ -374,7 +374,7 @@ mod tests {
         }
 
         fn log(&self, at: u64, urgent: bool) -> io::Result<()> {
-            allocate_log(self, OLD, urgent, || self.allocate(LOG, at, SPACE_LEAST))
+            allocate_log(self, OLD, urgent, || self.allocate(LOG, at, ALLOCATION_STEP_MIN))
         }
     }
 
@@ -441,8 +441,9 @@ mod tests {
         refill_for_removals(&disk, SIZE).unwrap();
         let mut end = 0;
         for (need, reached) in [(SpaceNeed::Commit, 0), (SpaceNeed::Removal, 3 << 20), (SpaceNeed::Upkeep, SIZE)] {
-            while allocate_log_with_removals(&disk, need, SIZE, || disk.allocate(LOG, end, SPACE_LEAST)).is_ok() {
-                end += SPACE_LEAST;
+            while allocate_log_with_removals(&disk, need, SIZE, || disk.allocate(LOG, end, ALLOCATION_STEP_MIN)).is_ok()
+            {
+                end += ALLOCATION_STEP_MIN;
             }
             assert_eq!(end, reached, "{need:?}");
         }
@@ -457,15 +458,15 @@ mod tests {
         assert!(disk.log(0, false).is_err());
         disk.log(0, true).unwrap();
         with_reserve(&disk, || disk.allocate(FileName::Epoch(1), 0, 32 << 10)).unwrap();
-        assert_eq!(disk.reserve(), full_size(OLD) - SPACE_LEAST - STEP);
+        assert_eq!(disk.reserve(), full_size(OLD) - ALLOCATION_STEP_MIN - STEP);
     }
 
     #[test]
     fn the_log_leaves_space_to_tail_files_and_they_leave_space_to_decisions() {
         let disk = Disk::full();
         assert_eq!(
-            (0..).take_while(|i| disk.log(i * SPACE_LEAST, true).is_ok()).count() as u64,
-            REST_MAX / SPACE_LEAST
+            (0..).take_while(|i| disk.log(i * ALLOCATION_STEP_MIN, true).is_ok()).count() as u64,
+            REST_MAX / ALLOCATION_STEP_MIN
         );
         assert_eq!(disk.reserve(), FIRST);
         assert!(with_reserve_of_tails(&disk, || disk.allocate(FileName::Tail(1), 0, FIRST)).is_err());
@@ -479,7 +480,7 @@ mod tests {
         disk.log(0, true).unwrap();
         disk.punch(FileName::Reserve, STEP, FIRST + REST_MAX).unwrap();
         disk.0.lock().0 = STEP / BLOCK;
-        assert!(disk.log(SPACE_LEAST, true).is_err());
+        assert!(disk.log(ALLOCATION_STEP_MIN, true).is_err());
         assert_eq!(disk.reserve(), 2 * STEP);
         // This space is allocated already.
         disk.log(0, true).unwrap();

@@ -8,8 +8,8 @@
 
 use crate::base::locks::{Condvar, Mutex, MutexGuard};
 use crate::base::lsn::Slot;
-use crate::engine::disk::limits::{PATIENCE, ProcessLimits, start_thread};
-use crate::engine::disk::opener::Opener;
+use crate::engine::disk::limits::{ProcessLimits, RESOURCE_TIMEOUT, start_thread};
+use crate::engine::disk::owning_process::OwningProcess;
 use crate::engine::disk::process_wide::ProcessWide;
 use crate::health::{Limit, panics};
 use std::collections::{BTreeMap, VecDeque};
@@ -41,7 +41,7 @@ struct PoolHandle(Arc<SlotPool>);
 
 struct SlotPool {
     slot: Slot,
-    opener: Opener,
+    owning_process: OwningProcess,
     state: Mutex<SlotPoolState>,
     /// Wakes idle threads. A crossbeam channel would yield before sleeping, and beside a busy process each yield costs
     /// milliseconds.
@@ -142,11 +142,11 @@ impl PoolHandle {
     fn start(slot: Slot) -> io::Result<PoolHandle> {
         let pool = Arc::new(SlotPool {
             slot,
-            opener: Opener::new(),
+            owning_process: OwningProcess::new(),
             state: Mutex::new(SlotPoolState { threads: 1, ..SlotPoolState::default() }),
             has_work: Condvar::new(),
         });
-        pool.add_thread(PATIENCE)?;
+        pool.add_thread(RESOURCE_TIMEOUT)?;
         Ok(PoolHandle(pool))
     }
 }
@@ -154,7 +154,7 @@ impl PoolHandle {
 impl Drop for PoolHandle {
     fn drop(&mut self) {
         // In a forked child a thread of the parent may hold the lock.
-        if self.0.opener.is_here() {
+        if self.0.owning_process.is_here() {
             self.0.state.lock().is_closed = true;
             self.0.has_work.notify_all();
         }

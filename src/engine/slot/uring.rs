@@ -26,8 +26,8 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::disk::file::open_files::DeviceFlush;
 use crate::engine::disk::limits::start_thread;
-use crate::engine::disk::opener::Opener;
 use crate::engine::disk::own_ring::OwnRing;
+use crate::engine::disk::owning_process::OwningProcess;
 use crate::engine::disk::work_end::{WorkEnd, WorkGuard};
 use crate::engine::format::file_name::FileName;
 use crate::engine::slot::shared_flush::SharedFlushes;
@@ -121,7 +121,7 @@ impl UringWriter {
             closed: AtomicBool::new(false),
             workers,
             pg_size,
-            opener: Opener::new(),
+            owning_process: OwningProcess::new(),
         });
         shared.start_successor()?;
         Ok(UringWriter { shared, end })
@@ -170,7 +170,7 @@ impl UringWriter {
 impl Drop for UringWriter {
     fn drop(&mut self) {
         // A forked child shares the eventfd with the thread of its parent.
-        if self.shared.opener.is_here() {
+        if self.shared.owning_process.is_here() {
             self.close();
         }
     }
@@ -192,7 +192,7 @@ struct RingState {
     guard: Mutex<Option<WorkGuard>>,
     workers: Arc<Workers>,
     pg_size: u64,
-    opener: Opener,
+    owning_process: OwningProcess,
 }
 
 impl RingState {

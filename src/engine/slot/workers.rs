@@ -10,7 +10,7 @@ use crate::base::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
 use crate::config::options::Options;
 use crate::engine::disk::file::FileDir;
 use crate::engine::disk::limits::ProcessLimits;
-use crate::engine::disk::opener::Opener;
+use crate::engine::disk::owning_process::OwningProcess;
 use crate::engine::disk::short_timeout::AnswerDeadline;
 use crate::engine::disk::timed_reads::{self, TimedReads};
 use crate::engine::disk::work_end::{FILES_CLOSED_MAX, WorkEnd};
@@ -48,7 +48,7 @@ pub struct Workers {
     limits: Arc<ProcessLimits>,
     /// Called by a slot's thread when the slot is ready to rejoin.
     pub rejoined: Arc<OnceLock<SlotHook>>,
-    opener: Opener,
+    owning_process: OwningProcess,
     /// See [`Options::branch`].
     branch: Option<u64>,
     az_paths: Option<[PathBuf; 3]>,
@@ -98,7 +98,7 @@ impl Workers {
             opened,
             limits: reads.limits,
             rejoined: Arc::default(),
-            opener: Opener::new(),
+            owning_process: OwningProcess::new(),
             branch: None,
             az_paths: None,
             key_store: Arc::default(),
@@ -195,7 +195,7 @@ impl Workers {
 
     /// The non-generic part of [`Fleet::each`].
     fn ask(&self, set: SlotSet, call: SlotCall) -> [SlotAnswer; SLOTS] {
-        if !self.opener.is_here() {
+        if !self.owning_process.is_here() {
             // A forked child has none of the workers' threads.
             return Slot::ALL.map(|slot| set.contains(slot).then(|| Err(io::Error::other(ReadError::Forked))));
         }
@@ -245,7 +245,7 @@ impl Drop for Workers {
         for slot in &self.slots {
             slot.dir.waits_for_descriptors.store(false, Ordering::Relaxed);
         }
-        if !self.opener.is_here() {
+        if !self.owning_process.is_here() {
             // A thread of the parent may have held a queue's lock when this process was forked.
             std::mem::forget(std::mem::take(&mut self.slots));
         }

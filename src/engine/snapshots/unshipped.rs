@@ -11,7 +11,7 @@ use crate::health::BackupHealth;
 use std::time::Duration;
 
 /// The first range of log in `[from, to)`. It lies in one epoch.
-pub fn next_stretch(history: &EpochHistory, from: Lsn, to: Lsn) -> Option<EpochEntry> {
+pub fn next_range(history: &EpochHistory, from: Lsn, to: Lsn) -> Option<EpochEntry> {
     let clipped = |e: &EpochEntry| EpochEntry { begin: e.begin.max(from), end: e.end.min(to), ..*e };
     history.since(from).iter().map(clipped).find(|e| e.begin < e.end)
 }
@@ -19,7 +19,7 @@ pub fn next_stretch(history: &EpochHistory, from: Lsn, to: Lsn) -> Option<EpochE
 /// The age of the first commit after the backup note's position, by its own timestamp if that can be read. None if all
 /// log is shipped.
 pub fn age(reader: &LogReader, note: &BackupNote, durable: Lsn, wall_us: u64) -> Option<Duration> {
-    let first = next_stretch(&reader.history(), note.position, durable)?;
+    let first = next_range(&reader.history(), note.position, durable)?;
     let mut stamp = None;
     if let Ok(groups) = reader.own_groups(first.begin, first.begin + 1) {
         let first_commit =
@@ -28,7 +28,7 @@ pub fn age(reader: &LogReader, note: &BackupNote, durable: Lsn, wall_us: u64) ->
         // then.
         let _ = reader.key_store.verify(&groups, first.begin, reader.geometry().seed(), first_commit);
     }
-    let since = stamp.into_iter().chain([note.told_us]).find(|time| *time > 0).unwrap_or(wall_us);
+    let since = stamp.into_iter().chain([note.written_us]).find(|time| *time > 0).unwrap_or(wall_us);
     // A clock that was ahead must not make old commits look young for weeks.
     let is_ahead = Duration::from_micros(since.saturating_sub(wall_us)) > note.rpo;
     Some(if is_ahead { note.rpo } else { Duration::from_micros(wall_us.saturating_sub(since)) })
@@ -36,8 +36,8 @@ pub fn age(reader: &LogReader, note: &BackupNote, durable: Lsn, wall_us: u64) ->
 
 /// Reports the health of a backup. `kept` is the history without the freed ranges.
 pub fn health(note: &BackupNote, lag: Duration, kept: &[EpochEntry], durable: Lsn) -> BackupHealth {
-    let not_deleted = note.trouble.as_deref().and_then(older_releases::not_deleted);
-    let error = if not_deleted.is_some() { None } else { note.trouble.clone() };
+    let not_deleted = note.error.as_deref().and_then(older_releases::not_deleted);
+    let error = if not_deleted.is_some() { None } else { note.error.clone() };
     BackupHealth {
         bucket: note.bucket.clone(),
         lag,

@@ -108,7 +108,7 @@ impl OpenVolume {
             {
                 return Err(ColdError::OlderMember { pid });
             }
-            if setting.with(wanted).goes_back() {
+            if setting.with(wanted).is_reverting() {
                 self.check_space_for_copies()?;
             }
         }

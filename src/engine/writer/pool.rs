@@ -2,7 +2,7 @@
 
 use crate::base::locks::{Condvar, Mutex};
 use crate::engine::disk::limits::start_thread;
-use crate::engine::disk::opener::Opener;
+use crate::engine::disk::owning_process::OwningProcess;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -13,14 +13,14 @@ const IDLE_MAX: Duration = Duration::from_secs(2);
 /// The stack size of a pool thread. It equals the standard library's default, because jobs may run the user's code.
 const STACK: usize = 2 << 20;
 
-/// Work for a [`Pool`]. It must not panic.
+/// Work for a [`BlockingPool`]. It must not panic.
 pub(crate) type PoolJob = Box<dyn FnOnce() + Send>;
 
 /// Runs jobs in the order of their arrival. It has threads only while it has work.
-pub(crate) struct Pool {
+pub(crate) struct BlockingPool {
     name: &'static str,
     threads_max: usize,
-    opener: Opener,
+    owning_process: OwningProcess,
     state: Mutex<BlockingPoolState>,
     arrived: Condvar,
 }
@@ -35,18 +35,24 @@ struct BlockingPoolState {
     busy: usize,
 }
 
-impl Pool {
-    pub fn new(name: &'static str, threads_max: usize) -> Arc<Pool> {
-        Arc::new(Pool { name, threads_max, opener: Opener::new(), state: Mutex::default(), arrived: Condvar::new() })
+impl BlockingPool {
+    pub fn new(name: &'static str, threads_max: usize) -> Arc<BlockingPool> {
+        Arc::new(BlockingPool {
+            name,
+            threads_max,
+            owning_process: OwningProcess::new(),
+            state: Mutex::default(),
+            arrived: Condvar::new(),
+        })
     }
 
     /// False in a forked child process, which has none of the pool's threads and must not use the pool.
     pub fn is_here(&self) -> bool {
-        self.opener.is_here()
+        self.owning_process.is_here()
     }
 
     /// Queues a job, and returns its number. Fails if the pool has no thread and can start none.
-    pub fn submit(self: &Arc<Pool>, job: PoolJob) -> io::Result<u64> {
+    pub fn submit(self: &Arc<BlockingPool>, job: PoolJob) -> io::Result<u64> {
         let mut state = self.state.lock();
         let is_short = state.queue.len() + state.busy >= state.threads;
         if is_short && state.threads < self.threads_max {

@@ -9,9 +9,9 @@ use crate::engine::remote::log::RemoteLog;
 use crate::engine::remote::log_object::{LogObject, LogObjectBody, LogObjectHeader, Position};
 use crate::engine::remote::objects::LogObjectName;
 use crate::engine::remote::ownership::Claimed;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::claimant::LocalLog;
-use crate::engine::shipping::standby::{ShownState, StandbyVolume};
+use crate::engine::shipping::following::{ShownState, StandbyVolume};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use uuid::Uuid;
@@ -122,11 +122,11 @@ impl LocalLog for ModelVolume {
         self.log.history()
     }
 
-    fn durable(&self) -> Outcome<Lsn> {
+    fn durable(&self) -> BackupResult<Lsn> {
         Ok(address(self.log.end()))
     }
 
-    fn has_last_group(&self, _: &RemoteLog, object: &LogObjectHeader) -> Outcome<Option<bool>> {
+    fn has_last_group(&self, _: &RemoteLog, object: &LogObjectHeader) -> BackupResult<Option<bool>> {
         let at = count_below(object.name.from);
         Ok(Some(self.log.at(at) == CommitRow::of(object).at(at)))
     }
@@ -146,12 +146,12 @@ impl StandbyVolume for ModelVolume {
         }
     }
 
-    fn enter_term(&mut self, term: u64) -> Outcome<()> {
+    fn enter_term(&mut self, term: u64) -> BackupResult<()> {
         self.term = term;
         Ok(())
     }
 
-    fn apply(&mut self, object: &LogObject, _: &RemoteLog) -> Outcome<()> {
+    fn apply(&mut self, object: &LogObject, _: &RemoteLog) -> BackupResult<()> {
         let log = CommitRow::of(&object.header);
         if log.end() > self.log.end() {
             self.log = self.log.with(log.at(log.end() - 1));
@@ -160,20 +160,20 @@ impl StandbyVolume for ModelVolume {
         Ok(())
     }
 
-    fn jump(&mut self, _: Lsn, log: &RemoteLog) -> Outcome<()> {
+    fn jump(&mut self, _: Lsn, log: &RemoteLog) -> BackupResult<()> {
         self.log = CommitRow::of(&*log.newest_complete()?);
         self.enter_term(log.lineage.term)
     }
 
-    fn check_slots(&mut self) -> Outcome<()> {
+    fn check_slots(&mut self) -> BackupResult<()> {
         Ok(())
     }
 
-    fn fill_from_redo(&mut self, _: &RemoteLog) -> Outcome<()> {
+    fn fill_from_redo(&mut self, _: &RemoteLog) -> BackupResult<()> {
         Ok(())
     }
 
-    fn store_mode(&mut self, _: &RemoteLog) -> Outcome<()> {
+    fn store_mode(&mut self, _: &RemoteLog) -> BackupResult<()> {
         Ok(())
     }
 

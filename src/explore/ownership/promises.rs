@@ -76,7 +76,7 @@ pub type BucketContents = (CommitSet, CommitSet);
 
 /// Reads a bucket as a restore does.
 pub fn read_bucket(calls: &Calls) -> Kept<BucketContents> {
-    let Some(lineage) = log::newest_line(calls).map_err(|_| DELETED)? else { return Ok((0, 0)) };
+    let Some(lineage) = log::newest_lineage(calls).map_err(|_| DELETED)? else { return Ok((0, 0)) };
     let Excuses { cut, given_up, .. } = Excuses::of(&lineage);
     let mut kept = restorable(calls, lineage.term).map_err(|_| DELETED)? | given_up;
     for (term, _) in lineage.branches {

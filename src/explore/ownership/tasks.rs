@@ -11,10 +11,10 @@ use crate::engine::remote::log_object::{LogObjectHeader, Position};
 use crate::engine::remote::objects::{CLAIMS, ClaimPurpose, Lineage, LogObjectName, STANDS_IN, Span};
 use crate::engine::remote::ownership::{BucketOwner, Claimed};
 use crate::engine::remote::prune::{self, NeededLog};
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::claimant::{Claimant, LocalLog};
+use crate::engine::shipping::following::{Following, Promotion, StandbyVolume};
 use crate::engine::shipping::shipper::first_lineage;
-use crate::engine::shipping::standby::{Following, Promotion, StandbyVolume};
 use crate::engine::shipping::vacancy::Vacancy;
 use std::sync::Arc;
 use std::time::Duration;
@@ -94,7 +94,7 @@ impl ModelProcess {
         ModelProcess { role, goal: Lsn::NONE, ..self.clone() }
     }
 
-    pub fn perform(&mut self, task: ProcessTask, calls: &Calls) -> Outcome<Effects> {
+    pub fn perform(&mut self, task: ProcessTask, calls: &Calls) -> BackupResult<Effects> {
         match (task, self.role.clone()) {
             (ProcessTask::Commit { author }, _) => self.volume.log = self.volume.log.with(author),
             (ProcessTask::Ship { pieces }, ProcessRole::Owner(lineage, position)) => {
@@ -140,7 +140,7 @@ impl ModelProcess {
         Effects { reported: self.volume.log.below(count_below(position.complete)), ..Effects::default() }
     }
 
-    fn ship(&mut self, owner: BucketOwner, mut position: Position, pieces: u8) -> Outcome<Effects> {
+    fn ship(&mut self, owner: BucketOwner, mut position: Position, pieces: u8) -> BackupResult<Effects> {
         self.role = ProcessRole::Writer;
         for _ in 0..pieces {
             let (name, bytes, end) = self.volume.log.cut(owner.lineage.term, &position, self.goal)?;
@@ -153,7 +153,7 @@ impl ModelProcess {
         Ok(self.own(owner.lineage, position))
     }
 
-    fn take_term(&mut self, calls: &Calls, horizon: Option<u8>) -> Outcome<Effects> {
+    fn take_term(&mut self, calls: &Calls, horizon: Option<u8>) -> BackupResult<Effects> {
         self.role = ProcessRole::Writer;
         let own = self.volume;
         let last_term = log::highest(calls, CLAIMS)?;
@@ -206,7 +206,7 @@ impl ModelProcess {
         self.role = ProcessRole::Standby(Some(Box::new(FollowedLog { lineage, spans, head, last, next })));
     }
 
-    fn promote(&mut self, mut following: Following<ModelVolume>, is_automatic: bool) -> Outcome<Effects> {
+    fn promote(&mut self, mut following: Following<ModelVolume>, is_automatic: bool) -> BackupResult<Effects> {
         self.role = ProcessRole::Standby(None);
         let mut promotion =
             Promotion { end: None, watched: self.volume.term, claim_wait: Duration::ZERO, vacancy: None };
@@ -215,7 +215,7 @@ impl ModelProcess {
             let calls = &following.log.calls;
             let renewal = log::highest(calls, RENEWALS)?;
             let claim = log::highest(calls, CLAIMS)?;
-            let lineage = log::newest_line(calls)?.map_or(0, |lineage| lineage.term);
+            let lineage = log::newest_lineage(calls)?.map_or(0, |lineage| lineage.term);
             promotion.vacancy = Some(Vacancy { renewal, claim: claim.max(lineage), lineage, has_all_commits: true });
             promotion.watched = lineage;
         }

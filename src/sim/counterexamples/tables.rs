@@ -31,7 +31,7 @@ scenarios! {
     a_removed_range_conflicts_with_its_readers [RemovalUnseen]
     all_pages_of_a_long_value_are_freed [HalfFreed]
     parts_are_freed_once [FreedTwice]
-    a_removed_table_has_no_entry_in_the_catalogue [TableEntryStays]
+    a_removed_table_has_no_entry_in_the_catalog [TableEntryStays]
     a_range_is_read_whole_from_behind [LeafEndMissed]
     a_state_has_no_later_entries_of_its_journal [LaterEntriesShown]
     a_direct_commit_hides_buffered_keys [BufferedKeyStays]
@@ -194,7 +194,7 @@ pub fn parts_are_freed_once() -> Passed {
     Ok(())
 }
 
-pub fn a_removed_table_has_no_entry_in_the_catalogue() -> Passed {
+pub fn a_removed_table_has_no_entry_in_the_catalog() -> Passed {
     play(|store| {
         fill(store)?;
         store.update(|txn| txn.remove_table("table"))?.1.wait()?;

@@ -41,7 +41,7 @@ pub struct Invariants {
     /// The ranges that each manifest frees, by its address.
     manifests: BTreeMap<Lsn, FreedRanges>,
     /// The tag of each sealed record, by its key and its nonce.
-    tags: std::collections::HashMap<(crate::engine::format::sealed::Run, Lsn), [u8; 16]>,
+    tags: std::collections::HashMap<(crate::engine::format::sealed::EncryptionRun, Lsn), [u8; 16]>,
     /// The slots whose superblocks have named each manifest.
     named_on: BTreeMap<Lsn, SlotSet>,
     /// The ranges that are freed by manifests that four slots have named.

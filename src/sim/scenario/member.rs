@@ -47,7 +47,7 @@ impl Testbed {
             matches!(step, LockStep::Decide { .. }).then(&before_decision);
             Ok(())
         };
-        match open_warm(&fleet, &|| follower.witness(), at_step) {
+        match open_warm(&fleet, &|| follower.followed_epoch(), at_step) {
             Ok(opened) => self.start_writer(opened, fleet.process).map(Ok),
             Err(e) => Ok(Err(e)),
         }

@@ -76,7 +76,7 @@ impl TwoSites {
     }
 
     fn is_lineage_synchronous(&self) -> bool {
-        log::newest_line(&Calls(self.store.bucket()))
+        log::newest_lineage(&Calls(self.store.bucket()))
             .is_ok_and(|lineage| lineage.is_some_and(|lineage| lineage.lease.is_some()))
     }
 

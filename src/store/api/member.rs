@@ -4,7 +4,7 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::writer::pool::Pool;
+use crate::engine::writer::pool::BlockingPool;
 use crate::store::api::read::ReadTxn;
 use crate::store::api::watch::hub::WatchHub;
 use crate::store::api::{Store, run_future};
@@ -38,7 +38,7 @@ pub(crate) struct JoinedStore {
     member: Member,
     pub watches: Arc<WatchHub>,
     /// The threads for [`StoreMember::run`].
-    pub pool: Arc<Pool>,
+    pub pool: Arc<BlockingPool>,
 }
 
 impl std::fmt::Debug for JoinedStore {

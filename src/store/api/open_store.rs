@@ -2,7 +2,7 @@
 
 use crate::base::clock;
 use crate::base::lsn::PageId;
-use crate::engine::writer::pool::Pool;
+use crate::engine::writer::pool::BlockingPool;
 use crate::health::condition::ConditionKind;
 use crate::store::api::file_numbers::FileNumbers;
 use crate::store::api::run_future;
@@ -44,7 +44,7 @@ pub(crate) struct OpenStore {
     pub(super) numbers: FileNumbers,
     pub(super) watches: Arc<WatchHub>,
     /// The threads for [`Store::run`](super::Store::run).
-    pub(super) pool: Arc<Pool>,
+    pub(super) pool: Arc<BlockingPool>,
     /// The files that redb has open, by number.
     #[cfg(feature = "redb")]
     pub(super) databases: crate::base::locks::Mutex<std::collections::BTreeMap<u64, Weak<()>>>,

@@ -3,7 +3,7 @@
 use crate::base::locks::Mutex;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::writer::pool::{Pool, PoolJob};
+use crate::engine::writer::pool::{BlockingPool, PoolJob};
 use crate::error::WriteError;
 use crate::store::api::Store;
 use crate::store::api::member::StoreMember;
@@ -17,8 +17,8 @@ use std::task::{Context, Poll, Waker};
 const THREADS_MAX: usize = 16;
 
 /// Creates the thread pool of a store or a member.
-pub(crate) fn pool() -> Arc<Pool> {
-    Pool::new("quorate-run", THREADS_MAX)
+pub(crate) fn pool() -> Arc<BlockingPool> {
+    BlockingPool::new("quorate-run", THREADS_MAX)
 }
 
 impl Store {
@@ -123,7 +123,7 @@ impl StoreMember {
 /// The future of [`Store::run`]. It borrows nothing, and keeps the store open until its closure has ended.
 #[must_use = "the closure does not run unless this is awaited"]
 pub struct RunFuture<R> {
-    pool: Arc<Pool>,
+    pool: Arc<BlockingPool>,
     stage: RunStage,
     outcome: Arc<Mutex<RunOutcome<R>>>,
     /// Tells whether the job holds the store's last handle, so that dropping the job would close the store.
@@ -146,7 +146,7 @@ struct RunOutcome<R> {
 impl<R: Send + 'static> RunFuture<R> {
     /// `count` is an `Arc` that all clones of `handle` share, so its strong count is the number of handles.
     fn new<H: Send + 'static>(
-        pool: &Arc<Pool>,
+        pool: &Arc<BlockingPool>,
         count: &Arc<impl Send + Sync + 'static>,
         handle: H,
         work: impl FnOnce(&H) -> Result<R, StoreError> + Send + 'static,

@@ -3,7 +3,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::locks::{Mutex, MutexGuard};
 use crate::base::lsn::Lsn;
-use crate::engine::disk::opener::Opener;
+use crate::engine::disk::owning_process::OwningProcess;
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::last_changes::LastChanges;
 use crate::store::transaction::reads::KeysRead;
@@ -33,7 +33,7 @@ struct CommitHistory {
 pub(crate) struct OpenTxn {
     conflicts: Arc<Conflicts>,
     after: Lsn,
-    opener: Opener,
+    owning_process: OwningProcess,
 }
 
 impl Conflicts {
@@ -43,7 +43,7 @@ impl Conflicts {
         let after = history.last;
         *history.open.entry(after).or_default() += 1;
         history.open_count += 1;
-        OpenTxn { conflicts: self.clone(), after, opener: Opener::new() }
+        OpenTxn { conflicts: self.clone(), after, owning_process: OwningProcess::new() }
     }
 
     /// Remembers the keys that a commit wrote, unless no transaction other than `own` is open. The caller holds the
@@ -98,7 +98,7 @@ impl OpenTxn {
 impl Drop for OpenTxn {
     fn drop(&mut self) {
         // In a forked child the lock may be held forever.
-        if !self.opener.is_here() {
+        if !self.owning_process.is_here() {
             return;
         }
         let history = &mut *self.conflicts.0.lock();

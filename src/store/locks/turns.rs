@@ -3,7 +3,7 @@
 
 use crate::base::clock;
 use crate::base::locks::{Condvar, Mutex};
-use crate::engine::disk::opener::Opener;
+use crate::engine::disk::owning_process::OwningProcess;
 use crate::store::error::StoreError;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -114,7 +114,7 @@ pub(crate) struct Turns {
 pub(crate) struct HeldTurn {
     turns: Arc<Turns>,
     id: u64,
-    opener: Opener,
+    owning_process: OwningProcess,
 }
 
 impl Turns {
@@ -141,7 +141,7 @@ impl Turns {
         timeout: Duration,
     ) -> Result<HeldTurn, StoreError> {
         // Declared before the guard, because dropping the turn takes the queue's lock.
-        let mut turn = HeldTurn { turns: self.clone(), id: 0, opener: Opener::new() };
+        let mut turn = HeldTurn { turns: self.clone(), id: 0, owning_process: OwningProcess::new() };
         let mut queue = self.queue.lock();
         queue.1 += 1;
         turn.id = queue.1;
@@ -206,7 +206,7 @@ impl HeldTurn {
 impl Drop for HeldTurn {
     fn drop(&mut self) {
         // In a forked child the lock may be held forever.
-        if self.opener.is_here() {
+        if self.owning_process.is_here() {
             let queue = &mut self.turns.queue.lock().0;
             queue.retain(|turn| turn.id != self.id);
             self.turns.is_used.store(!queue.is_empty(), Ordering::SeqCst);

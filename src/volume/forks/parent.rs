@@ -12,7 +12,7 @@ use crate::engine::checkpoint::retention::Retention;
 use crate::engine::recovery::choose::branches;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
-use crate::engine::slot::forks::changes::{ForkChange, ForkParent, Removed, is_given_up};
+use crate::engine::slot::forks::changes::{ForkChange, ForkParent, Removed, is_unwritable};
 use crate::engine::slot::forks::tree::ForkTree;
 use crate::engine::slot::placement::Azs;
 use crate::error::older_releases::is_former_keys;
@@ -71,7 +71,7 @@ impl<'a> ParentHandle<'a> {
             {
                 // Another process has the parent or is opening it. `with_writer` handles that.
                 Err(ForkError::Open(OpenError::Locked { .. } | OpenError::Outbid { .. })) => (),
-                Err(e) if is_given_up(&e) => (),
+                Err(e) if is_unwritable(&e) => (),
                 opened => change.writer = Some(opened?),
             }
         }
@@ -157,7 +157,7 @@ impl<'a> ParentHandle<'a> {
             ParentHandle::Reader(reader, _) => reader.inner.geometry(),
         };
         let cold = match self {
-            ParentHandle::Writer(volume) => volume.handle.writer.replicator().cold().wanted,
+            ParentHandle::Writer(volume) => volume.handle.writer.replicator().replicas().cold().wanted,
             ParentHandle::Reader(reader, _) => reader.inner.view().reads().pages.reader.cold,
         };
         Ok(Options {
@@ -165,7 +165,7 @@ impl<'a> ParentHandle<'a> {
             page_size: geometry.page_size,
             small_blocks: geometry.has_small_blocks(),
             pg_size: geometry.pg_size,
-            keys: self.key_store().fitting_keys()?,
+            keys: self.key_store().matching_keys()?,
             file_mode: if azs.file_mode & 0o004 == 0 { azs.file_mode } else { 0o644 },
             window: None,
             on_event: None,

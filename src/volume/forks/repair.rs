@@ -246,7 +246,7 @@ impl ForkRepair {
 
     fn may_work(&self) -> bool {
         let is_stopped = self.state.lock().is_stopped;
-        !is_stopped && self.parent.upgrade().is_some_and(|parent| !parent.lock().repair_health().paused)
+        !is_stopped && self.parent.upgrade().is_some_and(|parent| !parent.lock().health_facts().repair.paused)
     }
 
     /// Checks all forks. The error lists those whose scrub was requested or due, but could not be done.
@@ -323,7 +323,7 @@ impl ForkRepair {
         let mut progress = ProgressWatch::new();
         let mut outcome = None;
         while outcome.is_none() && self.may_work() && writer.check_open().is_ok() {
-            let repair = writer.replicator().repair_health();
+            let repair = writer.replicator().health_facts().repair;
             if progress.is_stuck(&repair) {
                 break;
             }
@@ -334,11 +334,11 @@ impl ForkRepair {
             } else if writer.wait_repaired(POLL_INTERVAL) {
                 outcome = Some(true);
             } else {
-                outcome = writer.replicator().repair_outcome();
+                outcome = writer.replicator().repair().outcome();
             }
         }
         // Start the next scrub period, so that the close records it.
-        writer.replicator().pace_scrub(writer.clock.wall_us(), self.options.scrub_period);
+        writer.replicator().repair().pace_scrub(writer.clock.wall_us(), self.options.scrub_period);
         let health = volume.own_health();
         let outcome =
             outcome.map(|is_complete| is_complete && health.repair.unmendable == 0 && !self.needs_repair(&health));

@@ -179,7 +179,7 @@ impl Volume {
 
     /// Sets whether losing a slot stops the volume, instead of the slot being recreated.
     pub(crate) fn end_at_a_loss(&self, ends: bool) {
-        self.handle.writer.replicator().ends_at_a_loss = ends;
+        self.handle.writer.replicator().ends_on_slot_loss = ends;
     }
 
     /// The redo point of the last rewind.

@@ -55,9 +55,9 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::HoldFork { fork, at, data_key } => volume.hold_fork(&fork, at.map(point_of), data_key)?.encode(),
         Request::ReleaseFork { id } => volume.handle.release_fork(id)?.encode(),
         Request::Rekey { message, walks_family } => rekey(&volume, &message, walks_family)?.encode(),
-        Request::Reseal { most } => volume.reseal_own(most.min(REQUEST_WAIT_MAX))?.encode(),
+        Request::Reseal { timeout } => volume.reseal_own(timeout.min(REQUEST_WAIT_MAX))?.encode(),
         Request::LetGo { only_if_idle } => let_go::let_go(volume, only_if_idle).encode(),
-        Request::HandOver { to, most } => hand_over(&volume, to, most)?.encode(),
+        Request::HandOver { to, timeout } => hand_over(&volume, to, timeout)?.encode(),
         Request::StopServer { hold } => stop_server::perform(&volume, hold)?.encode(),
         Request::Drill { time, slots } => volume.drill(&slots, time)?.encode(),
         Request::Backup { note } => take_note(&volume, note)?.encode(),
@@ -78,9 +78,9 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::SetCommitMode { .. } | Request::ForceAsynchronous => {
             return Err(Refusal::new(ErrorKind::Invalid, "it was built without the feature `backup`"));
         }
-        Request::Confirm { most } => volume.confirm().wait_for(most.min(10 * REQUEST_WAIT_MAX))?.encode(),
+        Request::Confirm { timeout } => volume.confirm().wait_for(timeout.min(10 * REQUEST_WAIT_MAX))?.encode(),
         Request::SetCold { cold } => volume.set_cold(cold)?.encode(),
-        Request::WaitCold { most, to } => wait_cold(&volume, most.min(REQUEST_WAIT_MAX), to)?.encode(),
+        Request::WaitCold { timeout, to } => wait_cold(&volume, timeout.min(REQUEST_WAIT_MAX), to)?.encode(),
         Request::Scrub => {
             volume.scrub_own();
             String::new()
@@ -89,13 +89,13 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
             volume.scrub_forks();
             String::new()
         }
-        Request::WaitForksScrubbed { most } => volume.wait_forks_scrubbed(most.min(REQUEST_WAIT_MAX)).encode(),
-        Request::WaitRepaired { most } => {
-            UpkeepProgress::of(volume.handle.writer.wait_repaired(most.min(REQUEST_WAIT_MAX)), &volume.own_health())
+        Request::WaitForksScrubbed { timeout } => volume.wait_forks_scrubbed(timeout.min(REQUEST_WAIT_MAX)).encode(),
+        Request::WaitRepaired { timeout } => {
+            UpkeepProgress::of(volume.handle.writer.wait_repaired(timeout.min(REQUEST_WAIT_MAX)), &volume.own_health())
                 .encode()
         }
-        Request::Compact { most } => {
-            UpkeepProgress::of(volume.compact(most.min(REQUEST_WAIT_MAX)), &volume.own_health()).encode()
+        Request::Compact { timeout } => {
+            UpkeepProgress::of(volume.compact(timeout.min(REQUEST_WAIT_MAX)), &volume.own_health()).encode()
         }
         // The engine answers status requests itself, so one gets here only after the engine is gone.
         Request::Status => return Err(WriteError::Closed.into()),

@@ -137,7 +137,7 @@ impl RunningWriter {
     /// # Errors
     /// [`AskError`].
     pub fn hand_over(&self, to: Option<u32>, timeout: Duration) -> Result<u64, AskError> {
-        self.ask(Request::HandOver { to, most: timeout.min(ANSWER_MAX / 2) })
+        self.ask(Request::HandOver { to, timeout: timeout.min(ANSWER_MAX / 2) })
     }
 
     /// See [`Volume::drill`].
@@ -256,7 +256,7 @@ impl RunningWriter {
     /// Like `reseal`, but without the forks.
     #[doc(hidden)]
     pub fn reseal_own(&self, timeout: Duration) -> Result<bool, AskError> {
-        self.ask(Request::Reseal { most: timeout.min(REQUEST_WAIT_MAX) })
+        self.ask(Request::Reseal { timeout: timeout.min(REQUEST_WAIT_MAX) })
     }
 
     /// Asks the process that runs a standby to stop following, so that another process can promote the standby. The
@@ -306,11 +306,14 @@ impl RunningWriter {
     /// [`AskError`].
     pub fn wait_repaired(&self, timeout: Duration, health: &mut Health) -> Result<bool, AskError> {
         let begun = clock::now();
-        let is_complete = self.ask_progress(Request::WaitRepaired { most: timeout.min(REQUEST_WAIT_MAX) }, health)?;
+        let is_complete =
+            self.ask_progress(Request::WaitRepaired { timeout: timeout.min(REQUEST_WAIT_MAX) }, health)?;
         if !is_complete || !self.volume.scrubs_forks.load(Ordering::Relaxed) {
             return Ok(is_complete);
         }
-        self.ask(Request::WaitForksScrubbed { most: timeout.min(REQUEST_WAIT_MAX).saturating_sub(clock::since(begun)) })
+        self.ask(Request::WaitForksScrubbed {
+            timeout: timeout.min(REQUEST_WAIT_MAX).saturating_sub(clock::since(begun)),
+        })
     }
 
     /// See [`Volume::compact`]. Works for at most half a second, and updates `health` with the writer's space usage.
@@ -318,7 +321,7 @@ impl RunningWriter {
     /// # Errors
     /// [`AskError`].
     pub fn compact(&self, timeout: Duration, health: &mut Health) -> Result<bool, AskError> {
-        self.ask_progress(Request::Compact { most: timeout.min(REQUEST_WAIT_MAX) }, health)
+        self.ask_progress(Request::Compact { timeout: timeout.min(REQUEST_WAIT_MAX) }, health)
     }
 
     /// See [`Volume::set_cold`].
@@ -336,7 +339,7 @@ impl RunningWriter {
     /// [`AskError`].
     pub fn wait_cold(&self, timeout: Duration, health: &mut Health) -> Result<bool, AskError> {
         let progress: ColdProgress =
-            self.ask(Request::WaitCold { most: timeout.min(REQUEST_WAIT_MAX), to: health.tail })?;
+            self.ask(Request::WaitCold { timeout: timeout.min(REQUEST_WAIT_MAX), to: health.tail })?;
         health.cold = progress.cold;
         health.device_bytes = progress.device_bytes;
         Ok(progress.is_done)
@@ -392,7 +395,7 @@ impl RunningWriter {
 mod tests {
     use super::*;
     use crate::engine::disk::control_socket::{self, ControlServer};
-    use crate::engine::slot::locks::Locks;
+    use crate::engine::slot::locks::WriterLocks;
     use crate::engine::slot::placement::Azs;
     use std::fs::File;
     use std::time::SystemTime;
@@ -405,7 +408,7 @@ mod tests {
             let holder = Holder { pid: std::process::id(), epoch, inherited: false };
             RunningWriter { holder, azs: azs.paths.to_vec(), volume: Arc::default() }.scrub()
         };
-        let (_opening, _) = Locks::take(&azs, 7, true, "").unwrap();
+        let (_opening, _) = WriterLocks::take(&azs, 7, true, "").unwrap();
         let az = azs.paths[1].clone();
         let opens = std::thread::spawn(move || {
             crate::waits::let_time_pass(Duration::from_millis(100));
@@ -421,7 +424,7 @@ mod tests {
 
         // No control socket comes: none was promised, the process has had the time, the clock went back, or the lock is
         // free.
-        let (without_socket, _) = Locks::take(&azs, 8, false, "").unwrap();
+        let (without_socket, _) = WriterLocks::take(&azs, 8, false, "").unwrap();
         assert!(matches!(asks(8), Err(AskError::NoDoor { .. })));
         let now = SystemTime::now();
         for time in [now - Duration::from_secs(60), now + Duration::from_secs(60)] {

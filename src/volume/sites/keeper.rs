@@ -20,7 +20,7 @@ use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::site_reporter::SiteReporter;
 use crate::engine::shipping::site_watch::SiteFindings;
 use crate::engine::shipping::vacancy::{self, DEFAULT_LEASE, LeaseWatch, Vacancy};
-use crate::engine::shipping::{Outcome, commit_mode};
+use crate::engine::shipping::{BackupResult, commit_mode};
 use crate::engine::slot::locks;
 use crate::engine::slot::placement::Azs;
 use crate::error::{OpenError, RemoteError};
@@ -137,7 +137,7 @@ impl SiteKeeper {
         is_paused && self.watch.as_ref().is_some_and(LeaseWatch::would_fail_over)
     }
 
-    fn act(&mut self) -> Outcome<()> {
+    fn act(&mut self) -> BackupResult<()> {
         let has_writer = self.members().iter().any(|member| member.knows_living_writer());
         if has_writer || self.state.role != SiteRole::Primary || !self.state.is_new(clock::now()) {
             self.renewing = None;
@@ -167,14 +167,14 @@ impl SiteKeeper {
         }
     }
 
-    fn read_disks(&self) -> Outcome<(Azs, Superblock)> {
+    fn read_disks(&self) -> BackupResult<(Azs, Superblock)> {
         let at = &self.shared.at;
         let azs = with_short_timeout(|| Azs::open(at, self.options.allow_volatile, self.options.allow_remote))?;
         let own = VolumeDirs::root(&azs).superblock().ok_or_else(|| OpenError::NoVolume(at.paths()[0].clone()))?;
         Ok((azs, own))
     }
 
-    fn read_role(&mut self) -> Outcome<RoleEvent> {
+    fn read_role(&mut self) -> BackupResult<RoleEvent> {
         let (azs, own) = self.read_disks()?;
         let role = match azs.backup.fence {
             _ if own.is_standby() => SiteRole::Standby,
@@ -190,19 +190,21 @@ impl SiteKeeper {
     }
 
     /// Fails while a switchover has yet to ship the last commits.
-    fn check_switch(&self) -> Outcome<()> {
+    fn check_switch(&self) -> BackupResult<()> {
         let (azs, own) = self.read_disks()?;
         if let Some(fence) = azs.backup.fence.filter(|fence| fence.is_switching() && !own.is_standby())
-            && log::newest_line(&self.calls)?.is_none_or(|lineage| lineage.geometry.volume == own.geometry.volume)
+            && log::newest_lineage(&self.calls)?.is_none_or(|lineage| lineage.geometry.volume == own.geometry.volume)
         {
             return Err(fence.fenced().into());
         }
         Ok(())
     }
 
-    fn ask_if_replaced(&self) -> Outcome<RoleEvent> {
+    fn ask_if_replaced(&self) -> BackupResult<RoleEvent> {
         let (azs, own) = self.read_disks()?;
-        let Some(lineage) = log::newest_line(&self.calls)? else { return Ok(RoleEvent::Asked { is_replaced: false }) };
+        let Some(lineage) = log::newest_lineage(&self.calls)? else {
+            return Ok(RoleEvent::Asked { is_replaced: false });
+        };
         match commit_mode::fence_if_replaced(&azs, own.geometry.volume, &self.calls, &lineage, &self.options) {
             Ok(()) => Ok(RoleEvent::Asked { is_replaced: false }),
             Err(OpenError::Backup(RemoteError::Fenced { .. })) => Ok(RoleEvent::Asked { is_replaced: true }),
@@ -210,7 +212,7 @@ impl SiteKeeper {
         }
     }
 
-    fn watch_lease(&mut self) -> Outcome<RoleEvent> {
+    fn watch_lease(&mut self) -> BackupResult<RoleEvent> {
         if self.reporter.is_none() {
             self.reporter = Some(SiteReporter::start(self.calls.clone(), ReportedStandby::of(&self.shared.context))?);
         }
@@ -231,26 +233,26 @@ impl SiteKeeper {
     }
 
     /// Makes blank directories a standby.
-    pub fn create_standby(&mut self) -> Outcome<()> {
+    pub fn create_standby(&mut self) -> BackupResult<()> {
         let event = self.follow()?;
         self.state.step(clock::now(), event);
         Ok(())
     }
 
-    fn follow(&mut self) -> Outcome<RoleEvent> {
+    fn follow(&mut self) -> BackupResult<RoleEvent> {
         let SharedSite { at, context, .. } = &*self.shared;
         self.standby = Some(Standby::start(at.clone(), self.bucket.clone(), &self.options, context.clone())?);
         Ok(RoleEvent::Following)
     }
 
-    fn stop_other_follower(&self) -> Outcome<()> {
+    fn stop_other_follower(&self) -> BackupResult<()> {
         if let Some(other) = Volume::open_read_only(self.shared.at.clone(), &self.options)?.running_writer() {
             other.stop_following()?;
         }
         Ok(())
     }
 
-    fn take_over(&mut self, vacancy: Vacancy) -> Outcome<()> {
+    fn take_over(&mut self, vacancy: Vacancy) -> BackupResult<()> {
         let Some(standby) = self.standby.take() else { unreachable!("only a site that follows takes over") };
         let volume = standby.take_over(None, None, Some(vacancy))?;
         if self.members().iter().any(|member| member.adopt(&volume.handle)) {

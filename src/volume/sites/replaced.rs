@@ -66,7 +66,7 @@ impl Reader {
         let Some(note) = azs.backup.note.as_ref().filter(|note| note.term > 0) else { return Ok(None) };
         let bucket = &note.bucket;
         let own = self.inner.view().reads().pages.reader.geometry();
-        let lineage = newest_line(bucket, uses_network)?.filter(|lineage| lineage.geometry.log == own.log);
+        let lineage = newest_lineage(bucket, uses_network)?.filter(|lineage| lineage.geometry.log == own.log);
         let lineage = lineage.ok_or_else(|| format!("{bucket} has no backup of this volume"))?;
         // The volume is replaced if another volume was promoted in a later term. The next backup run would fence it by
         // this rule.
@@ -85,7 +85,7 @@ fn health_of_parent(azs: &Azs, uses_network: bool) -> Result<Health, String> {
     Ok(health)
 }
 
-fn newest_line(url: &str, uses_network: bool) -> Result<Option<Lineage>, String> {
+fn newest_lineage(url: &str, uses_network: bool) -> Result<Option<Lineage>, String> {
     let is_directory = url.starts_with("file://");
     let late = || format!("{url} has not answered in time");
     let counted = Arc::clone(&THREADS);
@@ -98,7 +98,7 @@ fn newest_line(url: &str, uses_network: bool) -> Result<Option<Lineage>, String>
     let (sender, answer) = crossbeam_channel::bounded(1);
     let ask = move || {
         // Sending fails if the caller has stopped waiting.
-        drop(sender.send(log::newest_line(&calls).map_err(|e| e.to_string())));
+        drop(sender.send(log::newest_lineage(&calls).map_err(|e| e.to_string())));
         drop(counted);
     };
     panics::spawn("quorate-bucket", None, ask).map_err(|e| e.to_string())?;

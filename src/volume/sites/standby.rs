@@ -17,12 +17,12 @@ use crate::engine::control::request::Request;
 use crate::engine::disk::control_socket::{self, ControlServer};
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::remote::calls::Calls;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::following::{Following, Promotion};
 use crate::engine::shipping::forks::followers::{ForkFollowers, claim_family};
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::site_reporter::{SiteReporter, site_name};
-use crate::engine::shipping::standby::{Following, Promotion};
 use crate::engine::shipping::vacancy::Vacancy;
 use crate::engine::slot::side::{backup_files, break_files};
 use crate::error::ErrorKind;
@@ -236,7 +236,7 @@ impl Standby {
         bucket: Bucket,
         options: &Options,
         context: Arc<SiteContext>,
-    ) -> Outcome<Standby> {
+    ) -> BackupResult<Standby> {
         let shared = Arc::new(SharedStandby { context, ..SharedStandby::default() });
         Volume::end_lingering(&at, options);
         let following = Following::start(&at, &Calls(bucket.clone()), options)?;
@@ -308,7 +308,7 @@ impl Standby {
         seen: Option<Upstream>,
         end: Option<Lsn>,
         vacancy: Option<Vacancy>,
-    ) -> Outcome<Volume> {
+    ) -> BackupResult<Volume> {
         let calls = Calls(self.bucket.clone());
         let mut following = match self.end() {
             Some(following) => following,
@@ -443,7 +443,7 @@ fn run(mut following: Following, shared: &Arc<SharedStandby>, options: &Options)
             if !fills && std::mem::take(&mut has_filled) {
                 following.mirror.publish()?;
             }
-            Outcome::Ok(fills || following.mirror.code()? || following.is_caught_up() && forks.is_busy())
+            BackupResult::Ok(fills || following.mirror.code()? || following.is_caught_up() && forks.is_busy())
         };
         let stepped = step();
         if following.mirror.end > before {

@@ -5,7 +5,7 @@ use crate::config::placement::FORKS;
 use crate::engine::disk::file::FileDir;
 use crate::engine::disk::mount::is_new_disk;
 use crate::engine::disk::owner::{self, Owner};
-use crate::engine::format::file_name::{FileName, is_beside_slots, is_litter};
+use crate::engine::format::file_name::{FileName, is_beside_slots, is_system_entry};
 use crate::os;
 use rustix::fs::{AtFlags, Mode, OFlags};
 use rustix::io::Errno;
@@ -217,7 +217,8 @@ impl FileDir {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, message));
             }
             let same_az = slot(&path).is_some_and(|s| Some(s / 2) == slot(&self.path).map(|s| s / 2));
-            let is_expected = same_az || name == FORKS || is_litter(name) || is_beside_slots(name) && !path.is_dir();
+            let is_expected =
+                same_az || name == FORKS || is_system_entry(name) || is_beside_slots(name) && !path.is_dir();
             if !is_expected {
                 let message =
                     format!("{} exists but the slot's directory does not: is the right disk mounted?", path.display());

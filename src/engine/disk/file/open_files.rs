@@ -197,7 +197,7 @@ impl FileDir {
             return NEVER;
         }
         let has_timed_out = self.descriptor_timed_out_at.lock().is_some_and(|at| clock::since(at) < ANSWER_MAX);
-        if has_timed_out { Duration::ZERO } else { limits::PATIENCE }
+        if has_timed_out { Duration::ZERO } else { limits::RESOURCE_TIMEOUT }
     }
 
     pub(super) fn open_file(&self, name: FileName, create: bool) -> io::Result<OwnedFd> {

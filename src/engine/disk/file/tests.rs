@@ -130,7 +130,7 @@ fn allocating_too_much_of_the_free_space_is_refused_and_takes_nothing() {
     let e = dir.allocate(FileName::Segment(0), 0, 1 << 60).unwrap_err();
     assert_eq!(e.kind(), io::ErrorKind::StorageFull);
     assert_eq!(temp.path().join("seg-00000000").metadata().unwrap().len(), 0);
-    dir.allocate(FileName::Segment(0), 0, SPACE_LEAST).unwrap();
+    dir.allocate(FileName::Segment(0), 0, ALLOCATION_STEP_MIN).unwrap();
 }
 
 #[test]

@@ -10,9 +10,9 @@ use crate::engine::remote::calls::Calls;
 use crate::engine::remote::fork_list::{ForkState, ListedFork};
 use crate::engine::remote::log;
 use crate::engine::remote::objects::LogObjectName;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::standby::{Following, Promotion};
+use crate::engine::shipping::following::{Following, Promotion};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::fork_list_files;
 use crate::error::{OpenError, RemoteError};
@@ -29,7 +29,7 @@ const SLOT_CHECK_EVERY: Duration = Duration::from_secs(5);
 /// A closed fork is reopened after this many polls that find nothing, to check its slots and its lineage.
 const QUIET_POLLS: u32 = 60;
 
-type ForkStep<'a> = &'a dyn Fn(&mut Following) -> Outcome<()>;
+type ForkStep<'a> = &'a dyn Fn(&mut Following) -> BackupResult<()>;
 
 /// What a standby's forks need to know about their parent volume in order to follow their own backups.
 #[derive(Clone)]
@@ -63,13 +63,13 @@ impl FollowedParent {
     }
 
     /// Copies the list of forks to the disks, for checks without a key.
-    fn record_list(&self) -> Outcome<()> {
+    fn record_list(&self) -> BackupResult<()> {
         let existing = self.list.iter().filter(|fork| fork.exists()).map(|fork| (fork.id, fork.name.clone()));
         Ok(fork_list_files::write(&self.azs, existing.collect())?)
     }
 
     /// Deletes the local copies of removed forks. Returns false if a copy stays because it is in use.
-    fn delete_removed(&self) -> Outcome<bool> {
+    fn delete_removed(&self) -> BackupResult<bool> {
         let mut is_done = true;
         for fork in self.place.forks()? {
             let Some(own) = fork.superblock() else { continue };
@@ -84,7 +84,7 @@ impl FollowedParent {
         Ok(is_done)
     }
 
-    fn open(&self, fork: &ListedFork) -> Outcome<Following> {
+    fn open(&self, fork: &ListedFork) -> BackupResult<Following> {
         let place = self.place.fork(&fork.name);
         let calls = self.calls(fork);
         let own = if place.exists()? { place.superblock() } else { None };
@@ -108,7 +108,7 @@ impl FollowedParent {
 
     /// Calls `step` with each fork that has a backup, parents first, and fetches all its log. A fork that fails is
     /// added to `skipped`. Skipped forks and their own forks are left alone.
-    fn complete(&self, step: ForkStep<'_>, skipped: &mut BTreeSet<Uuid>) -> Outcome<()> {
+    fn complete(&self, step: ForkStep<'_>, skipped: &mut BTreeSet<Uuid>) -> BackupResult<()> {
         // Ignore a removed fork whose files cannot be deleted. Its parent does not pin it, so it is later treated as an
         // unfinished fork.
         drop(self.delete_removed());
@@ -121,7 +121,7 @@ impl FollowedParent {
                 Ok(None) => (),
                 Err(_) => {
                     // Fail instead of skipping the fork if the whole bucket is unavailable.
-                    log::newest_line(&Calls(self.bucket.clone()))?;
+                    log::newest_lineage(&Calls(self.bucket.clone()))?;
                     skipped.insert(fork.id);
                 }
             }
@@ -130,7 +130,7 @@ impl FollowedParent {
     }
 
     /// Calls `step` with one fork, and fetches all its log. `None` if there is nothing to fetch.
-    fn complete_one(&self, fork: &ListedFork, step: ForkStep<'_>) -> Outcome<Option<FollowedParent>> {
+    fn complete_one(&self, fork: &ListedFork, step: ForkStep<'_>) -> BackupResult<Option<FollowedParent>> {
         let mut following = match self.open(fork) {
             Err(e) if e.is_without_state() && fork.state == ForkState::Pending => return Ok(None),
             Err(e) if matches!(e.of_bucket(), Some(RemoteError::Ahead { .. })) && self.owns(fork)? => return Ok(None),
@@ -142,23 +142,25 @@ impl FollowedParent {
     }
 
     /// Whether an interrupted promotion has already made the local copy of the fork the owner of its backup.
-    fn owns(&self, fork: &ListedFork) -> Outcome<bool> {
+    fn owns(&self, fork: &ListedFork) -> BackupResult<bool> {
         let own = self.place.fork(&fork.name).superblock();
-        Ok(log::newest_line(&self.calls(fork))?.zip(own).is_some_and(|(lineage, own)| lineage.geometry == own.geometry))
+        Ok(log::newest_lineage(&self.calls(fork))?
+            .zip(own)
+            .is_some_and(|(lineage, own)| lineage.geometry == own.geometry))
     }
 }
 
-pub fn fetch_all(following: &mut Following) -> Outcome<()> {
+pub fn fetch_all(following: &mut Following) -> BackupResult<()> {
     while following.fill()? {}
     following.mirror.publish()
 }
 
 /// Takes over the backups of a standby and its forks. Every step that needs no claim runs first, so that its failure
 /// stops no writer. Returns the forks that were skipped after an error.
-pub fn claim_family(root: &mut Following, promotion: Promotion) -> Outcome<BTreeSet<Uuid>> {
+pub fn claim_family(root: &mut Following, promotion: Promotion) -> BackupResult<BTreeSet<Uuid>> {
     let mut skipped = BTreeSet::new();
     let is_known = promotion.vacancy.is_some_and(|vacancy| vacancy.lineage == root.log.lineage.term);
-    let lineage = if is_known { Some(root.log.lineage.clone()) } else { log::newest_line(&root.log.calls)? };
+    let lineage = if is_known { Some(root.log.lineage.clone()) } else { log::newest_lineage(&root.log.calls)? };
     if lineage.is_some_and(|lineage| !lineage.forks.is_empty()) {
         root.prepare_claim(promotion)?;
         FollowedParent::root(root).complete(&|fork| fork.prepare_claim(Promotion::OF_FORK), &mut skipped)?;
@@ -185,7 +187,7 @@ struct FollowedFork {
 
 impl FollowedFork {
     /// Polls and fetches the fork for one turn. Returns whether new log has arrived.
-    fn step(&mut self, parent: &FollowedParent, fork: &ListedFork) -> Outcome<bool> {
+    fn step(&mut self, parent: &FollowedParent, fork: &ListedFork) -> BackupResult<bool> {
         let place = parent.place.fork(&fork.name);
         self.quiet_polls = self.quiet_polls.wrapping_add(1);
         let is_quiet = self.open.is_none() && !self.is_busy && !self.quiet_polls.is_multiple_of(QUIET_POLLS);

@@ -7,7 +7,7 @@ use crate::engine::format::backup_note::BackupNote;
 use crate::engine::reader::open_without_parent;
 use crate::engine::recovery::forks_kept;
 use crate::engine::remote::log::RemoteLog;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::origin::tell_writer;
 use crate::engine::shipping::stored_states::StoredState;
@@ -17,7 +17,7 @@ use crate::engine::slot::side::backup_files;
 use crate::error::{OpenError, RemoteError};
 
 /// Fences a fork, and tells its running writer to stop.
-pub fn fence(azs: &Azs, bucket: &Bucket) -> Outcome<()> {
+pub fn fence(azs: &Azs, bucket: &Bucket) -> BackupResult<()> {
     if azs.backup.fence.is_none() {
         let last = azs.backup.note.as_deref().cloned().unwrap_or_default();
         let fence = BackupNote { bucket: bucket.name().into(), is_fenced: true, is_paused: false, ..last };
@@ -30,20 +30,20 @@ pub fn fence(azs: &Azs, bucket: &Bucket) -> Outcome<()> {
 }
 
 /// Fences all forks of a volume that a standby has replaced, even if some fail. Returns the first error.
-pub fn fence_all(root: &VolumeDirs, bucket: &Bucket, options: &Options) -> Outcome<()> {
+pub fn fence_all(root: &VolumeDirs, bucket: &Bucket, options: &Options) -> BackupResult<()> {
     let forks = root.forks_in_backup()?.into_iter();
     let results = forks.map(|(id, fork)| fork.named(|| fence(&fork.azs(options)?, &bucket.of_fork(id))));
     Vec::from_iter(results).into_iter().collect()
 }
 
-fn is_all_shipped(fork: &VolumeDirs, options: &Options) -> Outcome<bool> {
+fn is_all_shipped(fork: &VolumeDirs, options: &Options) -> BackupResult<bool> {
     let volume = open_without_parent(&fork.placement(), options)?;
     let note = volume.azs().and_then(|azs| azs.backup.note.as_ref());
     Ok(note.is_some_and(|note| !volume.view().reads().pages.reader.has_log(note.position, volume.visible())))
 }
 
 /// Whether a fork and its own forks hold only log that has reached the bucket.
-pub fn is_only_a_copy(fork: &VolumeDirs, options: &Options) -> Outcome<bool> {
+pub fn is_only_a_copy(fork: &VolumeDirs, options: &Options) -> BackupResult<bool> {
     let Some(own) = fork.superblock() else { return Ok(false) };
     let is_copy = own.is_standby() || is_all_shipped(fork, options)?;
     let inner_forks = fork.forks()?;
@@ -59,7 +59,7 @@ pub fn is_only_a_copy(fork: &VolumeDirs, options: &Options) -> Outcome<bool> {
 }
 
 /// Fails if following the bucket might drop the pin of a fork that exists only on this machine.
-pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Options) -> Outcome<()> {
+pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Options) -> BackupResult<()> {
     let root = VolumeDirs::root(azs);
     if root.forks()?.is_empty() {
         return Ok(());
@@ -89,7 +89,7 @@ pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Opti
 
 /// Fences the forks that have a backup in `bucket`, so that they can follow it. Fails without any change if a fork has
 /// a writer, or if a fork has unshipped commits and `may_discard` is false.
-pub fn give_up(azs: &Azs, bucket: &Bucket, may_discard: bool, options: &Options) -> Outcome<()> {
+pub fn give_up(azs: &Azs, bucket: &Bucket, may_discard: bool, options: &Options) -> BackupResult<()> {
     let mut checked = Vec::new();
     for (id, fork) in VolumeDirs::root(azs).forks_in_backup()? {
         fork.named(|| {

@@ -7,7 +7,7 @@ use crate::engine::checkpoint::fork_pin::is_left_out;
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::Superblock;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::fork_swap::{self, ForkSwap};
@@ -75,7 +75,7 @@ impl VolumeDirs {
     }
 
     /// Runs `work`, and adds the fork's name to its error.
-    pub fn named<T>(&self, work: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
+    pub fn named<T>(&self, work: impl FnOnce() -> BackupResult<T>) -> BackupResult<T> {
         work().map_err(|e| e.of_fork(&self.name))
     }
 
@@ -199,7 +199,7 @@ impl VolumeDirs {
     }
 
     /// Makes empty directories for the copy of a fork.
-    pub fn make(&self, options: &Options) -> Outcome<()> {
+    pub fn make(&self, options: &Options) -> BackupResult<()> {
         if self.name.split('/').count() > super::DEPTH_MAX {
             return Err(BackupError::too_deep());
         }

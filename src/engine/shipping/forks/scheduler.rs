@@ -14,7 +14,7 @@ use crate::engine::format::backup_note::BackupNote;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::remote::fork_list::{ForkState, ListedFork};
 use crate::engine::seal::key_store::KeyStore;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::origin::{Origin, ShipperOrder};
 use crate::engine::shipping::shipper::Shipper;
@@ -41,7 +41,7 @@ pub fn ship_family(
     backup: &Backup,
     note: BackupNote,
     lsn_min: BTreeMap<Uuid, Lsn>,
-) -> Outcome<Lsn> {
+) -> BackupResult<Lsn> {
     let family = Arc::new(FamilyBackup {
         root: origin.reader().geometry(),
         place: VolumeDirs::root(origin.azs()),
@@ -95,7 +95,7 @@ struct FamilyBackupState {
     keep: Option<Duration>,
     thread: Option<JoinHandle<()>>,
     /// The scheduler's result, set when its thread ends.
-    result: Option<Outcome<()>>,
+    result: Option<BackupResult<()>>,
 }
 
 impl FamilyBackup {
@@ -105,7 +105,7 @@ impl FamilyBackup {
     }
 
     /// Records that the bucket has a complete state of the volume `id`, and that its lineage has the forks in `list`.
-    pub fn publish(self: &Arc<Self>, id: Uuid, list: &[ListedFork], keep: u64) -> Outcome<()> {
+    pub fn publish(self: &Arc<Self>, id: Uuid, list: &[ListedFork], keep: u64) -> BackupResult<()> {
         let to_ship: Vec<ListedFork> = list.iter().filter(|fork| fork.needs_backup()).cloned().collect();
         let mut state = self.state.lock();
         if id == self.root.log {
@@ -188,7 +188,7 @@ impl FamilyBackup {
 /// The state shared with the thread of one fork's upload.
 struct RunningUpload {
     order: Mutex<ShipperOrder>,
-    result: Mutex<Option<Outcome<Option<ForkActivity>>>>,
+    result: Mutex<Option<BackupResult<Option<ForkActivity>>>>,
 }
 
 struct ScheduledFork {
@@ -233,7 +233,7 @@ struct ForkScheduler {
 }
 
 impl ForkScheduler {
-    fn run(mut self) -> Outcome<()> {
+    fn run(mut self) -> BackupResult<()> {
         loop {
             let turn = self.family.changed.turn();
             let order = self.family.state.lock().order;

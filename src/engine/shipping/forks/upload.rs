@@ -12,7 +12,7 @@ use crate::engine::format::backup_note::BackupNote;
 use crate::engine::member::Membership;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Origin, ShipperOrder, tell_writer};
 use crate::engine::shipping::shipper::Shipper;
@@ -60,7 +60,7 @@ pub struct ForkUpload {
 impl ForkUpload {
     /// Ships the fork until `order` says to stop. Returns the epoch and log end up to which everything is shipped, if
     /// known.
-    pub fn run(&self, order: &dyn Fn() -> ShipperOrder) -> Outcome<Option<ForkActivity>> {
+    pub fn run(&self, order: &dyn Fn() -> ShipperOrder) -> BackupResult<Option<ForkActivity>> {
         self.place.named(|| {
             self.place.finish_reset(self.id, &self.family.options)?;
             let is_here = self.place.hold(self.id)?.is_some();
@@ -77,7 +77,7 @@ impl ForkUpload {
 
     /// Whether a promotion has skipped the fork. Its backup may then have newer commits, so this copy must not adopt
     /// that backup.
-    fn was_skipped(&self) -> Outcome<bool> {
+    fn was_skipped(&self) -> BackupResult<bool> {
         let fence = self.place.azs(&self.family.options).ok().and_then(|azs| azs.backup.fence);
         let is_replaced = fence.is_some_and(|fence| !fence.is_paused) && !self.backup().adopt;
         Ok(self.place.superblock().is_some_and(|own| own.is_standby()) || is_replaced && self.owns_root()?)
@@ -101,7 +101,7 @@ impl ForkUpload {
         Backup { bucket: root.bucket.of_fork(self.id), ..root }
     }
 
-    fn ship(&self, order: &dyn Fn() -> ShipperOrder) -> Outcome<Option<ForkActivity>> {
+    fn ship(&self, order: &dyn Fn() -> ShipperOrder) -> BackupResult<Option<ForkActivity>> {
         if self.place.name.split('/').count() > DEPTH_MAX {
             return Err(BackupError::too_deep());
         }
@@ -132,7 +132,7 @@ impl ForkUpload {
     }
 
     /// Appends a first state to a fork that has no log at all, as release 0.3.0 created them.
-    fn give_first_state(&self, origin: &dyn Origin) -> Outcome<()> {
+    fn give_first_state(&self, origin: &dyn Origin) -> BackupResult<()> {
         if origin.reader().has_log(Lsn::NONE, origin.durable()?) || origin.azs().backup.fence.is_some() {
             return Ok(());
         }
@@ -149,7 +149,7 @@ impl ForkUpload {
 
     /// The backup settings for this upload. The volume that owns the root's backup takes over those of its forks too,
     /// so any run finishes a takeover that was interrupted.
-    fn plan(&self, volume: Uuid) -> Outcome<Backup> {
+    fn plan(&self, volume: Uuid) -> BackupResult<Backup> {
         let backup = self.backup();
         let is_first = !self.family.has_state(self.id);
         let owner = match RemoteLog::open(&Calls(backup.bucket.clone())) {
@@ -163,24 +163,24 @@ impl ForkUpload {
 
     /// Whether this volume owns the root's backup. Call this after reading the fork's lineage, because a promotion
     /// claims the root before its forks.
-    fn owns_root(&self) -> Outcome<bool> {
-        let lineage = log::newest_line(&Calls(self.family.backup().bucket))?;
+    fn owns_root(&self) -> BackupResult<bool> {
+        let lineage = log::newest_lineage(&Calls(self.family.backup().bucket))?;
         Ok(lineage.is_some_and(|lineage| lineage.geometry.volume == self.family.root.volume))
     }
 
     /// Records an error in the fork's backup note, so that it appears in the fork's conditions.
-    fn note_failure(&self, error: &BackupError) -> Outcome<()> {
+    fn note_failure(&self, error: &BackupError) -> BackupResult<()> {
         if matches!(error.of_bucket(), Some(RemoteError::Fenced { .. } | RemoteError::Outbid { .. })) {
             return Ok(());
         }
         let azs = self.place.azs(&self.family.options)?;
         let last = azs.backup.note.as_deref();
-        if last.is_none_or(|last| last.trouble.is_none()) {
+        if last.is_none_or(|last| last.error.is_none()) {
             self.family.options.deliver(Event::BackupFailed);
         }
         let mut note = BackupNote::of(&self.backup(), last);
-        note.trouble = Some(error.to_string());
-        note.told_us = micros_of(wall_now()).max(note.told_us + 1);
+        note.error = Some(error.to_string());
+        note.written_us = micros_of(wall_now()).max(note.written_us + 1);
         backup_files::write(&azs, &note)?;
         // If the writer cannot be notified, readers still find the note in the files.
         drop(tell_writer(&azs, Some(&note)));

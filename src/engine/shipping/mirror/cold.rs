@@ -9,9 +9,9 @@ use crate::engine::disk::Fleet;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::ColdSetting;
 use crate::engine::remote::log::RemoteLog;
-use crate::engine::repair::coding::{CodingFacts, CodingPass, CodingTrouble, PassStep};
+use crate::engine::repair::coding::{CodingError, CodingFacts, CodingPass, PassStep};
 use crate::engine::repair::scheduler::part_at;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::mirror::Mirror;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::cold::assembly::StripeSpec;
@@ -28,7 +28,7 @@ pub struct MirrorCoding {
     pub pass: CodingPass,
     begun: Instant,
     /// Why erasure coding is stuck.
-    pub stuck: Option<CodingTrouble>,
+    pub stuck: Option<CodingError>,
 }
 
 impl MirrorCoding {
@@ -70,7 +70,7 @@ impl<F: VolumeAccess> Mirror<F> {
     /// Takes one step toward the chosen form of the cold log. Returns false if no step is possible now.
     ///
     /// No fence check is needed: a mirror refuses a volume that another process holds, and each swap checks the claims.
-    pub fn code(&mut self) -> Outcome<bool> {
+    pub fn code(&mut self) -> BackupResult<bool> {
         let setting = self.shown.cold;
         if !setting.is_on() || self.shown.unfinished {
             return Ok(false);
@@ -86,15 +86,15 @@ impl<F: VolumeAccess> Mirror<F> {
             due: self.shown.redo.floor(STRIPE),
             usable: self.live,
             lacks: &|slot, stretch| self.gaps[slot.index()].touches(stretch.from, stretch.to),
-            repair_goes_on: true,
+            is_repair_running: true,
             is_quiet: true,
-            gives_way: false,
+            yields_to_commits: false,
         };
         let pass = &mut self.coding.pass;
         let step = pass.next(&facts);
         let Some(mut task) = CodingTask::begin(&step, &facts) else {
             self.coding.stuck = if let PassStep::Stuck(why) = &step { Some(why.clone()) } else { None };
-            if step == PassStep::WentBack {
+            if step == PassStep::Reverted {
                 self.end_going_back()?;
                 return Ok(true);
             }
@@ -127,7 +127,7 @@ impl<F: VolumeAccess> Mirror<F> {
 
     /// Takes enough coding steps for `bytes` of new log plus one stripe, so that the full copies do not outgrow the
     /// disks.
-    pub(super) fn keep_up_with_coding(&mut self, bytes: u64) -> Outcome<()> {
+    pub(super) fn keep_up_with_coding(&mut self, bytes: u64) -> BackupResult<()> {
         for _ in 0..bytes / STRIPE + 2 {
             if !self.code()? {
                 break;
@@ -136,15 +136,15 @@ impl<F: VolumeAccess> Mirror<F> {
         Ok(())
     }
 
-    fn end_going_back(&mut self) -> Outcome<()> {
-        self.shown.cold = self.shown.cold.after_going_back();
+    fn end_going_back(&mut self) -> BackupResult<()> {
+        self.shown.cold = self.shown.cold.after_reverting();
         self.publish()?;
         let shown = self.shown.clone();
         self.on_live(move |_, dir| superblock_io::after_change_of_code(dir, &shown))
     }
 
     /// Fills the gaps in the stripe that contains `at`. Returns false if no slot has a fragment of that stripe.
-    pub(super) fn fill_stripe(&mut self, at: Lsn, log: &RemoteLog) -> Outcome<bool> {
+    pub(super) fn fill_stripe(&mut self, at: Lsn, log: &RemoteLog) -> BackupResult<bool> {
         let all = Gap { from: at.floor(STRIPE), to: at.floor(STRIPE) + STRIPE };
         if !self.shown.cold.is_on() || all.to > self.shown.redo {
             return Ok(false);
@@ -193,7 +193,7 @@ impl<F: VolumeAccess> Mirror<F> {
         for gaps in &mut self.gaps {
             gaps.remove(all);
         }
-        self.coding.pass.look_again(all.from);
+        self.coding.pass.resurvey(all.from);
         Ok(true)
     }
 }

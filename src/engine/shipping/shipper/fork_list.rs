@@ -7,7 +7,7 @@ use crate::engine::remote::fork_list::{self, ForkState, ListedFork};
 use crate::engine::remote::log::RemoteLog;
 use crate::engine::remote::objects::Lineage;
 use crate::engine::remote::prune;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::origin::ShipperOrder;
 use uuid::Uuid;
 
@@ -40,7 +40,7 @@ impl Shipper<'_> {
 
     /// Writes a new lineage if the forks have changed, and passes the list to the scheduler. Does nothing until the
     /// bucket has caught up.
-    pub(super) fn list_forks(&mut self) -> Outcome<()> {
+    pub(super) fn list_forks(&mut self) -> BackupResult<()> {
         let reader = self.origin.reader();
         let Some(position) = self.stage.position().filter(|p| p.complete == p.state && !p.complete.is_none()) else {
             return Ok(());
@@ -63,7 +63,7 @@ impl Shipper<'_> {
         self.family.publish(reader.geometry().log, &self.forks.listed, self.forks.keep)
     }
 
-    fn held_at(&self, manifest: Lsn) -> Outcome<Vec<(Uuid, String)>> {
+    fn held_at(&self, manifest: Lsn) -> BackupResult<Vec<(Uuid, String)>> {
         if manifest.is_none() {
             return Ok(Vec::new());
         }
@@ -92,7 +92,7 @@ impl Shipper<'_> {
 
     /// Sets a new lineage's list of forks. A new backup lists all forks at once, or standbys would consider them
     /// removed.
-    pub(super) fn fill_list(&mut self, lineage: &mut Lineage, is_first: bool) -> Outcome<()> {
+    pub(super) fn fill_list(&mut self, lineage: &mut Lineage, is_first: bool) -> BackupResult<()> {
         self.forks.keep = self.retention_secs(lineage);
         let list = if is_first {
             fork_list::updated(&[], &self.origin.named_forks(), |_| false, 0, 0)

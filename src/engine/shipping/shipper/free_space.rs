@@ -4,7 +4,7 @@ use super::Shipper;
 use crate::base::clock;
 use crate::engine::remote::objects::{Lineage, LogObjectName};
 use crate::engine::remote::prune::{self, NeededLog};
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use std::time::Duration;
 
 /// The pause after a search for space that has found none. Each search lists the whole bucket.
@@ -12,7 +12,7 @@ const SEARCH_EVERY: Duration = Duration::from_secs(60);
 
 impl Shipper<'_> {
     /// Deletes the objects that are past the retention period. Returns false if there is nothing to delete.
-    pub(super) fn free_space(&mut self) -> Outcome<bool> {
+    pub(super) fn free_space(&mut self) -> BackupResult<bool> {
         if self.wait_for_deleting()? {
             return Ok(true);
         } else if self.space_sought.is_some_and(|at| clock::since(at) < SEARCH_EVERY) {

@@ -3,7 +3,7 @@
 use super::Shipper;
 use crate::base::lsn::Lsn;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::{Outcome, wall_seconds};
+use crate::engine::shipping::{BackupResult, wall_seconds};
 use crate::engine::slot::side::condition_files;
 use crate::error::RemoteError;
 use crate::error::older_releases::NOT_DELETED;
@@ -13,7 +13,7 @@ use crate::health::panics;
 use std::thread::JoinHandle;
 
 /// A background thread. A restore test has the LSN of the state that it reads, and pruning has `None`.
-type MaintenanceThread = (Option<Lsn>, JoinHandle<Outcome<()>>);
+type MaintenanceThread = (Option<Lsn>, JoinHandle<BackupResult<()>>);
 
 #[derive(Default)]
 pub struct Maintenance {
@@ -27,7 +27,7 @@ pub struct Maintenance {
 
 impl Maintenance {
     /// Runs `work` in a new thread. If no thread can be started, the work is skipped until it is due again.
-    pub fn start(&mut self, tested: Option<Lsn>, work: impl FnOnce() -> Outcome<()> + Send + 'static) {
+    pub fn start(&mut self, tested: Option<Lsn>, work: impl FnOnce() -> BackupResult<()> + Send + 'static) {
         let name = if tested.is_some() { "quorate-drill" } else { "quorate-prune" };
         if let Ok(thread) = panics::spawn(name, None, work) {
             self.running.push((tested, thread));
@@ -52,13 +52,13 @@ impl Maintenance {
 impl Shipper<'_> {
     /// Collects the results of the threads that have ended. With `all` it waits for every thread, and returns any
     /// failure.
-    pub(super) fn collect_maintenance(&mut self, all: bool) -> Outcome<()> {
+    pub(super) fn collect_maintenance(&mut self, all: bool) -> BackupResult<()> {
         let ended = self.maintenance.running.extract_if(.., |(_, thread)| all || thread.is_finished()).collect();
         self.take_results(ended, all)
     }
 
     /// Waits for the pruning threads. Returns false if there are none.
-    pub(super) fn wait_for_deleting(&mut self) -> Outcome<bool> {
+    pub(super) fn wait_for_deleting(&mut self) -> BackupResult<bool> {
         let ended: Vec<_> = self.maintenance.running.extract_if(.., |(tested, _)| tested.is_none()).collect();
         let has_waited = !ended.is_empty();
         self.take_results(ended, false)?;
@@ -68,8 +68,8 @@ impl Shipper<'_> {
     /// Records the result of a deletion. An object store that refuses deletions does not stop uploads.
     pub(super) fn deleted(&mut self, refusal: Option<RemoteError>) {
         let before = std::mem::replace(&mut self.maintenance.prune_error, refusal.map(|e| format!("{NOT_DELETED}{e}")));
-        if self.note.trouble.is_none() || self.note.trouble == before {
-            self.note.trouble = self.maintenance.error();
+        if self.note.error.is_none() || self.note.error == before {
+            self.note.error = self.maintenance.error();
         }
         if before.is_none() && self.maintenance.prune_error.is_some() {
             self.origin.report(Event::BackupNotDeleted);
@@ -77,7 +77,7 @@ impl Shipper<'_> {
     }
 
     /// Joins the threads, and records their results. With `fails`, a thread's error is returned.
-    fn take_results(&mut self, ended: Vec<MaintenanceThread>, fails: bool) -> Outcome<()> {
+    fn take_results(&mut self, ended: Vec<MaintenanceThread>, fails: bool) -> BackupResult<()> {
         for (tested, thread) in ended {
             // A panic has already been recorded as a condition.
             let Ok(result) = thread.join() else { continue };
@@ -98,14 +98,14 @@ impl Shipper<'_> {
             }
             match result {
                 Ok(()) if tested.is_some() => {
-                    self.note.trouble = self.maintenance.error();
+                    self.note.error = self.maintenance.error();
                     self.note.proved = wall_seconds();
                     self.maintenance.next_test = self.note.proved + self.backup.drill.as_secs();
                 }
                 Ok(()) => continue,
                 Err(e) if fails => return Err(e),
                 Err(e) => {
-                    self.note.trouble = Some(e.to_string());
+                    self.note.error = Some(e.to_string());
                     self.origin.report(Event::BackupFailed);
                 }
             }

@@ -8,7 +8,7 @@ use crate::engine::remote::RemoteResult;
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::LogObjectName;
 use crate::engine::remote::ownership::BucketOwner;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::error::RemoteError;
 
@@ -47,7 +47,7 @@ impl Shipper<'_> {
     }
 
     /// Fails unless the bucket has this log object of the term. With `None`, the term's lineage is checked instead.
-    pub(super) fn check_log_object(&self, object: Option<LogObjectName>) -> Outcome<()> {
+    pub(super) fn check_log_object(&self, object: Option<LogObjectName>) -> BackupResult<()> {
         let Some(Term { owner, .. }) = self.stage.term() else { return Ok(()) };
         let lost = match object.map(|name| owner.check_object(&name.to_string())) {
             Some(Err(lost @ RemoteError::Lost { .. })) => Err(lost),
@@ -70,17 +70,17 @@ impl Shipper<'_> {
 
     /// Checks that the bucket still has the previous log object. A cloud store is not checked between uploads in quick
     /// succession, because confirming them includes another check.
-    pub(super) fn check_before_upload(&self) -> Outcome<()> {
+    pub(super) fn check_before_upload(&self) -> BackupResult<()> {
         let is_due = self.is_in_directory() || self.pace.has_paused(clock::now(), SECOND);
         if is_due { self.check_log_object(self.stage.term().and_then(|term| term.sent_object)) } else { Ok(()) }
     }
 
     /// Fails unless a reader of the bucket finds everything that was shipped. An idle backup may not have checked for a
     /// long time.
-    pub(super) fn read_back(&self) -> Outcome<()> {
+    pub(super) fn read_back(&self) -> BackupResult<()> {
         let Some(position) = self.stage.position().filter(|position| !position.end.is_none()) else { return Ok(()) };
         let bucket = self.calls.name();
-        let lineage = log::newest_line(&self.calls)?.ok_or_else(|| self.vanished())?;
+        let lineage = log::newest_lineage(&self.calls)?.ok_or_else(|| self.vanished())?;
         if lineage.geometry.log != self.origin.reader().geometry().log {
             return Err(RemoteError::OtherVolume { bucket, volume: lineage.geometry.volume }.into());
         } else if lineage.term > self.note.term {

@@ -5,7 +5,7 @@ use crate::base::clock;
 use crate::base::time::NEVER;
 use crate::engine::remote::objects::LINEAGES;
 use crate::engine::remote::{log, ownership};
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use std::time::{Duration, Instant};
 
 pub(super) struct PromotionWatch {
@@ -24,7 +24,7 @@ impl PromotionWatch {
 
 impl Shipper<'_> {
     /// Checks the fence if no upload has done so within `rpo`. Returns the time until the next check.
-    pub(super) fn watch_promotions(&mut self) -> Outcome<Duration> {
+    pub(super) fn watch_promotions(&mut self) -> BackupResult<Duration> {
         // Forks are fenced with their root, and each renewal of a lease checks the fence.
         if self.note.term == 0 || self.lease().is_some() || self.origin.reader().geometry().is_fork {
             return Ok(NEVER);
@@ -34,7 +34,7 @@ impl Shipper<'_> {
             self.check_next_claim()?;
             self.promotions.has_failed = false;
             if had_failed {
-                self.note.trouble = self.maintenance.error();
+                self.note.error = self.maintenance.error();
                 self.send_note();
             }
         }
@@ -43,7 +43,7 @@ impl Shipper<'_> {
 
     /// Reads the next claim, and fails if a promotion has replaced the volume. A term is taken only after an unfinished
     /// promotion, so that idle shippers do not keep taking terms from each other.
-    fn check_next_claim(&mut self) -> Outcome<()> {
+    fn check_next_claim(&mut self) -> BackupResult<()> {
         let next = self.note.term.max(self.promotions.passed) + 1;
         let Some(claim) = ownership::read_claim(&self.calls, next)? else {
             self.promotions.checked = clock::now();

@@ -8,8 +8,8 @@ use crate::base::lsn::Lsn;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log_object::LOG_MAX;
 use crate::engine::remote::objects::Lineage;
-use crate::engine::shipping::Outcome;
-use crate::engine::snapshots::unshipped::next_stretch;
+use crate::engine::shipping::BackupResult;
+use crate::engine::snapshots::unshipped::next_range;
 use crate::engine::writer::monitor::commit_mode::CommitMode;
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ impl<'a> Shipper<'a> {
 
     fn has_state(&self, lsn: Lsn) -> bool {
         let complete = self.stage.position().map_or(Lsn::NONE, |position| position.complete);
-        complete >= lsn || !complete.is_none() && next_stretch(&self.origin.reader().history(), complete, lsn).is_none()
+        complete >= lsn || !complete.is_none() && next_range(&self.origin.reader().history(), complete, lsn).is_none()
     }
 
     /// The lease period for the lineage that follows `last`. There is one only if the bucket has every acknowledged
@@ -68,7 +68,7 @@ impl<'a> Shipper<'a> {
         self.has_state(acknowledged).then_some(lease)
     }
 
-    /// Reads the writer's `LinePlan` for this turn.
+    /// Reads the writer's `LineagePlan` for this turn.
     pub(super) fn read_plan(&mut self) {
         if let Some(plan) = self.origin.commit_mode().map(CommitMode::plan).filter(|plan| *plan != self.plan) {
             self.plan = plan;
@@ -81,9 +81,9 @@ impl<'a> Shipper<'a> {
         }
     }
 
-    /// Takes a new term if the lineage lacks the settings that the writer has requested (`LinePlan`), and tells the
+    /// Takes a new term if the lineage lacks the settings that the writer has requested (`LineagePlan`), and tells the
     /// writer once it has them.
-    pub(super) fn follow_plan(&mut self) -> Outcome<()> {
+    pub(super) fn follow_plan(&mut self) -> BackupResult<()> {
         let Some(mode) = self.must_own() else { return Ok(()) };
         let keep = self.backup.keep.map(|keep| keep.as_secs());
         let is_long = self.stage.term().is_some_and(|term| term.objects >= OBJECTS_PER_TERM_MAX)
@@ -115,7 +115,7 @@ impl<'a> Shipper<'a> {
         if let (Some(mode), Some(lineage), Some(position)) =
             (self.synchronous(), self.stage.lineage(), self.stage.position())
         {
-            mode.counted(lineage.term, position.complete, check);
+            mode.confirm_shipped(lineage.term, position.complete, check);
         }
     }
 
@@ -126,7 +126,7 @@ impl<'a> Shipper<'a> {
     }
 
     /// Checks the bucket when there is no log to ship: for fresh reads, and after a failed renewal or upload.
-    pub(super) fn check_while_idle(&mut self) -> Outcome<()> {
+    pub(super) fn check_while_idle(&mut self) -> BackupResult<()> {
         let (Some(mode), Some(Term { owner, .. })) = (self.synchronous(), self.stage.term()) else { return Ok(()) };
         // Waiting fresh reads are normally answered by uploading another log object (F4). A writer that cannot append
         // answers them only with a valid lease and a fence check.
@@ -138,7 +138,7 @@ impl<'a> Shipper<'a> {
             self.check_before_upload()?;
             self.acknowledge(if mode.has_lost_lease() { 0 } else { check });
             if std::mem::replace(&mut self.pace.is_failing, false) {
-                self.note.trouble = self.maintenance.error();
+                self.note.error = self.maintenance.error();
                 self.send_note();
             }
         }

@@ -15,7 +15,7 @@ use crate::engine::remote::prune;
 use crate::engine::shipping::claimant::{Claimant, ResumePoint};
 use crate::engine::shipping::cutter::Cutter;
 use crate::engine::shipping::origin::ShipperOrder;
-use crate::engine::shipping::{Outcome, wall_seconds};
+use crate::engine::shipping::{BackupResult, wall_seconds};
 use crate::error::RemoteError;
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ fn counted_pause(uploaded: u64, now: u64, keep: u64) -> u64 {
 impl Shipper<'_> {
     /// Reads the bucket, and finds where this volume continues its log. A term is taken only if the lineage must change
     /// at once.
-    pub(super) fn attach(&mut self) -> Outcome<Position> {
+    pub(super) fn attach(&mut self) -> BackupResult<Position> {
         if self.origin.reader().key_store.list().is_none() && !self.backup.allows_plain() {
             return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
         }
@@ -105,7 +105,7 @@ impl Shipper<'_> {
         if is_own && let Some(log) = log {
             self.note.term = log.lineage.term;
         }
-        self.note.trouble = self.maintenance.error();
+        self.note.error = self.maintenance.error();
         if (must_take || is_outbid)
             && let Err(e) = self.take_term()
         {
@@ -117,7 +117,7 @@ impl Shipper<'_> {
         Ok(self.stage.position().unwrap_or(position))
     }
 
-    fn resume_from(&mut self, log: Option<&RemoteLog>, last: Option<&LogObjectHeader>) -> Outcome<Position> {
+    fn resume_from(&mut self, log: Option<&RemoteLog>, last: Option<&LogObjectHeader>) -> BackupResult<Position> {
         if let Some(log) = log
             && let Some(head) = &log.head
         {
@@ -153,7 +153,7 @@ impl Shipper<'_> {
         }
     }
 
-    pub(super) fn resume_point(&self) -> Outcome<ResumePoint> {
+    pub(super) fn resume_point(&self) -> BackupResult<ResumePoint> {
         self.claimant().resume_point()
     }
 
@@ -174,7 +174,7 @@ impl Shipper<'_> {
     }
 
     /// Claims the next term, and writes its lineage.
-    pub(super) fn take_term(&mut self) -> Outcome<()> {
+    pub(super) fn take_term(&mut self) -> BackupResult<()> {
         let confirmed = self.stage.position();
         let result = self.claim_and_own();
         if result.is_err() {
@@ -183,7 +183,7 @@ impl Shipper<'_> {
         result
     }
 
-    fn claim_and_own(&mut self) -> Outcome<()> {
+    fn claim_and_own(&mut self) -> BackupResult<()> {
         let last_term = self.wait_for_rivals()?;
         let reader = self.origin.reader();
         let calls = self.calls.clone();
@@ -249,7 +249,7 @@ impl Shipper<'_> {
     }
 
     /// Waits while another process has claimed a term but not written its lineage. Returns the highest term.
-    fn wait_for_rivals(&mut self) -> Outcome<u64> {
+    fn wait_for_rivals(&mut self) -> BackupResult<u64> {
         let mut backoff = Backoff::new(RETRY_DELAY_MIN, 2 * SECOND);
         loop {
             let written = log::highest(&self.calls, LINEAGES)?;

@@ -1,7 +1,7 @@
 //! Turns the steps of a [`CodingPass`] into jobs for the slots: a survey, or the search for a stripe and its swap.
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
-use crate::engine::repair::coding::{CodingFacts, CodingPass, CodingTrouble, PassStep, StripePlace};
+use crate::engine::repair::coding::{CodingError, CodingFacts, CodingPass, PassStep, StripePlace};
 use crate::engine::slot::cold::assembly::StripeSpec;
 use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob};
 use crate::engine::slot::cold::search::{SearchPurpose, SearchStep, StripeSearch};
@@ -18,7 +18,7 @@ pub struct CodingTask {
     /// The address of the stripe, or of a survey's first stripe.
     pub at: Lsn,
     stage: CodingStage,
-    error: Option<CodingTrouble>,
+    error: Option<CodingError>,
 }
 
 enum CodingStage {
@@ -56,10 +56,10 @@ impl CodingTask {
             PassStep::Swap(at) => {
                 let mut spec =
                     StripeSpec::new(at, facts.kept, facts.geometry, facts.epoch, facts.setting.present.code());
-                if facts.gives_way {
+                if facts.yields_to_commits {
                     spec.call_bytes = CALL_BYTES_DURING_COMMITS;
                 }
-                let purpose = if facts.setting.goes_back() {
+                let purpose = if facts.setting.is_reverting() {
                     SearchPurpose::ToCopies
                 } else {
                     SearchPurpose::ToFragments { is_intact: !facts.freed.touches(at, spec.end()) }
@@ -73,9 +73,9 @@ impl CodingTask {
 
     pub fn answered(&mut self, slot: Slot, answer: Result<StripeAnswer, &io::Error>) {
         match (answer, &mut self.stage) {
-            (Err(e), _) if is_out_of_space(e) => drop(self.error.get_or_insert(CodingTrouble::Full(slot))),
-            (Err(e), _) => self.error = Some(CodingTrouble::Failed(slot, e.to_string())),
-            (Ok(StripeAnswer::Differs), _) => self.error = Some(CodingTrouble::Damaged(self.at)),
+            (Err(e), _) if is_out_of_space(e) => drop(self.error.get_or_insert(CodingError::Full(slot))),
+            (Err(e), _) => self.error = Some(CodingError::Failed(slot, e.to_string())),
+            (Ok(StripeAnswer::Differs), _) => self.error = Some(CodingError::Damaged(self.at)),
             (Ok(StripeAnswer::Places(found)), CodingStage::Survey { places, .. }) => places[slot.index()] = found,
             (Ok(answer), CodingStage::Search(search)) => search.answered(slot, answer),
             _ => (),
@@ -87,7 +87,7 @@ impl CodingTask {
         let at = self.at;
         // If one disk is full, still swap the remaining AZs, so that their disks get space back.
         let has_azs_left = matches!(&self.stage, CodingStage::Swap { azs, .. } if !azs.is_empty());
-        if let Some(why) = self.error.take_if(|why| !(has_azs_left && matches!(why, CodingTrouble::Full(_)))) {
+        if let Some(why) = self.error.take_if(|why| !(has_azs_left && matches!(why, CodingError::Full(_)))) {
             pass.skip(at, why, facts.now);
             return TaskStep::Ended(Vec::new());
         }
@@ -102,19 +102,19 @@ impl CodingTask {
                     SearchStep::Found(stripe) => stripe.filter(|stripe| stripe.is_complete()),
                     SearchStep::NoFragments => None,
                 };
-                let goes_back = facts.setting.goes_back();
-                if !goes_back && let Some(slot) = SlotSet::ALL.minus(search.may_swap).iter().next() {
+                let is_reverting = facts.setting.is_reverting();
+                if !is_reverting && let Some(slot) = SlotSet::ALL.minus(search.may_swap).iter().next() {
                     return TaskStep::OldSuperblock(slot);
                 }
                 let all = Gap { from: at, to: search.spec.end() };
                 let job = match stripe {
-                    Some(stripe) if !goes_back && stripe.coded.is_some() => StripeJob::ToFragment(stripe),
+                    Some(stripe) if !is_reverting && stripe.coded.is_some() => StripeJob::ToFragment(stripe),
                     // Fragments that cannot be completed are useless, so their stripe is also converted back to copies.
-                    Some(stripe) if goes_back || search.has_fragments() || facts.freed.touches(all.from, all.to) => {
+                    Some(stripe) if is_reverting || search.has_fragments() || facts.freed.touches(all.from, all.to) => {
                         StripeJob::ToCopy(stripe)
                     }
                     _ => {
-                        pass.skip(at, CodingTrouble::Damaged(at), facts.now);
+                        pass.skip(at, CodingError::Damaged(at), facts.now);
                         return TaskStep::Ended(Slot::ALL.map(|slot| (slot, all)).into());
                     }
                 };
@@ -126,8 +126,8 @@ impl CodingTask {
                     return TaskStep::Run(Slot::ALL.into_iter().filter(|slot| slot.az() == az).collect(), job.clone());
                 }
                 pass.swapped(at);
-                if matches!(job, StripeJob::ToCopy(_)) && !facts.setting.goes_back() {
-                    pass.look_again(at);
+                if matches!(job, StripeJob::ToCopy(_)) && !facts.setting.is_reverting() {
+                    pass.resurvey(at);
                 }
                 TaskStep::Swapped
             }

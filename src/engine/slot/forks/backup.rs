@@ -28,9 +28,9 @@ pub(crate) fn inherit_note(azs: &mut Azs, geometry: &Geometry) {
     let Some(note) = parent.backup.note else { return };
     let bucket = name_of_fork(&note.bucket, parent_of(&parent.paths).is_some(), id);
     if azs.backup.note.as_ref().is_none_or(|own| own.bucket != bucket) {
-        let told_us = created_us(id);
+        let written_us = created_us(id);
         let BackupNote { rpo, hold, late, .. } = *note;
-        azs.backup.note = Some(Arc::new(BackupNote { bucket, rpo, hold, late, told_us, ..BackupNote::default() }));
+        azs.backup.note = Some(Arc::new(BackupNote { bucket, rpo, hold, late, written_us, ..BackupNote::default() }));
     }
 }
 

@@ -136,7 +136,7 @@ impl<'a> ForkChange<'a> {
         match self.parent.release(leftover.log) {
             // Ignore a parent that cannot be written, or whose writer accepts no requests: it cannot be in the middle
             // of adding a pin.
-            Err(e) if is_given_up(&e) || is_writer_unreachable(&e) => Ok(()),
+            Err(e) if is_unwritable(&e) || is_writer_unreachable(&e) => Ok(()),
             released => released,
         }
     }
@@ -170,7 +170,7 @@ impl<'a> ForkChange<'a> {
                 tree.delete(name, &pins.others)?;
                 Ok(Removed::All)
             }
-            Err(e) if is_given_up(&e) && tree.delete(name, &pins.others)? => Ok(Removed::Files),
+            Err(e) if is_unwritable(&e) && tree.delete(name, &pins.others)? => Ok(Removed::Files),
             Err(e) => {
                 if is_writer_unreachable(&e) {
                     // Report the first error. The fork's next writer deletes anything that is left.
@@ -241,7 +241,7 @@ impl<'a> ForkChange<'a> {
         // A change of the pin may still be in flight, or on too few slots. One more checkpoint of the parent makes the
         // outcome final.
         match self.parent.release(Uuid::nil()) {
-            Err(e) if !is_given_up(&e) => Err(e),
+            Err(e) if !is_unwritable(&e) => Err(e),
             _ => self.follow_pin(),
         }
     }
@@ -263,7 +263,7 @@ pub(crate) fn unfinished(name: &str, cause: &ForkError) -> ForkError {
 }
 
 /// Whether the error says that the parent cannot be written, because it is a standby, is fenced or is switching over.
-pub(crate) fn is_given_up(e: &ForkError) -> bool {
+pub(crate) fn is_unwritable(e: &ForkError) -> bool {
     use RemoteError::{Fenced, Switching};
     matches!(e, ForkError::Open(OpenError::Standby(_) | OpenError::Backup(Fenced { .. } | Switching { .. })))
 }

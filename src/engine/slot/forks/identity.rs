@@ -2,7 +2,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::config::placement::FORKS;
-use crate::engine::format::file_name::{FileName, is_beside_slots, is_litter};
+use crate::engine::format::file_name::{FileName, is_beside_slots, is_system_entry};
 use crate::engine::format::superblock::{Geometry, Superblock};
 use crate::engine::slot::forks::files::ForkFiles;
 use crate::engine::slot::forks::tree::{ForkTree, slots_in};
@@ -65,7 +65,11 @@ pub(super) fn has_only_other_forks(files: &dyn ForkFiles, az: &Path, id: Uuid) -
 
 /// Whether an AZ of a fork may have an entry with this name. Desktops leave hidden files anywhere.
 fn may_be_in_az(name: &str) -> bool {
-    name.starts_with("slot-") || name.starts_with('.') || name == FORKS || is_beside_slots(name) || is_litter(name)
+    name.starts_with("slot-")
+        || name.starts_with('.')
+        || name == FORKS
+        || is_beside_slots(name)
+        || is_system_entry(name)
 }
 
 impl ForkTree<'_> {

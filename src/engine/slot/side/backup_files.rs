@@ -4,7 +4,7 @@
 //! A backup that is stopped while an AZ is away leaves a *final note* without a bucket, which outranks the note in the
 //! returning AZ. The final note has another file name, so that earlier releases see no backup.
 
-use super::dir::{Access, DiskDir, SideDir, WriteMode};
+use super::dir::{DiskDir, SideAccess, SideDir, SideWriteMode};
 use super::dirs::SideDirs;
 use super::successor::SuccessorCheck;
 use super::{SideCopy, SideFile, in_half};
@@ -64,8 +64,8 @@ impl SideFile for NoteFile {
     /// older note, that merely retains more log.
     fn store(&self, dir: &dyn SideDir, note: &Arc<BackupNote>) -> io::Result<()> {
         let name = if is_end(note) { NOTE_ENDED } else { self.name() };
-        let mode = if name != NOTE { WriteMode::InPlace } else { WriteMode::Unflushed };
-        dir.write(name, &note.to_file().map_err(io::Error::other)?, Access::Mode(self.mode), mode)
+        let mode = if name != NOTE { SideWriteMode::InPlace } else { SideWriteMode::Unflushed };
+        dir.write(name, &note.to_file().map_err(io::Error::other)?, SideAccess::Mode(self.mode), mode)
     }
 
     fn choose(&self, copies: &[SideCopy<Arc<BackupNote>>]) -> Option<Arc<BackupNote>> {
@@ -73,7 +73,7 @@ impl SideFile for NoteFile {
         // After a backup is stopped, at most one AZ still has an ordinary note. So if two AZs have one, a later backup
         // wrote them, and they outrank the final note whatever their timestamps say.
         let runs = good().filter(|note| !is_end(note)).count() >= 2;
-        let newest = good().filter(|note| !(runs && is_end(note))).max_by_key(|note| (note.told_us, is_end(note)));
+        let newest = good().filter(|note| !(runs && is_end(note))).max_by_key(|note| (note.written_us, is_end(note)));
         if self.is_fence { in_half(copies) } else { newest }.cloned()
     }
 
@@ -157,8 +157,8 @@ pub(crate) fn remove_note(azs: &Azs) -> Result<(), OpenError> {
     if dirs.change(|dir| dir.remove_with_staged(NOTE))?.iter().all(Option::is_some) {
         dirs.change(|dir| dir.remove(NOTE_ENDED))?;
     } else if let Some(last) = last.filter(|last| !is_end(last)) {
-        let told_us = last.told_us.max(micros_of(wall_now()));
-        file.write(&dirs, Arc::new(BackupNote { term: u64::MAX, told_us, ..BackupNote::default() }))?;
+        let written_us = last.written_us.max(micros_of(wall_now()));
+        file.write(&dirs, Arc::new(BackupNote { term: u64::MAX, written_us, ..BackupNote::default() }))?;
     }
     Ok(())
 }
@@ -177,7 +177,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let text = "cccaae24\n18446744073709551615 0 0 0 0 5 0 0 0 0 0\n\n\n";
         std::fs::write(dir.path().join("backup-ended"), format!("{text:4096}")).unwrap();
-        assert!(BackupFiles::load(dir.path())[0].good().is_some_and(|note| is_end(note) && note.told_us == 5));
+        assert!(BackupFiles::load(dir.path())[0].good().is_some_and(|note| is_end(note) && note.written_us == 5));
     }
 
     #[test]
@@ -188,7 +188,7 @@ mod tests {
         for (times, runs) in table {
             let copy = |time: i64| {
                 let term = if time < 0 { u64::MAX } else { 1 };
-                let note = BackupNote { term, told_us: time.unsigned_abs(), ..BackupNote::default() };
+                let note = BackupNote { term, written_us: time.unsigned_abs(), ..BackupNote::default() };
                 [if time == 0 { SideCopy::Absent } else { SideCopy::Good(Arc::new(note)) }, SideCopy::Absent]
             };
             assert_eq!(BackupFiles::of_all(times.map(copy).into()).note.is_some(), runs, "{times:?}");

@@ -2,7 +2,7 @@
 //! `break-<kind>-<volume>-<number>` in each AZ. A rewind reverts all contents, so only a file outside the log can
 //! report it to a program.
 
-use super::dir::{Access, SideDir, WriteMode};
+use super::dir::{SideAccess, SideDir, SideWriteMode};
 use super::dirs::{SideDirs, SideError};
 use super::{SideCopy, SideFile};
 use crate::base::states::HistoryBreak;
@@ -65,7 +65,7 @@ impl SideFile for BreakFiles {
             let name = format!("{prefix}{number}");
             match old {
                 Some(old) => dir.rename(&format!("{prefix}{old}"), &name)?,
-                None => dir.write(&name, &[], Access::Mode(self.mode), WriteMode::New)?,
+                None => dir.write(&name, &[], SideAccess::Mode(self.mode), SideWriteMode::New)?,
             }
         }
         Ok(())

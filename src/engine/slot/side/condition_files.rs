@@ -5,7 +5,7 @@
 
 #[cfg(feature = "backup")]
 use super::dir::DiskDir;
-use super::dir::{Access, SideDir, WriteMode};
+use super::dir::{SideAccess, SideDir, SideWriteMode};
 use super::dirs::{SideDirs, SideError};
 use super::{SideCopy, SideFile, in_half};
 use crate::base::time::wall_now;
@@ -65,7 +65,7 @@ impl ConditionFile {
     #[cfg(feature = "backup")]
     fn arm(self, dir: &dyn SideDir, cause: &str) -> io::Result<File> {
         let dir = DiskDir::open(dir.path())?;
-        let (file, _) = dir.open_to_write(&self.name(), Access::Mode(self.mode), WriteMode::InPlace)?;
+        let (file, _) = dir.open_to_write(&self.name(), SideAccess::Mode(self.mode), SideWriteMode::InPlace)?;
         os::lock::share(&file)?;
         write_cause(cause, |bytes| dir.overwrite(&file, bytes, true))?;
         Ok(file)
@@ -108,7 +108,7 @@ impl SideFile for ConditionFile {
     }
 
     fn store(&self, dir: &dyn SideDir, recorded: &Recorded) -> io::Result<()> {
-        let write = |bytes: &[u8]| dir.write(&self.name(), bytes, Access::Mode(self.mode), WriteMode::InPlace);
+        let write = |bytes: &[u8]| dir.write(&self.name(), bytes, SideAccess::Mode(self.mode), SideWriteMode::InPlace);
         write_cause(&recorded.condition.cause, write)
     }
 

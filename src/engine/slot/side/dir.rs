@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 /// A file as it was read.
-pub(crate) struct Contents {
+pub(crate) struct SideContents {
     pub bytes: io::Result<Vec<u8>>,
     pub modified: SystemTime,
     /// The PID of another process that has the file locked, and the file's metadata for confirming that PID.
@@ -22,7 +22,7 @@ pub(crate) struct Contents {
 
 /// The access that accounts other than the volume's owner get to a new file.
 #[derive(Clone, Copy)]
-pub(crate) enum Access {
+pub(crate) enum SideAccess {
     /// The file gets these permission bits.
     Mode(u32),
     /// Only the owner has access.
@@ -30,7 +30,7 @@ pub(crate) enum Access {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum WriteMode {
+pub(crate) enum SideWriteMode {
     /// Fails if the file exists.
     New,
     /// Overwrites the file, so a crash may leave a mix of old and new bytes.
@@ -48,9 +48,9 @@ pub(crate) trait SideDir: Send + Sync {
     fn names(&self) -> io::Result<Vec<String>>;
 
     /// Reads at most `len_max` bytes. None if there is no such file.
-    fn read(&self, name: &str, len_max: usize) -> io::Result<Option<Contents>>;
+    fn read(&self, name: &str, len_max: usize) -> io::Result<Option<SideContents>>;
 
-    fn write(&self, name: &str, bytes: &[u8], access: Access, mode: WriteMode) -> io::Result<()>;
+    fn write(&self, name: &str, bytes: &[u8], access: SideAccess, mode: SideWriteMode) -> io::Result<()>;
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
@@ -66,9 +66,9 @@ pub(crate) trait SideDir: Send + Sync {
 
 impl dyn SideDir + '_ {
     /// The first step of replacing a file atomically: writes the new file under another name.
-    pub fn stage(&self, name: &str, bytes: &[u8], access: Access) -> io::Result<()> {
+    pub fn stage(&self, name: &str, bytes: &[u8], access: SideAccess) -> io::Result<()> {
         self.remove(&staged(name))?;
-        self.write(&staged(name), bytes, access, WriteMode::New)
+        self.write(&staged(name), bytes, access, SideWriteMode::New)
     }
 
     /// Removes a file, and the staged one that could still take its place.
@@ -115,8 +115,8 @@ impl DiskDir {
     ///
     /// Each process locks the file before it checks for a successor. A later process that finds the lock puts a new file in
     /// its place, so the late write goes to a file without a name.
-    fn overwrite_or_replace(&self, name: &str, bytes: &[u8], access: Access) -> io::Result<()> {
-        let (file, _) = self.open_to_write(name, access, WriteMode::Unflushed)?;
+    fn overwrite_or_replace(&self, name: &str, bytes: &[u8], access: SideAccess) -> io::Result<()> {
+        let (file, _) = self.open_to_write(name, access, SideWriteMode::Unflushed)?;
         // On a file system without locks, the check for a successor is the only protection.
         let is_shared = os::lock::share(&file).is_ok() && matches!(os::lock::is_only_sharer(&file), Ok(false));
         self.check_no_successor()?;
@@ -125,7 +125,7 @@ impl DiskDir {
         }
         // A later process removes the staged file first, so a late rename fails.
         self.unlink(&staged(name))?;
-        self.write(&staged(name), bytes, access, WriteMode::New)?;
+        self.write(&staged(name), bytes, access, SideWriteMode::New)?;
         self.check_no_successor()?;
         self.rename(&staged(name), name)
     }
@@ -153,7 +153,7 @@ impl DiskDir {
         let mode = self.open_file(name, OFlags::RDONLY)?.metadata()?.mode() & 0o777;
         self.unlink(name)?;
         let Err(replaced) = self.check_no_successor() else { return Ok(()) };
-        self.open_to_write(name, Access::Mode(mode), WriteMode::InPlace)?;
+        self.open_to_write(name, SideAccess::Mode(mode), SideWriteMode::InPlace)?;
         self.flush()?;
         Err(replaced)
     }
@@ -171,14 +171,14 @@ impl DiskDir {
     }
 
     /// Opens a file for reading and writing, and creates it if it is missing. Also returns whether it is new.
-    pub fn open_to_write(&self, name: &str, access: Access, mode: WriteMode) -> io::Result<(File, bool)> {
+    pub fn open_to_write(&self, name: &str, access: SideAccess, mode: SideWriteMode) -> io::Result<(File, bool)> {
         let owner = Owner::of(&self.directory)?;
         let (owner, bits) = match access {
-            Access::Mode(bits) => (owner, bits),
-            Access::Private => (owner.without_mode(), 0o600),
+            SideAccess::Mode(bits) => (owner, bits),
+            SideAccess::Private => (owner.without_mode(), 0o600),
         };
         let file = match owner.create_file(&self.directory, name.as_ref(), OFlags::RDWR, bits) {
-            Err(Errno::EXIST) if mode != WriteMode::New => return Ok((self.open_file(name, OFlags::RDWR)?, false)),
+            Err(Errno::EXIST) if mode != SideWriteMode::New => return Ok((self.open_file(name, OFlags::RDWR)?, false)),
             created => File::from(created?),
         };
         let made = file.metadata()?;
@@ -227,7 +227,7 @@ impl SideDir for DiskDir {
         self.path.read_dir()?.map(|entry| Ok(entry?.file_name().to_string_lossy().into())).collect()
     }
 
-    fn read(&self, name: &str, len_max: usize) -> io::Result<Option<Contents>> {
+    fn read(&self, name: &str, len_max: usize) -> io::Result<Option<SideContents>> {
         let file = match self.open_file(name, OFlags::RDONLY) {
             Err(Errno::NOENT) => return Ok(None),
             opened => opened?,
@@ -239,15 +239,15 @@ impl SideDir for DiskDir {
         }
         let metadata = file.metadata()?;
         let mut bytes = Vec::new();
-        Ok(Some(Contents {
+        Ok(Some(SideContents {
             bytes: file.take(len_max as u64).read_to_end(&mut bytes).map(|_| bytes),
             modified: metadata.modified()?,
             locker: locker.map(|pid| (pid, metadata)),
         }))
     }
 
-    fn write(&self, name: &str, bytes: &[u8], access: Access, mode: WriteMode) -> io::Result<()> {
-        if mode == WriteMode::Unflushed {
+    fn write(&self, name: &str, bytes: &[u8], access: SideAccess, mode: SideWriteMode) -> io::Result<()> {
+        if mode == SideWriteMode::Unflushed {
             return self.overwrite_or_replace(name, bytes, access);
         }
         let (file, _) = self.open_to_write(name, access, mode)?;

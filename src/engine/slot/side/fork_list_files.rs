@@ -5,7 +5,7 @@
 //!
 //! Releases up to 0.4.0 wrote no copy, so the file `has-fork-list` tells an empty list from a missing one.
 
-use super::dir::{Access, SideDir, WriteMode};
+use super::dir::{SideAccess, SideDir, SideWriteMode};
 use super::{SideCopy, SideFile};
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::file_name::HAS_FORK;
@@ -57,11 +57,11 @@ impl SideFile for ForkListFiles {
         for fork in old.difference(forks) {
             dir.remove(&file(fork))?;
         }
-        let access = Access::Mode(self.mode);
+        let access = SideAccess::Mode(self.mode);
         for fork in forks.difference(&old) {
-            dir.write(&file(fork), &[], access, WriteMode::InPlace)?;
+            dir.write(&file(fork), &[], access, SideWriteMode::InPlace)?;
         }
-        if has_marker { Ok(()) } else { dir.write(MARKER, &[], access, WriteMode::InPlace) }
+        if has_marker { Ok(()) } else { dir.write(MARKER, &[], access, SideWriteMode::InPlace) }
     }
 
     /// Keeps the forks that at least half of the lists have, because an AZ that was away may still list a removed fork.

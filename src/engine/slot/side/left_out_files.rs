@@ -1,7 +1,7 @@
 //! Records the forks that a promoted volume never received: an empty file `left-out-<fork>` in each AZ. Forks that
 //! backups do not include are not reported as lost.
 
-use super::dir::{Access, SideDir, WriteMode};
+use super::dir::{SideAccess, SideDir, SideWriteMode};
 use super::{SideCopy, SideFile};
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::file_name::LEFT_OUT;
@@ -38,7 +38,7 @@ impl SideFile for LeftOutFiles {
             dir.remove(&name(id))?;
         }
         for id in forks.difference(&old) {
-            dir.write(&name(id), &[], Access::Mode(self.mode), WriteMode::New)?;
+            dir.write(&name(id), &[], SideAccess::Mode(self.mode), SideWriteMode::New)?;
         }
         Ok(())
     }

@@ -46,7 +46,7 @@ impl<T> SideCopy<T> {
         dir: &dyn SideDir,
         name: &str,
         len_max: usize,
-        decode: impl FnOnce(dir::Contents) -> Option<T>,
+        decode: impl FnOnce(dir::SideContents) -> Option<T>,
     ) -> SideCopy<T> {
         match dir.read(name, len_max) {
             Ok(Some(contents)) => decode(contents).map_or(SideCopy::Damaged, SideCopy::Good),

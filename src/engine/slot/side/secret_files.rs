@@ -1,7 +1,7 @@
 //! The secrets of `quorate serve`. They lie in the volume's directories, beside the slots. So the next writer has them
 //! after a fail-over, and no fork, clone or backup does.
 
-use super::dir::{Access, SideDir};
+use super::dir::{SideAccess, SideDir};
 use super::{SideCopy, SideFile};
 use std::io;
 
@@ -27,7 +27,7 @@ impl SideFile for SecretFile {
     }
 
     fn store(&self, dir: &dyn SideDir, text: &String) -> io::Result<()> {
-        dir.stage(self.0, text.as_bytes(), Access::Private)?;
+        dir.stage(self.0, text.as_bytes(), SideAccess::Private)?;
         dir.publish(self.0)
     }
 

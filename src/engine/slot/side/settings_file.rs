@@ -4,7 +4,7 @@
 //! renames the files only once four are durable. So a full disk changes nothing, and a crash leaves the old settings or
 //! the new ones. A write that hangs keeps its lock, so no later one overtakes it.
 
-use super::dir::{Access, SideDir};
+use super::dir::{SideAccess, SideDir};
 use super::dirs::{SideDirs, SideError};
 use super::{SideCopy, SideFile};
 #[cfg(feature = "cli")]
@@ -24,7 +24,7 @@ use uuid::Uuid;
 pub const READ_MIN: usize = 3;
 const WRITTEN_MIN: usize = 4;
 /// Everybody who can enter the directory may read the file.
-const ACCESS: Access = Access::Mode(0o644);
+const ACCESS: SideAccess = SideAccess::Mode(0o644);
 /// The longest wait for another change.
 #[cfg(feature = "cli")]
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);

@@ -18,7 +18,7 @@ mod recently_dead;
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
-use crate::engine::disk::SPACE_LEAST;
+use crate::engine::disk::ALLOCATION_STEP_MIN;
 use crate::engine::format::pack;
 use crate::engine::format::record::RecordFields;
 use crate::engine::log::buffer::AppendGuard;
@@ -124,7 +124,7 @@ impl Appender {
 
     /// Records that space up to `end` was requested from the slots and may come from their reserve.
     pub fn note_lent(&self, end: Lsn) {
-        self.lent_to.fetch_max(end.ceil(SPACE_LEAST).0, Ordering::Relaxed);
+        self.lent_to.fetch_max(end.ceil(ALLOCATION_STEP_MIN).0, Ordering::Relaxed);
     }
 
     /// See [`Packer::make_default`].

@@ -462,7 +462,7 @@ impl Appender {
                 // Cache the page itself if possible, because comparing bytes gives shorter deltas than comparing
                 // digests.
                 if let Some(new) = &p.after
-                    && pages.has_room()
+                    && pages.has_free_space()
                 {
                     pages.keep(*lsn, summary.with(new.clone().into()));
                 }

@@ -187,7 +187,7 @@ impl Checkpoint {
         let stamps = owner.timeline.take_stamps();
         drop(append);
         let mut past = owner.timeline.retention().clone();
-        past.made_from(state.redo);
+        past.record_rewind(state.redo);
         past.checkpoint(RestoreBase { redo, rewound: at, wall_us, age_us, ..RestoreBase::default() }, stamps, &[]);
         let layers: Vec<&Arc<Layer>> = state.frozen.iter().chain([&state.current]).collect();
         Checkpoint {

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The approximate overhead of a record, in bytes beyond its payload.
-pub(crate) const BESIDE_PAYLOAD: u64 = 100;
+pub(crate) const RECORD_OVERHEAD_ESTIMATE: u64 = 100;
 /// A view that has been open for this time is not expected to end soon.
 const VIEW_AGE_OLD: Duration = Duration::from_secs(1);
 /// The time within which a watch replaces its view with a newer one.
@@ -84,7 +84,8 @@ impl Cleaner {
                     Relocation::Nothing => (),
                     Relocation::Image => contents.images.push(page),
                     Relocation::Deltas { deltas, .. } => {
-                        let lens = deltas.iter().map(|delta| delta.patch.payload.len() as u64 + BESIDE_PAYLOAD);
+                        let lens =
+                            deltas.iter().map(|delta| delta.patch.payload.len() as u64 + RECORD_OVERHEAD_ESTIMATE);
                         contents.delta_bytes += lens.sum::<u64>();
                     }
                 }

@@ -80,7 +80,7 @@ pub(crate) fn build(
     let freed = recovered.freed.clone();
     seeded_bug!(FreedUnnamed: freed = manifest.freed.clone());
     let kept = freed.kept(&history);
-    past.retain_unnamed(&manifest.freed, &kept);
+    past.retain_unreferenced(&manifest.freed, &kept);
     log_buffer.set_limit(log_limit(&kept, options.extents_max()));
     let pacer = Arc::new(Pacer::default());
     let replicator = ReplicatorParts {

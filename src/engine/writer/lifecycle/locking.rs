@@ -9,7 +9,7 @@ use crate::engine::format::superblock::Superblock;
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::recovery::open::LockStep;
 use crate::engine::slot::earlier_writes;
-use crate::engine::slot::locks::{self, Locks};
+use crate::engine::slot::locks::{self, WriterLocks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::Workers;
 use crate::engine::writer::lifecycle::open::OpenVolume;
@@ -65,14 +65,14 @@ pub(super) struct Locking<'a> {
     pub options: &'a Options,
     /// The AZs that have answered in time. The open does not access the others again.
     pub reached: Azs,
-    pub taken: Option<(u64, Mutex<Locks>)>,
+    pub taken: Option<(u64, Mutex<WriterLocks>)>,
 }
 
 impl Locking<'_> {
     pub fn step(&mut self, step: LockStep) -> Result<(), OpenError> {
         match (step, &self.taken) {
             (LockStep::Claim { epoch, slots, synchronous }, _) => self.take(epoch, slots, synchronous.as_deref()),
-            (LockStep::Decide { previous, whole }, Some((epoch, locks))) => {
+            (LockStep::Decide { previous, is_complete: whole }, Some((epoch, locks))) => {
                 if short_timeout::is_on()
                     && self.mode.heir.is_none_or(|(heir, _)| heir.history().last().epoch != previous)
                 {
@@ -82,7 +82,7 @@ impl Locking<'_> {
                 // Skip this check in a fast failover, where the previous writer's writes are unlikely to have ended
                 // yet. It is repeated before the tail files are merged.
                 if !short_timeout::is_on() && earlier_writes::have_ended(&self.reached, previous, *epoch, whole) {
-                    Locks::tell_quiet(locks);
+                    WriterLocks::record_quiet(locks);
                 }
                 Ok(())
             }
@@ -111,7 +111,7 @@ impl Locking<'_> {
         if let Some(newest) = synchronous {
             (self.mode.synchronous_steps()?.check)(&self.reached, newest, self.options)?;
         }
-        let (taken, silent) = Locks::take(&self.reached, epoch, self.options.door, &self.options.address)?;
+        let (taken, silent) = WriterLocks::take(&self.reached, epoch, self.options.door, &self.options.address)?;
         self.leave_out(silent);
         if overrules != BY_FORCE {
             locks::give_way(&self.reached, epoch, overrules)?;

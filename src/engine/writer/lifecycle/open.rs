@@ -14,14 +14,14 @@ use crate::base::lsn::{Lsn, Slot};
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::disk::control_socket::{self, ControlServer};
-use crate::engine::disk::watch_thread::Subscription;
+use crate::engine::disk::watch_thread::WatchSubscription;
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::reader::parent::base_of;
 use crate::engine::recovery::choose::explain;
 use crate::engine::recovery::{open, read_keys};
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::az_files::AzFiles;
-use crate::engine::slot::locks::{self, Locks};
+use crate::engine::slot::locks::{self, WriterLocks};
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::slot::{fork_backup, fork_places, left_over};
@@ -77,7 +77,7 @@ struct RealParts {
     az_files: Arc<AzFiles>,
     replacing: Mutex<()>,
     /// Dropping this stops the thread that watches the directories.
-    listener: Arc<Mutex<Option<Subscription>>>,
+    listener: Arc<Mutex<Option<WatchSubscription>>>,
     /// Signals the end of the background thread.
     background: WorkEnd,
 }
@@ -144,7 +144,7 @@ impl OpenVolume {
         let lock = |step| locking.step(step);
         let opened = match heir {
             _ if mode.is_clone => open::open_clone(&*workers, lock),
-            Some(heir) => open::open_warm(&*workers, &|| heir.witness(), lock),
+            Some(heir) => open::open_warm(&*workers, &|| heir.followed_epoch(), lock),
             None => open::open(&*workers, lock),
         };
         let opened = opened.map_err(|error| explain(error, &azs, options))?;
@@ -402,14 +402,14 @@ pub(crate) fn new_directories(
     options: &Options,
     epoch: u64,
     clone: bool,
-) -> Result<(Azs, Locks), OpenError> {
+) -> Result<(Azs, WriterLocks), OpenError> {
     let mut azs = Azs::create(at, options.allow_volatile, options.allow_remote, clone)?;
     azs.file_mode = options.file_mode;
     // Another process may be making a volume there.
     if let (Some(holder), _) = locks::holder(&azs) {
         return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
     }
-    let (locks, _) = Locks::take(&azs, epoch, options.door, &options.address)?;
+    let (locks, _) = WriterLocks::take(&azs, epoch, options.door, &options.address)?;
     // Another process may have made a volume since the first check, or be opening one.
     locks::give_way(&azs, epoch, 0)?;
     if !left_over::may_be_cleared(&azs.slots(), clone) {

@@ -9,7 +9,7 @@
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::config::keys::Keys;
-use crate::engine::format::sealed::Run;
+use crate::engine::format::sealed::EncryptionRun;
 use crate::engine::seal::family::ForkKey;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::{KeyList, Keyring, PLAIN};
@@ -61,7 +61,7 @@ impl KeysAtOpen {
             && let Some(new) = sealer.take()
         {
             let old = if key == PLAIN { None } else { ring.key_at(key, Lsn::NONE) };
-            sealer = old.map(|old| Sealer::of(Run { key, ..new.run }, old, ring.list.newest.log));
+            sealer = old.map(|old| Sealer::of(EncryptionRun { key, ..new.run }, old, ring.list.newest.log));
             named = None;
             next = Some(new);
         }

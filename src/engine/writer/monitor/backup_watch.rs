@@ -193,7 +193,7 @@ impl BackupWatch {
     /// The error for a commit that has waited too long, or is not shipped in time.
     pub fn late(&self, otherwise: &str) -> RemoteError {
         let note = self.state.lock().note.clone().unwrap_or_default();
-        let why = match note.trouble {
+        let why = match note.error {
             _ if note.is_paused => "a standby is being promoted; wait for the outcome".into(),
             Some(error) => error,
             None => otherwise.into(),

@@ -25,7 +25,7 @@ pub(crate) struct CommitMode {
 
 /// The lease and retention settings (the *plan*) that the writer wants its lineage in the bucket to have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct LinePlan {
+pub(crate) struct LineagePlan {
     /// The version number of these settings, which rises with each change.
     pub number: u64,
     pub lease: Option<Duration>,
@@ -37,8 +37,8 @@ pub(crate) struct LinePlan {
 struct ModeState {
     /// The lease period. It is set while commits wait for the bucket.
     lease: Option<Duration>,
-    plan: LinePlan,
-    /// The version number of the newest settings (`LinePlan`) that a confirmed lineage of this writer has in the
+    plan: LineagePlan,
+    /// The version number of the newest settings (`LineagePlan`) that a confirmed lineage of this writer has in the
     /// bucket.
     fulfilled: Option<u64>,
     /// The last term that this writer has owned.
@@ -72,7 +72,7 @@ pub(crate) struct Succession {
 impl CommitMode {
     pub fn new(core: Arc<WriterCore>, replication: Arc<Replication>) -> CommitMode {
         let lease = replication.lock().replicas().commit_setting().lease;
-        let state = ModeState { lease, plan: LinePlan { lease, ..LinePlan::default() }, ..ModeState::default() };
+        let state = ModeState { lease, plan: LineagePlan { lease, ..LineagePlan::default() }, ..ModeState::default() };
         CommitMode { core, replication, state: Mutex::new(state) }
     }
 
@@ -127,7 +127,7 @@ impl CommitMode {
     }
 
     #[cfg(feature = "backup")]
-    pub fn plan(&self) -> LinePlan {
+    pub fn plan(&self) -> LineagePlan {
         self.state.lock().plan
     }
 
@@ -138,14 +138,14 @@ impl CommitMode {
                 lease.is_none() || state.lease.is_some(),
                 "F12: a lineage would be synchronous before the superblocks"
             );
-            state.plan = LinePlan { number: state.plan.number + 1, lease, keep };
+            state.plan = LineagePlan { number: state.plan.number + 1, lease, keep };
         });
     }
 
     /// Records that a lineage with these settings is confirmed, and that the bucket has everything that this writer has
     /// shown or could show.
     #[cfg(feature = "backup")]
-    pub fn fulfil(&self, plan: LinePlan) {
+    pub fn fulfil(&self, plan: LineagePlan) {
         let mut state = self.state.lock();
         assert!(
             state.lease.and(plan.lease).is_none() || state.term.is_some(),
@@ -176,7 +176,7 @@ impl CommitMode {
     }
 
     /// Requests a fence check, and returns the number of the last one that has begun. Call this before a request to the
-    /// bucket, and pass the number to [`CommitMode::counted`].
+    /// bucket, and pass the number to [`CommitMode::confirm_shipped`].
     #[cfg(feature = "backup")]
     pub fn begin_check(&self) -> u64 {
         // This fence check also serves the empty commits that are already waiting.
@@ -186,7 +186,7 @@ impl CommitMode {
 
     /// The bucket has confirmed the state `shipped` in `term`.
     #[cfg(feature = "backup")]
-    pub fn counted(&self, term: u64, shipped: Lsn, check: u64) {
+    pub fn confirm_shipped(&self, term: u64, shipped: Lsn, check: u64) {
         assert!(check <= self.core.tickets.last_check(), "F4: a request would confirm reads that came after it");
         let group = (self.core.tickets.waiting(), self.core.clock.now());
         let mut state = self.state.lock();

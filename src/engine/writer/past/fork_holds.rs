@@ -207,7 +207,7 @@ impl OpenVolume {
         writer.forks.state.lock().own.push(id);
         let own = OwnFork { id, holds: Arc::downgrade(&writer.forks), locks };
         self.hold_fork(ForkPin { id, name: None }, state, None)?;
-        Ok(writer.views.look_back(|finder, _| {
+        Ok(writer.views.with_state_finder(|finder, _| {
             let lost = || HistoryError::Late("the fork's state was not kept: please report this".into());
             let (_, pin) = finder.past.forks().find(|(fork, _)| fork.id == id).ok_or_else(lost)?;
             finder.fork_base(&finder.below(finder.past.base_of(pin), pin.lsn)?, &writer.reads, own)

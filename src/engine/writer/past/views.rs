@@ -24,7 +24,7 @@ const SHARED_MAX: Duration = Duration::from_millis(100);
 
 /// The states for which readers share a view.
 #[derive(Clone, Copy)]
-pub(crate) enum SharedState {
+pub(crate) enum SharedViewState {
     Durable,
     /// The newest published state, which may not be durable yet.
     Newest,
@@ -44,7 +44,7 @@ pub(crate) struct WriterViews {
     cleaner_state: Arc<Mutex<CleanerState>>,
     /// Views were taken: the background thread wakes when one may have been kept for too long.
     taken: AtomicBool,
-    /// The shared view for each [`SharedState`].
+    /// The shared view for each [`SharedViewState`].
     shared: [ArcSwapOption<SharedView>; 2],
 }
 
@@ -88,7 +88,7 @@ impl WriterViews {
     }
 
     /// Calls `look` with a finder of past states, while no log that they need can be freed.
-    pub fn look_back<R>(
+    pub fn with_state_finder<R>(
         &self,
         look: impl FnOnce(&StateFinder<'_>, u64) -> Result<R, HistoryError>,
     ) -> Result<R, HistoryError> {
@@ -115,7 +115,7 @@ impl WriterViews {
         &self,
         find: impl FnOnce(&StateFinder<'_>) -> Result<FoundState, HistoryError>,
     ) -> Result<FoundState, HistoryError> {
-        self.look_back(|finder, _| find(finder))
+        self.with_state_finder(|finder, _| find(finder))
     }
 
     /// A view of a past state.
@@ -123,7 +123,7 @@ impl WriterViews {
         &self,
         find: impl FnOnce(&StateFinder<'_>) -> Result<FoundState, HistoryError>,
     ) -> Result<(ReadPoint, Moment), HistoryError> {
-        self.look_back(|finder, generation| {
+        self.with_state_finder(|finder, generation| {
             let found = find(finder)?;
             let map = Arc::new(finder.map(&found, generation)?);
             let view = self.core.reads.view_of(map, found.moment.lsn, self.core.clock.now());
@@ -133,12 +133,12 @@ impl WriterViews {
 
     /// The view that readers share.
     #[inline]
-    pub fn shared(&self, of: SharedState) -> arc_swap::Guard<Option<Arc<SharedView>>> {
+    pub fn shared(&self, of: SharedViewState) -> arc_swap::Guard<Option<Arc<SharedView>>> {
         self.shared[of as usize].load()
     }
 
     /// Makes this the view that readers share from now on.
-    pub fn share(&self, of: SharedState, view: SharedView) {
+    pub fn share(&self, of: SharedViewState, view: SharedView) {
         if self.shared[of as usize].swap(Some(Arc::new(view))).is_none() {
             self.core.background.wake();
         }

@@ -1,7 +1,7 @@
 //! The thread that fetches frames from the bucket for repair when no slot has a group. This is how a restored volume
 //! gets the rest of its log.
 
-use crate::engine::disk::limits::{PATIENCE, start_thread};
+use crate::engine::disk::limits::{RESOURCE_TIMEOUT, start_thread};
 use crate::engine::format::superblock::Geometry;
 use crate::engine::remote::fallback::BucketFallback;
 use crate::engine::repair::copies::{LogPart, SlotCopy};
@@ -22,7 +22,7 @@ pub(crate) fn start(replication: &Arc<Replication>, fallback: Arc<BucketFallback
     let (send, parts) = crossbeam_channel::bounded(1);
     let weak = Arc::downgrade(replication);
     let geometry = replication.core.geometry;
-    start_thread("quorate-fetch", 1 << 20, PATIENCE, move || {
+    start_thread("quorate-fetch", 1 << 20, RESOURCE_TIMEOUT, move || {
         or_end(&weak, || run(&weak, &fallback, &geometry, &parts))
     })?;
     replication.lock().repair().set_fetcher(send);
@@ -52,10 +52,10 @@ fn run(weak: &Weak<Replication>, fallback: &BucketFallback, geometry: &Geometry,
         met_outage = is_unreachable;
         match part {
             Some(part) => {
-                replication.set_fetch_trouble(error.as_ref().map(RemoteError::to_string));
+                replication.set_fetch_error(error.as_ref().map(RemoteError::to_string));
                 replication.lock().repair().fetched(part.from, copy);
             }
-            None => fallback.rest(),
+            None => fallback.clear_cache(),
         }
         replication.poll();
         replication.core.background.wake();

@@ -15,7 +15,7 @@ use crate::engine::log::board::Board;
 use crate::engine::quorum::epochs::{EpochEntry, extent_count, log_limit};
 use crate::engine::writer::members::Members;
 use crate::engine::writer::monitor::commit_timer::CommitTimer;
-use crate::engine::writer::pool::Pool;
+use crate::engine::writer::pool::BlockingPool;
 use crate::engine::writer::replication::notices::Notices;
 use crate::engine::writer::replication::slow_slots::SlowSlots;
 use crate::engine::writer::replicator::Replicator;
@@ -86,7 +86,7 @@ pub(crate) struct Replication {
     /// The epoch history without freed ranges.
     kept: RwLock<Vec<EpochEntry>>,
     /// The thread pool that runs the replicator on behalf of async tasks.
-    poller: Arc<Pool>,
+    poller: Arc<BlockingPool>,
     /// The error of the last fetch from the bucket for repair, if it failed.
     fetch_error: Mutex<Option<String>>,
 }
@@ -151,7 +151,7 @@ impl Replication {
             delivering: Mutex::default(),
             fork_upkeep: OnceLock::new(),
             kept: RwLock::new(kept),
-            poller: Pool::new("quorate-pump", 1),
+            poller: BlockingPool::new("quorate-pump", 1),
             fetch_error: Mutex::default(),
         }
     }
@@ -504,7 +504,7 @@ impl Replication {
         self.fetch_error.lock().clone()
     }
 
-    pub fn set_fetch_trouble(&self, why: Option<String>) {
+    pub fn set_fetch_error(&self, why: Option<String>) {
         *self.fetch_error.lock() = why;
     }
 }

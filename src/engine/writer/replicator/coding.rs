@@ -9,7 +9,7 @@ use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::ColdSetting;
 use crate::engine::quorum::WRITE_QUORUM;
-use crate::engine::repair::coding::{CodingFacts, CodingPass, CodingTrouble, LogAge, PassStep};
+use crate::engine::repair::coding::{CodingError, CodingFacts, CodingPass, LogAge, PassStep};
 use crate::engine::slot::cold::coder::{CodingTask, TaskStep};
 use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob};
 use crate::engine::slot::job::{Job, JobKind};
@@ -44,7 +44,7 @@ pub struct Coding {
     /// The last result of `CodingPass::next`.
     step: PassStep,
     /// The last reason why coding is stuck, and the time since which no stripe has been converted.
-    problem: Option<(CodingTrouble, Duration)>,
+    problem: Option<(CodingError, Duration)>,
     /// The close waits for coding.
     in_close: bool,
 }
@@ -119,13 +119,13 @@ impl Coding {
             return CodingStatus { coded_below: self.pass.coded_below, ..CodingStatus::default() };
         }
         let is_active = self.is_active(replicas);
-        let codes_new_log = !setting.goes_back() && replicas.quorum.live() == SlotSet::ALL;
+        let codes_new_log = !setting.is_reverting() && replicas.quorum.live() == SlotSet::ALL;
         let is_full = replicas.which(|replica| replica.full || replica.may_be_full) != SlotSet::NONE;
         let has_uncheckpointed_stripe = replicas.quorum.vdl().floor(STRIPE) > replicas.redo();
         CodingStatus {
             is_active,
             codes_new_log,
-            has_stripe_to_code: is_active && self.step != PassStep::Wait && !setting.goes_back(),
+            has_stripe_to_code: is_active && self.step != PassStep::Wait && !setting.is_reverting(),
             needs_checkpoint: is_full && !replicas.closing && codes_new_log && has_uncheckpointed_stripe,
             coded_below: self.pass.coded_below,
         }
@@ -194,10 +194,10 @@ impl CodingHandle<'_> {
         let now = replicas.now;
         let setting = replicas.cold();
         if let Some(at) = repair.take_unswapped() {
-            coding.pass.look_again(at);
+            coding.pass.resurvey(at);
         }
-        let is_urgent = !setting.goes_back() && (is_nearly_full(replicas) || repair.lacks_space(now));
-        if is_urgent || setting.goes_back() {
+        let is_urgent = !setting.is_reverting() && (is_nearly_full(replicas) || repair.lacks_space(now));
+        if is_urgent || setting.is_reverting() {
             coding.age.hurry(replicas.redo());
         }
         // A slot may still be working on a stripe conversion that was abandoned. That work must end before the next
@@ -216,9 +216,10 @@ impl CodingHandle<'_> {
             due: coding.age.due(replicas.redo(), &replicas.kept, now),
             usable: able_to_swap(replicas).minus(busy),
             lacks: &|slot, range| lacks(replicas, slot, range),
-            repair_goes_on: repair.can_fill_gaps(now) && replicas.quorum.live().minus(replicas.full()) == SlotSet::ALL,
+            is_repair_running: repair.can_fill_gaps(now)
+                && replicas.quorum.live().minus(replicas.full()) == SlotSet::ALL,
             is_quiet,
-            gives_way: !is_urgent && !repair.pause_after(POLL_INTERVAL, now).is_zero(),
+            yields_to_commits: !is_urgent && !repair.pause_after(POLL_INTERVAL, now).is_zero(),
         };
         if let Some(running) = &mut coding.running {
             if now >= running.until {
@@ -235,7 +236,7 @@ impl CodingHandle<'_> {
             return true;
         }
         coding.step = match coding.pass.next(&facts) {
-            step if step != PassStep::Done && repair.is_paused() => PassStep::Stuck(CodingTrouble::Paused),
+            step if step != PassStep::Done && repair.is_paused() => PassStep::Stuck(CodingError::Paused),
             step => step,
         };
         match &coding.step {
@@ -243,7 +244,7 @@ impl CodingHandle<'_> {
             PassStep::Done => coding.problem = None,
             _ => (),
         }
-        let has_work = matches!(coding.step, PassStep::Survey { .. } | PassStep::Swap(_) | PassStep::WentBack);
+        let has_work = matches!(coding.step, PassStep::Survey { .. } | PassStep::Swap(_) | PassStep::Reverted);
         let may_begin = coding.pauses == 0 && now >= coding.ready_at && (!replicas.closing || coding.in_close);
         // Filling gaps comes first, unless repair needs the space that coding frees.
         let has_turn = has_work && may_begin && (is_urgent || !repair.is_filling_gaps(replicas));
@@ -258,7 +259,7 @@ impl CodingHandle<'_> {
             }
             None => {
                 coding.pass = CodingPass::default();
-                self.change_cold(setting.after_going_back());
+                self.change_cold(setting.after_reverting());
             }
         }
         true
@@ -290,7 +291,7 @@ impl CodingHandle<'_> {
                 }
             }
             TaskStep::OldSuperblock(slot) if replicas.quorum.away(slot).is_some() => {
-                coding.pass.skip(running.task.at, CodingTrouble::Full(slot), now);
+                coding.pass.skip(running.task.at, CodingError::Full(slot), now);
             }
             TaskStep::OldSuperblock(_) => {
                 coding.ready_at = now + SUPERBLOCK_PAUSE;
@@ -397,7 +398,7 @@ impl CodingHandle<'_> {
     pub fn has_coded(&self, to: Lsn) -> bool {
         let setting = self.replicas.cold();
         let is_done = self.coding.step == PassStep::Done || self.coding.pass.is_past(to);
-        !setting.is_on() || is_done && !setting.goes_back()
+        !setting.is_on() || is_done && !setting.is_reverting()
     }
 
     /// The bytes of cold log below `to` that may still have to be converted.
@@ -407,7 +408,7 @@ impl CodingHandle<'_> {
     }
 
     /// Why coding is stuck, and since when.
-    pub fn problem(&self) -> Option<(CodingTrouble, Duration)> {
+    pub fn problem(&self) -> Option<(CodingError, Duration)> {
         self.coding.problem.clone()
     }
 

@@ -57,7 +57,6 @@ mod drill;
 mod events;
 pub(super) mod facts;
 mod fence;
-mod forwarders;
 mod gather;
 mod interface;
 mod job_bounds;
@@ -105,7 +104,7 @@ use std::time::Duration;
 /// The parts that keep the six copies of the log, and the state that they share.
 pub struct Replicator {
     /// Set while nothing uses the volume. Losing a slot then ends the writer, because the volume may be being deleted.
-    pub ends_at_a_loss: bool,
+    pub ends_on_slot_loss: bool,
     replicas: ReplicaSet,
     log_writer: LogWriter,
     fence: FenceChecks,
@@ -164,7 +163,7 @@ impl Replicator {
             events.push(Event::Covered { slot });
         }
         Replicator {
-            ends_at_a_loss: false,
+            ends_on_slot_loss: false,
             log_writer: LogWriter::new(pacer.clone(), options.stagger),
             fence: FenceChecks::default(),
             acknowledger: Acknowledger::new(commit, &tickets, options.stall_max),
@@ -211,7 +210,7 @@ impl Replicator {
                 moved = true;
             }
             let lost = self.replicas.lost();
-            if self.ends_at_a_loss && lost != SlotSet::NONE {
+            if self.ends_on_slot_loss && lost != SlotSet::NONE {
                 self.replicas.tickets.end(EndReason::Closed);
                 break;
             }

@@ -134,8 +134,8 @@ impl Repair {
             moved = true;
         }
         // While commits are running, repair reads the next range only after it has written the previous one.
-        let gives_way = self.scheduler.gives_way(replicas.now) && self.writing.is_some();
-        if self.reading.is_none() && replicas.may_repair() && !gives_way && !self.waits_for_coding {
+        let yields_to_commits = self.scheduler.yields_to_commits(replicas.now) && self.writing.is_some();
+        if self.reading.is_none() && replicas.may_repair() && !yields_to_commits && !self.waits_for_coding {
             moved |= self.begin_next(replicas, superblocks);
         }
         moved
@@ -168,7 +168,7 @@ impl Repair {
             able,
             with_space: able.iter().filter(has_space).collect(),
             has_bucket: self.fetcher.is_some(),
-            in_hand: self.writing.as_ref().map(|running| &running.job),
+            being_written: self.writing.as_ref().map(|running| &running.job),
             now,
         };
         let scrubs = self.scheduler.rounds;

@@ -145,7 +145,7 @@ impl ReplicaSet {
         let superblock = Box::new(self.superblock(slot, scrub));
         self[slot].cold_sent = superblock.cold;
         self[slot].commit_sent = superblock.commit;
-        self.give(slot, Job::WriteSuperblock { superblock, whole: ends_join });
+        self.give(slot, Job::WriteSuperblock { superblock, is_complete: ends_join });
     }
 
     /// The redo point of the manifest that the superblocks reference, or are about to reference.
@@ -211,7 +211,7 @@ impl ReplicaSet {
     pub(super) fn read_disk_events(&mut self) {
         self.disk.read_events();
         if let Some(limits) = self.disk.limits() {
-            for event in limits.take_news() {
+            for event in limits.take_events() {
                 self.events.push(event);
             }
         }

@@ -2,7 +2,7 @@
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::checkpoint::freed::bytes_in;
-use crate::engine::disk::SPACE_LEAST;
+use crate::engine::disk::ALLOCATION_STEP_MIN;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::reach;
 use crate::engine::slot::job::{Job, JobKind};
@@ -13,7 +13,7 @@ use crate::engine::writer::replicator::stall::StallWatch;
 use std::time::Duration;
 
 /// The first allocation step, and the minimum that a slot is asked for.
-const ALLOCATION_MIN: u64 = SPACE_LEAST;
+const ALLOCATION_MIN: u64 = ALLOCATION_STEP_MIN;
 /// The bytes that a full slot tries to allocate at once. This is small, because the other slot on its disk may need the
 /// remaining space.
 const FULL_SLOT_STEP: u64 = format::BLOCK_MAX;
@@ -206,11 +206,6 @@ impl SpaceAhead {
         }
     }
 
-    /// Whether the reserve has a part for removals.
-    pub fn reserves_for_removals(&self) -> bool {
-        self.for_removals.is_some_and(|size| size > 0)
-    }
-
     /// The slots that are reported as full. A slot that is being retried stays in the set until it has got space.
     pub fn reported_full(&self, replicas: &ReplicaSet) -> SlotSet {
         let is_asked_again =
@@ -312,6 +307,11 @@ impl SpaceHandle<'_> {
             self.space.extend(self.replicas, now);
             self.replicas.disk.submit();
         }
+    }
+
+    /// Whether the reserve has a part for removals.
+    pub fn reserves_for_removals(&self) -> bool {
+        self.space.for_removals.is_some_and(|size| size > 0)
     }
 
     /// Keeps allocations small, so that no slot takes space that the other slot on its disk is about to need.

@@ -11,7 +11,7 @@ use crate::base::clock;
 use crate::base::locks::{Mutex, MutexGuard};
 use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
-use crate::engine::disk::limits::{PATIENCE, start_thread};
+use crate::engine::disk::limits::{RESOURCE_TIMEOUT, start_thread};
 use crate::engine::writer::tickets::Parked;
 use crate::health::panics;
 use crate::store::api::read::ReadTxn;
@@ -142,7 +142,7 @@ impl WatchHub {
         let mut state = self.state.lock();
         if !state.has_thread {
             let hub = self.clone();
-            let started = start_thread("quorate-changes", 2 << 20, PATIENCE, move || hub.run());
+            let started = start_thread("quorate-changes", 2 << 20, RESOURCE_TIMEOUT, move || hub.run());
             started.map_err(|none| StoreError::NoThread(none.into()))?;
             state.has_thread = true;
         }

@@ -14,7 +14,7 @@ use crate::input::misnamed::quoted;
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::wait_until_repaired;
 use crate::output::render;
-use quorate::side_files::{self, PASSWORD, TLS_KEYS, TOKEN_KEY, is_litter};
+use quorate::side_files::{self, PASSWORD, TLS_KEYS, TOKEN_KEY, is_system_entry};
 use quorate::{Slot, Volume};
 use serde_json::json;
 use std::fs;
@@ -89,7 +89,8 @@ fn check(old: &Path, directory: &Path) -> Result<PathBuf, CliError> {
                 .any(|start| name.starts_with(start))
                 || [PASSWORD, TOKEN_KEY, TLS_KEYS].contains(&name.trim_end_matches(".new"))
         });
-        if !["backup", "fenced", "forks"].iter().any(|known| name == *known) && !is_of_volume && !is_litter(&name) {
+        if !["backup", "fenced", "forks"].iter().any(|known| name == *known) && !is_of_volume && !is_system_entry(&name)
+        {
             return Err(CliError::new(format!("{} is not empty; specify an empty directory", directory.display())));
         }
     }
@@ -170,7 +171,7 @@ fn move_slots(
     for slot in [2 * az, 2 * az + 1] {
         let place = directory.join(format!("slot-{slot}"));
         // An earlier call may have moved it.
-        if fs::read_dir(&place).is_ok_and(|files| files.flatten().any(|file| !is_litter(file.file_name()))) {
+        if fs::read_dir(&place).is_ok_and(|files| files.flatten().any(|file| !is_system_entry(file.file_name()))) {
             continue;
         }
         // A slot is given up only while the others have the settings.

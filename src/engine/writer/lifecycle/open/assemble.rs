@@ -3,7 +3,7 @@
 use crate::base::locks::Mutex;
 use crate::config::options::Options;
 use crate::engine::disk::Fleet;
-use crate::engine::disk::limits::{PATIENCE, start_thread};
+use crate::engine::disk::limits::{RESOURCE_TIMEOUT, start_thread};
 use crate::engine::disk::watch::DirectoryWatch;
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::page::fork_base::ForkBase;
@@ -11,7 +11,7 @@ use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::recovery::open::Opened;
 use crate::engine::slot::az_files::AzFiles;
 use crate::engine::slot::earlier_writes::EarlierProcesses;
-use crate::engine::slot::locks::Locks;
+use crate::engine::slot::locks::WriterLocks;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::real::{LogWrites, RealDisk};
 use crate::engine::slot::side::successor::SuccessorCheck;
@@ -33,7 +33,7 @@ impl OpenVolume {
         opened: Opened,
         mut azs: Azs,
         workers: Arc<Workers>,
-        locks: Mutex<Locks>,
+        locks: Mutex<WriterLocks>,
         options: &Options,
         is_heir: bool,
         base: Option<Arc<ForkBase>>,
@@ -115,7 +115,7 @@ impl OpenVolume {
             azs: Some(azs.clone()),
         };
         let (guard, background) = WorkEnd::new();
-        start_thread("quorate-bg", 512 << 10, PATIENCE, move || {
+        start_thread("quorate-bg", 512 << 10, RESOURCE_TIMEOUT, move || {
             guard.run(move || background::run(&mine, &surroundings))
         })
         .map_err(OpenError::no_thread)?;

@@ -11,7 +11,7 @@ use crate::engine::recovery::open;
 use crate::engine::recovery::read_keys;
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::fork_places;
-use crate::engine::slot::locks::Locks;
+use crate::engine::slot::locks::WriterLocks;
 use crate::engine::slot::new_place::{self, PlaceVerdict};
 use crate::engine::slot::placement::az_paths;
 use crate::engine::slot::workers::{Workers, start};
@@ -99,7 +99,7 @@ impl OpenVolume {
         let opened = create(&workers, geometry, Durability::Dsync)?;
         // A new volume has no earlier writer, so mark the lock file as `quiet` (no earlier write is in flight). This is
         // done only after the creation, so that the mark also proves that a volume existed here.
-        Locks::tell_quiet(&locks);
+        WriterLocks::record_quiet(&locks);
         let volume = OpenVolume::assemble(opened, azs.clone(), workers, locks, options, false, None)?;
         if let Err(error) = volume.check_holes(options.cold.unwrap_or_default()) {
             drop(volume);

@@ -16,10 +16,10 @@ use uuid::Uuid;
 /// Fails unless the bucket is known to hold no backup, or only that of `own_log`.
 pub(crate) fn check_none(backup: Option<&Backup>, own_log: Option<Uuid>) -> Result<(), OpenError> {
     let Some(Backup { bucket, start_empty: false, .. }) = backup else { return Ok(()) };
-    let newest = check_reachable(bucket).and_then(|()| log::newest_line(&Calls(bucket.clone())));
+    let newest = check_reachable(bucket).and_then(|()| log::newest_lineage(&Calls(bucket.clone())));
     match newest {
-        Ok(Some(line)) if Some(line.geometry.log) != own_log => {
-            Err(OpenError::BackupExists { bucket: bucket.name().into(), volume: line.geometry.volume })
+        Ok(Some(lineage)) if Some(lineage.geometry.log) != own_log => {
+            Err(OpenError::BackupExists { bucket: bucket.name().into(), volume: lineage.geometry.volume })
         }
         Ok(_) => Ok(()),
         Err(error) if error.kind() == ErrorKind::Damaged => {

@@ -4,7 +4,7 @@ use crate::base::clock;
 use crate::base::lsn::{SLOTS, Slot, format};
 use crate::base::memory;
 use crate::config::options::Options;
-use crate::engine::disk::limits::{PATIENCE, start_thread};
+use crate::engine::disk::limits::{RESOURCE_TIMEOUT, start_thread};
 use crate::engine::disk::memory_files::MemoryFiles;
 use crate::engine::disk::unnamed_files::UnnamedFiles;
 use crate::engine::disk::work_end::{FILES_CLOSED_MAX, WorkEnd};
@@ -113,7 +113,7 @@ impl OpenVolume {
         let (guard, background) = WorkEnd::new();
         handle.memory = Some(MemoryParts { slots, background });
         let run = move || guard.run(move || background::run(&writer, &surroundings));
-        start_thread("quorate-bg", 512 << 10, PATIENCE, run).map_err(OpenError::no_thread)?;
+        start_thread("quorate-bg", 512 << 10, RESOURCE_TIMEOUT, run).map_err(OpenError::no_thread)?;
         handle.begin_new(keyring, options)
     }
 }

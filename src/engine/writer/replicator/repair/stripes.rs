@@ -94,7 +94,7 @@ impl Repair {
                 // An answer that the current repair does not wait for belongs to an earlier stripe, whose address is
                 // unknown.
                 let at = self.writing.as_mut().filter(waits).map(|running| running.job.part.from).unwrap_or_default();
-                if has_copy || replicas.cold().goes_back() {
+                if has_copy || replicas.cold().is_reverting() {
                     self.unswapped = self.unswapped.into_iter().chain([at.floor(STRIPE)]).min();
                 }
                 self.written(slot, Some(bytes), replicas);

@@ -9,7 +9,7 @@ use crate::engine::remote::log::RemoteLog;
 use crate::engine::remote::log_object::LogObject;
 use crate::engine::remote::objects::Span;
 use crate::engine::remote::ownership::Claimed;
-use crate::engine::shipping::Outcome;
+use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::mirror::{Mirror, MirrorTarget};
 use crate::engine::shipping::stored_states::StoredState;
 use crate::engine::slot::access::VolumeAccess;
@@ -30,16 +30,16 @@ pub struct ShownState<'a> {
 pub trait StandbyVolume {
     fn state(&self) -> ShownState<'_>;
     fn set_spans(&mut self, _: &[Span]) {}
-    fn enter_term(&mut self, term: u64) -> Outcome<()>;
-    fn apply(&mut self, object: &LogObject, log: &RemoteLog) -> Outcome<()>;
+    fn enter_term(&mut self, term: u64) -> BackupResult<()>;
+    fn apply(&mut self, object: &LogObject, log: &RemoteLog) -> BackupResult<()>;
     /// Makes the newest state of `log` the volume's current state. The volume's own log is known to be correct at least
     /// up to `common`.
-    fn jump(&mut self, common: Lsn, log: &RemoteLog) -> Outcome<()>;
-    fn check_slots(&mut self) -> Outcome<()>;
+    fn jump(&mut self, common: Lsn, log: &RemoteLog) -> BackupResult<()>;
+    fn check_slots(&mut self) -> BackupResult<()>;
     /// Fetches the log that a writer's recovery reads.
-    fn fill_from_redo(&mut self, log: &RemoteLog) -> Outcome<()>;
+    fn fill_from_redo(&mut self, log: &RemoteLog) -> BackupResult<()>;
     /// Stores the lineage's commit mode for the first writer, overriding any older mode on a slot that is unavailable.
-    fn store_mode(&mut self, log: &RemoteLog) -> Outcome<()>;
+    fn store_mode(&mut self, log: &RemoteLog) -> BackupResult<()>;
 
     /// Reads the log object that contains the address `at`, and any number of the following ones.
     fn fetch(log: &RemoteLog, at: Lsn) -> RemoteResult<Vec<Arc<LogObject>>> {
@@ -52,7 +52,7 @@ pub trait StandbyVolume {
 }
 
 impl<F: VolumeAccess> Mirror<F> {
-    pub(super) fn jump_to(&mut self, state: &StoredState, common: Lsn, log: &RemoteLog) -> Outcome<()> {
+    pub(super) fn jump_to(&mut self, state: &StoredState, common: Lsn, log: &RemoteLog) -> BackupResult<()> {
         self.set_term(log.lineage.term);
         self.show(MirrorTarget::of(state), common, true, log)?;
         self.unhide()
@@ -76,29 +76,29 @@ impl<F: VolumeAccess> StandbyVolume for Mirror<F> {
         self.spans = spans.to_vec();
     }
 
-    fn enter_term(&mut self, term: u64) -> Outcome<()> {
+    fn enter_term(&mut self, term: u64) -> BackupResult<()> {
         self.set_term(term);
         self.publish()
     }
 
-    fn apply(&mut self, object: &LogObject, log: &RemoteLog) -> Outcome<()> {
+    fn apply(&mut self, object: &LogObject, log: &RemoteLog) -> BackupResult<()> {
         Mirror::apply(self, object, log)
     }
 
-    fn jump(&mut self, common: Lsn, log: &RemoteLog) -> Outcome<()> {
+    fn jump(&mut self, common: Lsn, log: &RemoteLog) -> BackupResult<()> {
         self.jump_to(&StoredState::newest(log)?, common, log)
     }
 
-    fn check_slots(&mut self) -> Outcome<()> {
+    fn check_slots(&mut self) -> BackupResult<()> {
         Mirror::check_slots(self)
     }
 
-    fn fill_from_redo(&mut self, log: &RemoteLog) -> Outcome<()> {
+    fn fill_from_redo(&mut self, log: &RemoteLog) -> BackupResult<()> {
         while self.fill(self.shown.redo, log)? {}
         Ok(())
     }
 
-    fn store_mode(&mut self, log: &RemoteLog) -> Outcome<()> {
+    fn store_mode(&mut self, log: &RemoteLog) -> BackupResult<()> {
         self.shown.commit = CommitSetting { lease: log.lineage.lease, is_forced: false, changes: u32::MAX };
         self.publish()
     }

@@ -29,7 +29,7 @@ use crate::engine::shipping::comparison::LogExtent;
 use crate::engine::shipping::forks::former_writer;
 use crate::engine::shipping::mirror::{Mirror, MirrorTarget};
 use crate::engine::shipping::stored_states::StoredState;
-use crate::engine::shipping::{Outcome, comparison};
+use crate::engine::shipping::{BackupResult, comparison};
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
@@ -112,7 +112,7 @@ impl StoredState {
 
 impl LocalVolume {
     /// Reads the volume in the directories. `None` if they are blank.
-    fn read(azs: &Azs, workers: &impl VolumeAccess) -> Outcome<Option<LocalVolume>> {
+    fn read(azs: &Azs, workers: &impl VolumeAccess) -> BackupResult<Option<LocalVolume>> {
         let survey = match Survey::take_all(workers) {
             Err(OpenError::NoVolume(_)) => return Ok(None),
             survey => survey?,
@@ -159,12 +159,12 @@ impl LocalVolume {
 
 impl Following {
     /// Makes the directories a standby of the bucket. They can be read once this returns.
-    pub fn start(at: &Placement, calls: &Calls, options: &Options) -> Outcome<Following> {
+    pub fn start(at: &Placement, calls: &Calls, options: &Options) -> BackupResult<Following> {
         Following::start_on(at, calls, options, start)
     }
 
     /// Like `start`, for a named fork. A new copy gets the identity `volume`.
-    pub fn start_fork(at: &Placement, calls: &Calls, options: &Options, volume: Uuid) -> Outcome<Following> {
+    pub fn start_fork(at: &Placement, calls: &Calls, options: &Options, volume: Uuid) -> BackupResult<Following> {
         Following::start_as(at, calls, options, start, Some(volume))
     }
 }
@@ -176,7 +176,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         calls: &Calls,
         options: &Options,
         start: impl Fn(&Azs, &Options) -> Result<Arc<F>, OpenError>,
-    ) -> Outcome<Self> {
+    ) -> BackupResult<Self> {
         Following::start_as(at, calls, options, start, None)
     }
 
@@ -186,7 +186,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         options: &Options,
         start: impl Fn(&Azs, &Options) -> Result<Arc<F>, OpenError>,
         fork: Option<Uuid>,
-    ) -> Outcome<Self> {
+    ) -> BackupResult<Self> {
         options.check_limit()?;
         let log = RemoteLog::open(calls)?;
         if fork.is_none() {
@@ -262,7 +262,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
 
     /// Starts following with the volume that is already in the directories. Fails if that would discard log that must
     /// be kept.
-    fn resume_local(&mut self, local: LocalVolume) -> Outcome<()> {
+    fn resume_local(&mut self, local: LocalVolume) -> BackupResult<()> {
         let own = &local.state;
         let bucket = self.log.calls.name();
         let (common, is_bucket_behind) = self.compare((&own.history, own.end))?;
@@ -327,7 +327,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
     }
 
     /// Fills one frame that a slot lacks. Returns false if there is no such frame.
-    pub fn fill(&mut self) -> Outcome<bool> {
+    pub fn fill(&mut self) -> BackupResult<bool> {
         let filled = self.mirror.fill(Lsn::NONE, &self.log);
         if !matches!(filled, Ok(true)) {
             self.log.clear_object_cache();
@@ -358,7 +358,7 @@ impl<M: StandbyVolume> Following<M> {
 
     /// The end of the log that a volume and the bucket share, and whether the bucket is behind the volume or has no
     /// complete state.
-    fn compare(&self, own: LogExtent<'_>) -> Outcome<(Lsn, bool)> {
+    fn compare(&self, own: LogExtent<'_>) -> BackupResult<(Lsn, bool)> {
         let Some(head) = &self.log.head else { return Ok((Lsn::NONE, true)) };
         let position = head.position;
         let mut history = head.history.clone();
@@ -369,13 +369,13 @@ impl<M: StandbyVolume> Following<M> {
     }
 
     /// Jumps to the bucket's newest state, skipping the states in between.
-    fn jump(&mut self, common: Lsn) -> Outcome<()> {
+    fn jump(&mut self, common: Lsn) -> BackupResult<()> {
         self.last = None;
         self.mirror.jump(common, &self.log)
     }
 
     /// Polls the bucket once. Returns whether more log may be available immediately.
-    pub fn poll(&mut self) -> Outcome<bool> {
+    pub fn poll(&mut self) -> BackupResult<bool> {
         let calls = self.log.calls.clone();
         let (hits, waited) = std::mem::take(&mut self.hits);
         let is_behind = hits >= 3 && waited >= ONE_BY_ONE_MAX;
@@ -440,7 +440,7 @@ impl<M: StandbyVolume> Following<M> {
     /// Whether the log really ends at the missing object `next`. That object may instead be lost, or the bucket emptied
     /// or unmounted. Requests cost money except in a directory, so other object stores are checked only along with a
     /// fence check.
-    fn ends_at(&self, next: LogObjectName, is_fence_check: bool) -> Outcome<bool> {
+    fn ends_at(&self, next: LogObjectName, is_fence_check: bool) -> BackupResult<bool> {
         let calls = &self.log.calls;
         if is_fence_check && log::newest_name(calls, next.term)?.is_some_and(|newest| newest > next) {
             return Ok(false);
@@ -450,7 +450,7 @@ impl<M: StandbyVolume> Following<M> {
 
     /// Records a wait for the claimed `term` to get a lineage that has caught up. No log can be trusted until then.
     /// Fails once the wait has lasted for `stall_max`.
-    fn wait_for_claim(&mut self, term: u64) -> Outcome<()> {
+    fn wait_for_claim(&mut self, term: u64) -> BackupResult<()> {
         let now = clock::now();
         let since = match self.claimed {
             Some((known, since)) if known == term => since,
@@ -470,7 +470,7 @@ impl<M: StandbyVolume> Following<M> {
 
     /// Writes a log object to the slots. Returns false if it cannot be applied, because log before it was never
     /// shipped.
-    fn apply(&mut self, object: &LogObject) -> Outcome<bool> {
+    fn apply(&mut self, object: &LogObject) -> BackupResult<bool> {
         if object.header.position.floor > self.mirror.state().manifest {
             return Ok(false);
         }
@@ -480,7 +480,7 @@ impl<M: StandbyVolume> Following<M> {
     }
 
     /// Brings the slots up to the end of `self.log`. `claimed` is the highest known term.
-    fn catch_up(&mut self, claimed: u64) -> Outcome<CatchUp> {
+    fn catch_up(&mut self, claimed: u64) -> BackupResult<CatchUp> {
         let end = self.mirror.state().end;
         let term = self.log.lineage.term;
         self.mirror.set_spans(&self.log.spans);

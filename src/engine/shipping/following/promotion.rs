@@ -14,7 +14,7 @@ use crate::engine::remote::ownership::{self, Claimed};
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::shipper::first_lineage;
 use crate::engine::shipping::vacancy::Vacancy;
-use crate::engine::shipping::{Outcome, comparison};
+use crate::engine::shipping::{BackupResult, comparison};
 use crate::error::RemoteError;
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ impl Promotion {
 
 impl<M: StandbyVolume> Following<M> {
     /// Catches up with the bucket in advance, because a claim stops the owner's commits and all standbys.
-    pub fn prepare_claim(&mut self, promotion: Promotion) -> Outcome<()> {
+    pub fn prepare_claim(&mut self, promotion: Promotion) -> BackupResult<()> {
         let calls = self.log.calls.clone();
         let log = RemoteLog::open(&calls)?;
         let shipped = log.head.as_ref().map_or(Lsn::NONE, |head| head.position.complete);
@@ -83,7 +83,7 @@ impl<M: StandbyVolume> Following<M> {
     }
 
     /// Takes over the backup. From then on, the previous owner can add nothing to the bucket's log.
-    pub fn claim(&mut self, promotion: Promotion) -> Outcome<()> {
+    pub fn claim(&mut self, promotion: Promotion) -> BackupResult<()> {
         for _ in 1..CLAIMS_MAX {
             match self.claim_once(promotion) {
                 Err(BackupError::Remote(RemoteError::Outbid { .. })) if promotion.vacancy.is_none() => (),
@@ -93,7 +93,7 @@ impl<M: StandbyVolume> Following<M> {
         self.claim_once(promotion)
     }
 
-    pub fn claim_once(&mut self, promotion: Promotion) -> Outcome<()> {
+    pub fn claim_once(&mut self, promotion: Promotion) -> BackupResult<()> {
         // Skip catching up before the claim in the usual case, where the standby's last poll has just found nothing
         // new.
         let is_current = promotion.vacancy.is_some()
@@ -157,14 +157,14 @@ impl<M: StandbyVolume> Following<M> {
     }
 
     /// Whether the previous owner has given up its term with an offer, after shipping everything.
-    fn has_switched(&self) -> Outcome<bool> {
+    fn has_switched(&self) -> BackupResult<bool> {
         let calls = &self.log.calls;
         let newest = Renewal::read(calls, log::highest(calls, RENEWALS)?)?.flatten();
         Ok(newest.is_some_and(|renewal| renewal.ends(self.log.lineage.term)))
     }
 
     /// Reads the log after the claim of `term`. Fails if the facts on which the promotion was decided no longer hold.
-    fn read_log_for(&mut self, promotion: Promotion, term: u64) -> Outcome<()> {
+    fn read_log_for(&mut self, promotion: Promotion, term: u64) -> BackupResult<()> {
         self.log = RemoteLog::open(&self.log.calls)?;
         // A rival that was considered dead may have written its lineage just before this standby's claim.
         let Some(vacancy) = promotion.vacancy else { return self.check_is_first(promotion, term) };
@@ -174,7 +174,7 @@ impl<M: StandbyVolume> Following<M> {
     }
 
     /// Takes the name of the primary's next renewal. If the primary was faster, an automatic promotion gives up (F9).
-    fn take_lease(&self, renewal: &Renewal, vacancy: Option<Vacancy>) -> Outcome<()> {
+    fn take_lease(&self, renewal: &Renewal, vacancy: Option<Vacancy>) -> BackupResult<()> {
         let calls = &self.log.calls;
         let is_next_term = vacancy.is_none_or(|vacancy| renewal.term == vacancy.claim + 1);
         assert!(is_next_term, "F9: a standby would take the lease from a primary that it has not watched");
@@ -194,7 +194,7 @@ impl<M: StandbyVolume> Following<M> {
     }
 
     /// Waits while another standby has claimed a term but not written its lineage. Returns the highest term.
-    fn wait_for_rival(&mut self, promotion: Promotion) -> Outcome<u64> {
+    fn wait_for_rival(&mut self, promotion: Promotion) -> BackupResult<u64> {
         let calls = self.log.calls.clone();
         let own = self.mirror.state().geometry.volume;
         let begun = clock::now();
@@ -216,7 +216,7 @@ impl<M: StandbyVolume> Following<M> {
     }
 
     /// Fails if another standby was promoted first. `claimed` is the highest known term.
-    fn check_is_first(&mut self, promotion: Promotion, claimed: u64) -> Outcome<()> {
+    fn check_is_first(&mut self, promotion: Promotion, claimed: u64) -> BackupResult<()> {
         if self.log.lineage.geometry.volume == self.mirror.state().geometry.volume || !promotion.is_overtaken(&self.log)
         {
             return Ok(());

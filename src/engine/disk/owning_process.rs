@@ -14,7 +14,7 @@ use zerocopy::FromBytes;
 
 /// The process that opened a volume.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Opener {
+pub(crate) struct OwningProcess {
     id: u64,
     /// The memory page with this process's ID. `None` if the kernel cannot wipe pages on fork.
     page: Option<&'static AtomicU64>,
@@ -25,15 +25,15 @@ static PAGE: OnceLock<Option<&'static AtomicU64>> = OnceLock::new();
 #[used]
 static MAPPING: AtomicPtr<MmapMut> = AtomicPtr::new(std::ptr::null_mut());
 
-impl Opener {
+impl OwningProcess {
     /// Identifies the current process as the one that opens a volume.
-    pub fn new() -> Opener {
+    pub fn new() -> OwningProcess {
         let id = u64::from(std::process::id());
         let page = *PAGE.get_or_init(new_page);
         if let Some(page) = page {
             page.store(id, Ordering::Relaxed);
         }
-        Opener { id, page }
+        OwningProcess { id, page }
     }
 
     /// Whether this is the process that opened the volume, and no child of it.
