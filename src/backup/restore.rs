@@ -20,7 +20,7 @@ use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::mirror::{Mirror, MirrorTarget};
 use crate::engine::slot::fork_places;
 use crate::engine::slot::left_over::{self, LeftOver};
-use crate::engine::slot::locks;
+use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::start;
 use crate::engine::writer::lifecycle::locking::{BY_FORCE, OpenMode};
@@ -184,7 +184,7 @@ impl Archive {
         let root = VolumeDirs::root(&azs);
         if left_over::examine(&azs.slots()) == Some(LeftOver::Clone)
             && root.superblock().is_some_and(|own| !own.is_standby())
-            && locks::holder(&azs).0.is_none()
+            && lock_files::holder(&azs).0.is_none()
         {
             for fork in &root.forks()? {
                 fork.delete(&self.options)?;
@@ -283,7 +283,7 @@ impl Volume {
     pub fn set_upstream(&self, bucket: Bucket) -> Result<(), RemoteError> {
         let w = &self.clone().into_handle().writer;
         let url = bucket.own_url();
-        let is_needed = w.replicator().replicas().upstream().is_some();
+        let is_needed = w.replicator().copies().upstream().is_some();
         let Some(fallback) = w.reads.pages.reader.fallback() else { return Ok(()) };
         if !is_needed {
             return Ok(());

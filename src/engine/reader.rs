@@ -25,14 +25,14 @@ use crate::engine::recovery::complete_tail::flush_what_was_read;
 use crate::engine::recovery::missing::missing;
 use crate::engine::recovery::open::{Recovered, fence_check, recover};
 use crate::engine::recovery::redo::redo_map;
-use crate::engine::recovery::unsettled::LastChanges;
+use crate::engine::recovery::unsettled::LastChangeLsns;
 use crate::engine::recovery::{rescue, verify};
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files;
 use crate::engine::slot::workers::{Workers, start};
-use crate::engine::slot::{fork_backup, locks, possible_gaps, superblock_io};
+use crate::engine::slot::{fork_backup, lock_files, possible_gaps, superblock_io};
 use crate::engine::snapshots::find::StateFinder;
 use crate::error::{HistoryError, OpenError, ReadError, ReplaceError, Unknown};
 use crate::health::Gap;
@@ -324,14 +324,14 @@ impl ReadOnlyVolume {
 
     /// The commits above `settled` that may have been acknowledged.
     pub fn unsettled(&self) -> Option<Unsettled> {
-        let last = LastChanges::of(&self.recovered);
+        let last = LastChangeLsns::of(&self.recovered);
         if let Some(unsettled) = last.with_quorum_above(self.settled) {
             return Some(unsettled);
         }
         let unsettled = last.above(self.settled)?;
         let has_writer = match self.real_slots() {
             Some((_, azs)) if self.reads.is_here() => {
-                locks::holder(&azs.only(self.recovered.survey.ours())).0.is_some()
+                lock_files::holder(&azs.only(self.recovered.survey.ours())).0.is_some()
             }
             _ => false,
         };

@@ -3,6 +3,7 @@
 mod ask;
 mod backup;
 pub(crate) mod chain;
+pub(crate) mod failed_open;
 mod history;
 mod key;
 pub(crate) mod kind;
@@ -13,7 +14,6 @@ mod read;
 pub(crate) mod refusal;
 mod settings;
 mod slot;
-pub(crate) mod step;
 mod upkeep;
 mod write;
 

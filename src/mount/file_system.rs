@@ -5,8 +5,8 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::locks::Mutex;
 use crate::mount::error::{CallError, MountError};
+use crate::mount::growth_limit::Quota;
 use crate::mount::lookup_cache::LookupCache;
-use crate::mount::quota::Quota;
 use crate::mount::read_ahead::ReadAhead;
 use crate::mount::redo_logs::RedoLogs;
 use crate::mount::write_queue::{PendingWrite, WriteQueue, len_after};

@@ -19,13 +19,13 @@ mod error;
 mod file_overlay;
 pub(crate) mod file_system;
 mod fuse;
+mod growth_limit;
 mod kernel_cache;
 mod listener_threads;
 mod lookup_cache;
 mod names;
 mod positions;
 mod queue_cost;
-mod quota;
 mod read_ahead;
 mod redo_logs;
 mod temporary;
@@ -51,7 +51,7 @@ use write_queue::QueueThread;
 #[cfg(all(test, feature = "sim"))]
 pub(crate) use error::CallError;
 pub use error::{MountError, Notice};
-pub use quota::lack_of_space;
+pub use growth_limit::lack_of_space;
 pub use temporary::TEMPORARY_DIRECTORY;
 
 /// Threads that answer the kernel. An fsync keeps one until it returns.

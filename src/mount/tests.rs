@@ -149,9 +149,9 @@ fn a_full_mount_with_fragments_tells_of_a_missing_disk() {
 
 #[test]
 fn the_fourth_slot_decides_on_the_room() {
-    assert_eq!(quota::free_space(&[(1, 600); 6]), 100);
-    assert_eq!(quota::free_space(&[(1, 0), (1, 0), (2, 80), (2, 80), (3, 600), (3, 600)]), 40);
-    assert_eq!(quota::free_space(&[(1, 600); 3]), 0);
+    assert_eq!(growth_limit::free_space(&[(1, 600); 6]), 100);
+    assert_eq!(growth_limit::free_space(&[(1, 0), (1, 0), (2, 80), (2, 80), (3, 600), (3, 600)]), 40);
+    assert_eq!(growth_limit::free_space(&[(1, 600); 3]), 0);
 }
 
 #[test]

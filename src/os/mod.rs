@@ -17,11 +17,11 @@ pub(crate) mod record_lock;
 pub(crate) mod standard_streams;
 
 #[cfg(all(target_os = "linux", not(quorate_posix), feature = "io-uring"))]
-pub(crate) use linux::ring;
+pub(crate) use linux::uring;
 #[cfg(all(target_os = "linux", not(quorate_posix)))]
 pub(crate) use linux::{file, file_system, latch, lock, memory, process, shared_memory, socket, wake, watch};
 #[cfg(not(all(target_os = "linux", not(quorate_posix), feature = "io-uring")))]
-pub(crate) use posix::ring;
+pub(crate) use posix::uring;
 #[cfg(not(all(target_os = "linux", not(quorate_posix))))]
 pub(crate) use posix::{file, file_system, latch, lock, memory, process, shared_memory, socket, wake, watch};
 
@@ -123,7 +123,7 @@ pub(crate) enum Interest {
 
 /// A change of a watched directory. The number is that of its watch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Change<'a> {
+pub(crate) enum DirectoryChange<'a> {
     Added(i32, &'a str),
     Removed(i32, &'a str),
     /// The directory was removed, moved or unmounted.

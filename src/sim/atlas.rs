@@ -146,8 +146,8 @@ impl Atlas {
     /// Whether the slot may become unreachable or full.
     pub fn may_be_unavailable(&self, slot: Slot, unavailable: SlotSet) -> bool {
         let unavailable = unavailable.with(slot).union(self.failed_calls).union(self.unwritable);
-        let most = if self.is_beyond() { SLOTS - 1 } else { UNAVAILABLE_MAX };
-        unavailable.len() <= most && (self.is_beyond() || unavailable.union(self.damaged).len() <= BAD_MAX)
+        let limit = if self.is_beyond() { SLOTS - 1 } else { UNAVAILABLE_MAX };
+        unavailable.len() <= limit && (self.is_beyond() || unavailable.union(self.damaged).len() <= BAD_MAX)
     }
 
     /// Whether one call to the slot may fail.

@@ -142,12 +142,12 @@ impl ObjectStore for SimulatedStore {
         )
     }
 
-    fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>> {
+    fn list(&self, prefix: &str, after: &str, limit: usize) -> io::Result<Vec<(String, u64)>> {
         self.call(
             |calls| &mut calls.lists,
             |objects| {
                 let found = objects.stored.iter().filter(|(name, _)| name.starts_with(prefix) && name.as_str() > after);
-                Ok(found.take(most).map(|(name, bytes)| (name.clone(), bytes.len() as u64)).collect())
+                Ok(found.take(limit).map(|(name, bytes)| (name.clone(), bytes.len() as u64)).collect())
             },
         )
     }

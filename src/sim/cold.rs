@@ -47,7 +47,7 @@ impl Sim {
     /// Settles a writer's log and makes it due. Now and then it chooses another form.
     pub fn ask_for_coding(&self, which: usize) {
         let Some((writer, process)) = self.writer(which) else { return };
-        let is_on = writer.replicator().replicas().cold().is_on();
+        let is_on = writer.replicator().copies().cold().is_on();
         if !is_on || self.one_in(5) {
             let wanted = [Cold::ThreePlusThree, Cold::TwoPlusFour, Cold::Off][self.below(2 + usize::from(is_on))];
             self.world.lock().note(format_args!("p{process} wants {wanted}"));
@@ -129,15 +129,15 @@ impl Sim {
         let mut engine = writer.replicator();
         Err(format!(
             "L2: {:?} is not reached: {:?}, {}",
-            engine.replicas().cold(),
+            engine.copies().cold(),
             engine.coding().problem(),
             engine.repair().report()
         ))
     }
 
     fn check_forms(&self, writer: &Writer, process: usize) -> Passed {
-        let kept = writer.replicator().replicas().kept().to_vec();
-        let code = writer.replicator().replicas().cold().wanted.code();
+        let kept = writer.replicator().copies().kept().to_vec();
+        let code = writer.replicator().copies().cold().wanted.code();
         let settled = writer.checkpointer.redo().floor(STRIPE);
         let of = |e: &EpochEntry| (e.begin.floor(STRIPE).0..e.end.min(settled).0).step_by(STRIPE as usize).map(Lsn);
         let stripes: BTreeSet<Lsn> =

@@ -70,10 +70,10 @@ impl SimDir {
     }
 
     /// Hands the written part of a range to `f` without copying it. The range lies in one frame.
-    pub fn read_written(&self, name: FileName, offset: u64, most: usize, f: impl FnOnce(&[u8])) -> io::Result<()> {
+    pub fn read_written(&self, name: FileName, offset: u64, len_max: usize, f: impl FnOnce(&[u8])) -> io::Result<()> {
         let mut w = self.reads()?;
         let file = w.reach(self.process, self.slot, false)?.get(&name).ok_or(io::ErrorKind::NotFound)?;
-        file.peek_written(offset, most).map(f).ok_or_else(eio)
+        file.peek_written(offset, len_max).map(f).ok_or_else(eio)
     }
 
     /// Writes whole blocks; `durable` writes need no flush. If the process dies in this call the write may land late.
@@ -182,10 +182,10 @@ impl SlotDir for SimDir {
         called
     }
 
-    fn read(&self, name: FileName, offset: u64, most: usize) -> io::Result<Vec<u8>> {
+    fn read(&self, name: FileName, offset: u64, len_max: usize) -> io::Result<Vec<u8>> {
         let mut w = self.reads()?;
         let file = w.reach(self.process, self.slot, false)?.get(&name).ok_or(io::ErrorKind::NotFound)?;
-        file.read(offset, most).ok_or_else(eio)
+        file.read(offset, len_max).ok_or_else(eio)
     }
 
     fn read_with(&self, name: FileName, offset: u64, len: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
@@ -194,17 +194,17 @@ impl SlotDir for SimDir {
         if file.read_with(offset, len, f) { Ok(()) } else { Err(eio()) }
     }
 
-    fn read_shared(&self, name: FileName, offset: u64, most: usize) -> io::Result<Arc<Vec<u8>>> {
+    fn read_shared(&self, name: FileName, offset: u64, len_max: usize) -> io::Result<Arc<Vec<u8>>> {
         let mut w = self.reads()?;
         let file = w.reach(self.process, self.slot, false)?.get_mut(&name).ok_or(io::ErrorKind::NotFound)?;
         let read = if let FileName::Segment(_) = name { SimFile::read_written } else { SimFile::read_shared };
-        read(file, offset, most).ok_or_else(eio)
+        read(file, offset, len_max).ok_or_else(eio)
     }
 
-    fn holes(&self, name: FileName, range: Range<u64>, most: usize) -> io::Result<Vec<Range<u64>>> {
+    fn holes(&self, name: FileName, range: Range<u64>, count_max: usize) -> io::Result<Vec<Range<u64>>> {
         let mut w = self.reads_file(name)?;
         let file = w.reach(self.process, self.slot, false)?.get(&name).ok_or(io::ErrorKind::NotFound)?;
-        Ok(file.holes(range, most))
+        Ok(file.holes(range, count_max))
     }
 
     fn places(&self, name: FileName, bytes: &Arc<Vec<u8>>) -> Option<SuperblockCopies> {

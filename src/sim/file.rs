@@ -53,16 +53,16 @@ pub struct SimFile {
 }
 
 impl SimFile {
-    /// The number of bytes in a range, at most `most`. None if some cannot be read.
-    fn readable(&self, offset: u64, most: usize) -> Option<usize> {
-        let n = (self.len.saturating_sub(offset)).min(most as u64) as usize;
+    /// The number of bytes in a range, at most `len_max`. None if some cannot be read.
+    fn readable(&self, offset: u64, len_max: usize) -> Option<usize> {
+        let n = (self.len.saturating_sub(offset)).min(len_max as u64) as usize;
         let (first, last) = (offset / BLOCK as u64, (offset + n as u64).div_ceil(BLOCK as u64));
         self.unreadable.range(first..last).next().is_none().then_some(n)
     }
 
-    /// Reads at most `most` bytes. None if some cannot be read.
-    pub fn read(&self, offset: u64, most: usize) -> Option<Vec<u8>> {
-        let n = self.readable(offset, most)?;
+    /// Reads at most `len_max` bytes. None if some cannot be read.
+    pub fn read(&self, offset: u64, len_max: usize) -> Option<Vec<u8>> {
+        let n = self.readable(offset, len_max)?;
         let mut bytes = Vec::with_capacity(n);
         while bytes.len() < n {
             let (index, from) = locate(offset + bytes.len() as u64);
@@ -77,19 +77,19 @@ impl SimFile {
     }
 
     /// Hands the bytes of a range to `f`, without copying them if they lie in one frame. False if some cannot be read.
-    pub fn read_with(&self, offset: u64, most: usize, f: &mut dyn FnMut(&[u8])) -> bool {
-        let Some(n) = self.readable(offset, most) else { return false };
+    pub fn read_with(&self, offset: u64, len_max: usize, f: &mut dyn FnMut(&[u8])) -> bool {
+        let Some(n) = self.readable(offset, len_max) else { return false };
         let (index, from) = locate(offset);
         match self.frames.get(&index).and_then(|frame| frame.bytes.get(from..from + n)) {
             Some(bytes) => f(bytes),
-            None => f(&self.read(offset, most).unwrap_or_default()),
+            None => f(&self.read(offset, len_max).unwrap_or_default()),
         }
         true
     }
 
     /// The bytes of a range, borrowed if they lie together. None if some cannot be read.
-    pub fn peek(&self, offset: u64, most: usize) -> Option<Cow<'_, [u8]>> {
-        let n = self.readable(offset, most)?;
+    pub fn peek(&self, offset: u64, len_max: usize) -> Option<Cow<'_, [u8]>> {
+        let n = self.readable(offset, len_max)?;
         let (index, from) = locate(offset);
         let frame = || self.frames.get(&index).and_then(|frame| frame.bytes.get(from..from + n));
         let whole = || self.whole.as_ref().and_then(|whole| whole.get(offset as usize..offset as usize + n));
@@ -100,14 +100,14 @@ impl SimFile {
     }
 
     /// Like [`SimFile::read_shared`], but of a whole frame only the part up to its highest write.
-    pub fn read_written(&mut self, offset: u64, most: usize) -> Option<Arc<Vec<u8>>> {
-        let n = self.readable(offset, most)?;
+    pub fn read_written(&mut self, offset: u64, len_max: usize) -> Option<Arc<Vec<u8>>> {
+        let n = self.readable(offset, len_max)?;
         let (index, from) = locate(offset);
         let highest_write = self.frames.get(&index).map_or(0, |frame| frame.highest_write.saturating_sub(from));
-        if most == FRAME && from == 0 {
+        if len_max == FRAME && from == 0 {
             self.read_shared(offset, n.min(highest_write))
         } else {
-            self.read_shared(offset, most)
+            self.read_shared(offset, len_max)
         }
     }
 
@@ -182,16 +182,16 @@ impl SimFile {
     }
 
     /// The part of a range of a frame up to its last written byte, borrowed. None if some cannot be read.
-    pub fn peek_written(&self, offset: u64, most: usize) -> Option<&[u8]> {
-        let n = self.readable(offset, most)?;
+    pub fn peek_written(&self, offset: u64, len_max: usize) -> Option<&[u8]> {
+        let n = self.readable(offset, len_max)?;
         let (index, from) = locate(offset);
         let bytes = self.frames.get(&index).and_then(|frame| frame.bytes.get(from..)).unwrap_or_default();
         Some(&bytes[..n.min(bytes.len())])
     }
 
-    fn read_around(&self, offset: u64, most: usize) -> Vec<u8> {
+    fn read_around(&self, offset: u64, len_max: usize) -> Vec<u8> {
         let mut bytes = Vec::new();
-        for at in (0..most).step_by(BLOCK) {
+        for at in (0..len_max).step_by(BLOCK) {
             match self.read(offset + at as u64, BLOCK) {
                 Some(block) if block.is_empty() => break,
                 Some(block) => bytes.extend(block),
@@ -213,17 +213,17 @@ impl SimFile {
         }
     }
 
-    /// Reads at most `most` bytes, shared if they are a whole frame or all that there is of it. None if some cannot be
+    /// Reads at most `len_max` bytes, shared if they are a whole frame or all that there is of it. None if some cannot be
     /// read.
-    pub fn read_shared(&mut self, offset: u64, most: usize) -> Option<Arc<Vec<u8>>> {
-        let n = self.readable(offset, most)?;
+    pub fn read_shared(&mut self, offset: u64, len_max: usize) -> Option<Arc<Vec<u8>>> {
+        let n = self.readable(offset, len_max)?;
         if n > FRAME && n as u64 == self.len {
             let whole = self.whole.take().or_else(|| self.read(0, n).map(Arc::new));
             self.whole.clone_from(&whole);
             return whole;
         }
         if n > FRAME || !offset.is_multiple_of(FRAME as u64) {
-            return self.read(offset, most).map(Arc::new);
+            return self.read(offset, len_max).map(Arc::new);
         }
         let Some(frame) = self.frames.get_mut(&(offset / FRAME as u64)) else {
             return Some(if n == FRAME { ZEROS.clone() } else { Arc::new(vec![0; n]) });
@@ -232,7 +232,7 @@ impl SimFile {
             zero_fill(frame.bytes_mut(n), n);
         }
         if frame.bytes.len() > n {
-            return self.read(offset, most).map(Arc::new);
+            return self.read(offset, len_max).map(Arc::new);
         }
         Some(frame.bytes.clone())
     }
@@ -469,9 +469,9 @@ impl SimFile {
         blocks.find(|b| (from..to).contains(b) && !self.misdirected.contains(b)).map(|b| b * BLOCK as u64)
     }
 
-    /// The first `most` runs of blocks in a range that were never written, or lie behind the end. They are clipped to
+    /// The first `len_max` runs of blocks in a range that were never written, or lie behind the end. They are clipped to
     /// the range, like those of a real file.
-    pub fn holes(&self, range: Range<u64>, most: usize) -> Vec<Range<u64>> {
+    pub fn holes(&self, range: Range<u64>, count_max: usize) -> Vec<Range<u64>> {
         let mut holes: Vec<Range<u64>> = Vec::new();
         let is_hole = |index: u64| {
             let frame = self.frames.get(&(index / BLOCKS as u64));
@@ -483,7 +483,7 @@ impl SimFile {
             let count = holes.len();
             match holes.last_mut().filter(|hole| hole.end == from) {
                 Some(hole) => hole.end = to,
-                None if count == most => break,
+                None if count == count_max => break,
                 None => holes.push(from..to),
             }
         }

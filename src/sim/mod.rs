@@ -25,6 +25,7 @@ mod bucket;
 mod clients;
 mod clones;
 mod cold;
+mod convergence;
 #[cfg(test)]
 mod counterexamples;
 #[cfg(all(test, any(feature = "sqlite", feature = "mount")))]
@@ -42,7 +43,6 @@ mod invariants;
 #[cfg(test)]
 mod known_seeds;
 mod late_mounts;
-mod liveness;
 mod lost_files;
 mod members;
 mod memo;

@@ -518,6 +518,6 @@ fn check_work(opened: &Opened) -> Passed {
     let past = opened.history.since(redo);
     let closed = past.iter().filter(|e| e.end != Lsn::MAX);
     let log: u64 = closed.map(|e| e.end.0.saturating_sub(e.begin.max(redo).0) + 2 * format::FRAME).sum();
-    let most = 2 * SLOTS as u64 * (log + format::LAL + 4 * format::FRAME);
-    if read > most { Err(format!("a recovery read {read} bytes, and {most} are enough")) } else { Ok(()) }
+    let limit = 2 * SLOTS as u64 * (log + format::LAL + 4 * format::FRAME);
+    if read > limit { Err(format!("a recovery read {read} bytes, and {limit} are enough")) } else { Ok(()) }
 }

@@ -139,9 +139,9 @@ impl Sim {
         let (history, to, cursors) = {
             let engine = running.shared.replicator();
             let cursors = Slot::ALL.map(|s| engine.quorum().cursor(s).unwrap_or(Lsn::NONE));
-            (engine.replicas().kept().to_vec(), engine.quorum().vdl_group(), cursors)
+            (engine.copies().kept().to_vec(), engine.quorum().vdl_group(), cursors)
         };
-        let code = running.shared.replicator().replicas().cold().present.code();
+        let code = running.shared.replicator().copies().cold().present.code();
         let sent = cursors.into_iter().max().unwrap_or(to).max(to);
         let mut w = self.world.lock();
         let foreign = w.foreign_slots(geometry.volume);

@@ -174,8 +174,8 @@ impl Sim {
             let condition = if away.contains(slot) { SlotCondition::Gone } else { SlotCondition::Fair };
             self.world.lock().conditions[slot.index()] = condition;
         }
-        let has_witness = self.model.borrow().mtrs[restores.chosen_at..].iter().any(|mtr| mtr.acknowledged);
-        let may_lose = restores.bad != SlotSet::NONE && !has_witness || restores.doubtful;
+        let has_acknowledged = self.model.borrow().mtrs[restores.chosen_at..].iter().any(|mtr| mtr.acknowledged);
+        let may_lose = restores.bad != SlotSet::NONE && !has_acknowledged || restores.doubtful;
         let promised = restores.bad.union(away).len() <= BAD_MAX && !may_lose;
         self.world.lock().note(format_args!("away {away:?}, bad {:?}, promised {promised}", restores.bad));
         self.beyond_promise.set(!promised);

@@ -339,9 +339,9 @@ impl Sim {
         self.check_empty_commit(running)?;
         self.check_acknowledgements(running)?;
         self.check_stall(running)?;
-        let (used, most) = running.shared.memory();
-        if used > most {
-            return Err(format!("memory: {used} bytes are used, and {most} are promised"));
+        let (used, memory_max) = running.shared.memory();
+        if used > memory_max {
+            return Err(format!("memory: {used} bytes are used, and {memory_max} are promised"));
         }
         if let Some(closing) = &mut running.closing
             && let Some(result) = closing.step(&running.shared)
@@ -389,11 +389,11 @@ impl Sim {
         if let Some(EndReason::Stalled(why)) = running.shared.tickets.ended()
             && !std::mem::replace(&mut running.stalled, true)
         {
-            let (ran_for, most) =
+            let (ran_for, run_time_max) =
                 (self.world.lock().time_without_progress(running.process), running.shared.options.stall_max);
-            if ran_for < most {
+            if ran_for < run_time_max {
                 return Err(format!(
-                    "C43: a writer gave up after a stall of {most:?}, but had run for only {ran_for:?}: {why}"
+                    "C43: a writer gave up after a stall of {run_time_max:?}, but had run for only {ran_for:?}: {why}"
                 ));
             }
         }

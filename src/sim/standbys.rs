@@ -27,7 +27,7 @@ use std::io;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-const MOST: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The turns in which a standby must be level, whole and coded.
 const TURNS: usize = 1000;
 
@@ -46,7 +46,7 @@ static RECORDED: LazyLock<Vec<RecordedBucket>> = LazyLock::new(record);
 
 fn options() -> Options {
     let options = Options { merge_after: Duration::from_millis(300), ..Options::default() };
-    options.page_size(PAGE as u32).pg_size(PG).stall_max(MOST).cold(Cold::TwoPlusFour)
+    options.page_size(PAGE as u32).pg_size(PG).stall_max(TIMEOUT).cold(Cold::TwoPlusFour)
 }
 
 fn directory() -> tempfile::TempDir {
@@ -57,7 +57,7 @@ fn directory() -> tempfile::TempDir {
 fn record() -> Vec<RecordedBucket> {
     let [first, second] = [directory(), directory()];
     let store = SimulatedStore::new(0);
-    let shipping = options().backup(Backup::to(store.bucket()).plain(true).claim_wait(MOST));
+    let shipping = options().backup(Backup::to(store.bucket()).plain(true).claim_wait(TIMEOUT));
     let mut recorded: Vec<RecordedBucket> = Vec::new();
     // Frees the pages that are filled with `freed`, and adds some.
     let commit =
@@ -73,13 +73,13 @@ fn record() -> Vec<RecordedBucket> {
                 mtr.put(page, vec![number; PAGE]);
                 pages.insert(page, number);
             }
-            mtr.commit().unwrap().wait_shipped(MOST).unwrap();
+            mtr.commit().unwrap().wait_shipped(TIMEOUT).unwrap();
             // After the promotion the redo point stays in the stripe where the histories part.
-            assert!(recorded.len() == PROMOTED || volume.wait_cold(MOST).unwrap());
-            assert!(freed == u8::MAX || volume.compact(MOST));
+            assert!(recorded.len() == PROMOTED || volume.wait_cold(TIMEOUT).unwrap());
+            assert!(freed == u8::MAX || volume.compact(TIMEOUT));
             let mut mtr = volume.begin();
             mtr.patch(PageId::ROOT, 0, &[number]);
-            mtr.commit().unwrap().wait_shipped(MOST).unwrap();
+            mtr.commit().unwrap().wait_shipped(TIMEOUT).unwrap();
             recorded.push(RecordedBucket { objects: store.with_objects(|all| all.clone()), pages });
         };
     let mut volume = Volume::create(first.path(), &shipping).unwrap();

@@ -151,23 +151,23 @@ fn use_entries(txn: &WriteTxn, at: usize, random: &mut Draws, used: &mut TxnFoot
             reads(move |state| state.tables[at].get(&key).copied() == found)
         }
         3..7 => {
-            let (most, is_backward) = (random.below(50) as usize, random.below(2) == 0);
+            let (limit, is_backward) = (random.below(50) as usize, random.below(2) == 0);
             let (mut range, mut found) = (table.range(key..=to), Vec::new());
-            while found.len() < most
+            while found.len() < limit
                 && let Some(entry) = if is_backward { range.next_back() } else { range.next() }
             {
                 let (key, value) = entry?;
                 found.push((key.value(), written(value.value())));
             }
             match found.last() {
-                _ if found.len() < most => used.reads(at, key..=to),
+                _ if found.len() < limit => used.reads(at, key..=to),
                 Some((last, _)) => used.reads(at, if is_backward { *last..=to } else { key..=*last }),
                 None => (),
             }
             reads(move |state| {
                 let mut range = state.tables[at].range(key..=to).map(|(key, value)| (*key, *value));
                 let mut next = || if is_backward { range.next_back() } else { range.next() };
-                found.iter().all(|entry| next() == Some(*entry)) && (found.len() == most || next().is_none())
+                found.iter().all(|entry| next() == Some(*entry)) && (found.len() == limit || next().is_none())
             })
         }
         7 => {

@@ -104,7 +104,7 @@ impl View {
         let clone = Volume::from(OpenVolume::create_clone(to, options)?);
         let writer = clone.handle.writer.clone();
         if options.cold.is_none() {
-            let own = self.origin().map(|origin| origin.writer.replicator().replicas().cold().wanted);
+            let own = self.origin().map(|origin| origin.writer.replicator().copies().cold().wanted);
             clone.handle.inherit_cold(own.unwrap_or(self.state().reads().pages.reader.cold))?;
         }
         let mut batch = Batch::default();

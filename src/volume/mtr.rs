@@ -66,7 +66,7 @@ impl super::Volume {
             let ahead = engine.quorum().allocated_to(*slot).0.saturating_sub(tail.0);
             ahead.saturating_add(shares[slot.index()]) >= bytes + reserved_space(&w.log_buffer, tail)
         };
-        let with_space = live.minus(engine.replicas().full()).iter().filter(has_space).count();
+        let with_space = live.minus(engine.copies().full()).iter().filter(has_space).count();
         held + bytes <= limit && with_space >= WRITE_QUORUM.min(live.len())
     }
 

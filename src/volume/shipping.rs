@@ -161,7 +161,7 @@ pub(crate) fn set_commit_mode(volume: &OpenVolume) -> Result<(), OpenError> {
         let result = commit_mode::set(volume, backup);
         // Ignore bucket errors after the mode was forced off. Otherwise a program that always asks for synchronous
         // commit could not run until the bucket is back.
-        let is_forced = volume.writer.replicator().replicas().commit_setting().is_forced;
+        let is_forced = volume.writer.replicator().copies().commit_setting().is_forced;
         return match result {
             Err(OpenError::Backup(_)) if is_forced => Ok(()),
             result => result,

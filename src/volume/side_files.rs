@@ -7,7 +7,7 @@ use crate::engine::checkpoint::fork_pin::{created_us, is_left_out};
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::fork_places;
-use crate::engine::slot::locks;
+use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::dirs::SideDirs;
 #[cfg(feature = "cli")]
@@ -147,7 +147,7 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(
             if facts.expects_serve() {
                 // The version of the settings is the time of their last change, unless a clock was ahead.
                 let age = |micros: u64| Duration::from_micros(micros_of(wall_now()).abs_diff(micros));
-                let since = with_short_timeout(|| locks::served_since(&azs.only(own)));
+                let since = with_short_timeout(|| lock_files::served_since(&azs.only(own)));
                 facts.served_for = since.map(|since| age(micros_of(since)).min(age(newest.version)));
             }
         }

@@ -5,7 +5,7 @@ use crate::base::lsn::Lsn;
 use crate::base::printable::readable;
 use crate::engine::control;
 use crate::engine::control::request::Request;
-use crate::engine::slot::locks;
+use crate::engine::slot::lock_files;
 use crate::health::condition::{Condition, ConditionKind, in_order};
 use crate::health::status::ProcessStatus;
 use crate::health::{Debt, Gap, Health, Holder};
@@ -63,7 +63,7 @@ pub(super) fn add_to(health: &mut Health) {
     // After a failed promotion a standby holds the locks of a new epoch, so it is asked again under that epoch. The
     // condition `no_primary` is known only to its process.
     if is_standby && matches!(answer, Ok(None)) {
-        answer = match azs.iter().filter_map(|az| Some(locks::highest_in(az)?.0)).max() {
+        answer = match azs.iter().filter_map(|az| Some(lock_files::highest_in(az)?.0)).max() {
             Some(epoch) => ask(Holder { epoch, ..holder }, &azs),
             None => {
                 own.push(Condition::new(ConditionKind::StandbyStopped, format!("{holder} has stopped following")));
@@ -135,7 +135,7 @@ fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
             }
         }
         let promises_socket = |az: &&Path| {
-            let lock = locks::highest_in(az).filter(|(epoch, _)| *epoch == holder.epoch);
+            let lock = lock_files::highest_in(az).filter(|(epoch, _)| *epoch == holder.epoch);
             lock.is_some_and(|(_, text)| text.is_some_and(|text| text.takes_requests))
         };
         if !azs.iter().any(promises_socket) {
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
     use crate::config::placement::Placement;
     use crate::engine::disk::control_socket::{self, ControlServer};
-    use crate::engine::slot::locks::WriterLocks;
+    use crate::engine::slot::lock_files::WriterLocks;
     use crate::engine::slot::placement::Azs;
 
     #[test]

@@ -76,7 +76,7 @@ fn a_superblock_that_cannot_be_decoded_is_not_written() {
             assert!(begun.elapsed() < PATIENCE);
             let mut replicator = w.replication.lock();
             if replicator.superblocks().can_begin_round() {
-                let (_, redo) = replicator.replicas().manifest();
+                let (_, redo) = replicator.copies().manifest();
                 replicator.superblocks().begin_round(Some((Lsn(format::NUMBER_LIMIT), redo)), None);
             }
             drop(replicator);

@@ -5,8 +5,8 @@
 pub mod group_commit;
 #[path = "../../../src/bin/quorate/dev/bench/floor/log.rs"]
 pub mod log;
-#[path = "../../../src/bin/quorate/dev/bench/floor/ring.rs"]
-pub mod ring;
+#[path = "../../../src/bin/quorate/dev/bench/floor/uring.rs"]
+pub mod uring;
 #[path = "../../../src/bin/quorate/dev/statistics.rs"]
 pub mod statistics;
 #[path = "../../../src/bin/quorate/dev/tied_child.rs"]

@@ -33,8 +33,8 @@ impl HeldCheckpoints {
         self.0.push_back(FreeingCheckpoint { generation, redo, at: now });
     }
 
-    /// The generation of the oldest checkpoint whose freed log is still held. No hold lasts longer than `most`.
-    pub fn oldest(&mut self, holds: &[Hold], now: Duration, most: Duration) -> Option<u64> {
+    /// The generation of the oldest checkpoint whose freed log is still held. No hold lasts longer than `timeout`.
+    pub fn oldest(&mut self, holds: &[Hold], now: Duration, timeout: Duration) -> Option<u64> {
         while let Some(first) = self.0.front() {
             let is_held =
                 holds.iter().any(|hold| hold.redo < first.redo && now < hold.reported_at.max(first.at) + HOLD_TIME);
@@ -42,7 +42,7 @@ impl HeldCheckpoints {
             let is_awaited = first.generation == 0 && now < first.at + HOLD_TIME;
             seeded_bug!(HoldsUnasked: is_held = false);
             seeded_bug!(OldFreesPunched: is_awaited = false);
-            if (is_held || is_awaited) && now < first.at.saturating_add(most) {
+            if (is_held || is_awaited) && now < first.at.saturating_add(timeout) {
                 return Some(first.generation);
             }
             self.0.pop_front();

@@ -274,7 +274,7 @@ mod tests {
     use crate::engine::disk::connection::{HEADER, TEXT_MAX};
     use std::os::unix::fs::FileTypeExt;
 
-    const MOST: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     fn server(az: &Path, epoch: u64) -> ControlServer {
         let answer = |request: &str| match request {
@@ -296,14 +296,14 @@ mod tests {
         let az = temp.path().join("a".repeat(200));
         std::fs::create_dir(&az).unwrap();
         let open = server(&az, 7);
-        assert_eq!(ask(&az, 7, "hello", MOST).unwrap(), Ok("HELLO".into()));
-        assert_eq!(ask(&az, 7, "no", MOST).unwrap(), Err("refused".into()));
-        assert_eq!(ask(&az, 7, "long", MOST).unwrap().unwrap().len(), TEXT_MAX);
-        assert!(ask(&az, 7, &"x".repeat(TEXT_MAX + 1), MOST).is_err());
-        assert!(ask(&az, 8, "hello", MOST).is_err());
+        assert_eq!(ask(&az, 7, "hello", TIMEOUT).unwrap(), Ok("HELLO".into()));
+        assert_eq!(ask(&az, 7, "no", TIMEOUT).unwrap(), Err("refused".into()));
+        assert_eq!(ask(&az, 7, "long", TIMEOUT).unwrap().unwrap().len(), TEXT_MAX);
+        assert!(ask(&az, 7, &"x".repeat(TEXT_MAX + 1), TIMEOUT).is_err());
+        assert!(ask(&az, 8, "hello", TIMEOUT).is_err());
         drop(open);
         assert_eq!(sockets(&az), 0);
-        assert!(ask(&az, 7, "hello", MOST).is_err());
+        assert!(ask(&az, 7, "hello", TIMEOUT).is_err());
     }
 
     #[test]
@@ -312,9 +312,9 @@ mod tests {
         let (release, released) = crossbeam_channel::bounded::<()>(0);
         let answer = move |request: &str| Ok(format!("{}", request == STATUS || released.recv().is_ok()));
         let _open = ControlServer::open(vec![listen(temp.path(), 1, 0o600).unwrap()], answer, |_, _| Ok(())).unwrap();
-        let long = connect(temp.path(), 1, MOST).unwrap();
+        let long = connect(temp.path(), 1, TIMEOUT).unwrap();
         send(&long, Kind::Request, "snapshot", None).unwrap();
-        assert_eq!(ask(temp.path(), 1, STATUS, MOST).unwrap(), Ok("true".into()));
+        assert_eq!(ask(temp.path(), 1, STATUS, TIMEOUT).unwrap(), Ok("true".into()));
         release.send(()).unwrap();
         assert_eq!(receive(&long, true).unwrap().1, "true");
     }
@@ -323,13 +323,13 @@ mod tests {
     fn silence_and_wrong_messages_disturb_nobody() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let _open = server(temp.path(), 1);
-        let connect = || connect(temp.path(), 1, MOST).unwrap();
+        let connect = || connect(temp.path(), 1, TIMEOUT).unwrap();
         let silent = connect();
         for message in [&b"x"[..], &[0xFF; HEADER], &[0; HEADER]] {
             let socket = connect();
             os::socket::send(&socket, &[io::IoSlice::new(message)], None).unwrap();
         }
-        assert_eq!(ask(temp.path(), 1, "hello", MOST).unwrap(), Ok("HELLO".into()));
+        assert_eq!(ask(temp.path(), 1, "hello", TIMEOUT).unwrap(), Ok("HELLO".into()));
         drop(silent);
     }
 
@@ -340,7 +340,7 @@ mod tests {
         std::fs::remove_file(temp.path().join(name_of(3))).unwrap();
         let _open = server(temp.path(), 3);
         drop(deleted);
-        assert_eq!(ask(temp.path(), 3, "hello", MOST).unwrap(), Ok("HELLO".into()));
+        assert_eq!(ask(temp.path(), 3, "hello", TIMEOUT).unwrap(), Ok("HELLO".into()));
     }
 
     #[test]
@@ -349,6 +349,6 @@ mod tests {
         std::mem::forget(listen(temp.path(), 3, 0o600).unwrap());
         let _open = server(temp.path(), 4);
         assert_eq!(sockets(temp.path()), 1);
-        assert_eq!(ask(temp.path(), 4, "hello", MOST).unwrap(), Ok("HELLO".into()));
+        assert_eq!(ask(temp.path(), 4, "hello", TIMEOUT).unwrap(), Ok("HELLO".into()));
     }
 }

@@ -1,7 +1,7 @@
 //! An io_uring that is freed only by the process that created it.
 
 use crate::engine::disk::owning_process::OwningProcess;
-use crate::os::ring::Ring;
+use crate::os::uring::Uring;
 use std::io;
 use std::ops::{Deref, DerefMut};
 
@@ -9,14 +9,14 @@ use std::ops::{Deref, DerefMut};
 /// so dropping the ring there must unmap nothing.
 pub(crate) struct OwnRing {
     /// The ring; `None` only while it is being dropped in a forked child.
-    ring: Option<Ring>,
+    ring: Option<Uring>,
     creator: OwningProcess,
 }
 
 impl OwnRing {
     /// Fails if the kernel has no io_uring, denies it, or does not support waiting with a timeout.
     pub fn new(entries: u32) -> io::Result<OwnRing> {
-        Ok(OwnRing { ring: Some(Ring::new(entries)?), creator: OwningProcess::new() })
+        Ok(OwnRing { ring: Some(Uring::new(entries)?), creator: OwningProcess::new() })
     }
 
     /// Whether this process made the ring, so that its memory is there.
@@ -26,8 +26,8 @@ impl OwnRing {
 }
 
 impl Deref for OwnRing {
-    type Target = Ring;
-    fn deref(&self) -> &Ring {
+    type Target = Uring;
+    fn deref(&self) -> &Uring {
         match &self.ring {
             Some(ring) => ring,
             None => unreachable!("only the drop takes it"),
@@ -36,7 +36,7 @@ impl Deref for OwnRing {
 }
 
 impl DerefMut for OwnRing {
-    fn deref_mut(&mut self) -> &mut Ring {
+    fn deref_mut(&mut self) -> &mut Uring {
         match &mut self.ring {
             Some(ring) => ring,
             None => unreachable!("only the drop takes it"),

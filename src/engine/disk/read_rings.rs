@@ -17,7 +17,7 @@ use crate::engine::disk::timed_reads::FileRead;
 use crate::engine::format::chain_steps::ChainSteps;
 use crate::health::Limit;
 use crate::os::RingCall;
-use crate::os::ring::is_refused;
+use crate::os::uring::is_refused;
 use memmap2::MmapMut;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};

@@ -19,7 +19,7 @@ use crate::engine::quorum::READ_QUORUM;
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::health::Limit;
 use crate::os::watch::{IS_IMMEDIATE, Watcher};
-use crate::os::{self, Change, Interest};
+use crate::os::{self, DirectoryChange, Interest};
 use rustix::fs::{Mode, OFlags};
 use std::fs::File;
 use std::io;
@@ -238,21 +238,21 @@ impl DirectoryWatch {
 impl ObservedSlots {
     /// Records one directory event. If it names a claim or a superblock of a higher epoch than ours, returns that
     /// epoch.
-    fn note(&mut self, change: Change<'_>) -> Option<u64> {
+    fn note(&mut self, change: DirectoryChange<'_>) -> Option<u64> {
         let name = match change {
-            Change::Overflow => {
+            DirectoryChange::Overflow => {
                 self.overflowed = true;
                 return None;
             }
-            Change::Gone(watch) => {
+            DirectoryChange::Gone(watch) => {
                 self.note_gone(Some(watch));
                 return None;
             }
-            Change::Removed(watch, name) => {
+            DirectoryChange::Removed(watch, name) => {
                 self.note_removed(Some(watch), name);
                 name
             }
-            Change::Added(_, name) => name,
+            DirectoryChange::Added(_, name) => name,
         };
         match FileName::parse(name) {
             Some(FileName::Claim(n) | FileName::Epoch(n)) if n > self.epoch => Some(n),

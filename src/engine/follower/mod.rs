@@ -21,7 +21,7 @@ use crate::engine::reader::acknowledged::acknowledged;
 use crate::engine::reader::settled;
 use crate::engine::recovery::open::Recovered;
 use crate::engine::recovery::recover::FollowedEpoch;
-use crate::engine::recovery::unsettled::LastChanges;
+use crate::engine::recovery::unsettled::LastChangeLsns;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::snapshots::find::StateFinder;
 use crate::error::{CommitId, FollowError, HistoryError, ReadError};
@@ -37,7 +37,7 @@ pub(crate) struct Follower {
     shown: Mutex<Shown>,
     replay: Mutex<Replay>,
     /// The end of the log when the superblocks were last read.
-    pub last_changes: Mutex<LastChanges>,
+    pub last_changes: Mutex<LastChangeLsns>,
     /// The last epoch and its end, if the volume was closed when the superblocks were last read.
     closed: Mutex<Option<(u64, Lsn)>>,
     /// Whether the volume was a standby when the superblocks were last read.
@@ -111,7 +111,7 @@ impl Follower {
             self.adopt(&replay, history)?;
         }
         self.reads.pages.reader.source.set_read_last(SlotSet::ALL.minus(recovered.survey.ours()));
-        *self.last_changes.lock() = LastChanges::of(recovered);
+        *self.last_changes.lock() = LastChangeLsns::of(recovered);
         replay.skip_to(recovered.named.1);
         replay.advance(self, settled, !is_decided)?;
         let closed = if recovered.clean { Some((recovered.history.last().epoch, self.seen())) } else { None };

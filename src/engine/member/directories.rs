@@ -3,7 +3,7 @@
 use crate::engine::disk::Fleet;
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::member::Membership;
-use crate::engine::slot::locks::highest_in;
+use crate::engine::slot::lock_files::highest_in;
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::engine::slot::superblock_io::highest_claim;
 use crate::error::OpenError;

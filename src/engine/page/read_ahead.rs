@@ -15,7 +15,7 @@ type ReadBatch = Box<dyn FnOnce() + Send>;
 
 /// The queue of the prefetch thread.
 #[derive(Default)]
-pub struct ReadAhead {
+pub struct Prefetcher {
     queue: Mutex<PrefetchQueue>,
     added: Condvar,
 }
@@ -26,7 +26,7 @@ struct PrefetchQueue {
     has_thread: bool,
 }
 
-impl ReadAhead {
+impl Prefetcher {
     /// Hands a batch to the thread. False if the queue is full, or no thread can be started.
     pub fn add(self: &Arc<Self>, batch: impl FnOnce() + Send + 'static) -> bool {
         let mut queue = self.queue.lock();
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn a_caller_does_not_wait_for_a_batch_that_hangs_and_a_new_thread_follows_an_idle_one() {
-        let (ahead, timeout) = (Arc::new(ReadAhead::default()), Duration::from_secs(120));
+        let (ahead, timeout) = (Arc::new(Prefetcher::default()), Duration::from_secs(120));
         let ((release, released), (tell, told)) = (channel::<()>(), channel());
         let add = |n: usize| {
             let tell = tell.clone();

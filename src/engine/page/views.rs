@@ -11,7 +11,7 @@ use crate::engine::disk::owning_process::OwningProcess;
 use crate::engine::page::cache::{PREFETCH_MAX, PageHead, PageIndex, Pages};
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::page::log_window::LogWindow;
-use crate::engine::page::read_ahead::ReadAhead;
+use crate::engine::page::read_ahead::Prefetcher;
 use crate::error::{ReadError, Stuck};
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
@@ -63,7 +63,7 @@ pub(crate) struct Reads {
     /// In a fork: the parent state that the fork started from.
     pub base: ArcSwapOption<ForkBase>,
     owning_process: OwningProcess,
-    ahead: Arc<ReadAhead>,
+    ahead: Arc<Prefetcher>,
 }
 
 /// The maximum number of retries of a failed page read.

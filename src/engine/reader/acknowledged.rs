@@ -6,7 +6,7 @@ use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::engine::recovery::open::Recovered;
 use crate::engine::slot::access::VolumeAccess;
-use crate::engine::slot::locks;
+use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
 use std::time::Duration;
@@ -44,7 +44,7 @@ pub(super) fn awaited(fleet: &impl VolumeAccess, azs: &Azs, r: &Recovered, settl
         let found = acknowledged(fleet, r, settled);
         if found.0 == settled.0
             || clock::since(begun) >= NOTE_TIMEOUT
-            || locks::holder(&azs.only(r.survey.ours())).0.is_none()
+            || lock_files::holder(&azs.only(r.survey.ours())).0.is_none()
         {
             return found;
         }

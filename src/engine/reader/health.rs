@@ -12,7 +12,7 @@ use crate::engine::reader::ReadOnlyVolume;
 use crate::engine::recovery::open::RecoveredState;
 use crate::engine::slot::placement::{az_health, cold_health, device_bytes};
 use crate::engine::slot::side::condition_files;
-use crate::engine::slot::{fork_backup, locks};
+use crate::engine::slot::{fork_backup, lock_files};
 use crate::engine::snapshots::{report, unshipped};
 use crate::health::BackupHealth;
 use crate::health::condition::in_order;
@@ -117,7 +117,7 @@ impl ReadOnlyVolume {
             shared_devices: real.map(|(_, azs)| azs.shared_devices()).unwrap_or_default(),
             // Check only AZs with this volume's slots. A lock in another volume's AZ is irrelevant, and a hung AZ would
             // block the call.
-            holder: real.and_then(|(_, azs)| locks::holder(&azs.only(r.survey.ours())).0),
+            holder: real.and_then(|(_, azs)| lock_files::holder(&azs.only(r.survey.ours())).0),
             volume: geometry.volume,
             epoch: r.choice.decision.number,
             vcl: r.log_end.vcl,
@@ -164,7 +164,7 @@ impl ReadOnlyVolume {
             // Also check for leftover lock files: a writer that was running at our open may have closed cleanly since.
             is_unclosed: !r.clean
                 && health.holder.is_none()
-                && azs.as_ref().is_some_and(|azs| locks::is_left(azs, health.epoch)),
+                && azs.as_ref().is_some_and(|azs| lock_files::is_left(azs, health.epoch)),
             is_fenced: azs.as_ref().is_some_and(|azs| azs.backup.fence.is_some()),
             is_switching: azs.iter().flat_map(|azs| &azs.backup.fence).any(|fence| fence.is_switching()),
             is_bucket_away: azs.iter().flat_map(|azs| &azs.backup.note).any(|note| note.is_away),

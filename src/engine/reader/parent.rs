@@ -11,7 +11,7 @@ use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::PLAIN;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::fork_swap::{self, ForkSwap};
-use crate::engine::slot::forks::tree::{ForkTree, may_be_confused};
+use crate::engine::slot::forks::directories::{ForkTree, may_be_confused};
 use crate::engine::slot::placement::Azs;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
 use crate::error::{HistoryError, KeyError, OpenError};

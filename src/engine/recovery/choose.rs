@@ -11,7 +11,7 @@ use crate::engine::recovery::forks_kept;
 use crate::engine::recovery::rescue::rescue;
 use crate::engine::recovery::survey::Survey;
 use crate::engine::slot::fork_places;
-use crate::engine::slot::locks::{self, WriterLocks};
+use crate::engine::slot::lock_files::{self, WriterLocks};
 use crate::engine::slot::placement::{Azs, with_path};
 use crate::engine::slot::set_aside::set_aside;
 use crate::engine::slot::workers::start;
@@ -81,12 +81,12 @@ pub(crate) fn set_other_branches_aside(
     // Leave out unreachable AZs, so that no file is created at the mount point of a missing disk.
     let reachable = branch.slots.iter().chain(&branch.apart).copied().collect();
     let azs = Azs::open(at, options.allow_volatile, options.allow_remote)?.only(reachable);
-    if let (Some(holder), _) = locks::holder(&azs) {
+    if let (Some(holder), _) = lock_files::holder(&azs) {
         return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
     }
     // Hold the locks until the directories are renamed, so that no process opens the volume meanwhile.
     let _locks = WriterLocks::take(&azs, epoch, false, "")?;
-    locks::give_way(&azs, epoch, 0)?;
+    lock_files::give_way(&azs, epoch, 0)?;
     if !branch.apart.is_empty() {
         let workers = start(&azs, &options.clone().branch(branch.epoch))?;
         let chosen = rescue(&*workers)?;

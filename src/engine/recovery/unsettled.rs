@@ -9,7 +9,7 @@ use crate::engine::recovery::recover::Recovered;
 
 /// The addresses of the last page changes or manifests in the log. Padding does not count, because it changes no state.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct LastChanges {
+pub struct LastChangeLsns {
     /// The address just past the last change. A state below it lacks that change.
     any: Lsn,
     /// The address just past the last change that four slots may have had.
@@ -21,8 +21,8 @@ pub struct LastChanges {
     is_synchronous: bool,
 }
 
-impl LastChanges {
-    pub fn of(recovered: &Recovered) -> LastChanges {
+impl LastChangeLsns {
+    pub fn of(recovered: &Recovered) -> LastChangeLsns {
         let log_end = &recovered.log_end;
         let voters = recovered.choice.voters;
         let last_below = |bound: Lsn| {
@@ -32,7 +32,7 @@ impl LastChanges {
             changes.chain(manifests).filter(|end| *end <= bound).max().unwrap_or(Lsn::NONE)
         };
         let quorum_end = highest_vdl(recovered.history.last().begin, log_end, &recovered.seen, voters);
-        LastChanges {
+        LastChangeLsns {
             any: last_below(log_end.end),
             with_quorum: last_below(quorum_end),
             is_synchronous: recovered.survey.primary_lease().is_some(),

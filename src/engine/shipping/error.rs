@@ -134,7 +134,7 @@ impl BackupError {
     }
 }
 
-crate::error::step::step_errors!(BackupError);
+crate::error::failed_open::step_errors!(BackupError);
 
 // Bucket errors and key errors always map to `Remote` and `Key`, whichever error type wrapped them.
 

@@ -27,7 +27,7 @@ use crate::engine::repair::scheduler::part_at;
 use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::comparison::common_end;
 use crate::engine::slot::access::VolumeAccess;
-use crate::engine::slot::locks::{self, WriterLocks};
+use crate::engine::slot::lock_files::{self, WriterLocks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::Workers;
 use crate::engine::slot::{frames, missing, possible_gaps, punch, superblock_io};
@@ -151,11 +151,11 @@ impl<F: VolumeAccess> Mirror<F> {
 
     /// Takes the mirror's first locks. Fails if another process holds the volume.
     pub fn lock_alone(&mut self, epoch: u64) -> Result<(), OpenError> {
-        if let (Some(holder), _) = locks::holder(&self.azs) {
+        if let (Some(holder), _) = lock_files::holder(&self.azs) {
             return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
         }
         self.lock(epoch)?;
-        locks::give_way(&self.azs, epoch, 0)
+        lock_files::give_way(&self.azs, epoch, 0)
     }
 
     /// Makes `target` the slots' current state, and fetches its log from the redo point on. The log already on the

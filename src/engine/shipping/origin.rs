@@ -17,7 +17,7 @@ use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::site_reporter::{FindingsFile, ReportedSite, primary_record};
 use crate::engine::shipping::site_watch::SiteFindings;
-use crate::engine::slot::locks;
+use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
 use crate::engine::writer::monitor::commit_mode::CommitMode;
@@ -100,7 +100,7 @@ pub struct JoinedOrigin<'a> {
 
 /// Fails if a process writes the volume and does not answer.
 pub fn check_writer(azs: &Azs) -> Result<(), String> {
-    let Some(holder) = locks::holder(azs).0 else { return Ok(()) };
+    let Some(holder) = lock_files::holder(azs).0 else { return Ok(()) };
     let answers = |az: &PathBuf| control::ask::<String>(az, holder.epoch, &Request::Status, ANSWER_MAX).is_ok();
     if is_stopped(holder.pid) {
         Err(format!("{holder} is the volume's writer, but is stopped"))
@@ -121,7 +121,7 @@ pub struct ReportedVolume {
 
 impl ReportedVolume {
     fn conditions_of_writer(&self) -> Option<Vec<Condition>> {
-        let holder = locks::holder(&self.azs).0?;
+        let holder = lock_files::holder(&self.azs).0?;
         if is_stopped(holder.pid) {
             return Some(vec![Condition::new(ConditionKind::WriterSilent, format!("{holder} is stopped"))]);
         }
@@ -152,7 +152,7 @@ impl ReportedSite for ReportedVolume {
 /// Sends a backup note to the running writer, or `None` to end the backup. Returns the end of the writer's commits, or
 /// `None` if the volume has no writer.
 pub fn tell_writer(azs: &Azs, note: Option<&BackupNote>) -> Result<Option<Lsn>, OpenError> {
-    let Some(holder) = locks::holder(azs).0 else { return Ok(None) };
+    let Some(holder) = lock_files::holder(azs).0 else { return Ok(None) };
     let request = Request::Backup { note: note.cloned() };
     let mut answers =
         azs.present().into_iter().flatten().map(|az| control::ask(az, holder.epoch, &request, ANSWER_MAX));

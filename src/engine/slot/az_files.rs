@@ -4,7 +4,7 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::{Slot, SlotSet};
 use crate::engine::disk::control_socket;
 use crate::engine::disk::control_socket::ControlServer;
-use crate::engine::slot::locks::WriterLocks;
+use crate::engine::slot::lock_files::WriterLocks;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::{backup_files, new_disks};
 use std::path::Path;

@@ -10,8 +10,8 @@ use crate::base::lsn::{Slot, SlotSet};
 use crate::engine::disk::file::epoch_lock::EpochLock;
 use crate::engine::disk::file_system::is_remote;
 use crate::engine::slot::az_files::AzFiles;
+use crate::engine::slot::lock_files::{self, WriterLocks, lock_files};
 use crate::engine::slot::lock_holder::LockText;
-use crate::engine::slot::locks::{self, WriterLocks, lock_files};
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::os;
 use std::fs::File;
@@ -103,7 +103,7 @@ pub(crate) struct EarlierProcesses {
 
 impl EarlierWriters for EarlierProcesses {
     fn are_gone(&self) -> bool {
-        !locks::is_held_below(&self.azs, self.own) && !has_earlier_job(&self.azs, self.own)
+        !lock_files::is_held_below(&self.azs, self.own) && !has_earlier_job(&self.azs, self.own)
     }
 
     fn have_no_writes(&self) -> bool {

@@ -9,7 +9,7 @@ use crate::engine::format::group;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::quorum::gaps::Gaps;
-use crate::engine::slot::cold::places::coded_ranges;
+use crate::engine::slot::cold::stripe_forms::coded_ranges;
 use crate::engine::slot::read_around::read_or_empty;
 use crate::health::Gap;
 use std::io;

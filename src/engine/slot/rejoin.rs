@@ -12,7 +12,7 @@ use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::mounts::SlotMount;
 use crate::engine::quorum::vote::Join;
 use crate::engine::slot::blank::{check_site, refused};
-use crate::engine::slot::cold::places::coded_ranges;
+use crate::engine::slot::cold::stripe_forms::coded_ranges;
 use crate::engine::slot::read_around::read_or_empty;
 use crate::engine::slot::superblock_io::{read_super, write_super};
 use crate::engine::slot::{evidence, missing, possible_gaps};

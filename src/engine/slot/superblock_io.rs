@@ -9,7 +9,7 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{self, Superblock, SuperblockCopies};
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::vote::Join;
-use crate::engine::slot::cold::places;
+use crate::engine::slot::cold::stripe_forms;
 use crate::engine::slot::read_around::read_whole;
 use crate::engine::slot::{evidence, reserve};
 use std::io;
@@ -56,7 +56,7 @@ pub fn after_change_of_code(dir: &dyn SlotDir, superblock: &Superblock) -> io::R
     reserve::with_reserve(dir, || erase_old_epochs(dir, superblock.number))?;
     let _lock = EpochLock::take(dir, superblock.number)?;
     if !superblock.cold.is_on() && highest_claim(dir)? == superblock.number {
-        places::remove_empty_files(dir, superblock.geometry.pg_size)?;
+        stripe_forms::remove_empty_files(dir, superblock.geometry.pg_size)?;
         reserve::give_up_cold_parts(dir)?;
     }
     Ok(())

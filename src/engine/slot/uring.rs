@@ -35,7 +35,7 @@ use crate::engine::slot::submit_queue::SubmitQueue;
 use crate::engine::slot::workers::{Workers, write_blocking};
 use crate::engine::slot::writer_disk::{Completion, LogWrite};
 use crate::health::Limit;
-use crate::os::ring::is_refused;
+use crate::os::uring::is_refused;
 use crate::os::{self, RingCall};
 use libc::{EAGAIN, ECANCELED, EINTR};
 use rustix::event::{PollFd, PollFlags, poll};
@@ -100,7 +100,7 @@ impl UringWriter {
     }
 
     fn with(ring: OwnRing, pg_size: u64, workers: Arc<Workers>) -> io::Result<UringWriter> {
-        let eventfd = os::ring::new_counter()?;
+        let eventfd = os::uring::new_counter()?;
         let ring = WriteRing {
             ring,
             queued: Vec::new(),

@@ -43,8 +43,8 @@ impl Writer {
                 replicator.want_fence_check();
             }
             replicator.tick(now);
-            self.reads.pages.reader.source.set_read_last(replicator.replicas().read_last());
-            (replicator.next_tick(), replicator.replicas().is_busy())
+            self.reads.pages.reader.source.set_read_last(replicator.copies().read_last());
+            (replicator.next_tick(), replicator.copies().is_busy())
         };
         self.replication.notify();
         let is_delivered = self.replication.deliver_events();

@@ -127,7 +127,7 @@ impl OpenVolume {
 
     /// Checks that converting fragments back to full copies will not fill the disks, which would make commits fail.
     fn check_space_for_copies(&self) -> Result<(), ColdError> {
-        let log = bytes_in(self.writer.replicator().replicas().kept(), Lsn::NONE, self.writer.log_buffer.tail());
+        let log = bytes_in(self.writer.replicator().copies().kept(), Lsn::NONE, self.writer.log_buffer.tail());
         let live = self.writer.replication.live_slots();
         let device = |slot: Slot| self.slot_path(slot).metadata().ok().map(|found| found.dev());
         let growth = |slot: Slot| {

@@ -107,7 +107,7 @@ mod tests {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let path = temp.path().join("file");
         let (file, asks) = (open(&path), open(&path));
-        let ring = crate::os::linux::ring::Ring::new(2).expect("this test needs io_uring");
+        let ring = crate::os::linux::uring::Uring::new(2).expect("this test needs io_uring");
         assert!(lock(&file));
         ring.register_files(&[std::os::fd::AsRawFd::as_raw_fd(&file)]).unwrap();
         drop(file);

@@ -7,9 +7,9 @@ pub(crate) mod latch;
 pub(crate) mod lock;
 pub(crate) mod memory;
 pub(crate) mod process;
-#[cfg(feature = "io-uring")]
-pub(crate) mod ring;
 pub(crate) mod shared_memory;
 pub(crate) mod socket;
+#[cfg(feature = "io-uring")]
+pub(crate) mod uring;
 pub(crate) mod wake;
 pub(crate) mod watch;

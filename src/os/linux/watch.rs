@@ -1,6 +1,6 @@
 //! Reports the changes of directories, by inotify.
 
-use crate::os::{Change, Interest};
+use crate::os::{DirectoryChange, Interest};
 use rustix::event::{PollFd, PollFlags};
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use rustix::io::{Errno, retry_on_intr};
@@ -43,7 +43,7 @@ impl Watcher {
     }
 
     /// Passes the changes since the last call to `f`. It touches no disk.
-    pub fn read(&self, mut f: impl FnMut(Change<'_>)) {
+    pub fn read(&self, mut f: impl FnMut(DirectoryChange<'_>)) {
         let mut buffer = [MaybeUninit::uninit(); 4096];
         let mut reader = inotify::Reader::new(&self.0, &mut buffer);
         loop {
@@ -51,7 +51,7 @@ impl Watcher {
                 Ok(event) => f(change_of(&event)),
                 Err(Errno::AGAIN) => return,
                 Err(Errno::INTR) => (),
-                Err(_) => return f(Change::Overflow),
+                Err(_) => return f(DirectoryChange::Overflow),
             }
         }
     }
@@ -68,12 +68,14 @@ impl Watcher {
     }
 }
 
-fn change_of<'a>(event: &'a inotify::Event<'_>) -> Change<'a> {
+fn change_of<'a>(event: &'a inotify::Event<'_>) -> DirectoryChange<'a> {
     let name = event.file_name().and_then(|name| name.to_str().ok()).unwrap_or_default();
     match event.events() {
-        flags if flags.contains(ReadFlags::QUEUE_OVERFLOW) => Change::Overflow,
-        flags if flags.intersects(DIRECTORY_GONE) => Change::Gone(event.wd()),
-        flags if flags.intersects(ReadFlags::DELETE | ReadFlags::MOVED_FROM) => Change::Removed(event.wd(), name),
-        _ => Change::Added(event.wd(), name),
+        flags if flags.contains(ReadFlags::QUEUE_OVERFLOW) => DirectoryChange::Overflow,
+        flags if flags.intersects(DIRECTORY_GONE) => DirectoryChange::Gone(event.wd()),
+        flags if flags.intersects(ReadFlags::DELETE | ReadFlags::MOVED_FROM) => {
+            DirectoryChange::Removed(event.wd(), name)
+        }
+        _ => DirectoryChange::Added(event.wd(), name),
     }
 }

@@ -1,7 +1,7 @@
 //! Reports the changes of directories, by listing them while a thread waits. A name that comes and goes between two
 //! listings is missed.
 
-use crate::os::{Change, Interest};
+use crate::os::{DirectoryChange, Interest};
 use rustix::event::{PollFd, PollFlags, Timespec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -39,7 +39,7 @@ struct Listing {
     entries: BTreeSet<(String, u64)>,
 }
 
-/// A [`Change`] that owns its name.
+/// A [`DirectoryChange`] that owns its name.
 enum Found {
     Added(i32, String),
     Removed(i32, String),
@@ -68,13 +68,13 @@ impl Watcher {
         Ok(Some(number))
     }
 
-    pub fn read(&self, mut f: impl FnMut(Change<'_>)) {
+    pub fn read(&self, mut f: impl FnMut(DirectoryChange<'_>)) {
         let found = std::mem::take(&mut self.lock().found);
         for found in &found {
             f(match found {
-                Found::Added(number, name) => Change::Added(*number, name),
-                Found::Removed(number, name) => Change::Removed(*number, name),
-                Found::Gone(number) => Change::Gone(*number),
+                Found::Added(number, name) => DirectoryChange::Added(*number, name),
+                Found::Removed(number, name) => DirectoryChange::Removed(*number, name),
+                Found::Gone(number) => DirectoryChange::Gone(*number),
             });
         }
     }
@@ -142,16 +142,16 @@ mod tests {
         let watcher = Watcher::new().unwrap();
         let number = watcher.add(temp.path(), Interest::Names).unwrap().unwrap();
         let (stopped, stop) = io::pipe().unwrap();
-        let expect = |expected: &[Change<'_>]| {
+        let expect = |expected: &[DirectoryChange<'_>]| {
             let mut expected = expected.iter().copied();
             assert!(watcher.wait(&stopped));
             watcher.read(|change| assert_eq!(Some(change), expected.next()));
             assert_eq!(expected.next(), None);
         };
         fs::rename(temp.path().join("old"), temp.path().join("new")).unwrap();
-        expect(&[Change::Removed(number, "old"), Change::Added(number, "new")]);
+        expect(&[DirectoryChange::Removed(number, "old"), DirectoryChange::Added(number, "new")]);
         drop(temp);
-        expect(&[Change::Gone(number)]);
+        expect(&[DirectoryChange::Gone(number)]);
         drop(stop);
         assert!(!watcher.wait(&stopped));
     }

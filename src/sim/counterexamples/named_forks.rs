@@ -3,12 +3,12 @@
 use crate::config::options::Options;
 use crate::config::placement::{FORKS, Placement};
 use crate::engine::checkpoint::fork_pin::ForkPin;
-use crate::engine::slot::forks::changes::{ForkChange, ForkParent};
 use crate::engine::slot::forks::files::ForkFiles;
+use crate::engine::slot::forks::procedures::{ForkChange, ForkParent};
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::sim::forks::family::{ChangeOutcome, Crash, FamilyChange, FamilyLayout, SimFamily, broken};
 use crate::sim::forks::power::{DurableCall, PowerCutPoint};
-use crate::sim::forks::runs::{cut_in_turn, with_fork};
+use crate::sim::forks::random_runs::{cut_in_turn, with_fork};
 use crate::sim::scenario::{Passed, ensure};
 use crate::{Keys, PageId, Secret, Volume};
 use uuid::Uuid;

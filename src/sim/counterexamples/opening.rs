@@ -244,13 +244,13 @@ pub fn many_short_epochs_leave_a_short_history() -> Passed {
     w.append(&[(1, 1)])?;
     w.land_on("ABCDEF")?;
     w.close("ABCDEF")?;
-    let mut most = 0;
+    let mut peak = 0;
     for _ in 0..600 {
         let w = testbed.open("ABCDEF")?;
-        most = most.max(w.shared.replicator().replicas().history().entries().len());
+        peak = peak.max(w.shared.replicator().copies().history().entries().len());
         w.close("ABCDEF")?;
     }
-    ensure(most < 300, &format!("L1: the history has {most} epochs, and all but the first are empty"))
+    ensure(peak < 300, &format!("L1: the history has {peak} epochs, and all but the first are empty"))
 }
 
 /// x is acknowledged, and damaged on the only two slots in reach that have it. An open is refused, and takes its claims

@@ -123,7 +123,7 @@ pub fn an_opener_frees_nothing_by_an_unnamed_manifest() -> Passed {
     let next = testbed.open("ABCDEF")?;
     let gone = || !has_first_frame(&testbed, "A");
     let (manifest, before) =
-        (|| next.shared.replicator().replicas().manifest(), next.shared.replicator().replicas().manifest());
+        (|| next.shared.replicator().copies().manifest(), next.shared.replicator().copies().manifest());
     for _ in 0..TURNS {
         ensure(!gone() || manifest() > before, "S6: punched before a superblock names its manifest")?;
         next.run_background(1100)?;

@@ -105,7 +105,7 @@ pub fn an_overtaken_writer_punches_nothing() -> Passed {
     w.checkpoint("ABCDEF")?;
     w.shared.ask_for_space();
     let punched = punches(&w);
-    let manifest = || w.shared.replicator().replicas().manifest().0;
+    let manifest = || w.shared.replicator().copies().manifest().0;
     let before = manifest();
     let named = || manifest() > before && w.shared.replicator().superblocks().round() == Some(true);
     for _ in 0..TURNS {

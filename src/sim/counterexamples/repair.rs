@@ -230,7 +230,7 @@ pub fn a_gap_survives_a_crash() -> Passed {
     (0..2).try_for_each(|_| w.append(&[(1, 2); 200]).map(drop))?;
     w.land_on("ABCDEF")?;
     w.checkpoint("ABCDEF")?;
-    ensure(w.shared.replicator().replicas().manifest().1 > x.begin, "script: the redo point lies before x")?;
+    ensure(w.shared.replicator().copies().manifest().1 > x.begin, "script: the redo point lies before x")?;
     w.kill();
     repair_and_check(&testbed, &testbed.open("ABCDEF")?, "EF", x)
 }
@@ -245,7 +245,7 @@ pub fn the_gap_of_a_slow_slot_survives_a_crash() -> Passed {
     w.land_on("ABCDE")?;
     w.checkpoint("ABCDE")?;
     ensure(
-        w.shared.replicator().replicas().manifest().1 > x.begin && w.is_live("F"),
+        w.shared.replicator().copies().manifest().1 > x.begin && w.is_live("F"),
         "script: the redo point lies before x, or F is unavailable",
     )?;
     w.kill();
@@ -404,7 +404,7 @@ pub fn repair_waits_for_late_writes_in_every_segment() -> Passed {
     let (testbed, x) = x_in_flight_to_f(Lsn(PG - (1 << 20)), 4)?;
     let w = testbed.open("ABCDEF")?;
     ensure(
-        x.begin < Lsn(PG) && w.shared.replicator().replicas().history().entries()[0].end > Lsn(PG),
+        x.begin < Lsn(PG) && w.shared.replicator().copies().history().entries()[0].end > Lsn(PG),
         "script: the log lies in one segment",
     )?;
     repair_and_check(&testbed, &w, "F", x)?;

@@ -185,7 +185,7 @@ pub fn the_redo_point_is_the_start_of_a_group() -> Passed {
     let w = testbed.create()?;
     w.append_open(&[(1, 1)])?;
     w.checkpoint("ABCDEF")?;
-    ensure(!w.shared.replicator().replicas().manifest().0.is_none(), "script: there is no checkpoint")?;
+    ensure(!w.shared.replicator().copies().manifest().0.is_none(), "script: there is no checkpoint")?;
     w.append(&[(2, 2)])?;
     w.land_on("ABCDEF")?;
     w.kill();
@@ -199,13 +199,13 @@ pub fn a_stopped_process_does_not_count_as_stalled() -> Passed {
     let w = testbed.create()?;
     let x = w.append(&[(1, 1)])?;
     w.tick(1)?;
-    let most = STALL_MAX.as_millis() as u64;
-    w.tick(2 * most)?;
+    let stall_ms = STALL_MAX.as_millis() as u64;
+    w.tick(2 * stall_ms)?;
     w.land_on("ABCD")?;
     ensure(w.acknowledged(x), "L2: x is not acknowledged although the process was only stopped")?;
     let y = w.append(&[(2, 2)])?;
     for _ in 0..20 {
-        w.tick(most / 16)?;
+        w.tick(stall_ms / 16)?;
     }
     w.land_on("ABCD")?;
     ensure(!w.acknowledged(y), "script: a real stall is not noticed")

@@ -14,5 +14,5 @@ pub(super) mod family;
 pub(super) mod files;
 mod parent;
 pub(super) mod power;
-pub(super) mod runs;
+pub(super) mod random_runs;
 pub(super) mod volume;

@@ -2,7 +2,7 @@
 
 use crate::config::options::Window;
 use crate::engine::checkpoint::fork_pin::ForkPin;
-use crate::engine::slot::forks::changes::{ForkParent, NewFork};
+use crate::engine::slot::forks::procedures::{ForkParent, NewFork};
 use crate::engine::slot::placement::io_at;
 use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::error::{ForkError, HistoryError};

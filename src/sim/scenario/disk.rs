@@ -180,13 +180,13 @@ impl SlotDir for TestbedDir {
         })
     }
 
-    fn read(&self, name: FileName, offset: u64, most: usize) -> io::Result<Vec<u8>> {
+    fn read(&self, name: FileName, offset: u64, len_max: usize) -> io::Result<Vec<u8>> {
         let unreadable = || io::Error::from_raw_os_error(5);
-        self.make(Op::Read, Some(name), || self.file(name, |file| file.read(offset, most))?.ok_or_else(unreadable))
+        self.make(Op::Read, Some(name), || self.file(name, |file| file.read(offset, len_max))?.ok_or_else(unreadable))
     }
 
-    fn holes(&self, name: FileName, range: Range<u64>, most: usize) -> io::Result<Vec<Range<u64>>> {
-        self.make(Op::Read, Some(name), || self.file(name, |file| file.holes(range, most)))
+    fn holes(&self, name: FileName, range: Range<u64>, count_max: usize) -> io::Result<Vec<Range<u64>>> {
+        self.make(Op::Read, Some(name), || self.file(name, |file| file.holes(range, count_max)))
     }
 
     fn write_at(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {

@@ -16,7 +16,7 @@ use std::time::Duration;
 pub const CLOSING_MARK: &str = "mark";
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Operation {
+pub enum RequestKind {
     Any,
     Create,
     Read,
@@ -41,7 +41,7 @@ pub enum FaultEffect {
 }
 
 struct FaultRule {
-    operation: Operation,
+    operation: RequestKind,
     prefix: String,
     leg: Leg,
     effect: FaultEffect,
@@ -103,22 +103,22 @@ impl Network {
     }
 
     /// Of the faults that match a request, the newest strikes.
-    pub fn fault(&self, effect: FaultEffect, leg: Leg, operation: Operation, prefix: &str) -> NetworkFault {
+    pub fn fault(&self, effect: FaultEffect, leg: Leg, operation: RequestKind, prefix: &str) -> NetworkFault {
         let mut state = self.state.lock();
         state.rules.push(FaultRule { operation, prefix: prefix.into(), leg, effect, is_on: true, hits: 0 });
         NetworkFault { network: self.clone(), index: state.rules.len() - 1 }
     }
 
     pub fn hold_creations(&self, prefix: &str) -> NetworkFault {
-        self.fault(FaultEffect::Hold, Leg::Request, Operation::Create, prefix)
+        self.fault(FaultEffect::Hold, Leg::Request, RequestKind::Create, prefix)
     }
 
     pub fn fail_creations(&self, prefix: &str) -> NetworkFault {
-        self.fault(FaultEffect::Fail, Leg::Request, Operation::Create, prefix)
+        self.fault(FaultEffect::Fail, Leg::Request, RequestKind::Create, prefix)
     }
 
     pub fn cut(&self) -> NetworkFault {
-        self.fault(FaultEffect::Fail, Leg::Request, Operation::Any, "")
+        self.fault(FaultEffect::Fail, Leg::Request, RequestKind::Any, "")
     }
 
     /// The store checks a name when a creation is sent, and not again when it writes the object.
@@ -155,7 +155,7 @@ impl Network {
         &self,
         state: &mut MutexGuard<'_, NetworkState>,
         leg: Leg,
-        operation: Operation,
+        operation: RequestKind,
         name: &str,
     ) -> io::Result<()> {
         let latency = Duration::from_micros(200 + getrandom::u64().unwrap() % 2000);
@@ -167,7 +167,7 @@ impl Network {
         let matches = |rule: &FaultRule| {
             rule.is_on
                 && rule.leg == leg
-                && [operation, Operation::Any].contains(&rule.operation)
+                && [operation, RequestKind::Any].contains(&rule.operation)
                 && name.starts_with(&rule.prefix)
         };
         let failure = || Err(io::Error::new(io::ErrorKind::NotFound, "the network is down"));
@@ -183,7 +183,7 @@ impl Network {
         if state.is_closed { failure() } else { Ok(()) }
     }
 
-    fn call<T>(&self, operation: Operation, name: &str, effect: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    fn call<T>(&self, operation: RequestKind, name: &str, effect: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let mut state = self.state.lock();
         self.travel(&mut state, Leg::Request, operation, name)?;
         let answer = effect();
@@ -199,7 +199,7 @@ impl ObjectStore for Network {
         let wins_race = state.has_races && self.store.with_objects(|objects| !objects.contains_key(name));
         let closes_term = bytes == MARK && matches!(LogObjectName::parse(name), Some((_, false)));
         let label = if closes_term { CLOSING_MARK } else { name };
-        let arrived = self.travel(&mut state, Leg::Request, Operation::Create, label);
+        let arrived = self.travel(&mut state, Leg::Request, RequestKind::Create, label);
         if was_sent && state.is_closed {
             state.under_way.push((name.into(), bytes.into()));
         }
@@ -213,7 +213,7 @@ impl ObjectStore for Network {
         if matches!(answer, Ok(true)) {
             state.not_found.remove(name);
         }
-        self.travel(&mut state, Leg::Answer, Operation::Create, label)?;
+        self.travel(&mut state, Leg::Answer, RequestKind::Create, label)?;
         answer
     }
 
@@ -221,7 +221,7 @@ impl ObjectStore for Network {
         if self.state.lock().not_found.contains(name) {
             return Ok(None);
         }
-        let found = self.call(Operation::Read, name, || self.store.read(name, range))?;
+        let found = self.call(RequestKind::Read, name, || self.store.read(name, range))?;
         let mut state = self.state.lock();
         if found.is_none() && state.cached_prefix.is_some_and(|prefix| name.starts_with(prefix)) {
             state.not_found.insert(name.into());
@@ -230,10 +230,10 @@ impl ObjectStore for Network {
     }
 
     fn list(&self, prefix: &str, after: &str, limit: usize) -> io::Result<Vec<(String, u64)>> {
-        self.call(Operation::List, prefix, || self.store.list(prefix, after, limit))
+        self.call(RequestKind::List, prefix, || self.store.list(prefix, after, limit))
     }
 
     fn remove(&self, names: &[String]) -> io::Result<()> {
-        self.call(Operation::Remove, names.first().map_or("", String::as_str), || self.store.remove(names))
+        self.call(RequestKind::Remove, names.first().map_or("", String::as_str), || self.store.remove(names))
     }
 }

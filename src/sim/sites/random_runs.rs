@@ -4,7 +4,7 @@ use super::BackgroundCall;
 use super::checker::{Checker, CommitNumbers};
 use super::child_process::{record, seeds, simulate};
 use super::machine::{HOUR, SiteMachine, end_writer, writer_of};
-use super::network::{CLOSING_MARK, FaultEffect, Leg, Network, NetworkFault, Operation};
+use super::network::{CLOSING_MARK, FaultEffect, Leg, Network, NetworkFault, RequestKind};
 use crate::backup::{Site, set_commit_mode, switch_over};
 use crate::engine::remote::objects::{CLAIMS, LINEAGES, LOG_OBJECTS, STARTS};
 use crate::engine::remote::series::{RENEWALS, SITE_TABLES};
@@ -152,7 +152,7 @@ impl RandomRun {
                     .unwrap();
                 let leg = random.pick(&[Leg::Request, Leg::Answer]).unwrap();
                 let operation =
-                    random.pick(&[Operation::Any, Operation::Any, Operation::Create, Operation::Read]).unwrap();
+                    random.pick(&[RequestKind::Any, RequestKind::Any, RequestKind::Create, RequestKind::Read]).unwrap();
                 let prefix = random
                     .pick(&["", CLAIMS, LINEAGES, STARTS, SITE_TABLES, CLOSING_MARK, LOG_OBJECTS, RENEWALS])
                     .unwrap();

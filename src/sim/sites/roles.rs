@@ -2,7 +2,7 @@
 
 use super::checker::{Checker, Finding, report};
 use super::machine::SiteMachine;
-use super::network::{FaultEffect, Leg, Operation};
+use super::network::{FaultEffect, Leg, RequestKind};
 use crate::backup::{Sites, switch_over, switch_over_to};
 use crate::base::clock;
 use crate::sim::SimulatedStore;
@@ -158,7 +158,7 @@ fn the_lease_ends_before_the_offer(trio: &mut ThreeSites) {
 }
 
 fn a_slow_link_gives_way(trio: &mut ThreeSites) {
-    trio.machines[0].network.fault(FaultEffect::Delay(Duration::from_millis(1700)), Leg::Request, Operation::Any, "");
+    trio.machines[0].network.fault(FaultEffect::Delay(Duration::from_millis(1700)), Leg::Request, RequestKind::Any, "");
     trio.expect_commit_at(1, 45);
 }
 

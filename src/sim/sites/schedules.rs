@@ -5,7 +5,7 @@
 use super::BackgroundCall;
 use super::checker::{Checker, Finding, report};
 use super::machine::{HOUR, SiteMachine, writer_of};
-use super::network::{CLOSING_MARK, FaultEffect, Leg, NetworkFault, Operation};
+use super::network::{CLOSING_MARK, FaultEffect, Leg, NetworkFault, RequestKind};
 use crate::backup::{BackupError, Site};
 use crate::base::clock;
 use crate::engine::remote::calls::Calls;
@@ -201,7 +201,7 @@ fn s1_two_machines_claim_one_term_in_a_store_with_races(pair: &mut TwoSites) {
     pair.commit();
     renewal.wait_for_hit();
     let second_claim = network.hold_creations(CLAIMS);
-    let answer = network.fault(FaultEffect::Hold, Leg::Answer, Operation::Create, CLAIMS);
+    let answer = network.fault(FaultEffect::Hold, Leg::Answer, RequestKind::Create, CLAIMS);
     // Another lease needs a new term.
     pair.set_mode(Some(LEASE / 2));
     second_claim.wait_for_hit();
@@ -222,7 +222,7 @@ fn s2_an_upload_lands_after_the_standby_has_read_the_log(pair: &mut TwoSites) {
     upload.wait_for_hit();
     let (take_over, lineage) = pair.take_over_up_to(LINEAGES);
     // A shipper that was outbid lists the terms.
-    let lists = pair.a().network.fault(FaultEffect::Fail, Leg::Request, Operation::List, "");
+    let lists = pair.a().network.fault(FaultEffect::Fail, Leg::Request, RequestKind::List, "");
     upload.end();
     until(|| pair.checker.is_decided(commit) || lists.hits() > 0);
     lineage.end();
@@ -282,16 +282,16 @@ fn s5_an_opener_recovers_a_commit_that_it_cannot_ship(pair: &mut TwoSites) {
 fn s6_the_answer_to_a_renewal_comes_after_the_take_over(pair: &mut TwoSites) {
     pair.start_with_heir();
     let network = pair.a().network.clone();
-    let renewal = network.fault(FaultEffect::Hold, Leg::Answer, Operation::Create, RENEWALS);
+    let renewal = network.fault(FaultEffect::Hold, Leg::Answer, RequestKind::Create, RENEWALS);
     renewal.wait_for_hit();
     // While the shipper hangs, only that thread checks the fence.
     let upload = network.hold_creations(LOG_OBJECTS);
     pair.begin_commit();
     upload.wait_for_hit();
-    let fence_check = network.fault(FaultEffect::Hold, Leg::Answer, Operation::Read, CLAIMS);
+    let fence_check = network.fault(FaultEffect::Hold, Leg::Answer, RequestKind::Read, CLAIMS);
     renewal.end();
     fence_check.wait_for_hit();
-    network.fault(FaultEffect::Hold, Leg::Request, Operation::Any, "");
+    network.fault(FaultEffect::Hold, Leg::Request, RequestKind::Any, "");
     assert!(pair.takes_over_after(2 * LEASE));
     fence_check.end();
     pair.give_chance(|pair| pair.a().primary().is_some());
@@ -375,7 +375,7 @@ fn s11_the_mode_is_switched_off_just_before_the_claim(pair: &mut TwoSites) {
 
 fn s12_the_primary_dies_while_the_mode_is_switched_on(pair: &mut TwoSites) {
     pair.start(None);
-    let upload = pair.a().network.fault(FaultEffect::Hold, Leg::Answer, Operation::Create, LOG_OBJECTS);
+    let upload = pair.a().network.fault(FaultEffect::Hold, Leg::Answer, RequestKind::Create, LOG_OBJECTS);
     pair.commit();
     pair.set_mode(Some(LEASE));
     upload.wait_for_hit();
@@ -456,7 +456,7 @@ fn a_far_standby_keeps_up_with_commits_of_one_request(pair: &mut TwoSites) {
     const COMMITS: usize = 150;
     pair.start(Some(LEASE));
     pair.b().standby.as_ref().unwrap().wait(PATIENCE, |health| health.level.is_some());
-    pair.b().network.fault(FaultEffect::Delay(Duration::from_millis(70)), Leg::Request, Operation::Any, "");
+    pair.b().network.fault(FaultEffect::Delay(Duration::from_millis(70)), Leg::Request, RequestKind::Any, "");
     let before = pair.a().network.requests();
     for _ in 0..COMMITS {
         pair.commit();

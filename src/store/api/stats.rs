@@ -158,9 +158,9 @@ mod tests {
             let stats = count(&pages, tree, |_| false).unwrap();
             assert_eq!((stats.entries, stats.is_complete), (entries, true));
             assert_eq!(stats.bytes, 4096 * pages.pages.len() as u64);
-            for most in [0, 1, 10, 300] {
+            for limit in [0, 1, 10, 300] {
                 let steps = Cell::new(0);
-                let some = count(&pages, tree, |_| steps.replace(steps.get() + 1) >= most).unwrap();
+                let some = count(&pages, tree, |_| steps.replace(steps.get() + 1) >= limit).unwrap();
                 assert!(some.entries <= entries && some.bytes <= stats.bytes, "{some:?}");
                 assert_eq!(some == stats, some.is_complete);
             }

@@ -36,12 +36,12 @@ pub(crate) type SeenPages = Arc<Mutex<BTreeMap<PageId, Lsn>>>;
 /// The state of a view. For the files of a write transaction, it also records which pages are read.
 #[derive(Clone)]
 pub(crate) struct TxnSnapshot {
-    state: Arc<ViewState>,
+    state: Arc<CachedView>,
     seen: Option<SeenPages>,
 }
 
 /// A view, with a cache of what its readers have looked up. Cached items are never replaced, so threads share no lock.
-pub(crate) struct ViewState {
+pub(crate) struct CachedView {
     pub view: View,
     /// If set, reads fail: see [`StagedPagesView::is_rewound`].
     is_rewound: bool,
@@ -70,15 +70,15 @@ struct KeptRuns {
 
 type KeptBranch = OnceLock<(PageId, Bytes)>;
 
-/// The position of a branch page in `ViewState::branches`.
+/// The position of a branch page in `CachedView::branches`.
 fn place(page: PageId) -> usize {
     page.0 as usize % BRANCHES_MAX
 }
 
 impl Deref for TxnSnapshot {
-    type Target = ViewState;
+    type Target = CachedView;
 
-    fn deref(&self) -> &ViewState {
+    fn deref(&self) -> &CachedView {
         &self.state
     }
 }
@@ -89,7 +89,7 @@ impl TxnSnapshot {
     }
 
     pub fn of_staged(StagedPagesView { view, is_rewound }: StagedPagesView) -> TxnSnapshot {
-        let state = ViewState {
+        let state = CachedView {
             view,
             is_rewound,
             catalog: OnceLock::new(),

@@ -1,6 +1,6 @@
 //! The parent of named forks on real disks, whether this process or another one is its writer.
 //!
-//! `ParentHandle` takes the locks, and provides what the steps in `engine::slot::forks::changes` need from a parent.
+//! `ParentHandle` takes the locks, and provides what the steps in `engine::slot::forks::procedures` need from a parent.
 
 use crate::base::clock;
 use crate::base::lsn::Lsn;
@@ -12,8 +12,8 @@ use crate::engine::checkpoint::retention::Retention;
 use crate::engine::recovery::choose::branches;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
-use crate::engine::slot::forks::changes::{ForkChange, ForkParent, Removed, is_unwritable};
-use crate::engine::slot::forks::tree::ForkTree;
+use crate::engine::slot::forks::directories::ForkTree;
+use crate::engine::slot::forks::procedures::{ForkChange, ForkParent, Removed, is_unwritable};
 use crate::engine::slot::placement::Azs;
 use crate::error::older_releases::is_former_keys;
 use crate::error::refusal::RefusalCause;
@@ -157,7 +157,7 @@ impl<'a> ParentHandle<'a> {
             ParentHandle::Reader(reader, _) => reader.inner.geometry(),
         };
         let cold = match self {
-            ParentHandle::Writer(volume) => volume.handle.writer.replicator().replicas().cold().wanted,
+            ParentHandle::Writer(volume) => volume.handle.writer.replicator().copies().cold().wanted,
             ParentHandle::Reader(reader, _) => reader.inner.view().reads().pages.reader.cold,
         };
         Ok(Options {

@@ -7,10 +7,10 @@
 use crate::base::states::Fork;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::slot::forks::changes::unfinished;
+use crate::engine::slot::forks::directories::ForkTree;
 use crate::engine::slot::forks::places::DirectoryLocks;
+use crate::engine::slot::forks::procedures::unfinished;
 use crate::engine::slot::forks::swap::{self, ForkSwap};
-use crate::engine::slot::forks::tree::ForkTree;
 use crate::engine::slot::placement::Azs;
 use crate::error::{ForkError, OpenError};
 use crate::volume::Volume;

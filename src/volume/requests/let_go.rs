@@ -9,8 +9,8 @@ use crate::engine::control;
 use crate::engine::control::request::Request;
 use crate::engine::disk::control_socket;
 use crate::engine::disk::short_timeout::with_short_timeout;
+use crate::engine::slot::lock_files;
 use crate::engine::slot::lock_holder::LockText;
-use crate::engine::slot::locks;
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::engine::writer::lifecycle::open::OpenVolume;
@@ -45,7 +45,7 @@ fn lets_go(lock: &LockText) -> bool {
 
 /// The epoch and the text of the highest lock that is held, and an AZ that has it.
 fn highest_lock(azs: &Azs) -> Option<(u64, Option<LockText>, PathBuf)> {
-    let read = |az: &std::path::Path| locks::highest_in(az).map(|(epoch, text)| (epoch, text, az.to_path_buf()));
+    let read = |az: &std::path::Path| lock_files::highest_in(az).map(|(epoch, text)| (epoch, text, az.to_path_buf()));
     let found = with_short_timeout(|| each_az(azs.present(), read)).0.into_iter().flatten().flatten();
     found.max_by_key(|(epoch, text, _)| (*epoch, text.is_some()))
 }
@@ -64,7 +64,7 @@ pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool)
             None if clock::since(begun) >= REQUEST_WAIT_MAX => return LetGo::OtherProgram,
             None => (),
             Some(_) => {
-                let Some(holder) = with_short_timeout(|| locks::holder(&azs)).0 else { return LetGo::Free };
+                let Some(holder) = with_short_timeout(|| lock_files::holder(&azs)).0 else { return LetGo::Free };
                 if holder.inherited || is_stopped(holder.pid) || clock::since(begun) >= timeout {
                     return LetGo::Stays;
                 }
@@ -74,7 +74,7 @@ pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool)
                     Ok(Ok(false)) if clock::since(begun) >= REQUEST_WAIT_MAX / if is_patient { 1 } else { 10 } => {
                         return LetGo::Stays;
                     }
-                    Ok(Ok(true)) if !control_socket::is_in(&az, epoch) && locks::highest_in(&az).is_none() => {
+                    Ok(Ok(true)) if !control_socket::is_in(&az, epoch) && lock_files::highest_in(&az).is_none() => {
                         return LetGo::Free;
                     }
                     _ => (),
@@ -127,7 +127,7 @@ impl Volume {
         let mut timeout = if is_repair { LET_GO_MAX } else { REQUEST_WAIT_MAX };
         while lets_go(&text)
             && clock::since(begun) < timeout
-            && with_short_timeout(|| locks::holder(&azs)).0.is_some_and(works)
+            && with_short_timeout(|| lock_files::holder(&azs)).0.is_some_and(works)
         {
             if let Some(az) = with_socket() {
                 let answer = control::ask::<bool>(az, epoch, &Request::LetGo { only_if_idle: true }, REQUEST_WAIT_MAX);

@@ -13,7 +13,7 @@ use crate::engine::control::reply::{ColdProgress, NewSnapshot, Reply, UpkeepProg
 use crate::engine::control::request::Request;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::Keyring;
-use crate::engine::slot::locks;
+use crate::engine::slot::lock_files;
 use crate::error::{AskError, KeyError};
 use crate::health::members::MemberInfo;
 use crate::health::{Health, Holder};
@@ -104,14 +104,14 @@ impl RunningWriter {
 
     /// The writer's [`Options::address`], as recorded in its lock file.
     pub fn address(&self) -> String {
-        let lock = self.azs.iter().filter_map(|az| locks::highest_in(az)).find(|lock| lock.0 == self.holder.epoch);
+        let lock = self.azs.iter().filter_map(|az| lock_files::highest_in(az)).find(|lock| lock.0 == self.holder.epoch);
         lock.and_then(|(_, text)| text).map(|text| text.address).unwrap_or_default()
     }
 
     /// Whether the writer holds the lock, but will never accept a request.
     #[doc(hidden)]
     pub fn refuses_requests(&self) -> bool {
-        let mut locks = self.azs.iter().filter_map(|az| locks::highest_in(az));
+        let mut locks = self.azs.iter().filter_map(|az| lock_files::highest_in(az));
         self.holder.inherited
             || locks.any(|(epoch, text)| epoch == self.holder.epoch && text.is_some_and(|text| !text.takes_requests))
     }
@@ -367,7 +367,7 @@ impl RunningWriter {
         let begun = clock::now();
         let epoch = self.holder.epoch;
         for tries in 0.. {
-            let opening = self.azs.iter().filter_map(|az| locks::promised_socket(az, epoch)).min();
+            let opening = self.azs.iter().filter_map(|az| lock_files::promised_socket(az, epoch)).min();
             for az in &self.azs {
                 let answer = control::ask(az, epoch, request, timeout);
                 // This AZ has no control socket, or no process is listening on it.
@@ -395,7 +395,7 @@ impl RunningWriter {
 mod tests {
     use super::*;
     use crate::engine::disk::control_socket::{self, ControlServer};
-    use crate::engine::slot::locks::WriterLocks;
+    use crate::engine::slot::lock_files::WriterLocks;
     use crate::engine::slot::placement::Azs;
     use std::fs::File;
     use std::time::SystemTime;

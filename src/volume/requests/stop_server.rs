@@ -6,7 +6,7 @@ use crate::config::placement::Placement;
 use crate::engine::control;
 use crate::engine::control::request::Request;
 use crate::engine::disk::short_timeout::with_short_timeout;
-use crate::engine::slot::locks;
+use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
 use crate::error::ErrorKind;
 use crate::error::refusal::Refusal;
@@ -50,7 +50,7 @@ pub(super) fn perform(volume: &Volume, hold: Duration) -> Result<(), Refusal> {
 /// Asks the writer to stop its database server, if there is a writer that knows this request. Fails if the server may
 /// still be running after `timeout`.
 pub(crate) fn ask(azs: &Azs, timeout: Duration) -> Result<(), String> {
-    let (holder, silent) = with_short_timeout(|| locks::holder(azs));
+    let (holder, silent) = with_short_timeout(|| lock_files::holder(azs));
     let Some(holder) = holder.filter(|holder| !is_stopped(holder.pid)) else { return Ok(()) };
     let answering = azs.present().into_iter().enumerate().filter(|(az, _)| silent.iter().all(|slot| slot.az() != *az));
     for az in answering.filter_map(|(_, path)| path) {
@@ -73,7 +73,7 @@ pub(crate) fn before_take_over(at: &Placement, options: &Options) {
     let served = with_short_timeout(|| {
         // The takeover itself reports directories that cannot be opened.
         let azs = Azs::open(at, options.allow_volatile, options.allow_remote).ok()?;
-        locks::served_since(&azs).map(|_| azs)
+        lock_files::served_since(&azs).map(|_| azs)
     });
     // Ignore errors, because replacing a writer that cannot stop is the purpose of a takeover.
     if let Some(azs) = served {

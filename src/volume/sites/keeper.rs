@@ -21,7 +21,7 @@ use crate::engine::shipping::site_reporter::SiteReporter;
 use crate::engine::shipping::site_watch::SiteFindings;
 use crate::engine::shipping::vacancy::{self, DEFAULT_LEASE, LeaseWatch, Vacancy};
 use crate::engine::shipping::{BackupResult, commit_mode};
-use crate::engine::slot::locks;
+use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
 use crate::error::{OpenError, RemoteError};
 use crate::volume::Volume;
@@ -186,7 +186,7 @@ impl SiteKeeper {
             self.reporter = None;
             self.shared.context.reports.lock().findings = SiteFindings::default();
         }
-        Ok(RoleEvent::Read { role, is_held: locks::holder(&azs).0.is_some() })
+        Ok(RoleEvent::Read { role, is_held: lock_files::holder(&azs).0.is_some() })
     }
 
     /// Fails while a switchover has yet to ship the last commits.

@@ -11,7 +11,7 @@ use crate::bucket::Bucket;
 use crate::config::options::{Options, TIER_MAX};
 use crate::config::placement::Placement;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::slot::locks;
+use crate::engine::slot::lock_files;
 use crate::engine::slot::new_place;
 use crate::engine::slot::placement::Azs;
 use crate::error::{OpenError, RemoteError};
@@ -227,7 +227,7 @@ impl Site {
                 | OpenError::NoVolume(_)
                 | OpenError::Quorum { .. }
                 | OpenError::Failed { .. }
-        ) && azs.is_ok_and(|azs| locks::holder(&azs).0.is_some())
+        ) && azs.is_ok_and(|azs| lock_files::holder(&azs).0.is_some())
     }
 }
 

@@ -5,7 +5,7 @@ use crate::peer::{PAGE, Peer, Setup, Ticket};
 use crate::random::Random;
 use crate::shared::group_commit::GroupCommit;
 use crate::shared::log::{FloorFiles, FloorLog, SPACE, zero};
-use crate::shared::ring::Ring;
+use crate::shared::uring::FloorRing;
 use anyhow::{Context, Result, ensure};
 use rustix::fs::{Mode, OFlags};
 use std::os::fd::OwnedFd;
@@ -38,7 +38,7 @@ pub fn open(setup: &Setup) -> Result<Box<dyn Peer>> {
     }
     let mut random = Random::new(1);
     let files = Arc::new(FloorFiles::new(fds, |bytes| bytes.fill_with(|| random.next() as u8))?);
-    let log = FloorLog::new(Box::new(Ring::new(files.clone())?), FILES, BLOCK);
+    let log = FloorLog::new(Box::new(FloorRing::new(files.clone())?), FILES, BLOCK);
     Ok(Box::new(Floor { commits: GroupCommit::new(log), files, kept }))
 }
 

@@ -11,7 +11,7 @@ use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::origin::tell_writer;
 use crate::engine::shipping::stored_states::StoredState;
-use crate::engine::slot::locks;
+use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
 use crate::error::{OpenError, RemoteError};
@@ -95,7 +95,7 @@ pub fn give_up(azs: &Azs, bucket: &Bucket, may_discard: bool, options: &Options)
         fork.named(|| {
             let azs = fork.azs(options)?;
             let Some(note) = azs.backup.note.as_ref().filter(|note| note.term > 0) else { return Ok(()) };
-            if let (Some(holder), _) = locks::holder(&azs) {
+            if let (Some(holder), _) = lock_files::holder(&azs) {
                 return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch }.into());
             } else if !may_discard && !is_all_shipped(&fork, options)? {
                 let bucket = bucket.name().into();

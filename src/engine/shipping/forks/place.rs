@@ -11,7 +11,7 @@ use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::fork_swap::{self, ForkSwap};
-use crate::engine::slot::forks::tree::ForkTree;
+use crate::engine::slot::forks::directories::ForkTree;
 use crate::engine::slot::left_over;
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::error::OpenError;

@@ -16,7 +16,7 @@ use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Origin, ShipperOrder, tell_writer};
 use crate::engine::shipping::shipper::Shipper;
-use crate::engine::slot::locks;
+use crate::engine::slot::lock_files;
 use crate::engine::slot::side::backup_files;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{OpenError, RemoteError};
@@ -40,7 +40,7 @@ impl ForkActivity {
         // unnoticed.
         let claim = place.highest_claim()?;
         let azs = place.azs(options).ok()?;
-        if locks::holder(&azs).0.is_none() {
+        if lock_files::holder(&azs).0.is_none() {
             return Some(ForkActivity { claim, end: None });
         }
         let _locks = place.hold(id).ok()??;

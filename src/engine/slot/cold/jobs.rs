@@ -15,7 +15,7 @@ use crate::engine::repair::coding::StripePlace;
 use crate::engine::repair::copies::{RepairPiece, SlotCopy};
 use crate::engine::repair::scheduler::part_at;
 use crate::engine::slot::cold::assembly::{CodedStripe, SolvedStripe, StripeAssembly, StripeSpec, WrongCells};
-use crate::engine::slot::cold::places;
+use crate::engine::slot::cold::stripe_forms;
 use crate::engine::slot::punch::{PUNCH, punch};
 use crate::engine::slot::read_around::read_or_empty;
 use crate::engine::slot::reserve::{self, SpaceNeed};
@@ -75,7 +75,7 @@ impl StripeJob {
     pub fn run(self, slot: Slot, dir: &dyn SlotDir) -> io::Result<StripeAnswer> {
         match self {
             StripeJob::Survey { from, stripes, pg_size } => {
-                places::places(dir, from, stripes, pg_size).map(StripeAnswer::Places)
+                stripe_forms::places(dir, from, stripes, pg_size).map(StripeAnswer::Places)
             }
             StripeJob::ReadFragment { spec, into, before_coding } => {
                 let may_swap = before_coding && may_have_fragment(dir, slot, &spec)?;
@@ -122,7 +122,7 @@ fn may_have_fragment(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec) -> io::Re
 
 /// The slot's fragment, read around bad sectors; empty if it has none.
 pub fn read_fragment(dir: &dyn SlotDir, spec: &StripeSpec) -> io::Result<Bytes> {
-    let len = places::fragment_end(dir, spec.at, spec.geometry.pg_size)?.min(FRAGMENT_MAX as u64);
+    let len = stripe_forms::fragment_end(dir, spec.at, spec.geometry.pg_size)?.min(FRAGMENT_MAX as u64);
     if len == 0 {
         return Ok(Bytes::new());
     }
@@ -246,7 +246,7 @@ fn write_cells(
 fn punch_after_fragment(dir: &dyn SlotDir, spec: &StripeSpec, coded: &CodedStripe) -> io::Result<()> {
     let (name, offset) = FileName::fragment_of(spec.at, spec.geometry.pg_size);
     let end = (coded.header.fragment_len() as u64).next_multiple_of(spec.geometry.block());
-    let has_more = places::fragment_end(dir, spec.at, spec.geometry.pg_size)? > end;
+    let has_more = stripe_forms::fragment_end(dir, spec.at, spec.geometry.pg_size)? > end;
     if has_more { dir.punch(name, offset + end, STRIPE - end) } else { Ok(()) }
 }
 
@@ -257,7 +257,7 @@ fn repair(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe, flush: bool) -> 
     let pg_size = spec.geometry.pg_size;
     let _lock = EpochLock::take(dir, spec.epoch)?;
     let may_have_fragment = may_have_fragment(dir, slot, spec)?;
-    let StripePlace { has_copy, fragment_bytes } = places::places(dir, spec.at, 1, pg_size)?[0];
+    let StripePlace { has_copy, fragment_bytes } = stripe_forms::places(dir, spec.at, 1, pg_size)?[0];
     let pieces = stripe.pieces();
     if may_have_fragment && let Some(coded) = &stripe.coded {
         let wrong = wrong_cells(dir, slot, spec, coded);
@@ -294,7 +294,7 @@ fn swap_to_fragment(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io:
     };
     let (name, offset) = FileName::fragment_of(spec.at, pg_size);
     unless_missing(dir.drain(name))?;
-    let end_before = places::fragment_end(dir, spec.at, pg_size)?;
+    let end_before = stripe_forms::fragment_end(dir, spec.at, pg_size)?;
     seeded_bug!(PunchBeforeFragment: punch_copy(dir, spec)?;);
     seeded_bug!(FragmentTrusted: if end_before > 0 { return punch_copy(dir, spec) });
     let wrong = wrong_cells(dir, slot, spec, coded);
@@ -333,7 +333,7 @@ fn swap_to_copy(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io::Res
     let pg_size = spec.geometry.pg_size;
     let _lock = EpochLock::take(dir, spec.epoch)?;
     own_superblock(dir, slot, spec)?;
-    if places::fragment_end(dir, spec.at, pg_size)? == 0 {
+    if stripe_forms::fragment_end(dir, spec.at, pg_size)? == 0 {
         return Ok(StripeAnswer::Done);
     }
     let pieces = stripe.pieces();

@@ -30,5 +30,5 @@
 pub(crate) mod assembly;
 pub(crate) mod coder;
 pub(crate) mod jobs;
-pub(crate) mod places;
 pub(crate) mod search;
+pub(crate) mod stripe_forms;

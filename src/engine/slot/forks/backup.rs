@@ -7,7 +7,7 @@ use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::slot::forks::places::parent_of;
-use crate::engine::slot::locks;
+use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
 use std::sync::Arc;
 
@@ -38,5 +38,5 @@ pub(crate) fn inherit_note(azs: &mut Azs, geometry: &Geometry) {
 /// only some.
 pub(crate) fn is_parent_held(azs: &Azs) -> bool {
     let mut parents = std::iter::successors(parent_of(&azs.paths), parent_of);
-    parents.any(|paths| locks::holder(&Azs { paths, ..azs.clone() }).0.is_some())
+    parents.any(|paths| lock_files::holder(&Azs { paths, ..azs.clone() }).0.is_some())
 }

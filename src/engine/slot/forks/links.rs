@@ -7,10 +7,10 @@
 use crate::base::lsn::Slot;
 use crate::config::placement::FORKS;
 use crate::engine::format::file_name::FileName;
+use crate::engine::slot::forks::directories::{ForkTree, make_in, slots_in};
 use crate::engine::slot::forks::files::{ForkFiles, unless_missing};
 use crate::engine::slot::forks::identity;
 use crate::engine::slot::forks::removal::delete_slot;
-use crate::engine::slot::forks::tree::{ForkTree, make_in, slots_in};
 use crate::engine::slot::placement::{io_at, slot_path};
 use crate::error::OpenError;
 use std::path::{Path, PathBuf};

@@ -36,11 +36,11 @@
 //! | `places`, `backup` | locks and listings that tolerate a hung disk; what a fork inherits of its parent's backup |
 
 pub(crate) mod backup;
-pub(crate) mod changes;
+pub(crate) mod directories;
 pub(crate) mod files;
 pub(crate) mod identity;
 mod links;
 pub(crate) mod places;
+pub(crate) mod procedures;
 pub(crate) mod removal;
 pub(crate) mod swap;
-pub(crate) mod tree;

@@ -7,9 +7,9 @@ use crate::base::clock;
 use crate::base::lsn::Slot;
 use crate::config::placement::{FORKS, Placement};
 use crate::engine::disk::short_timeout::with_short_timeout;
+use crate::engine::slot::forks::directories::{self, ForkTree, forks_among};
 use crate::engine::slot::forks::files::DiskFiles;
-use crate::engine::slot::forks::tree::{self, ForkTree, forks_among};
-use crate::engine::slot::locks;
+use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::{Azs, az_paths, device_bytes, each_az, io_at, slot_path};
 use crate::error::OpenError;
 use crate::os::lock::NumberLock;
@@ -160,7 +160,7 @@ pub(crate) fn unused(parent: &Azs, ids: Vec<Uuid>) -> Vec<Uuid> {
 
 /// Whether a process writes the fork. Unlike a lock on the parent's AZs, the writer's lock moves along to new disks.
 pub(crate) fn has_writer(parent: &Azs, name: &str) -> bool {
-    locks::holder(&Azs { paths: ForkTree::of(parent).paths(name), ..parent.clone() }).0.is_some()
+    lock_files::holder(&Azs { paths: ForkTree::of(parent).paths(name), ..parent.clone() }).0.is_some()
 }
 
 /// The parent's AZs, derived from the paths of a fork's AZs. `None` if those are not inside a directory of forks.
@@ -171,7 +171,7 @@ pub(crate) fn parent_of(fork: &[PathBuf; 3]) -> Option<[PathBuf; 3]> {
 
 /// Durably creates a fork's directory in one AZ of its parent.
 pub(crate) fn make_in(parent: &Path, own: &Path) -> Result<(), OpenError> {
-    tree::make_in(&DiskFiles, parent, own)
+    directories::make_in(&DiskFiles, parent, own)
 }
 
 /// Creates the directory that a fork lacks in one AZ of its parent, because that disk was replaced.
@@ -191,7 +191,7 @@ pub(crate) fn make_missing(fork: &Placement) {
 /// Refuses to place a new volume inside another volume's directory of forks, where it would be deleted as an unfinished
 /// fork.
 pub(crate) fn check_outside(at: &Placement) -> Result<(), OpenError> {
-    let has_slots = |az: &Path| tree::has_slots(&DiskFiles, az);
+    let has_slots = |az: &Path| directories::has_slots(&DiskFiles, az);
     for path in at.paths() {
         // A missing directory is skipped here, and reported when the volume is created.
         let Ok(real) = fs::canonicalize(path) else { continue };
@@ -206,7 +206,7 @@ pub(crate) fn check_outside(at: &Placement) -> Result<(), OpenError> {
 }
 
 fn entries(az: &Path) -> io::Result<BTreeSet<String>> {
-    tree::entries(&DiskFiles, az)
+    directories::entries(&DiskFiles, az)
 }
 
 /// Whether each fork in the AZ `old`, at any level, has its two slots reachable at the same relative path below `new`.
@@ -249,5 +249,5 @@ pub(crate) fn names_at(parent: &[PathBuf; 3]) -> Result<BTreeSet<String>, OpenEr
 /// The disk space that all copies of a fork use, in bytes.
 pub(crate) fn bytes_of(parent: &Azs, name: &str) -> u64 {
     let existing = ForkTree::of(parent).existing(name).unwrap_or_default();
-    existing.iter().flat_map(|own| tree::slots_in(own)).map(|slot| device_bytes(&slot)).sum()
+    existing.iter().flat_map(|own| directories::slots_in(own)).map(|slot| device_bytes(&slot)).sum()
 }

@@ -6,11 +6,11 @@
 use crate::config::placement::FORKS;
 use crate::engine::format::file_name::{FileName, SETTINGS};
 use crate::engine::format::superblock::Geometry;
+use crate::engine::slot::forks::directories::{ForkTree, REMOVED};
 use crate::engine::slot::forks::files::{ForkFiles, unless_missing};
 use crate::engine::slot::forks::identity;
 use crate::engine::slot::forks::places::DirectoryLocks;
 use crate::engine::slot::forks::swap::ForkSwap;
-use crate::engine::slot::forks::tree::{ForkTree, REMOVED};
 use crate::engine::slot::placement::{Azs, io_at};
 use crate::error::OpenError;
 use std::io;

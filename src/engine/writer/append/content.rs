@@ -160,7 +160,7 @@ impl MtrContent {
                     d.own = d.own.max(d.now);
                 }
                 ChangeKind::Patch { ref patch, .. } => {
-                    d.below = d.below + 1;
+                    d.below += 1;
                     d.largest = d.largest.max(patch.payload.len());
                 }
                 ChangeKind::Free => d.freed = true,

@@ -118,8 +118,9 @@ impl TableModel {
         let sorted = std::mem::replace(&mut self.layer, Layer::new()).sorted(Lsn::MAX);
         let changes: Vec<EntryChange> =
             sorted.into_iter().map(|(page, v)| (page, PageEntry::new(v.lsn, v.depth))).collect();
-        let (cheap, most) = self.workload.pending_max.map_or((u64::MAX, 0), |most| (self.workload.every / 64, most));
-        let choice = pending::leaves_to_write(&self.pending, &changes, &[], cheap, most);
+        let (cheap, memory_max) =
+            self.workload.pending_max.map_or((u64::MAX, 0), |memory_max| (self.workload.every / 64, memory_max));
+        let choice = pending::leaves_to_write(&self.pending, &changes, &[], cheap, memory_max);
         let uppers: BTreeSet<u64> = choice.leaves.iter().map(|leaf| leaf / FANOUT).collect();
         let leaves =
             self.append_nodes(choice.leaves.len(), self.node_len) + self.append_nodes(uppers.len(), self.node_len);
@@ -179,11 +180,11 @@ fn steady_cost(workload: Workload, before: u64, count: u64) -> Cost {
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn at_1_tib_a_checkpoint_costs_less_than_15_per_cent_of_the_log() {
-    let (tib, every, most) = (1 << 26, 64 << 20, 64 << 20);
-    let workload = Workload { pages: tib / 128, every: every / 128, pending_max: Some(most / 128) };
+    let (tib, every, memory_max) = (1 << 26, 64 << 20, 64 << 20);
+    let workload = Workload { pages: tib / 128, every: every / 128, pending_max: Some(memory_max / 128) };
     let cost = steady_cost(workload, 110, 50);
     assert!(cost.share() < 0.15, "{cost:?}");
-    assert!(cost.memory <= most / 128, "{cost:?}");
+    assert!(cost.memory <= memory_max / 128, "{cost:?}");
     // For comparison: if no change may stay pending, each checkpoint writes every changed leaf.
     let all = steady_cost(Workload { pending_max: None, ..workload }, 1, 4);
     assert!(all.share() > 5.0, "{all:?}");
@@ -192,12 +193,12 @@ fn at_1_tib_a_checkpoint_costs_less_than_15_per_cent_of_the_log() {
 #[test]
 #[ignore = "takes minutes, even in a release build"]
 fn at_1_tib_and_64_tib_pending_changes_stay_within_their_memory() {
-    let (tib, every, most) = (1 << 26, 64 << 20, 64 << 20);
-    let one = steady_cost(Workload { pages: tib, every, pending_max: Some(most) }, 110, 50);
-    assert!(one.share() < 0.15 && one.memory <= most, "{one:?}");
-    let all = Workload { pages: 64 * tib, every, pending_max: Some(most) };
+    let (tib, every, memory_max) = (1 << 26, 64 << 20, 64 << 20);
+    let one = steady_cost(Workload { pages: tib, every, pending_max: Some(memory_max) }, 110, 50);
+    assert!(one.share() < 0.15 && one.memory <= memory_max, "{one:?}");
+    let all = Workload { pages: 64 * tib, every, pending_max: Some(memory_max) };
     let far = steady_cost(all, 4, 4);
-    assert!(far.memory <= most, "{far:?}");
+    assert!(far.memory <= memory_max, "{far:?}");
     steady_cost(Workload { pending_max: None, ..all }, 1, 1);
     steady_cost(Workload { pages: tib, every, pending_max: None }, 1, 2);
 }

@@ -219,7 +219,7 @@ impl Checkpointer {
     /// Whether more epochs have begun since the redo point than a superblock should list. A checkpoint moves them to
     /// its manifest.
     fn has_many_epochs(&self) -> bool {
-        let entries = self.replication.lock().replicas().history().since(self.redo()).len();
+        let entries = self.replication.lock().copies().history().since(self.redo()).len();
         entries > crate::engine::format::superblock::ENTRIES_MAX / 2
     }
 

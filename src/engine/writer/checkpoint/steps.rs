@@ -147,7 +147,7 @@ impl Checkpoint {
         past.checkpoint(base, stamps, &cleaned);
         let mut freed = owner.replication.freed();
         let gives_back = if undo { Vec::new() } else { past.release(&mut freed) };
-        freed.absorb(owner.replication.lock().replicas().history());
+        freed.absorb(owner.replication.lock().copies().history());
         // The frozen layer has every change below the redo point, even those whose records are not encoded yet.
         let changes = sorted(&[&frozen], redo);
         Ok(Some(Checkpoint {
@@ -288,7 +288,7 @@ impl Checkpoint {
         seeded_bug!(ManifestAboveVdl: is_durable = true);
         assert!(is_durable, "superblocks name only a durable manifest");
         assert!(self.redo <= at, "a scan from the redo point finds the manifest");
-        let (referenced, redo) = replicator.replicas().manifest();
+        let (referenced, redo) = replicator.copies().manifest();
         assert!(referenced <= at && redo <= self.redo, "the manifest and the redo point never go back");
         replicator.superblocks().begin_round(Some((at, self.redo)), None);
         true
@@ -447,7 +447,7 @@ impl Checkpoint {
     fn manifest(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
         // Start the deferred writes, or the superblocks would list that log as a gap of its slots.
         owner.replication.hurry();
-        let history = owner.replication.lock().replicas().history().clone();
+        let history = owner.replication.lock().copies().history().clone();
         // Only ranges that earlier manifests freed let epochs be dropped. This manifest's ranges count once four
         // superblocks reference it.
         let history = owner.replication.freed().listed_epochs(&history, self.redo, owner.core.options.epochs_told);

@@ -206,7 +206,7 @@ impl SpaceSupply for Committer {
     }
 
     fn has_full_disk(&self) -> bool {
-        self.replication.lock().replicas().has_full_disk()
+        self.replication.lock().copies().has_full_disk()
     }
 
     fn request_free_space(&self) {

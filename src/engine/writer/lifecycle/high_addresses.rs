@@ -87,15 +87,15 @@ fn alone() {
     assert_eq!(segments as u64, PGS);
 
     // One open after a clean close, and one after a kill.
-    let bounded = |volume: &Volume, before: (u64, usize), what: &str, most: u64, bytes: u64| {
+    let bounded = |volume: &Volume, before: (u64, usize), what: &str, peak: u64, bytes: u64| {
         let health = volume.health();
         let (memory, fds) = (resident().saturating_sub(before.0), descriptors().saturating_sub(before.1));
         println!(
             "{what}: {} blocks read of a slot at most, {} KiB more memory, {fds} more descriptors",
-            most / 4096,
+            peak / 4096,
             memory >> 10
         );
-        assert!(most <= bytes, "{what}: {most} bytes were read of a slot");
+        assert!(peak <= bytes, "{what}: {peak} bytes were read of a slot");
         assert!(memory < 32 * MIB && memory < health.memory_bytes_max, "{what}: {memory} bytes of memory");
         // Slots keep up to 64 files open while they look for late writes in those that are not there.
         assert!(fds < SLOTS * 64 + 40, "{what}: {fds} descriptors");

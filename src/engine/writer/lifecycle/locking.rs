@@ -9,7 +9,7 @@ use crate::engine::format::superblock::Superblock;
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::recovery::open::LockStep;
 use crate::engine::slot::earlier_writes;
-use crate::engine::slot::locks::{self, WriterLocks};
+use crate::engine::slot::lock_files::{self, WriterLocks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::workers::Workers;
 use crate::engine::writer::lifecycle::open::OpenVolume;
@@ -100,7 +100,7 @@ impl Locking<'_> {
         // A lock in an AZ of another volume does not concern this one.
         self.reached = self.reached.only(slots);
         if overrules != BY_FORCE {
-            match locks::holder_above(&self.reached, overrules) {
+            match lock_files::holder_above(&self.reached, overrules) {
                 (Some(Holder { pid, epoch, inherited: true }), _) => {
                     return Err(OpenError::LockInherited { pid, epoch });
                 }
@@ -114,7 +114,7 @@ impl Locking<'_> {
         let (taken, silent) = WriterLocks::take(&self.reached, epoch, self.options.door, &self.options.address)?;
         self.leave_out(silent);
         if overrules != BY_FORCE {
-            locks::give_way(&self.reached, epoch, overrules)?;
+            lock_files::give_way(&self.reached, epoch, overrules)?;
             // Give up before claiming the volume: a claim in too few AZs would fence the running writer without
             // replacing it.
             if heir.is_some() && overrules > 0 && taken.azs().len() < 2 {

@@ -21,13 +21,13 @@ use crate::engine::recovery::choose::explain;
 use crate::engine::recovery::{open, read_keys};
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::az_files::AzFiles;
-use crate::engine::slot::locks::{self, WriterLocks};
+use crate::engine::slot::lock_files::{self, WriterLocks};
 use crate::engine::slot::placement::{Azs, each_az};
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::slot::{fork_backup, fork_places, left_over};
 use crate::engine::writer::Writer;
 use crate::engine::writer::lifecycle::locking::{BY_FORCE, Locking, OpenMode};
-use crate::engine::writer::members::server::{MemberServer, ServerPeers};
+use crate::engine::writer::members::connections::{MemberServer, ServerPeers};
 use crate::engine::writer::monitor::conditions::Surroundings;
 use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::engine::writer::tickets::EndReason;
@@ -406,12 +406,12 @@ pub(crate) fn new_directories(
     let mut azs = Azs::create(at, options.allow_volatile, options.allow_remote, clone)?;
     azs.file_mode = options.file_mode;
     // Another process may be making a volume there.
-    if let (Some(holder), _) = locks::holder(&azs) {
+    if let (Some(holder), _) = lock_files::holder(&azs) {
         return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
     }
     let (locks, _) = WriterLocks::take(&azs, epoch, options.door, &options.address)?;
     // Another process may have made a volume since the first check, or be opening one.
-    locks::give_way(&azs, epoch, 0)?;
+    lock_files::give_way(&azs, epoch, 0)?;
     if !left_over::may_be_cleared(&azs.slots(), clone) {
         return Err(OpenError::NotEmpty(at.paths()[0].clone()));
     }

@@ -8,7 +8,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::sort::sort_few_by_key;
 use crate::engine::disk::connection::send_message;
 use crate::engine::format::member_message::MemberMessage;
-use crate::engine::writer::members::server::{MemberConnection, MemberServer};
+use crate::engine::writer::members::connections::{MemberConnection, MemberServer};
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::HandOverError;
@@ -85,7 +85,7 @@ fn behind_gate(
     let durable = replication.lock().quorum().vdl();
     wait_until(core, deadline, || core.tickets.is_over() || core.tickets.vdl() >= durable)?;
     core.check_open()?;
-    drop(wait_until(core, core.clock.now() + STRAGGLERS_TIMEOUT, || !replication.lock().replicas().is_busy()));
+    drop(wait_until(core, core.clock.now() + STRAGGLERS_TIMEOUT, || !replication.lock().copies().is_busy()));
     // The candidate must start claiming the volume within half of the remaining time, so that it has time to finish.
     let for_claim = deadline.saturating_sub(core.clock.now()) / 2;
     send_message(&heir.socket, &MemberMessage::Take(core.clock.wall_us() + for_claim.as_micros() as u64));

@@ -1,7 +1,7 @@
 //! The writer's side of its members: the shared log tail, and the *holds* by which members keep freed log readable.
 
+pub(crate) mod connections;
 pub(crate) mod hand_over;
-pub(crate) mod server;
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;

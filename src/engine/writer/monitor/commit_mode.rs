@@ -71,7 +71,7 @@ pub(crate) struct Succession {
 
 impl CommitMode {
     pub fn new(core: Arc<WriterCore>, replication: Arc<Replication>) -> CommitMode {
-        let lease = replication.lock().replicas().commit_setting().lease;
+        let lease = replication.lock().copies().commit_setting().lease;
         let state = ModeState { lease, plan: LineagePlan { lease, ..LineagePlan::default() }, ..ModeState::default() };
         CommitMode { core, replication, state: Mutex::new(state) }
     }

@@ -7,7 +7,7 @@ use crate::engine::disk::limits::ProcessLimits;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files;
 use crate::engine::writer::append::Appender;
-use crate::engine::writer::members::server::MemberServer;
+use crate::engine::writer::members::connections::MemberServer;
 use crate::engine::writer::monitor::backup_watch::BackupWatch;
 use crate::engine::writer::monitor::damage_files::DamageFiles;
 use crate::engine::writer::past::timeline::Timeline;

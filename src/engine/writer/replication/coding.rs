@@ -50,7 +50,7 @@ impl Replication {
 
     /// The erasure coding setting.
     pub fn cold(&self) -> ColdSetting {
-        self.lock().replicas().cold()
+        self.lock().copies().cold()
     }
 
     pub fn coding_status(&self) -> CodingStatus {

@@ -133,7 +133,7 @@ impl Replication {
         notices: Arc<Notices>,
         commit_timer: Arc<CommitTimer>,
     ) -> Replication {
-        let kept = replicator.replicas().kept().to_vec();
+        let kept = replicator.copies().kept().to_vec();
         Replication {
             core,
             members,
@@ -188,7 +188,7 @@ impl Replication {
     fn run(&self, replicator: &mut Replicator) {
         self.hand_over_bad_copies(replicator);
         let idle = replicator.poll(self.core.clock.now());
-        self.core.reads.pages.reader.source.set_read_last(replicator.replicas().read_last());
+        self.core.reads.pages.reader.source.set_read_last(replicator.copies().read_last());
         self.gathers_until_us.store(replicator.log_writer().gathers_until().as_micros() as u64, Ordering::Relaxed);
         self.idle.store(idle, Ordering::SeqCst);
         let held = replicator.log_writer().holds_until().map_or(0, |until| until.as_micros() as u64);
@@ -203,8 +203,8 @@ impl Replication {
         for slot in Slot::ALL {
             self.core.reads.pages.reader.source.set_cursor(slot, replicator.quorum().cursor(slot));
         }
-        self.slow.set(replicator.replicas().lowest_cursor());
-        if replicator.replicas().has_events() {
+        self.slow.set(replicator.copies().lowest_cursor());
+        if replicator.copies().has_events() {
             self.events_pending.store(true, Ordering::SeqCst);
         }
     }
@@ -377,7 +377,7 @@ impl Replication {
 
     /// The freed ranges, according to the newest manifest.
     pub fn freed(&self) -> FreedRanges {
-        self.lock().replicas().freed().clone()
+        self.lock().copies().freed().clone()
     }
 
     pub fn space_facts(&self) -> SpaceFacts {
@@ -401,7 +401,7 @@ impl Replication {
     pub fn apply_freed(&self, freed: &FreedRanges) {
         let mut replicator = self.lock();
         replicator.set_freed(freed.clone());
-        let kept = replicator.replicas().kept().to_vec();
+        let kept = replicator.copies().kept().to_vec();
         drop(replicator);
         self.core.log_buffer.set_limit(log_limit(&kept, self.core.options.extents_max()));
         *self.kept.write() = kept;

@@ -2,9 +2,9 @@
 //! than the bucket's log. Tickets, views, members and checkpoints know only this address, so none of them can show or
 //! build on log that a failover would discard.
 
+use super::copy_set::CopySet;
 #[cfg(feature = "backup")]
-use super::replica::Replica;
-use super::replica::ReplicaSet;
+use super::copy_set::CopyState;
 use super::stall::StallWatch;
 #[cfg(feature = "backup")]
 use super::superblocks::Superblocks;
@@ -54,30 +54,30 @@ impl Acknowledger {
     }
 
     /// Acknowledges the commits that are durable, and in the bucket if commits are synchronous.
-    pub fn acknowledge(&mut self, replicas: &ReplicaSet) {
-        let durable = replicas.quorum.vdl();
+    pub fn acknowledge(&mut self, copies: &CopySet) {
+        let durable = copies.quorum.vdl();
         let vdl = self.bucket.as_ref().map_or(durable, |bucket| bucket.shipped.min(durable));
         seeded_bug!(AckBeforeUpload: vdl = durable);
         // Publish to the members before any commit is acknowledged (I68).
         if let Some((board, posted)) = &mut self.board {
-            let vcl = replicas.quorum.vcl();
+            let vcl = copies.quorum.vcl();
             // SAFETY: VCL covers only groups that this replicator has taken.
             #[allow(unsafe_code)]
             unsafe {
-                replicas.log.post(std::mem::replace(posted, vcl), vcl, board);
+                copies.log.post(std::mem::replace(posted, vcl), vcl, board);
             }
             board.set_vdl(vdl);
         }
-        replicas.log.set_vdl(vdl);
+        copies.log.set_vdl(vdl);
         spans::decided(vdl);
-        replicas.tickets.advance(vdl);
+        copies.tickets.advance(vdl);
     }
 
     /// Starts copying the durable log to the shared log tail.
-    pub fn post_to(&mut self, board: Arc<Board>, replicas: &ReplicaSet) {
-        board.set_vdl(replicas.tickets.vdl());
+    pub fn post_to(&mut self, board: Arc<Board>, copies: &CopySet) {
+        board.set_vdl(copies.tickets.vdl());
         board.set_synchronous(self.bucket.is_some());
-        self.board = Some((board, replicas.quorum.vcl()));
+        self.board = Some((board, copies.quorum.vcl()));
     }
 
     /// A seeded bug: shows the members log that is not acknowledged.
@@ -89,10 +89,10 @@ impl Acknowledger {
     }
 
     /// Ends the volume if the bucket has kept commits waiting for too long.
-    pub fn watch_bucket(&mut self, replicas: &ReplicaSet, now: Duration) {
-        let tickets = &replicas.tickets;
+    pub fn watch_bucket(&mut self, copies: &CopySet, now: Duration) {
+        let tickets = &copies.tickets;
         let Some(BucketWait { stall, .. }) = &mut self.bucket else { return };
-        if stall.lasts_too_long(tickets.vdl(), replicas.quorum.vdl(), tickets.wants_confirmation_after(), now) {
+        if stall.lasts_too_long(tickets.vdl(), copies.quorum.vdl(), tickets.wants_confirmation_after(), now) {
             let why = format!("commits have waited for the bucket for {}", readable(stall.max()));
             tickets.end(EndReason::Stalled(why));
         }
@@ -113,7 +113,7 @@ impl Acknowledger {
 #[cfg(feature = "backup")]
 pub struct CommitModeHandle<'a> {
     pub(super) acknowledger: &'a mut Acknowledger,
-    pub(super) replicas: &'a mut ReplicaSet,
+    pub(super) copies: &'a mut CopySet,
     pub(super) superblocks: &'a mut Superblocks,
     pub(super) stall: &'a StallWatch,
 }
@@ -123,7 +123,7 @@ impl CommitModeHandle<'_> {
     /// Records that the bucket has confirmed the state `shipped`, by a request that began after the local fence check
     /// with the number `check`.
     pub fn confirm(&mut self, shipped: Lsn, check: u64) {
-        let tickets = &self.replicas.tickets;
+        let tickets = &self.copies.tickets;
         if let Some(bucket) = &mut self.acknowledger.bucket
             && !tickets.is_over()
         {
@@ -133,34 +133,33 @@ impl CommitModeHandle<'_> {
             bucket.shipped = bucket.shipped.max(shipped);
             bucket.check = bucket.check.max(check);
             tickets.confirm(bucket.check);
-            self.acknowledger.acknowledge(self.replicas);
+            self.acknowledger.acknowledge(self.copies);
         }
     }
 
     /// Starts writing the commit mode to the superblocks.
     pub fn store(&mut self, lease: Option<Duration>, is_forced: bool) {
-        let changes = self.replicas.commit_setting().changes.saturating_add(1);
-        for replica in &mut self.replicas.slots {
-            replica.superblock.commit = CommitSetting { lease, is_forced, changes };
+        let changes = self.copies.commit_setting().changes.saturating_add(1);
+        for copy in &mut self.copies.slots {
+            copy.superblock.commit = CommitSetting { lease, is_forced, changes };
         }
         self.superblocks.update_now();
     }
 
     /// Whether the superblocks of four live slots have the commit mode.
     pub fn is_stored(&self) -> bool {
-        let setting = self.replicas.commit_setting();
-        let has_setting =
-            |replica: &Replica| replica.commit_sent == setting && !replica.has_job(JobKind::WriteSuperblock);
-        self.replicas.which(has_setting).and(self.replicas.quorum.live()).len() >= WRITE_QUORUM
+        let setting = self.copies.commit_setting();
+        let has_setting = |copy: &CopyState| copy.commit_sent == setting && !copy.has_job(JobKind::WriteSuperblock);
+        self.copies.which(has_setting).and(self.copies.quorum.live()).len() >= WRITE_QUORUM
     }
 
     /// Makes commits follow the commit mode (synchronous or local) that was stored in the superblocks.
     pub fn apply(&mut self) {
-        if self.replicas.commit_setting().lease.is_none() {
+        if self.copies.commit_setting().lease.is_none() {
             self.confirm(Lsn::MAX, u64::MAX);
             self.acknowledger.bucket = None;
         } else if self.acknowledger.bucket.is_none() {
-            self.acknowledger.bucket = Some(BucketWait::begin(&self.replicas.tickets, self.stall.max()));
+            self.acknowledger.bucket = Some(BucketWait::begin(&self.copies.tickets, self.stall.max()));
         }
         if let Some((board, _)) = &self.acknowledger.board {
             board.set_synchronous(self.acknowledger.bucket.is_some());
@@ -169,7 +168,7 @@ impl CommitModeHandle<'_> {
 
     /// Whether commits succeed well enough to renew the lease. Uploading a large commit may take longer than the lease.
     pub fn may_renew(&self, lease: Duration) -> bool {
-        let has_slots = self.replicas.quorum.live().len() >= WRITE_QUORUM && self.stall.lasted() < lease;
+        let has_slots = self.copies.quorum.live().len() >= WRITE_QUORUM && self.stall.lasted() < lease;
         has_slots && self.acknowledger.bucket_wait() < lease.max(self.stall.max() / 2)
     }
 }

@@ -5,14 +5,14 @@ use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::slot::job::JobKind;
 use crate::engine::writer::replicator::coding::Coding;
+use crate::engine::writer::replicator::copy_set::{CopySet, CopyState};
 use crate::engine::writer::replicator::repair::Repair;
-use crate::engine::writer::replicator::replica::{Replica, ReplicaSet};
 use crate::engine::writer::replicator::space;
 use crate::health::Away;
 
 /// Brings the slots to rest.
 pub struct ClosingHandle<'a> {
-    pub(super) replicas: &'a mut ReplicaSet,
+    pub(super) copies: &'a mut CopySet,
     pub(super) repair: &'a Repair,
     pub(super) coding: &'a Coding,
 }
@@ -20,19 +20,19 @@ pub struct ClosingHandle<'a> {
 impl ClosingHandle<'_> {
     /// From now on no space is allocated ahead, and nothing is begun that the close would wait for.
     pub fn begin(&mut self) {
-        self.replicas.closing = true;
+        self.copies.closing = true;
     }
 
     /// Whether fewer than four slots have space, and no write or job is in progress that could free any.
     pub fn is_starved(&self) -> bool {
-        SLOTS - self.replicas.full().len() < WRITE_QUORUM
-            && !self.replicas.is_busy()
-            && self.replicas.which(Replica::has_job_other_than_repair) == SlotSet::NONE
+        SLOTS - self.copies.full().len() < WRITE_QUORUM
+            && !self.copies.is_busy()
+            && self.copies.which(CopyState::has_job_other_than_repair) == SlotSet::NONE
     }
 
     /// Sets whether repair continues during the close.
     pub fn fill_gaps(&mut self, fill: bool) {
-        self.replicas.repairs_in_close = fill;
+        self.copies.repairs_in_close = fill;
     }
 
     /// The bytes of gaps that can be filled soon: those of live slots, and of slots that only fell behind for a while.
@@ -40,43 +40,43 @@ impl ClosingHandle<'_> {
         if self.repair.is_paused() {
             return 0;
         }
-        let quorum = &self.replicas.quorum;
+        let quorum = &self.copies.quorum;
         let comes_back = |slot: &Slot| quorum.away(*slot) == Some(Away::Behind) && quorum.busy(*slot).is_none();
         let writable = Slot::ALL.into_iter().filter(|slot| quorum.away(*slot).is_none() || comes_back(slot));
-        writable.map(|slot| self.replicas.bytes_lacking(slot)).sum()
+        writable.map(|slot| self.copies.bytes_lacking(slot)).sum()
     }
 
     /// Whether every live slot has the entire log, including records that are reserved but not encoded yet, and no slot
     /// has a write or a swap outstanding.
     pub fn is_clean(&self) -> bool {
-        let ReplicaSet { quorum, log, .. } = &*self.replicas;
+        let CopySet { quorum, log, .. } = &*self.copies;
         quorum.is_clean()
             && !log.has_open_group()
             && log.tail() == quorum.closed_end()
-            && !self.coding.has_task(self.replicas)
+            && !self.coding.has_task(self.copies)
     }
 
     /// See [`space::give_back`].
     pub fn give_back_space(&mut self) {
-        space::give_back(self.replicas);
+        space::give_back(self.copies);
     }
 
     /// Whether a slot is still releasing preallocated space.
     pub fn gives_back_space(&self) -> bool {
-        self.replicas.which(|replica| replica.has_job(JobKind::GiveBack)).len() > 0
+        self.copies.which(|copy| copy.has_job(JobKind::GiveBack)).len() > 0
     }
 
     /// Whether this writer's slots are idle, but the next writer will have tail files to merge or log to compare or
     /// repair.
     pub fn leaves_work(&self) -> bool {
-        let replicas = &*self.replicas;
-        let has_gaps = Slot::ALL.iter().any(|slot| !replicas.quorum.gaps(*slot).is_empty());
-        let is_idle = replicas.which(Replica::has_any_job) == SlotSet::NONE;
-        is_idle && (has_gaps || !replicas.drained || !replicas.unchecked.is_empty())
+        let copies = &*self.copies;
+        let has_gaps = Slot::ALL.iter().any(|slot| !copies.quorum.gaps(*slot).is_empty());
+        let is_idle = copies.which(CopyState::has_any_job) == SlotSet::NONE;
+        is_idle && (has_gaps || !copies.drained || !copies.unchecked.is_empty())
     }
 
     /// See [`WriterDisk::close`](crate::engine::slot::writer_disk::WriterDisk::close).
     pub fn close_disk(&mut self) -> Option<WorkEnd> {
-        self.replicas.disk.close()
+        self.copies.disk.close()
     }
 }

@@ -14,10 +14,10 @@ use crate::engine::slot::cold::coder::{CodingTask, TaskStep};
 use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob};
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::reserve::is_out_of_space;
+use crate::engine::writer::replicator::copy_set::{CopySet, CopyState};
 use crate::engine::writer::replicator::facts::CodingStatus;
 use crate::engine::writer::replicator::fence::FenceChecks;
 use crate::engine::writer::replicator::repair::Repair;
-use crate::engine::writer::replicator::replica::{Replica, ReplicaSet};
 use crate::engine::writer::replicator::superblocks::Superblocks;
 use crate::engine::writer::replicator::tail_merge;
 use crate::health::{Away, Gap};
@@ -77,11 +77,11 @@ impl Coding {
     }
 
     /// Sends the job that has waited for a fence check. Call this only after a clear check.
-    pub fn write(&mut self, replicas: &mut ReplicaSet) {
+    pub fn write(&mut self, copies: &mut CopySet) {
         if let Some(running) = &mut self.running
             && let Some((slots, job)) = running.unfenced.take()
         {
-            running.give(slots, &job, replicas);
+            running.give(slots, &job, copies);
         }
     }
 
@@ -104,29 +104,29 @@ impl Coding {
     }
 
     /// Whether coding has work that it can do.
-    fn is_active(&self, replicas: &ReplicaSet) -> bool {
-        replicas.cold().is_on() && !matches!(self.step, PassStep::Done | PassStep::Stuck(_))
+    fn is_active(&self, copies: &CopySet) -> bool {
+        copies.cold().is_on() && !matches!(self.step, PassStep::Done | PassStep::Stuck(_))
     }
 
     /// Whether a slot may be converting a stripe between full copy and fragment.
-    pub fn has_task(&self, replicas: &ReplicaSet) -> bool {
-        self.running.is_some() || replicas.which(|replica| replica.has_job(JobKind::Coding)).len() > 0
+    pub fn has_task(&self, copies: &CopySet) -> bool {
+        self.running.is_some() || copies.which(|copy| copy.has_job(JobKind::Coding)).len() > 0
     }
 
-    pub fn status(&self, replicas: &ReplicaSet) -> CodingStatus {
-        let setting = replicas.cold();
+    pub fn status(&self, copies: &CopySet) -> CodingStatus {
+        let setting = copies.cold();
         if !setting.is_on() {
             return CodingStatus { coded_below: self.pass.coded_below, ..CodingStatus::default() };
         }
-        let is_active = self.is_active(replicas);
-        let codes_new_log = !setting.is_reverting() && replicas.quorum.live() == SlotSet::ALL;
-        let is_full = replicas.which(|replica| replica.full || replica.may_be_full) != SlotSet::NONE;
-        let has_uncheckpointed_stripe = replicas.quorum.vdl().floor(STRIPE) > replicas.redo();
+        let is_active = self.is_active(copies);
+        let codes_new_log = !setting.is_reverting() && copies.quorum.live() == SlotSet::ALL;
+        let is_full = copies.which(|copy| copy.full || copy.may_be_full) != SlotSet::NONE;
+        let has_uncheckpointed_stripe = copies.quorum.vdl().floor(STRIPE) > copies.redo();
         CodingStatus {
             is_active,
             codes_new_log,
             has_stripe_to_code: is_active && self.step != PassStep::Wait && !setting.is_reverting(),
-            needs_checkpoint: is_full && !replicas.closing && codes_new_log && has_uncheckpointed_stripe,
+            needs_checkpoint: is_full && !copies.closing && codes_new_log && has_uncheckpointed_stripe,
             coded_below: self.pass.coded_below,
         }
     }
@@ -138,39 +138,39 @@ impl Coding {
 }
 
 impl RunningTask {
-    fn give(&mut self, slots: SlotSet, job: &StripeJob, replicas: &mut ReplicaSet) {
+    fn give(&mut self, slots: SlotSet, job: &StripeJob, copies: &mut CopySet) {
         self.waiting = slots;
-        self.until = replicas.now + ANSWER_TIMEOUT;
+        self.until = copies.now + ANSWER_TIMEOUT;
         for slot in slots.iter() {
-            replicas.give(slot, Job::Coding(slot, job.clone()));
+            copies.give(slot, Job::Coding(slot, job.clone()));
         }
     }
 }
 
 /// The slots that can swap a stripe between full copy and fragment. Full slots are included, because swapping frees
 /// space.
-fn able_to_swap(replicas: &ReplicaSet) -> SlotSet {
-    let is_full = |slot: &Slot| replicas.quorum.away(*slot) == Some(Away::Full) && !replicas[*slot].may_be_stale;
-    replicas.quorum.live().union(Slot::ALL.into_iter().filter(is_full).collect())
+fn able_to_swap(copies: &CopySet) -> SlotSet {
+    let is_full = |slot: &Slot| copies.quorum.away(*slot) == Some(Away::Full) && !copies[*slot].may_be_stale;
+    copies.quorum.live().union(Slot::ALL.into_iter().filter(is_full).collect())
 }
 
 /// Whether the slot may be missing part of a range, or has yet to write it.
-fn lacks(replicas: &ReplicaSet, slot: Slot, range: Gap) -> bool {
+fn lacks(copies: &CopySet, slot: Slot, range: Gap) -> bool {
     let touches = |gap: &Gap| gap.from.max(range.from) < gap.to.min(range.to);
-    if touches(&replicas.unchecked) {
+    if touches(&copies.unchecked) {
         return true;
     }
-    match replicas.quorum.cursor(slot) {
-        Some(cursor) => cursor < range.to || replicas.quorum.past_gaps(slot).touches(range.from, range.to),
-        None => replicas.quorum.gaps(slot).iter().any(touches),
+    match copies.quorum.cursor(slot) {
+        Some(cursor) => cursor < range.to || copies.quorum.past_gaps(slot).touches(range.from, range.to),
+        None => copies.quorum.gaps(slot).iter().any(touches),
     }
 }
 
-fn is_nearly_full(replicas: &ReplicaSet) -> bool {
+fn is_nearly_full(copies: &CopySet) -> bool {
     let is_short = |slot: Slot| {
-        replicas[slot].full
-            || replicas[slot].may_be_full
-            || replicas.disk.free_bytes(slot).is_some_and(|free| free < FREE_MIN)
+        copies[slot].full
+            || copies[slot].may_be_full
+            || copies.disk.free_bytes(slot).is_some_and(|free| free < FREE_MIN)
     };
     Slot::ALL.into_iter().any(is_short)
 }
@@ -178,7 +178,7 @@ fn is_nearly_full(replicas: &ReplicaSet) -> bool {
 /// Erasure coding, with the parts that it works with.
 pub struct CodingHandle<'a> {
     pub(super) coding: &'a mut Coding,
-    pub(super) replicas: &'a mut ReplicaSet,
+    pub(super) copies: &'a mut CopySet,
     pub(super) repair: &'a mut Repair,
     pub(super) superblocks: &'a mut Superblocks,
     pub(super) fence: &'a mut FenceChecks,
@@ -190,34 +190,33 @@ impl CodingHandle<'_> {
     /// Advances erasure coding as far as possible without waiting, and tells repair whether it must wait. Returns true
     /// if coding made progress.
     pub(super) fn step(&mut self) -> bool {
-        let CodingHandle { coding, replicas, repair, punchable, .. } = self;
-        let now = replicas.now;
-        let setting = replicas.cold();
+        let CodingHandle { coding, copies, repair, punchable, .. } = self;
+        let now = copies.now;
+        let setting = copies.cold();
         if let Some(at) = repair.take_unswapped() {
             coding.pass.resurvey(at);
         }
-        let is_urgent = !setting.is_reverting() && (is_nearly_full(replicas) || repair.lacks_space(now));
+        let is_urgent = !setting.is_reverting() && (is_nearly_full(copies) || repair.lacks_space(now));
         if is_urgent || setting.is_reverting() {
-            coding.age.hurry(replicas.redo());
+            coding.age.hurry(copies.redo());
         }
         // A slot may still be working on a stripe conversion that was abandoned. That work must end before the next
         // conversion starts.
-        let busy = replicas.which(|replica| replica.has_job(JobKind::Coding) && coding.running.is_none());
-        let is_quiet = replicas.drained || tail_merge::is_done(replicas);
+        let busy = copies.which(|copy| copy.has_job(JobKind::Coding) && coding.running.is_none());
+        let is_quiet = copies.drained || tail_merge::is_done(copies);
         seeded_bug!(SwapUndrained: is_quiet = true);
         let facts = CodingFacts {
             now,
             setting,
-            geometry: replicas.geometry,
-            epoch: replicas.epoch,
-            kept: &replicas.kept,
-            freed: &replicas.freed,
+            geometry: copies.geometry,
+            epoch: copies.epoch,
+            kept: &copies.kept,
+            freed: &copies.freed,
             punchable,
-            due: coding.age.due(replicas.redo(), &replicas.kept, now),
-            usable: able_to_swap(replicas).minus(busy),
-            lacks: &|slot, range| lacks(replicas, slot, range),
-            is_repair_running: repair.can_fill_gaps(now)
-                && replicas.quorum.live().minus(replicas.full()) == SlotSet::ALL,
+            due: coding.age.due(copies.redo(), &copies.kept, now),
+            usable: able_to_swap(copies).minus(busy),
+            lacks: &|slot, range| lacks(copies, slot, range),
+            is_repair_running: repair.can_fill_gaps(now) && copies.quorum.live().minus(copies.full()) == SlotSet::ALL,
             is_quiet,
             yields_to_commits: !is_urgent && !repair.pause_after(POLL_INTERVAL, now).is_zero(),
         };
@@ -245,9 +244,9 @@ impl CodingHandle<'_> {
             _ => (),
         }
         let has_work = matches!(coding.step, PassStep::Survey { .. } | PassStep::Swap(_) | PassStep::Reverted);
-        let may_begin = coding.pauses == 0 && now >= coding.ready_at && (!replicas.closing || coding.in_close);
+        let may_begin = coding.pauses == 0 && now >= coding.ready_at && (!copies.closing || coding.in_close);
         // Filling gaps comes first, unless repair needs the space that coding frees.
-        let has_turn = has_work && may_begin && (is_urgent || !repair.is_filling_gaps(replicas));
+        let has_turn = has_work && may_begin && (is_urgent || !repair.is_filling_gaps(copies));
         repair.set_waits_for_coding(has_turn);
         if !has_turn || repair.is_running() {
             return false;
@@ -266,20 +265,20 @@ impl CodingHandle<'_> {
     }
 
     fn take_task_step(&mut self, step: TaskStep, is_urgent: bool) {
-        let CodingHandle { coding, replicas, .. } = self;
+        let CodingHandle { coding, copies, .. } = self;
         let Some(running) = &mut coding.running else { return };
-        let now = replicas.now;
-        seeded_bug!(SwapUnfenced: if let TaskStep::Run(slots, job) = &step { return running.give(*slots, job, replicas) });
+        let now = copies.now;
+        seeded_bug!(SwapUnfenced: if let TaskStep::Run(slots, job) = &step { return running.give(*slots, job, copies) });
         match step {
             TaskStep::Run(slots, job) if job.writes() => return running.unfenced = Some((slots, job)),
-            TaskStep::Run(slots, job) => return running.give(slots, &job, replicas),
+            TaskStep::Run(slots, job) => return running.give(slots, &job, copies),
             TaskStep::Swapped => {
                 coding.problem = None;
                 let pause = self.repair.pause_after(now.saturating_sub(running.begun), now);
                 coding.ready_at = if is_urgent { now } else { now + pause };
                 self.repair.has_space_again();
-                for slot in replicas.quorum.live().iter() {
-                    replicas.gave_space_back(slot);
+                for slot in copies.quorum.live().iter() {
+                    copies.gave_space_back(slot);
                 }
             }
             TaskStep::Ended(gaps) => {
@@ -287,10 +286,10 @@ impl CodingHandle<'_> {
                     self.superblocks.mark_outdated();
                 }
                 for (slot, gap) in gaps {
-                    replicas.quorum.mark_possible_gap(slot, gap);
+                    copies.quorum.mark_possible_gap(slot, gap);
                 }
             }
-            TaskStep::OldSuperblock(slot) if replicas.quorum.away(slot).is_some() => {
+            TaskStep::OldSuperblock(slot) if copies.quorum.away(slot).is_some() => {
                 coding.pass.skip(running.task.at, CodingError::Full(slot), now);
             }
             TaskStep::OldSuperblock(_) => {
@@ -310,9 +309,9 @@ impl CodingHandle<'_> {
 
     /// Makes all cold log due during a close, unless `until` has passed. Returns whether it did.
     pub(super) fn begin_close_turn(&mut self, now: Duration, until: Duration) -> bool {
-        self.coding.in_close = self.replicas.cold().is_on() && self.coding.pauses == 0 && now < until;
+        self.coding.in_close = self.copies.cold().is_on() && self.coding.pauses == 0 && now < until;
         if self.coding.in_close {
-            self.code_soon(self.replicas.redo());
+            self.code_soon(self.copies.redo());
             self.coding.ready_at = now;
         }
         self.coding.in_close
@@ -320,7 +319,7 @@ impl CodingHandle<'_> {
 
     /// Stops coding, unless the close waits for it and work is left. Returns whether coding continues.
     pub(super) fn end_close_turn(&mut self) -> bool {
-        self.coding.in_close &= self.coding.is_active(self.replicas);
+        self.coding.in_close &= self.coding.is_active(self.copies);
         if !self.coding.in_close {
             self.stop();
         }
@@ -328,15 +327,15 @@ impl CodingHandle<'_> {
     }
 
     fn change_cold(&mut self, setting: ColdSetting) {
-        if setting.present != self.replicas.cold().present {
-            self.superblocks.set_obsolete_below(self.replicas.epoch);
+        if setting.present != self.copies.cold().present {
+            self.superblocks.set_obsolete_below(self.copies.epoch);
         }
         self.stop();
         self.coding.pass.begin_again();
         self.coding.step = PassStep::Wait;
         self.coding.problem = None;
-        for replica in &mut self.replicas.slots {
-            replica.superblock.cold = setting;
+        for copy in &mut self.copies.slots {
+            copy.superblock.cold = setting;
         }
         self.superblocks.update_now();
     }
@@ -348,7 +347,7 @@ impl CodingHandle<'_> {
     pub fn set(&mut self, wanted: Cold) {
         self.coding.pass.end_pause();
         self.coding.problem = None;
-        let setting = self.replicas.cold();
+        let setting = self.copies.cold();
         if wanted != setting.wanted {
             self.change_cold(setting.with(wanted));
         }
@@ -361,14 +360,13 @@ impl CodingHandle<'_> {
 
     /// Whether the superblocks of all live slots have the erasure coding setting.
     pub fn is_stored_on_all(&self) -> bool {
-        self.slots_with_setting() == self.replicas.quorum.live()
+        self.slots_with_setting() == self.copies.quorum.live()
     }
 
     fn slots_with_setting(&self) -> SlotSet {
-        let setting = self.replicas.cold();
-        let has_setting =
-            |replica: &Replica| replica.cold_sent == setting && !replica.has_job(JobKind::WriteSuperblock);
-        self.replicas.which(has_setting).and(self.replicas.quorum.live())
+        let setting = self.copies.cold();
+        let has_setting = |copy: &CopyState| copy.cold_sent == setting && !copy.has_job(JobKind::WriteSuperblock);
+        self.copies.which(has_setting).and(self.copies.quorum.live())
     }
 
     /// Requests erasure coding of the log below `to`, regardless of its age.
@@ -386,25 +384,25 @@ impl CodingHandle<'_> {
     }
 
     pub fn status(&self) -> CodingStatus {
-        self.coding.status(self.replicas)
+        self.coding.status(self.copies)
     }
 
     /// Whether a slot may be converting a stripe between full copy and fragment.
     pub fn has_task(&self) -> bool {
-        self.coding.has_task(self.replicas)
+        self.coding.has_task(self.copies)
     }
 
     /// Whether all stripes below `to` that are due have the configured form.
     pub fn has_coded(&self, to: Lsn) -> bool {
-        let setting = self.replicas.cold();
+        let setting = self.copies.cold();
         let is_done = self.coding.step == PassStep::Done || self.coding.pass.is_past(to);
         !setting.is_on() || is_done && !setting.is_reverting()
     }
 
     /// The bytes of cold log below `to` that may still have to be converted.
     pub fn bytes_to_code(&self, to: Lsn) -> u64 {
-        let settled = if self.replicas.cold().is_on() { self.replicas.redo().min(to).floor(STRIPE) } else { Lsn::NONE };
-        self.coding.pass.bytes_left(&self.replicas.kept, settled)
+        let settled = if self.copies.cold().is_on() { self.copies.redo().min(to).floor(STRIPE) } else { Lsn::NONE };
+        self.coding.pass.bytes_left(&self.copies.kept, settled)
     }
 
     /// Why coding is stuck, and since when.
@@ -414,10 +412,10 @@ impl CodingHandle<'_> {
 
     /// When coding is due next, or `None` if no timer is pending.
     pub fn due(&self) -> Option<Duration> {
-        let now = self.replicas.now;
-        if self.coding.is_active(self.replicas) {
+        let now = self.copies.now;
+        if self.coding.is_active(self.copies) {
             Some(now + POLL_INTERVAL)
-        } else if !self.replicas.cold().is_on() || self.repair.is_paused() {
+        } else if !self.copies.cold().is_on() || self.repair.is_paused() {
             None
         } else {
             self.coding.age.next_at().into_iter().chain(self.coding.pass.retry_at(now)).min()

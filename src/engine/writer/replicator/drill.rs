@@ -2,8 +2,8 @@
 
 use crate::base::lsn::{Slot, SlotSet};
 use crate::engine::quorum::WRITE_QUORUM;
+use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::rejoin::Rejoining;
-use crate::engine::writer::replicator::replica::ReplicaSet;
 use crate::engine::writer::replicator::stall::StallWatch;
 use crate::error::ReplaceError;
 use std::time::Duration;
@@ -24,21 +24,21 @@ impl Drill {
         slots: &[Slot],
         time: Duration,
         rejoining: &mut Rejoining,
-        replicas: &mut ReplicaSet,
+        copies: &mut CopySet,
         now: Duration,
     ) -> Result<SlotSet, ReplaceError> {
         if let Some(slot) = slots.iter().find(|slot| !Slot::ALL.contains(slot)) {
             return Err(ReplaceError::NoSuchSlot(*slot));
         }
         if slots.is_empty() || time.is_zero() {
-            self.end(rejoining, replicas, now);
+            self.end(rejoining, copies, now);
             return Ok(SlotSet::NONE);
         }
         let taken: SlotSet = slots.iter().copied().collect();
         if self.running.is_some() || taken.iter().any(|slot| rejoining.is_in_replacement(slot)) {
             return Err(ReplaceError::Busy(slots[0]));
         }
-        let left = replicas.quorum.live().minus(taken);
+        let left = copies.quorum.live().minus(taken);
         if left.len() < WRITE_QUORUM {
             return Err(ReplaceError::TooFew { slot: slots[0], live: left.iter().collect() });
         }
@@ -47,17 +47,11 @@ impl Drill {
     }
 
     /// Ends the drill if its time is over, or its slots are needed.
-    pub fn end_if_due(
-        &mut self,
-        stall: &StallWatch,
-        rejoining: &mut Rejoining,
-        replicas: &mut ReplicaSet,
-        now: Duration,
-    ) {
+    pub fn end_if_due(&mut self, stall: &StallWatch, rejoining: &mut Rejoining, copies: &mut CopySet, now: Duration) {
         let Some(until) = self.due() else { return };
-        let is_needed = replicas.quorum.live().len() < WRITE_QUORUM || stall.lasted() >= stall.max() / 2;
+        let is_needed = copies.quorum.live().len() < WRITE_QUORUM || stall.lasted() >= stall.max() / 2;
         if now >= until || is_needed {
-            self.end(rejoining, replicas, now);
+            self.end(rejoining, copies, now);
         }
     }
 
@@ -66,10 +60,10 @@ impl Drill {
         self.running.map(|(_, until)| until)
     }
 
-    fn end(&mut self, rejoining: &mut Rejoining, replicas: &mut ReplicaSet, now: Duration) {
+    fn end(&mut self, rejoining: &mut Rejoining, copies: &mut CopySet, now: Duration) {
         let Some((slots, _)) = self.running.take() else { return };
         for slot in slots.iter() {
-            rejoining.end_replacement(slot, replicas, now);
+            rejoining.end_replacement(slot, copies, now);
         }
     }
 }

@@ -20,7 +20,7 @@ impl Replicator {
     /// Processes all pending completions. Returns true if there were any.
     pub(super) fn take_completions(&mut self) -> bool {
         let mut completions = std::mem::take(&mut self.completions);
-        self.replicas.disk.reap(&mut completions);
+        self.copies.disk.reap(&mut completions);
         let any = !completions.is_empty();
         if any {
             spans::reaped();
@@ -29,7 +29,7 @@ impl Replicator {
             match completion {
                 Completion::Wrote { slot, result } => self.log_written(slot, result),
                 Completion::Job { slot, kind, output } => {
-                    self.replicas[slot].job_ended(kind);
+                    self.copies[slot].job_ended(kind);
                     match output {
                         Ok(output) => self.job_done(slot, output),
                         Err(error) => self.job_failed(slot, kind, &error),
@@ -47,47 +47,47 @@ impl Replicator {
 
     fn log_written(&mut self, slot: Slot, result: io::Result<()>) {
         self.log_writer.wrote(slot);
-        let Err(error) = result else { return self.replicas.quorum.wrote(slot, None) };
-        let was_live = self.replicas.quorum.away(slot).is_none();
+        let Err(error) = result else { return self.copies.quorum.wrote(slot, None) };
+        let was_live = self.copies.quorum.away(slot).is_none();
         let why = unavailable_by(&error);
-        self.replicas.quorum.wrote(slot, Some(why));
+        self.copies.quorum.wrote(slot, Some(why));
         if was_live {
             self.slot_left(slot, why);
         }
-        self.rejoining.record_error(slot, &error, &mut self.replicas);
+        self.rejoining.record_error(slot, &error, &mut self.copies);
     }
 
     fn job_done(&mut self, slot: Slot, output: JobOutput) {
-        let replicas = &mut self.replicas;
+        let copies = &mut self.copies;
         match output {
-            JobOutput::Allocated(to) => self.space.allocated(slot, to, replicas),
-            JobOutput::Zeroed => self.zeroing.ended(slot, replicas),
+            JobOutput::Allocated(to) => self.space.allocated(slot, to, copies),
+            JobOutput::Zeroed => self.zeroing.ended(slot, copies),
             JobOutput::SuperblockWritten => {
-                self.superblocks.ended(slot, true, replicas);
-                self.rejoining.superblock_ended(slot, true, replicas);
+                self.superblocks.ended(slot, true, copies);
+                self.rejoining.superblock_ended(slot, true, copies);
             }
             JobOutput::SuperblockChecked(was_repaired) => {
                 if was_repaired {
-                    replicas.events.push(Event::SuperblockMended { slot });
+                    copies.events.push(Event::SuperblockMended { slot });
                 }
             }
             JobOutput::Claims(claim) => {
-                if let Some(result) = self.fence.claim_read(slot, claim, replicas) {
+                if let Some(result) = self.fence.claim_read(slot, claim, copies) {
                     self.fence_checked(result);
                 }
             }
             JobOutput::Rejoined(found) => self.slot_rejoined(slot, *found),
-            JobOutput::PartRead(from, copy) => self.repair.part_read(slot, from, Some(copy), replicas.now),
-            JobOutput::Repaired(bytes) => self.repair.written(slot, Some(bytes), replicas),
+            JobOutput::PartRead(from, copy) => self.repair.part_read(slot, from, Some(copy), copies.now),
+            JobOutput::Repaired(bytes) => self.repair.written(slot, Some(bytes), copies),
             JobOutput::Merged => {
-                replicas[slot].merged = true;
-                replicas.gave_space_back(slot);
+                copies[slot].merged = true;
+                copies.gave_space_back(slot);
             }
             JobOutput::Punched => {
-                self.punching.ended(slot, true, replicas);
+                self.punching.ended(slot, true, copies);
                 self.coding.has_space_again();
             }
-            JobOutput::Stripe(answer) => self.repair.stripe_answered(slot, answer, replicas),
+            JobOutput::Stripe(answer) => self.repair.stripe_answered(slot, answer, copies),
             JobOutput::Coding(answer) => self.coding.answered(slot, Ok(answer)),
             JobOutput::Reserved | JobOutput::OldEpochsRemoved | JobOutput::GivenBack => (),
         }
@@ -96,30 +96,30 @@ impl Replicator {
     fn job_failed(&mut self, slot: Slot, kind: JobKind, error: &io::Error) {
         // An undecodable superblock is a bug, not a fault of the slot: the other slots would get the same bytes (I83).
         if let Some(defect) = error.get_ref().and_then(|error| error.downcast_ref::<Undecodable>()) {
-            self.replicas.tickets.end(EndReason::Stalled(defect.to_string()));
+            self.copies.tickets.end(EndReason::Stalled(defect.to_string()));
         }
         let why = unavailable_by(error);
-        let now = self.replicas.now;
+        let now = self.copies.now;
         let is_full = why == Away::Full;
         match kind {
             JobKind::Allocate if is_full => {
-                if self.space.ask_for_less(slot, &mut self.replicas) {
+                if self.space.ask_for_less(slot, &mut self.copies) {
                     return;
                 }
-                self.replicas[slot].full = true;
+                self.copies[slot].full = true;
             }
             // The preallocated space just stays allocated.
             JobKind::GiveBack => return,
             JobKind::ReadPart => return self.repair.part_read(slot, Lsn::NONE, None, now),
-            JobKind::Punch => return self.punching.ended(slot, false, &mut self.replicas),
+            JobKind::Punch => return self.punching.ended(slot, false, &mut self.copies),
             JobKind::Zero => {
-                if !self.zeroing.failed(slot, error, &mut self.replicas) {
+                if !self.zeroing.failed(slot, error, &mut self.copies) {
                     return;
                 }
                 self.mark_unavailable(slot, why);
             }
             JobKind::Repair => {
-                self.repair.written(slot, None, &mut self.replicas);
+                self.repair.written(slot, None, &mut self.copies);
                 // A slot may have space for new log, but none for filling its gaps.
                 if is_full {
                     return self.repair.no_space(slot, now);
@@ -135,37 +135,37 @@ impl Replicator {
             JobKind::Allocate | JobKind::CheckSuperblock => self.mark_unavailable(slot, why),
             JobKind::WriteSuperblock => {
                 self.mark_unavailable(slot, why);
-                self.superblocks.ended(slot, false, &mut self.replicas);
-                self.rejoining.superblock_ended(slot, false, &mut self.replicas);
+                self.superblocks.ended(slot, false, &mut self.copies);
+                self.rejoining.superblock_ended(slot, false, &mut self.copies);
             }
-            JobKind::ReadClaims => self.fence.end_without_answers(&self.replicas),
-            JobKind::Rejoin => self.rejoining.failed(slot, error, &mut self.replicas),
+            JobKind::ReadClaims => self.fence.end_without_answers(&self.copies),
+            JobKind::Rejoin => self.rejoining.failed(slot, error, &mut self.copies),
             JobKind::RemoveOldEpochs => self.superblocks.removal_failed(slot),
             // Make a slot unavailable if it cannot merge its tail files, because repair compares the slots only once
             // all live ones have merged theirs.
             JobKind::Merge if !is_full => self.mark_unavailable(slot, why),
             JobKind::Merge | JobKind::Reserve => (),
         }
-        self.rejoining.record_error(slot, error, &mut self.replicas);
+        self.rejoining.record_error(slot, error, &mut self.copies);
     }
 
     /// Takes a slot out of the quorum because its directory is gone or is being replaced.
     pub(super) fn directory_lost(&mut self, slot: Slot, now: Duration) {
         self.mark_unavailable(slot, Away::Absent);
-        self.rejoining.directory_changed(slot, &mut self.replicas, now);
+        self.rejoining.directory_changed(slot, &mut self.copies, now);
     }
 
     /// Takes a slot out of the quorum because it cannot follow the log.
     pub(super) fn fell_behind(&mut self, slot: Slot, behind: FellBehind) {
-        let now = self.replicas.now;
+        let now = self.copies.now;
         match behind {
             FellBehind::LogDropped => {
                 self.mark_unavailable(slot, Away::Behind);
-                self.replicas[slot].retry_at = now;
+                self.copies[slot].retry_at = now;
             }
             FellBehind::Blocked(why) => {
                 self.mark_unavailable(slot, why);
-                self.rejoining.retry_later(slot, &mut self.replicas, now);
+                self.rejoining.retry_later(slot, &mut self.copies, now);
             }
         }
     }
@@ -177,11 +177,11 @@ impl Replicator {
         if is_replaced {
             self.superblocks.leave_round(slot);
         }
-        if self.replicas.quorum.away(slot).is_none() {
-            self.replicas.quorum.mark_unavailable(slot, why);
+        if self.copies.quorum.away(slot).is_none() {
+            self.copies.quorum.mark_unavailable(slot, why);
             self.slot_left(slot, why);
         } else if why == Away::Absent {
-            self.replicas[slot].may_be_stale = true;
+            self.copies[slot].may_be_stale = true;
             self.coding().stop();
         }
     }
@@ -192,19 +192,19 @@ impl Replicator {
         if why != Away::Full {
             self.coding().stop();
         }
-        self.rejoining.slot_left(slot, why, &mut self.replicas);
+        self.rejoining.slot_left(slot, why, &mut self.copies);
     }
 
     /// Tells the parts about a slot whose rejoin job has succeeded.
     fn slot_rejoined(&mut self, slot: Slot, found: Rejoined) {
-        if !self.rejoining.finish(slot, found, &mut self.replicas) {
+        if !self.rejoining.finish(slot, found, &mut self.copies) {
             return;
         }
         self.punching.may_have_missed(slot);
         self.repair.try_all_again();
         self.superblocks.mark_outdated();
-        self.superblocks.remove_old_epochs_of(slot, &mut self.replicas);
-        self.replicas.publish_space();
+        self.superblocks.remove_old_epochs_of(slot, &mut self.copies);
+        self.copies.publish_space();
     }
 }
 

@@ -96,50 +96,50 @@ pub struct SlotFacts {
 
 impl Replicator {
     pub fn space_facts(&self) -> SpaceFacts {
-        let replicas = &self.replicas;
-        let live = replicas.quorum.live();
-        let free_bytes = live.iter().map(|slot| (slot.index(), replicas.disk.free_bytes(slot)));
+        let copies = &self.copies;
+        let live = copies.quorum.live();
+        let free_bytes = live.iter().map(|slot| (slot.index(), copies.disk.free_bytes(slot)));
         SpaceFacts {
-            kept: replicas.kept.clone(),
-            freed: replicas.freed.clone(),
-            redo: replicas.redo(),
-            is_quiet: replicas.is_quiet(),
+            kept: copies.kept.clone(),
+            freed: copies.freed.clone(),
+            redo: copies.redo(),
+            is_quiet: copies.is_quiet(),
             has_all_slots: live == SlotSet::ALL,
-            is_short_of_space: live.minus(replicas.full()).len() < WRITE_QUORUM,
-            spare_bytes: allowance::spare_bytes(free_bytes, &replicas.mounts),
-            has_ranges_to_punch: self.punching.is_busy(replicas),
-            has_new_ranges_to_punch: self.punching.has_new_ranges(replicas),
-            no_copy: self.repair.damage(replicas).no_copy,
-            is_restoring: replicas.upstream().is_some(),
-            cold: replicas.cold(),
-            coding: self.coding.status(replicas),
+            is_short_of_space: live.minus(copies.full()).len() < WRITE_QUORUM,
+            spare_bytes: allowance::spare_bytes(free_bytes, &copies.mounts),
+            has_ranges_to_punch: self.punching.is_busy(copies),
+            has_new_ranges_to_punch: self.punching.has_new_ranges(copies),
+            no_copy: self.repair.damage(copies).no_copy,
+            is_restoring: copies.upstream().is_some(),
+            cold: copies.cold(),
+            coding: self.coding.status(copies),
         }
     }
 
     pub fn health_facts(&self) -> HealthFacts {
-        let replicas = &self.replicas;
-        let full_for_new_log = self.space.reported_full(replicas);
+        let copies = &self.copies;
+        let full_for_new_log = self.space.reported_full(copies);
         let slot_facts = |slot| SlotFacts {
-            away: replicas.away(slot),
-            fault: self.rejoining.fault(slot, replicas),
-            cursor: replicas.quorum.cursor(slot),
-            gaps: replicas.quorum.gaps(slot),
-            is_full: full_for_new_log.contains(slot) || self.repair.is_full(slot, replicas),
+            away: copies.away(slot),
+            fault: self.rejoining.fault(slot, copies),
+            cursor: copies.quorum.cursor(slot),
+            gaps: copies.quorum.gaps(slot),
+            is_full: full_for_new_log.contains(slot) || self.repair.is_full(slot, copies),
         };
-        let (manifest, redo) = replicas.manifest();
+        let (manifest, redo) = copies.manifest();
         HealthFacts {
             slots: Slot::ALL.map(slot_facts),
-            live: replicas.quorum.live(),
-            vcl: replicas.quorum.vcl(),
-            vdl: replicas.quorum.vdl(),
+            live: copies.quorum.live(),
+            vcl: copies.quorum.vcl(),
+            vdl: copies.quorum.vdl(),
             manifest,
             redo,
-            kept: replicas.kept.clone(),
-            repair: self.repair.health(replicas),
-            damage: self.repair.damage(replicas),
-            lease: replicas.commit_setting().lease,
+            kept: copies.kept.clone(),
+            repair: self.repair.health(copies),
+            damage: self.repair.damage(copies),
+            lease: copies.commit_setting().lease,
             bucket_wait: self.acknowledger.bucket_wait(),
-            upstream: replicas.upstream().cloned(),
+            upstream: copies.upstream().cloned(),
         }
     }
 }

@@ -5,8 +5,8 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::slot::job::{Job, JobKind};
+use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::rejoin::RETRY_DELAY_MIN;
-use crate::engine::writer::replicator::replica::ReplicaSet;
 use std::time::Duration;
 
 /// Actions that wait for a fence check that begins after they were requested.
@@ -72,30 +72,30 @@ impl FenceChecks {
     }
 
     /// Whether an action or an empty commit waits for a fence check.
-    fn is_wanted(&self, replicas: &ReplicaSet) -> bool {
-        self.waiting.any() || replicas.tickets.wants_check_after().is_some()
+    fn is_wanted(&self, copies: &CopySet) -> bool {
+        self.waiting.any() || copies.tickets.wants_check_after().is_some()
     }
 
     /// Begins a check if VCL could move, or something waits for one. Returns the result if it is known at once.
-    pub fn begin(&mut self, replicas: &mut ReplicaSet) -> Option<CheckResult> {
-        seeded_bug!(VdlBeforeFence: advance_unchecked(replicas));
-        if replicas.now < self.not_before || self.is_running() {
+    pub fn begin(&mut self, copies: &mut CopySet) -> Option<CheckResult> {
+        seeded_bug!(VdlBeforeFence: advance_unchecked(copies));
+        if copies.now < self.not_before || self.is_running() {
             return None;
         }
-        let is_wanted = self.is_wanted(replicas);
-        seeded_bug!(VdlBeforeFence: is_wanted = is_wanted || replicas.tickets.vdl() < replicas.quorum.vdl());
-        let quorum = &replicas.quorum;
+        let is_wanted = self.is_wanted(copies);
+        seeded_bug!(VdlBeforeFence: is_wanted = is_wanted || copies.tickets.vdl() < copies.quorum.vdl());
+        let quorum = &copies.quorum;
         let next_vcl = match quorum.wants_fence_check() {
             Some(next_vcl) => next_vcl,
             None if is_wanted => quorum.vcl(),
             None => return None,
         };
         self.in_check = std::mem::take(&mut self.waiting);
-        replicas.tickets.check_begins();
+        copies.tickets.check_begins();
         seeded_bug!(NeverFenced: return Some((next_vcl, FenceCheck::Clear)));
-        match replicas.disk.fence_check(next_vcl) {
+        match copies.disk.fence_check(next_vcl) {
             Some(FenceCheck::Unsure) => {
-                self.ask_slots(next_vcl, replicas);
+                self.ask_slots(next_vcl, copies);
                 None
             }
             Some(result) => Some((next_vcl, result)),
@@ -132,57 +132,57 @@ impl FenceChecks {
         self.in_check.coding = false;
     }
 
-    fn ask_slots(&mut self, next_vcl: Lsn, replicas: &mut ReplicaSet) {
-        let asked = replicas.which(|replica| !replica.has_job(JobKind::ReadClaims));
+    fn ask_slots(&mut self, next_vcl: Lsn, copies: &mut CopySet) {
+        let asked = copies.which(|copy| !copy.has_job(JobKind::ReadClaims));
         self.query = Some(SlotQuery { next_vcl, claims: [None; SLOTS], asked });
         for slot in Slot::ALL {
-            replicas.give(slot, Job::ReadClaims(replicas.geometry.volume, replicas.history.clone()));
+            copies.give(slot, Job::ReadClaims(copies.geometry.volume, copies.history.clone()));
         }
     }
 
     /// Records the highest claim that a slot's worker has read, or 0 for none. Returns the result once it is certain.
-    pub fn claim_read(&mut self, slot: Slot, claim: u64, replicas: &mut ReplicaSet) -> Option<CheckResult> {
+    pub fn claim_read(&mut self, slot: Slot, claim: u64, copies: &mut CopySet) -> Option<CheckResult> {
         let query = self.query.as_mut()?;
         let is_old = !query.asked.contains(slot);
         seeded_bug!(OldAnswerCounts: is_old = false);
         if is_old {
             query.asked.insert(slot);
-            replicas.give(slot, Job::ReadClaims(replicas.geometry.volume, replicas.history.clone()));
+            copies.give(slot, Job::ReadClaims(copies.geometry.volume, copies.history.clone()));
             return None;
         }
         query.claims[slot.index()] = (claim > 0).then_some(claim);
         let next_vcl = query.next_vcl;
-        let result = FenceCheck::judge(replicas.epoch, &query.claims);
+        let result = FenceCheck::judge(copies.epoch, &query.claims);
         if result == FenceCheck::Unsure {
-            self.end_without_answers(replicas);
+            self.end_without_answers(copies);
             return None;
         }
         if result == FenceCheck::Clear {
-            replicas.disk.claims_read();
+            copies.disk.claims_read();
         }
         self.query = None;
         Some((next_vcl, result))
     }
 
     /// Ends the check if no slot is left to answer. The next poll begins another one.
-    pub fn end_without_answers(&mut self, replicas: &ReplicaSet) {
-        if replicas.which(|replica| replica.has_job(JobKind::ReadClaims)).len() == 0 {
+    pub fn end_without_answers(&mut self, copies: &CopySet) {
+        if copies.which(|copy| copy.has_job(JobKind::ReadClaims)).len() == 0 {
             self.query = None;
-            self.not_before = replicas.now + RETRY_DELAY_MIN;
+            self.not_before = copies.now + RETRY_DELAY_MIN;
         }
     }
 
     /// When the next fence check can start, if anything waits for one.
-    pub fn due(&self, replicas: &ReplicaSet) -> Option<Duration> {
-        let is_wanted = replicas.quorum.wants_fence_check().is_some() || self.is_wanted(replicas);
+    pub fn due(&self, copies: &CopySet) -> Option<Duration> {
+        let is_wanted = copies.quorum.wants_fence_check().is_some() || self.is_wanted(copies);
         (is_wanted && self.query.is_none()).then_some(self.not_before)
     }
 }
 
 /// A seeded bug: advances VCL and VDL before the fence check, which then delays only the acknowledgment.
 #[cfg(quorate_bugs)]
-fn advance_unchecked(replicas: &mut ReplicaSet) {
-    let next_vcl = replicas.quorum.wants_fence_check().unwrap_or(replicas.quorum.vcl());
-    replicas.quorum.fence_checked(next_vcl, FenceCheck::Clear);
-    replicas.log.set_vdl(replicas.quorum.vdl());
+fn advance_unchecked(copies: &mut CopySet) {
+    let next_vcl = copies.quorum.wants_fence_check().unwrap_or(copies.quorum.vcl());
+    copies.quorum.fence_checked(next_vcl, FenceCheck::Clear);
+    copies.log.set_vdl(copies.quorum.vdl());
 }

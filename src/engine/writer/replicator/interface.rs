@@ -12,10 +12,10 @@ use crate::engine::quorum::cursors::QuorumState;
 use crate::engine::writer::replicator::acknowledge::CommitModeHandle;
 use crate::engine::writer::replicator::closing::ClosingHandle;
 use crate::engine::writer::replicator::coding::CodingHandle;
+use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::log_writes::LogWriter;
 use crate::engine::writer::replicator::punching::PunchingHandle;
 use crate::engine::writer::replicator::repair::handle::RepairHandle;
-use crate::engine::writer::replicator::replica::ReplicaSet;
 use crate::engine::writer::replicator::space::SpaceHandle;
 use crate::engine::writer::replicator::superblocks::SuperblocksHandle;
 use crate::engine::writer::replicator::{Replicator, tail_merge};
@@ -26,13 +26,13 @@ use std::time::Duration;
 
 /// Access to single parts.
 impl Replicator {
-    pub fn replicas(&self) -> &ReplicaSet {
-        &self.replicas
+    pub fn copies(&self) -> &CopySet {
+        &self.copies
     }
 
     /// Cursors, VCL and VDL.
     pub fn quorum(&self) -> &QuorumState {
-        &self.replicas.quorum
+        &self.copies.quorum
     }
 
     pub fn log_writer(&self) -> &LogWriter {
@@ -40,35 +40,35 @@ impl Replicator {
     }
 
     pub fn space(&mut self) -> SpaceHandle<'_> {
-        SpaceHandle { space: &mut self.space, replicas: &mut self.replicas, stall: &mut self.stall }
+        SpaceHandle { space: &mut self.space, copies: &mut self.copies, stall: &mut self.stall }
     }
 
     pub fn superblocks(&mut self) -> SuperblocksHandle<'_> {
         let scrub = self.repair.scrub_mark();
-        SuperblocksHandle { superblocks: &mut self.superblocks, replicas: &mut self.replicas, scrub }
+        SuperblocksHandle { superblocks: &mut self.superblocks, copies: &mut self.copies, scrub }
     }
 
     pub fn punching(&mut self) -> PunchingHandle<'_> {
-        PunchingHandle { punching: &mut self.punching, replicas: &self.replicas, fence: &mut self.fence }
+        PunchingHandle { punching: &mut self.punching, copies: &self.copies, fence: &mut self.fence }
     }
 
     pub fn repair(&mut self) -> RepairHandle<'_> {
-        RepairHandle { repair: &mut self.repair, replicas: &mut self.replicas, superblocks: &mut self.superblocks }
+        RepairHandle { repair: &mut self.repair, copies: &mut self.copies, superblocks: &mut self.superblocks }
     }
 
     pub fn coding(&mut self) -> CodingHandle<'_> {
-        let Replicator { coding, replicas, repair, superblocks, fence, punching, .. } = self;
-        CodingHandle { coding, replicas, repair, superblocks, fence, punchable: punching.punchable() }
+        let Replicator { coding, copies, repair, superblocks, fence, punching, .. } = self;
+        CodingHandle { coding, copies, repair, superblocks, fence, punchable: punching.punchable() }
     }
 
     #[cfg(feature = "backup")]
     pub fn commit_mode(&mut self) -> CommitModeHandle<'_> {
-        let Replicator { acknowledger, replicas, superblocks, stall, .. } = self;
-        CommitModeHandle { acknowledger, replicas, superblocks, stall }
+        let Replicator { acknowledger, copies, superblocks, stall, .. } = self;
+        CommitModeHandle { acknowledger, copies, superblocks, stall }
     }
 
     pub fn closing(&mut self) -> ClosingHandle<'_> {
-        ClosingHandle { replicas: &mut self.replicas, repair: &self.repair, coding: &self.coding }
+        ClosingHandle { copies: &mut self.copies, repair: &self.repair, coding: &self.coding }
     }
 }
 
@@ -76,12 +76,12 @@ impl Replicator {
 impl Replicator {
     /// Stops deferring writes of the log that was appended so far. The next poll starts the deferred writes.
     pub fn hurry(&mut self) {
-        self.log_writer.hurry(&self.replicas);
+        self.log_writer.hurry(&self.copies);
     }
 
     /// Starts copying the durable log to the shared log tail.
     pub fn post_to(&mut self, board: Arc<Board>) {
-        self.acknowledger.post_to(board, &self.replicas);
+        self.acknowledger.post_to(board, &self.copies);
     }
 
     /// Makes the next poll run a fence check even if nothing was written.
@@ -91,32 +91,32 @@ impl Replicator {
 
     /// Whether the disk has reported a successor's claim. The next fence check then ends the volume.
     pub fn has_seen_claim(&mut self) -> bool {
-        self.replicas.disk.has_seen_claim()
+        self.copies.disk.has_seen_claim()
     }
 
     /// See [`WriterDisk::close_idle_files`](crate::engine::slot::writer_disk::WriterDisk::close_idle_files).
     pub fn close_idle_files(&mut self) {
-        self.replicas.disk.close_idle_files();
+        self.copies.disk.close_idle_files();
     }
 
     /// Queues an event for delivery.
     pub fn report(&mut self, event: Event) {
-        self.replicas.events.push(event);
+        self.copies.events.push(event);
     }
 
     /// Queues an event if the fault that an open has found is a diverged slot.
     pub fn report_if_diverged(&mut self, slot: Slot, fault: &SlotFault) {
-        self.rejoining.report_if_diverged(slot, fault, &mut self.replicas);
+        self.rejoining.report_if_diverged(slot, fault, &mut self.copies);
     }
 
     pub fn take_events(&mut self) -> VecDeque<Event> {
-        self.replicas.events.take()
+        self.copies.events.take()
     }
 
     /// Sets the ranges that are freed by a manifest that four superblocks reference. Repair ignores them from then on.
     pub fn set_freed(&mut self, freed: FreedRanges) {
-        self.replicas.kept = freed.kept(&self.replicas.history).into();
-        self.replicas.freed = Arc::new(freed);
+        self.copies.kept = freed.kept(&self.copies.history).into();
+        self.copies.freed = Arc::new(freed);
         self.repair.try_all_again();
     }
 
@@ -132,12 +132,12 @@ impl Replicator {
     /// Asks the live slots to merge their tail files and punch the `unused` addresses, after a fence check. Call this
     /// only when every earlier writer is gone (I31). Returns true once all six slots are done.
     pub fn merge(&mut self, unused: (Lsn, Lsn), now: Duration) -> bool {
-        if !tail_merge::is_done(&self.replicas) {
+        if !tail_merge::is_done(&self.copies) {
             self.fence.waiting.merge = Some(unused);
             self.poll(now);
         }
-        self.replicas.drained = tail_merge::is_done(&self.replicas);
-        self.replicas.drained
+        self.copies.drained = tail_merge::is_done(&self.copies);
+        self.copies.drained
     }
 
     /// Erasure codes all cold log during a close, at most until `until`. Returns whether coding continues.
@@ -151,11 +151,11 @@ impl Replicator {
     /// Takes the slot out of the quorum while its directory is replaced. If too few live slots would remain, this
     /// changes nothing and returns them as the error.
     pub fn begin_replacement(&mut self, slot: Slot, now: Duration) -> Result<(), SlotSet> {
-        let others = self.replicas.quorum.live().without(slot);
+        let others = self.copies.quorum.live().without(slot);
         if others.len() < WRITE_QUORUM {
             return Err(others);
         }
-        self.replicas.now = now;
+        self.copies.now = now;
         self.rejoining.begin_replacement(slot);
         self.directory_lost(slot, now);
         Ok(())
@@ -163,12 +163,12 @@ impl Replicator {
 
     /// Ends a replacement, whether it succeeded or not, and retries the slot at once.
     pub fn end_replacement(&mut self, slot: Slot, now: Duration) {
-        self.rejoining.end_replacement(slot, &mut self.replicas, now);
+        self.rejoining.end_replacement(slot, &mut self.copies, now);
     }
 
     /// Takes healthy slots out of the quorum for `time`. Without slots or time, it ends the running drill.
     pub fn drill(&mut self, slots: &[Slot], now: Duration, time: Duration) -> Result<(), ReplaceError> {
-        let taken = self.drill.begin(slots, time, &mut self.rejoining, &mut self.replicas, now)?;
+        let taken = self.drill.begin(slots, time, &mut self.rejoining, &mut self.copies, now)?;
         for slot in taken.iter() {
             self.begin_replacement(slot, now)
                 .map_err(|live| ReplaceError::TooFew { slot: slots[0], live: live.iter().collect() })?;
@@ -180,7 +180,7 @@ impl Replicator {
 #[cfg(all(test, feature = "sim"))]
 impl Replicator {
     pub fn quorum_mut(&mut self) -> &mut QuorumState {
-        &mut self.replicas.quorum
+        &mut self.copies.quorum
     }
 
     /// Changes `stall_max`, because scripted writers have a limit that is longer than any drill.

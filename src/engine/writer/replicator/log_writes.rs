@@ -9,9 +9,9 @@ use crate::engine::log::ring;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::slot::writer_disk::LogWrite;
 use crate::engine::writer::append::pacer::Pacer;
+use crate::engine::writer::replicator::copy_set::{CopySet, CopyState};
 use crate::engine::writer::replicator::gather::Gathering;
 use crate::engine::writer::replicator::punching::Punching;
-use crate::engine::writer::replicator::replica::{Replica, ReplicaSet};
 use crate::engine::writer::replicator::stagger::Stagger;
 use crate::engine::writer::replicator::zeroing::Zeroing;
 use crate::health::Away;
@@ -49,32 +49,32 @@ impl LogWriter {
 
     /// Closes the open group if it is due, and decides which slots are written now.
     #[inline]
-    pub(super) fn plan(&mut self, replicas: &mut ReplicaSet, zeroing: &mut Zeroing) -> WritePlan {
-        let with_large_sectors = choose_padding(replicas);
-        let mut has_closed_group = take_closed(replicas, zeroing);
-        if replicas.quorum.wants_group() && !self.gathers(replicas, zeroing) && replicas.log.close_group() {
-            let from = replicas.quorum.closed_end();
+    pub(super) fn plan(&mut self, copies: &mut CopySet, zeroing: &mut Zeroing) -> WritePlan {
+        let with_large_sectors = choose_padding(copies);
+        let mut has_closed_group = take_closed(copies, zeroing);
+        if copies.quorum.wants_group() && !self.gathers(copies, zeroing) && copies.log.close_group() {
+            let from = copies.quorum.closed_end();
             self.gathering.note_commits(self.pacer.commit_end() > from);
-            self.gathering.sent(replicas.now, replicas.log.mtrs(), replicas.tickets.wait_counts());
-            take_closed(replicas, zeroing);
-            zeroing.sent(from, replicas.quorum.closed_end(), &replicas.quorum, replicas.now);
+            self.gathering.sent(copies.now, copies.log.mtrs(), copies.tickets.wait_counts());
+            take_closed(copies, zeroing);
+            zeroing.sent(from, copies.quorum.closed_end(), &copies.quorum, copies.now);
             has_closed_group = true;
         }
-        WritePlan { has_closed_group, deferred: self.deferred(replicas), with_large_sectors }
+        WritePlan { has_closed_group, deferred: self.deferred(copies), with_large_sectors }
     }
 
     /// The slots whose next write waits for more groups.
-    fn deferred(&mut self, replicas: &ReplicaSet) -> SlotSet {
+    fn deferred(&mut self, copies: &CopySet) -> SlotSet {
         let Some(stagger) = &mut self.stagger else { return SlotSet::NONE };
-        if replicas.closing {
+        if copies.closing {
             stagger.hurry(Lsn::MAX);
         }
-        stagger.defer(&replicas.quorum, replicas.which(Replica::has_any_job), replicas.now)
+        stagger.defer(&copies.quorum, copies.which(CopyState::has_any_job), copies.now)
     }
 
     /// Whether the open group waits for more commits, although the slots are idle.
-    fn gathers(&mut self, replicas: &ReplicaSet, zeroing: &mut Zeroing) -> bool {
-        let ReplicaSet { now, log, tickets, closing, quorum, .. } = replicas;
+    fn gathers(&mut self, copies: &CopySet, zeroing: &mut Zeroing) -> bool {
+        let CopySet { now, log, tickets, closing, quorum, .. } = copies;
         let waits = || tickets.wait_counts();
         self.gathering.idle(*now, || log.mtrs(), waits);
         zeroing.idle(*now);
@@ -96,16 +96,16 @@ impl LogWriter {
     }
 
     /// Stops deferring writes of the log that was appended so far.
-    pub(super) fn hurry(&mut self, replicas: &ReplicaSet) {
+    pub(super) fn hurry(&mut self, copies: &CopySet) {
         if let Some(stagger) = &mut self.stagger {
-            stagger.hurry(replicas.log.tail());
+            stagger.hurry(copies.log.tail());
         }
     }
 
     /// When a delayed group or a deferred write must be sent.
-    pub(super) fn due(&self, replicas: &ReplicaSet) -> Option<Duration> {
-        let gathered = Some(self.gathers_until()).max(self.holds_until()).filter(|until| *until > replicas.now);
-        let deferred = self.stagger.as_ref().and_then(|stagger| stagger.due(&replicas.quorum));
+    pub(super) fn due(&self, copies: &CopySet) -> Option<Duration> {
+        let gathered = Some(self.gathers_until()).max(self.holds_until()).filter(|until| *until > copies.now);
+        let deferred = self.stagger.as_ref().and_then(|stagger| stagger.due(&copies.quorum));
         gathered.into_iter().chain(deferred).min()
     }
 
@@ -127,29 +127,28 @@ impl WritePlan {
     pub fn write(
         &self,
         slot: Slot,
-        replicas: &mut ReplicaSet,
+        copies: &mut CopySet,
         zeroing: &Zeroing,
         punching: &Punching,
     ) -> Result<(), FellBehind> {
         if self.deferred.contains(slot) {
             return Ok(());
         }
-        let Some((from, to)) = replicas.quorum.next_write(slot) else {
-            return check_lag(slot, replicas, punching);
+        let Some((from, to)) = copies.quorum.next_write(slot) else {
+            return check_lag(slot, copies, punching);
         };
         // The next write could tear this write's last sector (I84), so wait for the group that fills the sector.
-        if self.with_large_sectors.contains(slot) && !to.0.is_multiple_of(format::BLOCK_MIN) && !replicas.log.is_shut()
-        {
+        if self.with_large_sectors.contains(slot) && !to.0.is_multiple_of(format::BLOCK_MIN) && !copies.log.is_shut() {
             return Ok(());
         }
-        let Some(frame) = replicas.log.ring.get(from) else { return Err(FellBehind::LogDropped) };
-        assert!(to <= replicas.log.published(), "only encoded records are written");
+        let Some(frame) = copies.log.ring.get(from) else { return Err(FellBehind::LogDropped) };
+        assert!(to <= copies.log.published(), "only encoded records are written");
         // The next epoch starts above VCL + LAL (I5, I25).
-        assert!(to <= replicas.quorum.vcl() + format::LAL, "no write passes the limit ahead of VCL");
-        replicas.quorum.submitted(slot, from, to);
+        assert!(to <= copies.quorum.vcl() + format::LAL, "no write passes the limit ahead of VCL");
+        copies.quorum.submitted(slot, from, to);
         spans::sent(to);
-        let is_over_zeros = replicas.quorum.is_zeroed(slot, from, to) && to <= zeroing.durable_to(slot);
-        replicas.disk.write(LogWrite { slot, from, to, frame, is_over_zeros });
+        let is_over_zeros = copies.quorum.is_zeroed(slot, from, to) && to <= zeroing.durable_to(slot);
+        copies.disk.write(LogWrite { slot, from, to, frame, is_over_zeros });
         Ok(())
     }
 }
@@ -158,13 +157,13 @@ impl WritePlan {
 /// also fails at a close, so that the close is clean without it, and once log ahead of its cursor is freed: it could
 /// neither punch before writing that log, nor write before punching.
 #[inline]
-fn check_lag(slot: Slot, replicas: &ReplicaSet, punching: &Punching) -> Result<(), FellBehind> {
-    let vcl = replicas.quorum.vcl();
-    let Some(cursor) = replicas.quorum.cursor(slot).filter(|cursor| *cursor < vcl) else { return Ok(()) };
-    let is_full = replicas[slot].full;
-    let is_behind = cursor + ring::SPAN / 2 < vcl && replicas.log.ring.get(cursor).is_none();
-    let must_skip = || replicas.closing || cursor < punching.end();
-    if is_behind || is_full && must_skip() && replicas.quorum.busy(slot).is_none() {
+fn check_lag(slot: Slot, copies: &CopySet, punching: &Punching) -> Result<(), FellBehind> {
+    let vcl = copies.quorum.vcl();
+    let Some(cursor) = copies.quorum.cursor(slot).filter(|cursor| *cursor < vcl) else { return Ok(()) };
+    let is_full = copies[slot].full;
+    let is_behind = cursor + ring::SPAN / 2 < vcl && copies.log.ring.get(cursor).is_none();
+    let must_skip = || copies.closing || cursor < punching.end();
+    if is_behind || is_full && must_skip() && copies.quorum.busy(slot).is_none() {
         return Err(FellBehind::Blocked(if is_full { Away::Full } else { Away::Behind }));
     }
     Ok(())
@@ -172,8 +171,8 @@ fn check_lag(slot: Slot, replicas: &ReplicaSet, punching: &Punching) -> Result<(
 
 /// Chooses the block size to which groups are padded: the small one only while all live slots have small disk sectors.
 /// Returns the live slots with larger sectors.
-fn choose_padding(replicas: &ReplicaSet) -> SlotSet {
-    let ReplicaSet { geometry, quorum, disk, log, .. } = replicas;
+fn choose_padding(copies: &CopySet) -> SlotSet {
+    let CopySet { geometry, quorum, disk, log, .. } = copies;
     if !geometry.has_small_blocks() {
         return SlotSet::NONE;
     }
@@ -183,19 +182,19 @@ fn choose_padding(replicas: &ReplicaSet) -> SlotSet {
 }
 
 /// Hands closed groups to the quorum state. True if there were any.
-fn take_closed(replicas: &mut ReplicaSet, zeroing: &mut Zeroing) -> bool {
+fn take_closed(copies: &mut CopySet, zeroing: &mut Zeroing) -> bool {
     let mut any = false;
-    while let Some(group) = replicas.log.next_closed() {
-        replicas.quorum.close_group(group);
-        zeroing.count_group(group.end - group.begin, replicas.now);
+    while let Some(group) = copies.log.next_closed() {
+        copies.quorum.close_group(group);
+        zeroing.count_group(group.end - group.begin, copies.now);
         any = true;
     }
     any
 }
 
 /// Tells the disk how many log writes must end before VCL can move. True if four slots have nothing left to write.
-pub(super) fn expect_completions(replicas: &mut ReplicaSet) -> bool {
-    let ReplicaSet { quorum, disk, .. } = replicas;
+pub(super) fn expect_completions(copies: &mut CopySet) -> bool {
+    let CopySet { quorum, disk, .. } = copies;
     let is_ahead = |slot: &Slot| quorum.cursor(*slot).is_some_and(|cursor| cursor > quorum.vcl());
     let ahead = Slot::ALL.iter().filter(|slot| is_ahead(slot)).count();
     let is_idle = quorum.wants_group();

@@ -19,7 +19,7 @@
 //! | [`Repair`] | filling gaps, and scrubbing |
 //! | [`Coding`] | erasure coding of cold log |
 //!
-//! Each part keeps its state private, and no part names the [`Replicator`]. Its methods take the [`ReplicaSet`], which
+//! Each part keeps its state private, and no part names the [`Replicator`]. Its methods take the [`CopySet`], which
 //! is the state that all parts share, and the other parts that they call. The `Replicator` only routes: time in this
 //! file, completions and changes of a slot in `events`, and the calls of the rest of the writer in `interface`. Those
 //! callers read plain values (`facts`), or borrow one part through its *handle*.
@@ -53,6 +53,7 @@
 mod acknowledge;
 mod closing;
 mod coding;
+mod copy_set;
 mod drill;
 mod events;
 pub(super) mod facts;
@@ -64,7 +65,6 @@ mod log_writes;
 mod punching;
 mod rejoin;
 mod repair;
-mod replica;
 mod space;
 pub(super) mod stagger;
 mod stall;
@@ -86,13 +86,13 @@ use crate::engine::slot::writer_disk::{Completion, WriterDisk};
 use crate::engine::writer::append::pacer::Pacer;
 use crate::engine::writer::replicator::acknowledge::Acknowledger;
 use crate::engine::writer::replicator::coding::Coding;
+use crate::engine::writer::replicator::copy_set::{CopySet, CopyState};
 use crate::engine::writer::replicator::drill::Drill;
 use crate::engine::writer::replicator::fence::{CheckResult, FenceChecks};
 use crate::engine::writer::replicator::log_writes::LogWriter;
 use crate::engine::writer::replicator::punching::Punching;
 use crate::engine::writer::replicator::rejoin::Rejoining;
 use crate::engine::writer::replicator::repair::Repair;
-use crate::engine::writer::replicator::replica::{Replica, ReplicaSet};
 use crate::engine::writer::replicator::space::SpaceAhead;
 use crate::engine::writer::replicator::stall::StallWatch;
 use crate::engine::writer::replicator::superblocks::Superblocks;
@@ -105,7 +105,7 @@ use std::time::Duration;
 pub struct Replicator {
     /// Set while nothing uses the volume. Losing a slot then ends the writer, because the volume may be being deleted.
     pub ends_on_slot_loss: bool,
-    replicas: ReplicaSet,
+    copies: CopySet,
     log_writer: LogWriter,
     fence: FenceChecks,
     acknowledger: Acknowledger,
@@ -177,8 +177,8 @@ impl Replicator {
             repair: Repair::new(options.repair_share, scrub),
             coding: Coding::new(redo),
             completions: Vec::new(),
-            replicas: ReplicaSet {
-                slots: superblocks.map(Replica::new),
+            copies: CopySet {
+                slots: superblocks.map(CopyState::new),
                 quorum,
                 log,
                 tickets,
@@ -202,16 +202,16 @@ impl Replicator {
     /// Processes completions, and starts everything that can start now. Returns true if four slots are idle, so that a
     /// group that is closed now would be written at once.
     pub fn poll(&mut self, now: Duration) -> bool {
-        self.replicas.now = now;
+        self.copies.now = now;
         loop {
             let mut moved = self.take_completions();
-            if let Some(result) = self.fence.begin(&mut self.replicas) {
+            if let Some(result) = self.fence.begin(&mut self.copies) {
                 self.fence_checked(result);
                 moved = true;
             }
-            let lost = self.replicas.lost();
+            let lost = self.copies.lost();
             if self.ends_on_slot_loss && lost != SlotSet::NONE {
-                self.replicas.tickets.end(EndReason::Closed);
+                self.copies.tickets.end(EndReason::Closed);
                 break;
             }
             for slot in lost.iter() {
@@ -224,53 +224,53 @@ impl Replicator {
                 let had_request = self.fence.waiting.any();
                 moved = self.step_maintenance() || !had_request && self.fence.waiting.any();
             }
-            self.replicas.disk.submit();
+            self.copies.disk.submit();
             if !moved {
                 break;
             }
         }
-        self.space.extend(&mut self.replicas, now);
-        self.zeroing.begin(&mut self.replicas);
-        self.replicas.disk.submit();
-        log_writes::expect_completions(&mut self.replicas)
+        self.space.extend(&mut self.copies, now);
+        self.zeroing.begin(&mut self.copies);
+        self.copies.disk.submit();
+        log_writes::expect_completions(&mut self.copies)
     }
 
     /// Handles timers: retries unavailable slots, and ends the volume if a stall lasts too long.
     pub fn tick(&mut self, now: Duration) {
-        self.drill.end_if_due(&self.stall, &mut self.rejoining, &mut self.replicas, now);
-        self.replicas.read_disk_events();
+        self.drill.end_if_due(&self.stall, &mut self.rejoining, &mut self.copies, now);
+        self.copies.read_disk_events();
         for slot in Slot::ALL {
-            if self.rejoining.is_due(slot, &self.replicas, now) {
-                self.rejoining.retry_later(slot, &mut self.replicas, now);
+            if self.rejoining.is_due(slot, &self.copies, now) {
+                self.rejoining.retry_later(slot, &mut self.copies, now);
                 self.fence.waiting.rejoin.insert(slot);
                 seeded_bug!(RejoinUnfenced: {
                     self.fence.waiting.rejoin = SlotSet::NONE;
-                    self.rejoining.begin(slot, self.repair.scrub_mark(), &mut self.replicas);
+                    self.rejoining.begin(slot, self.repair.scrub_mark(), &mut self.copies);
                 });
             }
         }
-        self.acknowledger.watch_bucket(&self.replicas, now);
+        self.acknowledger.watch_bucket(&self.copies, now);
         self.poll(now);
-        if let Some(why) = self.stall.check_commits(&self.replicas, now) {
-            self.replicas.tickets.end(EndReason::Stalled(why));
+        if let Some(why) = self.stall.check_commits(&self.copies, now) {
+            self.copies.tickets.end(EndReason::Stalled(why));
             self.poll(now);
         }
     }
 
     /// When [`Replicator::tick`] is due next, or `None` if no timer is pending.
     pub fn next_tick(&self) -> Option<Duration> {
-        let replicas = &self.replicas;
-        let maintenance = if replicas.tickets.is_over() {
+        let copies = &self.copies;
+        let maintenance = if copies.tickets.is_over() {
             [None, None]
         } else {
-            [self.repair.due(replicas), self.superblocks.due(replicas)]
+            [self.repair.due(copies), self.superblocks.due(copies)]
         };
         let others = [
-            self.rejoining.due(replicas),
+            self.rejoining.due(copies),
             self.stall.due(),
             self.acknowledger.due(),
-            self.fence.due(replicas),
-            self.log_writer.due(replicas),
+            self.fence.due(copies),
+            self.log_writer.due(copies),
             self.drill.due(),
         ];
         others.into_iter().chain(maintenance).flatten().min()
@@ -278,12 +278,12 @@ impl Replicator {
 
     /// Closes the open group if it is due, and starts the slots' next log writes. Returns true if a group was closed.
     fn write_log(&mut self) -> bool {
-        if self.replicas.tickets.is_over() {
+        if self.copies.tickets.is_over() {
             return false;
         }
-        let plan = self.log_writer.plan(&mut self.replicas, &mut self.zeroing);
+        let plan = self.log_writer.plan(&mut self.copies, &mut self.zeroing);
         for slot in Slot::ALL {
-            if let Err(behind) = plan.write(slot, &mut self.replicas, &self.zeroing, &self.punching) {
+            if let Err(behind) = plan.write(slot, &mut self.copies, &self.zeroing, &self.punching) {
                 self.fell_behind(slot, behind);
             }
         }
@@ -292,73 +292,73 @@ impl Replicator {
 
     /// A fence check has ended. If it is clear, the actions that waited for it are carried out, and VCL and VDL move.
     fn fence_checked(&mut self, (next_vcl, result): CheckResult) {
-        let replicas = &mut self.replicas;
+        let copies = &mut self.copies;
         if result == FenceCheck::Clear {
             let actions = self.fence.take_checked();
             let scrub = self.repair.scrub_mark();
             for slot in actions.rejoin.iter() {
-                self.rejoining.begin(slot, scrub, replicas);
+                self.rejoining.begin(slot, scrub, copies);
             }
             if let Some(unused) = actions.merge {
-                tail_merge::begin(unused, replicas);
+                tail_merge::begin(unused, copies);
             }
             if actions.repair {
-                self.repair.write(replicas);
+                self.repair.write(copies);
             }
             if actions.coding {
-                self.coding.write(replicas);
+                self.coding.write(copies);
             }
             for slot in actions.end_join.iter() {
-                self.rejoining.end_join(slot, scrub, replicas);
+                self.rejoining.end_join(slot, scrub, copies);
             }
             if actions.punch {
                 self.punch_now();
             }
         }
-        let replicas = &mut self.replicas;
+        let copies = &mut self.copies;
         seeded_bug!(BoardBeforeFence: self.acknowledger.show_members(next_vcl));
-        let vdl_moved = replicas.quorum.fence_checked(next_vcl, result);
+        let vdl_moved = copies.quorum.fence_checked(next_vcl, result);
         seeded_bug!(VdlBeforeFence: vdl_moved = vdl_moved || result == FenceCheck::Clear);
-        if let Some(epoch) = replicas.quorum.fenced() {
-            return replicas.tickets.end(EndReason::Fenced(epoch));
+        if let Some(epoch) = copies.quorum.fenced() {
+            return copies.tickets.end(EndReason::Fenced(epoch));
         }
-        if replicas.tickets.is_over() {
+        if copies.tickets.is_over() {
             return;
         }
         if result == FenceCheck::Clear {
-            replicas.tickets.check_is_clear();
+            copies.tickets.check_is_clear();
         }
         if vdl_moved {
-            self.acknowledger.acknowledge(replicas);
+            self.acknowledger.acknowledge(copies);
         }
     }
 
     /// Advances erasure coding, repair and superblock updates as far as possible without waiting. Returns true if
     /// repair or coding made progress.
     fn step_maintenance(&mut self) -> bool {
-        if self.replicas.tickets.is_over() {
+        if self.copies.tickets.is_over() {
             return false;
         }
-        let has_coded = self.replicas.cold().is_on() && self.coding().step();
-        let moved = self.repair.step(&mut self.replicas, &mut self.superblocks) || has_coded;
+        let has_coded = self.copies.cold().is_on() && self.coding().step();
+        let moved = self.repair.step(&mut self.copies, &mut self.superblocks) || has_coded;
         // Request a fence check again if the last one ended without a result.
         if !self.fence.is_running() {
             self.fence.waiting.repair |= self.repair.needs_fence_check();
             self.fence.waiting.coding |= self.coding.needs_fence_check();
-            let complete = rejoin::with_needless_join_point(&self.replicas);
+            let complete = rejoin::with_needless_join_point(&self.copies);
             self.fence.waiting.end_join = self.fence.waiting.end_join.union(complete);
         }
         let scrub = self.repair.scrub_mark();
-        self.superblocks.update(&mut self.replicas, scrub);
-        self.superblocks.check(&mut self.replicas, scrub);
+        self.superblocks.update(&mut self.copies, scrub);
+        self.superblocks.check(&mut self.copies, scrub);
         moved
     }
 
     /// Starts punching freed ranges, unless repair or erasure coding works in one. Repair would find the range missing
     /// and copy it again.
     fn punch_now(&mut self) {
-        if !self.repair.works_in(&self.replicas.freed) && !self.coding.works_in(&self.replicas.freed) {
-            self.punching.begin(&mut self.replicas);
+        if !self.repair.works_in(&self.copies.freed) && !self.coding.works_in(&self.copies.freed) {
+            self.punching.begin(&mut self.copies);
         }
     }
 }

@@ -10,8 +10,8 @@ use crate::base::lsn::{Lsn, SLOTS, Slot};
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::slot::job::{Job, JobKind};
+use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::fence::FenceChecks;
-use crate::engine::writer::replicator::replica::ReplicaSet;
 use std::time::Duration;
 
 /// The pause after a failure.
@@ -78,32 +78,32 @@ impl Punching {
     }
 
     /// A live slot has ranges to punch, or is punching.
-    pub fn is_busy(&self, replicas: &ReplicaSet) -> bool {
-        replicas.quorum.live().iter().any(|slot| self.has_work(slot) || replicas[slot].has_job(JobKind::Punch))
+    pub fn is_busy(&self, copies: &CopySet) -> bool {
+        copies.quorum.live().iter().any(|slot| self.has_work(slot) || copies[slot].has_job(JobKind::Punch))
     }
 
     /// A live slot has ranges to punch that this process's manifests freed.
-    pub fn has_new_ranges(&self, replicas: &ReplicaSet) -> bool {
-        replicas.quorum.live().iter().any(|slot| !self.slots[slot.index()].pending.is_empty())
+    pub fn has_new_ranges(&self, copies: &CopySet) -> bool {
+        copies.quorum.live().iter().any(|slot| !self.slots[slot.index()].pending.is_empty())
     }
 
     /// The slot has ranges to punch, and can do it now.
-    fn can_punch(&self, slot: Slot, replicas: &ReplicaSet, now: Duration) -> bool {
+    fn can_punch(&self, slot: Slot, copies: &CopySet, now: Duration) -> bool {
         // The slot must first write its log up to the end of the freed ranges. A write after the punch would allocate
         // the space again.
         let end = self.end();
         seeded_bug!(PunchAhead: end = Lsn::NONE);
-        let is_written = replicas.quorum.cursor(slot).is_some_and(|cursor| end <= cursor);
+        let is_written = copies.quorum.cursor(slot).is_some_and(|cursor| end <= cursor);
         // Late writes of an earlier process, or merging a tail file, would also allocate the space again.
-        let is_quiet = replicas.drained || replicas[slot].merged;
-        let is_idle = !replicas[slot].has_job(JobKind::Punch) && now >= self.slots[slot.index()].retry_at;
+        let is_quiet = copies.drained || copies[slot].merged;
+        let is_idle = !copies[slot].has_job(JobKind::Punch) && now >= self.slots[slot.index()].retry_at;
         is_written && is_quiet && is_idle && self.has_work(slot)
     }
 
     /// Starts a punch job on each slot that can punch. Call this only after a clear fence check.
-    pub fn begin(&mut self, replicas: &mut ReplicaSet) {
+    pub fn begin(&mut self, copies: &mut CopySet) {
         for slot in Slot::ALL {
-            if !self.can_punch(slot, replicas, replicas.now) {
+            if !self.can_punch(slot, copies, copies.now) {
                 continue;
             }
             let all = self.punchable.ranges().to_vec();
@@ -111,29 +111,29 @@ impl Punching {
             let pending = std::mem::take(&mut work.pending);
             let runs = if std::mem::take(&mut work.may_have_missed) { all.clone() } else { pending };
             work.in_work.clone_from(&runs);
-            replicas.give(slot, Job::Punch { runs, all, geometry: replicas.geometry, epoch: replicas.epoch });
+            copies.give(slot, Job::Punch { runs, all, geometry: copies.geometry, epoch: copies.epoch });
         }
-        replicas.disk.submit();
+        copies.disk.submit();
     }
 
     /// Handles the end of a punch job. After a failure, its ranges are retried later.
-    pub fn ended(&mut self, slot: Slot, punched: bool, replicas: &mut ReplicaSet) {
+    pub fn ended(&mut self, slot: Slot, punched: bool, copies: &mut CopySet) {
         let work = &mut self.slots[slot.index()];
         let ranges = std::mem::take(&mut work.in_work);
         if !punched {
             work.pending.extend(ranges);
-            work.retry_at = replicas.now + RETRY_DELAY;
-        } else if replicas.quorum.away(slot).is_none() {
-            replicas.gave_space_back(slot);
+            work.retry_at = copies.now + RETRY_DELAY;
+        } else if copies.quorum.away(slot).is_none() {
+            copies.gave_space_back(slot);
         }
-        replicas.publish_space();
+        copies.publish_space();
     }
 }
 
 /// Takes freed ranges from the cleaner.
 pub struct PunchingHandle<'a> {
     pub(super) punching: &'a mut Punching,
-    pub(super) replicas: &'a ReplicaSet,
+    pub(super) copies: &'a CopySet,
     pub(super) fence: &'a mut FenceChecks,
 }
 
@@ -141,19 +141,19 @@ impl PunchingHandle<'_> {
     /// Queues freed ranges for punching. No view may be able to read them any more.
     pub fn add(&mut self, ranges: &[LogRange]) {
         if !ranges.is_empty() {
-            self.punching.add(ranges, &self.replicas.history);
+            self.punching.add(ranges, &self.copies.history);
             self.fence.check_punch_again();
         }
     }
 
     /// Whether a live slot has ranges to punch, or is punching.
     pub fn is_busy(&self) -> bool {
-        self.punching.is_busy(self.replicas)
+        self.punching.is_busy(self.copies)
     }
 
     /// Whether a slot can punch now.
     pub fn is_ready(&self, now: Duration) -> bool {
-        Slot::ALL.into_iter().any(|slot| self.punching.can_punch(slot, self.replicas, now))
+        Slot::ALL.into_iter().any(|slot| self.punching.can_punch(slot, self.copies, now))
     }
 
     /// Freed ranges that no view reads.
@@ -172,10 +172,10 @@ impl PunchingHandle<'_> {
     #[cfg(feature = "sim")]
     pub fn report(&self) -> String {
         let describe = |slot: Slot| {
-            format!("{slot}: cursor {:?}, merged {}", self.replicas.quorum.cursor(slot), self.replicas[slot].merged)
+            format!("{slot}: cursor {:?}, merged {}", self.copies.quorum.cursor(slot), self.copies[slot].merged)
         };
         let all: Vec<String> =
             Slot::ALL.into_iter().filter(|slot| self.punching.has_work(*slot)).map(describe).collect();
-        format!("{all:?}, drained {}, last {:?}", self.replicas.drained, self.punchable().ranges().last())
+        format!("{all:?}, drained {}, last {:?}", self.copies.drained, self.punchable().ranges().last())
     }
 }

@@ -12,7 +12,7 @@ use crate::engine::quorum::vote::Join;
 use crate::engine::slot::blank::is_not_mounted;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::rejoin::{self, Rejoined};
-use crate::engine::writer::replicator::replica::ReplicaSet;
+use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::error::SlotFault;
 use crate::health::Away;
 use crate::health::event::Event;
@@ -60,58 +60,58 @@ impl Rejoining {
     }
 
     /// Records a slot that `QuorumState` has marked unavailable.
-    pub fn slot_left(&mut self, slot: Slot, why: Away, replicas: &mut ReplicaSet) {
+    pub fn slot_left(&mut self, slot: Slot, why: Away, copies: &mut CopySet) {
         // The log not yet compared since a crash will be compared without this slot, so record it as a possible gap of
         // the slot.
-        replicas.quorum.mark_possible_gap(slot, replicas.unchecked);
-        replicas[slot].may_be_stale |= matches!(why, Away::Absent | Away::Error);
-        replicas[slot].rejoin_failed = false;
+        copies.quorum.mark_possible_gap(slot, copies.unchecked);
+        copies[slot].may_be_stale |= matches!(why, Away::Absent | Away::Error);
+        copies[slot].rejoin_failed = false;
         let retries = &mut self.slots[slot.index()];
         if let Some(rejoined_at) = retries.rejoined_at.take()
-            && replicas.now > rejoined_at + retries.backoff.peek() * STEADY_DELAYS
+            && copies.now > rejoined_at + retries.backoff.peek() * STEADY_DELAYS
         {
             retries.backoff.reset();
         }
-        replicas.events.push(Event::SlotLeft { slot, why });
-        replicas.publish_space();
+        copies.events.push(Event::SlotLeft { slot, why });
+        copies.publish_space();
     }
 
     /// Records the error of a slot's write or job, and schedules the slot's next retry.
-    pub fn record_error(&mut self, slot: Slot, error: &io::Error, replicas: &mut ReplicaSet) {
+    pub fn record_error(&mut self, slot: Slot, error: &io::Error, copies: &mut CopySet) {
         self.slots[slot.index()].fault = Some(fault_text(error));
-        self.retry_later(slot, replicas, replicas.now);
+        self.retry_later(slot, copies, copies.now);
     }
 
     /// The last error of an unavailable slot.
-    pub fn fault(&self, slot: Slot, replicas: &ReplicaSet) -> Option<String> {
-        replicas.quorum.away(slot)?;
+    pub fn fault(&self, slot: Slot, copies: &CopySet) -> Option<String> {
+        copies.quorum.away(slot)?;
         self.slots[slot.index()].fault.clone()
     }
 
     /// Reports a diverged slot as an event, once each time that it is found. Other faults are not reported.
-    pub fn report_if_diverged(&mut self, slot: Slot, fault: &SlotFault, replicas: &mut ReplicaSet) {
+    pub fn report_if_diverged(&mut self, slot: Slot, fault: &SlotFault, copies: &mut CopySet) {
         let text = Some(fault.to_string());
         let last = &mut self.slots[slot.index()].fault;
         if let SlotFault::Apart { epoch, .. } = fault
             && *last != text
         {
-            replicas.events.push(Event::SlotApart { slot, epoch: *epoch });
+            copies.events.push(Event::SlotApart { slot, epoch: *epoch });
             *last = text;
         }
     }
 
     /// Schedules the slot's next retry, with exponential backoff.
-    pub fn retry_later(&mut self, slot: Slot, replicas: &mut ReplicaSet, now: Duration) {
-        let is_absent = replicas.quorum.away(slot) == Some(Away::Absent);
+    pub fn retry_later(&mut self, slot: Slot, copies: &mut CopySet, now: Duration) {
+        let is_absent = copies.quorum.away(slot) == Some(Away::Absent);
         let backoff = &mut self.slots[slot.index()].backoff;
-        replicas[slot].retry_at = now + backoff.advance();
+        copies[slot].retry_at = now + backoff.advance();
         backoff.set_limit(if is_absent { RETRY_DELAY_ABSENT_MAX } else { RETRY_DELAY_MAX });
     }
 
     /// Records that the slot's directory may have been replaced, which invalidates a running rejoin job.
-    pub fn directory_changed(&mut self, slot: Slot, replicas: &mut ReplicaSet, now: Duration) {
-        replicas[slot].retry_at = now;
-        self.slots[slot.index()].is_job_outdated |= replicas[slot].has_job(JobKind::Rejoin);
+    pub fn directory_changed(&mut self, slot: Slot, copies: &mut CopySet, now: Duration) {
+        copies[slot].retry_at = now;
+        self.slots[slot.index()].is_job_outdated |= copies[slot].has_job(JobKind::Rejoin);
     }
 
     /// Keeps the slot from rejoining until `end_replacement`.
@@ -124,128 +124,124 @@ impl Rejoining {
     }
 
     /// Ends a replacement, whether it succeeded or not, and retries the slot at once.
-    pub fn end_replacement(&mut self, slot: Slot, replicas: &mut ReplicaSet, now: Duration) {
+    pub fn end_replacement(&mut self, slot: Slot, copies: &mut CopySet, now: Duration) {
         let retries = &mut self.slots[slot.index()];
         retries.in_replacement = false;
         retries.backoff.reset();
-        self.directory_changed(slot, replicas, now);
+        self.directory_changed(slot, copies, now);
     }
 
     /// Whether an unavailable slot should try to rejoin now.
-    pub fn is_due(&self, slot: Slot, replicas: &ReplicaSet, now: Duration) -> bool {
-        let replica = &replicas[slot];
-        let is_idle = !replica.has_job(JobKind::Rejoin) && !replica.has_job(JobKind::WriteSuperblock);
+    pub fn is_due(&self, slot: Slot, copies: &CopySet, now: Duration) -> bool {
+        let copy = &copies[slot];
+        let is_idle = !copy.has_job(JobKind::Rejoin) && !copy.has_job(JobKind::WriteSuperblock);
         // A close does not wait for a full slot.
-        let is_given_up = replicas.closing && replica.full;
-        let is_due = now >= replica.retry_at && !replicas.tickets.is_over();
-        is_idle
-            && is_due
-            && !is_given_up
-            && !self.is_in_replacement(slot)
-            && replicas.quorum.rejoin_read(slot).is_some()
+        let is_given_up = copies.closing && copy.full;
+        let is_due = now >= copy.retry_at && !copies.tickets.is_over();
+        is_idle && is_due && !is_given_up && !self.is_in_replacement(slot) && copies.quorum.rejoin_read(slot).is_some()
     }
 
     /// When the next slot tries to rejoin, or to allocate space again. None if no slot waits.
-    pub fn due(&self, replicas: &ReplicaSet) -> Option<Duration> {
+    pub fn due(&self, copies: &CopySet) -> Option<Duration> {
         let waits = |slot: &Slot| {
-            (replicas.quorum.rejoin_read(*slot).is_some() || replicas[*slot].full) && !self.is_in_replacement(*slot)
+            (copies.quorum.rejoin_read(*slot).is_some() || copies[*slot].full) && !self.is_in_replacement(*slot)
         };
-        Slot::ALL.into_iter().filter(waits).map(|slot| replicas[slot].retry_at).min()
+        Slot::ALL.into_iter().filter(waits).map(|slot| copies[slot].retry_at).min()
     }
 
     /// Starts a rejoin job, which gives the slot the newest superblock and reads its groups back. Call this only after
     /// a clear fence check.
-    pub fn begin(&self, slot: Slot, scrub: ScrubMark, replicas: &mut ReplicaSet) {
-        let Some(read) = replicas.quorum.rejoin_read(slot) else { return };
-        if replicas.tickets.is_over() || self.is_in_replacement(slot) {
+    pub fn begin(&self, slot: Slot, scrub: ScrubMark, copies: &mut CopySet) {
+        let Some(read) = copies.quorum.rejoin_read(slot) else { return };
+        if copies.tickets.is_over() || self.is_in_replacement(slot) {
             return;
         }
-        let mut superblock = replicas.superblock(slot, scrub);
-        superblock.join = rejoin::join_now(replicas.quorum.vdl(), replicas.epoch);
-        replicas[slot].cold_sent = superblock.cold;
-        replicas[slot].commit_sent = superblock.commit;
-        let stale = replicas[slot].may_be_stale;
-        let kept = replicas.kept.to_vec();
-        replicas.give(slot, Job::Rejoin { read, superblock: Box::new(superblock), stale, kept });
+        let mut superblock = copies.superblock(slot, scrub);
+        superblock.join = rejoin::join_now(copies.quorum.vdl(), copies.epoch);
+        copies[slot].cold_sent = superblock.cold;
+        copies[slot].commit_sent = superblock.commit;
+        let stale = copies[slot].may_be_stale;
+        let kept = copies.kept.to_vec();
+        copies.give(slot, Job::Rejoin { read, superblock: Box::new(superblock), stale, kept });
     }
 
     /// Makes a slot live again after its rejoin job has succeeded. Returns false if the job must be repeated.
-    pub fn finish(&mut self, slot: Slot, found: Rejoined, replicas: &mut ReplicaSet) -> bool {
+    pub fn finish(&mut self, slot: Slot, found: Rejoined, copies: &mut CopySet) -> bool {
         let retries = &mut self.slots[slot.index()];
         let is_outdated = std::mem::take(&mut retries.is_job_outdated);
-        if is_outdated || !replicas.quorum.rejoin(slot, found.verified) {
-            replicas[slot].retry_at = replicas.now;
+        if is_outdated || !copies.quorum.rejoin(slot, found.verified) {
+            copies[slot].retry_at = copies.now;
             return false;
         }
-        replicas.disk.watch_again(slot);
+        copies.disk.watch_again(slot);
         for gap in found.lacks {
-            replicas.quorum.mark_possible_gap(slot, gap);
+            copies.quorum.mark_possible_gap(slot, gap);
         }
         let lost_space = found.no_space;
         seeded_bug!(GroupForgotten: lost_space = false);
         if lost_space {
-            replicas.quorum.forget_space(slot);
+            copies.quorum.forget_space(slot);
         }
-        replicas.mounts[slot.index()] = found.mount;
+        copies.mounts[slot.index()] = found.mount;
         if found.covers {
-            replicas.events.push(Event::Covered { slot });
+            copies.events.push(Event::Covered { slot });
         }
-        let replica = &mut replicas[slot];
-        replica.superblock.join = found.join;
-        replica.not_mounted = false;
-        replica.may_be_stale = false;
+        let copy = &mut copies[slot];
+        copy.superblock.join = found.join;
+        copy.not_mounted = false;
+        copy.may_be_stale = false;
         retries.fault = None;
-        retries.rejoined_at = Some(replicas.now);
-        let lacks = replicas.bytes_lacking(slot);
-        replicas.events.push(Event::SlotReturned { slot, lacks });
+        retries.rejoined_at = Some(copies.now);
+        let lacks = copies.bytes_lacking(slot);
+        copies.events.push(Event::SlotReturned { slot, lacks });
         true
     }
 
     /// Records that the slot's rejoin job has failed.
-    pub fn failed(&mut self, slot: Slot, error: &io::Error, replicas: &mut ReplicaSet) {
+    pub fn failed(&mut self, slot: Slot, error: &io::Error, copies: &mut CopySet) {
         self.slots[slot.index()].is_job_outdated = false;
-        let replica = &mut replicas[slot];
-        replica.rejoin_failed = true;
-        let was_known = std::mem::replace(&mut replica.not_mounted, is_not_mounted(error));
-        if replica.not_mounted && !was_known {
-            replicas.events.push(Event::SlotLeft { slot, why: Away::NotMounted });
+        let copy = &mut copies[slot];
+        copy.rejoin_failed = true;
+        let was_known = std::mem::replace(&mut copy.not_mounted, is_not_mounted(error));
+        if copy.not_mounted && !was_known {
+            copies.events.push(Event::SlotLeft { slot, why: Away::NotMounted });
         }
         if let Some(fault) = error.get_ref().and_then(|fault| fault.downcast_ref::<SlotFault>()) {
-            self.report_if_diverged(slot, fault, replicas);
+            self.report_if_diverged(slot, fault, copies);
         }
     }
 
     /// Writes a superblock without a join point to the slot. Call this only after a clear fence check.
-    pub fn end_join(&mut self, slot: Slot, scrub: ScrubMark, replicas: &mut ReplicaSet) {
-        if can_end_join(slot, replicas) {
+    pub fn end_join(&mut self, slot: Slot, scrub: ScrubMark, copies: &mut CopySet) {
+        if can_end_join(slot, copies) {
             self.slots[slot.index()].join_ends = true;
-            replicas.write_superblock(slot, scrub, true);
+            copies.write_superblock(slot, scrub, true);
         }
     }
 
     /// Handles the end of a superblock write. If it succeeded and removed the slot's join point, the slot is complete.
-    pub fn superblock_ended(&mut self, slot: Slot, is_written: bool, replicas: &mut ReplicaSet) {
+    pub fn superblock_ended(&mut self, slot: Slot, is_written: bool, copies: &mut CopySet) {
         if std::mem::take(&mut self.slots[slot.index()].join_ends) && is_written {
-            replicas[slot].superblock.join = Join::Full;
-            replicas.events.push(Event::SlotWhole { slot });
+            copies[slot].superblock.join = Join::Full;
+            copies.events.push(Event::SlotWhole { slot });
         }
     }
 }
 
 /// The slots whose join points can be removed: they have no gap, and no late write of an earlier process can damage the
 /// repaired log. From then on, a record's absence from such a slot counts as a vote (I35).
-pub fn with_needless_join_point(replicas: &ReplicaSet) -> SlotSet {
-    if !replicas.unchecked.is_empty() || replicas.closing || !replicas.is_quiet() {
+pub fn with_needless_join_point(copies: &CopySet) -> SlotSet {
+    if !copies.unchecked.is_empty() || copies.closing || !copies.is_quiet() {
         return SlotSet::NONE;
     }
-    let joined = replicas.which(|replica| replica.superblock.join != Join::Full);
-    joined.iter().filter(|slot| can_end_join(*slot, replicas)).collect()
+    let joined = copies.which(|copy| copy.superblock.join != Join::Full);
+    joined.iter().filter(|slot| can_end_join(*slot, copies)).collect()
 }
 
-fn can_end_join(slot: Slot, replicas: &ReplicaSet) -> bool {
-    let is_complete = replicas.quorum.past_gaps(slot).is_empty();
+fn can_end_join(slot: Slot, copies: &CopySet) -> bool {
+    let is_complete = copies.quorum.past_gaps(slot).is_empty();
     seeded_bug!(WholeWithGaps: is_complete = true);
-    is_complete && replicas.quorum.live().contains(slot) && !replicas[slot].has_job(JobKind::WriteSuperblock)
+    is_complete && copies.quorum.live().contains(slot) && !copies[slot].has_job(JobKind::WriteSuperblock)
 }
 
 /// Describes an error. A missing directory gets the same text as in a reader.

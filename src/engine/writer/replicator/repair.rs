@@ -21,7 +21,7 @@ use crate::engine::slot::cold::assembly::SolvedStripe;
 use crate::engine::slot::cold::jobs::StripeJob;
 use crate::engine::slot::cold::search::StripeSearch;
 use crate::engine::slot::job::{Job, JobKind};
-use crate::engine::writer::replicator::replica::ReplicaSet;
+use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::superblocks::Superblocks;
 use crate::health::Gap;
 use crate::health::event::Event;
@@ -117,26 +117,26 @@ impl Repair {
     }
 
     /// Advances repair as far as possible without waiting. Returns true if it made progress.
-    pub fn step(&mut self, replicas: &mut ReplicaSet, superblocks: &mut Superblocks) -> bool {
-        self.scheduler.saw_tail(replicas.log.tail(), replicas.now);
-        let mut moved = self.give_up_waiting(replicas);
+    pub fn step(&mut self, copies: &mut CopySet, superblocks: &mut Superblocks) -> bool {
+        self.scheduler.saw_tail(copies.log.tail(), copies.now);
+        let mut moved = self.give_up_waiting(copies);
         let has_ended = |running: &Option<RunningJob>| running.as_ref().is_some_and(|r| !r.is_waiting());
         if has_ended(&self.writing) && !self.needs_fence_check {
-            self.finish(replicas, superblocks);
+            self.finish(copies, superblocks);
             moved = true;
         }
         if self.reading.as_ref().is_some_and(|running| running.search.is_some()) {
             if has_ended(&self.reading) {
-                moved |= self.continue_search(replicas);
+                moved |= self.continue_search(copies);
             }
         } else if self.writing.is_none() && has_ended(&self.reading) {
-            self.judge(replicas, superblocks);
+            self.judge(copies, superblocks);
             moved = true;
         }
         // While commits are running, repair reads the next range only after it has written the previous one.
-        let yields_to_commits = self.scheduler.yields_to_commits(replicas.now) && self.writing.is_some();
-        if self.reading.is_none() && replicas.may_repair() && !yields_to_commits && !self.waits_for_coding {
-            moved |= self.begin_next(replicas, superblocks);
+        let yields_to_commits = self.scheduler.yields_to_commits(copies.now) && self.writing.is_some();
+        if self.reading.is_none() && copies.may_repair() && !yields_to_commits && !self.waits_for_coding {
+            moved |= self.begin_next(copies, superblocks);
         }
         moved
     }
@@ -146,25 +146,24 @@ impl Repair {
         self.needs_fence_check
     }
 
-    fn begin_next(&mut self, replicas: &mut ReplicaSet, superblocks: &mut Superblocks) -> bool {
-        let now = replicas.now;
-        let live = replicas.quorum.live();
-        let is_free = |slot: &Slot| {
-            !replicas[*slot].has_job(JobKind::ReadPart) && now >= self.slots[slot.index()].unreadable_until
-        };
+    fn begin_next(&mut self, copies: &mut CopySet, superblocks: &mut Superblocks) -> bool {
+        let now = copies.now;
+        let live = copies.quorum.live();
+        let is_free =
+            |slot: &Slot| !copies[*slot].has_job(JobKind::ReadPart) && now >= self.slots[slot.index()].unreadable_until;
         let able: SlotSet = live.iter().filter(is_free).collect();
         // This is on the path of every commit, so return early in the common case.
-        if !self.has_work(replicas) {
+        if !self.has_work(copies) {
             self.begun_at = None;
             self.stuck = able == live;
             return false;
         }
         let has_space = |slot: &Slot| now >= self.slots[slot.index()].no_space_until;
         let inputs = RepairInputs {
-            history: replicas.kept(),
-            writer: &replicas.quorum,
+            history: copies.kept(),
+            writer: &copies.quorum,
             // The unchecked range is not compared while a write of an earlier process can still land there.
-            unchecked: if replicas.is_quiet() { replicas.unchecked } else { Gap::NONE },
+            unchecked: if copies.is_quiet() { copies.unchecked } else { Gap::NONE },
             able,
             with_space: able.iter().filter(has_space).collect(),
             has_bucket: self.fetcher.is_some(),
@@ -177,11 +176,11 @@ impl Repair {
         let moved = !empty.is_empty() || job.is_some();
         self.stuck = !moved && able == live;
         for (slot, gap) in empty {
-            repaired(slot, gap, replicas, superblocks);
+            repaired(slot, gap, copies, superblocks);
         }
         if self.scheduler.rounds > scrubs {
             self.damage.scrub_ended();
-            replicas.events.push(Event::Scrubbed);
+            copies.events.push(Event::Scrubbed);
             superblocks.mark_outdated();
         }
         let Some(mut job) = job else {
@@ -190,9 +189,9 @@ impl Repair {
         };
         if self.begun_at.is_none() {
             self.begun_at = Some(now);
-            self.bytes_at_begin = self.bytes_left(replicas);
+            self.bytes_at_begin = self.bytes_left(copies);
         }
-        let search = stripes::search_for(&mut job, replicas);
+        let search = stripes::search_for(&mut job, copies);
         let first = if search.is_some() { SlotSet::NONE } else { job.read };
         let running = self.reading.insert(RunningJob {
             job,
@@ -206,7 +205,7 @@ impl Repair {
             stripe: None,
             until: now + ANSWER_TIMEOUT,
         });
-        running.read(first, replicas);
+        running.read(first, copies);
         true
     }
 
@@ -227,7 +226,7 @@ impl Repair {
     }
 
     /// All slots have answered. Decides whether the job is done, more slots are to be read, or data is to be written.
-    fn judge(&mut self, replicas: &mut ReplicaSet, superblocks: &mut Superblocks) {
+    fn judge(&mut self, copies: &mut CopySet, superblocks: &mut Superblocks) {
         let Some(mut running) = self.reading.take() else { return };
         if let Fetching::Answered(fetched) = &running.fetching {
             add_fetched(&mut running.copies, fetched.clone());
@@ -237,13 +236,13 @@ impl Repair {
         // A slot that was read as a source may have a gap itself.
         let others_lack = verdict.to_repair().minus(job.targets).len() > 0;
         let lacks = !verdict.is_complete() || job.why == RepairReason::Gap && others_lack;
-        let is_idle = |slot: &Slot| !replicas[*slot].has_job(JobKind::ReadPart);
-        let unasked: SlotSet = replicas.quorum.live().minus(running.asked).iter().filter(is_idle).collect();
+        let is_idle = |slot: &Slot| !copies[*slot].has_job(JobKind::ReadPart);
+        let unasked: SlotSet = copies.quorum.live().minus(running.asked).iter().filter(is_idle).collect();
         let is_missed =
             !verdict.nowhere.is_empty() && unasked.len() == 0 && matches!(running.fetching, Fetching::Unasked);
         if is_missed && self.fetcher.as_ref().is_some_and(|fetcher| fetcher.try_send(job.part.clone()).is_ok()) {
             running.fetching = Fetching::Asked(job.part.from);
-            running.until = replicas.now + FETCH_TIMEOUT;
+            running.until = copies.now + FETCH_TIMEOUT;
             self.reading = Some(running);
             return;
         }
@@ -252,7 +251,7 @@ impl Repair {
             return;
         }
         if lacks && unasked.len() > 0 {
-            running.read(unasked, replicas);
+            running.read(unasked, copies);
             self.reading = Some(running);
             return;
         }
@@ -260,25 +259,25 @@ impl Repair {
         running.verdict = verdict;
         self.writing = Some(running);
         if !self.needs_fence_check {
-            self.finish(replicas, superblocks);
+            self.finish(copies, superblocks);
         }
-        seeded_bug!(RepairUnfenced: self.write(replicas));
+        seeded_bug!(RepairUnfenced: self.write(copies));
     }
 
     /// Writes the missing data to the slots that are still live. Call this only after a clear fence check.
-    pub fn write(&mut self, replicas: &mut ReplicaSet) {
+    pub fn write(&mut self, copies: &mut CopySet) {
         if !std::mem::take(&mut self.needs_fence_check) {
             return;
         }
         let Some(running) = &mut self.writing else { return };
-        let live = replicas.quorum.live();
-        let geometry = replicas.geometry;
-        let epoch = replicas.epoch;
-        let is_coded_later = replicas.cold().is_on();
+        let live = copies.quorum.live();
+        let geometry = copies.geometry;
+        let epoch = copies.epoch;
+        let is_coded_later = copies.cold().is_on();
         let slots = if running.stripe.is_some() { running.job.targets } else { running.verdict.to_repair() };
         for slot in slots.iter() {
             let pieces = std::mem::take(&mut running.verdict.repairs[slot.index()]);
-            if !live.contains(slot) || replicas[slot].has_job(JobKind::Repair) {
+            if !live.contains(slot) || copies[slot].has_job(JobKind::Repair) {
                 running.failed.insert(slot);
                 continue;
             }
@@ -287,19 +286,19 @@ impl Repair {
                 Some(stripe) => Job::Stripe(slot, StripeJob::Repair { stripe, flush: running.job.counts(slot) }),
                 None => Job::Repair { pieces, geometry, epoch, is_coded_later },
             };
-            replicas.give(slot, job);
+            copies.give(slot, job);
         }
-        running.until = replicas.now + ANSWER_TIMEOUT;
+        running.until = copies.now + ANSWER_TIMEOUT;
     }
 
     /// Records the bytes that a repair has written to the slot. `bytes` is `None` if the write failed.
-    pub fn written(&mut self, slot: Slot, bytes: Option<u64>, replicas: &mut ReplicaSet) {
+    pub fn written(&mut self, slot: Slot, bytes: Option<u64>, copies: &mut CopySet) {
         let Some(running) = self.writing.as_mut().filter(|running| running.waiting.contains(slot)) else { return };
         running.waiting = running.waiting.without(slot);
         self.slots[slot.index()].is_full &= bytes.is_none();
         match bytes {
             Some(0) => (),
-            Some(bytes) => replicas.events.push(Event::Mended { slot, lsn: running.job.part.from, bytes }),
+            Some(bytes) => copies.events.push(Event::Mended { slot, lsn: running.job.part.from, bytes }),
             None => running.failed.insert(slot),
         }
     }
@@ -311,21 +310,21 @@ impl Repair {
     }
 
     /// Records the results of the job in `writing`, which has ended.
-    fn finish(&mut self, replicas: &mut ReplicaSet, superblocks: &mut Superblocks) {
+    fn finish(&mut self, copies: &mut CopySet, superblocks: &mut Superblocks) {
         let Some(running) = self.writing.take() else { return };
         let job = &running.job;
         for differing in &running.verdict.differs {
-            replicas.events.push(Event::Differs { lsn: differing.at, slots: differing.slots });
+            copies.events.push(Event::Differs { lsn: differing.at, slots: differing.slots });
         }
         for gap in &running.verdict.nowhere {
-            replicas.events.push(Event::NoCopy { lsn: gap.from, end: gap.to });
+            copies.events.push(Event::NoCopy { lsn: gap.from, end: gap.to });
         }
         let compared = Gap { from: job.stretch.from.min(job.part.from), to: job.part.to };
         let answers = running.copies.iter().flatten().count();
         self.damage.compared(compared, &running.verdict, answers, job.why == RepairReason::Scrub);
         let is_complete = running.verdict.is_complete();
         // If the part was freed during the job, do not mark it unrepairable: only a scrub would remove the mark.
-        let is_kept = || part_at(&replicas.kept, job.part.from, job.part.to, 1).is_some();
+        let is_kept = || part_at(&copies.kept, job.part.from, job.part.to, 1).is_some();
         if !is_complete && is_kept() {
             // A slot that did not answer may have a good copy.
             let answered = |slot: &Slot| running.copies[slot.index()].is_some();
@@ -334,16 +333,16 @@ impl Repair {
             self.scheduler.mark_unrepairable(&job.part, sources);
         }
         for slot in Slot::ALL {
-            running.record(slot, is_complete, replicas, superblocks);
+            running.record(slot, is_complete, copies, superblocks);
         }
         if job.why == RepairReason::Check {
-            replicas.unchecked.from = job.stretch.to.max(replicas.unchecked.from);
-            if replicas.unchecked.is_empty() {
-                replicas.unchecked = Gap::NONE;
+            copies.unchecked.from = job.stretch.to.max(copies.unchecked.from);
+            if copies.unchecked.is_empty() {
+                copies.unchecked = Gap::NONE;
                 superblocks.mark_outdated();
             }
         }
-        self.scheduler.ended(job, replicas.now);
+        self.scheduler.ended(job, copies.now);
     }
 
     /// Discards the log that running repairs have read from a slot that became unavailable, because the slot may rejoin
@@ -358,11 +357,11 @@ impl Repair {
     }
 
     /// Stops waiting for slots that are unavailable or do not answer in time.
-    fn give_up_waiting(&mut self, replicas: &ReplicaSet) -> bool {
+    fn give_up_waiting(&mut self, copies: &CopySet) -> bool {
         let mut moved = false;
         for running in self.running_mut() {
-            let is_late = replicas.now >= running.until;
-            let given_up = if is_late { running.waiting } else { running.waiting.minus(replicas.quorum.live()) };
+            let is_late = copies.now >= running.until;
+            let given_up = if is_late { running.waiting } else { running.waiting.minus(copies.quorum.live()) };
             moved |= given_up.len() > 0;
             if is_late && matches!(running.fetching, Fetching::Asked(_)) {
                 running.fetching = Fetching::Answered(SlotCopy::new());
@@ -410,67 +409,67 @@ impl RunningJob {
     }
 
     /// Asks the slots to read the range of the log that is being repaired.
-    fn read(&mut self, slots: SlotSet, replicas: &mut ReplicaSet) {
+    fn read(&mut self, slots: SlotSet, copies: &mut CopySet) {
         self.asked = self.asked.union(slots);
         self.waiting = slots;
         for slot in slots.iter() {
             let part = self.job.part.clone();
-            let geometry = replicas.geometry;
+            let geometry = copies.geometry;
             let keep = self.job.keep.contains(slot);
             let flush = self.job.counts(slot);
             seeded_bug!(CheckUnflushed: flush = false);
-            replicas.give(slot, Job::ReadPart { part, geometry, keep, flush });
+            copies.give(slot, Job::ReadPart { part, geometry, keep, flush });
         }
     }
 
     /// Records that the slot has all of the job's range, or may have a gap there. `is_complete` means that every group
     /// has a good copy.
-    fn record(&self, slot: Slot, is_complete: bool, replicas: &mut ReplicaSet, superblocks: &mut Superblocks) {
+    fn record(&self, slot: Slot, is_complete: bool, copies: &mut CopySet, superblocks: &mut Superblocks) {
         let job = &self.job;
         let has_failed = self.failed.contains(slot);
         // The slot counts as repaired only if it stayed live throughout and was read (I34).
-        let was_read = self.copies[slot.index()].is_some() && replicas.quorum.live().contains(slot);
+        let was_read = self.copies[slot.index()].is_some() && copies.quorum.live().contains(slot);
         let has_range = is_complete && was_read && !has_failed;
         seeded_bug!(SilenceFills: has_range = is_complete && was_read);
         // The slot was compared only up to its address in `limits`. A slot that was unavailable has no such address,
         // and any of its log may be bad.
         let limit = Some(job.limits[slot.index()]).filter(|limit| !limit.is_none());
         seeded_bug!(AwayForgotten: limit = Some(job.limits[slot.index()]));
-        let to = job.stretch.to.min(limit.or(replicas.quorum.cursor(slot)).unwrap_or(Lsn::MAX));
+        let to = job.stretch.to.min(limit.or(copies.quorum.cursor(slot)).unwrap_or(Lsn::MAX));
         // A read that a reader or the scrub asked for may be served from caches. It does not prove that the slot has
         // the log durably, so it closes no gap.
         let counts = job.counts(slot);
         seeded_bug!(ReadFillsGap: counts = counts || job.targets.contains(slot));
         if has_range && counts {
-            repaired(slot, Gap { from: job.stretch.from, to }, replicas, superblocks);
+            repaired(slot, Gap { from: job.stretch.from, to }, copies, superblocks);
         } else if matches!(job.why, RepairReason::Check | RepairReason::Scrub) && !has_range {
             // The other slots were compared without this slot, so a possible gap makes repair read it separately.
             let was_asked = self.asked.contains(slot);
             seeded_bug!(ScrubForgets: was_asked = true);
             if job.why == RepairReason::Check || has_failed || !was_asked {
-                replicas.quorum.mark_possible_gap(slot, Gap { from: job.part.from, to });
+                copies.quorum.mark_possible_gap(slot, Gap { from: job.part.from, to });
             }
         }
     }
 }
 
 /// Records that the slot has all log in `gap`.
-fn repaired(slot: Slot, gap: Gap, replicas: &mut ReplicaSet, superblocks: &mut Superblocks) {
+fn repaired(slot: Slot, gap: Gap, copies: &mut CopySet, superblocks: &mut Superblocks) {
     // A power cut during an earlier process's late write may destroy the repaired copy. The range is therefore checked
     // again once no such write can land (I34).
-    if !replicas.is_quiet() && replicas.quorum.past_gaps(slot).touches(gap.from, gap.to) {
-        replicas.unchecked = replicas.unchecked.hull(gap);
+    if !copies.is_quiet() && copies.quorum.past_gaps(slot).touches(gap.from, gap.to) {
+        copies.unchecked = copies.unchecked.hull(gap);
     }
-    let was_complete = replicas.quorum.past_gaps(slot).is_empty();
-    replicas.quorum.repaired(slot, gap);
+    let was_complete = copies.quorum.past_gaps(slot).is_empty();
+    copies.quorum.repaired(slot, gap);
     if was_complete || gap.is_empty() {
         return;
     }
-    superblocks.repaired(freed::bytes_in(&replicas.kept, gap.from, gap.to));
-    if replicas.quorum.past_gaps(slot).is_empty() {
+    superblocks.repaired(freed::bytes_in(&copies.kept, gap.from, gap.to));
+    if copies.quorum.past_gaps(slot).is_empty() {
         superblocks.mark_outdated();
-        if replicas[slot].superblock.join == Join::Full {
-            replicas.events.push(Event::SlotWhole { slot });
+        if copies[slot].superblock.join == Join::Full {
+            copies.events.push(Event::SlotWhole { slot });
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::engine::quorum::epochs::reach;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::reserve::{self, ReserveParts, SpaceNeed};
 use crate::engine::writer::append::prepare::reserved_space;
-use crate::engine::writer::replicator::replica::ReplicaSet;
+use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::stall::StallWatch;
 use std::time::Duration;
 
@@ -88,53 +88,53 @@ impl SpaceAhead {
 
     /// Raises the allocation target when the end of the log comes near it, and asks the slots below the target to
     /// allocate.
-    pub fn extend(&mut self, replicas: &mut ReplicaSet, now: Duration) {
-        if replicas.tickets.is_over() {
+    pub fn extend(&mut self, copies: &mut CopySet, now: Duration) {
+        if copies.tickets.is_over() {
             return;
         }
         // Allocate beyond the log's end by the space that ordinary commits must leave for appends that free space.
-        let tail = replicas.log.tail() + reserved_space(&replicas.log, replicas.log.tail());
+        let tail = copies.log.tail() + reserved_space(&copies.log, copies.log.tail());
         // Allocate only below the address at which a successor's epoch could begin, because a clean close releases no
         // space above it.
-        let limit = reach(replicas.log.tail());
-        if replicas.log.tail() <= replicas.quorum.begin() {
+        let limit = reach(copies.log.tail());
+        if copies.log.tail() <= copies.quorum.begin() {
             // Nothing is appended yet. Ask only for as much space as the last close left allocated, so that a writer
             // that only reads neither allocates nor releases any.
             self.target = self.target.max((tail + FIRST_COMMITS_BYTES).ceil(ALLOCATION_MIN).min(limit));
-        } else if !replicas.closing && tail + self.step / 2 >= self.target && self.target < limit {
-            if self.target > replicas.quorum.begin() && now < self.moved_at + STEP_TIME_MIN {
+        } else if !copies.closing && tail + self.step / 2 >= self.target && self.target < limit {
+            if self.target > copies.quorum.begin() && now < self.moved_at + STEP_TIME_MIN {
                 self.step = (self.step * 2).min(self.step_max);
             }
             self.moved_at = now;
             // The space that a killed process leaves unused is in proportion to the bytes that it wrote.
-            let written = replicas.log.tail() - replicas.quorum.begin();
+            let written = copies.log.tail() - copies.quorum.begin();
             self.step = self.step.min(written.max(NEW_WRITER_STEP));
             self.target = (tail + self.step).ceil(ALLOCATION_MIN).min(limit);
         }
         if self.to_resize != SlotSet::NONE {
-            self.resize_reserves(replicas);
+            self.resize_reserves(copies);
         }
-        let pg_size = replicas.geometry.pg_size;
-        let epoch = replicas.epoch;
-        for slot in replicas.quorum.live().iter() {
-            let from = replicas.quorum.allocated_to(slot);
-            let replica = &replicas[slot];
-            let (need, until) = if replica.full { self.highest_need(from) } else { (SpaceNeed::Commit, self.target) };
-            if !replica.full {
+        let pg_size = copies.geometry.pg_size;
+        let epoch = copies.epoch;
+        for slot in copies.quorum.live().iter() {
+            let from = copies.quorum.allocated_to(slot);
+            let copy = &copies[slot];
+            let (need, until) = if copy.full { self.highest_need(from) } else { (SpaceNeed::Commit, self.target) };
+            if !copy.full {
                 self.exhausted[slot.index()] = SpaceNeed::Commit;
             }
-            let waits = replica.full && need <= self.exhausted[slot.index()] && now < replica.retry_at;
-            if from < until && !waits && !replica.has_job(JobKind::Allocate) {
+            let waits = copy.full && need <= self.exhausted[slot.index()] && now < copy.retry_at;
+            if from < until && !waits && !copy.has_job(JobKind::Allocate) {
                 let to = until.min(from + self.job_bytes_max[slot.index()]);
                 self.asked[slot.index()] = need;
-                let log_bytes = if replicas.cold().is_on() { bytes_in(&replicas.kept, Lsn::NONE, to) } else { 0 };
+                let log_bytes = if copies.cold().is_on() { bytes_in(&copies.kept, Lsn::NONE, to) } else { 0 };
                 let parts = ReserveParts {
-                    written: replicas.log.written_below(from),
+                    written: copies.log.written_below(from),
                     fragments: reserve::cold_size(log_bytes),
                     removals: self.for_removals.unwrap_or(0),
                     merges: self.for_merges,
                 };
-                replicas.give(slot, Job::Allocate { from, to, need, parts, pg_size, epoch });
+                copies.give(slot, Job::Allocate { from, to, need, parts, pg_size, epoch });
             }
         }
     }
@@ -153,17 +153,17 @@ impl SpaceAhead {
         }
     }
 
-    fn resize_reserves(&mut self, replicas: &mut ReplicaSet) {
-        for slot in self.to_resize.and(replicas.quorum.live()).iter() {
-            if !replicas[slot].has_job(JobKind::Reserve) {
+    fn resize_reserves(&mut self, copies: &mut CopySet) {
+        for slot in self.to_resize.and(copies.quorum.live()).iter() {
+            if !copies[slot].has_job(JobKind::Reserve) {
                 self.to_resize = self.to_resize.without(slot);
-                replicas.give(slot, Job::Reserve { for_store: self.for_removals.map(|size| size + self.for_merges) });
+                copies.give(slot, Job::Reserve { for_store: self.for_removals.map(|size| size + self.for_merges) });
             }
         }
     }
 
     /// Requests space up to `end` for an append. Returns false if fewer than four slots can allocate it.
-    fn want(&mut self, end: Lsn, need: SpaceNeed, replicas: &mut ReplicaSet, now: Duration) -> bool {
+    fn want(&mut self, end: Lsn, need: SpaceNeed, copies: &mut CopySet, now: Duration) -> bool {
         match need {
             SpaceNeed::Commit => (),
             SpaceNeed::Merge => self.merging = self.merging.max(end),
@@ -180,51 +180,50 @@ impl SpaceAhead {
             self.moved_at = now;
             self.target = (end + self.step / 2).ceil(ALLOCATION_MIN).min(reach(end));
         }
-        self.extend(replicas, now);
-        replicas.disk.submit();
-        let live = replicas.quorum.live();
+        self.extend(copies, now);
+        copies.disk.submit();
+        let live = copies.quorum.live();
         let has_reserve = |slot: &Slot| need > self.exhausted[slot.index()];
         let can_have =
-            |slot: &Slot| !replicas[*slot].full || has_reserve(slot) || replicas.quorum.allocated_to(*slot) >= end;
+            |slot: &Slot| !copies[*slot].full || has_reserve(slot) || copies.quorum.allocated_to(*slot) >= end;
         live.iter().filter(can_have).count() >= WRITE_QUORUM || live.len() < WRITE_QUORUM
     }
 
     /// Allocates optional space up to `end`, but only if no disk is short of space: after a kill, the next writer could
     /// not use it. The steps are small, so that no slot takes the rest of a quota from the others.
     #[cfg(feature = "mount")]
-    fn offer(&mut self, end: Lsn, replicas: &mut ReplicaSet, now: Duration) {
-        let tail = replicas.log.tail();
-        let limit = (tail + ALLOCATION_MAX).min(replicas.quorum.space() + NEW_WRITER_STEP);
+    fn offer(&mut self, end: Lsn, copies: &mut CopySet, now: Duration) {
+        let tail = copies.log.tail();
+        let limit = (tail + ALLOCATION_MAX).min(copies.quorum.space() + NEW_WRITER_STEP);
         let end = end.min(limit).ceil(ALLOCATION_MIN).min(reach(tail));
         let has_space = |slot: Slot| {
             self.job_bytes_max[slot.index()] == ALLOCATION_MAX
-                && replicas.disk.free_bytes(slot).is_none_or(|free| free >= OFFER_FREE_MIN)
+                && copies.disk.free_bytes(slot).is_none_or(|free| free >= OFFER_FREE_MIN)
         };
         if end > self.target && Slot::ALL.into_iter().all(has_space) {
             self.target = end;
-            self.extend(replicas, now);
+            self.extend(copies, now);
         }
     }
 
     /// The slots that are reported as full. A slot that is being retried stays in the set until it has got space.
-    pub fn reported_full(&self, replicas: &ReplicaSet) -> SlotSet {
-        let is_asked_again =
-            |slot: Slot| replicas[slot].may_be_full && replicas.quorum.allocated_to(slot) < self.target;
-        Slot::ALL.into_iter().filter(|slot| replicas[*slot].full || is_asked_again(*slot)).collect()
+    pub fn reported_full(&self, copies: &CopySet) -> SlotSet {
+        let is_asked_again = |slot: Slot| copies[slot].may_be_full && copies.quorum.allocated_to(slot) < self.target;
+        Slot::ALL.into_iter().filter(|slot| copies[*slot].full || is_asked_again(*slot)).collect()
     }
 
     /// Records that the slot has allocated space up to `to`.
-    pub fn allocated(&mut self, slot: Slot, to: Lsn, replicas: &mut ReplicaSet) {
-        replicas[slot].full = false;
-        replicas[slot].may_be_full = false;
+    pub fn allocated(&mut self, slot: Slot, to: Lsn, copies: &mut CopySet) {
+        copies[slot].full = false;
+        copies[slot].may_be_full = false;
         self.job_bytes_max[slot.index()] = (self.job_bytes_max[slot.index()] * 2).min(ALLOCATION_MAX);
-        replicas.quorum.allocated(slot, to);
-        replicas.publish_space();
+        copies.quorum.allocated(slot, to);
+        copies.publish_space();
     }
 
     /// Halves the amount that a slot allocates at once after its disk has refused an allocation, and lowers the target
     /// of all slots to match. Returns false if the amount is already minimal, which means that the slot is full.
-    pub fn ask_for_less(&mut self, slot: Slot, replicas: &mut ReplicaSet) -> bool {
+    pub fn ask_for_less(&mut self, slot: Slot, copies: &mut CopySet) -> bool {
         let allocation = &mut self.job_bytes_max[slot.index()];
         if *allocation <= ALLOCATION_MIN {
             self.exhausted[slot.index()] = self.exhausted[slot.index()].max(self.asked[slot.index()]);
@@ -232,7 +231,7 @@ impl SpaceAhead {
         }
         *allocation = (*allocation / 2).max(ALLOCATION_MIN);
         self.step = self.step.min(*allocation);
-        self.target = self.target.min((replicas.log.tail() + self.step).ceil(ALLOCATION_MIN));
+        self.target = self.target.min((copies.log.tail() + self.step).ceil(ALLOCATION_MIN));
         true
     }
 }
@@ -240,7 +239,7 @@ impl SpaceAhead {
 /// Requests space for appends, and sizes the slots' reserve.
 pub struct SpaceHandle<'a> {
     pub(super) space: &'a mut SpaceAhead,
-    pub(super) replicas: &'a mut ReplicaSet,
+    pub(super) copies: &'a mut CopySet,
     pub(super) stall: &'a mut StallWatch,
 }
 
@@ -248,7 +247,7 @@ impl SpaceHandle<'_> {
     /// Requests space up to `end` for an append. `need` selects the part of the reserve that the append may use.
     /// Returns false if fewer than four slots can allocate the space.
     pub fn want(&mut self, end: Lsn, need: SpaceNeed, now: Duration) -> bool {
-        self.space.want(end, need, self.replicas, now)
+        self.space.want(end, need, self.copies, now)
     }
 
     /// Like `want`, for relocated pages and checkpoints, which may use the reserve only if they are urgent. An
@@ -256,7 +255,7 @@ impl SpaceHandle<'_> {
     pub fn want_to_reclaim(&mut self, end: Lsn, is_urgent: bool, now: Duration) -> bool {
         let need = if !is_urgent {
             SpaceNeed::Commit
-        } else if self.replicas.cold().is_on() {
+        } else if self.copies.cold().is_on() {
             SpaceNeed::Reclaim
         } else {
             SpaceNeed::Upkeep
@@ -266,26 +265,26 @@ impl SpaceHandle<'_> {
 
     /// Records that a commit waits for space. If lost slots are the cause, the wait counts as a stall.
     pub fn commit_waits(&mut self) {
-        self.stall.commit_waits_for_space(self.replicas);
+        self.stall.commit_waits_for_space(self.copies);
     }
 
     /// Suggests allocating space up to `end`, although nothing waits for it.
     #[cfg(feature = "mount")]
     pub fn offer(&mut self, end: Lsn, now: Duration) {
-        self.space.offer(end, self.replicas, now);
-        self.replicas.disk.submit();
+        self.space.offer(end, self.copies, now);
+        self.copies.disk.submit();
     }
 
     /// Sizes the reserve for a store that would need `bytes` of log to remove all its keys.
     pub fn reserve_for_removals(&mut self, bytes: u64, now: Duration) {
-        let log_bytes = bytes_in(&self.replicas.kept, Lsn::NONE, self.replicas.log.tail());
+        let log_bytes = bytes_in(&self.copies.kept, Lsn::NONE, self.copies.log.tail());
         let size = Some(reserve::removals_size(bytes, log_bytes));
         if size != self.space.for_removals {
             self.space.for_removals = size;
             self.space.to_resize = SlotSet::ALL;
         }
-        self.space.extend(self.replicas, now);
-        self.replicas.disk.submit();
+        self.space.extend(self.copies, now);
+        self.copies.disk.submit();
     }
 
     /// Sizes the reserve for a store whose largest journal has `inserted` bytes of inserts.
@@ -304,8 +303,8 @@ impl SpaceHandle<'_> {
         let size = reserve::merges_size(self.space.inserted, self.space.in_runs);
         if std::mem::replace(&mut self.space.for_merges, size) != size && self.space.for_removals.is_some() {
             self.space.to_resize = SlotSet::ALL;
-            self.space.extend(self.replicas, now);
-            self.replicas.disk.submit();
+            self.space.extend(self.copies, now);
+            self.copies.disk.submit();
         }
     }
 
@@ -324,14 +323,14 @@ impl SpaceHandle<'_> {
 /// Asks the live slots to release their preallocated space, except for what the next writer needs to free space on a
 /// full disk. Appends must have stopped, and the log must be durable. A writer that takes over starts above the
 /// released range.
-pub fn give_back(replicas: &mut ReplicaSet) {
-    let end = replicas.log.tail();
-    let from = (end + reserved_space(&replicas.log, end) + FIRST_COMMITS_BYTES).ceil(ALLOCATION_MIN);
-    for slot in replicas.quorum.live().iter() {
-        let to = replicas.quorum.allocated_to(slot).min(reach(replicas.quorum.vcl()));
+pub fn give_back(copies: &mut CopySet) {
+    let end = copies.log.tail();
+    let from = (end + reserved_space(&copies.log, end) + FIRST_COMMITS_BYTES).ceil(ALLOCATION_MIN);
+    for slot in copies.quorum.live().iter() {
+        let to = copies.quorum.allocated_to(slot).min(reach(copies.quorum.vcl()));
         if from < to {
-            replicas.give(slot, Job::GiveBack { from, to, pg_size: replicas.geometry.pg_size, epoch: replicas.epoch });
+            copies.give(slot, Job::GiveBack { from, to, pg_size: copies.geometry.pg_size, epoch: copies.epoch });
         }
     }
-    replicas.disk.submit();
+    copies.disk.submit();
 }

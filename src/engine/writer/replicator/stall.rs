@@ -4,7 +4,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::base::printable::readable;
 use crate::engine::quorum::WRITE_QUORUM;
-use crate::engine::writer::replicator::replica::ReplicaSet;
+use crate::engine::writer::replicator::copy_set::CopySet;
 use std::time::Duration;
 
 /// The stall timeout is measured in this many steps.
@@ -34,20 +34,20 @@ impl StallWatch {
     }
 
     /// Records that a commit waits for space. If lost slots are the cause, the wait counts as a stall.
-    pub fn commit_waits_for_space(&mut self, replicas: &ReplicaSet) {
-        self.has_unappended = lacks_slots(replicas);
+    pub fn commit_waits_for_space(&mut self, copies: &CopySet) {
+        self.has_unappended = lacks_slots(copies);
     }
 
     /// Returns the reason for ending the volume if commits have waited for the slots for too long.
-    pub fn check_commits(&mut self, replicas: &ReplicaSet, now: Duration) -> Option<String> {
-        self.has_unappended = self.has_unappended && lacks_slots(replicas);
-        let quorum = &replicas.quorum;
-        let tail = replicas.log.tail() + u64::from(self.has_unappended);
-        if !self.lasts_too_long(quorum.vcl(), tail, replicas.tickets.wants_check_after(), now) {
+    pub fn check_commits(&mut self, copies: &CopySet, now: Duration) -> Option<String> {
+        self.has_unappended = self.has_unappended && lacks_slots(copies);
+        let quorum = &copies.quorum;
+        let tail = copies.log.tail() + u64::from(self.has_unappended);
+        if !self.lasts_too_long(quorum.vcl(), tail, copies.tickets.wants_check_after(), now) {
             return None;
         }
         let idle = quorum.live().iter().filter(|slot| quorum.busy(*slot).is_none()).count();
-        let limits = replicas.disk.limits().map(|limits| limits.now()).unwrap_or_default();
+        let limits = copies.disk.limits().map(|limits| limits.now()).unwrap_or_default();
         let limits: String = limits.iter().map(|limit| format!("; {limit}")).collect();
         Some(if quorum.vcl() < tail {
             format!("only {idle} of six slots could be written for {}{limits}", readable(self.max))
@@ -94,6 +94,6 @@ impl StallWatch {
 }
 
 /// Whether fewer than four slots are live, and freeing space would not help.
-fn lacks_slots(replicas: &ReplicaSet) -> bool {
-    replicas.quorum.live().len() < WRITE_QUORUM && !replicas.has_full_disk()
+fn lacks_slots(copies: &CopySet) -> bool {
+    copies.quorum.live().len() < WRITE_QUORUM && !copies.has_full_disk()
 }

@@ -8,7 +8,7 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::vote::Join;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::reflink;
-use crate::engine::writer::replicator::replica::ReplicaSet;
+use crate::engine::writer::replicator::copy_set::CopySet;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -65,7 +65,7 @@ impl Superblocks {
     }
 
     /// Handles the end of a slot's superblock write, whether it succeeded or not.
-    pub fn ended(&mut self, slot: Slot, written: bool, replicas: &mut ReplicaSet) {
+    pub fn ended(&mut self, slot: Slot, written: bool, copies: &mut CopySet) {
         if let Some(round) = self.round.as_mut().filter(|round| round.waiting.contains(slot)) {
             round.waiting = round.waiting.without(slot);
             if written {
@@ -76,7 +76,7 @@ impl Superblocks {
         seeded_bug!(RemoveOnce: removes_again = false);
         if removes_again {
             self.with_old_epochs = self.with_old_epochs.without(slot);
-            self.remove_old_epochs_of(slot, replicas);
+            self.remove_old_epochs_of(slot, copies);
         }
     }
 
@@ -90,8 +90,8 @@ impl Superblocks {
         self.with_old_epochs.insert(slot);
     }
 
-    pub fn remove_old_epochs_of(&self, slot: Slot, replicas: &mut ReplicaSet) {
-        replicas.give(slot, Job::RemoveOldEpochs { below: self.obsolete_below });
+    pub fn remove_old_epochs_of(&self, slot: Slot, copies: &mut CopySet) {
+        copies.give(slot, Job::RemoveOldEpochs { below: self.obsolete_below });
     }
 
     /// Schedules an update, because the superblocks do not list the newest gaps.
@@ -110,30 +110,30 @@ impl Superblocks {
     }
 
     /// Writes gaps that have changed to the superblocks.
-    pub fn update(&mut self, replicas: &mut ReplicaSet, scrub: ScrubMark) {
-        if self.urgent != SlotSet::NONE && !replicas.closing {
-            let slots = self.urgent.and(replicas.quorum.live());
-            self.urgent = slots.and(replicas.which(|replica| replica.has_job(JobKind::WriteSuperblock)));
+    pub fn update(&mut self, copies: &mut CopySet, scrub: ScrubMark) {
+        if self.urgent != SlotSet::NONE && !copies.closing {
+            let slots = self.urgent.and(copies.quorum.live());
+            self.urgent = slots.and(copies.which(|copy| copy.has_job(JobKind::WriteSuperblock)));
             for slot in slots.minus(self.urgent).iter() {
-                replicas.write_superblock(slot, scrub, false);
+                copies.write_superblock(slot, scrub, false);
             }
         }
         if self.behind != SlotSet::NONE {
-            let still = self.behind.and(behind_redo(replicas));
+            let still = self.behind.and(behind_redo(copies));
             self.outdated |= std::mem::replace(&mut self.behind, still) != still;
         }
-        if !self.outdated || replicas.now < self.updated_at + UPDATE_INTERVAL || replicas.closing {
+        if !self.outdated || copies.now < self.updated_at + UPDATE_INTERVAL || copies.closing {
             return;
         }
-        self.updated_at = replicas.now;
+        self.updated_at = copies.now;
         let round_is_open = self.round.is_some() && self.round().is_none();
-        if replicas.writes_superblocks() || round_is_open {
+        if copies.writes_superblocks() || round_is_open {
             return;
         }
         self.outdated = false;
         self.repaired = 0;
-        for slot in replicas.quorum.live().iter() {
-            replicas.write_superblock(slot, scrub, false);
+        for slot in copies.quorum.live().iter() {
+            copies.write_superblock(slot, scrub, false);
         }
     }
 
@@ -143,45 +143,45 @@ impl Superblocks {
     }
 
     /// Starts the superblock checks that the scrub still needs.
-    pub fn check(&mut self, replicas: &mut ReplicaSet, scrub: ScrubMark) {
-        if replicas.closing || self.to_check == SlotSet::NONE {
+    pub fn check(&mut self, copies: &mut CopySet, scrub: ScrubMark) {
+        if copies.closing || self.to_check == SlotSet::NONE {
             return;
         }
-        for slot in self.to_check.and(replicas.quorum.live()).iter() {
-            let replica = &replicas[slot];
-            if !replica.has_job(JobKind::WriteSuperblock) && !replica.has_job(JobKind::CheckSuperblock) {
+        for slot in self.to_check.and(copies.quorum.live()).iter() {
+            let copy = &copies[slot];
+            if !copy.has_job(JobKind::WriteSuperblock) && !copy.has_job(JobKind::CheckSuperblock) {
                 self.to_check = self.to_check.without(slot);
-                let superblock = Box::new(replicas.superblock(slot, scrub));
-                replicas.give(slot, Job::CheckSuperblock(superblock));
+                let superblock = Box::new(copies.superblock(slot, scrub));
+                copies.give(slot, Job::CheckSuperblock(superblock));
             }
         }
     }
 
     /// Whether all reachable superblocks list the newest gaps, and the scrub has checked them.
-    pub fn are_settled(&self, replicas: &ReplicaSet) -> bool {
-        let in_check = replicas.which(|replica| replica.has_job(JobKind::CheckSuperblock));
-        let are_checked = self.to_check.union(in_check).and(replicas.quorum.live()).len() == 0;
+    pub fn are_settled(&self, copies: &CopySet) -> bool {
+        let in_check = copies.which(|copy| copy.has_job(JobKind::CheckSuperblock));
+        let are_checked = self.to_check.union(in_check).and(copies.quorum.live()).len() == 0;
         seeded_bug!(SuperblocksUnchecked: are_checked = true);
         are_checked && !self.outdated
     }
 
     /// When the next update is due.
-    pub fn due(&self, replicas: &ReplicaSet) -> Option<Duration> {
-        (self.outdated && !replicas.closing).then_some(self.updated_at + UPDATE_INTERVAL)
+    pub fn due(&self, copies: &CopySet) -> Option<Duration> {
+        (self.outdated && !copies.closing).then_some(self.updated_at + UPDATE_INTERVAL)
     }
 }
 
 /// The live slots whose cursor is below the redo point.
-fn behind_redo(replicas: &ReplicaSet) -> SlotSet {
+fn behind_redo(copies: &CopySet) -> SlotSet {
     let is_behind =
-        |slot: &Slot| replicas.quorum.cursor(*slot).is_some_and(|cursor| cursor < replicas[*slot].superblock.redo);
+        |slot: &Slot| copies.quorum.cursor(*slot).is_some_and(|cursor| cursor < copies[*slot].superblock.redo);
     Slot::ALL.into_iter().filter(is_behind).collect()
 }
 
 /// Writes superblocks for opens, checkpoints, clones and closes.
 pub struct SuperblocksHandle<'a> {
     pub(super) superblocks: &'a mut Superblocks,
-    pub(super) replicas: &'a mut ReplicaSet,
+    pub(super) copies: &'a mut CopySet,
     /// The scrub's position, which each superblock records.
     pub(super) scrub: ScrubMark,
 }
@@ -194,31 +194,28 @@ impl SuperblocksHandle<'_> {
 
     /// The live slots that are not writing a superblock.
     fn idle_slots(&self) -> SlotSet {
-        self.replicas.quorum.live().minus(self.replicas.which(|replica| replica.has_job(JobKind::WriteSuperblock)))
+        self.copies.quorum.live().minus(self.copies.which(|copy| copy.has_job(JobKind::WriteSuperblock)))
     }
 
     /// Starts a round. `manifest` has the address and the redo point of a checkpoint's manifest. `clean` is the end of
     /// the log at a clean close.
     pub fn begin_round(&mut self, manifest: Option<(Lsn, Lsn)>, clean: Option<Lsn>) {
-        assert!(
-            clean.is_none_or(|end| end <= self.replicas.quorum.vdl()),
-            "the clean mark lies within the durable log"
-        );
-        for replica in &mut self.replicas.slots {
+        assert!(clean.is_none_or(|end| end <= self.copies.quorum.vdl()), "the clean mark lies within the durable log");
+        for copy in &mut self.copies.slots {
             if let Some((manifest, redo)) = manifest {
-                replica.superblock.manifest = manifest;
-                replica.superblock.redo = redo;
+                copy.superblock.manifest = manifest;
+                copy.superblock.redo = redo;
             }
-            replica.superblock.clean = clean;
+            copy.superblock.clean = clean;
         }
-        self.superblocks.behind = behind_redo(self.replicas);
+        self.superblocks.behind = behind_redo(self.copies);
         // A slot whose worker is still writing an older version does not count in this round.
         let waiting = self.idle_slots();
         self.superblocks.round = Some(SuperblockRound { waiting, written: SlotSet::NONE });
         for slot in waiting.iter() {
-            self.replicas.write_superblock(slot, self.scrub, false);
+            self.copies.write_superblock(slot, self.scrub, false);
         }
-        self.replicas.disk.submit();
+        self.copies.disk.submit();
     }
 
     /// True once four slots have the round's superblock, false if that is impossible, and `None` until it is decided.
@@ -228,38 +225,37 @@ impl SuperblocksHandle<'_> {
 
     /// Whether a superblock is being written on a live slot.
     pub fn is_writing(&self) -> bool {
-        self.replicas.writes_superblocks()
+        self.copies.writes_superblocks()
     }
 
     /// Removes the claims and superblocks of epochs below `below`, which a newer decision has made obsolete.
     /// Unavailable slots follow when they rejoin.
     pub fn remove_old_epochs(&mut self, below: u64) {
         self.superblocks.obsolete_below = below;
-        for slot in self.replicas.quorum.live().iter() {
-            self.superblocks.remove_old_epochs_of(slot, self.replicas);
-            self.replicas.give(slot, Job::Reserve { for_store: None });
+        for slot in self.copies.quorum.live().iter() {
+            self.superblocks.remove_old_epochs_of(slot, self.copies);
+            self.copies.give(slot, Job::Reserve { for_store: None });
         }
-        self.replicas.disk.submit();
+        self.copies.disk.submit();
     }
 
     /// The first superblocks of a reflink clone with the id `volume`, one for each slot that has all log below `vdl`.
     pub fn for_clone(&self, volume: Uuid, vdl: Lsn) -> Vec<Superblock> {
-        let replicas = &*self.replicas;
+        let copies = &*self.copies;
         let has_all = |slot: &Slot| {
-            let is_complete =
-                replicas[*slot].superblock.join == Join::Full && replicas.quorum.past_gaps(*slot).is_empty();
-            let is_written = replicas.quorum.cursor(*slot).is_some_and(|cursor| cursor >= vdl);
-            let is_merged = replicas.drained || replicas[*slot].merged;
-            is_complete && is_written && is_merged && replicas.unchecked.is_empty()
+            let is_complete = copies[*slot].superblock.join == Join::Full && copies.quorum.past_gaps(*slot).is_empty();
+            let is_written = copies.quorum.cursor(*slot).is_some_and(|cursor| cursor >= vdl);
+            let is_merged = copies.drained || copies[*slot].merged;
+            is_complete && is_written && is_merged && copies.unchecked.is_empty()
         };
-        let superblock = |slot| reflink::first_superblock(&replicas.superblock(slot, self.scrub), volume, vdl);
+        let superblock = |slot| reflink::first_superblock(&copies.superblock(slot, self.scrub), volume, vdl);
         Slot::ALL.into_iter().filter(has_all).map(superblock).collect()
     }
 
     /// Marks a clone as complete: from the next round on, its superblocks do not have the unfinished mark.
     pub fn finish_clone(&mut self) {
-        for replica in &mut self.replicas.slots {
-            replica.superblock.unfinished = false;
+        for copy in &mut self.copies.slots {
+            copy.superblock.unfinished = false;
         }
     }
 }

@@ -34,7 +34,7 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::QuorumState;
 use crate::engine::slot::job::Job;
 use crate::engine::writer::append::pacer::{PAUSE, Pace, Pacer};
-use crate::engine::writer::replicator::replica::ReplicaSet;
+use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::zero_gain::{GroupSpace, ZeroGain};
 use std::io;
 use std::time::Duration;
@@ -224,60 +224,53 @@ impl Zeroing {
     }
 
     /// Begins jobs on the slots with the least zeroed space, if they have too little.
-    pub fn begin(&mut self, replicas: &mut ReplicaSet) {
-        let tail = replicas.log.tail();
-        let now = replicas.now;
-        let is_new_writer = self.growth.groups < GROUPS_MIN && tail < replicas.quorum.begin() + self.chunk / 4;
-        let is_over = replicas.closing || replicas.tickets.is_over();
+    pub fn begin(&mut self, copies: &mut CopySet) {
+        let tail = copies.log.tail();
+        let now = copies.now;
+        let is_new_writer = self.growth.groups < GROUPS_MIN && tail < copies.quorum.begin() + self.chunk / 4;
+        let is_over = copies.closing || copies.tickets.is_over();
         if self.chunk == 0 || self.growth.is_bulk_load() || !self.gain.wants_zeros() || is_over || is_new_writer {
             return;
         }
         let lead = self.growth.lead(self.chunk);
-        self.target.advance(tail, lead, replicas.tickets.vdl(), &self.pacer, now);
+        self.target.advance(tail, lead, copies.tickets.vdl(), &self.pacer, now);
         let wanted = self.target.address;
         // This is on the path of every commit, and most commits find enough zeroed space.
-        if Slot::ALL.into_iter().all(|slot| replicas.quorum.zeroed_to(slot) >= wanted) {
+        if Slot::ALL.into_iter().all(|slot| copies.quorum.zeroed_to(slot) >= wanted) {
             return;
         }
         let mut order = Slot::ALL;
-        sort_few_by_key(&mut order, |slot| (replicas.quorum.zeroed_to(*slot), *slot));
+        sort_few_by_key(&mut order, |slot| (copies.quorum.zeroed_to(*slot), *slot));
         for slot in order {
-            if replicas.quorum.zeroed_to(slot) >= wanted {
+            if copies.quorum.zeroed_to(slot) >= wanted {
                 return;
             }
-            if self.slots[slot.index()].refused || replicas.quorum.is_zeroing(slot) {
+            if self.slots[slot.index()].refused || copies.quorum.is_zeroing(slot) {
                 continue;
             }
-            let in_pieces = !self.is_staggered && replicas.disk.shares_flushes(slot);
+            let in_pieces = !self.is_staggered && copies.disk.shares_flushes(slot);
             // One AZ zeroes at a time, because the other two are enough for a commit. A hung slot is not waited for.
-            let has_turn = |s: &Slot| replicas.quorum.is_zeroing(*s) && now < self.slots[s.index()].begun + AZ_TURN_MAX;
+            let has_turn = |s: &Slot| copies.quorum.is_zeroing(*s) && now < self.slots[s.index()].begun + AZ_TURN_MAX;
             if !in_pieces && Slot::ALL.iter().any(|s| s.az() != slot.az() && has_turn(s)) {
                 continue;
             }
-            let Some((from, to)) = self.next_range(slot, tail, wanted, in_pieces, replicas) else { continue };
-            let pg_size = replicas.geometry.pg_size;
+            let Some((from, to)) = self.next_range(slot, tail, wanted, in_pieces, copies) else { continue };
+            let pg_size = copies.geometry.pg_size;
             let own = &mut self.slots[slot.index()];
             let flushes = !in_pieces || own.must_flush(to, tail, lead, pg_size);
             own.begin(from, to, flushes, now);
-            replicas.quorum.zeroes(slot, from, to);
-            replicas.give(slot, Job::Zero { from, to, pg_size, epoch: replicas.epoch, flushes });
+            copies.quorum.zeroes(slot, from, to);
+            copies.give(slot, Job::Zero { from, to, pg_size, epoch: copies.epoch, flushes });
         }
     }
 
-    fn next_range(
-        &self,
-        slot: Slot,
-        tail: Lsn,
-        wanted: Lsn,
-        in_pieces: bool,
-        replicas: &ReplicaSet,
-    ) -> Option<(Lsn, Lsn)> {
-        let zeroed_to = replicas.quorum.zeroed_to(slot);
-        let block = replicas.geometry.block();
+    fn next_range(&self, slot: Slot, tail: Lsn, wanted: Lsn, in_pieces: bool, copies: &CopySet) -> Option<(Lsn, Lsn)> {
+        let zeroed_to = copies.quorum.zeroed_to(slot);
+        let block = copies.geometry.block();
         // If the log has overtaken the zeros, start a little ahead, so that the next log writes do not wait for the
         // job.
         let from = if zeroed_to > tail { zeroed_to } else { (tail + self.chunk / 16).ceil(block) };
-        let allocated = replicas.quorum.allocated_to(slot).floor(self.chunk);
+        let allocated = copies.quorum.allocated_to(slot).floor(self.chunk);
         let mut to = (from + 1).ceil(JOB_CHUNKS * self.chunk).min(allocated);
         if in_pieces {
             let piece = self.chunk / PIECES;
@@ -287,21 +280,21 @@ impl Zeroing {
             let phase = slot.index() as u64 * piece / SLOTS as u64;
             let end = (end_min.ceil(piece) + phase).ceil(block);
             let end = if end >= end_min + piece { Lsn(end.0 - piece) } else { end };
-            to = end.ceil(block).min((from + 1).ceil(replicas.geometry.pg_size)).min(allocated);
+            to = end.ceil(block).min((from + 1).ceil(copies.geometry.pg_size)).min(allocated);
         } else {
             to = to.min(wanted.ceil(self.chunk));
         }
         // Zero the end of a segment as late as possible, because an open recognizes an outdated segment file by the
         // hole there.
-        if to.0.is_multiple_of(replicas.geometry.pg_size) && to > tail + (LEAD_CHUNKS.0 + 1) * self.chunk {
+        if to.0.is_multiple_of(copies.geometry.pg_size) && to > tail + (LEAD_CHUNKS.0 + 1) * self.chunk {
             to = Lsn(to.0 - self.chunk);
         }
-        replicas.quorum.next_zeroing(slot, from, to)
+        copies.quorum.next_zeroing(slot, from, to)
     }
 
     /// Records that the slot's zeroing job has succeeded.
-    pub fn ended(&mut self, slot: Slot, replicas: &mut ReplicaSet) {
-        replicas.quorum.zeroed(slot, true);
+    pub fn ended(&mut self, slot: Slot, copies: &mut CopySet) {
+        copies.quorum.zeroed(slot, true);
         let own = &mut self.slots[slot.index()];
         own.durable_to = own.flushing_to;
     }
@@ -313,8 +306,8 @@ impl Zeroing {
     }
 
     /// Handles a failed zeroing job. Returns true if the slot's disk has failed.
-    pub fn failed(&mut self, slot: Slot, e: &io::Error, replicas: &mut ReplicaSet) -> bool {
-        replicas.quorum.zeroed(slot, false);
+    pub fn failed(&mut self, slot: Slot, e: &io::Error, copies: &mut CopySet) -> bool {
+        copies.quorum.zeroed(slot, false);
         match e.kind() {
             io::ErrorKind::Unsupported | io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
                 self.slots[slot.index()].refused = true;

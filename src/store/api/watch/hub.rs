@@ -46,7 +46,7 @@ impl Wake for ThreadWaker {
 pub(crate) struct WatchHub {
     pub(super) feed: Feed,
     /// Locked for a whole round, so the methods of a watch never take this lock.
-    group: Mutex<WatchGroup<Weak<WatchSubscription>>>,
+    group: Mutex<WatchGroup<Weak<SharedWatch>>>,
     /// The state that the group of caught-up watches has reached, unless the group is empty. It advances only after the
     /// watches that the newer state affects have left the group.
     group_state: Mutex<Option<Arc<ReadTxn>>>,
@@ -65,7 +65,7 @@ struct HubState {
     /// The number of watches.
     count: usize,
     /// The watches that have their own position.
-    single: BTreeMap<u64, Weak<WatchSubscription>>,
+    single: BTreeMap<u64, Weak<SharedWatch>>,
     /// The watches that were dropped since the last round, and may still be in the group.
     dropped: Vec<u64>,
     next: u64,
@@ -81,7 +81,7 @@ struct RoundEnd {
 }
 
 /// The part of a watch that its user and the watch thread share. The thread ends with the last subscription.
-pub(super) struct WatchSubscription {
+pub(super) struct SharedWatch {
     pub hub: Arc<WatchHub>,
     number: u64,
     watched: Watched,
@@ -135,7 +135,7 @@ impl WatchHub {
         self: &Arc<Self>,
         watched: Watched,
         base: Arc<ReadTxn>,
-    ) -> Result<Arc<WatchSubscription>, StoreError> {
+    ) -> Result<Arc<SharedWatch>, StoreError> {
         let inbox =
             Inbox { unread: Unread::new(base.lsn()), error: None, is_paused: false, follows_group: false, waker: None };
         let position = Mutex::new(Some(WatchPosition::new(watched.clone(), base)));
@@ -148,7 +148,7 @@ impl WatchHub {
         }
         let number = state.next;
         state.next += 1;
-        let new = Arc::new(WatchSubscription { hub: self.clone(), number, watched, position, inbox: inbox.into() });
+        let new = Arc::new(SharedWatch { hub: self.clone(), number, watched, position, inbox: inbox.into() });
         state.count += 1;
         state.single.insert(number, Arc::downgrade(&new));
         self.wake();
@@ -244,7 +244,7 @@ impl WatchHub {
     }
 
     /// Advances the group to the round's state. The affected watches stay behind, and get their own positions.
-    fn move_group(&self, group: &mut WatchGroup<Weak<WatchSubscription>>, round: &mut WatchRound<'_>) {
+    fn move_group(&self, group: &mut WatchGroup<Weak<SharedWatch>>, round: &mut WatchRound<'_>) {
         let Some(old) = self.group_state.lock().clone() else { return };
         let mut affected = Vec::new();
         let compare = || {
@@ -286,7 +286,7 @@ impl Inbox {
     }
 }
 
-impl WatchSubscription {
+impl SharedWatch {
     /// Locks the inbox, after updating it with the group's progress.
     fn inbox(&self) -> MutexGuard<'_, Inbox> {
         let mut inbox = self.inbox.lock();
@@ -315,7 +315,7 @@ impl WatchSubscription {
 
     /// Moves the watch into the group of caught-up watches, if the watch has reached the group's state or the group is
     /// empty.
-    fn join(self: &Arc<Self>, position: &mut Option<WatchPosition>, group: &mut WatchGroup<Weak<WatchSubscription>>) {
+    fn join(self: &Arc<Self>, position: &mut Option<WatchPosition>, group: &mut WatchGroup<Weak<SharedWatch>>) {
         let Some(own) = position.as_ref().and_then(WatchPosition::reached) else { return };
         let state = self.hub.group_state.lock().clone().unwrap_or_else(|| own.clone());
         if state.lsn() != own.lsn() || self.inbox.lock().is_paused {
@@ -422,7 +422,7 @@ impl WatchSubscription {
     }
 }
 
-impl Drop for WatchSubscription {
+impl Drop for SharedWatch {
     fn drop(&mut self) {
         if self.hub.feed.check_here().is_err() {
             return;

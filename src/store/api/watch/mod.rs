@@ -16,7 +16,7 @@ use crate::store::api::Store;
 use crate::store::api::member::StoreMember;
 use crate::store::api::read::ReadTxn;
 use crate::store::api::since::{Change, EncodedChange, find_table};
-use crate::store::api::watch::hub::{ThreadWaker, WatchHub, WatchSubscription};
+use crate::store::api::watch::hub::{SharedWatch, ThreadWaker, WatchHub};
 use crate::store::api::watch::position::{Watched, state_at};
 use crate::store::api::watch::unread::EncodedBatch;
 use crate::store::error::StoreError;
@@ -50,7 +50,7 @@ use std::time::Duration;
 /// ```
 #[doc(alias = "subscribe")]
 pub struct Watch<K, V> {
-    subscription: Arc<WatchSubscription>,
+    subscription: Arc<SharedWatch>,
     watched: Watched,
     /// A batch that could not be decoded. The next poll retries it, so that no batch is skipped.
     undecoded: Option<EncodedBatch>,

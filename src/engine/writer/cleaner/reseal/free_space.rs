@@ -91,7 +91,7 @@ impl Cleaner {
         let mut disks: Vec<SlotsFileSystem> = Vec::new();
         for slot in Slot::ALL {
             let replicator = self.replication.lock();
-            let allocated_to = match replicator.replicas().away(slot) {
+            let allocated_to = match replicator.copies().away(slot) {
                 None if !is_blocked => replicator.quorum().allocated_to(slot),
                 None | Some(Away::Full) => Lsn::NONE,
                 Some(_) => continue,

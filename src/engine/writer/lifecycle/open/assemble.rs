@@ -11,7 +11,7 @@ use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::recovery::open::Opened;
 use crate::engine::slot::az_files::AzFiles;
 use crate::engine::slot::earlier_writes::EarlierProcesses;
-use crate::engine::slot::locks::WriterLocks;
+use crate::engine::slot::lock_files::WriterLocks;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::real::{LogWrites, RealDisk};
 use crate::engine::slot::side::successor::SuccessorCheck;
@@ -20,7 +20,7 @@ use crate::engine::slot::{superblock_io, uring};
 use crate::engine::writer::clock::{SystemClock, VolumeClock};
 use crate::engine::writer::lifecycle::build::build;
 use crate::engine::writer::lifecycle::open::{OpenVolume, RealParts};
-use crate::engine::writer::members::server::MemberServer;
+use crate::engine::writer::members::connections::MemberServer;
 use crate::engine::writer::monitor::conditions::Surroundings;
 use crate::engine::writer::{Writer, background};
 use crate::error::OpenError;
@@ -151,7 +151,7 @@ fn writes(
     pg_size: u64,
 ) -> Result<(LogWrites, &'static str), OpenError> {
     if options.io_uring
-        && azs.probes.iter().flatten().all(|probe| crate::os::ring::writes_side_by_side(probe.file_system))
+        && azs.probes.iter().flatten().all(|probe| crate::os::uring::writes_side_by_side(probe.file_system))
         && let Ok(uring) = uring::UringWriter::new(pg_size, workers.clone(), locks)
     {
         return Ok((LogWrites::Uring(Box::new(uring)), "io_uring"));

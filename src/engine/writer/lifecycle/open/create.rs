@@ -11,7 +11,7 @@ use crate::engine::recovery::open;
 use crate::engine::recovery::read_keys;
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::fork_places;
-use crate::engine::slot::locks::WriterLocks;
+use crate::engine::slot::lock_files::WriterLocks;
 use crate::engine::slot::new_place::{self, PlaceVerdict};
 use crate::engine::slot::placement::az_paths;
 use crate::engine::slot::workers::{Workers, start};

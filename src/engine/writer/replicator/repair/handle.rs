@@ -5,8 +5,8 @@ use crate::base::lsn::Slot;
 use crate::base::lsn::{Lsn, SlotSet};
 use crate::engine::quorum::vote::Join;
 use crate::engine::repair::copies::{LogPart, SlotCopy};
+use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::repair::{Fetching, Repair};
-use crate::engine::writer::replicator::replica::ReplicaSet;
 use crate::engine::writer::replicator::superblocks::Superblocks;
 use crate::health::event::Event;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Starts repairs and scrubs, and tells their outcome.
 pub struct RepairHandle<'a> {
     pub(in super::super) repair: &'a mut Repair,
-    pub(in super::super) replicas: &'a mut ReplicaSet,
+    pub(in super::super) copies: &'a mut CopySet,
     pub(in super::super) superblocks: &'a mut Superblocks,
 }
 
@@ -22,7 +22,7 @@ impl RepairHandle<'_> {
     /// Schedules the repair of a bad copy that a reader has found.
     pub fn report_bad_copy(&mut self, lsn: Lsn) {
         self.repair.scheduler.report_bad_copy(lsn);
-        self.replicas.events.push(Event::BadCopy { lsn });
+        self.copies.events.push(Event::BadCopy { lsn });
     }
 
     /// Pauses or resumes repair. During a pause, only the bad copies that readers find are repaired.
@@ -32,7 +32,7 @@ impl RepairHandle<'_> {
 
     /// Begins a scrub of the whole log, at full speed.
     pub fn scrub_now(&mut self, wall_us: u64) {
-        self.repair.scheduler.scrub_now(self.replicas.quorum.vdl_group(), wall_us);
+        self.repair.scheduler.scrub_now(self.copies.quorum.vdl_group(), wall_us);
         self.repair.damage.scrub_begins();
         self.superblocks.check_all();
     }
@@ -40,11 +40,11 @@ impl RepairHandle<'_> {
     /// Advances the scrub if it is behind its schedule of one pass per `period`. Returns the time until the next call.
     pub fn pace_scrub(&mut self, wall_us: u64, period: Duration) -> Option<Duration> {
         let scheduler = &mut self.repair.scheduler;
-        if self.replicas.closing || self.replicas.tickets.is_over() || scheduler.paused {
+        if self.copies.closing || self.copies.tickets.is_over() || scheduler.paused {
             return None;
         }
         let is_at_start = scheduler.mark.at.is_none();
-        let wait = scheduler.pace(&self.replicas.kept, self.replicas.quorum.vdl_group(), wall_us, period);
+        let wait = scheduler.pace(&self.copies.kept, self.copies.quorum.vdl_group(), wall_us, period);
         if wait.is_zero() && is_at_start {
             self.superblocks.check_all();
         }
@@ -73,7 +73,7 @@ impl RepairHandle<'_> {
     /// Changes the URL of the bucket that is being restored, and retries the repairs that have failed.
     #[cfg(feature = "backup")]
     pub fn upstream_moved(&mut self, url: &str) {
-        for upstream in self.replicas.slots.iter_mut().filter_map(|replica| replica.superblock.upstream.as_mut()) {
+        for upstream in self.copies.slots.iter_mut().filter_map(|copy| copy.superblock.upstream.as_mut()) {
             upstream.url = url.into();
         }
         self.superblocks.mark_outdated();
@@ -83,17 +83,16 @@ impl RepairHandle<'_> {
     /// True once all reachable slots are repaired, and false if the remaining gaps have no reachable good copy. None
     /// while repair continues, or while a slot that became unavailable has not been retried yet.
     pub fn outcome(&self) -> Option<bool> {
-        let RepairHandle { repair, replicas, superblocks } = self;
-        let live = replicas.quorum.live();
+        let RepairHandle { repair, copies, superblocks } = self;
+        let live = copies.quorum.live();
         let scheduler = &repair.scheduler;
-        let untried = SlotSet::ALL.minus(live).minus(replicas.which(|replica| replica.rejoin_failed));
+        let untried = SlotSet::ALL.minus(live).minus(copies.which(|copy| copy.rejoin_failed));
         let continues = repair.is_running() || scheduler.has_bad_copies() || scheduler.is_urgent();
-        if continues || !superblocks.are_settled(replicas) || untried.len() > 0 {
+        if continues || !superblocks.are_settled(copies) || untried.len() > 0 {
             return None;
         }
-        let is_complete =
-            |slot| replicas.quorum.past_gaps(slot).is_empty() && replicas[slot].superblock.join == Join::Full;
-        let is_checked = replicas.unchecked.is_empty();
+        let is_complete = |slot| copies.quorum.past_gaps(slot).is_empty() && copies[slot].superblock.join == Join::Full;
+        let is_checked = copies.unchecked.is_empty();
         if is_checked && live.iter().all(is_complete) {
             return Some(true);
         }
@@ -104,24 +103,24 @@ impl RepairHandle<'_> {
     /// Why there is something left to be repaired.
     #[cfg(feature = "sim")]
     pub fn report(&self) -> String {
-        let RepairHandle { repair, replicas, superblocks } = self;
+        let RepairHandle { repair, copies, superblocks } = self;
         let scheduler = &repair.scheduler;
         let describe = |slot: Slot| {
-            let cursor = replicas.quorum.cursor(slot);
-            let gaps = replicas.quorum.gaps(slot);
-            format!("{slot}: cursor {cursor:?}, {:?}, gaps {gaps:?}", replicas[slot].superblock.join)
+            let cursor = copies.quorum.cursor(slot);
+            let gaps = copies.quorum.gaps(slot);
+            format!("{slot}: cursor {cursor:?}, {:?}, gaps {gaps:?}", copies[slot].superblock.join)
         };
         format!(
             "to {}, slots {:?}, unchecked {:?}, drained {}, jobs {}, bad copies {}, \
              scrub {}, superblocks settled {}, unrepairable {}",
-            replicas.quorum.vdl_group(),
+            copies.quorum.vdl_group(),
             Slot::ALL.map(describe),
-            replicas.unchecked,
-            replicas.drained,
+            copies.unchecked,
+            copies.drained,
             repair.running().count(),
             scheduler.has_bad_copies(),
             scheduler.is_urgent(),
-            superblocks.are_settled(replicas),
+            superblocks.are_settled(copies),
             scheduler.unrepairable()
         )
     }

@@ -4,8 +4,8 @@ use crate::base::lsn::{Lsn, Slot};
 use crate::engine::checkpoint::freed;
 use crate::engine::format::superblock::ScrubMark;
 use crate::engine::repair::damage::KnownDamage;
+use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::repair::Repair;
-use crate::engine::writer::replicator::replica::ReplicaSet;
 use crate::health::{Gap, RepairHealth};
 use std::time::Duration;
 
@@ -29,9 +29,9 @@ impl Repair {
     }
 
     /// Something is to be repaired, checked or scrubbed now.
-    pub(super) fn has_work(&self, replicas: &ReplicaSet) -> bool {
-        let has_gaps = replicas.quorum.live().iter().any(|slot| !replicas.quorum.past_gaps(slot).is_empty());
-        let can_check = !replicas.unchecked.is_empty() && replicas.is_quiet();
+    pub(super) fn has_work(&self, copies: &CopySet) -> bool {
+        let has_gaps = copies.quorum.live().iter().any(|slot| !copies.quorum.past_gaps(slot).is_empty());
+        let can_check = !copies.unchecked.is_empty() && copies.is_quiet();
         let is_scrubbing = self.scheduler.scrub_left().is_some();
         self.scheduler.has_bad_copies() || !self.scheduler.paused && (has_gaps || can_check || is_scrubbing)
     }
@@ -42,8 +42,8 @@ impl Repair {
     }
 
     /// Whether the slot has a gap and no space to fill it.
-    pub fn is_full(&self, slot: Slot, replicas: &ReplicaSet) -> bool {
-        self.slots[slot.index()].is_full && !replicas.quorum.past_gaps(slot).is_empty()
+    pub fn is_full(&self, slot: Slot, copies: &CopySet) -> bool {
+        self.slots[slot.index()].is_full && !copies.quorum.past_gaps(slot).is_empty()
     }
 
     /// Resumes the repair of full slots after erasure coding has freed space.
@@ -59,9 +59,9 @@ impl Repair {
     }
 
     /// Bad or missing copies are being repaired.
-    pub fn is_filling_gaps(&self, replicas: &ReplicaSet) -> bool {
-        let has_gaps = replicas.quorum.live().iter().any(|slot| !replicas.quorum.past_gaps(slot).is_empty());
-        replicas.may_repair() && (self.scheduler.has_bad_copies() || has_gaps && self.can_fill_gaps(replicas.now))
+    pub fn is_filling_gaps(&self, copies: &CopySet) -> bool {
+        let has_gaps = copies.quorum.live().iter().any(|slot| !copies.quorum.past_gaps(slot).is_empty());
+        copies.may_repair() && (self.scheduler.has_bad_copies() || has_gaps && self.can_fill_gaps(copies.now))
     }
 
     /// See [`RepairScheduler::pause_after`](crate::engine::repair::scheduler::RepairScheduler::pause_after).
@@ -70,45 +70,45 @@ impl Repair {
     }
 
     /// When repair is due next, or `None` if no timer is pending.
-    pub fn due(&self, replicas: &ReplicaSet) -> Option<Duration> {
+    pub fn due(&self, copies: &CopySet) -> Option<Duration> {
         let answers = self.running().map(|running| running.until).min();
-        if !self.has_work(replicas) {
+        if !self.has_work(copies) {
             return answers;
         }
-        let next_job = if replicas.may_repair() { self.scheduler.due(replicas.now) } else { None };
+        let next_job = if copies.may_repair() { self.scheduler.due(copies.now) } else { None };
         let pauses = self.slots.iter().flat_map(|slot| [slot.unreadable_until, slot.no_space_until]);
-        let pause = pauses.filter(|until| *until > replicas.now).min();
+        let pause = pauses.filter(|until| *until > copies.now).min();
         [answers, next_job, pause].into_iter().flatten().min()
     }
 
     /// Bytes that are still to be compared, counted on each slot.
-    pub(super) fn bytes_left(&self, replicas: &ReplicaSet) -> u64 {
-        let live = replicas.quorum.live();
-        let gaps: u64 = live.iter().map(|slot| replicas.bytes_lacking(slot)).sum();
-        let bytes_in = |gap: Gap| freed::bytes_in(&replicas.kept, gap.from, gap.to);
+    pub(super) fn bytes_left(&self, copies: &CopySet) -> u64 {
+        let live = copies.quorum.live();
+        let gaps: u64 = live.iter().map(|slot| copies.bytes_lacking(slot)).sum();
+        let bytes_in = |gap: Gap| freed::bytes_in(&copies.kept, gap.from, gap.to);
         let scrub = self.scheduler.scrub_left().unwrap_or(Gap::NONE);
-        gaps + live.len() as u64 * (bytes_in(replicas.unchecked) + bytes_in(scrub))
+        gaps + live.len() as u64 * (bytes_in(copies.unchecked) + bytes_in(scrub))
     }
 
-    pub fn damage(&self, replicas: &ReplicaSet) -> KnownDamage {
-        self.damage.within(&replicas.kept)
+    pub fn damage(&self, copies: &CopySet) -> KnownDamage {
+        self.damage.within(&copies.kept)
     }
 
-    pub fn health(&self, replicas: &ReplicaSet) -> RepairHealth {
+    pub fn health(&self, copies: &CopySet) -> RepairHealth {
         let scheduler = &self.scheduler;
-        let counts = &replicas.events.counts;
-        let left = self.bytes_left(replicas);
+        let counts = &copies.events.counts;
+        let left = self.bytes_left(copies);
         let done = self.bytes_at_begin.saturating_sub(left);
-        let took = self.begun_at.map_or(Duration::ZERO, |begun_at| replicas.now.saturating_sub(begun_at));
+        let took = self.begun_at.map_or(Duration::ZERO, |begun_at| copies.now.saturating_sub(begun_at));
         let per_second = if took.is_zero() { 0 } else { (done as f64 / took.as_secs_f64()) as u64 };
         RepairHealth {
-            busy: self.has_work(replicas) || self.running().next().is_some(),
+            busy: self.has_work(copies) || self.running().next().is_some(),
             paused: scheduler.paused,
             bytes_left: left,
             bytes_done: done,
             bytes_per_second: per_second,
             left: (per_second > 0).then(|| Duration::from_secs(left / per_second)),
-            unchecked: replicas.unchecked,
+            unchecked: copies.unchecked,
             mends: counts.mends,
             mended_bytes: counts.mended_bytes,
             superblocks_mended: counts.superblocks,

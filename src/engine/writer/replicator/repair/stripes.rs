@@ -10,21 +10,21 @@ use crate::engine::slot::cold::assembly::StripeSpec;
 use crate::engine::slot::cold::jobs::StripeAnswer;
 use crate::engine::slot::cold::search::{SearchPurpose, SearchStep, StripeSearch};
 use crate::engine::slot::job::{Job, JobKind};
+use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::repair::{ANSWER_TIMEOUT, FETCH_TIMEOUT, Fetching, Repair, RunningJob};
-use crate::engine::writer::replicator::replica::ReplicaSet;
 
 /// Prepares the search for the fragments of the first stripe to be repaired, if that stripe may be erasure coded. This
 /// repair is then limited to that stripe.
-pub(super) fn search_for(job: &mut RepairJob, replicas: &ReplicaSet) -> Option<Box<StripeSearch>> {
-    let code = replicas.cold().present.code()?;
+pub(super) fn search_for(job: &mut RepairJob, copies: &CopySet) -> Option<Box<StripeSearch>> {
+    let code = copies.cold().present.code()?;
     let at = job.part.from.floor(STRIPE);
     let end = at + STRIPE;
-    if end > replicas.redo() || job.part.from >= job.part.to {
+    if end > copies.redo() || job.part.from >= job.part.to {
         return None;
     }
     job.part.to = job.part.to.min(end);
     job.stretch.to = job.stretch.to.min(end);
-    let spec = StripeSpec::new(at, &replicas.kept, replicas.geometry, replicas.epoch, Some(code));
+    let spec = StripeSpec::new(at, &copies.kept, copies.geometry, copies.epoch, Some(code));
     let lacking = if job.why == RepairReason::Gap { job.targets } else { SlotSet::NONE };
     Some(Box::new(StripeSearch::new(spec, SearchPurpose::Repair { lacking })))
 }
@@ -32,7 +32,7 @@ pub(super) fn search_for(job: &mut RepairJob, replicas: &ReplicaSet) -> Option<B
 impl Repair {
     /// Continues the search for a stripe's fragments, once all slots have answered the last request. Returns false if
     /// it must wait for the previous repair.
-    pub(super) fn continue_search(&mut self, replicas: &mut ReplicaSet) -> bool {
+    pub(super) fn continue_search(&mut self, copies: &mut CopySet) -> bool {
         let Some(running) = &mut self.reading else { return false };
         let Some(search) = &mut running.search else { return false };
         if let Fetching::Answered(fetched) = &mut running.fetching
@@ -40,14 +40,14 @@ impl Repair {
         {
             search.add_fetched(std::mem::take(fetched));
         }
-        let idle = replicas.which(|replica| !replica.has_job(JobKind::ReadPart));
-        let able = replicas.quorum.live().and(idle).minus(running.failed);
-        running.until = replicas.now + ANSWER_TIMEOUT;
+        let idle = copies.which(|copy| !copy.has_job(JobKind::ReadPart));
+        let able = copies.quorum.live().and(idle).minus(running.failed);
+        running.until = copies.now + ANSWER_TIMEOUT;
         let stripe = match search.next(able) {
             SearchStep::Run(slots, job) => {
                 running.waiting = slots;
                 for slot in slots.iter() {
-                    replicas.give(slot, Job::Stripe(slot, job.clone()));
+                    copies.give(slot, Job::Stripe(slot, job.clone()));
                 }
                 return true;
             }
@@ -55,7 +55,7 @@ impl Repair {
             SearchStep::NoFragments | SearchStep::Found(None) => {
                 running.search = None;
                 running.asked = running.failed;
-                running.read(running.job.read.and(able), replicas);
+                running.read(running.job.read.and(able), copies);
                 return true;
             }
         };
@@ -66,7 +66,7 @@ impl Repair {
             && fetcher.try_send(part.clone()).is_ok()
         {
             running.fetching = Fetching::Asked(part.from);
-            running.until = replicas.now + FETCH_TIMEOUT;
+            running.until = copies.now + FETCH_TIMEOUT;
             return true;
         }
         if self.writing.is_some() {
@@ -87,24 +87,24 @@ impl Repair {
         true
     }
 
-    pub fn stripe_answered(&mut self, slot: Slot, answer: StripeAnswer, replicas: &mut ReplicaSet) {
+    pub fn stripe_answered(&mut self, slot: Slot, answer: StripeAnswer, copies: &mut CopySet) {
         let waits = |running: &&mut RunningJob| running.waiting.contains(slot);
         match answer {
             StripeAnswer::Repaired { bytes, has_copy } => {
                 // An answer that the current repair does not wait for belongs to an earlier stripe, whose address is
                 // unknown.
                 let at = self.writing.as_mut().filter(waits).map(|running| running.job.part.from).unwrap_or_default();
-                if has_copy || replicas.cold().is_reverting() {
+                if has_copy || copies.cold().is_reverting() {
                     self.unswapped = self.unswapped.into_iter().chain([at.floor(STRIPE)]).min();
                 }
-                self.written(slot, Some(bytes), replicas);
+                self.written(slot, Some(bytes), copies);
             }
             StripeAnswer::Differs => {
                 if let Some(running) = self.writing.as_mut().filter(waits) {
                     let other = Slot(u8::from(slot.0 == 0));
                     running.verdict.differs.push(Differs { at: running.job.part.from, slots: (other, slot) });
                 }
-                self.written(slot, Some(0), replicas);
+                self.written(slot, Some(0), copies);
             }
             answer => {
                 if let Some(RunningJob { search: Some(search), waiting, .. }) = self.reading.as_mut().filter(waits) {

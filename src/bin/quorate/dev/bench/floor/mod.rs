@@ -6,9 +6,9 @@
 mod group_commit;
 mod log;
 pub mod reads;
-#[cfg(feature = "io-uring")]
-mod ring;
 mod threads;
+#[cfg(feature = "io-uring")]
+mod uring;
 
 use crate::cli_error::CliError;
 use crate::dev::bench::pages::PATCH;
@@ -132,7 +132,7 @@ impl Floor {
 fn backend(files: &Arc<FloorFiles>, uring: bool) -> io::Result<Box<dyn Backend>> {
     Ok(match uring {
         #[cfg(feature = "io-uring")]
-        true => Box::new(ring::Ring::new(files.clone())?),
+        true => Box::new(uring::FloorRing::new(files.clone())?),
         _ => Box::new(threads::Threads::new(files)?),
     })
 }

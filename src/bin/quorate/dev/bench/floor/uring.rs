@@ -8,20 +8,20 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 
-pub struct Ring {
+pub struct FloorRing {
     ring: IoUring,
     files: Arc<FloorFiles>,
     /// The writes that were queued and have not ended.
     in_flight: usize,
 }
 
-impl Ring {
-    pub fn new(files: Arc<FloorFiles>) -> io::Result<Ring> {
-        Ok(Ring { ring: IoUring::new(32)?, files, in_flight: 0 })
+impl FloorRing {
+    pub fn new(files: Arc<FloorFiles>) -> io::Result<FloorRing> {
+        Ok(FloorRing { ring: IoUring::new(32)?, files, in_flight: 0 })
     }
 }
 
-impl Backend for Ring {
+impl Backend for FloorRing {
     fn queue(&mut self, file: usize, offset: u64, len: usize) -> io::Result<()> {
         let fd = types::Fd(self.files.fds[file].as_raw_fd());
         let entry = opcode::Write::new(fd, self.files.bytes[..len].as_ptr(), len as u32)
@@ -58,7 +58,7 @@ impl Backend for Ring {
     }
 }
 
-impl Drop for Ring {
+impl Drop for FloorRing {
     fn drop(&mut self) {
         if self.in_flight > 0 {
             // The kernel may still read the bytes.

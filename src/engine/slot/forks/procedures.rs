@@ -9,9 +9,9 @@
 //! The caller keeps other processes from changing or opening the parent's forks meanwhile.
 
 use crate::base::bugs::seeded_bug;
+use crate::engine::slot::forks::directories::ForkTree;
 use crate::engine::slot::forks::identity;
 use crate::engine::slot::forks::swap::ForkSwap;
-use crate::engine::slot::forks::tree::ForkTree;
 use crate::error::{ErrorKind, ForkError, OpenError, RemoteError};
 use std::path::PathBuf;
 use uuid::Uuid;

@@ -258,7 +258,7 @@ impl Sim {
             let whole = engine.quorum().gaps(slot).iter().all(|g| g.to <= engine.quorum().begin());
             let end = engine.quorum().cursor(slot).unwrap_or(Lsn::NONE);
             let mut kept: Vec<EpochEntry> =
-                engine.replicas().kept().iter().filter(|e| e.epoch == epoch).copied().collect();
+                engine.copies().kept().iter().filter(|e| e.epoch == epoch).copied().collect();
             // A slot that was unavailable in this epoch, or is damaged, may lack some of it.
             if !whole || self.world.lock().atlas.damaged().contains(slot) {
                 continue;

@@ -6,10 +6,10 @@ use std::io;
 use std::os::fd::{OwnedFd, RawFd};
 use std::time::Duration;
 
-pub struct Ring(Infallible);
+pub struct Uring(Infallible);
 
-impl Ring {
-    pub fn new(_entries: u32) -> io::Result<Ring> {
+impl Uring {
+    pub fn new(_entries: u32) -> io::Result<Uring> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

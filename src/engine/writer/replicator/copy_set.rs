@@ -22,8 +22,8 @@ use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
 /// One slot. Its cursor, its gaps, and why it is unavailable are in [`QuorumState`].
-pub struct Replica {
-    /// The slot-specific part of the slot's next superblock: see [`ReplicaSet::superblock`].
+pub struct CopyState {
+    /// The slot-specific part of the slot's next superblock: see [`CopySet::superblock`].
     pub superblock: Superblock,
     /// The erasure coding setting in the last superblock that was sent to the slot's worker.
     pub cold_sent: ColdSetting,
@@ -46,9 +46,9 @@ pub struct Replica {
     pub retry_at: Duration,
 }
 
-impl Replica {
-    pub fn new(superblock: Superblock) -> Replica {
-        Replica {
+impl CopyState {
+    pub fn new(superblock: Superblock) -> CopyState {
+        CopyState {
             cold_sent: superblock.cold,
             commit_sent: superblock.commit,
             superblock,
@@ -86,8 +86,8 @@ impl Replica {
 }
 
 /// All six slots, and the state that they share.
-pub struct ReplicaSet {
-    pub(super) slots: [Replica; SLOTS],
+pub struct CopySet {
+    pub(super) slots: [CopyState; SLOTS],
     pub(super) quorum: QuorumState,
     pub(super) log: Arc<LogBuffer>,
     pub(super) tickets: Arc<CommitTickets>,
@@ -115,9 +115,9 @@ pub struct ReplicaSet {
     pub(super) now: Duration,
 }
 
-impl ReplicaSet {
+impl CopySet {
     /// Slots for which `condition` holds.
-    pub(super) fn which(&self, condition: impl Fn(&Replica) -> bool) -> SlotSet {
+    pub(super) fn which(&self, condition: impl Fn(&CopyState) -> bool) -> SlotSet {
         Slot::ALL.into_iter().filter(|slot| condition(&self[*slot])).collect()
     }
 
@@ -202,8 +202,8 @@ impl ReplicaSet {
     /// Records that the slot has freed space, so that both slots of its AZ retry allocating at once.
     pub(super) fn gave_space_back(&mut self, slot: Slot) {
         for sibling in self.quorum.live().iter().filter(|other| other.az() == slot.az()) {
-            let replica = &mut self[sibling];
-            replica.may_be_full |= std::mem::take(&mut replica.full);
+            let copy = &mut self[sibling];
+            copy.may_be_full |= std::mem::take(&mut copy.full);
         }
     }
 
@@ -219,7 +219,7 @@ impl ReplicaSet {
 }
 
 /// What the rest of the writer may read.
-impl ReplicaSet {
+impl CopySet {
     pub fn history(&self) -> &EpochHistory {
         &self.history
     }
@@ -263,7 +263,7 @@ impl ReplicaSet {
 
     /// The slots whose last allocation found no space.
     pub fn full(&self) -> SlotSet {
-        self.which(|replica| replica.full)
+        self.which(|copy| copy.full)
     }
 
     /// Whether a slot has run out of space, be it still live or not.
@@ -295,15 +295,15 @@ impl ReplicaSet {
     }
 }
 
-impl Index<Slot> for ReplicaSet {
-    type Output = Replica;
-    fn index(&self, slot: Slot) -> &Replica {
+impl Index<Slot> for CopySet {
+    type Output = CopyState;
+    fn index(&self, slot: Slot) -> &CopyState {
         &self.slots[slot.index()]
     }
 }
 
-impl IndexMut<Slot> for ReplicaSet {
-    fn index_mut(&mut self, slot: Slot) -> &mut Replica {
+impl IndexMut<Slot> for CopySet {
+    fn index_mut(&mut self, slot: Slot) -> &mut CopyState {
         &mut self.slots[slot.index()]
     }
 }

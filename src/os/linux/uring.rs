@@ -10,13 +10,13 @@ use std::os::fd::{OwnedFd, RawFd};
 use std::time::Duration;
 
 /// A ring. A forked child does not get its memory.
-pub struct Ring(IoUring);
+pub struct Uring(IoUring);
 
-impl Ring {
+impl Uring {
     /// An error if the kernel has no io_uring, denies it, or cannot wait for a limited time.
-    pub fn new(entries: u32) -> io::Result<Ring> {
+    pub fn new(entries: u32) -> io::Result<Uring> {
         let ring = IoUring::builder().dontfork().build(entries)?;
-        if ring.params().is_feature_ext_arg() { Ok(Ring(ring)) } else { Err(io::ErrorKind::Unsupported.into()) }
+        if ring.params().is_feature_ext_arg() { Ok(Uring(ring)) } else { Err(io::ErrorKind::Unsupported.into()) }
     }
 
     /// Keeps the files open until the ring's last call has ended, also after the process was killed.

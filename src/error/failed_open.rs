@@ -12,7 +12,7 @@ pub(crate) trait StepError: Error + Send + Sync + 'static {
 /// Implements [`StepError`] for errors that have a `kind` method.
 macro_rules! step_errors {
     ($($type:ty),+) => {
-        $(impl $crate::error::step::StepError for $type {
+        $(impl $crate::error::failed_open::StepError for $type {
             fn error_kind(&self) -> $crate::error::ErrorKind {
                 self.kind()
             }
