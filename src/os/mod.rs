@@ -10,9 +10,10 @@
 #[cfg_attr(quorate_posix, allow(dead_code, reason = "`posix` takes only a few calls from it"))]
 mod linux;
 // It is compiled under Linux, too, so that each build checks it, and its unit tests run.
-pub(crate) mod interrupted;
 #[cfg_attr(all(target_os = "linux", not(quorate_posix)), allow(dead_code))]
 mod posix;
+
+pub(crate) mod interrupted;
 pub(crate) mod record_lock;
 pub(crate) mod standard_streams;
 

@@ -50,13 +50,19 @@ impl LogSizes {
     }
 }
 
+/// The size of the log, which is compared with its bound.
+#[derive(Clone, Copy, Default)]
+pub struct LogUsage {
+    /// The bytes of log that no manifest has freed. Freed log that only views still need does not count.
+    pub bytes: u64,
+    /// The bytes of log that past states or the backup need. Appends do not wait for them.
+    pub needed_bytes: u64,
+}
+
 /// The inputs from which the cleaner's pace is decided.
 pub struct PaceFacts {
     pub sizes: LogSizes,
-    /// The bytes of log that no manifest has freed. Freed log that only views still need does not count.
-    pub log_bytes: u64,
-    /// The bytes of log that past states or the backup need. Appends do not wait for them.
-    pub needed_bytes: u64,
+    pub usage: LogUsage,
     /// A unit is being cleaned or waits for a checkpoint, or sampling lags.
     pub is_under_way: bool,
     /// A caller waits for space or for re-encryption, or damaged log is being freed.
@@ -83,8 +89,8 @@ pub fn decide(facts: &PaceFacts) -> CleaningPace {
     let sizes = &facts.sizes;
     let live = sizes.estimate.live;
     let has_estimate = sizes.estimate.kept > 0;
-    let bound = live / BOUND_PER_LIVE.1 * BOUND_PER_LIVE.0 + sizes.reserve() + facts.needed_bytes;
-    let margin = bound.saturating_sub(facts.log_bytes);
+    let bound = live / BOUND_PER_LIVE.1 * BOUND_PER_LIVE.0 + sizes.reserve() + facts.usage.needed_bytes;
+    let margin = bound.saturating_sub(facts.usage.bytes);
     // Cleaning starts at 1.2 times the live data, which leaves about this margin.
     let initial_margin = sizes.reserve() - sizes.allowance + live / 10;
     let credit = if has_estimate && facts.is_under_way { margin as i64 } else { UNLIMITED };
@@ -121,8 +127,7 @@ mod tests {
         let estimate = LivenessSum { kept: 120 * MIB, live: 100 * MIB };
         PaceFacts {
             sizes: LogSizes { estimate, unit: 4 * MIB, allowance: 0, checkpoint_bytes: 6 * MIB },
-            log_bytes: log_mib * MIB,
-            needed_bytes: 0,
+            usage: LogUsage { bytes: log_mib * MIB, needed_bytes: 0 },
             is_under_way: true,
             is_awaited: false,
             is_low_on_space: false,
@@ -144,7 +149,7 @@ mod tests {
             ("no estimate", 500, |f| f.sizes.estimate = LivenessSum::default(), (None, 25, 0, false, false)),
             ("a caller waits", 120, |f| f.is_awaited = true, (Some(40), 90, -8, true, true)),
             ("low on space", 120, |f| f.is_low_on_space = true, (Some(40), 100, -8, true, true)),
-            ("past states", 500, |f| f.needed_bytes = 360 * MIB, (Some(20), 67, 71, true, true)),
+            ("past states", 500, |f| f.usage.needed_bytes = 360 * MIB, (Some(20), 67, 71, true, true)),
             ("an allowance", 220, |f| f.sizes.allowance = 80 * MIB, (Some(20), 67, 71, true, true)),
         ];
         let percent = |lag: f64| (lag * 100.0).round() as i32;

@@ -246,7 +246,7 @@ impl ForkRepair {
 
     fn may_work(&self) -> bool {
         let is_stopped = self.state.lock().is_stopped;
-        !is_stopped && self.parent.upgrade().is_some_and(|parent| !parent.lock().health_facts().repair.paused)
+        !is_stopped && self.parent.upgrade().is_some_and(|parent| !parent.lock().repair().health().paused)
     }
 
     /// Checks all forks. The error lists those whose scrub was requested or due, but could not be done.
@@ -323,7 +323,7 @@ impl ForkRepair {
         let mut progress = ProgressWatch::new();
         let mut outcome = None;
         while outcome.is_none() && self.may_work() && writer.check_open().is_ok() {
-            let repair = writer.replicator().health_facts().repair;
+            let repair = writer.replicator().repair().health();
             if progress.is_stuck(&repair) {
                 break;
             }

@@ -102,7 +102,9 @@ impl Shipper<'_> {
             self.stage = ShipperStage::shipping(BucketOwner::new(self.calls.clone(), lineage.clone()), position);
             self.acknowledge(0);
         }
-        if is_own && let Some(log) = log {
+        if let Some(log) = log
+            && is_own
+        {
             self.note.term = log.lineage.term;
         }
         self.note.error = self.maintenance.error();

@@ -13,7 +13,7 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, format};
 use crate::engine::checkpoint::freed;
 use crate::engine::cleaner::allowance::allowance;
-use crate::engine::cleaner::pace::{self, CleaningPace, LogSizes, PaceFacts, UNLIMITED};
+use crate::engine::cleaner::pace::{self, CleaningPace, LogSizes, LogUsage, PaceFacts, UNLIMITED};
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::writer::append::Appender;
@@ -198,13 +198,20 @@ impl Cleaner {
         }
         let facts = self.replication.space_facts();
         state.pace.allowance = self.allowance(&state, &facts);
-        let pace = self.pace(&state, &facts, now);
+        let announced = *self.spared.lock();
+        // Measuring the log walks all retained ranges. An idle cleaner skips it, because the result would have no effect.
+        let usage = if state.is_under_way() || announced.is_some() {
+            self.log_usage(&state, &facts)
+        } else {
+            LogUsage::default()
+        };
+        let pace = self.pace(&state, usage, now);
         self.throttle.set(pace.credit);
         let budget = self.core.pace(pace.lag);
         if budget == Pace::Wait && state.extent.is_some() {
             return Some(PAUSE);
         }
-        self.update_spared(&mut state, &pace, now);
+        self.update_spared(&mut state, announced, &pace, now);
         let step = self.take_steps(&mut state, &facts, budget, pace.lag, now);
         if pace.credit == 0 {
             self.core.progress.moved();
@@ -260,25 +267,31 @@ impl Cleaner {
         step
     }
 
-    /// Gathers the inputs of [`pace::decide`], and returns its result.
-    fn pace(&self, state: &CleanerState, facts: &SpaceFacts, now: Duration) -> CleaningPace {
-        let log_bytes = freed::bytes_in(&facts.kept, Lsn::NONE, self.core.log_buffer.tail());
+    fn log_usage(&self, state: &CleanerState, facts: &SpaceFacts) -> LogUsage {
+        let bytes = freed::bytes_in(&facts.kept, Lsn::NONE, self.core.log_buffer.tail());
         let past = self.timeline.retention().retained_bytes();
+        LogUsage { bytes, needed_bytes: state.estimate.unshipped + past.window + past.pins }
+    }
+
+    /// Gathers the inputs of [`pace::decide`], and returns its result.
+    fn pace(&self, state: &CleanerState, usage: LogUsage, now: Duration) -> CleaningPace {
         pace::decide(&PaceFacts {
             sizes: self.sizes(state),
-            log_bytes,
-            needed_bytes: state.estimate.unshipped + past.window + past.pins,
-            is_under_way: state.estimate.sampling_lags
-                || state.extent.is_some()
-                || state.queue.waiting().next().is_some(),
+            usage,
+            is_under_way: state.is_under_way(),
             is_awaited: state.request.is_pending() || state.extent.as_ref().is_some_and(ExtentCleaner::is_damaged),
             is_low_on_space: now < state.pace.low_space_until,
         })
     }
 
     /// Decides whether the log that `spare_from` has announced is left alone in this turn.
-    fn update_spared(&self, state: &mut CleanerState, pace: &CleaningPace, now: Duration) {
-        let announced = *self.spared.lock();
+    fn update_spared(
+        &self,
+        state: &mut CleanerState,
+        announced: Option<(Lsn, Duration)>,
+        pace: &CleaningPace,
+        now: Duration,
+    ) {
         let mut spared = None;
         if let Some((from, until)) = announced {
             *self.spared_lag.lock() = pace.spared_lag;

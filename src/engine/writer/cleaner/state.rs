@@ -144,6 +144,11 @@ pub(super) struct LiveEstimate {
 }
 
 impl CleanerState {
+    /// Whether a unit is being cleaned or waits for a checkpoint, or sampling lags.
+    pub fn is_under_way(&self) -> bool {
+        self.estimate.sampling_lags || self.extent.is_some() || self.queue.waiting().next().is_some()
+    }
+
     /// Requests space: every extent that is at least 1/`least_dead` dead is cleaned, however little is dead in total.
     pub(super) fn request_space(&mut self, least_dead: u64) {
         self.request.for_space = true;

@@ -228,7 +228,7 @@ impl Cleaner {
         }
         pressure.may_defer()
             && self.deferral_left(state).is_some()
-            && self.pace(state, facts, self.core.clock.now()).may_defer
+            && self.pace(state, self.log_usage(state, facts), self.core.clock.now()).may_defer
     }
 
     /// Records what the cleaner has chosen to do, so that its next steps carry it out.

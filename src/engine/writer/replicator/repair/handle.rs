@@ -8,6 +8,7 @@ use crate::engine::repair::copies::{LogPart, SlotCopy};
 use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::repair::{Fetching, Repair};
 use crate::engine::writer::replicator::superblocks::Superblocks;
+use crate::health::RepairHealth;
 use crate::health::event::Event;
 use std::time::Duration;
 
@@ -19,6 +20,10 @@ pub struct RepairHandle<'a> {
 }
 
 impl RepairHandle<'_> {
+    pub fn health(&self) -> RepairHealth {
+        self.repair.health(self.copies)
+    }
+
     /// Schedules the repair of a bad copy that a reader has found.
     pub fn report_bad_copy(&mut self, lsn: Lsn) {
         self.repair.scheduler.report_bad_copy(lsn);
