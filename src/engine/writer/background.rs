@@ -13,7 +13,7 @@ const CHECKPOINT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// A volume is idle if nothing is due for this long.
 const IDLE_MIN: Duration = Duration::from_secs(5);
 
-/// Runs until the volume is closed.
+/// The background thread's main loop. It runs until the volume is closed.
 pub(super) fn run(writer: &Writer, surroundings: &Surroundings) {
     or_end(&Arc::downgrade(&writer.replication), || {
         loop {

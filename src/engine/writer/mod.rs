@@ -82,7 +82,7 @@ pub(crate) mod wake;
 pub(crate) struct Writer {
     pub core: Arc<WriterCore>,
     pub members: Arc<Members>,
-    /// Watches and members that wait for a newer state.
+    /// Wakes the threads, async tasks and members that wait for a newer state.
     pub notices: Arc<Notices>,
     commit_timer: Arc<CommitTimer>,
     pub timeline: Arc<Timeline>,

@@ -138,8 +138,8 @@ impl WriterCore {
         let used = self.log_buffer.ring.bytes() + self.reads.memory() + layers;
         let ring = (crate::engine::log::ring::FRAMES as u64 + 12) * format::FRAME;
         let cache = self.reads.pages.cache_max();
-        // The overlay's limit counts four times: for its two layers, for old page versions that views need, and for
-        // page table changes that no leaf has yet.
+        // The overlay can use four times its configured size: once for each of its two layers, once for old page
+        // versions that views need, and once for page table changes that are not yet in a leaf.
         let overlay = 4 * self.options.overlay_bytes;
         // One write buffer each for the newest state, the past state that was read last, and all other states together.
         let write_buffers = 3 * self.options.write_buffer();

@@ -42,7 +42,7 @@ pub struct WaitCounts {
 /// The condition on which a commit is acknowledged.
 #[derive(Clone, Copy, Debug)]
 pub struct Awaited {
-    /// The address that VDL must reach.
+    /// The address that VDL must reach before the commit is acknowledged.
     pub end: Lsn,
     /// The fence check with this number, or a later one, must be clear. 0 if the check that advances VDL is enough.
     pub check: u64,
@@ -163,7 +163,8 @@ impl CommitTickets {
         self.check_begun.load(Ordering::SeqCst)
     }
 
-    /// Marks the fence checks up to this number as confirmed. Later checks still need the bucket's confirmation.
+    /// Records that the bucket has confirmed the fence checks up to this number. Later checks still need its
+    /// confirmation.
     pub fn confirm(&self, check: u64) {
         self.confirmed.store(check, Ordering::SeqCst);
         self.wake_after_check();

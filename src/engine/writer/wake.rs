@@ -57,8 +57,8 @@ impl BackgroundWaker {
         self.begun.load(Ordering::SeqCst)
     }
 
-    /// Sleeps until woken, for at most `timeout`, or for at most [`SOON`] if work arrived during the turn. Returns
-    /// false if the background thread must end.
+    /// Sleeps until woken, for at most `timeout`, or for at most [`SOON`] if new work arrived while the background
+    /// thread was busy. Returns false if that thread must end.
     pub fn sleep(&self, timeout: Option<Duration>, begun: u64) -> bool {
         let mut state = self.state.lock();
         self.sleeps_long.store(timeout.is_none_or(|timeout| timeout > SOON), Ordering::SeqCst);

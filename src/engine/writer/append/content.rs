@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::collections::HashSet;
 use std::sync::OnceLock;
 
-/// One change, in the MTR's own memory.
+/// One change that an MTR makes to a page. The MTR keeps it in its own memory until it is appended.
 #[derive(Clone, Debug)]
 pub(crate) struct MtrChange {
     pub page: PageId,
@@ -107,7 +107,8 @@ pub(crate) struct MtrContent {
     /// The MTR detaches pages: nothing references them afterward, so later MTRs can free them.
     pub detaches: bool,
     pub reserve: ReserveUse,
-    /// The MTR's pages are written in small parts and seldom read, so they are folded only when necessary.
+    /// Whether the MTR's pages are written in small parts and seldom read. Their chains of deltas are then shortened
+    /// (folded) only when necessary.
     pub never_folds: bool,
     /// Each image owns its whole allocation and will be read soon. It is cached without a copy, and logged without
     /// zeros.
@@ -140,7 +141,7 @@ pub(crate) struct ChainDepths {
     pub largest: usize,
     /// The largest number of deltas that follow a page image within the MTR itself.
     pub own: usize,
-    /// The page's last version is based on an image in the MTR.
+    /// Whether the MTR itself contains the image on which the page's final version is based.
     pub stands_alone: bool,
     now: usize,
     freed: bool,

@@ -24,7 +24,8 @@ const DEPTH_TARGET: u8 = 8;
 /// page takes 31 reads.
 const DEPTH_SMALL: u8 = 16;
 
-/// The depth at which a cached page is folded, if its largest new delta has `delta` bytes.
+/// The number of deltas at which a cached page's chain is replaced by a shorter one, if its largest new delta has
+/// `delta` bytes.
 pub fn depth_target(page_size: u64, delta: usize) -> u8 {
     let all = u64::from(DEPTH_SMALL) * record::encoded_len(delta, true);
     if all <= page_size / 4 * 3 { DEPTH_SMALL } else { DEPTH_TARGET }
@@ -52,7 +53,7 @@ pub struct Folded {
 /// The record that stands for all changes of a page.
 pub enum FoldedRecord {
     Image(Bytes),
-    /// A cumulative delta above the existing image at `base`.
+    /// One delta that holds all changes since the page's existing image, which lies at `base`.
     Merged {
         base: Lsn,
         patch: Patch,
@@ -86,7 +87,8 @@ impl Folded {
     }
 }
 
-/// Folds the pages whose chains the MTR would make too long.
+/// Folds each page whose chain the MTR would make too long: its changes are replaced by one image or one cumulative
+/// delta.
 pub fn fold(
     core: &WriterCore,
     packer: &Packer,
@@ -130,7 +132,7 @@ pub fn fold(
                 (None, None) if must => content.folded(page, core.reads.pages.version(page, head)?),
                 (None, None) => continue,
             };
-            // A page that is written in small parts gets an image, which stays short when it is relocated.
+            // If the MTR writes its pages in small parts, log an image, which stays short when it is relocated.
             let merged = match cached {
                 Some(cached) if !content.never_folds => merged_delta(&cached, content, page, &after),
                 _ => None,

@@ -22,13 +22,15 @@ pub(crate) const PAUSE: Duration = Duration::from_millis(1);
 /// while commits bypass the write buffer. If the store's debt exceeds its bound at this pace, commits do the rest
 /// themselves.
 pub(crate) const LAG_WITHOUT_DEADLINE: f64 = 0.6;
-/// The minimum and maximum bytes of a step. A smaller step would log mostly its own bookkeeping.
+/// The minimum and maximum bytes that background work appends in one step. A smaller step would log mostly its own
+/// bookkeeping.
 const STEP_MIN: f64 = (16 << 10) as f64;
 const STEP_MAX: f64 = (128 << 10) as f64;
 /// Commits earn a budget for background work, and at most this many committed bytes are saved up. That prevents a burst
 /// after a period without background work.
 const SAVED_MAX: f64 = (32 << 10) as f64;
-/// The minimum rate at which the budget grows, in bytes per second, because rare commits leave the disks idle.
+/// The budget for background work grows by at least this many bytes per second, because the disks are idle when commits
+/// are rare.
 const RATE_MIN: f64 = 4e6;
 /// The bytes of background work allowed per committed byte: for the least urgent work (lag 0), and the most urgent.
 const SHARE_MIN: f64 = 0.25;
@@ -38,7 +40,8 @@ thread_local! {
     static IS_BACKGROUND_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Marks this thread's commits as background work. They add nothing to the budget, and no group is held for them.
+/// Marks this thread's commits as background work. They earn no budget for other background work, and no group is
+/// delayed for them.
 pub(crate) fn mark_background_thread() {
     IS_BACKGROUND_THREAD.set(true);
 }

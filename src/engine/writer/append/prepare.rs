@@ -222,7 +222,8 @@ impl Appender {
         content.assert_fits(self.core.geometry.page_size as usize);
         let map = self.core.reads.pages.map();
         match self.prepare_by(&map, content) {
-            // The old page table pointed to log that was freed meanwhile.
+            // The read failed because the page table was replaced meanwhile, and the old one pointed to log that is now
+            // freed.
             Err(AppendError::Wrong(WriteError::Read(_)))
                 if self.core.reads.pages.map().generation != map.generation =>
             {
@@ -304,8 +305,8 @@ impl Appender {
             _ => TABLE_SPACE + (reserved - TABLE_SPACE).min(RELOCATION_SPACE),
         };
         let leaves = if content.uses_set_aside {
-            // The headroom and the limit were checked when the space was set aside. Other MTRs may have used them up
-            // since.
+            // Skip the checks of free space and of the log's size limit. They were made when space was set aside for
+            // this MTR, and other MTRs may have used up the margin since.
             Headroom { uses_set_aside: true, ..Headroom::NONE }
         } else {
             Headroom { bytes, limited: !frees_space, uses_set_aside: false }
@@ -377,7 +378,7 @@ impl Appender {
                 }
                 (None, None) => (),
             }
-            // A cumulative delta already links to its image.
+            // A cumulative delta already points to its page's image, so it does not follow the page's newest record.
             let before = if fields.prev.is_none() { before } else { Some(PageHead::image(fields.prev)) };
             fields.prev = before.map_or(Lsn::NONE, |h| h.lsn);
             let head = match (fields.kind, before) {
@@ -483,7 +484,7 @@ impl Appender {
         for ChangedPage { before, records } in changed {
             let Some(&(last, new)) = records.last() else { continue };
             let last = &planned[last].fields;
-            // The cleaner caches the pages that it relocates.
+            // Skip pages that are being relocated, because the cleaner caches those itself.
             if !last.original_lsn.is_none() {
                 continue;
             }

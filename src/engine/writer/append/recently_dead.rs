@@ -15,7 +15,8 @@ const DIED_MAX: usize = 16 << 10;
 pub struct RecentlyDead(Mutex<Vec<Lsn>>);
 
 impl RecentlyDead {
-    /// An MTR replaced the versions in `before`. For a folded page, `is_image` returns whether its record is an image.
+    /// Records the page images that an MTR has replaced or freed. `before` has the pages' previous versions. For a page
+    /// whose changes were combined into one record, `is_image` returns whether that record is an image.
     pub fn record(
         &self,
         content: &MtrContent,
@@ -30,8 +31,8 @@ impl RecentlyDead {
         let mut died = self.0.lock();
         for (head, is_freed) in heads.take(DIED_MAX - died.len()) {
             let image = if head.depth == 0 { Some(head.lsn) } else { Some(head.base).filter(|base| !base.is_none()) };
-            // A page is freed without being read, so its image may be unknown. Use its newest record then: the image of
-            // a journal page lies near its deltas.
+            // A page is freed without being read, so the address of its image may be unknown. In that case use the
+            // address of its newest record, which for a journal page is near the image.
             died.extend(image.or(is_freed.then_some(head.lsn)));
         }
     }

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 const BLOCK: u64 = 4096;
 /// The bytes that an update changes.
 const UPDATE: usize = 200;
-/// The MTRs that share a group, as if many threads committed at once.
+/// The number of MTRs that this test puts into one group, as if many threads committed at once.
 const TOGETHER: u64 = 64;
 
 #[derive(Clone, Copy)]

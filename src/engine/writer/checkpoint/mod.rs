@@ -161,7 +161,7 @@ impl Checkpointer {
         let mut running = self.running.lock();
         let Some(checkpoint) = running.as_mut() else { return false };
         let lag = self.lag();
-        // The number of steps is bounded. The background thread's next turn continues the checkpoint.
+        // Take a limited number of steps. The background thread continues the checkpoint in its next iteration.
         for _ in 0..512 {
             let pace = self.core.pace(lag);
             if pace == Pace::Wait {
@@ -184,7 +184,8 @@ impl Checkpointer {
                 }
                 // The volume has ended, so the checkpoint cannot be finished.
                 Err(WriteError::ReadOnly(_) | WriteError::Closed | WriteError::Undecodable(_)) => return false,
-                // A node of the page table has no good copy. The frozen layer stays, and the next turn tries again.
+                // A node of the page table has no good copy. The overlay's frozen layer is kept, and the background
+                // thread tries the checkpoint again later.
                 Err(_) => {
                     self.errors.fetch_add(1, Ordering::Relaxed);
                     return true;
@@ -194,7 +195,8 @@ impl Checkpointer {
         true
     }
 
-    /// The lag of the checkpoint under way, for the pacer. It reaches 1 when the next one is due.
+    /// How urgent the running checkpoint is, for the pacing of background work. The value reaches 1 (full speed) when
+    /// the next checkpoint is due.
     fn lag(&self) -> f64 {
         if self.core.overlay_is_full() || self.timeline.is_on() || self.core.reads.closed.load(Ordering::SeqCst) {
             return 1.0;
@@ -223,8 +225,8 @@ impl Checkpointer {
         entries > crate::engine::format::superblock::ENTRIES_MAX / 2
     }
 
-    /// Freezes the current layer for a checkpoint, and puts an empty one in its place. The redo point is the log's end.
-    /// None if a layer is frozen already.
+    /// Freezes the overlay's current layer for a checkpoint, and puts an empty layer in its place. The checkpoint's
+    /// redo point is the end of the log. None if a layer is frozen already.
     fn freeze(&self) -> Option<FrozenLayer> {
         let mut append = self.core.log_buffer.lock();
         let map = self.core.reads.pages.map();

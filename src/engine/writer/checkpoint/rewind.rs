@@ -80,7 +80,8 @@ impl Rewind {
                     let map = self.view.layers().ok_or(ReadError::ReadPointGone(self.lsn))?;
                     // No other checkpoint can end, and free log, while this closure runs.
                     let begin = || {
-                        // Nothing of a retained state is freed, but part of any other state may be gone.
+                        // The log of a retained state is never freed. For any other state, part of the log may be gone
+                        // by now.
                         let kept = owner.timeline.retention().can_restore(map.redo, self.lsn);
                         if !kept && owner.cleaner_state.lock().freed_since(map.generation) {
                             return Err(HistoryError::GivenBack(self.lsn));

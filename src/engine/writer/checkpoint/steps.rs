@@ -36,9 +36,9 @@ pub struct Checkpoint {
     frozen: Option<Arc<Layer>>,
     /// The changed entries of the page table, in the order of the pages.
     changes: Vec<EntryChange>,
-    /// Which changes go into leaves, and which into a run.
+    /// Which page table changes this checkpoint writes into leaves, and which it only logs as a sorted list (a *run*).
     choice: LeafChoice,
-    /// How many of the leaves, and then of the run's records, were appended.
+    /// How many page table leaves were appended so far, or in the next phase, how many records of `parts`.
     done: usize,
     /// Ranges that the cleaner emptied of pages. Table nodes that lie there are relocated by this checkpoint.
     cleaned: Vec<LogRange>,
@@ -57,7 +57,7 @@ pub struct Checkpoint {
     moving: Vec<u64>,
     /// The page table's root. Nodes and runs are entered as they are appended.
     root: TableRoot,
-    /// The run's records.
+    /// The records that list the page table changes that this checkpoint does not write into leaves.
     parts: Vec<CheckpointRecord>,
     /// This checkpoint's run of page table changes replaces all older runs.
     replaces_runs: bool,
@@ -75,8 +75,8 @@ enum CheckpointPhase {
     Cleaned(usize),
     Leaves,
     Uppers,
-    /// Appends the run of pending changes. It comes after the leaves, because a run overrides only leaves at lower
-    /// addresses.
+    /// Appends the *run*: the list of page table changes that are not in any leaf yet. It comes after the leaves,
+    /// because it overrides only leaves at lower addresses.
     Run,
     Manifest,
     /// The manifest was appended at `at`, and is durable once VDL reaches `end`.
@@ -122,7 +122,8 @@ impl Checkpoint {
         let mut undo = false;
         if let Some(change) = change.into() {
             undo = matches!(change, RetentionChange::Undo);
-            // A rewind that is under way still needs its own pin.
+            // The states that allow undoing rewinds cannot be dropped during a rewind, which still needs the one that
+            // it has pinned.
             if matches!(change, RetentionChange::ForgetRewinds) && owner.timeline.is_on() {
                 return Err(HistoryError::Busy);
             }
@@ -148,7 +149,8 @@ impl Checkpoint {
         let mut freed = owner.replication.freed();
         let gives_back = if undo { Vec::new() } else { past.release(&mut freed) };
         freed.absorb(owner.replication.lock().copies().history());
-        // The frozen layer has every change below the redo point, even those whose records are not encoded yet.
+        // The overlay's frozen layer has every change below the redo point, even those whose records are not encoded
+        // yet.
         let changes = sorted(&[&frozen], redo);
         Ok(Some(Checkpoint {
             redo,
@@ -346,7 +348,7 @@ impl Checkpoint {
         Ok(())
     }
 
-    /// Puts changes into the next leaves, and appends them.
+    /// Applies this checkpoint's changes to the next few page table leaves, and appends them to the log.
     fn leaves(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
         let pages = &owner.core.reads.pages;
         let mut records = Vec::new();
@@ -445,11 +447,12 @@ impl Checkpoint {
     }
 
     fn manifest(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
-        // Start the deferred writes, or the superblocks would list that log as a gap of its slots.
+        // Start the writes that were deferred for two of the slots. Otherwise the superblocks would list that log as a
+        // gap in those slots.
         owner.replication.hurry();
         let history = owner.replication.lock().copies().history().clone();
-        // Only ranges that earlier manifests freed let epochs be dropped. This manifest's ranges count once four
-        // superblocks reference it.
+        // An epoch may be dropped from the history only if earlier manifests have freed its log. The ranges that this
+        // manifest frees do not count until four superblocks reference it.
         let history = owner.replication.freed().listed_epochs(&history, self.redo, owner.core.options.epochs_told);
         let mut past = self.past.clone();
         past.bases.pop();

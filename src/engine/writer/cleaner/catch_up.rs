@@ -10,8 +10,8 @@ use std::time::Duration;
 
 /// How long a close spends on reclaiming space, if the log is far too large.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a close spends on reclaiming space if it has waited for a killed process's writes, and so must also compare
-/// the slots.
+/// How long a close spends on reclaiming space after it has waited for a killed process's writes to end. Such a close
+/// must also compare the slots.
 const CLOSE_TIMEOUT_AFTER_KILL: Duration = Duration::from_secs(5);
 /// How long an open reclaims space after a process was killed.
 const OPEN_TIMEOUT: Duration = Duration::from_millis(500);
@@ -59,8 +59,8 @@ impl Cleaner {
     }
 
     /// Reclaims space before a close, if the log is far too large. Otherwise a series of short-lived processes would
-    /// leave more and more log, because each ends before the background thread has found anything. The close waits for
-    /// a killed process's writes only if the log is twice that large.
+    /// leave more and more log, because each ends before its cleaner has reclaimed anything. If a killed process's
+    /// writes may still land, the close waits for them only when the log is twice as large as that limit.
     pub fn catch_up(&self, timeout: Duration) {
         // Each open adds an epoch to the log, even without a commit.
         if self.only_reads() && !self.has_too_many_ranges(&self.replication.space_facts().kept) {
@@ -69,7 +69,7 @@ impl Cleaner {
         let begun = self.core.clock.now();
         let quiet = self.replication.space_facts().is_quiet;
         let settled = quiet || self.tail_merge.settles_in(begun).is_none();
-        // This process may be one of many short-lived ones.
+        // A process that closes soon after its open may be one of many short-lived ones, whose dead log would add up.
         let is_short = begun < self.core.opened_at + self.core.options.merge_after;
         let is_strict = is_short || self.state.lock().pace.has_waited();
         let keeps_excess = || is_strict && settled && self.keeps_dead_log() || self.keeps_too_much(1);

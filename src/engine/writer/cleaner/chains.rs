@@ -90,7 +90,7 @@ pub(super) fn chain(
         // lies below.
         let over = !base.is_none() && base >= extent.to;
         let under = !any && fields.prev < extent.from && !base.is_none() && base < extent.from;
-        // If the image lies in the extent the deltas do not matter.
+        // If the image lies in the extent, the whole page is relocated, so its deltas need not be found.
         let image = !base.is_none() && within(base);
         if over || under || image {
             found.chain.image = base;

@@ -12,7 +12,7 @@ const RESUMED_WITHIN: Duration = Duration::from_secs(2);
 
 /// The work that a timed-out `compact` call has left.
 pub(super) struct Unfinished {
-    /// The end of the log at the first call.
+    /// The end of the log when the first of the timed-out `compact` calls began.
     begun: Lsn,
     stage: CompactStage,
     left_at: Duration,
@@ -27,8 +27,8 @@ enum CompactStage {
     Cleaning,
 }
 
-/// Frees some pages that the store in the volume does not use any more, and returns whether it has freed any. It gets
-/// the end of the log before the first step, so that later commits do not keep it going.
+/// A callback that frees some pages that the volume's store no longer uses, and returns whether it has freed any. It is
+/// given the end of the log from before its first call, so that later commits cannot keep it busy forever.
 pub(crate) type UnusedPagesStep = Arc<dyn Fn(Lsn, FreeingFor) -> bool + Send + Sync>;
 
 /// The occasion on which a store is asked to free its unused pages.
@@ -40,7 +40,8 @@ pub(crate) enum FreeingFor {
 }
 
 impl Cleaner {
-    /// Sets the step that [`Cleaner::free_unused`] takes. Without one it frees nothing.
+    /// Sets the callback with which [`Cleaner::free_unused`] frees a store's unused pages. Without one it frees
+    /// nothing.
     pub fn set_free_step(&self, step: Option<UnusedPagesStep>) {
         *self.free_step.lock() = step;
     }

@@ -41,7 +41,7 @@ const SEEN_MAX: usize = 128 << 10;
 /// The state of cleaning one extent, or a smaller unit such as a frame.
 pub(super) struct ExtentCleaner {
     pub(super) run: LogRange,
-    /// The estimated dead share, in 1/256.
+    /// The estimated share of the extent that is dead log, in units of 1/256.
     dead: u64,
     /// The address ranges of the extent that are still to be read, each within one frame. They are taken from the end.
     parts: Vec<(Lsn, Lsn)>,
@@ -71,7 +71,8 @@ enum CleaningPurpose {
     Space,
     /// The extent is cleaned even if that takes more space than it frees.
     Damage,
-    /// The extent reaches above the redo point. Its pages are only read, to find out whether any needs the damaged log.
+    /// A dry run for an extent that reaches above the redo point: its pages are only read, to find out whether any
+    /// needs the damaged log.
     Trial,
 }
 
@@ -134,7 +135,7 @@ impl RelocationBatch {
 /// How a page is relocated.
 enum RelocationPlan {
     Nothing,
-    /// This cannot be decided now, because another thread has reserved a record of the page.
+    /// How to relocate the page cannot be decided now, because another thread is still appending a record of it.
     NotNow,
     Move(PlannedPage),
 }
@@ -228,7 +229,7 @@ impl Relocator {
         Ok(self.read_part(state, throttle, extent))
     }
 
-    /// Appends the pages of the batch as one MTR.
+    /// Appends the next batch of relocated pages as one MTR.
     fn append_batch(
         &self,
         state: &mut CleanerState,
@@ -314,7 +315,7 @@ impl Relocator {
     fn read_part(&self, state: &mut CleanerState, throttle: &WriteThrottle, mut extent: ExtentCleaner) -> CleanerStep {
         if let Some(leaf) = extent.leaves.pop() {
             extent.pages = self.pages_of_leaf(leaf, extent.run);
-            // Skip the pages that were already planned from a readable part of the log.
+            // Skip the pages whose relocation was already planned when a readable part of the log was scanned.
             let planned: HashSet<PageId> = extent.planned.iter().map(|(page, _)| *page).collect();
             extent.pages.retain(|page| !planned.contains(page));
             state.extent = Some(extent);
@@ -399,8 +400,8 @@ impl Relocator {
         let needs_checkpoint = state.queue.waiting().next().is_some() || state.queue.held() > 0;
         if needs_checkpoint || facts.has_new_ranges_to_punch {
             state.extent = Some(extent);
-            // Request no checkpoint if only punching is outstanding: it would use up the reserve, and not speed up the
-            // disk.
+            // Request no checkpoint if the space only waits to be punched. A checkpoint would use up the reserve, and
+            // would not make punching faster.
             return if needs_checkpoint { CleanerStep::Checkpoint } else { CleanerStep::Wait };
         }
         // Give up this range, without undoing its relocations. Next, try a single frame, which needs less space. If

@@ -54,7 +54,7 @@ mod step;
 mod table_search;
 pub(super) mod throttle;
 
-/// Replaces [`LEAST_DEAD`] when a caller asked for all space that can be reclaimed.
+/// The value that is used instead of [`LEAST_DEAD`] when a caller has asked for all space that can be reclaimed.
 const LEAST_DEAD_ASKED: u64 = 32;
 /// While the cleaner waits for something, it rests this many times as long as its turn took.
 const REST_FACTOR: u32 = 3;
@@ -70,20 +70,21 @@ const DEFERRAL: Duration = Duration::from_millis(500);
 const DEFERRAL_IN_ALLOWANCE: Duration = Duration::from_secs(30);
 /// The longest time for which log is left alone because its pages are about to be freed.
 const SPARED_MAX: Duration = Duration::from_secs(120);
-/// The pause after a step that failed, or that waits for something that may take long.
+/// The cleaner's pause after a step that failed, or that waits for something that may take long.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A rough estimate of the bytes that a page's deltas add to its image.
 const DELTA_BYTES_PER_PAGE: u64 = 512;
-/// The maximum number of steps in one turn.
+/// The maximum number of steps that the cleaner takes each time it runs.
 const TURN_STEPS_MAX: usize = 16;
-/// A turn starts no further step after this time.
+/// Each time the cleaner runs, it starts no further step after this time.
 const TURN_TIME_MAX: Duration = Duration::from_millis(5);
 /// How soon the cleaner checks again whether tail files are merged.
 const MERGE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a volume without space is cleaned frame by frame.
 const LOW_SPACE_FOR: Duration = Duration::from_secs(10);
 
-/// The unit of cleaning on full disks. Fragments are freed only with their whole stripe.
+/// The number of bytes that are cleaned as one unit when the disks are full: a frame, or a stripe if any log is erasure
+/// coded, because fragments are freed only with their whole stripe.
 fn low_space_unit(facts: &SpaceFacts) -> u64 {
     if facts.coding.coded_below.is_none() { format::FRAME } else { STRIPE }
 }
@@ -240,8 +241,8 @@ impl Cleaner {
         punch_in.into_iter().chain([rest.max(Duration::from_millis(1))]).min()
     }
 
-    /// Takes the steps of the turn that began at `begun`, and charges them to the pacer. `facts` are those for the
-    /// first step. Returns the result of the last step.
+    /// Runs cleaner steps for one time slice, which began at `begun`, and charges them to the budget for background
+    /// work. `facts` are for the first step. Returns the result of the last step.
     fn take_steps(
         &self,
         state: &mut CleanerState,

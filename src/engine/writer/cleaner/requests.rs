@@ -5,8 +5,8 @@ use crate::base::lsn::{Lsn, format};
 use crate::engine::cleaner::choice::LEAST_DEAD;
 use crate::engine::writer::cleaner::Cleaner;
 
-/// After a request that found nothing to reclaim, another is accepted only once the appender's `progress` has grown by
-/// this many bytes.
+/// After a request for space has found nothing to reclaim, the next is accepted only once this many more bytes were
+/// appended or freed.
 const REQUEST_PROGRESS_MIN: u64 = 256 << 10;
 
 /// The number of cleaner turns for which a writer without space waits for a checkpoint. Only a checkpoint frees log

@@ -74,7 +74,7 @@ impl Cleaner {
                 return Ok(false);
             }
             self.core.wait_for_progress(turn, Duration::from_millis(5));
-            // Wait a second time, because any turn of the background thread ends the first wait, even one that freed
+            // Wait a second time, because the first wait ends whenever the background thread has run, even if it freed
             // nothing.
             self.core.wait_for_progress(self.core.progress.turn(), Duration::from_millis(5));
             self.core.check_open()?;

@@ -20,7 +20,7 @@ use std::time::Duration;
 pub(crate) const RECORD_OVERHEAD_ESTIMATE: u64 = 100;
 /// A view that has been open for this time is not expected to end soon.
 const VIEW_AGE_OLD: Duration = Duration::from_secs(1);
-/// The time within which a watch replaces its view with a newer one.
+/// The time within which a caller that watches for changes is expected to replace its view with a newer one.
 const VIEW_RENEWAL_TIME: Duration = Duration::from_millis(100);
 
 /// The live records in a unit of the log.
@@ -28,7 +28,7 @@ pub(crate) struct UnitContents {
     pub run: LogRange,
     /// The space gained by freeing this range of the log, measured in bytes of new log that would fit there.
     pub frees: u64,
-    /// The pages that need a new image before the unit can be freed.
+    /// The pages that need a new image before this range of the log can be freed.
     pub images: Vec<PageId>,
     /// The bytes of log needed to relocate the deltas of pages whose images lie outside this range.
     pub delta_bytes: u64,
@@ -67,7 +67,8 @@ impl Cleaner {
         Some(if head.depth == 0 || head.base.is_none() { head.lsn } else { head.base })
     }
 
-    /// Lists the live records of a unit. None if the unit is gone or damaged, which the failed read reports.
+    /// Lists the live records in a range of the log that is cleaned as one unit. None if the range is freed or damaged.
+    /// The failed read reports the damage.
     pub fn contents_of(&self, run: LogRange) -> Option<UnitContents> {
         let SpaceFacts { kept, coding, .. } = self.replication.space_facts();
         let reader = &self.core.reads.pages.reader;

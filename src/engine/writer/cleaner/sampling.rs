@@ -56,7 +56,8 @@ pub(super) fn sample(core: &WriterCore, kept: &[EpochEntry], extent: ExtentUsage
     let (from, to) = *parts.get((draw % parts.len().max(1) as u64) as usize)?;
     let part = core.reads.pages.reader.part(from, to).ok()?;
     let records = &part.records;
-    // Live table nodes are few, and records that free a page are never live, so both count as dead.
+    // Count only page images and deltas as possibly live. Live page table nodes are few, and records that free a page
+    // are never live.
     let all = records.iter().map(|record| record.len).sum::<u64>().max(1);
     let of_pages: Vec<&RecordBrief> = records.iter().filter(|record| is_of_page(record)).collect();
     let mut picked_bytes = 0;
@@ -71,7 +72,8 @@ pub(super) fn sample(core: &WriterCore, kept: &[EpochEntry], extent: ExtentUsage
         live += if found.is_some_and(|f| holds(f.chain)) { record.len } else { 0 };
     }
     let pages = of_pages.iter().map(|record| record.len).sum::<u64>();
-    // Deltas die with their image, so they count toward its length. A journal page has all its bytes in deltas.
+    // A page's deltas become dead together with its image, so count their bytes as part of the image. That matters for
+    // journal pages, whose data is all in deltas.
     let images = || of_pages.iter().filter(|record| record.fields.kind == RecordKind::Image);
     let with_image: HashSet<u64> = images().map(|record| record.fields.page).collect();
     let chains =

@@ -17,7 +17,7 @@ pub(super) enum DamageWork {
     /// The damaged range is being cleaned, or cleaning it has failed. It is retried on request, or once the page
     /// `needed_by` has no live record there.
     Tried { run: LogRange, needed_by: Option<PageId> },
-    /// No page needs the damage in the range, but only log below the redo point can be cleaned.
+    /// No page needs the damaged log in this range, but cleaning must wait until the redo point has passed it.
     AboveRedo(LogRange),
 }
 
@@ -46,18 +46,20 @@ pub struct CleanerState {
 pub(super) struct CleanerRequest {
     /// A caller waits for space.
     pub for_space: bool,
-    /// The request is for extents of which at least 1/`least_dead` is dead.
+    /// The request for space covers the extents of which at least 1/`least_dead` is dead.
     pub least_dead: u64,
-    /// The request is only for extents below this address. Relocated pages lie above it, and their padding may be
-    /// enough dead space to have them relocated again and again.
+    /// The request for space covers only extents below this address. Relocated pages lie above it, and their padding
+    /// counts as dead log, so without this limit they could be relocated again and again.
     pub below: Lsn,
-    /// The cleaner asks for checkpoints until the redo point reaches this address, but for at most `checkpoint_turns`
-    /// more turns.
+    /// The cleaner asks for checkpoints until the redo point reaches this address, but only the next `checkpoint_turns`
+    /// times that it runs.
     pub redo_wanted: Lsn,
     pub checkpoint_turns: u32,
-    /// The value of `freed_bytes` when `redo_wanted` was last set.
+    /// The total bytes of freed log (`freed_bytes`) when the cleaner last began to ask for checkpoints by setting
+    /// `redo_wanted`.
     pub checkpoints_asked_at: Option<u64>,
-    /// The appender's `progress` when a request for space last found nothing to reclaim.
+    /// The total of appended and freed bytes (`Appender::progress`) when a request for space last found nothing to
+    /// reclaim.
     pub found_nothing_at: Option<u64>,
     /// All log below this address must be cleaned, because it is encrypted with older keys.
     pub reseal_below: Lsn,
@@ -87,9 +89,10 @@ pub(super) struct PaceState {
     /// There was no space to relocate the pages of an extent. Until this time single frames are cleaned, which need
     /// little.
     pub low_space_until: Duration,
-    /// The appender's `progress` when the last step failed, or began to wait for something that may take long.
+    /// The total of appended and freed bytes (`Appender::progress`) when the cleaner's last step failed, or began to
+    /// wait for something that may take long.
     pub stuck_at: Option<u64>,
-    /// The appender's `progress` when the cleaner last found nothing to do.
+    /// The total of appended and freed bytes (`Appender::progress`) when the cleaner last found nothing to do.
     pub idle_at: Option<u64>,
     /// Cleaning is due, but deferred while commits run. They make more of the extent dead, so less must be relocated
     /// later.
@@ -97,12 +100,14 @@ pub(super) struct PaceState {
     /// The extra dead log that deferred cleaning may leave, in bytes: see
     /// [`allowance`](crate::engine::cleaner::allowance).
     pub allowance: u64,
-    /// The log is large enough to use some of the allowance.
+    /// Whether the log is large enough to use part of `allowance`, the extra dead log that is tolerated while cleaning
+    /// is deferred.
     pub uses_allowance: bool,
     /// Log above this address is not cleaned, because its pages are about to be freed: see
     /// [`spare_from`](super::Cleaner::spare_from).
     pub spared: Option<Lsn>,
-    /// The volume is about to close or is catching up, so cleaning is not deferred.
+    /// Whether cleaning may not be deferred, because the volume is about to close or is reclaiming a backlog of dead
+    /// log.
     pub is_catching_up: bool,
 }
 
@@ -136,8 +141,8 @@ pub(super) struct LiveEstimate {
     pub draw: u64,
     /// Samples since an extent was last chosen.
     pub samples: usize,
-    /// The log is far too large, and grows faster than it is sampled. The cleaner then chooses an extent after each
-    /// sample, instead of waiting for more.
+    /// Whether the log is far too large, and grows faster than the cleaner can sample it for live data. The cleaner
+    /// then chooses an extent after each sample, instead of waiting for more.
     pub sampling_lags: bool,
     /// Bytes of log below the redo point that were left alone because the backup lacks them.
     pub unshipped: u64,
@@ -180,7 +185,7 @@ impl CleanerState {
         self.queue.ready(redo)
     }
 
-    /// Removes ranges from the queue once a referenced manifest lists them as cleaned.
+    /// Removes ranges from the cleaner's queue once a manifest that the superblocks reference lists them as cleaned.
     pub fn confirm_cleaned(&mut self, runs: &[LogRange]) {
         self.queue.confirm_cleaned(runs);
     }

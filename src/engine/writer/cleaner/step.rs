@@ -1,4 +1,5 @@
-//! One step of the cleaner. Unless a unit is being cleaned, the step gathers the facts for [`choice::choose`].
+//! One step of the cleaner. Unless a range of the log is already being cleaned, the step gathers the facts for
+//! [`choice::choose`].
 
 use super::extent::ExtentCleaner;
 use super::state::CleanerState;
@@ -23,7 +24,7 @@ struct Candidates {
     extents: Vec<ExtentUsage>,
     /// The size of each unit, in bytes.
     unit: u64,
-    /// The bytes below the redo point that are never sampled, and so count as live.
+    /// The bytes below the redo point that the cleaner never samples for dead log, and therefore counts as live.
     unsampled: u64,
     /// The backup needs the log from this address on.
     held_from: Lsn,
@@ -31,7 +32,7 @@ struct Candidates {
     retention_is_full: bool,
 }
 
-/// What the samples say about the candidates.
+/// The estimate of live data, from sampling the extents that could be cleaned.
 struct Sampled {
     sum: LivenessSum,
     more_are_due: bool,
@@ -148,8 +149,8 @@ impl Cleaner {
         // Sampling lags if the log is over twice what can be live and samples are still due: the log grows faster than
         // it is sampled.
         estimate.sampling_lags = more_are_due && total.kept > 2 * live_max + unit + state.pace.allowance;
-        // Usually wait for more samples, which find a better extent. If sampling lags, it never finishes, so act on
-        // each sample.
+        // Usually take more samples before choosing an extent, to find a better one. But if the log grows faster than
+        // it is sampled, sampling never finishes, so choose after each sample.
         let samples_needed = if estimate.sampling_lags { 1 } else { SAMPLES_PER_CHOICE };
         if more_are_due && estimate.samples < samples_needed {
             return None;
@@ -218,7 +219,8 @@ impl Cleaner {
         })
     }
 
-    /// Whether cleaning waits for a pause between commits, or for a process that commits.
+    /// Whether cleaning is put off, either until commits pause, or because this process only reads and leaves it to one
+    /// that commits.
     fn defers(&self, state: &CleanerState, facts: &SpaceFacts, pressure: &SpacePressure) -> bool {
         if state.request.for_space {
             return false;

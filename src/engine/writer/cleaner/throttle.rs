@@ -10,11 +10,12 @@ const CREDIT_MAX: i64 = 16 << 20;
 const CREDIT_MIN: i64 = -(4 << 20);
 /// The share of reclaimed space that appends may use. With the rest the cleaner catches up.
 pub(super) const APPEND_SHARE: (u64, u64) = (7, 8);
-/// The longest that one append waits for credit.
+/// The longest time for which the write throttle delays one append.
 pub const CREDIT_WAIT: Duration = Duration::from_millis(100);
 
-/// While reclaiming lags behind, appends may write only as much as the cleaner gains. Before that, they may write only
-/// up to the log's bound, so that they cannot run away while the cleaner waits for a disk.
+/// Throttles appends. While reclaiming lags behind, they may write only as many bytes as the cleaner reclaims.
+/// Otherwise they may write only until the log reaches its allowed size, so that it cannot grow without limit while the
+/// cleaner waits for a disk.
 pub struct WriteThrottle {
     behind: AtomicBool,
     credit: AtomicI64,

@@ -110,7 +110,7 @@ impl<'a> AppendAdmission<'a> {
         }
     }
 
-    /// The first reason to wait before an attempt to append. This is on the path of every commit.
+    /// Returns the first reason why an append must wait, if there is one. Every commit calls this, so it must be fast.
     #[inline(always)]
     pub fn must_wait(
         &self,
@@ -136,7 +136,7 @@ impl<'a> AppendAdmission<'a> {
     /// Decides after a wait whether the append keeps waiting, proceeds or is refused.
     pub fn after_wait(&self, reason: AppendWait, backup: &BackupWatch) -> AppendVerdict {
         match reason {
-            // After `stall_max` the append goes on without the checkpoint.
+            // An append waits at most `stall_max` for a checkpoint to empty the overlay, and then proceeds anyway.
             AppendWait::Overlay if self.is_late() => AppendVerdict::Go,
             AppendWait::Backup if self.is_late() => {
                 let late = backup.late("run the backup, or disable it with `quorate backup stop`");
@@ -190,7 +190,7 @@ impl<'a> AppendAdmission<'a> {
             }
         }
         supply.commit_waits();
-        // Other threads may have appended past `end` meanwhile.
+        // Report at least one missing byte, because other threads may have appended past `end` meanwhile.
         self.without_space(self.missing(end).max(1), supply)
     }
 

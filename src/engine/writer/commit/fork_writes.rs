@@ -119,7 +119,7 @@ fn empty_like(like: &MtrContent) -> MtrContent {
     MtrContent { timeline: like.timeline, uses_set_aside: like.uses_set_aside, ..MtrContent::default() }
 }
 
-/// Copies the pages that are to be patched into the fork. They keep their contents and their version.
+/// Copies the parent's pages that the MTR is about to patch into the fork. They keep their contents and their version.
 fn copy_ahead(
     committer: &Committer,
     base: &ForkBase,
@@ -150,8 +150,8 @@ fn with_images(
     let mut own = MtrContent {
         changes: content.changes.iter().filter(|change| !first.contains_key(&change.page)).cloned().collect(),
         expected: content.expected.iter().filter(|(page, _)| !first.contains_key(page)).copied().collect(),
-        // A fork on a full disk must accept a removal, so treat the MTR as freeing space although inherited pages take
-        // none.
+        // A fork on a full disk must still accept removals. So an MTR that frees pages counts as freeing space, even if
+        // they are the parent's pages and take no space in the fork.
         detaches: content.frees_space(page_size),
         unread: content.unread.clone(),
         reserve: content.reserve,

@@ -174,7 +174,7 @@ impl Committer {
             _ => self.core.wait_for_progress(turn, reason.longest()),
         }
         match reason {
-            // `AppendAdmission` has already checked that the volume is writable before these two waits.
+            // In these two cases `AppendAdmission` has already checked that the volume is writable.
             AppendWait::Ring | AppendWait::Space => Ok(()),
             _ => self.core.check_open(),
         }

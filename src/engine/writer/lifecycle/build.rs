@@ -22,7 +22,7 @@ use crate::engine::writer::tickets::CommitTickets;
 use crate::health::Gap;
 use std::sync::Arc;
 
-/// Stands for the volume's earlier writers while it is not known whether their writes have ended.
+/// A placeholder for the volume's earlier writers, used while it is not known whether their writes have ended.
 struct UnknownWriters;
 
 impl EarlierWriters for UnknownWriters {

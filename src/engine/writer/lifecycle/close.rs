@@ -279,8 +279,9 @@ impl Writer {
             if let Some(result) = closing.step(self) {
                 return result;
             }
-            // Each step advances the progress counter, so waiting on the value from before the step returns at once.
-            // That would keep a core busy while a bucket or a slow disk responds.
+            // Each step of the close advances the progress counter, so a wait on its earlier value returns at once.
+            // After the first few steps, reread the counter, or this loop would keep a core busy while a bucket or a
+            // slow disk responds.
             steps += 1;
             if steps > QUICK_STEPS || self.backup.mode().lease().is_some() {
                 turn = self.progress.turn();

@@ -33,7 +33,8 @@ impl CopiesWait {
         if lacks != self.last.0 {
             self.last = (lacks, now);
         }
-        // Filling a new disk may take hours, so that is left to the next writer.
+        // Do not wait for a repair that cannot finish in time. Filling a new disk may take hours, and is left to the
+        // next writer.
         let takes = lacks.checked_div(replicator.health_facts().repair.bytes_per_second).unwrap_or(0);
         let is_hopeless =
             now.saturating_add(Duration::from_secs(takes)) > self.until || now >= self.last.1 + NO_PROGRESS_TIMEOUT;

@@ -11,7 +11,7 @@ use crate::{Options, Volume, WriteError};
 use std::path::Path;
 use std::time::Duration;
 
-/// Protection groups of 10 GiB in 64 TiB.
+/// The number of 10 GiB protection groups in a log of 64 TiB.
 const PGS: u64 = 6554;
 const MIB: u64 = 1 << 20;
 /// The number of extents between the end of the test's log and the 64 TiB limit.
@@ -103,9 +103,9 @@ fn alone() {
     };
     // Turn reclaiming off: no page lies in the log that the test only pretends to have, so the cleaner would free it.
     let options = Options { reclaim: false, ..Options::default() }.stall_max(Duration::from_secs(20));
-    // A writer finds that the log is missing, and repairs it at once. A reader reads the same to open the volume, and
-    // no more: superblocks, the end of the log, the frame with the newest checkpoint, and two blocks of each segment
-    // that might be another volume's.
+    // Measure with a reader, because a writer would notice the missing log and repair it at once. To open the volume,
+    // both read only the superblocks, the end of the log, the frame with the newest checkpoint, and two blocks of each
+    // segment that might be another volume's.
     let reader = Volume::open_read_only(at, &options).unwrap();
     let read = read_of_a_slot(&reader.health());
     drop(reader);

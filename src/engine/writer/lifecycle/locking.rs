@@ -32,7 +32,7 @@ pub(crate) struct OpenMode<'a> {
     pub keys: Option<&'a crate::engine::seal::key_store::KeyStore>,
     /// The parent's state that a fork inherits. It is passed in here if the parent cannot be opened yet.
     pub base: Option<&'a Arc<ForkBase>>,
-    /// The failover candidate that is opening the volume, and the AZs as it found them earlier.
+    /// The failover candidate that is opening the volume, and the volume's directories as it found them earlier.
     pub heir: Option<(&'a Follower, &'a Azs)>,
     /// The keys that a volume gets if its creation was interrupted before it had any.
     pub first_keys: Option<&'a crate::config::keys::Keys>,
@@ -43,7 +43,7 @@ pub(crate) struct OpenMode<'a> {
     pub synchronous: Option<SynchronousOpen>,
 }
 
-/// The steps that the open of a synchronous volume leaves to the backup.
+/// The backup's callbacks that run while a volume with synchronous commit is opened.
 #[derive(Clone, Copy)]
 pub(crate) struct SynchronousOpen {
     /// Runs before the epoch is claimed, and gets the newest superblock.

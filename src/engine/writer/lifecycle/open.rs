@@ -1,4 +1,4 @@
-//! An open volume, and its open for writing on real disks.
+//! Defines an open volume, and opens one for writing on real disks.
 
 mod assemble;
 mod create;
@@ -44,7 +44,7 @@ use uuid::Uuid;
 /// An open volume: the writer, and everything that only opening, closing and replacing need.
 pub(crate) struct OpenVolume {
     pub writer: Arc<Writer>,
-    /// None if the disks are simulated, or the volume is temporary.
+    /// The parts that only a volume on real disks has. None if the disks are simulated, or the volume is temporary.
     real: Option<RealParts>,
     memory: Option<temporary::MemoryParts>,
     closing: AtomicBool,
@@ -125,7 +125,8 @@ impl OpenVolume {
             return Err(fence.fenced().into());
         }
         if let Some((_, known)) = mode.heir {
-            // With the short timeouts of a failover, a silent AZ may just have been slow, so reuse its earlier probe.
+            // An AZ that did not answer within the short timeouts of a failover may just be slow, so use what was found
+            // in it earlier.
             for slot in azs.silent.iter() {
                 azs.probes[slot.az()].clone_from(&known.probes[slot.az()]);
             }
@@ -148,7 +149,8 @@ impl OpenVolume {
             None => open::open(&*workers, lock),
         };
         let opened = opened.map_err(|error| explain(error, &azs, options))?;
-        // A failover candidate leaves reclaiming to its background thread.
+        // After a kill the open itself reclaims space, unless it is a failover: then the background thread does so
+        // later.
         let follows_kill = !opened.recovered.clean && heir.is_none();
         let Some((_, locks)) = locking.taken else { unreachable!("an open that succeeds has called for its lock") };
         if opened.geometry.is_fork && options.backup.is_some() {
@@ -195,7 +197,7 @@ impl OpenVolume {
         Ok(handle)
     }
 
-    /// Sets the history window of the options, if the volume has another one.
+    /// Sets the volume's history window to the one in the options, if the two differ.
     fn set_window(&self, options: &Options) -> Result<(), OpenError> {
         let wanted = options.window.filter(|window| *window != self.writer.timeline.retention().window);
         let Some(window) = wanted else { return Ok(()) };
@@ -315,12 +317,13 @@ impl OpenVolume {
         let replacement = real.azs.replacement(slot, directory, writer.geometry.volume)?;
         let held = writer.replicator().begin_replacement(slot, writer.clock.now());
         held.map_err(|live| ReplaceError::TooFew { slot, live: live.iter().collect() })?;
-        // The replicator is not locked meanwhile, so commits go on.
+        // The replicator is not locked while the slot's directory is replaced, so commits go on.
         let old = replacement.carry_out();
         writer.replicator().end_replacement(slot, writer.clock.now());
         writer.poll();
         writer.background.wake_now();
-        // Only the volume's present writer can tell whether the old directory is still needed.
+        // Check again that this process is still the writer, because only the current writer can tell whether the
+        // slot's old directory is still needed.
         self.check_replaceable()?;
         old
     }

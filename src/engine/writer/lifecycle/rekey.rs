@@ -46,7 +46,7 @@ pub(crate) struct WriterKeys {
 
 struct RekeyUnderWay {
     sealer: Arc<Sealer>,
-    /// The end of the filler whose acknowledgment allows using the new key.
+    /// The end of a filler record that must be acknowledged before the new key may be used.
     filler: Option<Lsn>,
 }
 
@@ -104,7 +104,7 @@ impl WriterKeys {
         Ok(true)
     }
 
-    /// Does the next step without waiting. Returns whether a change is under way.
+    /// Does the next step of a key change without waiting. Returns whether a key change is under way.
     pub fn step(&self) -> bool {
         let mut change = self.change.lock();
         let Some(ring) = self.core.key_store().ring() else { return false };

@@ -17,7 +17,7 @@ const POLL_INTERVAL_REQUESTED: Duration = Duration::from_secs(1);
 /// The first interval for polling whether earlier writes have ended. Each later interval is twice as long.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
-/// Tail files and unused addresses that an open left.
+/// Cleans up after an open: merges its tail files into the segments, and punches the addresses that it skipped.
 pub(crate) struct TailMerge {
     core: Arc<WriterCore>,
     replication: Arc<Replication>,
@@ -103,7 +103,8 @@ impl TailMerge {
         Some(late.ask_at - now)
     }
 
-    /// Merges, if no earlier write can land. Returns how long until the next attempt; none once everything is merged.
+    /// Merges the tail files into the segments, once no write of an earlier process can land any more. Returns the time
+    /// until the next attempt, or `None` once everything is merged.
     pub fn run(&self, now: Duration) -> Option<Duration> {
         let mut merge = self.range.lock();
         let unused = (*merge)?;

@@ -191,8 +191,8 @@ impl MemberServer {
         self.0.lock().heirs_dead.clone()
     }
 
-    /// Signals the end of the server's thread, if there is one. While it holds a connection, the socket's disk stays
-    /// busy.
+    /// Returns a handle that signals when the thread that serves members has ended, if there is such a thread. The disk
+    /// with the socket cannot be unmounted while that thread holds a connection.
     pub fn end(&self) -> Option<WorkEnd> {
         self.1.get().cloned()
     }

@@ -58,7 +58,7 @@ fn ready_heir(
     for (i, heir) in heirs.iter().enumerate() {
         heir.reports.lock().answer = None;
         send_message(&heir.socket, &MemberMessage::Ping);
-        // After a quarter of the remaining time, the next candidate is asked as well.
+        // If this failover candidate has not answered after a quarter of the remaining time, ask the next one as well.
         let until = if i + 1 < heirs.len() { (core.clock.now() * 3 + deadline) / 4 } else { deadline };
         let is_ready =
             |connection: &&Arc<MemberConnection>| connection.reports.lock().answer.take() == Some(MemberMessage::Pong);

@@ -73,7 +73,8 @@ impl Members {
         self.held.lock().oldest(&holds, now, core.options.view_time)
     }
 
-    /// Ends all holds, because space is short. Returns the address from which log was held, if any was.
+    /// Stops keeping freed log readable for members, because space is short. Returns the address from which log was
+    /// kept, if any was.
     pub fn end_holds(&self) -> Option<Lsn> {
         self.held.lock().end()
     }

@@ -43,7 +43,7 @@ struct ModeState {
     fulfilled: Option<u64>,
     /// The last term that this writer has owned.
     term: Option<u64>,
-    /// The end of the lease by [`lease_time`]. None before the first renewal.
+    /// When the lease ends, on the clock of [`lease_time`]. None before the first renewal.
     expiry: Option<Duration>,
     /// The end of the lease before its first renewal, if this writer has enabled synchronous commit. It is safe because
     /// standbys start timing the lease only when they see the lineage, which is written later.
@@ -262,8 +262,8 @@ impl CommitMode {
         self.core.background.wake();
     }
 
-    /// Ends the lease before the primary offers its role, and returns its term. None while the commit mode is changing,
-    /// because that term's lineage may allow local commits (F11).
+    /// Ends the lease before the primary offers to let a standby replace it, and returns the primary's term. None while
+    /// the commit mode is changing, because that term's lineage may allow local commits (F11).
     #[cfg(feature = "backup")]
     pub fn end_lease(&self) -> Option<u64> {
         let mut state = self.state.lock();

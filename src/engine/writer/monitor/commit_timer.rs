@@ -13,7 +13,7 @@ pub(crate) struct CommitTimer {
     count: AtomicU64,
     /// The first address of the commit that is being timed, or 0. It changes only under the lock of `state`.
     timed: AtomicU64,
-    /// When the timed commit was called, and the times measured so far.
+    /// The start time of the commit that is being timed, and the commit durations measured so far.
     state: Mutex<(Duration, CommitTimes)>,
 }
 

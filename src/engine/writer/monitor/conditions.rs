@@ -42,7 +42,8 @@ pub(crate) struct ConditionWatch {
     backup: Arc<BackupWatch>,
     /// No other lock is taken under this one, so any thread may report a condition.
     reports: Mutex<PartReports>,
-    /// This lock is held for a whole check, so that an older check never replaces a newer one.
+    /// This lock is held while the conditions are checked, so that the result of an older check never replaces that of
+    /// a newer one.
     checks: Mutex<ConditionChecks>,
     /// This lock is held while the damage files are written. No other lock is held then, and no commit needs it.
     damage: Mutex<DamageFiles>,
@@ -58,14 +59,15 @@ struct PartReports {
     refusal: Option<(String, Duration, Lsn)>,
     /// The time at which the background thread began its present turn.
     turn_began: Option<Duration>,
-    /// A report has changed since the last check. It is delivered at once, because the process may be about to end.
+    /// Whether a reported condition has changed since conditions were last checked. The change is announced at once,
+    /// because the process may be about to end.
     is_new: bool,
 }
 
 #[derive(Default)]
 struct ConditionChecks {
     list: ConditionList,
-    /// The time of the last check of the background thread.
+    /// When the background thread last checked the conditions.
     at: Option<Duration>,
     /// The slots or members that were behind at the last check, each with its LSN and the time since which it has not
     /// moved.
@@ -86,7 +88,7 @@ enum Laggard {
 pub(crate) struct Surroundings {
     pub member_server: Arc<MemberServer>,
     pub limits: Arc<ProcessLimits>,
-    /// None if the disks are simulated.
+    /// The volume's directories. None if the disks are simulated.
     pub azs: Option<Azs>,
 }
 
@@ -145,7 +147,7 @@ impl ConditionWatch {
         let next_turn = turn();
         let mut reports = self.reports.lock();
         reports.turn_began = None;
-        // The end of the volume is reported at once, because a close may follow.
+        // If the volume has ended, report that at once, because it may be closed before the next periodic check.
         let is_urgent = std::mem::take(&mut reports.is_new) || self.core.tickets.is_over();
         drop(reports);
         let now = self.core.clock.now();

@@ -13,8 +13,8 @@ use crate::health::condition::{Condition, ConditionKind};
 pub(super) struct DamageFiles {
     /// The conditions that earlier writers have left. None until the files are read.
     earlier: Option<Vec<Condition>>,
-    /// For each kind of damage: whether this writer last recorded (true) or cleared it, and the slots that were live
-    /// then.
+    /// For each kind of damage: whether this writer last recorded it on disk (true) or cleared the record (false), and
+    /// the slots that were live then.
     written: [Option<(bool, SlotSet)>; 2],
 }
 

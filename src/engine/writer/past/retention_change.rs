@@ -32,7 +32,8 @@ pub(crate) enum RetentionChange {
 }
 
 impl RetentionChange {
-    /// Applies the change. The new pin gets its address later.
+    /// Applies this change to the list of retained states. If it pins a state, the caller fills in that state's LSN
+    /// later.
     pub fn apply(self, past: &mut Retention, wall_us: u64, age_us: u64) -> Result<(), HistoryError> {
         let pin = |name| Pin { name, lsn: Lsn::NONE, wall_us, age_us, base: Lsn::NONE, redo: Lsn::NONE };
         match self {

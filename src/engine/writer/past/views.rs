@@ -58,7 +58,8 @@ impl WriterViews {
         self.pin(|append| append.vdl())
     }
 
-    /// Pins the newest published state, which may not be durable yet. Once the volume has ended it is the durable one.
+    /// Pins the newest state in the log buffer, which may not be durable yet. Once the volume has ended, this pins the
+    /// durable state instead.
     pub fn newest(&self, appender: &Appender) -> ReadPoint {
         self.pin(|append| {
             if self.core.tickets.is_over() {
@@ -87,7 +88,7 @@ impl WriterViews {
         view
     }
 
-    /// Calls `look` with a finder of past states, while no log that they need can be freed.
+    /// Calls `look` with a `StateFinder` for past states, and keeps the log that they need from being freed meanwhile.
     pub fn with_state_finder<R>(
         &self,
         look: impl FnOnce(&StateFinder<'_>, u64) -> Result<R, HistoryError>,
@@ -97,7 +98,8 @@ impl WriterViews {
         let held = self.view();
         let (past, generation, durable) = {
             let append = self.core.log_buffer.lock();
-            // Under the append lock, the retained states, the generation and VDL all belong to the same timeline.
+            // Hold the append lock, so that no rewind falls between reading the retained states, the page index's
+            // generation and VDL.
             let durable = self.timeline.cap(append.vdl());
             (self.timeline.retention().clone(), self.core.reads.pages.map().generation, durable)
         };
@@ -179,7 +181,8 @@ impl WriterViews {
         for view in &old {
             self.core.reads.revoke(view);
         }
-        // Revoke one view at a time, because only the next turn shows how much log it has kept.
+        // Revoke only one view at a time, because how much log that releases is known only after the cleaner has run
+        // again.
         if self.cleaner_state.lock().held_by_views() > self.core.options.view_bytes
             && let Some(oldest) = views.first()
         {
@@ -203,7 +206,8 @@ impl WriterViews {
                 self.core.reads.revoke(view);
             }
         }
-        // Old versions that only views need make the current layer grow.
+        // The overlay's current layer grows if it must keep old page versions for views, so revoke the oldest view if
+        // the layer is too large.
         if map.current.bytes() > 2 * self.core.options.overlay_bytes
             && let Some(oldest) = views.first()
         {

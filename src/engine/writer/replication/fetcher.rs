@@ -14,7 +14,8 @@ use crossbeam_channel::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// After this time without a request, cached log objects are dropped, and frames that failed in an outage are retried.
+/// When repair has asked the bucket for nothing for this time, cached log objects are dropped, and frames that could
+/// not be fetched during an outage are retried.
 const REST_AFTER: Duration = Duration::from_secs(5);
 
 /// Starts the thread. It ends with the writer.
@@ -69,7 +70,7 @@ fn fetch(
     geometry: &Geometry,
     copy: &mut SlotCopy,
 ) -> Result<(), RemoteError> {
-    // Reading ahead pays only during a restore, when all log is missing.
+    // Reading ahead in the bucket pays only during a restore, when the slots lack the whole log.
     let until = match part.entries.last() {
         Some(last) if fallback.has_upstream() => last.end,
         _ => part.to,

@@ -73,10 +73,11 @@ pub(crate) struct Replication {
     /// Until this time, in microseconds, the open group waits for more commits from threads that were just
     /// acknowledged. 0 if it does not wait.
     holds_until_us: AtomicU64,
-    /// The value of `holds_until_us` for which a waiting thread has set a timer. One timer is enough.
+    /// The end of a group's delay (`holds_until_us`) for which a waiting thread has already set a timer. Other threads
+    /// then need not set one.
     timed_hold_us: AtomicU64,
     slow: SlowSlots,
-    /// The volume has ended, and versions above VDL are hidden.
+    /// Whether the page versions above VDL have been hidden from reads, which happens when the volume ends.
     hidden: AtomicBool,
     /// Events wait to be delivered.
     events_pending: AtomicBool,
@@ -349,8 +350,8 @@ impl Replication {
                 return;
             }
             if now >= ticked + TICK_INTERVAL {
-                // The background thread may be in the user's callback, possibly waiting right here. Slots must still
-                // rejoin, and stalls must still time out.
+                // Run the replicator's timers here too, because the background thread may be stuck in a user's
+                // callback, or even in this wait. Slots must still rejoin, and stalls must still time out.
                 ticked = now;
                 if let Some(mut replicator) = self.replicator.try_lock() {
                     replicator.tick(now);
@@ -360,7 +361,8 @@ impl Replication {
                 continue;
             }
             let Some(key) = self.core.tickets.register(awaited, Waiter::Thread(parked.clone())) else { return };
-            // The replicator may have gone idle just before the append was published.
+            // Request a run of the replicator, which may have gone idle just before this commit's records reached the
+            // log buffer.
             self.poll_soon();
             if !self.core.tickets.has_reached(awaited) {
                 let mut sleep = (deadline - now).min(backoff.advance());

@@ -10,7 +10,7 @@ use std::task::Waker;
 pub(crate) struct Notices {
     /// Set by the first waiter. Until then, a commit only has to read this flag.
     is_used: AtomicBool,
-    /// The waiters. The VDL in here may lag behind that of the commits.
+    /// Those who wait for a newer state. This list has its own copy of VDL, which may lag behind the one for commits.
     waiting: CommitTickets,
 }
 

@@ -22,7 +22,7 @@ use crate::engine::slot::job::JobKind;
 use crate::engine::writer::tickets::{CommitTickets, EndReason};
 use std::time::Duration;
 
-/// Announces VDL.
+/// Tells the rest of the writer how far commits are acknowledged.
 pub(super) struct Acknowledger {
     /// Set while commits wait for the bucket.
     bucket: Option<BucketWait>,
@@ -109,7 +109,7 @@ impl Acknowledger {
     }
 }
 
-/// Changes the commit mode, and takes the bucket's confirmations.
+/// Switches between synchronous and local commit, and receives the reports of how much log is in the bucket.
 #[cfg(feature = "backup")]
 pub struct CommitModeHandle<'a> {
     pub(super) acknowledger: &'a mut Acknowledger,

@@ -10,7 +10,7 @@ use crate::engine::writer::replicator::repair::Repair;
 use crate::engine::writer::replicator::space;
 use crate::health::Away;
 
-/// Brings the slots to rest.
+/// The replicator's interface for a close, which needs all work on the slots to end.
 pub struct ClosingHandle<'a> {
     pub(super) copies: &'a mut CopySet,
     pub(super) repair: &'a Repair,

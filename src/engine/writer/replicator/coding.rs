@@ -45,7 +45,7 @@ pub struct Coding {
     step: PassStep,
     /// The last reason why coding is stuck, and the time since which no stripe has been converted.
     problem: Option<(CodingError, Duration)>,
-    /// The close waits for coding.
+    /// Whether the volume is closing and waits for erasure coding to finish.
     in_close: bool,
 }
 
@@ -131,7 +131,7 @@ impl Coding {
         }
     }
 
-    /// Whether the running task works on a stripe that has been partly freed.
+    /// Whether erasure coding is working on a stripe that has been partly freed.
     pub fn works_in(&self, freed: &FreedRanges) -> bool {
         self.running.as_ref().is_some_and(|running| freed.touches(running.task.at, running.task.at + STRIPE))
     }
@@ -300,7 +300,7 @@ impl CodingHandle<'_> {
         coding.running = None;
     }
 
-    /// Drops the running task. A swap may safely stop with only some slots converted.
+    /// Abandons the running erasure coding task. It is safe to leave a stripe converted on only some slots.
     pub(super) fn stop(&mut self) {
         self.coding.running = None;
         self.repair.set_waits_for_coding(false);
@@ -392,7 +392,8 @@ impl CodingHandle<'_> {
         self.coding.has_task(self.copies)
     }
 
-    /// Whether all stripes below `to` that are due have the configured form.
+    /// Whether all stripes below `to` that are due for conversion are stored as configured: erasure coded, or as full
+    /// copies.
     pub fn has_coded(&self, to: Lsn) -> bool {
         let setting = self.copies.cold();
         let is_done = self.coding.step == PassStep::Done || self.coding.pass.is_past(to);

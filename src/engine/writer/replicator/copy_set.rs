@@ -218,7 +218,7 @@ impl CopySet {
     }
 }
 
-/// What the rest of the writer may read.
+/// The accessors that code outside the replicator may use.
 impl CopySet {
     pub fn history(&self) -> &EpochHistory {
         &self.history

@@ -17,8 +17,8 @@ pub struct Drill {
 }
 
 impl Drill {
-    /// Starts a drill, and returns the slots that the caller must take out. Without slots or time, it ends the running
-    /// drill instead.
+    /// Starts a drill (fault injection), and returns the slots that the caller must take out of the quorum. If `slots`
+    /// is empty or `time` is zero, this ends the running drill instead.
     pub fn begin(
         &mut self,
         slots: &[Slot],

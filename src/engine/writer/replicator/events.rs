@@ -108,7 +108,7 @@ impl Replicator {
                 }
                 self.copies[slot].full = true;
             }
-            // The preallocated space just stays allocated.
+            // Failing to release preallocated space is harmless: it just stays allocated.
             JobKind::GiveBack => return,
             JobKind::ReadPart => return self.repair.part_read(slot, Lsn::NONE, None, now),
             JobKind::Punch => return self.punching.ended(slot, false, &mut self.copies),
@@ -195,7 +195,7 @@ impl Replicator {
         self.rejoining.slot_left(slot, why, &mut self.copies);
     }
 
-    /// Tells the parts about a slot whose rejoin job has succeeded.
+    /// Tells the replicator's components that a slot has rejoined.
     fn slot_rejoined(&mut self, slot: Slot, found: Rejoined) {
         if !self.rejoining.finish(slot, found, &mut self.copies) {
             return;

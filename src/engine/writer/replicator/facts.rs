@@ -44,7 +44,7 @@ pub struct SpaceFacts {
 pub struct CodingStatus {
     /// Coding has work that it can do.
     pub is_active: bool,
-    /// New log can be coded, because all six slots get it.
+    /// Whether newly written log can be erasure coded, because all six slots receive it.
     pub codes_new_log: bool,
     /// A stripe is being converted to fragments, or can be without waiting for anything that may itself need space.
     pub has_stripe_to_code: bool,

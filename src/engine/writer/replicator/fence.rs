@@ -12,8 +12,8 @@ use std::time::Duration;
 /// Actions that wait for a fence check that begins after they were requested.
 #[derive(Default)]
 pub struct FencedActions {
-    /// The slots to rejoin. Without the check, a replaced writer could format a slot that its successor has claimed,
-    /// and then count it as a voter.
+    /// The slots to rejoin. Without a fence check first, a replaced writer could format a slot that its successor has
+    /// claimed, and then count that slot toward its quorum.
     pub rejoin: SlotSet,
     /// Merge the tail files, and punch this unused range of addresses.
     pub merge: Option<(Lsn, Lsn)>,
@@ -51,10 +51,11 @@ pub struct FenceChecks {
     pub waiting: FencedActions,
     /// The actions that wait for the running check.
     in_check: FencedActions,
-    /// The disk runs a check, and reports its result as a completion.
+    /// Whether the disk layer is running a fence check, whose result it will report as a completion.
     on_disk: bool,
     query: Option<SlotQuery>,
-    /// No check starts before this time. It is set when fewer than three voters have answered the last check.
+    /// No fence check starts before this time. It is set when the last check got fewer than three answers that count
+    /// toward the quorum.
     not_before: Duration,
 }
 
@@ -76,7 +77,8 @@ impl FenceChecks {
         self.waiting.any() || copies.tickets.wants_check_after().is_some()
     }
 
-    /// Begins a check if VCL could move, or something waits for one. Returns the result if it is known at once.
+    /// Begins a fence check if VCL could advance, or if something waits for a check. Returns the result if it is known
+    /// at once.
     pub fn begin(&mut self, copies: &mut CopySet) -> Option<CheckResult> {
         seeded_bug!(VdlBeforeFence: advance_unchecked(copies));
         if copies.now < self.not_before || self.is_running() {
@@ -164,7 +166,7 @@ impl FenceChecks {
         Some((next_vcl, result))
     }
 
-    /// Ends the check if no slot is left to answer. The next poll begins another one.
+    /// Ends the fence check if no slot is left to answer. The replicator begins another one later.
     pub fn end_without_answers(&mut self, copies: &CopySet) {
         if copies.which(|copy| copy.has_job(JobKind::ReadClaims)).len() == 0 {
             self.query = None;

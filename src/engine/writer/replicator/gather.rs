@@ -15,7 +15,7 @@ use std::time::Duration;
 /// A group waits for more commits only if writing a group to four slots takes at least this long. On faster disks it is
 /// better to write while the program makes its next commits.
 const TRIP_MIN: Duration = Duration::from_micros(200);
-/// The longest time for which a group gathers.
+/// The longest time for which a group is delayed to collect more commits.
 const GATHER_MAX: Duration = Duration::from_millis(5);
 /// The number of MTRs in the last two groups that makes a burst.
 const BURST: u64 = 8;
@@ -44,7 +44,7 @@ pub struct Gathering {
     hold: Option<GatherDelay>,
     /// How many groups are sent without waiting for threads, after a group has waited for them in vain.
     skipped: u32,
-    /// How many of the `skipped` groups are still to come.
+    /// How many more groups are sent without waiting for further commits, because the last such wait was in vain.
     skips_left: u32,
     /// The last group that was sent contains a foreground commit.
     has_commits: bool,
@@ -52,8 +52,8 @@ pub struct Gathering {
 }
 
 struct GatherDelay {
-    /// How many times threads had waited for a commit when this delay began. The delay ends once as many threads wait
-    /// again as waited for the last group.
+    /// The total number of times that threads had waited for a commit when this group's delay began. The delay ends
+    /// once as many threads are waiting as waited for the previous group.
     from: u64,
     until: Duration,
 }
@@ -92,8 +92,8 @@ impl Gathering {
         }
         let waits = waits();
         let all_threads = self.threads + waits.threads - self.waits.threads;
-        // Do not delay the group for what may be a single thread. One thread is counted twice if it sent the second
-        // group before it began to wait.
+        // Delay the group only if more than one thread commits. A count of two may be a single thread: it is counted
+        // twice if it sent its second group before it began to wait.
         if all_threads <= 2 {
             return;
         }
@@ -103,8 +103,8 @@ impl Gathering {
         }
     }
 
-    /// Whether the open group waits for threads to come back. A waiting async task ends the hold, because it has no
-    /// timer.
+    /// Whether the open group is still delayed for the next commits of threads that were just acknowledged. The delay
+    /// ends as soon as an async task waits, because a task has no timer to end it.
     #[inline]
     pub fn holds(&mut self, now: Duration, waits: impl FnOnce() -> WaitCounts) -> bool {
         let Some(hold) = &self.hold else { return false };

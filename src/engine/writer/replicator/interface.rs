@@ -1,5 +1,5 @@
-//! The replicator's interface to the rest of the writer, beside `facts`: a handle for each part that takes requests,
-//! and the requests that involve several parts or a poll.
+//! The requests that the rest of the writer can make to the replicator: a handle for each of its parts, and methods for
+//! requests that involve several parts or a poll. Status queries are in `facts`.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot, SlotSet};
@@ -161,7 +161,8 @@ impl Replicator {
         Ok(())
     }
 
-    /// Ends a replacement, whether it succeeded or not, and retries the slot at once.
+    /// Ends the replacement of a slot's directory, whether it succeeded or not, and lets the slot try to rejoin at
+    /// once.
     pub fn end_replacement(&mut self, slot: Slot, now: Duration) {
         self.rejoining.end_replacement(slot, &mut self.copies, now);
     }
@@ -183,7 +184,8 @@ impl Replicator {
         &mut self.copies.quorum
     }
 
-    /// Changes `stall_max`, because scripted writers have a limit that is longer than any drill.
+    /// Changes `stall_max`. Writers in scripted tests need this, because their default is longer than any fault
+    /// injection drill.
     pub fn set_stall_max(&mut self, max: Duration) {
         self.stall = super::stall::StallWatch::new(max);
     }

@@ -20,12 +20,12 @@ use std::time::Duration;
 /// Decides when the open group is closed, and which slots get it at once.
 pub struct LogWriter {
     gathering: Gathering,
-    /// None if all slots are written at once.
+    /// Decides which slots' writes are deferred. None if all six slots are written at once.
     stagger: Option<Stagger>,
     pacer: Arc<Pacer>,
 }
 
-/// The decisions for one pass over the slots.
+/// The decisions for one pass in which the slots' next log writes are started.
 pub(super) struct WritePlan {
     pub has_closed_group: bool,
     /// The slots whose next write waits for more groups.
@@ -143,7 +143,7 @@ impl WritePlan {
         }
         let Some(frame) = copies.log.ring.get(from) else { return Err(FellBehind::LogDropped) };
         assert!(to <= copies.log.published(), "only encoded records are written");
-        // The next epoch starts above VCL + LAL (I5, I25).
+        // No write may pass VCL + LAL, because the next epoch starts above that address (I5, I25).
         assert!(to <= copies.quorum.vcl() + format::LAL, "no write passes the limit ahead of VCL");
         copies.quorum.submitted(slot, from, to);
         spans::sent(to);
@@ -153,9 +153,10 @@ impl WritePlan {
     }
 }
 
-/// Checks a slot that takes no write now. It fails once the ring has dropped the log that the slot needs. A full slot
-/// also fails at a close, so that the close is clean without it, and once log ahead of its cursor is freed: it could
-/// neither punch before writing that log, nor write before punching.
+/// Checks whether a slot that is not being written can still follow the log. It cannot once the ring has dropped log
+/// that it needs. A full slot also fails this check at a close, so that the close can be clean without it. It also
+/// fails once log above its cursor is freed, because it could neither punch before writing that log, nor write before
+/// punching.
 #[inline]
 fn check_lag(slot: Slot, copies: &CopySet, punching: &Punching) -> Result<(), FellBehind> {
     let vcl = copies.quorum.vcl();

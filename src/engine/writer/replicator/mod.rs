@@ -218,8 +218,8 @@ impl Replicator {
                 self.directory_lost(slot, now);
             }
             moved |= self.write_log();
-            // Maintenance gets its turn once the log has nothing left to do. It may ask for a fence check, which the
-            // next pass begins.
+            // Repair, erasure coding and superblock updates run only when log writes can make no more progress. They
+            // may request a fence check, which the next iteration begins.
             if !moved {
                 let had_request = self.fence.waiting.any();
                 moved = self.step_maintenance() || !had_request && self.fence.waiting.any();

@@ -58,7 +58,7 @@ impl Punching {
             self.punchable.add(*range);
         }
         self.punchable.absorb(history);
-        // Queue only the new ranges, because the earlier ones may cover most of the address space.
+        // Queue only the newly freed ranges for punching, because the earlier ones may cover most of the address space.
         let new: Vec<LogRange> = self.punchable.ranges().iter().flat_map(|range| before.lacks(*range)).collect();
         for slot in &mut self.slots {
             slot.pending.extend(&new);
@@ -168,7 +168,7 @@ impl PunchingHandle<'_> {
         self.punching.may_have_missed(slot);
     }
 
-    /// Why slots have ranges left to punch.
+    /// Describes the slots that still have freed ranges to punch, for the simulator's diagnostics.
     #[cfg(feature = "sim")]
     pub fn report(&self) -> String {
         let describe = |slot: Slot| {

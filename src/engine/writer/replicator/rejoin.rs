@@ -123,7 +123,8 @@ impl Rejoining {
         self.slots[slot.index()].in_replacement
     }
 
-    /// Ends a replacement, whether it succeeded or not, and retries the slot at once.
+    /// Ends the replacement of a slot's directory, whether it succeeded or not, and lets the slot try to rejoin at
+    /// once.
     pub fn end_replacement(&mut self, slot: Slot, copies: &mut CopySet, now: Duration) {
         let retries = &mut self.slots[slot.index()];
         retries.in_replacement = false;

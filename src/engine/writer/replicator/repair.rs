@@ -326,7 +326,7 @@ impl Repair {
         // If the part was freed during the job, do not mark it unrepairable: only a scrub would remove the mark.
         let is_kept = || part_at(&copies.kept, job.part.from, job.part.to, 1).is_some();
         if !is_complete && is_kept() {
-            // A slot that did not answer may have a good copy.
+            // Count only the slots that answered as lacking a good copy. A slot that did not answer may still have one.
             let answered = |slot: &Slot| running.copies[slot.index()].is_some();
             let sources = running.asked.iter().filter(answered).collect();
             seeded_bug!(ParkedBySilence: sources = running.asked);

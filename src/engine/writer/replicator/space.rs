@@ -17,13 +17,14 @@ const ALLOCATION_MIN: u64 = ALLOCATION_STEP_MIN;
 /// The bytes that a full slot tries to allocate at once. This is small, because the other slot on its disk may need the
 /// remaining space.
 const FULL_SLOT_STEP: u64 = format::BLOCK_MAX;
-/// A close leaves this much for the first commits of the next writer, so that they need not wait for space.
+/// A close leaves this much space allocated ahead of the log, so that the next writer's first commits need not wait for
+/// an allocation.
 const FIRST_COMMITS_BYTES: u64 = 64 << 10;
 /// The largest allocation step.
 const ALLOCATION_MAX: u64 = format::EXTENT;
 /// A new writer's allocation steps are limited to the bytes that it has written, or to this size if that is larger.
 const NEW_WRITER_STEP: u64 = 4 << 20;
-/// Optional space is not allocated on a disk with fewer free bytes than this.
+/// Space that is not strictly needed is not allocated on a disk with fewer free bytes than this.
 #[cfg(feature = "mount")]
 const OFFER_FREE_MIN: u64 = 64 << 20;
 /// The amount of space allocated at once is doubled if the last allocation is used up within this time.
@@ -34,7 +35,7 @@ pub struct SpaceAhead {
     target: Lsn,
     step: u64,
     step_max: u64,
-    /// When the target was moved last.
+    /// When `target`, the address up to which the slots should allocate space, was last raised.
     moved_at: Duration,
     /// The address up to which appends that free space need space allocated. On a full disk, it comes from the reserve.
     urgent: Lsn,
@@ -50,7 +51,8 @@ pub struct SpaceAhead {
     for_removals: Option<u64>,
     /// The size that the reserve's part for merges should have. It is allocated only once `for_removals` is set.
     for_merges: u64,
-    /// The inputs of `for_merges`: the bytes of inserts in the largest journal, and the bytes of all sorted runs.
+    /// The bytes of inserts in the largest journal, and the bytes of all sorted runs. They determine `for_merges`, the
+    /// part of the reserve that is kept for merges.
     inserted: u64,
     in_runs: u64,
     /// The slots whose reserve still has to be resized.
@@ -58,9 +60,9 @@ pub struct SpaceAhead {
     /// The maximum bytes that one job allocates on each slot. It shrinks as the disk fills up, so that the last free
     /// space is used too.
     job_bytes_max: [u64; SLOTS],
-    /// The priority of each slot's last allocation job.
+    /// The priority with which each slot was last asked to allocate space.
     asked: [SpaceNeed; SLOTS],
-    /// For each full slot, the highest priority for which it has no space.
+    /// For each full slot, the highest priority of allocation that it cannot satisfy.
     exhausted: [SpaceNeed; SLOTS],
 }
 
@@ -86,8 +88,8 @@ impl SpaceAhead {
         }
     }
 
-    /// Raises the allocation target when the end of the log comes near it, and asks the slots below the target to
-    /// allocate.
+    /// Keeps space allocated ahead of the log. When the log's end nears the address up to which the slots should have
+    /// space, this raises that address, and asks the slots that are below it to allocate.
     pub fn extend(&mut self, copies: &mut CopySet, now: Duration) {
         if copies.tickets.is_over() {
             return;
@@ -172,8 +174,8 @@ impl SpaceAhead {
             SpaceNeed::Reclaim | SpaceNeed::Swap => self.reclaiming = self.reclaiming.max(end),
         }
         if end > self.target {
-            // Allocation was too slow, so double the step to spare the next appends a wait. If a disk is filling up,
-            // keep the step, because its slots share the remaining space.
+            // Allocation was too slow, so allocate twice as much at a time to spare the next appends a wait. Do not if
+            // a disk is filling up, because its slots share the remaining space.
             if self.job_bytes_max == [ALLOCATION_MAX; SLOTS] {
                 self.step = (self.step * 2).min(self.step_max);
             }
@@ -221,8 +223,9 @@ impl SpaceAhead {
         copies.publish_space();
     }
 
-    /// Halves the amount that a slot allocates at once after its disk has refused an allocation, and lowers the target
-    /// of all slots to match. Returns false if the amount is already minimal, which means that the slot is full.
+    /// After a slot's disk has refused an allocation, halves the amount that the slot allocates at once, and makes all
+    /// slots allocate less far ahead to match. Returns false if the amount is already minimal, which means that the
+    /// slot is full.
     pub fn ask_for_less(&mut self, slot: Slot, copies: &mut CopySet) -> bool {
         let allocation = &mut self.job_bytes_max[slot.index()];
         if *allocation <= ALLOCATION_MIN {

@@ -64,8 +64,9 @@ impl Stagger {
         later
     }
 
-    /// The slots, the fastest first: those that had the newest group first. The slots of an AZ count as equally fast,
-    /// because they can share a flush: four slots of two AZs need two flushes, and four of three AZs need three.
+    /// Ranks the slots by speed: those that finished writing the newest group earliest come first. The two slots of an
+    /// AZ count as equally fast, because they can share a flush: four slots in two AZs need two flushes, but four slots
+    /// in three AZs need three.
     fn ranking(&self, quorum: &QuorumState) -> [Slot; SLOTS] {
         let mut slots = Slot::ALL;
         sort_few_by_key(&mut slots, |slot| (Reverse(quorum.cursor(*slot)), self.ended[slot.az()], *slot));

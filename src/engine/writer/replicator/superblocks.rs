@@ -28,11 +28,12 @@ pub struct Superblocks {
     with_old_epochs: SlotSet,
     /// Gaps, or the scrub's progress, are not in the superblocks yet.
     outdated: bool,
-    /// The slots whose slow or deferred writes the last round has listed as a gap. An update follows once they catch
-    /// up. Otherwise other processes would consider the copies incomplete until the next checkpoint.
+    /// The slots for which the last superblocks list a gap only because their writes were slow or deferred. The
+    /// superblocks are updated once these slots catch up. Otherwise other processes would consider the copies
+    /// incomplete until the next checkpoint.
     behind: SlotSet,
     updated_at: Duration,
-    /// Slots that get a superblock as soon as they can, because coding waits for it.
+    /// Slots that get a new superblock as soon as possible, because erasure coding waits for it.
     urgent: SlotSet,
     /// Bytes that were repaired since the last update.
     repaired: u64,
@@ -56,7 +57,8 @@ impl Superblocks {
         }
     }
 
-    /// Removes a replaced slot from the round, because its superblock may have been written to the old directory.
+    /// Stops counting a slot whose directory was replaced toward the superblock write in progress, because its
+    /// superblock may have gone to the old directory.
     pub fn leave_round(&mut self, slot: Slot) {
         if let Some(round) = &mut self.round {
             round.waiting = round.waiting.without(slot);
@@ -94,7 +96,7 @@ impl Superblocks {
         copies.give(slot, Job::RemoveOldEpochs { below: self.obsolete_below });
     }
 
-    /// Schedules an update, because the superblocks do not list the newest gaps.
+    /// Schedules a rewrite of the superblocks, because they do not list the newest gaps.
     pub fn mark_outdated(&mut self) {
         self.outdated = true;
     }
@@ -165,7 +167,7 @@ impl Superblocks {
         are_checked && !self.outdated
     }
 
-    /// When the next update is due.
+    /// When the superblocks are next due to be rewritten with the current gaps.
     pub fn due(&self, copies: &CopySet) -> Option<Duration> {
         (self.outdated && !copies.closing).then_some(self.updated_at + UPDATE_INTERVAL)
     }
@@ -187,7 +189,7 @@ pub struct SuperblocksHandle<'a> {
 }
 
 impl SuperblocksHandle<'_> {
-    /// Whether a round can succeed, because four live slots are not busy writing an older version.
+    /// Whether a new superblock can reach a quorum now, because four live slots are not busy writing an older one.
     pub fn can_begin_round(&self) -> bool {
         self.idle_slots().len() >= WRITE_QUORUM
     }
@@ -218,7 +220,8 @@ impl SuperblocksHandle<'_> {
         self.copies.disk.submit();
     }
 
-    /// True once four slots have the round's superblock, false if that is impossible, and `None` until it is decided.
+    /// True once four slots have stored the superblock that is being written, false if that has become impossible, and
+    /// `None` until then.
     pub fn round(&self) -> Option<bool> {
         self.superblocks.round()
     }
@@ -252,7 +255,7 @@ impl SuperblocksHandle<'_> {
         Slot::ALL.into_iter().filter(has_all).map(superblock).collect()
     }
 
-    /// Marks a clone as complete: from the next round on, its superblocks do not have the unfinished mark.
+    /// Marks a clone as complete: superblocks that are written from now on no longer flag it as unfinished.
     pub fn finish_clone(&mut self) {
         for copy in &mut self.copies.slots {
             copy.superblock.unfinished = false;

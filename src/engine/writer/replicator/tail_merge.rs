@@ -13,7 +13,8 @@ pub fn is_done(copies: &CopySet) -> bool {
 /// Sends the merge jobs to the live slots. Call this only after a clear fence check.
 pub fn begin(unused: (Lsn, Lsn), copies: &mut CopySet) {
     for slot in copies.quorum.live().minus(copies.which(|copy| copy.merged)).iter() {
-        // The slot's worker waits for an earlier process's writes to land in every range where the slot may have a gap.
+        // List every range where the slot may have a gap. Before it merges, the slot's worker waits for an earlier
+        // process's writes to those ranges to land.
         let possible_gaps = copies.quorum.gaps(slot).iter().copied().chain([copies.unchecked]).collect();
         seeded_bug!(DrainTailAlone: possible_gaps = Vec::new());
         let history = copies.history.clone();

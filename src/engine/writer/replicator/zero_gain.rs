@@ -9,12 +9,13 @@ use std::time::Duration;
 
 /// Space is always zeroed while the mean group is smaller than this.
 const SMALL_GROUP: u64 = 8 << 10;
-/// The number of groups before the first trial.
+/// The number of groups that are written before the first test of whether zeroing ahead speeds up writes.
 const FIRST_INTERVAL: u32 = 1024;
 /// The least and the greatest number of groups between later trials, which get rarer while their result stays the same.
 const INTERVAL_MIN: u32 = 8192;
 const INTERVAL_MAX: u32 = 8 * INTERVAL_MIN;
-/// The number of groups in a trial without zeros. The trial ends after `GROUPS_IF_SLOWER` if they are clearly slower.
+/// The number of groups that are timed while testing the write speed without zeroing ahead. The test ends after
+/// `GROUPS_IF_SLOWER` groups if they are clearly slower.
 const GROUPS_WITHOUT: u32 = 64;
 const GROUPS_IF_SLOWER: u32 = 8;
 /// The number of groups that are timed in a trial of zeroing ahead. As many are skipped first, because the zeros must
@@ -28,7 +29,7 @@ const TRIP_MAX: Duration = Duration::from_millis(50);
 pub enum GroupSpace {
     Zeroed,
     Unwritten,
-    /// Some slots were zeroed there, but fewer than four.
+    /// The group's space had been zeroed in advance on some slots, but on fewer than four.
     Mixed,
 }
 
@@ -40,7 +41,7 @@ enum TrialStage {
     TryingWith,
 }
 
-/// The sums over the last few hundred groups of one kind.
+/// The total write time and size of the last few hundred groups that were written with zeroing ahead, or without it.
 #[derive(Clone, Copy, Default)]
 struct Trips {
     count: u32,
@@ -69,8 +70,8 @@ impl Trips {
 
 pub struct ZeroGain {
     stage: TrialStage,
-    /// The number of groups until the next trial of whether zeroing pays, or until a trial with zeros starts timing
-    /// groups.
+    /// The number of groups until the next test of whether zeroing ahead pays. In a test with zeroing, the number until
+    /// timing begins.
     left: u32,
     interval: u32,
     mean_group: u64,
@@ -140,8 +141,8 @@ impl ZeroGain {
     }
 
     fn decide(&mut self, before: TrialStage) {
-        // Round trips of groups of different sizes are not comparable. Keep zeroing then, because that mistake costs
-        // less.
+        // Write times cannot be compared if the groups differed much in size. In that case keep zeroing, because
+        // needless zeroing costs less than missing zeroing.
         let are_alike = (0.5..=2.0).contains(&(self.with.mean_bytes() / self.without.mean_bytes()));
         let gains = self.with.mean_seconds() < 0.95 * self.without.mean_seconds();
         self.stage = if gains || !are_alike { TrialStage::With } else { TrialStage::Without };

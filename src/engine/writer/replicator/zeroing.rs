@@ -49,7 +49,7 @@ const BURST: u64 = 8 << 20;
 /// A writer zeroes nothing ahead of the log until it has written this many groups, or a quarter of the unit of zeroing.
 /// For so short a run, zeroing would take longer than the commits.
 const GROUPS_MIN: u64 = 8;
-/// Space is zeroed as far ahead as the log grows in about this time.
+/// Disk space is zeroed ahead of the log, as far as the log grows in about this time.
 const LEAD_TIME: Duration = Duration::from_secs(1);
 /// The minimum and maximum space that is kept zeroed ahead of the log, in units of zeroing (chunks).
 const LEAD_CHUNKS: (u64, u64) = (2, 32);
@@ -86,14 +86,15 @@ struct SlotZeroing {
     begun: Duration,
     /// All of the slot's zeros below this address are durable.
     durable_to: Lsn,
-    /// The value that `durable_to` gets when the running job succeeds.
+    /// The address up to which the slot's zeros will be durable (`durable_to`) once the running zeroing job succeeds.
     flushing_to: Lsn,
 }
 
 impl SlotZeroing {
     fn begin(&mut self, from: Lsn, to: Lsn, flushes: bool, now: Duration) {
         self.begun = now;
-        // A slot that has rejoined is zeroed again, and may be another disk.
+        // The range may start below `durable_to`: zeroing starts over when a slot rejoins, because it may be on another
+        // disk.
         self.durable_to = self.durable_to.min(from);
         self.flushing_to = if flushes { to } else { self.durable_to };
     }
@@ -107,7 +108,7 @@ impl SlotZeroing {
     }
 }
 
-/// The address up to which the pacer has allowed zeros on every slot.
+/// The address up to which all slots may be zeroed ahead of the log, as far as the budget for background work allows.
 #[derive(Default)]
 struct ZeroTarget {
     address: Lsn,
@@ -117,8 +118,8 @@ struct ZeroTarget {
 }
 
 impl ZeroTarget {
-    /// Keeps the address to be zeroed up to about `lead` bytes ahead of the log's tail. The urgency (lag) reported to
-    /// the pacer is 0 at 9/8 of `lead`, and 1 at 7/8.
+    /// Advances the address up to which slots are zeroed, so that it stays about `lead` bytes ahead of the log's tail.
+    /// The urgency reported to the pacer is 0 at a distance of 9/8 of `lead`, and 1 at 7/8.
     fn advance(&mut self, tail: Lsn, lead: u64, vdl: Lsn, pacer: &Pacer, now: Duration) {
         if tail < self.ask_at_tail && now < self.ask_at {
             return;
@@ -134,7 +135,8 @@ impl ZeroTarget {
             // One slow commit looks like a pause, and a burst of zeros would make the next one slow, too.
             Pace::FullSpeed | Pace::Wait => 0,
             Pace::Step(bytes) => {
-                // Zeroing asks the pacer first after each commit, so it leaves half of the budget to other work.
+                // Take only half of the budget for background work. Zeroing asks for it first after each commit, and
+                // would otherwise leave nothing for other work.
                 let bytes = missing.min(bytes as u64 / 2);
                 pacer.spend(bytes, lag);
                 bytes
@@ -201,7 +203,7 @@ impl Zeroing {
         self.growth.count(bytes, now);
     }
 
-    /// Starts timing a group that is sent to idle slots, if `ZeroGain` needs its round trip.
+    /// Starts timing the write of a group to idle slots, if the time is needed to decide whether zeroing ahead pays.
     #[inline]
     pub fn sent(&mut self, from: Lsn, to: Lsn, quorum: &QuorumState, now: Duration) {
         if !self.gain.counts_group(to - from) {
@@ -223,7 +225,7 @@ impl Zeroing {
         }
     }
 
-    /// Begins jobs on the slots with the least zeroed space, if they have too little.
+    /// Starts zeroing on the slots with the least zeroed space ahead of the log, if they have too little.
     pub fn begin(&mut self, copies: &mut CopySet) {
         let tail = copies.log.tail();
         let now = copies.now;

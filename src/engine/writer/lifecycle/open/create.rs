@@ -38,7 +38,8 @@ impl OpenVolume {
         options: &Options,
         backup: Option<&Backup>,
     ) -> Result<OpenVolume, OpenError> {
-        // Directories that already hold a volume are refused for that reason, whatever the bucket holds.
+        // If the directories already hold a volume, report that error, and do not check the bucket for an existing
+        // backup.
         let is_occupied = backup.is_some() && new_place::answers(at)? && new_place::judge(at)? == PlaceVerdict::Open;
         if !is_occupied {
             existing_backup::check_none(backup, None)?;

@@ -83,7 +83,7 @@ fn check_is_no_list(path: &Path) -> Result<(), OpenError> {
     )))
 }
 
-/// A single directory that is not empty may be one of a volume's three.
+/// Improves the "not empty" error if the caller has passed only one of a volume's three directories.
 fn explain_one_of_three(at: &Placement, error: OpenError) -> OpenError {
     let ([only], OpenError::NotEmpty(_)) = (at.paths(), &error) else { return error };
     let Some(slot) = Slot::ALL.into_iter().find(|slot| only.join(format!("slot-{slot}")).is_dir()) else {

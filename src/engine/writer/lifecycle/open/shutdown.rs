@@ -128,7 +128,8 @@ impl OpenVolume {
         result
     }
 
-    /// Makes way for the next writer, if this one has ended. Its views can still be read.
+    /// Releases the control socket, files and locks for the next writer, if this one has ended. Its views can still be
+    /// read.
     pub fn retire(&self) {
         let mut retired = self.retired.lock();
         if self.writer.tickets.is_over() && !self.closing.swap(true, Ordering::SeqCst) {

@@ -23,7 +23,8 @@ impl Repair {
         self.waits_for_coding = waits;
     }
 
-    /// Takes the lowest stripe that repairs have left in the wrong form.
+    /// Removes and returns the lowest stripe that repair left as a full copy where it should be a fragment, or the
+    /// reverse.
     pub fn take_unswapped(&mut self) -> Option<Lsn> {
         self.unswapped.take()
     }
