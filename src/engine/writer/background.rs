@@ -31,8 +31,8 @@ pub(super) fn run(writer: &Writer, surroundings: &Surroundings) {
 }
 
 impl Writer {
-    /// Runs one turn of the background thread, which does all work that is due. Returns the time until the next turn,
-    /// or `None` if no timer is pending.
+    /// Runs one pass (*turn*) of the background thread, which does all work that is due. Returns the time until the
+    /// next pass, or `None` if no timer is pending.
     pub fn housekeep(&self) -> Option<Duration> {
         let now = self.clock.now();
         let (next_tick, busy) = {

@@ -96,8 +96,8 @@ impl WriterCore {
         false
     }
 
-    /// Waits for progress after `turn` was read, for at most `timeout`. In a simulated volume it may return early, so
-    /// callers must recheck their condition.
+    /// Waits until the progress counter differs from `turn`, for at most `timeout`. In a simulated volume it may return
+    /// early, so callers must recheck what they wait for.
     pub fn wait_for_progress(&self, turn: u64, timeout: Duration) {
         if !self.drive() {
             self.progress.wait(turn, timeout);

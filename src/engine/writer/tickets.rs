@@ -127,8 +127,8 @@ impl CommitTickets {
         if awaited.is_confirmed {
             self.confirmation_wanted.fetch_max(awaited.check, Ordering::SeqCst);
         }
-        // Recheck after the request: either this thread sees a concurrent check end, or `check_is_clear` sees the
-        // request.
+        // Check again after requesting the fence check, to avoid a race with one that is just ending: either this
+        // thread sees its result, or `check_is_clear` sees the request.
         !self.is_checked(awaited)
     }
 

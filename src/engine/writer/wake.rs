@@ -11,7 +11,7 @@ pub(crate) const SOON: Duration = Duration::from_millis(20);
 pub(crate) struct BackgroundWaker {
     state: Mutex<WakeState>,
     condition: Condvar,
-    /// Counts calls of [`BackgroundWaker::wake`], so that one during a turn of the thread is not missed.
+    /// Counts calls of [`BackgroundWaker::wake`], so that a call is not missed while the background thread is busy.
     begun: AtomicU64,
     /// The background thread is sleeping for longer than [`SOON`], so new work must wake it.
     sleeps_long: AtomicBool,
@@ -43,7 +43,7 @@ impl BackgroundWaker {
         self.condition.notify_one();
     }
 
-    /// Ends the background thread after its current turn.
+    /// Tells the background thread to end once it has finished its current pass through its work.
     pub fn stop(&self) {
         let mut state = self.state.lock();
         state.stop = true;
@@ -51,8 +51,8 @@ impl BackgroundWaker {
         self.condition.notify_one();
     }
 
-    /// The wake-up counter. The background thread reads it before a turn, and passes it to [`BackgroundWaker::sleep`]
-    /// afterward.
+    /// The wake-up counter. The background thread reads it before each pass through its work, and gives it to
+    /// [`BackgroundWaker::sleep`] afterward.
     pub fn begun(&self) -> u64 {
         self.begun.load(Ordering::SeqCst)
     }
@@ -62,8 +62,8 @@ impl BackgroundWaker {
     pub fn sleep(&self, timeout: Option<Duration>, begun: u64) -> bool {
         let mut state = self.state.lock();
         self.sleeps_long.store(timeout.is_none_or(|timeout| timeout > SOON), Ordering::SeqCst);
-        // Write the counter, as `wake` does, to order the two calls: either `sleep` sees the new work, or `wake` sees
-        // that the thread sleeps.
+        // Access the wake-up counter with a write, as `wake` does, to order the two calls: either `sleep` sees the new
+        // work, or `wake` sees that the thread sleeps.
         let missed = self.begun.fetch_add(0, Ordering::SeqCst) != begun;
         let timeout = if missed { Some(timeout.map_or(SOON, |timeout| timeout.min(SOON))) } else { timeout };
         if !state.work {
@@ -103,12 +103,12 @@ impl Progress {
         self.turn.load(Ordering::SeqCst)
     }
 
-    /// Waits for progress since `turn` was read, for at most `timeout`.
+    /// Waits until the progress counter differs from `turn`, for at most `timeout`.
     pub fn wait(&self, turn: u64, timeout: Duration) {
         let mut guard = self.lock.lock();
         self.waiting.fetch_add(1, Ordering::SeqCst);
-        // Write the counter to order this call and `moved`: either `wait` sees the progress, or `moved` sees the
-        // waiter.
+        // Access the progress counter with a write, to order this call against `moved`: either `wait` sees the
+        // progress, or `moved` sees the waiter.
         if self.turn.fetch_add(0, Ordering::SeqCst) == turn {
             self.condition.wait_for(&mut guard, timeout);
         }

@@ -86,8 +86,8 @@ pub(crate) enum ReserveUse {
     Merge,
     /// The MTR lists removed keys. It must leave the space that rewriting and freeing pages need.
     Removal,
-    /// The MTR empties a unit of the log, and leaves `for_cleaner` bytes for the cleaner to relocate the rest of the
-    /// unit.
+    /// The MTR rewrites pages to empty a range of the log, so that the range can be freed. It leaves `for_cleaner`
+    /// bytes for the cleaner to relocate the range's other pages.
     Rewrite { for_cleaner: u32 },
 }
 

@@ -35,7 +35,8 @@ pub fn depth_target(page_size: u64, delta: usize) -> u8 {
 pub const DEPTH_MAX: u8 = 32;
 const _: () = assert!(crate::engine::page::cache::CHAIN_MAX >= DEPTH_MAX as usize);
 
-/// The maximum bytes of optional folds in one MTR, so that small patches to many cached pages still fit into an MTR.
+/// The maximum bytes that one MTR spends on shortening chains of deltas before that is necessary. The limit lets small
+/// patches to many cached pages still fit into an MTR.
 const FOLDED_MAX: u64 = format::MTR_MAX / 4;
 
 /// A page after all changes of an MTR, which is logged as one record in place of them.

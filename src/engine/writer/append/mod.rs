@@ -155,7 +155,8 @@ impl Appender {
                 let end = self.finish(prepared);
                 self.filler_covers.store(end.0, Ordering::Relaxed);
                 self.replication.poll();
-                // With `stagger`, two slots get the filler later, which needs the background thread.
+                // Wake the background thread, because with `stagger` it must later write the filler to the last two
+                // slots.
                 self.core.background.wake();
                 Ok(end)
             }

@@ -80,7 +80,7 @@ fn share(lag: f64) -> f64 {
 /// I/O.
 #[derive(Default)]
 struct Budget {
-    /// Negative after a step that was larger than the budget.
+    /// The remaining budget for background work. It is negative after a step that exceeded the budget.
     left: f64,
     /// The total of committed bytes, and the time, at the last call of [`Budget::earn`].
     committed: u64,
@@ -131,7 +131,7 @@ impl Pacer {
         self.commit_us.store(now.as_micros() as u64, Ordering::Relaxed);
     }
 
-    /// The log above this address has only background work.
+    /// The end of the last foreground commit. The log above it holds only background work.
     #[inline]
     pub fn commit_end(&self) -> Lsn {
         Lsn(self.commit_end.load(Ordering::SeqCst))
@@ -148,7 +148,7 @@ impl Pacer {
         budget.pace(lag)
     }
 
-    /// Charges the budget for the `bytes` that work with this lag has appended in a [`Pace::Step`].
+    /// Charges the budget for the `bytes` that background work with the urgency `lag` has appended in a [`Pace::Step`].
     pub fn spend(&self, bytes: u64, lag: f64) {
         self.budget.lock().spend(bytes, lag);
     }

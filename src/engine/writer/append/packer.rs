@@ -1,7 +1,8 @@
 //! Decides which payloads are compressed (*packed*).
 //!
-//! If [`Options::pack`](crate::Options::pack) is set, all payloads are tried, or none. If it is not set, a store
-//! compresses by default. That must cost little on incompressible data, so fewer payloads are tried after each miss.
+//! If [`Options::pack`](crate::Options::pack) is set, it turns compression on or off for all payloads. If it is not
+//! set, a store compresses by default. That must cost little on incompressible data, so after each payload that
+//! compresses badly, more payloads are skipped.
 
 use crate::engine::format::pack;
 use crate::engine::writer::shared::WriterCore;
@@ -31,7 +32,8 @@ impl Packer {
         self.is_default.store(true, Relaxed);
     }
 
-    /// Compresses a payload, or skips it after recent misses. A skipped payload is still logged without its zeros.
+    /// Compresses a payload, unless recent payloads have compressed badly. A payload that is skipped for that reason is
+    /// still logged without its zeros.
     fn pack_or_skip(&self, plain: &[u8]) -> Option<Bytes> {
         if plain.len() < pack::LEN_MIN {
             return None;
@@ -50,7 +52,8 @@ impl Packer {
 
     /// Whether payloads are compressed.
     pub fn packs(&self, core: &WriterCore) -> bool {
-        // A compressed page's length would leak information about encrypted contents. An open volume can get a key.
+        // Do not compress encrypted volumes by default, because a compressed page's length would leak information about
+        // its contents. Check each time, because a volume can get a key while it is open.
         core.options.pack.unwrap_or_else(|| self.is_default.load(Relaxed) && core.key_store().ring().is_none())
     }
 

@@ -508,7 +508,7 @@ impl Appender {
 fn after_record(before: CachedPage, record: &PlannedRecord, lsn: Lsn, page_size: usize) -> CachedPage {
     let PlannedRecord { fields, payload, after, .. } = record;
     if fields.kind != RecordKind::Delta {
-        // The caller's bytes may be a small part of a large allocation.
+        // Copy the page for the cache, because the caller's bytes may be a small part of a large allocation.
         let copy = || if payload.is_empty() { vec![0; page_size] } else { payload.to_vec() }.into();
         return CachedPage::image(lsn, after.clone().unwrap_or_else(copy), Lsn::NONE);
     }
@@ -613,7 +613,7 @@ fn plan_records(
         planned.push(PlannedRecord { after, steps, ..record });
     }
     if planned.is_empty() {
-        // No page has changed, but the MTR needs an end.
+        // No page has changed, so add a filler: an MTR needs at least one record to mark its end.
         planned.push(PlannedRecord::of_page(PageId::ROOT, RecordKind::Filler, Patch::default(), None));
     }
     for (page, moved) in &content.moved {

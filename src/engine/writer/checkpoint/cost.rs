@@ -47,14 +47,14 @@ impl Cost {
     }
 }
 
-/// A page table under this workload, and a log that keeps only addresses.
+/// A model of the page table under a test workload. Its log keeps only addresses, and no contents.
 struct TableModel {
     workload: Workload,
     log: LogBuffer,
     layer: Layer,
     pending: PendingChanges,
     random: Random,
-    /// The length of a full node.
+    /// The length of a full page table node, in bytes.
     node_len: usize,
     cost: Cost,
 }
@@ -150,7 +150,7 @@ impl TableModel {
     }
 }
 
-/// The cost of `count` checkpoints, after `before` others that make it steady.
+/// Measures the cost of `count` checkpoints, after `before` warm-up checkpoints.
 fn steady_cost(workload: Workload, before: u64, count: u64) -> Cost {
     let mut table = TableModel::new(workload);
     table.checkpoints(before);

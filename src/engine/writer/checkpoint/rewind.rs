@@ -94,8 +94,8 @@ impl Rewind {
                     }
                 }
                 RewindPhase::Rewind(_, Some(before)) if generation == *before => return Ok(None),
-                // The new page index becomes visible a moment before the new timeline, and an MTR that began in between
-                // would fail.
+                // Do not report success until the rewind has fully ended. The restored page index becomes visible a
+                // moment earlier, and an MTR that began in that moment would fail.
                 RewindPhase::Rewind(..) if owner.timeline.is_on() => return Ok(None),
                 RewindPhase::Rewind(undo, _) => return Ok(Some(*undo)),
             }

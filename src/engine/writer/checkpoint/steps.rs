@@ -325,7 +325,8 @@ impl Checkpoint {
     /// Decides which leaves are written, and which changes go into a run.
     fn choose(&mut self, owner: &Checkpointer) -> Result<(), WriteError> {
         assert!(self.changes.is_sorted_by(|a, b| a.0 < b.0), "each page has one change, and leaves can search them");
-        // An open replays the log from the redo point on, on top of this table.
+        // An open replays the log from the redo point on top of this page table, so the table may hold only older
+        // changes.
         assert!(self.changes.iter().all(|(_, entry)| entry.lsn() < self.redo), "entries lie below the redo point");
         let options = &owner.core.options;
         let root = &self.root;
@@ -432,7 +433,7 @@ impl Checkpoint {
             if std::mem::take(&mut self.replaces_runs) {
                 self.root.runs.drain(..self.root.runs.len() - self.parts.len());
             }
-            // Without pending changes no run is needed.
+            // If all page table changes are now in leaves, the logged lists of changes (*runs*) are no longer needed.
             self.root.pending = std::mem::take(&mut self.choice.pending);
             if self.root.pending == PendingChanges::default() {
                 self.root.runs.clear();
@@ -490,7 +491,7 @@ impl Checkpoint {
         (!self.gives_back.is_empty()).then_some(&self.past)
     }
 
-    /// Ends the checkpoint: the new root replaces the old one and the frozen layer.
+    /// Ends the checkpoint: the new page table root replaces the old root and the overlay's frozen layer.
     fn end(&self, owner: &Checkpointer) {
         let append = owner.core.log_buffer.lock();
         let map = owner.core.reads.pages.map();
@@ -518,7 +519,8 @@ impl Checkpoint {
 
     /// Replaces the page index with one that has the new root. The caller holds the append lock.
     fn replace(&self, owner: &Checkpointer, map: &PageIndex, current: Arc<Layer>) {
-        // The retained past states change together with the page index, so that both belong to the same timeline.
+        // Replace the retained past states together with the page index, so that no one sees one from before a rewind
+        // and the other from after it.
         owner.timeline.set_retention(self.past.clone());
         owner.core.reads.pages.set_map(PageIndex {
             current,

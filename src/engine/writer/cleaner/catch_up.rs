@@ -19,9 +19,9 @@ const OPEN_TIMEOUT: Duration = Duration::from_millis(500);
 const DEAD_BYTES_TOLERATED: u64 = format::EXTENT / 4;
 
 impl Cleaner {
-    /// Reclaims space before an open after a kill returns, if far too much log is kept. A process that is killed early
-    /// never reaches its close, and its background thread gets little done. A store only takes the checkpoint here, and
-    /// leaves the rest to its first commit.
+    /// After a kill, reclaims space before the open returns, if the log is far too large. This is needed because a
+    /// process that is killed early never reaches its close, and its background thread gets little done. A store takes
+    /// only the checkpoint here, and leaves the rest to its first commit.
     pub fn catch_up_at_open(&self) {
         let begun = self.core.clock.now();
         if !self.core.options.reclaim || self.tail_merge.settles_in(begun).is_some() {

@@ -16,7 +16,7 @@ pub(super) struct LiveChain {
     /// The page's version (an LSN), which its records keep when they are relocated.
     pub(super) original_lsn: Lsn,
     pub(super) chain: Chain,
-    /// The deltas that were read.
+    /// The page's delta records that were read while following its chain.
     pub(super) records: Vec<(Lsn, OwnedRecord)>,
 }
 

@@ -53,7 +53,7 @@ pub(super) struct ExtentCleaner {
     /// Pages that were found in the log or the page table leaf just read, and whose live records are still to be looked
     /// up.
     pages: Vec<PageId>,
-    /// Pages that were looked up.
+    /// The pages whose live records have already been looked up for this extent.
     seen: HashSet<PageId>,
     /// Pages that must be relocated and are in no MTR yet.
     planned: Vec<(PageId, PlannedPage)>,
@@ -196,7 +196,8 @@ impl Relocator {
     ) -> Result<CleanerStep, WriteError> {
         let low_space = extent.low_space;
         let batch_bytes = if low_space { BATCH_LOW_SPACE } else { state.pace.turn_bytes.unwrap_or(BATCH_BYTES).max(1) };
-        // A partly cleaned frame frees nothing, so nothing is relocated until everything is known to fit.
+        // When space is low, relocate nothing until all live pages of the range are known to fit, because a partly
+        // cleaned frame frees no space.
         let gathers = low_space && !(extent.pages.is_empty() && extent.parts.is_empty() && extent.leaves.is_empty());
         if !gathers && extent.purpose == CleaningPurpose::Trial {
             state.damage = DamageWork::AboveRedo(extent.run);
@@ -331,7 +332,8 @@ impl Relocator {
         };
         let reader = &self.core.reads.pages.reader;
         let Ok(part) = reader.part(from, to) else {
-            // A restore is about to fetch the part. Otherwise only the page table shows what is live there.
+            // This part of the log cannot be read. During a restore it will soon be fetched from the bucket. Otherwise,
+            // search the page table to find out which pages are live there.
             if !reader.is_restoring()
                 && let Ok(leaves) = self.all_leaves(extent.run)
             {
@@ -431,7 +433,8 @@ impl Relocator {
                 let bytes = self.core.reads.pages.read_uncached(page, head, records_read)?;
                 let what = if bytes.iter().all(|b| *b == 0) { ChangeKind::Zero } else { ChangeKind::Put(bytes) };
                 let planned = PlannedPage { head, original_lsn, base: None, changes: vec![what], bytes: page_size };
-                // If the log was not read, only the image's own record shows whether the page is compressed.
+                // If the extent's log was not read, read the header of the page's image to find out whether the page is
+                // compressed.
                 let record = || self.core.reads.pages.record(page, image_at, record::HEADER);
                 let packs =
                     part.is_none() && !self.appender.packs() && record().is_ok_and(|record| record.fields.packed);

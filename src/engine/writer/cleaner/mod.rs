@@ -56,12 +56,12 @@ pub(super) mod throttle;
 
 /// The value that is used instead of [`LEAST_DEAD`] when a caller has asked for all space that can be reclaimed.
 const LEAST_DEAD_ASKED: u64 = 32;
-/// While the cleaner waits for something, it rests this many times as long as its turn took.
+/// While the cleaner waits for something, it rests this many times as long as it last ran.
 const REST_FACTOR: u32 = 3;
 /// The shortest rest of a cleaner that waits for something.
 const REST_MIN: Duration = Duration::from_millis(5);
-/// The cleaner rests in proportion to the duration of its last turn, counting at most this time. A longer turn means
-/// that a disk hung or the process was stopped.
+/// The cleaner rests in proportion to how long it last ran, counting at most this time. A longer run means that a disk
+/// hung or the process was stopped.
 const TOOK_MAX: Duration = Duration::from_millis(200);
 /// Deferred cleaning starts this long after the last commit.
 const DEFERRAL: Duration = Duration::from_millis(500);
@@ -89,7 +89,7 @@ fn low_space_unit(facts: &SpaceFacts) -> u64 {
     if facts.coding.coded_below.is_none() { format::FRAME } else { STRIPE }
 }
 
-/// The result of a step.
+/// The result of one step of the cleaner.
 enum CleanerStep {
     /// The next step can follow at once.
     More,
@@ -177,13 +177,14 @@ impl Cleaner {
         *self.spared.lock() = from.map(|from| (from, now + SPARED_MAX));
     }
 
-    /// The pacer's lag for the work that frees the pages announced by `spare_from`. It reaches 1 shortly before the
-    /// cleaner must relocate them.
+    /// The urgency of freeing the pages that `spare_from` has announced as soon to be freed. It reaches 1 (full speed)
+    /// shortly before the cleaner would have to relocate them.
     pub fn lag_of_spared(&self) -> f64 {
         *self.spared_lag.lock()
     }
 
-    /// Runs the cleaner for one turn. Returns the time until the next turn, or `None` if there is nothing to do.
+    /// Runs the cleaner for one short time slice (*turn*). Returns the time until it should run again, or `None` if
+    /// there is nothing to do.
     pub fn run(&self, now: Duration) -> Option<Duration> {
         if !self.core.options.reclaim || self.core.tickets.is_over() || self.core.reads.closed.load(Ordering::SeqCst) {
             return None;
@@ -285,7 +286,7 @@ impl Cleaner {
         })
     }
 
-    /// Decides whether the log that `spare_from` has announced is left alone in this turn.
+    /// Decides whether the cleaner still skips the log whose pages `spare_from` has announced as soon to be freed.
     fn update_spared(
         &self,
         state: &mut CleanerState,
@@ -370,7 +371,7 @@ impl Cleaner {
         self.puncher.is_ready(now)
     }
 
-    /// The unit of cleaning.
+    /// The number of bytes of log that are cleaned as one unit.
     fn unit(&self, state: &CleanerState) -> u64 {
         if state.estimate.unit > 0 { state.estimate.unit } else { self.core.options.reclaim_unit }
     }

@@ -9,7 +9,7 @@ use crate::engine::writer::cleaner::Cleaner;
 /// appended or freed.
 const REQUEST_PROGRESS_MIN: u64 = 256 << 10;
 
-/// The number of cleaner turns for which a writer without space waits for a checkpoint. Only a checkpoint frees log
+/// How many times the cleaner runs while a writer without space waits for a checkpoint. Only a checkpoint frees log
 /// above the redo point, or log that has left the history window.
 const CHECKPOINT_TURNS: u32 = 200;
 /// A writer without space waits for a checkpoint only if this much log lies above the redo point.
@@ -31,7 +31,7 @@ impl Cleaner {
         let mut state = self.state.lock();
         state.request.below = Lsn::MAX;
         if state.pace.stuck_at.is_some_and(|at| progress > at) {
-            // Pages were freed since, so the cleaner need not rest before it tries again.
+            // Pages were freed since the cleaner began to rest, so it may try again at once.
             state.pace.wake();
         }
         if !state.request.for_space
@@ -40,8 +40,8 @@ impl Cleaner {
             state.request_space(LEAST_DEAD);
             let above = self.appender.appended().0.saturating_sub(self.checkpointer.redo().0);
             let held = u64::from(!self.timeline.retention().retained.is_empty());
-            // A checkpoint takes some of the space that a close needs, so a second one is requested only after
-            // something was freed.
+            // Each checkpoint uses up some of the space that a close will need, so request another only if log was
+            // freed since the last request.
             let may_ask = state.request.checkpoints_asked_at.is_none_or(|at| at < state.freed_bytes);
             if may_ask && (above > log_min || held > 0) {
                 state.request.checkpoints_asked_at = Some(state.freed_bytes);

@@ -118,7 +118,8 @@ impl Cleaner {
 
     /// Whether all log below `below` is punched, or kept for past states.
     fn is_freed_below(&self, below: Lsn) -> bool {
-        // Keep checkpoints from ending, because one that ends moves ranges from one list to the next.
+        // Keep checkpoints from ending meanwhile, because one that ends moves ranges from the list of cleaned ranges to
+        // the list of freed ones.
         let no_checkpoint = self.checkpointer.running();
         let state = self.state.lock();
         let facts = self.replication.space_facts();

@@ -142,7 +142,8 @@ impl Cleaner {
         let has_ended = self.wait_until(self.step_timeout(), || {
             if self.views_hold_log() {
                 renew_view();
-                // Other threads drop their views soon, unless the views belong to the user.
+                // Wait briefly for the views that keep the freed log. The engine's own threads drop their views soon,
+                // but the user may not.
                 is_kept = !self.wait_until(VIEW_RENEWAL_TIME, || !self.views_hold_log());
             }
             is_kept || !self.may_reclaim()

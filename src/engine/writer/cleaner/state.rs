@@ -84,7 +84,7 @@ impl CleanerRequest {
 pub(super) struct PaceState {
     /// The cleaner takes no step before this time.
     pub rests_until: Duration,
-    /// The bytes that the present turn may relocate, unless it runs at full speed.
+    /// The bytes that the cleaner may relocate in its current time slice. None if it runs at full speed.
     pub turn_bytes: Option<usize>,
     /// There was no space to relocate the pages of an extent. Until this time single frames are cleaned, which need
     /// little.
@@ -170,7 +170,8 @@ impl CleanerState {
         self.request.for_space
     }
 
-    /// The address above which log is left alone because its pages are about to be freed. Requests override it.
+    /// The address above which log is not cleaned, because its pages are about to be freed. This does not apply while a
+    /// request for space or re-encryption is pending.
     pub(super) fn spared_from(&self) -> Lsn {
         if self.request.is_pending() { Lsn::MAX } else { self.pace.spared.unwrap_or(Lsn::MAX) }
     }

@@ -19,10 +19,10 @@ const SAMPLES_PER_CHOICE: usize = 16;
 /// With nothing to do, the cleaner checks again this many times for each unit that is appended.
 const IDLE_CHECKS_PER_UNIT: u64 = 16;
 
-/// The units of log that may be cleaned now.
+/// The ranges of the log (extents or smaller units) that may be cleaned now.
 struct Candidates {
     extents: Vec<ExtentUsage>,
-    /// The size of each unit, in bytes.
+    /// The size of each of these ranges of the log, in bytes.
     unit: u64,
     /// The bytes below the redo point that the cleaner never samples for dead log, and therefore counts as live.
     unsampled: u64,
@@ -83,8 +83,8 @@ impl Cleaner {
     fn count_recently_dead(&self, state: &mut CleanerState, low_space_unit: u64) {
         let page_size = u64::from(self.core.geometry.page_size);
         for image in self.appender.take_dead_images() {
-            // Count the image both for its unit of cleaning and for its frame, because a full volume is cleaned by
-            // frames.
+            // Count the dead image both for its extent and for its frame, because a full volume is cleaned frame by
+            // frame.
             let extent = image.floor(self.unit(state));
             let frame = image.floor(low_space_unit);
             state.estimate.liveness.died(extent, page_size);
@@ -105,7 +105,8 @@ impl Cleaner {
         }
     }
 
-    /// Lists the units below the redo point that are neither cleaned already nor held for the backup.
+    /// Lists the ranges of the log that could be cleaned: those below the redo point that are neither cleaned already
+    /// nor kept for the backup.
     fn candidates(&self, state: &mut CleanerState, facts: &SpaceFacts, unit: u64) -> Candidates {
         let mut extents = liveness::extents(&facts.kept, facts.redo, unit);
         let listed_bytes: u64 = extents.iter().map(|extent| extent.bytes).sum();
@@ -128,9 +129,9 @@ impl Cleaner {
         let Candidates { extents, unit, unsampled, .. } = candidates;
         let estimate = &mut state.estimate;
         let progress = self.appender.progress();
-        // Bound the live bytes: each page that existed at the redo point has at most one live image and its deltas. It
-        // is unknown how many page table changes outside the leaves created a page, but the number of page ids bounds
-        // that.
+        // Limit the estimate of live bytes: each page that existed at the redo point has at most one live image and its
+        // deltas. The exact number of those pages is unknown while some page table changes are not in leaves, but it is
+        // at most the number of page ids.
         let live_max = self.live_bytes_max();
         let with_unsampled =
             |sum: LivenessSum| LivenessSum { kept: sum.kept + unsampled, live: (sum.live + unsampled).min(live_max) };
@@ -146,8 +147,8 @@ impl Cleaner {
         let more_are_due = estimate.liveness.due(extents, live, progress).is_some();
         let sum = estimate.liveness.sum(extents);
         let total = with_unsampled(sum);
-        // Sampling lags if the log is over twice what can be live and samples are still due: the log grows faster than
-        // it is sampled.
+        // If the log is over twice as large as its live data can be, and more samples are still due, then it grows
+        // faster than it is sampled.
         estimate.sampling_lags = more_are_due && total.kept > 2 * live_max + unit + state.pace.allowance;
         // Usually take more samples before choosing an extent, to find a better one. But if the log grows faster than
         // it is sampled, sampling never finishes, so choose after each sample.

@@ -42,7 +42,7 @@ pub(super) enum AppendWait {
 }
 
 impl AppendWait {
-    /// The time after which the append checks again.
+    /// How long a waiting append sleeps at most before it tries again.
     pub fn longest(self) -> Duration {
         Duration::from_millis(match self {
             Self::Publication => 1,
@@ -54,8 +54,8 @@ impl AppendWait {
     }
 }
 
-/// What an append that lacks space needs from the slots and the cleaner. The answers depend on earlier requests, so
-/// they cannot be collected in advance.
+/// The requests and queries that an append without space makes to the slots and the cleaner. The answers depend on
+/// earlier requests, so they cannot be collected in advance.
 pub(super) trait SpaceSupply {
     /// Fails if the volume takes no writes.
     fn check_writable(&self) -> Result<(), WriteError>;
@@ -147,7 +147,7 @@ impl<'a> AppendAdmission<'a> {
         }
     }
 
-    /// Asks for the space that a failed attempt lacked, and decides whether there is another attempt.
+    /// After an attempt to append has failed, asks for the space that it lacked, and decides whether to try again.
     pub fn after_failure(
         &mut self,
         failure: AppendError,

@@ -64,7 +64,7 @@ fn put(volume: &Volume, page: PageId, byte: u8, times: usize) -> Result<(), Writ
     mtr.commit()?.wait().map(drop)
 }
 
-/// Runs in a process of its own, because it counts descriptors and memory.
+/// This test runs in a process of its own, because it counts file descriptors and memory.
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn a_volume_of_6554_groups_opens_with_a_few_blocks_and_is_full_at_64_tib() {

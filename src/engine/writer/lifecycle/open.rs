@@ -289,7 +289,8 @@ impl OpenVolume {
 
     fn check_replaceable(&self) -> Result<(), ReplaceError> {
         if self.writer.check_open().is_ok() && self.real.is_some() {
-            // A fence check that finds a successor ends this writer. Without an answer the slot may still be replaced.
+            // Run a fence check, which ends this writer if another has taken over. If the check gives no answer,
+            // replacing the slot is still allowed.
             self.writer.replication.is_still_writer(Duration::ZERO);
         }
         self.writer.check_open().map_err(|error| match error {

@@ -182,7 +182,7 @@ impl OpenVolume {
         let clone = OpenVolume::open_clone(to, options)?;
         drop(locks);
         match clone.writer.begin_as(&map, view.lsn(), options.window.unwrap_or_default()) {
-            // The view was not revoked meanwhile, so its layers are complete.
+            // The view still has its overlay layers, so it was not revoked while the clone was made.
             Ok(()) if view.layers().is_some() => {
                 clone.writer.finish_clone()?;
                 Ok(Some(clone))

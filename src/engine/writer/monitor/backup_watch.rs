@@ -23,7 +23,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The maximum number of entries in `Lag::marks`. Beyond that, adjacent entries are combined in pairs.
+/// The maximum number of timestamps that are kept for log that is not yet in the bucket (`Lag::marks`). Beyond that,
+/// adjacent ones are combined in pairs.
 const MARKS_MAX: usize = 1024;
 #[cfg(feature = "backup")]
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -89,8 +90,9 @@ impl Lag {
     }
 }
 
-/// The lowest address from `position` on above which no log is freed. Freed log above a note's position need not be a
-/// gap in the backup, because a power cut may bring an older note back.
+/// The lowest address at or above `position` from which the log is unbroken by freed ranges. Freed log above the
+/// position in the backup's note does not prove a gap in the backup, because a power cut may have brought an older note
+/// back.
 fn unbroken_from(history: &[EpochEntry], kept: &[EpochEntry], position: Lsn, tail: Lsn) -> Lsn {
     let is_broken = |from: Lsn| bytes_in(kept, from, tail) < bytes_in(history, from, tail);
     if !is_broken(position) {

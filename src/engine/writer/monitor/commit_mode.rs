@@ -239,7 +239,7 @@ impl CommitMode {
     }
 }
 
-/// The lease.
+/// The methods for renewing and ending the primary's lease.
 impl CommitMode {
     /// The term in the bucket whose lease should be renewed. None while commits are failing, so that a standby takes
     /// over.

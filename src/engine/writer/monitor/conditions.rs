@@ -26,12 +26,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The background thread checks at most this often, and not at all while the volume is idle.
+/// The background thread checks the conditions at most this often, and not at all while the volume is idle.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long a commit that was refused for lack of space stays reported as a condition. The second, shorter time applies
 /// once the log has grown again.
 const REFUSAL_REPORTED_FOR: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(5));
-/// The background thread counts as hung if one turn takes longer than this.
+/// The background thread counts as hung if one pass through its work takes longer than this.
 const TURN_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) struct ConditionWatch {
@@ -57,7 +57,7 @@ struct PartReports {
     conditions: BTreeMap<ConditionKind, Condition>,
     /// The last commit that was refused for lack of space: its error, its time, and the end of the log at that time.
     refusal: Option<(String, Duration, Lsn)>,
-    /// The time at which the background thread began its present turn.
+    /// When the background thread began its current pass through its work.
     turn_began: Option<Duration>,
     /// Whether a reported condition has changed since conditions were last checked. The change is announced at once,
     /// because the process may be about to end.
@@ -122,7 +122,7 @@ impl ConditionWatch {
         }
     }
 
-    /// The conditions of the last check. It reads no disk.
+    /// Returns the conditions that the last check found, without reading any disk.
     #[cfg(feature = "backup")]
     pub fn last_found(&self) -> Vec<Condition> {
         self.checks.lock().list.now()
@@ -140,8 +140,8 @@ impl ConditionWatch {
         }
     }
 
-    /// Runs a turn of the background thread, and then checks the conditions if that is due. Returns the time until the
-    /// next turn.
+    /// Runs one pass of the background thread's work, and then checks the conditions if that is due. Returns the time
+    /// until the next pass.
     pub fn after_turn(&self, turn: impl FnOnce() -> Option<Duration>, surroundings: &Surroundings) -> Option<Duration> {
         self.reports.lock().turn_began = Some(self.core.clock.now());
         let next_turn = turn();
@@ -172,7 +172,8 @@ impl ConditionWatch {
         let mut files = self.damage.lock();
         let HealthFacts { mut damage, live, upstream, .. } = self.replication.health_facts();
         if upstream.is_some() {
-            // The bucket may still have the missing log, which the conditions of a restore report.
+            // During a restore the bucket may still have the missing log. Other conditions, specific to restores,
+            // report that case.
             damage.no_copy.clear();
         }
         if may_write {
@@ -269,7 +270,8 @@ impl ConditionWatch {
         }
     }
 
-    /// The writer's own facts, and VCL if that is below the end of the log.
+    /// Gathers the writer's facts from which conditions are derived. Also returns VCL, if that is below the end of the
+    /// log.
     fn facts(&self) -> (Facts, Option<Lsn>) {
         let tail = self.core.log_buffer.tail();
         let HealthFacts { slots, live, vcl, kept, repair, damage, lease, bucket_wait, upstream, .. } =
@@ -291,7 +293,8 @@ impl ConditionWatch {
             upstream,
             ..Facts::default()
         };
-        // `RepairHealth` counts all differences that were ever found, but only the current ones matter here.
+        // `RepairHealth` counts all differences between copies that were ever found, but a condition reports only those
+        // that still exist.
         facts.repair.differences = damage.differing.len() as u64;
         if let Err(WriteError::ReadOnly(why)) = self.core.check_open() {
             facts.ended = Some(why);

@@ -19,7 +19,8 @@ pub(super) struct DamageFiles {
 }
 
 impl DamageFiles {
-    /// Reads the files, once. Only the writer changes them.
+    /// Reads the files in which earlier writers have recorded damage. Once is enough, because only the writer changes
+    /// them.
     pub fn read(&mut self, azs: &Azs, live: SlotSet) {
         self.earlier.get_or_insert_with(|| condition_files::read_of(&azs.only(live), OF_DAMAGE));
     }
@@ -34,7 +35,7 @@ impl DamageFiles {
             let is_own = self.written[i].is_some() && self.left_by_earlier(kind).is_none();
             let is_known = cause.is_some() || damage.is_complete || is_own;
             let state = Some((cause.is_some(), live));
-            // After a failure the next call tries again.
+            // If the damage file cannot be written, the next call tries again.
             if is_known
                 && state != self.written[i]
                 && with_short_timeout(|| condition_files::set(&azs.only(live), kind, cause)).is_ok()
@@ -44,7 +45,7 @@ impl DamageFiles {
         }
     }
 
-    /// The condition, if this writer or an earlier one has found it.
+    /// Returns the condition for this kind of damage, if this writer or an earlier one has found such damage.
     pub fn condition(&self, kind: ConditionKind, damage: &KnownDamage) -> Option<Condition> {
         if !damage.is_complete
             && let Some(earlier) = self.left_by_earlier(kind)

@@ -131,8 +131,8 @@ impl OpenVolume {
             writer.checkpoint_with(change, writer.history_deadline())
         };
         let held = match hold() {
-            // A late request from a killed creation has pinned the same name meanwhile, so try again to replace that
-            // pin.
+            // A process was killed while it created this fork, and its delayed request has just pinned a state under
+            // the same name. Try again, to replace that pin.
             Err(HistoryError::Exists(_)) => hold(),
             held => held,
         };

@@ -57,7 +57,8 @@ impl RetentionChange {
             }
             RetentionChange::ForgetRewinds => past.pins.retain(|p| !p.is_undo()),
             RetentionChange::Window(window) => {
-                // A window with a higher byte limit starts growing again, like one that was just set.
+                // If the history window gets a higher byte limit, it no longer counts as cut short, and grows again
+                // like a new one.
                 past.cut_short &= window.bytes <= past.window.bytes;
                 past.window = window;
             }

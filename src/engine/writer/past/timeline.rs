@@ -103,8 +103,8 @@ impl Timeline {
         (self.low.swap(u64::MAX, Ordering::Relaxed), self.high.swap(0, Ordering::Relaxed))
     }
 
-    /// During a rewind, limits `at` to the end of the state before it, which readers still see. The caller holds the
-    /// append lock.
+    /// During a rewind, limits `at` to where the log ended when the rewind began, because readers still see that state.
+    /// The caller holds the append lock.
     pub fn cap(&self, at: Lsn) -> Lsn {
         if self.is_on() { at.min(Lsn(self.from.load(Ordering::SeqCst))) } else { at }
     }
@@ -119,7 +119,8 @@ impl Timeline {
         Some(Lsn(self.end.load(Ordering::SeqCst))).filter(|end| !end.is_none())
     }
 
-    /// Starts a new timeline once a rewind has taken effect. The caller holds the append lock.
+    /// Counts a rewind that has taken effect, so that MTRs that began before it are refused. The caller holds the
+    /// append lock.
     pub fn reset_after_rewind(&self) {
         self.timeline.fetch_add(1, Ordering::SeqCst);
         self.end_rewind();

@@ -10,7 +10,8 @@ use std::time::Duration;
 /// A coding problem is reported once no stripe has been converted for this time. Most resolve themselves sooner.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// How long a clone waits for a swap to end, and how long a new coding setting waits for the last two superblocks.
+/// How long a clone waits for the erasure coding of a stripe to end. A change of the erasure coding setting waits
+/// equally long for the last two slots to store it.
 pub(crate) const SLOW_SLOTS_MAX: Duration = Duration::from_secs(2);
 
 /// Pauses erasure coding: no stripe is converted until this is dropped.

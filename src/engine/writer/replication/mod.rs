@@ -34,8 +34,8 @@ use std::time::Duration;
 /// How often a waiting thread runs the replicator, because nothing else drives its timers.
 pub(crate) const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The minimum sleep of the thread that times a group's hold. Another thread may have the replicator's lock when the
-/// hold ends.
+/// The minimum sleep of the thread that waits for the end of a group's delay. Another thread may have the replicator's
+/// lock when the delay ends.
 const HOLD_SLEEP_MIN: Duration = Duration::from_micros(100);
 
 /// Repairs and scrubs the named forks of a volume, which the engine cannot open itself.
@@ -166,7 +166,7 @@ impl Replication {
     pub fn poll(&self) {
         loop {
             self.run(&mut self.replicator.lock());
-            // A thread found the replicator locked meanwhile, and left its request.
+            // Run the replicator again if another thread asked for that while it was locked.
             if !self.requested.swap(false, Ordering::SeqCst) {
                 return self.notify();
             }
@@ -288,7 +288,8 @@ impl Replication {
     pub fn wait_repaired(&self, timeout: Duration) -> bool {
         let deadline = self.core.clock.now().saturating_add(timeout);
         self.hurry();
-        // The directories may have been changed immediately before this call.
+        // Run the replicator's timers first, because the slots' directories may have been changed just before this
+        // call.
         self.lock().tick(self.core.clock.now());
         loop {
             let turn = self.core.progress.turn();

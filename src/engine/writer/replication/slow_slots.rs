@@ -15,7 +15,7 @@ const WAIT_MAX: Duration = Duration::from_millis(50);
 pub struct SlowSlots {
     /// The start of the frame that the slowest slot writes next.
     frame: AtomicU64,
-    /// The frame that appends waited for last, and since when.
+    /// The last frame for whose write to a slow slot appends had to wait, and when they began to wait.
     waited: Mutex<(u64, Duration)>,
 }
 

@@ -52,7 +52,7 @@ pub struct Coding {
 struct RunningTask {
     task: CodingTask,
     waiting: SlotSet,
-    /// A job that waits for a fence check.
+    /// The next job for this stripe and the slots that get it, while it waits for a fence check.
     unfenced: Option<(SlotSet, StripeJob)>,
     begun: Duration,
     until: Duration,
@@ -307,7 +307,7 @@ impl CodingHandle<'_> {
         self.fence.forget_coding();
     }
 
-    /// Makes all cold log due during a close, unless `until` has passed. Returns whether it did.
+    /// During a close, schedules all cold log for erasure coding, unless `until` has passed. Returns whether it did.
     pub(super) fn begin_close_turn(&mut self, now: Duration, until: Duration) -> bool {
         self.coding.in_close = self.copies.cold().is_on() && self.coding.pauses == 0 && now < until;
         if self.coding.in_close {

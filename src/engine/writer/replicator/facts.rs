@@ -46,7 +46,7 @@ pub struct CodingStatus {
     pub is_active: bool,
     /// Whether newly written log can be erasure coded, because all six slots receive it.
     pub codes_new_log: bool,
-    /// A stripe is being converted to fragments, or can be without waiting for anything that may itself need space.
+    /// Whether a stripe is being erasure coded, or one could be without first waiting for work that itself needs space.
     pub has_stripe_to_code: bool,
     /// Space is short, and a checkpoint would let one more stripe be coded.
     pub needs_checkpoint: bool,

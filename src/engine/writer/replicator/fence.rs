@@ -19,7 +19,7 @@ pub struct FencedActions {
     pub merge: Option<(Lsn, Lsn)>,
     /// Write missing data to slots.
     pub repair: bool,
-    /// Swap a stripe on the slots of one AZ.
+    /// Convert a stripe between full copy and fragment on the slots of one AZ.
     pub coding: bool,
     /// The slots whose join points are removed.
     pub end_join: SlotSet,
@@ -47,9 +47,9 @@ pub type CheckResult = (Lsn, FenceCheck);
 /// The state of fence checks. At most one check runs at a time.
 #[derive(Default)]
 pub struct FenceChecks {
-    /// The actions that wait for the next check.
+    /// The actions that wait for the next fence check.
     pub waiting: FencedActions,
-    /// The actions that wait for the running check.
+    /// The actions that wait for the running fence check.
     in_check: FencedActions,
     /// Whether the disk layer is running a fence check, whose result it will report as a completion.
     on_disk: bool,
@@ -113,7 +113,8 @@ impl FenceChecks {
         self.on_disk = false;
     }
 
-    /// Takes the actions that have waited for the running check. Call this only if the check was clear.
+    /// Removes and returns the actions that have waited for the running fence check. Call this only if the check was
+    /// clear.
     pub fn take_checked(&mut self) -> FencedActions {
         std::mem::take(&mut self.in_check)
     }

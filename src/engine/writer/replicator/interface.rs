@@ -72,7 +72,7 @@ impl Replicator {
     }
 }
 
-/// Requests.
+/// The requests that the rest of the writer can make to the replicator.
 impl Replicator {
     /// Stops deferring writes of the log that was appended so far. The next poll starts the deferred writes.
     pub fn hurry(&mut self) {
@@ -167,7 +167,8 @@ impl Replicator {
         self.rejoining.end_replacement(slot, &mut self.copies, now);
     }
 
-    /// Takes healthy slots out of the quorum for `time`. Without slots or time, it ends the running drill.
+    /// Starts a drill (fault injection), which takes healthy slots out of the quorum for `time`. If `slots` is empty or
+    /// `time` is zero, this ends the running drill instead.
     pub fn drill(&mut self, slots: &[Slot], now: Duration, time: Duration) -> Result<(), ReplaceError> {
         let taken = self.drill.begin(slots, time, &mut self.rejoining, &mut self.copies, now)?;
         for slot in taken.iter() {

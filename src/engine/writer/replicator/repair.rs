@@ -55,7 +55,7 @@ pub struct Repair {
     stuck: bool,
     /// Receives the parts of the log that must be fetched from a bucket.
     fetcher: Option<crossbeam_channel::Sender<LogPart>>,
-    /// Erasure coding has its turn, so no repair job starts.
+    /// Whether erasure coding is running, so that no repair job may start.
     waits_for_coding: bool,
     /// The lowest stripe that a repair has left in the wrong form, until erasure coding picks it up.
     unswapped: Option<Lsn>,
@@ -162,7 +162,8 @@ impl Repair {
         let inputs = RepairInputs {
             history: copies.kept(),
             writer: &copies.quorum,
-            // The unchecked range is not compared while a write of an earlier process can still land there.
+            // The log that was not compared between the slots since a crash is left alone while an earlier process's
+            // write can still land there.
             unchecked: if copies.is_quiet() { copies.unchecked } else { Gap::NONE },
             able,
             with_space: able.iter().filter(has_space).collect(),
@@ -225,7 +226,8 @@ impl Repair {
         }
     }
 
-    /// All slots have answered. Decides whether the job is done, more slots are to be read, or data is to be written.
+    /// Compares the copies once all slots that were asked have answered. Decides whether the repair job is done, must
+    /// read more slots, or must write data.
     fn judge(&mut self, copies: &mut CopySet, superblocks: &mut Superblocks) {
         let Some(mut running) = self.reading.take() else { return };
         if let Fetching::Answered(fetched) = &running.fetching {
@@ -233,7 +235,7 @@ impl Repair {
         }
         let job = &running.job;
         let verdict = judge::judge(&job.part, &running.copies, &job.limits);
-        // A slot that was read as a source may have a gap itself.
+        // A slot that was read only to supply a good copy may turn out to have a gap itself.
         let others_lack = verdict.to_repair().minus(job.targets).len() > 0;
         let lacks = !verdict.is_complete() || job.why == RepairReason::Gap && others_lack;
         let is_idle = |slot: &Slot| !copies[*slot].has_job(JobKind::ReadPart);
@@ -323,7 +325,8 @@ impl Repair {
         let answers = running.copies.iter().flatten().count();
         self.damage.compared(compared, &running.verdict, answers, job.why == RepairReason::Scrub);
         let is_complete = running.verdict.is_complete();
-        // If the part was freed during the job, do not mark it unrepairable: only a scrub would remove the mark.
+        // If this range of the log was freed during the repair, do not mark it unrepairable, because only a scrub would
+        // remove the mark.
         let is_kept = || part_at(&copies.kept, job.part.from, job.part.to, 1).is_some();
         if !is_complete && is_kept() {
             // Count only the slots that answered as lacking a good copy. A slot that did not answer may still have one.
@@ -378,7 +381,7 @@ impl Repair {
         self.scheduler.retry_unrepairable();
     }
 
-    /// Whether a running job touches the freed ranges, because it began before they were freed.
+    /// Whether a running repair works on log in the freed ranges, because it began before they were freed.
     pub fn works_in(&self, freed: &FreedRanges) -> bool {
         self.running().any(|running| {
             let part = &running.job.part;
@@ -431,8 +434,8 @@ impl RunningJob {
         let was_read = self.copies[slot.index()].is_some() && copies.quorum.live().contains(slot);
         let has_range = is_complete && was_read && !has_failed;
         seeded_bug!(SilenceFills: has_range = is_complete && was_read);
-        // The slot was compared only up to its address in `limits`. A slot that was unavailable has no such address,
-        // and any of its log may be bad.
+        // The slot's log was compared only up to the slot's entry in `limits`. A slot that was unavailable has no
+        // entry, so any of its log may be bad.
         let limit = Some(job.limits[slot.index()]).filter(|limit| !limit.is_none());
         seeded_bug!(AwayForgotten: limit = Some(job.limits[slot.index()]));
         let to = job.stretch.to.min(limit.or(copies.quorum.cursor(slot)).unwrap_or(Lsn::MAX));

@@ -39,7 +39,7 @@ pub struct SpaceAhead {
     moved_at: Duration,
     /// The address up to which appends that free space need space allocated. On a full disk, it comes from the reserve.
     urgent: Lsn,
-    /// The address up to which appends that may use more of the reserve than others need space: see
+    /// The address up to which space is needed by the appends that may use the largest part of the reserve: see
     /// [`SpaceNeed::Reclaim`].
     reclaiming: Lsn,
     /// The address up to which removals of keys need space. They may use only part of the reserve: see
@@ -141,7 +141,8 @@ impl SpaceAhead {
         }
     }
 
-    /// The most important need for space above `from`, and the address up to which a full slot allocates for it.
+    /// Among the kinds of append that wait for space above `from`, returns the one with the highest priority for using
+    /// the reserve, and the address up to which a full slot should allocate for it.
     fn highest_need(&self, from: Lsn) -> (SpaceNeed, Lsn) {
         let needs = [
             (SpaceNeed::Reclaim, self.reclaiming),

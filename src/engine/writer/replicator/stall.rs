@@ -7,7 +7,7 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::writer::replicator::copy_set::CopySet;
 use std::time::Duration;
 
-/// The stall timeout is measured in this many steps.
+/// The stall timeout is divided into this many intervals for measuring how long a stall has lasted.
 const STEPS: u32 = 16;
 
 pub struct StallWatch {

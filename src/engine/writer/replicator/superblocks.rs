@@ -19,7 +19,7 @@ const UPDATE_BYTES: u64 = 1 << 30;
 
 #[derive(Default)]
 pub struct Superblocks {
-    /// The last round, which may have ended.
+    /// The latest write of a new manifest address or the clean mark to all live slots. It may have ended.
     round: Option<SuperblockRound>,
     /// Claims and superblocks of lower epochs are obsolete.
     obsolete_below: u64,
@@ -211,7 +211,7 @@ impl SuperblocksHandle<'_> {
             copy.superblock.clean = clean;
         }
         self.superblocks.behind = behind_redo(self.copies);
-        // A slot whose worker is still writing an older version does not count in this round.
+        // Skip the slots that are still writing an older superblock. They do not count toward the quorum for this one.
         let waiting = self.idle_slots();
         self.superblocks.round = Some(SuperblockRound { waiting, written: SlotSet::NONE });
         for slot in waiting.iter() {

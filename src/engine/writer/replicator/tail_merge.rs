@@ -10,7 +10,7 @@ pub fn is_done(copies: &CopySet) -> bool {
     copies.which(|copy| copy.merged) == SlotSet::ALL
 }
 
-/// Sends the merge jobs to the live slots. Call this only after a clear fence check.
+/// Tells the live slots to merge their tail files into the segments. Call this only after a clear fence check.
 pub fn begin(unused: (Lsn, Lsn), copies: &mut CopySet) {
     for slot in copies.quorum.live().minus(copies.which(|copy| copy.merged)).iter() {
         // List every range where the slot may have a gap. Before it merges, the slot's worker waits for an earlier

@@ -11,15 +11,16 @@ use std::time::Duration;
 const SMALL_GROUP: u64 = 8 << 10;
 /// The number of groups that are written before the first test of whether zeroing ahead speeds up writes.
 const FIRST_INTERVAL: u32 = 1024;
-/// The least and the greatest number of groups between later trials, which get rarer while their result stays the same.
+/// The least and the greatest number of groups between two tests of whether zeroing ahead pays. The tests get rarer
+/// while their result stays the same.
 const INTERVAL_MIN: u32 = 8192;
 const INTERVAL_MAX: u32 = 8 * INTERVAL_MIN;
 /// The number of groups that are timed while testing the write speed without zeroing ahead. The test ends after
 /// `GROUPS_IF_SLOWER` groups if they are clearly slower.
 const GROUPS_WITHOUT: u32 = 64;
 const GROUPS_IF_SLOWER: u32 = 8;
-/// The number of groups that are timed in a trial of zeroing ahead. As many are skipped first, because the zeros must
-/// get ahead of the log.
+/// The number of groups that are timed while testing the write speed with zeroing ahead. The same number is skipped
+/// first, so that the zeros can get ahead of the log.
 const GROUPS_WITH: u32 = 256;
 /// Round trips are capped at this time, because a longer one means that a disk has stalled.
 const TRIP_MAX: Duration = Duration::from_millis(50);

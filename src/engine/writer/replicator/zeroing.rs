@@ -99,8 +99,8 @@ impl SlotZeroing {
         self.flushing_to = if flushes { to } else { self.durable_to };
     }
 
-    /// Whether a piece of zeros that ends at `to` needs a flush. A flush covers one segment, so each segment's last
-    /// piece does.
+    /// Whether a write of zeros that ends at `to` must be flushed. The last such write to a segment always must,
+    /// because a flush covers only one segment.
     fn must_flush(&self, to: Lsn, tail: Lsn, lead: u64, pg_size: u64) -> bool {
         let is_needed = self.durable_to < tail + lead / 3;
         let is_worth = to >= self.durable_to.max(tail) + lead / 3;
@@ -269,15 +269,15 @@ impl Zeroing {
     fn next_range(&self, slot: Slot, tail: Lsn, wanted: Lsn, in_pieces: bool, copies: &CopySet) -> Option<(Lsn, Lsn)> {
         let zeroed_to = copies.quorum.zeroed_to(slot);
         let block = copies.geometry.block();
-        // If the log has overtaken the zeros, start a little ahead, so that the next log writes do not wait for the
-        // job.
+        // If the log has overtaken the zeroed space, start a little ahead of the log, so that the next log writes need
+        // not wait for the zeroing.
         let from = if zeroed_to > tail { zeroed_to } else { (tail + self.chunk / 16).ceil(block) };
         let allocated = copies.quorum.allocated_to(slot).floor(self.chunk);
         let mut to = (from + 1).ceil(JOB_CHUNKS * self.chunk).min(allocated);
         if in_pieces {
             let piece = self.chunk / PIECES;
-            // Zero more at once while the slot is far behind. The slots' writes end at different offsets, so that a
-            // commit coincides with at most one of them.
+            // Zero more at once while the slot's zeroing is far behind. Each slot's pieces end at a different offset,
+            // so that a commit coincides with the zeroing of at most one slot.
             let end_min = from + wanted.0.saturating_sub(from.0) / 16 + piece / 2;
             let phase = slot.index() as u64 * piece / SLOTS as u64;
             let end = (end_min.ceil(piece) + phase).ceil(block);

@@ -1,5 +1,5 @@
-//! Keeps re-encryption within the free space of the disks. It gathers the facts for [`ResealWork`], and releases the
-//! old log to the cleaner a step at a time.
+//! Keeps re-encryption from filling the disks. It gathers the facts for [`ResealWork`], and lets the cleaner rewrite
+//! the log with old keys only a part at a time.
 
 use super::Cleaner;
 use crate::base::lsn::{Lsn, Slot, format};

@@ -45,7 +45,7 @@ impl OpenVolume {
                 writer.background.wake_now();
             }
         };
-        // The callback is set only once, because the workers belong to this volume.
+        // Setting the callback cannot fail: it is set only here, and the worker threads belong to this volume alone.
         let _ = workers.limits().bell.set(Box::new(ring.clone()));
         // From here on inotify reports every claim. Reading the claims once more finds those made before.
         let watch = DirectoryWatch::begin(opened.number, |slot| azs.slot(slot), workers.limits().clone(), ring);

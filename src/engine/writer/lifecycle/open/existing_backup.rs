@@ -32,7 +32,7 @@ pub(crate) fn check_none(backup: Option<&Backup>, own_log: Option<Uuid>) -> Resu
     }
 }
 
-/// A directory bucket whose disk is missing lists no objects, like an empty one.
+/// Fails if the bucket is a directory on a missing disk. Such a bucket lists no objects, and so would look empty.
 fn check_reachable(bucket: &Bucket) -> Result<(), RemoteError> {
     let Some(directory) = bucket.local_path() else { return Ok(()) };
     let named = mount_table::named(Path::new("/"));

@@ -18,7 +18,7 @@ impl Repair {
         self.scheduler.mark
     }
 
-    /// Sets whether erasure coding has its turn, during which no repair job starts.
+    /// Sets whether erasure coding is running, so that no repair job may start.
     pub fn set_waits_for_coding(&mut self, waits: bool) {
         self.waits_for_coding = waits;
     }

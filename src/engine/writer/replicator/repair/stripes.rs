@@ -91,8 +91,8 @@ impl Repair {
         let waits = |running: &&mut RunningJob| running.waiting.contains(slot);
         match answer {
             StripeAnswer::Repaired { bytes, has_copy } => {
-                // An answer that the current repair does not wait for belongs to an earlier stripe, whose address is
-                // unknown.
+                // If the current repair is not waiting for this slot, the answer is about an earlier stripe, whose
+                // address is no longer known.
                 let at = self.writing.as_mut().filter(waits).map(|running| running.job.part.from).unwrap_or_default();
                 if has_copy || copies.cold().is_reverting() {
                     self.unswapped = self.unswapped.into_iter().chain([at.floor(STRIPE)]).min();
