@@ -70,7 +70,8 @@ impl Writer {
         due.push(self.backup.turn(now));
         due.push(checkpoint.then_some(CHECKPOINT_POLL_INTERVAL));
         due.push((busy || !is_delivered).then_some(SOON));
-        // A waiting task, unlike a waiting thread, does not run the replicator.
+        // Keep waking up while commits wait, because a waiting async task, unlike a waiting thread, does not run the
+        // replicator itself.
         due.push(self.tickets.any().then_some(TICK_INTERVAL));
         due.into_iter().flatten().min().map(|d| d.max(Duration::from_millis(1)))
     }

@@ -40,7 +40,7 @@ impl ColdForm {
         self.replication.lock().coding().set(wanted);
         self.replication.poll();
         if is_new {
-            // The checkpoint's manifest carries the setting to restores and standbys.
+            // Take a checkpoint, because restores and standbys learn the erasure coding setting from its manifest.
             self.checkpointer.begin();
         }
         self.core.background.wake_now();

@@ -325,7 +325,7 @@ impl Writer {
         self.checkpointer.rewind(view, lsn, deadline)
     }
 
-    /// The end of the last MTR that was published.
+    /// The end of the last MTR that is completely in the log buffer (*published*).
     pub fn appended(&self) -> Lsn {
         self.appender.appended()
     }

@@ -291,7 +291,7 @@ pub enum EndReason {
     Stalled(String),
     /// Another process has a higher epoch.
     Fenced(u64),
-    /// Closed, or the last handle was dropped.
+    /// The volume was closed, or its last handle was dropped.
     Closed,
 }
 

@@ -14,12 +14,13 @@ const WORDS_MAX: usize = 512 << 10;
 
 #[derive(Debug, Default)]
 pub struct Alloc {
-    /// The lowest id above all ids that were ever allocated.
+    /// The lowest page id above all that were ever allocated.
     next: u64,
     free: Vec<PageId>,
-    /// More free ids. The word at key `k` has a bit for each of the 64 ids from `64 * k` on, and is never zero.
+    /// Further free page ids, as a bitmap. The word at key `k` has a bit for each of the 64 ids from `64 * k` on, and
+    /// is never zero.
     more_free: BTreeMap<u64, u64>,
-    /// Counts rewinds. An id that was taken before a rewind may be in use in the restored state.
+    /// Counts rewinds. A page id that was allocated before a rewind may be in use in the restored state.
     timeline: u64,
 }
 
@@ -45,7 +46,8 @@ impl Alloc {
         Ok(PageId(self.next - 1))
     }
 
-    /// Releases ids that an MTR did not use, or whose pages it freed. They are ignored if `timeline` predates a rewind.
+    /// Releases the ids of pages that an MTR did not use, or has freed. They are ignored if `timeline` shows that the
+    /// MTR began before a rewind.
     pub fn give_back(&mut self, ids: impl IntoIterator<Item = PageId>, timeline: u64) {
         if timeline != self.timeline {
             return;
@@ -84,14 +86,15 @@ impl Alloc {
         self.next = self.next.max(id.0 + 1);
     }
 
-    /// Forgets the free ids, which may be in use again after a rewind. Ids that were allocated earlier stay taken.
+    /// Forgets the free page ids, because they may be in use again after a rewind. Ids that were allocated before the
+    /// rewind stay taken.
     pub fn reset_after_rewind(&mut self) {
         self.free.clear();
         self.more_free.clear();
         self.timeline += 1;
     }
 
-    /// One more than the highest id that was ever given out.
+    /// One more than the highest page id that was ever given out.
     pub fn next(&self) -> u64 {
         self.next
     }

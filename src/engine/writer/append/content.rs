@@ -110,8 +110,8 @@ pub(crate) struct MtrContent {
     /// Whether the MTR's pages are written in small parts and seldom read. Their chains of deltas are then shortened
     /// (folded) only when necessary.
     pub never_folds: bool,
-    /// Each image owns its whole allocation and will be read soon. It is cached without a copy, and logged without
-    /// zeros.
+    /// Whether each page image in the MTR owns its whole memory allocation, and will be read soon. Such an image is
+    /// cached without a copy, and logged without its zeros.
     pub hands_over_images: bool,
     /// The MTR contains writes that a mount has already acknowledged, and space was set aside for them.
     pub uses_set_aside: bool,

@@ -15,13 +15,14 @@ use crate::engine::writer::append::prepare::{AppendError, ByPage};
 use crate::engine::writer::shared::WriterCore;
 use bytes::{Bytes, BytesMut};
 
-/// A cached page whose chain has this many deltas above its image is folded.
+/// When a cached page has this many deltas above its image, its chain is shortened (*folded*) to one delta or a new
+/// image.
 const DEPTH_TARGET: u8 = 8;
-/// Replaces `DEPTH_TARGET` for deltas so small that this many take at most three quarters of an image, such as inserts
-/// into tables.
+/// The chain length that is used instead of `DEPTH_TARGET` if the deltas are so small that this many take at most three
+/// quarters of an image. Inserts into tables are an example.
 ///
-/// With 8, commits of 16 threads on RAM disks are about a sixth slower. With 30 they are a little faster, but a cold
-/// page takes 31 reads.
+/// With 8, commits of 16 threads on RAM disks are about a sixth slower. With 30 they are a little faster, but an
+/// uncached page takes 31 reads.
 const DEPTH_SMALL: u8 = 16;
 
 /// The number of deltas at which a cached page's chain is replaced by a shorter one, if its largest new delta has
@@ -31,7 +32,8 @@ pub fn depth_target(page_size: u64, delta: usize) -> u8 {
     if all <= page_size / 4 * 3 { DEPTH_SMALL } else { DEPTH_TARGET }
 }
 
-/// The longest chain. A page at this depth is read if it is not cached, and is folded.
+/// The maximum number of deltas in a page's chain. At this length the chain is shortened (*folded*), even if the page
+/// is not cached and must be read first.
 pub const DEPTH_MAX: u8 = 32;
 const _: () = assert!(crate::engine::page::cache::CHAIN_MAX >= DEPTH_MAX as usize);
 
@@ -82,7 +84,7 @@ impl Folded {
         Folded { over, packed, page, record, summary: None }
     }
 
-    /// Whether the fold was computed from the page version `before`.
+    /// Whether this combined record for a page was computed from the page version `before`.
     pub fn is_over(&self, before: Option<PageHead>) -> bool {
         self.over.is_none_or(|lsn| before.is_some_and(|h| h.lsn == lsn))
     }
@@ -176,8 +178,8 @@ fn shortened(
     Some(Folded { summary: summary.map(Box::new), ..Folded::new(core, packer, over, page, record) })
 }
 
-/// Reads the actual page, and panics unless the record has the same effect as the change. Simulated faults may fail the
-/// read.
+/// A simulator check: reads the actual page, and panics unless the shortened record has the same effect as the original
+/// change. The read may fail because of simulated faults.
 #[cfg(feature = "sim")]
 fn assert_same(pages: &crate::engine::page::cache::Pages, change: &MtrChange, head: PageHead, record: &FoldedRecord) {
     let patched = |below: PageHead, patch: &Patch| {

@@ -39,7 +39,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The state that appends share.
+/// Appends MTRs to the in-memory log, and holds the state that all appends share.
 pub(crate) struct Appender {
     core: Arc<WriterCore>,
     replication: Arc<Replication>,
@@ -51,7 +51,7 @@ pub(crate) struct Appender {
     freed_pages: AtomicU64,
     /// When the last commit was appended, in microseconds of the volume's clock.
     last_commit_us: AtomicU64,
-    /// The end of the last MTR that was published: `sync` waits for it.
+    /// The end of the last MTR that is completely in the log buffer. `sync` waits until the log is durable up to here.
     end: AtomicU64,
     /// A filler record has been appended that proves to recovery that the log below this address was durable.
     filler_covers: AtomicU64,
@@ -93,7 +93,7 @@ impl Appender {
         }
     }
 
-    /// The end of the last MTR that was published.
+    /// The end of the last MTR that is completely in the log buffer (*published*).
     pub fn appended(&self) -> Lsn {
         Lsn(self.end.load(Ordering::SeqCst))
     }
@@ -219,7 +219,7 @@ impl Appender {
         self.alloc.lock().is_used(page);
     }
 
-    /// One more than the highest id that was ever given out.
+    /// One more than the highest page id that was ever given out.
     pub fn next_page(&self) -> u64 {
         self.alloc.lock().next()
     }

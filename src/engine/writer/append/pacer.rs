@@ -62,7 +62,7 @@ pub(crate) enum Pace {
 }
 
 impl Pace {
-    /// The bytes of the next step. `usual` is the size of a step at full speed.
+    /// The bytes that background work may append in its next step. `usual` is the size of a step at full speed.
     pub fn limit(self, usual: usize) -> usize {
         match self {
             Pace::FullSpeed => usual,
@@ -98,7 +98,8 @@ impl Budget {
     }
 
     fn pace(&self, lag: f64) -> Pace {
-        // More urgent work gets more bytes from the same budget, so it reaches the minimum step size first.
+        // The same budget allows more bytes for more urgent background work, so that work reaches the minimum step size
+        // sooner.
         let bytes = self.left * share(lag);
         if bytes < STEP_MIN { Pace::Wait } else { Pace::Step(bytes.min(STEP_MAX) as usize) }
     }

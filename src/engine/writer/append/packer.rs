@@ -16,13 +16,14 @@ const FREE_MISSES: u32 = 4;
 /// in a series of similar MTRs the attempts do not always hit the same page.
 const SKIPPED_MAX: u32 = 30;
 
-/// The state of compression by default. Threads may overwrite each other's counts, which only shifts the next try.
+/// Decides which payloads to try to compress when compression is on only by default. Threads may overwrite each other's
+/// counts, which only changes which payload is tried next.
 #[derive(Default)]
 pub(crate) struct Packer {
     is_default: AtomicBool,
     /// Consecutive attempts at compression that saved too little.
     misses: AtomicU32,
-    /// The number of payloads to skip before the next attempt.
+    /// The number of payloads to leave uncompressed before compression is tried again.
     to_skip: AtomicU32,
 }
 

@@ -113,7 +113,7 @@ pub(crate) struct PreparedMtr {
 struct ChangedPage {
     /// The page's newest record before the MTR.
     before: Lsn,
-    /// The MTR's records of the page, by their positions and addresses.
+    /// The MTR's records for this page: each one's index in the MTR, and its address.
     records: Vec<(usize, Lsn)>,
 }
 

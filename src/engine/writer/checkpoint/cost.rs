@@ -15,7 +15,7 @@ use crate::random::Random;
 use std::collections::BTreeSet;
 
 const BLOCK: u64 = 4096;
-/// The bytes that an update changes.
+/// The number of bytes of a page that each update of this test's workload changes.
 const UPDATE: usize = 200;
 /// The number of MTRs that this test puts into one group, as if many threads committed at once.
 const TOGETHER: u64 = 64;
@@ -185,7 +185,8 @@ fn at_1_tib_a_checkpoint_costs_less_than_15_per_cent_of_the_log() {
     let cost = steady_cost(workload, 110, 50);
     assert!(cost.share() < 0.15, "{cost:?}");
     assert!(cost.memory <= memory_max / 128, "{cost:?}");
-    // For comparison: if no change may stay pending, each checkpoint writes every changed leaf.
+    // For comparison: if every page table change must go into its leaf at once, each checkpoint writes every changed
+    // leaf.
     let all = steady_cost(Workload { pending_max: None, ..workload }, 1, 4);
     assert!(all.share() > 5.0, "{all:?}");
 }

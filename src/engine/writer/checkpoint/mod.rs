@@ -142,7 +142,8 @@ impl Checkpointer {
     pub fn has_work(&self) -> bool {
         let map = self.core.reads.pages.map();
         let under_way = self.running.lock().is_some();
-        // An open after a clean close does not scan the log, so it would miss a rewind that no superblock references.
+        // A checkpoint is also needed if no superblock references a rewind yet. An open after a clean close does not
+        // scan the log, so it would miss that rewind.
         let is_unreferenced = self.is_unreferenced.load(Ordering::SeqCst);
         seeded_bug!(RewindUnnamed: is_unreferenced = false);
         under_way || is_unreferenced || map.frozen.is_some() || map.current.pages() > 0 || self.has_many_epochs()

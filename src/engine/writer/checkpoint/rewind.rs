@@ -78,7 +78,7 @@ impl Rewind {
                 RewindPhase::Rewind(undo, None) => {
                     let undo = *undo;
                     let map = self.view.layers().ok_or(ReadError::ReadPointGone(self.lsn))?;
-                    // No other checkpoint can end, and free log, while this closure runs.
+                    // While this closure runs, no other checkpoint can end and free log.
                     let begin = || {
                         // The log of a retained state is never freed. For any other state, part of the log may be gone
                         // by now.

@@ -55,11 +55,13 @@ pub struct Checkpoint {
     is_applied: bool,
     /// The page table leaves that must be rewritten because they lie in a range that the cleaner has emptied, in order.
     moving: Vec<u64>,
-    /// The page table's root. Nodes and runs are entered as they are appended.
+    /// The new page table root. The addresses of nodes and of logged lists of changes (*runs*) are added to it as they
+    /// are appended.
     root: TableRoot,
     /// The records that list the page table changes that this checkpoint does not write into leaves.
     parts: Vec<CheckpointRecord>,
-    /// This checkpoint's run of page table changes replaces all older runs.
+    /// Whether this checkpoint's list of page table changes that are not in leaves (its *run*) replaces all older such
+    /// lists.
     replaces_runs: bool,
     /// The upper nodes of the page table that must be written, because they point to newly written leaves.
     uppers: BTreeMap<u64, Vec<u64>>,
@@ -90,12 +92,12 @@ enum CheckpointPhase {
     },
 }
 
-/// The result of a step.
+/// The result of one step of a checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CheckpointStep {
-    /// The next step can follow at once.
+    /// The checkpoint's next step can follow at once.
     More,
-    /// The next step has to wait: for VDL, space or a superblock.
+    /// The checkpoint's next step has to wait for VDL, for space, or for a superblock write.
     Wait,
     Done,
 }
@@ -253,7 +255,7 @@ impl Checkpoint {
                     owner.replication.poll();
                     return Ok(CheckpointStep::Wait);
                 }
-                // From now on every open starts from this manifest.
+                // The manifest is durable, so from now on every open starts from it.
                 if self.rewinds() && !self.is_applied {
                     self.apply_rewind(owner);
                 }
@@ -296,8 +298,8 @@ impl Checkpoint {
         true
     }
 
-    /// Searches some upper nodes for leaves in emptied ranges. A node that the table points to is live, so it must be
-    /// relocated.
+    /// Searches the next upper nodes of the page table for leaves that lie in ranges that the cleaner has emptied. A
+    /// node that the page table points to is live, so it must be relocated.
     fn nodes_in_cleaned(&mut self, owner: &Checkpointer, searched: usize) -> Result<CheckpointStep, WriteError> {
         let within = |lsn: Lsn| self.cleaned.iter().any(|r| r.from <= lsn && lsn < r.to);
         let to = (searched + LEAVES_PER_STEP).min(self.root.top.len());
@@ -322,7 +324,7 @@ impl Checkpoint {
         Ok(CheckpointStep::More)
     }
 
-    /// Decides which leaves are written, and which changes go into a run.
+    /// Decides which page table leaves are rewritten, and which changes are only logged in a list (a *run*) instead.
     fn choose(&mut self, owner: &Checkpointer) -> Result<(), WriteError> {
         assert!(self.changes.is_sorted_by(|a, b| a.0 < b.0), "each page has one change, and leaves can search them");
         // An open replays the log from the redo point on top of this page table, so the table may hold only older
@@ -333,8 +335,8 @@ impl Checkpoint {
         let cheap = options.checkpoint_bytes / options.leaves_share;
         let pending_max = options.overlay_bytes;
         let mut choice = pending::leaves_to_write(&root.pending, &self.changes, &self.moving, cheap, pending_max);
-        // If a run's record lies in an emptied range, all runs are replaced, because a single record does not show
-        // which leaves still need it.
+        // If a logged list of page table changes (a *run*) lies in a range that the cleaner has emptied, replace all
+        // runs, because one record does not show which leaves still need it.
         let within = |lsn: &Lsn| self.cleaned.iter().any(|r| r.from <= *lsn && *lsn < r.to);
         let in_cleaned = root.runs.iter().any(within);
         seeded_bug!(NodesStay: in_cleaned = false);
@@ -366,7 +368,8 @@ impl Checkpoint {
             let from = self.changes.partition_point(|(page, _)| *page < first);
             let new = self.changes[from..].iter().take_while(|(page, _)| page.0 / FANOUT == leaf);
             let new = new.map(|(page, entry)| (page_table::in_leaf(*page), *entry));
-            // A written leaf also takes the changes that were pending in runs.
+            // When a page table leaf is written, it also gets the changes that earlier checkpoints logged only in lists
+            // (*runs*).
             for (i, entry) in self.root.pending.in_leaf(leaf).chain(new) {
                 count = count + u64::from(!entry.is_empty()) - u64::from(entries[i] != 0);
                 entries[i] = entry.raw();
@@ -550,7 +553,8 @@ impl Checkpoint {
     }
 }
 
-/// The page-table entries that a state's layers change, in the order of the pages. The newest layer is the last one.
+/// The page table entries that a state's overlay layers change, sorted by page. The newest layer is the last one in
+/// `layers`.
 fn sorted(layers: &[&Arc<Layer>], at: Lsn) -> Vec<EntryChange> {
     let entry = |v: PageVersion| if v.free { PageEntry::default() } else { PageEntry::new(v.lsn, v.depth) };
     let of = |layer: &&Arc<Layer>| -> Vec<EntryChange> {
@@ -568,10 +572,11 @@ fn append(owner: &Checkpointer, records: Vec<CheckpointRecord>) -> Result<Option
     match owner.appender.prepare_table(records.into_iter().map(CheckpointRecord::into_parts).collect()) {
         Ok(prepared) => {
             let lsns = (0..count).map(|i| prepared.lsn(i)).collect();
-            // The replicator is not run yet, so that the nodes and the manifest of a small table share a log group.
+            // Do not start the write yet, so that the nodes of a small page table and the manifest share one group.
             Ok(Some((lsns, owner.appender.finish(prepared))))
         }
-        // Page table records may exceed the log's limit, so `Full` is handled like a full ring.
+        // Page table records are allowed to exceed the log's size limit, so treat `Full` like a full ring, and try
+        // again later.
         Err(AppendError::RingFull | AppendError::Again | AppendError::Paused | AppendError::Full) => {
             owner.replication.poll();
             Ok(None)

@@ -101,7 +101,7 @@ impl Cleaner {
                 self.puncher.punch(&mut self.state.lock(), self.core.clock.now());
                 if !self.is_requested() && !self.replication.space_facts().has_ranges_to_punch {
                     let is_coded = self.replication.cold().is_on();
-                    // Stuck erasure coding is reported by a condition, so it is not waited for.
+                    // Do not wait for erasure coding that is stuck. A condition reports it.
                     if !is_coded || !matches!(cold.wait(begun, Duration::ZERO), Ok(false)) {
                         return true;
                     }

@@ -276,7 +276,7 @@ impl Relocator {
         Ok(step)
     }
 
-    /// Plans the relocation of the next pages. `batch_bytes` is the size of a batch.
+    /// Plans the relocation of the extent's next pages. `batch_bytes` is the number of bytes to relocate in one MTR.
     fn look_up_pages(
         &self,
         state: &mut CleanerState,
@@ -379,8 +379,8 @@ impl Relocator {
                 state.unreadable.insert(extent.run.from);
                 return Fits::Worthless;
             }
-            // The slots' reserve is large enough to relocate a stripe. Take from it one MTR at a time, because commits
-            // would use up any space that is allocated in advance.
+            // The slots' reserve is large enough to relocate a stripe. Request that space one MTR at a time, because
+            // commits would use up any space that was allocated in advance.
             return Fits::Yes;
         }
         let log_buffer = self.core.log_buffer.lock();
@@ -449,7 +449,7 @@ impl Relocator {
         }
     }
 
-    /// Publishes relocated pages. Cached ones stay cached.
+    /// Finishes appending an MTR of relocated pages. Pages that were in the cache stay there.
     fn finish_relocated(&self, prepared: PreparedMtr, content: &MtrContent) {
         let mut last: HashMap<PageId, usize> = HashMap::new();
         last.extend(content.changes.iter().enumerate().map(|(i, c)| (c.page, i)));
@@ -482,7 +482,8 @@ pub(super) fn ranges_to_read(kept: &[EpochEntry], run: LogRange, block: u64) -> 
         let to = entry.end.min(run.to);
         while from < to {
             let next = (from.floor(format::FRAME) + format::FRAME).min(to);
-            // After a clean end the next epoch starts in the next block, so many short epochs are read at once.
+            // After a clean close, the next epoch starts in the next block. Join such ranges, so that one read covers
+            // many short epochs.
             let continues = |(_, end): &&mut (Lsn, Lsn)| end.ceil(block) == from && from.0 % format::FRAME != 0;
             match parts.last_mut().filter(continues) {
                 Some((_, end)) => *end = next,

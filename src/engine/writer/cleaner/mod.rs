@@ -91,21 +91,21 @@ fn low_space_unit(facts: &SpaceFacts) -> u64 {
 
 /// The result of one step of the cleaner.
 enum CleanerStep {
-    /// The next step can follow at once.
+    /// The cleaner's next step can follow at once.
     More,
-    /// The next step has to wait: for VDL, space, or another thread.
+    /// The cleaner's next step has to wait for VDL, for space, or for another thread.
     Wait,
     /// Writes of an earlier process may still land, or tail files are being merged. The wait ends within seconds.
     Settling,
-    /// The next step has to wait for something that may take long.
+    /// The cleaner's next step has to wait for something that may take long.
     Later,
     /// A checkpoint must free what was cleaned.
     Checkpoint,
-    /// There is nothing to do.
+    /// The cleaner has nothing to do.
     Idle,
 }
 
-/// The parts that the cleaner works with.
+/// The other components of the writer that the cleaner uses.
 pub(crate) struct CleanerPeers {
     pub core: Arc<WriterCore>,
     pub replication: Arc<Replication>,
@@ -357,7 +357,7 @@ impl Cleaner {
         }
     }
 
-    /// One step, for tests. Returns whether pages are about to be relocated.
+    /// Runs one step of the cleaner, for tests. Returns whether pages are about to be relocated.
     #[cfg(all(test, feature = "sim"))]
     pub fn single_step(&self) -> Result<bool, WriteError> {
         let mut state = self.state.lock();

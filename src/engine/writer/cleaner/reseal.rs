@@ -101,7 +101,7 @@ impl Cleaner {
 
     /// Asks the cleaner to empty all log below `below`. Returns whether all of it is punched, or kept for past states.
     pub fn reseal_step(&self, below: Lsn) -> bool {
-        // Only whole frames below the redo point can be freed.
+        // Pad the log to the end of its frame, because only whole frames below the redo point can be freed.
         if !self.pad_to(below) {
             return false;
         }

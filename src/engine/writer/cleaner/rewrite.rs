@@ -123,8 +123,8 @@ impl Cleaner {
         self.state.lock().freed_bytes > before
     }
 
-    /// Reclaims the dead log frame by frame, as a commit on a full disk would. While a view keeps freed log, it calls
-    /// `renew_view`. Returns false if the log is still kept after that, or if the time is too short.
+    /// Reclaims the dead log frame by frame, as a commit on a full disk would. It calls `renew_view` while a view keeps
+    /// freed log from being punched. Returns false if a view still does so afterward, or if time runs out.
     pub fn reclaim_all(&self, mut renew_view: impl FnMut()) -> bool {
         let wanted = self.appender.appended();
         if self.core.options.extents_max() == format::EXTENTS_MAX {
@@ -151,8 +151,8 @@ impl Cleaner {
         has_ended && !is_kept
     }
 
-    /// Waits until the cleaner needs no space for itself. Returns false if it still does, or if views would pin a freed
-    /// unit.
+    /// Waits until the cleaner needs no space for its own work. Returns false if it still does, or if an old view would
+    /// keep newly freed log from being punched.
     pub fn is_ready_for_rewrite(&self) -> bool {
         self.wait_until(self.step_timeout(), || !self.may_reclaim())
             && self.wait_until(VIEW_RENEWAL_TIME, || !self.has_old_view())
@@ -192,7 +192,7 @@ impl Cleaner {
         self.wait_until(VIEW_AGE_OLD, || !self.views_hold_log() && !self.may_reclaim());
     }
 
-    /// The longest wait for the cleaner or for a checkpoint.
+    /// How long a store that rewrites pages to gain space waits for the cleaner or for a checkpoint.
     fn step_timeout(&self) -> Duration {
         self.core.options.stall_max / 2
     }

@@ -132,14 +132,14 @@ impl PaceState {
 #[derive(Default)]
 pub(super) struct LiveEstimate {
     pub liveness: Liveness,
-    /// The last estimate of what is kept and what is live.
+    /// The last estimate of how many bytes of log exist, and how many of them are live.
     pub total: LivenessSum,
     /// The bytes of log that are cleaned at once, or 0 for the largest unit: see
     /// [`cleaning_unit`](crate::engine::cleaner::liveness::cleaning_unit).
     pub unit: u64,
     /// The random number that chooses the next sample.
     pub draw: u64,
-    /// Samples since an extent was last chosen.
+    /// The number of samples of live data that were taken since the cleaner last chose an extent.
     pub samples: usize,
     /// Whether the log is far too large, and grows faster than the cleaner can sample it for live data. The cleaner
     /// then chooses an extent after each sample, instead of waiting for more.

@@ -16,7 +16,8 @@ use crate::error::WriteError;
 
 /// The number of samples after which an extent is chosen, even if more samples are due.
 const SAMPLES_PER_CHOICE: usize = 16;
-/// With nothing to do, the cleaner checks again this many times for each unit that is appended.
+/// An idle cleaner looks for work again this many times while the log grows by one extent (or smaller unit of
+/// cleaning).
 const IDLE_CHECKS_PER_UNIT: u64 = 16;
 
 /// The ranges of the log (extents or smaller units) that may be cleaned now.
@@ -71,7 +72,8 @@ impl Cleaner {
         }
         let candidates = self.candidates(state, facts, unit);
         let Some(sampled) = self.sample_next(state, facts, &candidates) else { return Ok(CleanerStep::More) };
-        // Resizing the unit discards all samples, so it waits until none is due.
+        // Changing how much log is cleaned at once discards all samples of live data, so do it only when no more
+        // samples are due.
         if !low_space && !sampled.more_are_due && self.resize_unit(state) {
             return Ok(CleanerStep::More);
         }
@@ -161,8 +163,8 @@ impl Cleaner {
         Some(Sampled { sum, more_are_due })
     }
 
-    /// Fits the unit of cleaning to the live data. Returns true if it has changed. It never does in a volume with a
-    /// size limit, which counts whole extents.
+    /// Adapts how much log is cleaned at once to the amount of live data. Returns true if that size has changed. It
+    /// never changes in a volume with a size limit, because the limit counts whole extents.
     fn resize_unit(&self, state: &mut CleanerState) -> bool {
         if self.core.options.extents_max() != format::EXTENTS_MAX {
             return false;

@@ -8,7 +8,7 @@ use std::time::Duration;
 const CREDIT_MAX: i64 = 16 << 20;
 /// How far appends may overdraw the write throttle's credit.
 const CREDIT_MIN: i64 = -(4 << 20);
-/// The share of reclaimed space that appends may use. With the rest the cleaner catches up.
+/// The share of reclaimed space that throttled appends may use. The rest lets the cleaner catch up.
 pub(super) const APPEND_SHARE: (u64, u64) = (7, 8);
 /// The longest time for which the write throttle delays one append.
 pub const CREDIT_WAIT: Duration = Duration::from_millis(100);
@@ -28,7 +28,7 @@ impl Default for WriteThrottle {
 }
 
 impl WriteThrottle {
-    /// Whether appends must wait.
+    /// Whether the write throttle is making appends wait.
     pub fn is_on(&self) -> bool {
         self.credit.load(Ordering::Relaxed) < 0
     }

@@ -31,7 +31,7 @@ pub(super) enum AppendWait {
     SlowSlot,
     /// The overlay is full, so the running checkpoint should end first.
     Overlay,
-    /// An earlier MTR is not published yet.
+    /// Another thread has not finished writing an earlier MTR into the log buffer.
     Publication,
     /// A rewind or a hand-over is under way.
     Pause,

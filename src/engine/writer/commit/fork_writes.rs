@@ -49,8 +49,8 @@ pub(super) fn append(committer: &Committer, content: &MtrContent) -> Result<Lsn,
     let mut own = with_images(&committer.core, &base, content, &first)?;
     let marks = add_marks(&committer.core, &base, &marked, &mut own)?;
     let end = committer.append_admitted(&own)?;
-    // Count the inherited pages that the MTR changes as allocated in the fork, because freeing one is counted like
-    // freeing any other page.
+    // Count the parent's pages that the MTR changes as newly allocated in the fork, because freeing one later lowers
+    // the page count like freeing any other page.
     let made = first.values().filter(|change| **change != FirstChange::Expected).count();
     committer.appender.count_made(made + marks);
     Ok(end)

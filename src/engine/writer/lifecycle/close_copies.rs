@@ -17,8 +17,8 @@ pub(super) struct CopiesWait {
 }
 
 impl CopiesWait {
-    /// Begins to wait, for at most `timeout`. Half of the time until `deadline` is left to what a close does
-    /// afterwards.
+    /// Begins a close's wait for slots with gaps to be repaired, for at most `timeout`. At least half of the time until
+    /// `deadline` is left for the rest of the close.
     pub fn begin(now: Duration, timeout: Duration, deadline: Duration) -> CopiesWait {
         let timeout = timeout.min(deadline.saturating_sub(now) / 2);
         CopiesWait { until: now + timeout, last: (u64::MAX, now) }

@@ -86,7 +86,8 @@ fn alone() {
     let segments = files.filter(|f| f.as_ref().unwrap().file_name().to_str().unwrap().starts_with("seg-")).count();
     assert_eq!(segments as u64, PGS);
 
-    // One open after a clean close, and one after a kill.
+    // Checks the reads, memory and file descriptors that an open took. It is used once after a clean close, and once
+    // after a kill.
     let bounded = |volume: &Volume, before: (u64, usize), what: &str, peak: u64, bytes: u64| {
         let health = volume.health();
         let (memory, fds) = (resident().saturating_sub(before.0), descriptors().saturating_sub(before.1));
@@ -97,11 +98,13 @@ fn alone() {
         );
         assert!(peak <= bytes, "{what}: {peak} bytes were read of a slot");
         assert!(memory < 32 * MIB && memory < health.memory_bytes_max, "{what}: {memory} bytes of memory");
-        // Slots keep up to 64 files open while they look for late writes in those that are not there.
+        // Each slot keeps up to 64 files open while it looks for an earlier process's late writes in the log that this
+        // test only pretends to have.
         assert!(fds < SLOTS * 64 + 40, "{what}: {fds} descriptors");
         assert_eq!(volume.read(PageId::ROOT).unwrap()[16_383], 7);
     };
-    // Turn reclaiming off: no page lies in the log that the test only pretends to have, so the cleaner would free it.
+    // Turn reclaiming off. This test only pretends to have a huge log, with no pages in it, so the cleaner would free
+    // that log.
     let options = Options { reclaim: false, ..Options::default() }.stall_max(Duration::from_secs(20));
     // Measure with a reader, because a writer would notice the missing log and repair it at once. To open the volume,
     // both read only the superblocks, the end of the log, the frame with the newest checkpoint, and two blocks of each

@@ -79,8 +79,8 @@ impl Locking<'_> {
                     let why = "a fast failover needs a slot that the last writer has written";
                     return Err(OpenError::of_kind(ErrorKind::Retry, why));
                 }
-                // Skip this check in a fast failover, where the previous writer's writes are unlikely to have ended
-                // yet. It is repeated before the tail files are merged.
+                // Record whether the previous writer's writes have ended. Skip this in a fast failover, where they are
+                // unlikely to have ended yet. It is checked again before the tail files are merged.
                 if !short_timeout::is_on() && earlier_writes::have_ended(&self.reached, previous, *epoch, whole) {
                     WriterLocks::record_quiet(locks);
                 }

@@ -63,7 +63,7 @@ pub(crate) struct OpenVolume {
     pub queued: Mutex<Option<Arc<CommitQueued>>>,
     /// See [`Volume::before_hand_over`](crate::Volume::before_hand_over).
     pub before_hand_over: Mutex<Option<Arc<BeforeHandOver>>>,
-    /// The number of closes, and of hand-overs under way.
+    /// Counts the calls to close the volume, plus the handovers that are under way.
     pub leaving: AtomicUsize,
 }
 
@@ -187,7 +187,7 @@ impl OpenVolume {
             handle.writer.cleaner.catch_up_at_open();
         }
         let young = handle.writer.checkpointer.pages() == 0;
-        // A killed creation may have left a volume without page 0.
+        // A process that was killed while creating the volume may have left it without page 0.
         if young && matches!(handle.writer.read_newest(crate::PageId::ROOT), Err(crate::ReadError::NoSuchPage(_))) {
             let keyring = mode.first_keys.map(|keys| Keyring::new(writer.geometry.log, keys)).transpose()?;
             return handle.begin_new(keyring, options);
@@ -313,7 +313,7 @@ impl OpenVolume {
         let writer = &self.writer;
         self.check_replaceable()?;
         let Some(real) = &self.real else { return Err(ReplaceError::Simulated) };
-        // One replacement at a time.
+        // Only one slot's directory may be replaced at a time.
         let Some(_alone) = real.replacing.try_lock() else { return Err(ReplaceError::Busy(slot)) };
         let replacement = real.azs.replacement(slot, directory, writer.geometry.volume)?;
         let held = writer.replicator().begin_replacement(slot, writer.clock.now());

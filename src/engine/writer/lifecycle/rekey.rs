@@ -51,7 +51,8 @@ struct RekeyUnderWay {
 }
 
 impl KeysAtOpen {
-    /// `sealer` has the newest key. An interrupted key change starts over by writing a manifest with the new keyring.
+    /// Chooses the keys with which a writer starts. `sealer` encrypts with the newest key. An interrupted key change
+    /// starts over by writing a manifest with the new keyring.
     pub fn new(key_store: &KeyStore, sealer: Option<Sealer>) -> KeysAtOpen {
         let mut sealer = sealer;
         let mut named = key_store.list();
@@ -165,7 +166,7 @@ impl WriterKeys {
         let deadline = self.core.history_deadline();
         self.checkpointer.wait(deadline, || Ok(self.begin(ring)?.then_some(())))?;
         let ended = self.checkpointer.wait(deadline, || Ok((!self.step()).then_some(())));
-        // `step` also reports the end when the volume is closed, so check for that.
+        // `step` also says that the key change has ended if the volume was closed, so check for a close.
         let ended = ended.and_then(|()| Ok(self.core.check_open()?)).map_err(HistoryError::after_begin);
         self.replication.record(
             Action::KeyChanged,

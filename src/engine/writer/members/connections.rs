@@ -43,7 +43,7 @@ struct MemberServerState {
     heirs_dead: Vec<u32>,
 }
 
-/// The parts of the writer that its members reach.
+/// The components of the writer that the code serving its members can use.
 #[derive(Clone)]
 pub(crate) struct ServerPeers {
     pub core: Arc<WriterCore>,
@@ -51,7 +51,7 @@ pub(crate) struct ServerPeers {
     pub members: Arc<Members>,
 }
 
-/// One member.
+/// The writer's connection to one member.
 pub(crate) struct MemberConnection {
     number: u64,
     pub socket: OwnedFd,
@@ -63,15 +63,15 @@ pub(crate) struct MemberConnection {
 pub(crate) struct MemberReports {
     seen: Lsn,
     pub stuck: Option<Stuck>,
-    /// Whether the member can read fragments, which it announces before its first hold. None until either message
-    /// arrives.
+    /// Whether the member can read erasure-coded log. A member that can says so before it first reports which log it
+    /// needs. None until one of these two messages arrives.
     reads_fragments: Option<bool>,
     /// The member's last answer during a handover.
     pub answer: Option<MemberMessage>,
     /// The longest allowed pause between two messages of a failover candidate. None once it has announced that it
     /// leaves.
     pause_max: Option<Duration>,
-    /// The time of the last message.
+    /// When the member's last message arrived.
     at: Duration,
     /// The current second on the volume's clock, and the number of messages received in it.
     rate: (u64, u32),
@@ -160,7 +160,7 @@ impl MemberServer {
             .any(|connection| connection.info.tier.is_some() && connection.reports.lock().stuck.is_none())
     }
 
-    /// The process id of a member whose release cannot read fragments.
+    /// The process id of a member that runs a version of quorate that cannot read erasure-coded log.
     pub fn member_without_fragments(&self) -> Option<u32> {
         self.connections()
             .iter()

@@ -75,7 +75,8 @@ fn behind_gate(
     heir: &MemberConnection,
     deadline: Duration,
 ) -> Result<u64, HandOverError> {
-    // `tail` takes the append lock, so every commit that has passed the gate lies below the result.
+    // `tail` takes the append lock, so every commit that was admitted before the handover paused commits lies below the
+    // returned address.
     let tail = core.log_buffer.tail();
     wait_until(core, deadline, || core.log_buffer.published() >= tail)?;
     replication.hurry();

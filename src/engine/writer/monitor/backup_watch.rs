@@ -37,7 +37,7 @@ pub(crate) struct BackupWatch {
     state: Mutex<WatchState>,
     /// Set while commits must wait for the backup.
     gate: AtomicBool,
-    /// Signaled by each note, and when a caller needs the shipper.
+    /// The signal that fires when the backup's note is updated, and when a caller needs the shipper.
     bell: Progress,
     /// A caller waits until the log up to here is shipped.
     wanted: AtomicU64,
@@ -280,7 +280,7 @@ impl BackupWatch {
 
 /// The methods that a shipper in this process calls.
 impl BackupWatch {
-    /// Signaled by each note, and when a caller needs the shipper.
+    /// The signal that fires when the backup's note is updated, and when a caller needs the shipper.
     #[cfg(feature = "backup")]
     pub fn bell(&self) -> &Progress {
         &self.bell
@@ -304,7 +304,7 @@ impl BackupWatch {
         let mut state = self.state.lock();
         state.shipper = None;
         state.shipper_number += 1;
-        // Without a shipper, nothing would ever end a pause of commits.
+        // Lift any pause of commits that the shipper has ordered, because without a shipper nothing would ever end it.
         if let Some(note) = &mut state.note
             && !note.is_fenced
         {
@@ -348,7 +348,7 @@ impl BackupWatch {
         self.state.lock().shipper_number == number
     }
 
-    /// None if no shipper has begun here, and `Some(None)` while it runs.
+    /// The result of the shipper in this process: `None` if none has started, and `Some(None)` while it runs.
     #[cfg(feature = "backup")]
     pub fn shipper_result(&self) -> Option<Option<Result<(), RemoteError>>> {
         self.state.lock().shipper.clone()

@@ -65,7 +65,7 @@ pub(crate) struct Succession {
     /// The standby that should take over now.
     pub relief: Option<uuid::Uuid>,
     pub offers_at_close: bool,
-    /// The database server may be down, but has not failed: it is recovering, for example.
+    /// Whether the database server may be down without having failed, for example because it is recovering.
     pub waits_for_server: bool,
 }
 
@@ -142,8 +142,8 @@ impl CommitMode {
         });
     }
 
-    /// Records that a lineage with these settings is confirmed, and that the bucket has everything that this writer has
-    /// shown or could show.
+    /// Records that the bucket has a confirmed lineage with these lease and retention settings, and has every commit
+    /// that this writer has made visible or could make visible.
     #[cfg(feature = "backup")]
     pub fn fulfil(&self, plan: LineagePlan) {
         let mut state = self.state.lock();
@@ -179,7 +179,7 @@ impl CommitMode {
     /// bucket, and pass the number to [`CommitMode::confirm_shipped`].
     #[cfg(feature = "backup")]
     pub fn begin_check(&self) -> u64 {
-        // This fence check also serves the empty commits that are already waiting.
+        // Start the fence check now. It also serves the empty commits that are already waiting for one.
         self.replication.check_fence();
         self.core.tickets.last_check()
     }

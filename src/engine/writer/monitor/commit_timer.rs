@@ -33,7 +33,7 @@ impl CommitTimer {
             return;
         }
         let mut state = self.state.lock();
-        // Another thread may have recorded the commit before this one got the lock.
+        // Check again, because another thread may have recorded this commit's duration before this one got the lock.
         if is_over() {
             let time = core.clock.now().saturating_sub(state.0);
             state.1.add(time);

@@ -72,7 +72,7 @@ struct ConditionChecks {
     /// The slots or members that were behind at the last check, each with its LSN and the time since which it has not
     /// moved.
     behind: BTreeMap<Laggard, (Lsn, Duration)>,
-    /// A condition may begin or end only because time passes.
+    /// Whether some condition may begin or end merely because time passes.
     is_timed: bool,
 }
 

@@ -25,7 +25,7 @@ impl DamageFiles {
         self.earlier.get_or_insert_with(|| condition_files::read_of(&azs.only(live), OF_DAMAGE));
     }
 
-    /// Brings the files up to date. It touches no disk unless something has changed.
+    /// Updates the files that record damage on disk. It touches no disk unless the damage has changed.
     pub fn write(&mut self, azs: &Azs, live: SlotSet, damage: &KnownDamage) {
         for (i, kind) in OF_DAMAGE.into_iter().enumerate() {
             let cause = cause(kind, damage);

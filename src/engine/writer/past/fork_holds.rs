@@ -144,8 +144,9 @@ impl OpenVolume {
         held
     }
 
-    /// The earlier pins with this fork's name, from before a reset or from killed creations. Only a process that is
-    /// still running may replace them, because a late request would remove the pin of a fork that was created since.
+    /// The earlier pinned states with this fork's name, left from before a reset of the fork or by processes killed
+    /// while creating it. Fails if the requesting process has exited, because its delayed request could remove the
+    /// pinned state of a fork that was created since.
     fn replaced_by(&self, fork: &ForkPin) -> Result<Vec<Uuid>, HistoryError> {
         let Some(name) = &fork.name else { return Ok(Vec::new()) };
         let named: Vec<(Uuid, String)> = self.writer.timeline.retention().named_forks().collect();

@@ -14,7 +14,7 @@ pub(crate) struct Timeline {
     retention: Mutex<Retention>,
     /// The volume is being rewound: only the rewind appends.
     on: AtomicBool,
-    /// Counts rewinds since the volume was opened. An MTR that began before a rewind is of another timeline.
+    /// Counts rewinds since the volume was opened. It reveals an MTR that began before the last rewind.
     timeline: AtomicU64,
     /// A rewind is under way: there is only one at a time.
     taken: AtomicBool,
@@ -78,7 +78,8 @@ impl Timeline {
         self.timeline.load(Ordering::SeqCst)
     }
 
-    /// Fails if an MTR of `timeline` may not be appended now. The caller holds the append lock.
+    /// Fails if an MTR may not be appended now. `timeline` is the number of rewinds before the MTR began. The caller
+    /// holds the append lock.
     pub fn check(&self, timeline: u64) -> Result<(), AppendError> {
         if self.timeline() != timeline {
             return Err(WriteError::Rewound.into());

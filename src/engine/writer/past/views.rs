@@ -42,7 +42,8 @@ pub(crate) struct WriterViews {
     core: Arc<WriterCore>,
     timeline: Arc<Timeline>,
     cleaner_state: Arc<Mutex<CleanerState>>,
-    /// Views were taken: the background thread wakes when one may have been kept for too long.
+    /// Whether any view was ever opened. If so, the background thread wakes up to check whether one has been open for
+    /// too long.
     taken: AtomicBool,
     /// The shared view for each [`SharedViewState`].
     shared: [ArcSwapOption<SharedView>; 2],
@@ -65,12 +66,13 @@ impl WriterViews {
             if self.core.tickets.is_over() {
                 return append.vdl();
             }
-            // If the volume ends after this check, it revokes the view, because revoking also takes the append lock.
+            // If the volume ends after this check, the new view is still revoked, because revoking also takes the
+            // append lock.
             appender.appended().min(self.core.log_buffer.published())
         })
     }
 
-    /// Pins the state below the address that `at` returns under the append lock.
+    /// Pins the state that ends at the address that the closure `at` returns. The closure runs under the append lock.
     fn pin(&self, at: impl FnOnce(&AppendGuard<'_>) -> Lsn) -> ReadPoint {
         let now = self.core.clock.now();
         if !self.core.reads.is_here() {
@@ -81,7 +83,7 @@ impl WriterViews {
         let append = self.core.log_buffer.lock();
         let view = self.core.reads.view_at(self.timeline.cap(at(&append)), now);
         drop(append);
-        // The background thread enforces the limits of views from the first view on.
+        // Wake the background thread when the first view is opened, so that it starts to enforce the limits on views.
         if !self.taken.swap(true, Ordering::SeqCst) {
             self.core.background.wake_now();
         }

@@ -7,7 +7,8 @@ use crate::engine::writer::replicator::Replicator;
 use crate::engine::writer::replicator::facts::CodingStatus;
 use std::time::Duration;
 
-/// A coding problem is reported once no stripe has been converted for this time. Most resolve themselves sooner.
+/// An erasure coding problem is reported only once no stripe has been converted for this time. Most problems resolve
+/// themselves sooner.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a clone waits for the erasure coding of a stripe to end. A change of the erasure coding setting waits
@@ -43,7 +44,7 @@ impl Replication {
         self.lock().coding().bytes_to_code(to)
     }
 
-    /// Why coding has been stuck for a while.
+    /// The reason why erasure coding has been stuck for a while.
     pub fn coding_problem(&self) -> Option<String> {
         let (why, since) = self.lock().coding().problem()?;
         (self.core.clock.now() >= since + STUCK_AFTER).then(|| why.to_string())
@@ -58,14 +59,14 @@ impl Replication {
         self.lock().coding().status()
     }
 
-    /// Pauses erasure coding. Returns `None` if a slot does not finish its swap in time.
+    /// Pauses erasure coding. Returns `None` if a slot does not finish converting its current stripe in time.
     pub fn hold_coding(&self) -> Option<CodingHold<'_>> {
         self.lock().coding().pause();
         let hold = CodingHold(self);
         self.wait_for_replicator(SLOW_SLOTS_MAX, |replicator| !replicator.coding().has_task()).then_some(hold)
     }
 
-    /// How long until the background thread must look at coding again.
+    /// How long until the background thread must check on erasure coding again.
     pub fn coding_due_in(&self, now: Duration) -> Option<Duration> {
         let mut replicator = self.lock();
         let reported_at = replicator.coding().problem().map(|(_, since)| since + STUCK_AFTER).filter(|at| *at > now);

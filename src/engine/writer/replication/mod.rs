@@ -68,7 +68,8 @@ pub(crate) struct Replication {
     requested: AtomicBool,
     /// Four slots had nothing to write when the replicator ran last: an append can be sent off at once.
     idle: AtomicBool,
-    /// Before this time, in microseconds, an append is not sent off although the slots are idle.
+    /// Until this time, in microseconds, appended log waits for more commits before it is written, even if the slots
+    /// are idle.
     gathers_until_us: AtomicU64,
     /// Until this time, in microseconds, the open group waits for more commits from threads that were just
     /// acknowledged. 0 if it does not wait.
@@ -410,12 +411,12 @@ impl Replication {
         *self.kept.write() = kept;
     }
 
-    /// No log is kept below this address.
+    /// The lowest address at which log still exists.
     pub fn kept_from(&self) -> Lsn {
         self.kept.read().iter().find(|entry| entry.begin < entry.end).map_or(Lsn::NONE, |entry| entry.begin)
     }
 
-    /// The bytes of all extents that hold log, and the limit.
+    /// The total bytes of all extents that hold log, and the volume's size limit.
     pub fn log_bytes(&self, tail: Lsn) -> (u64, u64) {
         let held = extent_count(&self.kept.read(), tail);
         (held * format::EXTENT, self.core.options.extents_max() * format::EXTENT)

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
 
 pub(crate) struct Notices {
-    /// Set by the first waiter. Until then, a commit only has to read this flag.
+    /// Whether anyone has ever waited for a newer state. Until then, reading this flag is all that a commit has to do
+    /// here.
     is_used: AtomicBool,
     /// Those who wait for a newer state. This list has its own copy of VDL, which may lag behind the one for commits.
     waiting: CommitTickets,

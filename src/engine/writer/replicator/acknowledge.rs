@@ -24,7 +24,7 @@ use std::time::Duration;
 
 /// Tells the rest of the writer how far commits are acknowledged.
 pub(super) struct Acknowledger {
-    /// Set while commits wait for the bucket.
+    /// The state of synchronous commit. It is set while commits wait for the bucket.
     bucket: Option<BucketWait>,
     /// The shared log tail, once a member has joined, and the end of the log that was copied to it.
     board: Option<(Arc<Board>, Lsn)>,
@@ -98,7 +98,7 @@ impl Acknowledger {
         }
     }
 
-    /// When `watch_bucket` is due next.
+    /// When it must next be checked whether the bucket has kept commits waiting for too long.
     pub fn due(&self) -> Option<Duration> {
         self.bucket.as_ref()?.stall.due()
     }
@@ -166,7 +166,8 @@ impl CommitModeHandle<'_> {
         }
     }
 
-    /// Whether commits succeed well enough to renew the lease. Uploading a large commit may take longer than the lease.
+    /// Whether commits are making enough progress for the primary to renew its lease. A wait for the bucket may exceed
+    /// the lease period, because uploading a large commit can take that long.
     pub fn may_renew(&self, lease: Duration) -> bool {
         let has_slots = self.copies.quorum.live().len() >= WRITE_QUORUM && self.stall.lasted() < lease;
         has_slots && self.acknowledger.bucket_wait() < lease.max(self.stall.max() / 2)

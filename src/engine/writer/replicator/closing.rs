@@ -46,8 +46,8 @@ impl ClosingHandle<'_> {
         writable.map(|slot| self.copies.bytes_lacking(slot)).sum()
     }
 
-    /// Whether every live slot has the entire log, including records that are reserved but not encoded yet, and no slot
-    /// has a write or a swap outstanding.
+    /// Whether every live slot has the entire log, including records that are still being appended, and no slot is
+    /// still writing log or converting a stripe for erasure coding.
     pub fn is_clean(&self) -> bool {
         let CopySet { quorum, log, .. } = &*self.copies;
         quorum.is_clean()

@@ -24,26 +24,27 @@ use crate::health::{Away, Gap};
 use std::io;
 use std::time::Duration;
 
-/// A coding task ends if a slot takes longer than this to answer.
+/// An erasure coding task is abandoned if a slot takes longer than this to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// If a disk has less free space than this, all cold log is erasure coded at full speed.
 const FREE_MIN: u64 = 256 << 20;
-/// How long coding pauses while a slot gets a newer superblock.
+/// How long erasure coding pauses while a slot gets a newer superblock.
 const SUPERBLOCK_PAUSE: Duration = Duration::from_millis(20);
-/// How often the background thread polls while there is work. Workers that end a task set no timer.
+/// How often the background thread polls erasure coding while it has work. Polling is needed because a worker thread
+/// that ends a task sets no timer.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Coding {
     pass: CodingPass,
     age: LogAge,
     running: Option<RunningTask>,
-    /// No coding task starts before this time.
+    /// No erasure coding task starts before this time.
     ready_at: Duration,
     /// The number of callers that need the files to stay unchanged, such as a clone that shares them.
     pauses: usize,
-    /// The last result of `CodingPass::next`.
+    /// What erasure coding should do next, as `CodingPass::next` last reported.
     step: PassStep,
-    /// The last reason why coding is stuck, and the time since which no stripe has been converted.
+    /// The last reason why erasure coding is stuck, and the time since which no stripe has been converted.
     problem: Option<(CodingError, Duration)>,
     /// Whether the volume is closing and waits for erasure coding to finish.
     in_close: bool,
@@ -92,7 +93,7 @@ impl Coding {
         }
     }
 
-    /// Handles a failed coding job. Returns whether the slot's disk is at fault.
+    /// Handles a failed erasure coding job. Returns whether the slot's disk is at fault.
     pub fn failed(&mut self, slot: Slot, error: &io::Error) -> bool {
         self.answered(slot, Err(error));
         !is_out_of_space(error) && !matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::OutOfMemory)
@@ -103,7 +104,7 @@ impl Coding {
         self.pass.has_space_again();
     }
 
-    /// Whether coding has work that it can do.
+    /// Whether erasure coding has work that it can do now.
     fn is_active(&self, copies: &CopySet) -> bool {
         copies.cold().is_on() && !matches!(self.step, PassStep::Done | PassStep::Stuck(_))
     }
@@ -147,8 +148,8 @@ impl RunningTask {
     }
 }
 
-/// The slots that can swap a stripe between full copy and fragment. Full slots are included, because swapping frees
-/// space.
+/// The slots that can convert a stripe between full copy and fragment. Full slots are included, because the conversion
+/// frees space.
 fn able_to_swap(copies: &CopySet) -> SlotSet {
     let is_full = |slot: &Slot| copies.quorum.away(*slot) == Some(Away::Full) && !copies[*slot].may_be_stale;
     copies.quorum.live().union(Slot::ALL.into_iter().filter(is_full).collect())
@@ -175,7 +176,7 @@ fn is_nearly_full(copies: &CopySet) -> bool {
     Slot::ALL.into_iter().any(is_short)
 }
 
-/// Erasure coding, with the parts that it works with.
+/// The erasure coding state, together with the other components of the replicator that it uses.
 pub struct CodingHandle<'a> {
     pub(super) coding: &'a mut Coding,
     pub(super) copies: &'a mut CopySet,
@@ -185,7 +186,7 @@ pub struct CodingHandle<'a> {
     pub(super) punchable: &'a FreedRanges,
 }
 
-/// The steps that the replicator takes.
+/// The erasure coding methods that the replicator itself calls.
 impl CodingHandle<'_> {
     /// Advances erasure coding as far as possible without waiting, and tells repair whether it must wait. Returns true
     /// if coding made progress.
@@ -245,7 +246,7 @@ impl CodingHandle<'_> {
         }
         let has_work = matches!(coding.step, PassStep::Survey { .. } | PassStep::Swap(_) | PassStep::Reverted);
         let may_begin = coding.pauses == 0 && now >= coding.ready_at && (!copies.closing || coding.in_close);
-        // Filling gaps comes first, unless repair needs the space that coding frees.
+        // Repairing gaps takes priority over erasure coding, unless repair needs the space that erasure coding frees.
         let has_turn = has_work && may_begin && (is_urgent || !repair.is_filling_gaps(copies));
         repair.set_waits_for_coding(has_turn);
         if !has_turn || repair.is_running() {
@@ -317,7 +318,7 @@ impl CodingHandle<'_> {
         self.coding.in_close
     }
 
-    /// Stops coding, unless the close waits for it and work is left. Returns whether coding continues.
+    /// Stops erasure coding, unless the close waits for it and work is left. Returns whether it continues.
     pub(super) fn end_close_turn(&mut self) -> bool {
         self.coding.in_close &= self.coding.is_active(self.copies);
         if !self.coding.in_close {
@@ -406,12 +407,12 @@ impl CodingHandle<'_> {
         self.coding.pass.bytes_left(&self.copies.kept, settled)
     }
 
-    /// Why coding is stuck, and since when.
+    /// Why erasure coding is stuck, and since when.
     pub fn problem(&self) -> Option<(CodingError, Duration)> {
         self.coding.problem.clone()
     }
 
-    /// When coding is due next, or `None` if no timer is pending.
+    /// When erasure coding is due next, or `None` if no timer is pending.
     pub fn due(&self) -> Option<Duration> {
         let now = self.copies.now;
         if self.coding.is_active(self.copies) {

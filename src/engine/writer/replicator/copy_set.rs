@@ -111,7 +111,7 @@ pub struct CopySet {
     pub(super) closing: bool,
     /// The close waits for slots with gaps, so repair goes on.
     pub(super) repairs_in_close: bool,
-    /// The time of the last poll.
+    /// When the replicator last ran.
     pub(super) now: Duration,
 }
 
@@ -207,7 +207,8 @@ impl CopySet {
         }
     }
 
-    /// Has the disk read its notifications, and reports the limits that the process has run into.
+    /// Has the disk layer process its pending notifications, and queues an event for each system limit that the process
+    /// has run into.
     pub(super) fn read_disk_events(&mut self) {
         self.disk.read_events();
         if let Some(limits) = self.disk.limits() {

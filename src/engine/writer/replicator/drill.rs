@@ -46,7 +46,7 @@ impl Drill {
         Ok(taken)
     }
 
-    /// Ends the drill if its time is over, or its slots are needed.
+    /// Ends the drill (fault injection) if its time is over, or if commits need the slots that it took out.
     pub fn end_if_due(&mut self, stall: &StallWatch, rejoining: &mut Rejoining, copies: &mut CopySet, now: Duration) {
         let Some(until) = self.due() else { return };
         let is_needed = copies.quorum.live().len() < WRITE_QUORUM || stall.lasted() >= stall.max() / 2;

@@ -186,7 +186,7 @@ impl Replicator {
         }
     }
 
-    /// Tells the parts about a slot that `QuorumState` has marked unavailable.
+    /// Tells the replicator's components about a slot that `QuorumState` has marked unavailable.
     fn slot_left(&mut self, slot: Slot, why: Away) {
         self.repair.forget_copies(slot);
         if why != Away::Full {

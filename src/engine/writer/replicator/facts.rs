@@ -42,7 +42,7 @@ pub struct SpaceFacts {
 /// What erasure coding is doing. The default describes a volume that has never used it.
 #[derive(Clone, Copy, Default)]
 pub struct CodingStatus {
-    /// Coding has work that it can do.
+    /// Whether erasure coding has work that it can do now.
     pub is_active: bool,
     /// Whether newly written log can be erasure coded, because all six slots receive it.
     pub codes_new_log: bool,
@@ -55,7 +55,7 @@ pub struct CodingStatus {
 }
 
 impl CodingStatus {
-    /// Whether coding is about to give space back.
+    /// Whether erasure coding is about to free space.
     pub fn frees_space(&self) -> bool {
         self.has_stripe_to_code || self.needs_checkpoint
     }

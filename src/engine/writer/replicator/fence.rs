@@ -63,7 +63,8 @@ pub struct FenceChecks {
 struct SlotQuery {
     next_vcl: Lsn,
     claims: [Option<u64>; SLOTS],
-    /// The slots that were asked for this check. An answer to an earlier check may predate the fourth copy (I2).
+    /// The slots that were asked in this fence check. Only their answers count, because an answer to an earlier check
+    /// may have been read before the fourth copy of the log was written (I2).
     asked: SlotSet,
 }
 

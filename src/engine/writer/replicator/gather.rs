@@ -17,7 +17,8 @@ use std::time::Duration;
 const TRIP_MIN: Duration = Duration::from_micros(200);
 /// The longest time for which a group is delayed to collect more commits.
 const GATHER_MAX: Duration = Duration::from_millis(5);
-/// The number of MTRs in the last two groups that makes a burst.
+/// If the last two groups together had this many MTRs, commits are arriving in a burst, and the next group waits for
+/// more.
 const BURST: u64 = 8;
 /// A group waits for the next commits of threads that were just acknowledged only if writing a group takes at least
 /// this long. On faster disks, waiting for the threads takes as long as a second write.
@@ -79,7 +80,8 @@ impl Gathering {
         self.background_until
     }
 
-    /// Call this when four slots are idle. It measures the round trip, and decides how long the open group waits.
+    /// Measures how long the last group took to reach four slots, and decides how long the open group waits for more
+    /// commits. Call this when four slots are idle.
     pub fn idle(&mut self, now: Duration, mtrs: impl FnOnce() -> u64, waits: impl FnOnce() -> WaitCounts) {
         let Some(sent) = self.sent.take() else { return };
         self.background_until = if self.has_commits { now + BACKGROUND_WAIT } else { Duration::ZERO };

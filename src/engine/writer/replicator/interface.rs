@@ -24,7 +24,7 @@ use crate::health::event::Event;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Access to single parts.
+/// Accessors for the replicator's individual components.
 impl Replicator {
     pub fn copies(&self) -> &CopySet {
         &self.copies

@@ -38,7 +38,7 @@ pub(super) struct WritePlan {
 pub(super) enum FellBehind {
     /// The slot is idle, but the ring has dropped the log that it needs next.
     LogDropped,
-    /// The slot takes no writes, because one hangs or its disk is full.
+    /// The slot accepts no writes, because an earlier write hangs or its disk is full.
     Blocked(Away),
 }
 
@@ -137,7 +137,8 @@ impl WritePlan {
         let Some((from, to)) = copies.quorum.next_write(slot) else {
             return check_lag(slot, copies, punching);
         };
-        // The next write could tear this write's last sector (I84), so wait for the group that fills the sector.
+        // This write would end within a disk sector, which the next write could then tear (I84). So wait for the group
+        // that fills the sector.
         if self.with_large_sectors.contains(slot) && !to.0.is_multiple_of(format::BLOCK_MIN) && !copies.log.is_shut() {
             return Ok(());
         }

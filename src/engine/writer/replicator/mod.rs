@@ -101,7 +101,7 @@ use crate::engine::writer::tickets::{CommitTickets, EndReason};
 use crate::health::event::{Event, Events};
 use std::time::Duration;
 
-/// The parts that keep the six copies of the log, and the state that they share.
+/// The replicator: the components that maintain the six copies of the log, and the state that they share.
 pub struct Replicator {
     /// Set while nothing uses the volume. Losing a slot then ends the writer, because the volume may be being deleted.
     pub ends_on_slot_loss: bool,
@@ -122,7 +122,7 @@ pub struct Replicator {
     completions: Vec<Completion>,
 }
 
-/// The parts that an open hands over to its replicator.
+/// What an open passes to the new replicator.
 pub struct ReplicatorParts {
     pub quorum: QuorumState,
     pub log: Arc<LogBuffer>,

@@ -14,7 +14,7 @@ use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::fence::FenceChecks;
 use std::time::Duration;
 
-/// The pause after a failure.
+/// The pause before a slot tries again after punching has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub struct Punching {
@@ -94,7 +94,8 @@ impl Punching {
         let end = self.end();
         seeded_bug!(PunchAhead: end = Lsn::NONE);
         let is_written = copies.quorum.cursor(slot).is_some_and(|cursor| end <= cursor);
-        // Late writes of an earlier process, or merging a tail file, would also allocate the space again.
+        // Do not punch while late writes of an earlier process can land, or before the slot's tail files are merged.
+        // Either would allocate the punched space again.
         let is_quiet = copies.drained || copies[slot].merged;
         let is_idle = !copies[slot].has_job(JobKind::Punch) && now >= self.slots[slot.index()].retry_at;
         is_written && is_quiet && is_idle && self.has_work(slot)

@@ -230,7 +230,8 @@ impl Rejoining {
 }
 
 /// The slots whose join points can be removed: they have no gap, and no late write of an earlier process can damage the
-/// repaired log. From then on, a record's absence from such a slot counts as a vote (I35).
+/// repaired log. From then on, if such a slot lacks a record, recovery counts that as evidence that the record was not
+/// acknowledged (I35).
 pub fn with_needless_join_point(copies: &CopySet) -> SlotSet {
     if !copies.unchecked.is_empty() || copies.closing || !copies.is_quiet() {
         return SlotSet::NONE;

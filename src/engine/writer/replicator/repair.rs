@@ -57,7 +57,8 @@ pub struct Repair {
     fetcher: Option<crossbeam_channel::Sender<LogPart>>,
     /// Whether erasure coding is running, so that no repair job may start.
     waits_for_coding: bool,
-    /// The lowest stripe that a repair has left in the wrong form, until erasure coding picks it up.
+    /// The lowest stripe that repair left as a full copy where it should be a fragment, or the reverse. Erasure coding
+    /// picks it up from here.
     unswapped: Option<Lsn>,
 }
 
@@ -79,7 +80,7 @@ struct SlotPauses {
     is_full: bool,
 }
 
-/// A job that is being read or written.
+/// A repair job whose range is being read from the slots, or written to them.
 struct RunningJob {
     job: RepairJob,
     /// Slots that have not answered yet.
@@ -446,7 +447,8 @@ impl RunningJob {
         if has_range && counts {
             repaired(slot, Gap { from: job.stretch.from, to }, copies, superblocks);
         } else if matches!(job.why, RepairReason::Check | RepairReason::Scrub) && !has_range {
-            // The other slots were compared without this slot, so a possible gap makes repair read it separately.
+            // This slot was left out when the others were compared. Record a possible gap, so that repair reads it
+            // separately.
             let was_asked = self.asked.contains(slot);
             seeded_bug!(ScrubForgets: was_asked = true);
             if job.why == RepairReason::Check || has_failed || !was_asked {

@@ -12,7 +12,7 @@ use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::stall::StallWatch;
 use std::time::Duration;
 
-/// The first allocation step, and the minimum that a slot is asked for.
+/// The least space that a slot is asked to allocate at once. A new writer starts with this amount.
 const ALLOCATION_MIN: u64 = ALLOCATION_STEP_MIN;
 /// The bytes that a full slot tries to allocate at once. This is small, because the other slot on its disk may need the
 /// remaining space.
@@ -20,9 +20,9 @@ const FULL_SLOT_STEP: u64 = format::BLOCK_MAX;
 /// A close leaves this much space allocated ahead of the log, so that the next writer's first commits need not wait for
 /// an allocation.
 const FIRST_COMMITS_BYTES: u64 = 64 << 10;
-/// The largest allocation step.
+/// The most space that a slot is asked to allocate at once.
 const ALLOCATION_MAX: u64 = format::EXTENT;
-/// A new writer's allocation steps are limited to the bytes that it has written, or to this size if that is larger.
+/// A new writer allocates at once at most as many bytes as it has written so far, or this many if that is more.
 const NEW_WRITER_STEP: u64 = 4 << 20;
 /// Space that is not strictly needed is not allocated on a disk with fewer free bytes than this.
 #[cfg(feature = "mount")]
@@ -108,7 +108,8 @@ impl SpaceAhead {
                 self.step = (self.step * 2).min(self.step_max);
             }
             self.moved_at = now;
-            // The space that a killed process leaves unused is in proportion to the bytes that it wrote.
+            // Allocate no further ahead than this writer has written so far, so that a killed process leaves little
+            // space unused.
             let written = copies.log.tail() - copies.quorum.begin();
             self.step = self.step.min(written.max(NEW_WRITER_STEP));
             self.target = (tail + self.step).ceil(ALLOCATION_MIN).min(limit);
@@ -192,8 +193,9 @@ impl SpaceAhead {
         live.iter().filter(can_have).count() >= WRITE_QUORUM || live.len() < WRITE_QUORUM
     }
 
-    /// Allocates optional space up to `end`, but only if no disk is short of space: after a kill, the next writer could
-    /// not use it. The steps are small, so that no slot takes the rest of a quota from the others.
+    /// Allocates space up to `end` although no append needs it yet. It does so only if no disk is short of space,
+    /// because after a kill the next writer could not use that space. It allocates little at a time, so that no slot
+    /// takes the rest of a shared quota.
     #[cfg(feature = "mount")]
     fn offer(&mut self, end: Lsn, copies: &mut CopySet, now: Duration) {
         let tail = copies.log.tail();

@@ -10,7 +10,7 @@ use crate::engine::quorum::cursors::QuorumState;
 use std::cmp::Reverse;
 use std::time::Duration;
 
-/// A slot that is this many bytes behind is written at once.
+/// Writes to a slot are no longer deferred once it is this many bytes behind.
 const LAG_BYTES: u64 = 64 << 10;
 /// The longest time for which writes are deferred.
 const LAG_MAX: Duration = Duration::from_millis(10);
@@ -21,7 +21,7 @@ pub const LATE: Duration = Duration::from_millis(1);
 pub struct Stagger {
     /// For each AZ, the sequence number of its last completed write. A lower number means that the AZ finished earlier.
     ended: [u64; SLOTS / 2],
-    /// Since when writes have been deferred.
+    /// Since when the writes to two of the slots have been deferred.
     since: Option<Duration>,
     /// The end of the last closed group, and the time at which it was first seen.
     closed: (Lsn, Duration),
@@ -73,7 +73,7 @@ impl Stagger {
         slots
     }
 
-    /// When the deferred writes must start.
+    /// When the writes that were deferred for two of the slots must start.
     pub fn due(&self, quorum: &QuorumState) -> Option<Duration> {
         let late = if quorum.wants_group() { Duration::MAX } else { self.closed.1 + LATE };
         self.since.map(|since| late.min(since + LAG_MAX))

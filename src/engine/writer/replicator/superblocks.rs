@@ -199,8 +199,8 @@ impl SuperblocksHandle<'_> {
         self.copies.quorum.live().minus(self.copies.which(|copy| copy.has_job(JobKind::WriteSuperblock)))
     }
 
-    /// Starts a round. `manifest` has the address and the redo point of a checkpoint's manifest. `clean` is the end of
-    /// the log at a clean close.
+    /// Starts writing a new superblock to all live slots. `manifest` has the address and the redo point of a
+    /// checkpoint's manifest. `clean` is the end of the log at a clean close.
     pub fn begin_round(&mut self, manifest: Option<(Lsn, Lsn)>, clean: Option<Lsn>) {
         assert!(clean.is_none_or(|end| end <= self.copies.quorum.vdl()), "the clean mark lies within the durable log");
         for copy in &mut self.copies.slots {

@@ -1,9 +1,10 @@
-//! Finds out whether zeroing ahead speeds up the current workload on these disks. It uses no clock or I/O.
+//! Finds out whether zeroing disk space ahead of the log speeds up the current workload on these disks. It uses no
+//! clock or I/O.
 //!
-//! Zeroing spares a group the file system's journal, but doubles the bytes written. For a small group that always pays.
-//! A group of 20 KiB becomes three times as fast where each write takes long, and slower where bandwidth is the limit.
-//! No disk setting tells which applies, so the writer occasionally tries the other way for a few groups, and compares
-//! their round trips.
+//! A write to zeroed space avoids the file system's journal, but zeroing doubles the bytes written. For a small group
+//! that always pays. A group of 20 KiB becomes three times as fast on disks where each write takes long, and slower
+//! where bandwidth is the limit. No disk setting tells which applies, so the writer occasionally switches zeroing on or
+//! off for a few groups, and compares how long their writes take.
 
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ const GROUPS_IF_SLOWER: u32 = 8;
 /// The number of groups that are timed while testing the write speed with zeroing ahead. The same number is skipped
 /// first, so that the zeros can get ahead of the log.
 const GROUPS_WITH: u32 = 256;
-/// Round trips are capped at this time, because a longer one means that a disk has stalled.
+/// The measured time of a group's write is capped at this value, because a longer time means that a disk has stalled.
 const TRIP_MAX: Duration = Duration::from_millis(50);
 
 /// Whether the space that a group was written to had been zeroed in advance.
@@ -100,7 +101,8 @@ impl ZeroGain {
         matches!(self.stage, TrialStage::With | TrialStage::TryingWith)
     }
 
-    /// Counts a group of `bytes` that is being sent. Returns whether its round trip must be [reported](Self::record).
+    /// Counts a group of `bytes` that is being sent. Returns whether the time that its write takes must be
+    /// [reported](Self::record).
     #[inline]
     pub fn counts_group(&mut self, bytes: u64) -> bool {
         self.mean_group = (31 * self.mean_group + bytes) / 32;

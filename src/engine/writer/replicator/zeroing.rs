@@ -60,7 +60,7 @@ const JOB_CHUNKS: u64 = 4;
 /// The number of writes (pieces) into which a unit of zeroing is split. Smaller pieces slow down the median commit,
 /// because more commits coincide with one. Larger pieces raise the p99.
 const PIECES: u64 = 2;
-/// AZs take turns zeroing, but an AZ waits for another's job for at most this time.
+/// The AZs zero space ahead of the log one at a time, but an AZ waits for another one for at most this time.
 const AZ_TURN_MAX: Duration = Duration::from_millis(30);
 
 pub struct Zeroing {
@@ -73,14 +73,14 @@ pub struct Zeroing {
     target: ZeroTarget,
     growth: Growth,
     gain: ZeroGain,
-    /// The group in flight, if its round trip is measured: its bytes, whether its space was zeroed, and when it was
-    /// sent.
+    /// The group that is being written, if its write is being timed: its bytes, whether its space was zeroed, and when
+    /// it was sent.
     timed: Option<(u64, GroupSpace, Duration)>,
 }
 
 #[derive(Clone, Copy, Default)]
 struct SlotZeroing {
-    /// The slot cannot be zeroed, or has no space for it.
+    /// Space on the slot cannot be zeroed in advance, or its disk is too full for that.
     refused: bool,
     /// When the slot's last zeroing job began.
     begun: Duration,
@@ -128,11 +128,12 @@ impl ZeroTarget {
         self.ask_at = now + PAUSE;
         self.address = self.address.max(tail + lead * 7 / 8);
         let missing = (tail + lead * 9 / 8).0.saturating_sub(self.address.0);
-        // Zeroing never demands full speed (a lag of 1), because the target is always kept at least 7/8 of `lead`
-        // ahead.
+        // Zeroing never asks for full speed (an urgency of 1), because the address to zero up to is always kept at
+        // least 7/8 of `lead` ahead of the log anyway.
         let lag = (4.0 * missing as f64 / lead as f64).min(0.99);
         let bytes = match pacer.pace(lag, vdl, now) {
-            // One slow commit looks like a pause, and a burst of zeros would make the next one slow, too.
+            // Do not zero at full speed when commits seem to pause. The pause may be just one slow commit, and a burst
+            // of zeros would make the next one slow, too.
             Pace::FullSpeed | Pace::Wait => 0,
             Pace::Step(bytes) => {
                 // Take only half of the budget for background work. Zeroing asks for it first after each commit, and
@@ -237,7 +238,7 @@ impl Zeroing {
         let lead = self.growth.lead(self.chunk);
         self.target.advance(tail, lead, copies.tickets.vdl(), &self.pacer, now);
         let wanted = self.target.address;
-        // This is on the path of every commit, and most commits find enough zeroed space.
+        // Return early if all slots have enough zeroed space. Every commit runs this, and most find enough.
         if Slot::ALL.into_iter().all(|slot| copies.quorum.zeroed_to(slot) >= wanted) {
             return;
         }
@@ -251,7 +252,8 @@ impl Zeroing {
                 continue;
             }
             let in_pieces = !self.is_staggered && copies.disk.shares_flushes(slot);
-            // One AZ zeroes at a time, because the other two are enough for a commit. A hung slot is not waited for.
+            // Only one AZ zeroes at a time, so that the other two, which are enough for a commit, stay undisturbed. An
+            // AZ whose zeroing hangs is not waited for.
             let has_turn = |s: &Slot| copies.quorum.is_zeroing(*s) && now < self.slots[s.index()].begun + AZ_TURN_MAX;
             if !in_pieces && Slot::ALL.iter().any(|s| s.az() != slot.az() && has_turn(s)) {
                 continue;

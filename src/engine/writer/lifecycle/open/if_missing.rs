@@ -47,7 +47,8 @@ pub(crate) fn open_or_create<T>(
                     seal_if_new(at, options)?;
                     open()
                 }
-                // The slots are links to directories that are empty or missing.
+                // The slots' subdirectories are links to directories that are empty or missing, so a volume once
+                // existed here.
                 Err(OpenError::NoVolume(_)) => Err(was_here(at, &az_paths(at)?)),
                 opened => opened,
             },

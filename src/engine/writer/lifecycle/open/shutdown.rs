@@ -144,7 +144,7 @@ impl OpenVolume {
 
 impl Drop for OpenVolume {
     fn drop(&mut self) {
-        // The result is dropped: a caller that needs it calls `close`.
+        // Ignore the result of the close. A caller that needs it calls `close` explicitly.
         if !*self.retired.get_mut() {
             let _ = self.close(DROP_MAX);
         } else if self.writer.reads.check_open().is_ok() {

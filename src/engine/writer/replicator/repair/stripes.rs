@@ -74,8 +74,8 @@ impl Repair {
         }
         running.job.part.to = stripe.spec.end();
         running.job.stretch.to = stripe.spec.end();
-        // If the stripe could not be decoded completely, the search has already read all slots, so count them all as
-        // asked.
+        // If the stripe could not be decoded completely, the search for its fragments has already read all slots, so
+        // record them all as asked.
         running.asked = if stripe.is_complete() { running.job.targets } else { able };
         running.copies = Slot::ALL.map(|slot| running.asked.and(able).contains(slot).then(SlotCopy::new));
         running.verdict.nowhere.clone_from(&stripe.nowhere);
