@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
 
-/// The maximum number of connections that wait while another one is served.
+/// The maximum number of connections to the control socket that wait while another one is served.
 const WAITING_MAX: i32 = 32;
 /// How long a connected process may take to send its request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -157,7 +157,7 @@ fn serve(
             let same = sockets.iter().position(|old| old.az == socket.az);
             let old = same.map(|at| sockets.swap_remove(at));
             sockets.push(socket);
-            // Drop the old socket on another thread, because removing its file may hang with its disk.
+            // Drop the old control socket on another thread, because removing its file blocks if the disk hangs.
             drop(start_thread("quorate-az", 256 << 10, Duration::ZERO, move || drop(old)));
         }
         let mut all: Vec<PollFd<'_>> = vec![PollFd::new(woken, PollFlags::IN)];

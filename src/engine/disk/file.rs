@@ -157,7 +157,7 @@ impl FileDir {
         Ok(FileRead { part: i, fd: self.open_within(part.name, false, READ_MAX)?, offset: part.offset - head, len })
     }
 
-    /// Extracts a part's bytes from the aligned blocks that were read for it.
+    /// Extracts the bytes of the file range `part` from the aligned blocks that were read for it.
     fn bytes_of<'a>(&self, part: &FilePart, blocks: &'a [u8]) -> &'a [u8] {
         let bytes = blocks.get((part.offset % self.block as u64) as usize..).unwrap_or_default();
         let bytes = &bytes[..bytes.len().min(part.len)];
@@ -281,7 +281,7 @@ impl SlotDir for FileDir {
         let mut done = Ok(());
         self.read_parts(&[FilePart { name, offset, len }], &mut |_, bytes| match bytes {
             Ok(bytes) => {
-                // Measure before calling `f`, whose run time does not depend on the disk.
+                // Measure the read's duration before calling `f`, whose run time does not depend on the disk.
                 let took = clock::since(begun).as_nanos() as u64;
                 let pace = self.pace.load(Ordering::Relaxed);
                 self.pace.store(if pace == 0 { took } else { pace - pace / 8 + took / 8 }, Ordering::Relaxed);
@@ -390,8 +390,8 @@ impl SlotDir for FileDir {
     }
 
     fn has_holes(&self) -> io::Result<bool> {
-        // Test past the end of the reserve file, which needs no space. That file has no data that a late truncation
-        // could cut off.
+        // Try the punch past the end of the reserve file, where it needs no disk space. That file has no data that a
+        // delayed truncation could cut off.
         let fd = self.open(FileName::Reserve, true)?;
         let len = rustix::fs::fstat(&fd)?.st_size as u64;
         let at = len.next_multiple_of(4 * format::FRAME);
@@ -508,7 +508,7 @@ impl SlotDir for FileDir {
         let punched = os::file::punch(&fd, offset, len);
         drop(lock);
         if !punched? {
-            // The space stays taken until the whole file is removed.
+            // The punch was refused, so the range keeps its disk space until the whole file is removed.
             self.meter.punches_refused.fetch_add(1, Ordering::Relaxed);
             return Ok(());
         }
@@ -555,8 +555,8 @@ impl SlotDir for FileDir {
     }
 }
 
-/// Reads parts from several slots in one call, if the kernel can. Returns the indexes of the parts that were passed to
-/// `f`.
+/// Reads file ranges (`parts`) from several slots in one system call, if the kernel can. Returns the indexes of the
+/// ranges that were passed to `f`.
 pub fn read_together(
     dirs: &SlotDirs,
     parts: &[(Slot, FilePart)],

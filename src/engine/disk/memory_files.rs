@@ -80,7 +80,7 @@ impl SparseFile {
         }
     }
 
-    /// Writes within one block.
+    /// Writes `bytes` at offset `at` of the block `number`. They must fit into that block.
     fn change(&mut self, number: u64, at: usize, bytes: &[u8]) {
         let old = self.blocks.remove(&number).unwrap_or_default();
         let mut block = [0; BLOCK];

@@ -103,7 +103,7 @@ pub(crate) fn unmounted<'a>(path: &Path, named: &'a [MountPoint]) -> Option<&'a 
 
 /// The nearest listed mount point above `path` that is not mounted. The search stops at the first mounted disk.
 fn nearest<'a>(path: &Path, named: &'a [MountPoint], is_mounted: impl Fn(&Path) -> bool) -> Option<&'a MountPoint> {
-    // The path `a/../b` does not lie below `a`.
+    // Stop at a `..` component, because the path `a/../b` does not lie below `a`.
     let above = path.ancestors().take_while(|above| above.file_name().is_some() && !is_mounted(above));
     above.filter_map(|above| named.iter().find(|point| point.path == above)).next()
 }

@@ -19,7 +19,7 @@ impl OwnRing {
         Ok(OwnRing { ring: Some(Uring::new(entries)?), creator: OwningProcess::new() })
     }
 
-    /// Whether this process made the ring, so that its memory is there.
+    /// Whether this process created the io_uring. A forked child does not inherit its memory.
     pub fn is_here(&self) -> bool {
         self.creator.is_here()
     }

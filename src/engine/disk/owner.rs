@@ -112,7 +112,8 @@ impl Owner {
             || mode & WORLD_WRITES != 0
     }
 
-    /// Whether the owner is certainly denied access to a directory. The owner's supplementary groups are not known.
+    /// Whether the volume's owner is certainly denied access to a directory. Group permissions count as access, because
+    /// the owner's supplementary groups are not known.
     pub fn is_shut_out_of(self, directory: &Stat) -> bool {
         !self.is_root() && directory.st_uid != self.user && permissions(directory) & 0o011 == 0
     }
@@ -122,7 +123,8 @@ impl Owner {
         let flags = flags | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let file = rustix::fs::openat(&directory, name, flags, os::mode(mode))?;
         if let Err(e) = self.give(&file) {
-            // Remove the file, which the owner could not open. Report the first error, not that of the removal.
+            // Remove the new file, because the volume's owner would be unable to open it. Report the first error, not
+            // that of the removal.
             let _ = rustix::fs::unlinkat(&directory, name, AtFlags::empty());
             return Err(e);
         }
@@ -134,7 +136,8 @@ impl Owner {
         rustix::fs::mkdirat(&above, name, Mode::from(0o777))?;
         let new = rustix::fs::openat(&above, name, DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?;
         if let Err(e) = self.give(&new) {
-            // Remove the directory, which the owner could not write. Report the first error, not that of the removal.
+            // Remove the new directory, because the volume's owner would be unable to write to it. Report the first
+            // error, not that of the removal.
             let _ = rustix::fs::unlinkat(&above, name, AtFlags::REMOVEDIR);
             return Err(e);
         }
@@ -234,7 +237,7 @@ pub(crate) fn create_file(path: &Path, mode: u32) -> io::Result<File> {
     Ok(owner.create_file(CWD, path.as_os_str(), OFlags::RDWR, mode)?.into())
 }
 
-/// Makes a directory for the owner of the directory `like`.
+/// Creates a directory with the same owner as the directory `like`.
 pub(crate) fn make_dir(path: &Path, like: &Path) -> io::Result<()> {
     Owner::at(like)?.make_dir(path)
 }

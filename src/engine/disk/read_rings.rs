@@ -55,13 +55,13 @@ struct ReadRing {
     in_flight: usize,
 }
 
-/// The maximum number of rings with stuck reads per slot. At the limit, each read of the slot fails at once with
-/// `TimedOut`, until one of those rings completes.
+/// The maximum number of io_uring instances per slot that may have hung reads. At the limit, each read of the slot
+/// fails at once with `TimedOut`, until the reads of one of those instances complete.
 const STUCK_MAX: usize = 8;
 
 /// The maximum number of concurrent reads per ring: enough for the longest chain that a record lists.
 const READS_MAX: usize = ChainSteps::MAX + 1;
-/// The minimum size of a ring's buffer: enough for the chain of a 16 KiB page.
+/// The minimum size of an io_uring's read buffer: enough for the chain of a 16 KiB page.
 const BUFFER: usize = 128 << 10;
 
 /// The maximum number of idle rings per volume. Further rings are freed after their read.
@@ -83,8 +83,8 @@ impl ReadRings {
         ReadRings { idle, limits, stuck: Mutex::default(), stuck_count: AtomicUsize::new(0), may_wait: false }
     }
 
-    /// See [`TimedReads::read`](crate::engine::disk::timed_reads::TimedReads::read). `timeout` is the time limit.
-    /// Returns the reads that another thread has to do: nothing of them was passed to `f`.
+    /// See [`TimedReads::read`](crate::engine::disk::timed_reads::TimedReads::read). Returns the reads that another
+    /// thread has to do instead. No result of those was passed to `f`.
     pub fn read(
         &self,
         reads: &[FileRead],
@@ -160,7 +160,8 @@ impl ReadRings {
         left
     }
 
-    /// Whether reads are stuck in [`STUCK_MAX`] rings. Frees those that have ended.
+    /// Whether [`STUCK_MAX`] io_uring instances have reads that hang. First frees the instances whose reads have
+    /// completed.
     fn hangs(&self) -> bool {
         if self.stuck_count.load(Ordering::Relaxed) == 0 {
             return false;
@@ -249,7 +250,7 @@ impl ReadRing {
         }
     }
 
-    /// Whether all reads that did not end in time have ended since.
+    /// Whether all reads that timed out have completed since.
     fn has_ended(&mut self) -> bool {
         if !self.ring.is_here() {
             return false;

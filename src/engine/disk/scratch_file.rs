@@ -14,12 +14,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The timeout of a call on one copy. After it, writes fail, and reads switch to the other copy.
+/// The timeout of a call on one of the two copies of a scratch file. After it, writes fail, and reads switch to the
+/// other copy.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The free disk space that a scratch file leaves to the volume.
 const FREE_SPACE_MIN: u64 = 64 << 20;
 
-/// A call on one copy. It receives the file, or the error that prevented the file's creation.
+/// A call on one of the two copies of a scratch file. It receives the file, or the error that prevented the file's
+/// creation.
 type FileCall = Box<dyn FnOnce(Result<&File, &io::Error>) + Send>;
 
 struct FileCopy(Sender<FileCall>);
@@ -61,7 +63,7 @@ fn wait<T>(answer: &Receiver<io::Result<T>>, deadline: Instant) -> io::Result<T>
 
 pub(crate) struct ScratchFile {
     copies: [FileCopy; 2],
-    /// The copy that has answered the last read.
+    /// Which of the scratch file's two copies answered the last read.
     preferred: usize,
 }
 

@@ -138,7 +138,7 @@ fn start_threads() -> io::Result<Sender<ReadRequest>> {
                 let result = (read.part, read_now(&read));
                 // Drop the file before answering, so that it is not kept open beyond the reader's call.
                 drop(read);
-                // The reader may have given up.
+                // Ignore a failed send, because the reader may have stopped waiting for the answer.
                 let _ = answer.send(result);
             }
         })

@@ -118,7 +118,7 @@ impl SlotDir for UnnamedFiles {
         }
         let file = self.segment_or_new(name)?;
         let disk = rustix::fs::fstatvfs(&file)?;
-        // Require several times `len`, because the other five slots may allocate on the same disk.
+        // Require several times `len` of free disk space, because the other five slots may allocate on the same disk.
         if disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_SPACE_MIN.saturating_add(len.saturating_mul(8)) {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -141,7 +141,7 @@ impl SlotDir for UnnamedFiles {
         if !is_segment(name) {
             return self.others.punch(name, offset, len);
         }
-        // A file system without holes frees a file as a whole.
+        // Ignore a refused punch. On a file system without holes, the space is freed only together with the whole file.
         Ok(os::file::punch(&self.segment(name)?, offset, len).map(drop)?)
     }
 

@@ -50,7 +50,7 @@ pub struct DirectoryWatch {
 /// Whether the watch can be trusted to have seen every claim.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum WatchTrust {
-    /// No claim was missed.
+    /// The directory watch has missed no claim.
     Trusted,
     /// A claim may have been missed, so the claims must be read from disk.
     Untrusted,
@@ -99,8 +99,8 @@ struct SlotWatch {
 /// The time between two attempts to create a new watcher.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The maximum number of removed segments that are remembered individually. Beyond it, the segment's slot counts as
-/// lost.
+/// The maximum number of removed segments that are remembered individually. If more are removed, their whole slot is
+/// reported as lost.
 const REMOVED_MAX: usize = 4096;
 
 impl DirectoryWatch {
@@ -167,8 +167,8 @@ impl DirectoryWatch {
     /// True if an event has reported a successor's claim.
     pub fn has_seen_claim(&mut self) -> bool {
         self.read_events();
-        // This call may have consumed events before the watch thread saw them, and the caller does not handle lost
-        // slots.
+        // Wake the volume if slots or segments have disappeared. This call may have consumed those events before the
+        // watch thread saw them, and the caller does not handle them.
         if self.seen.lost != SlotSet::NONE || !self.seen.removed.is_empty() {
             (self.plan.wake)();
         }
@@ -182,8 +182,8 @@ impl DirectoryWatch {
         }
     }
 
-    /// Switches to a new watcher if one is ready. Otherwise has another thread create one, because a directory may
-    /// hang.
+    /// Switches to a new file system watcher if one is ready. Otherwise asks another thread to create one, because
+    /// watching a directory may hang.
     fn restart(&mut self) {
         let next = self.next.lock().take();
         if let Some(instance) = next {
@@ -321,7 +321,8 @@ impl WatchInstance {
 
 /// Watches a slot's directory, if it exists. Fails if the kernel is out of watches.
 fn watch_slot(events: &Watcher, directory: &Path) -> io::Result<SlotWatch> {
-    // The AZ comes first, so that a directory that is replaced between the two calls is reported.
+    // Watch the AZ before the slot's directory, so that a replacement of that directory between the two calls is
+    // reported.
     let az = match directory.parent() {
         Some(az) => events.add(az, Interest::Removals)?,
         None => None,

@@ -28,7 +28,7 @@ struct Subscriber {
 #[derive(Default)]
 struct Subscribers {
     all: Vec<Arc<Subscriber>>,
-    /// The pipe holds a byte, which tells the thread that `all` has changed.
+    /// True if a byte was written to the watch thread's pipe, to tell the thread that the list `all` has changed.
     is_changed: bool,
 }
 
@@ -75,8 +75,8 @@ impl WatchThread {
         let mut subscribers = self.subscribers.lock();
         change(&mut subscribers.all);
         if !subscribers.is_changed {
-            // The write cannot block or fail: the pipe is empty, and the thread keeps the read end open while the write
-            // end is.
+            // The write cannot block or fail: the pipe is empty, and the watch thread keeps the read end open for as
+            // long as the write end is open.
             subscribers.is_changed = (&self.changed).write_all(b"+").is_ok();
         }
     }
@@ -121,7 +121,7 @@ fn wait<'a>(all: &'a [Arc<Subscriber>], pipe: &PipeReader) -> io::Result<Vec<&'a
     Ok(ready.map(|(subscriber, _)| &**subscriber).collect())
 }
 
-/// True if the pipe holds a byte, or its write end is closed.
+/// True if the pipe has a byte to read, or its write end is closed.
 fn is_readable(pipe: &PipeReader) -> bool {
     poll(&mut [PollFd::new(pipe, PollFlags::IN)], Some(&Default::default())).is_ok_and(|ready| ready > 0)
 }

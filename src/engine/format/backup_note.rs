@@ -27,8 +27,8 @@ pub struct BackupNote {
     pub rpo: Duration,
     pub hold: u64,
     pub late: Late,
-    /// A standby has claimed the backup for a promotion, so commits wait. With `is_fenced`: a switchover has not yet
-    /// shipped the whole log.
+    /// True if a standby has claimed the bucket for a promotion, so that commits wait. If `is_fenced` is set too, it
+    /// means instead that a switchover has not yet shipped the whole log.
     pub is_paused: bool,
     /// The volume is fenced: a standby has replaced it.
     pub is_fenced: bool,
@@ -113,7 +113,8 @@ impl BackupNote {
         })
     }
 
-    /// The contents of the note's file: a checksum line, the three lines of `encode`, and spaces as padding.
+    /// Returns the contents of the backup note's file: a checksum line, the three lines of `encode`, and spaces as
+    /// padding.
     pub fn to_file(&self) -> Result<Vec<u8>, Undecodable> {
         let text = self.encode();
         let mut bytes = format!("{:08x}\n{text}\n", crc32fast::hash(text.as_bytes())).into_bytes();

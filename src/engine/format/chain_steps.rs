@@ -5,7 +5,8 @@ use crate::base::lsn::{Lsn, format};
 use zerocopy::little_endian::U32;
 use zerocopy::{FromBytes, IntoBytes};
 
-/// The steps from a page's record down to its image, newest first. Empty for an image, or if the steps are unknown.
+/// The distances (*steps*) between the records of a page's chain, from one record back to the page's image, newest
+/// first. Empty for an image, or if the distances are unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ChainSteps {
     count: u8,
@@ -13,7 +14,7 @@ pub struct ChainSteps {
     steps: [u32; ChainSteps::MAX],
 }
 
-/// Bytes of one step in a record.
+/// The encoded size in bytes of one step, the distance between two records of a chain.
 const STEP: usize = size_of::<U32>();
 
 impl ChainSteps {
@@ -54,7 +55,7 @@ impl ChainSteps {
         })
     }
 
-    /// Whether the steps down from `from` end at an address that a record can have.
+    /// Whether following all steps of the chain backwards from `from` leads to an address that a record can have.
     #[inline]
     pub fn stay_in_log(&self, from: Lsn) -> bool {
         let all: u64 = self.steps[..self.len()].iter().map(|step| u64::from(*step)).sum();

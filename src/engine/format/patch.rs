@@ -80,7 +80,7 @@ impl Patch {
         Patch { offset: fields.offset, ranges: fields.ranges, payload }
     }
 
-    /// The end of the last range.
+    /// The page offset at which the last changed range ends.
     pub fn end(&self) -> usize {
         match table(self.ranges, &self.payload) {
             None => self.offset as usize + self.payload.len(),
@@ -128,7 +128,8 @@ pub fn is_valid(ranges: u32, payload: &[u8]) -> bool {
         && table.iter().map(RawPatchRange::len).sum::<usize>() == bytes.len()
 }
 
-/// The table of several ranges, and their bytes; none for a single range, and if the payload is too short.
+/// Splits a delta's payload into the list of changed ranges and their new bytes. Returns `None` if the delta has a
+/// single range, or if the payload is too short.
 fn table(ranges: u32, payload: &[u8]) -> Option<(&[RawPatchRange], &[u8])> {
     if ranges == 0 {
         return None;

@@ -47,7 +47,8 @@ pub struct RecordFields {
     pub page: u64,
     /// The page's previous record; none if there is none.
     pub prev: Lsn,
-    /// The image below a delta. `Lsn::NONE` if unknown; following `prev` then leads to the image.
+    /// The LSN of the page image at the start of this delta's chain. If it is unknown (`Lsn::NONE`), following `prev`
+    /// leads to the image.
     pub base: Lsn,
     /// Set in the last record of a relocated page: the LSN by which users know this version of the page, because
     /// relocating does not change the contents. Such a record has no `base`.
@@ -133,7 +134,7 @@ pub struct Cpl {
     pub vdl: Lsn,
 }
 
-/// Why bytes are not the record, or the group header, that should be at their address.
+/// The reason why bytes read from a log address are not a valid record or group header for that address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecordFault {
     #[error("it is truncated")]

@@ -72,8 +72,8 @@ impl CellRun {
         (1 + self.columns.start) * CELL..(1 + self.columns.end) * CELL
     }
 
-    /// Appends the payload bytes of this range to `dense`. They are taken, unverified, from the data fragment's
-    /// `cells`.
+    /// Appends the stripe's bytes in this range to `dense`. They are copied from the data fragment's `cells` without
+    /// checking the checksums.
     pub fn extract(&self, cells: &[u8], dense: &mut Vec<u8>) {
         for (i, cell) in cells.as_chunks::<CELL>().0.iter().enumerate() {
             let [from, to] = [self.bytes.start, self.bytes.end].map(|n| n.saturating_sub(i * PAYLOAD).min(PAYLOAD));
@@ -92,7 +92,7 @@ pub struct CellFaults {
 }
 
 impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
-    /// The length of the stripe's input, in bytes.
+    /// The number of log bytes in a stripe.
     pub const LEN: usize = BLOCKS * CELL;
     /// The length of a buffer for one stripe's log. It is longer than the stripe, because the last cells reach beyond
     /// it.
@@ -138,7 +138,7 @@ impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
         self.lengths.is_none()
     }
 
-    /// Whether the fragments were made from this input.
+    /// Whether the fragments with this header were made from the log in `input`.
     pub fn is_of(&self, input: &[u8]) -> bool {
         crc32fast::hash(&input[..Self::LEN]) == self.digest
     }
@@ -179,7 +179,7 @@ impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
         out[PAYLOAD..].copy_from_slice(&checksum);
     }
 
-    /// The fragments of the input, by slot.
+    /// Encodes the stripe's log `input` into its six fragments, one per slot.
     #[cfg(any(test, feature = "fuzzing"))]
     pub fn encode_all(&self, input: &[u8]) -> [Vec<u8>; SLOTS] {
         let mut dense = vec![0; Self::BUFFER];
@@ -264,8 +264,8 @@ impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
         lost
     }
 
-    /// Converts an offset in the stripe's log to an offset in its dense bytes, which omit the trailing zeros of each 4
-    /// KiB.
+    /// Converts an offset in the stripe's log to the offset that results when the trailing zeros of each 4 KiB are
+    /// omitted.
     fn dense_offset(&self, offset: usize) -> usize {
         let Some(lengths) = &self.lengths else { return offset };
         let (before, rest) = lengths.split_at(offset / CELL);
@@ -320,7 +320,7 @@ fn units_of(block: &[u8]) -> u8 {
     block.chunks_exact(UNIT).rposition(|unit| *unit != ZEROS[..UNIT]).map_or(0, |last| last as u8 + 1)
 }
 
-/// The number of dense bytes in some blocks of the log.
+/// The length of these blocks of log without the trailing zeros of each 4 KiB.
 pub fn dense_len(blocks: &[u8]) -> usize {
     blocks.chunks(CELL).map(|block| usize::from(units_of(block)) * UNIT).sum()
 }

@@ -159,7 +159,7 @@ impl Superblock {
         if raw.magic != MAGIC || raw.crc.get() != checksum(place) {
             return Err(SuperFault::Damaged);
         }
-        // The checksum is right, so another format is not damage, and gets its own error.
+        // The checksum is right, so an unknown format version does not mean damage, and gets its own error.
         if !(1..=format::VERSION).contains(&raw.format.get()) {
             return Err(SuperFault::Version(raw.format.get()));
         }
@@ -313,7 +313,7 @@ pub enum Durability {
     Flush,
 }
 
-/// The form of cold log.
+/// Whether cold log is stored as full copies or as fragments, and with which erasure code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ColdSetting {
     /// The erasure code of the fragments that slots may have. It changes only while no slot has fragments (K13).
@@ -447,7 +447,8 @@ const FRAGMENTS: u64 = 1 << 5;
 const SMALL_BLOCKS: u64 = 1 << 6;
 /// The incompatible feature of a volume whose commits wait for its bucket.
 const SYNCHRONOUS: u64 = 1 << 7;
-/// The offset of the upstream bucket's fields, after the longest possible lists of epochs and gaps.
+/// The superblock offset of the fields about the bucket that the volume follows. They come after the longest possible
+/// lists of epochs and gaps.
 const UPSTREAM_AT: usize = 14_848;
 /// The maximum number of epoch entries in a superblock. A checkpoint is forced at half as many.
 pub const ENTRIES_MAX: usize = 512;

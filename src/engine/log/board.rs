@@ -9,7 +9,8 @@ use crate::base::lsn::Lsn;
 use crate::base::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use crate::base::sync::atomic::{AtomicU64, fence};
 
-/// The words of the header. The log follows as a ring: address `a` lies in word `a / 8` modulo the ring's length.
+/// The indexes of the words in the shared log tail's header. The log follows as a circular buffer: address `a` lies in
+/// word `a / 8` modulo the buffer's length.
 const LIVENESS_FUTEX: usize = 0;
 const BELL: usize = 1;
 const VDL: usize = 2;

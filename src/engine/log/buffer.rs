@@ -50,7 +50,8 @@ pub struct BufferState {
     space: Lsn,
     /// The end of the log that [`Headroom::limited`] appends must not pass.
     limit: Lsn,
-    /// Bytes below both `space` and `limit` that are reserved for appends with [`Headroom::uses_set_aside`].
+    /// The bytes of allocated space (below both `space` and `limit`) that only appends with
+    /// [`Headroom::uses_set_aside`] may use.
     set_aside: u64,
     /// The end of the allocated space (`space`) has moved back since bytes were last set aside for queued writes.
     has_shrunk: bool,
@@ -89,7 +90,7 @@ pub struct Reservation {
     frames: ReservedFrames,
 }
 
-/// The frames of an MTR. There is nearly always just one, which needs no allocation.
+/// The frames that an MTR occupies. There is nearly always just one, which is stored without a heap allocation.
 struct ReservedFrames {
     first: Arc<Frame>,
     others: Vec<Arc<Frame>>,
@@ -108,7 +109,7 @@ pub struct Headroom {
     pub bytes: u64,
     /// Whether the volume's size limit applies to the MTR.
     pub limited: bool,
-    /// The MTR may take the space that was set aside.
+    /// The MTR may use the log space that was set aside for queued writes.
     pub uses_set_aside: bool,
 }
 
@@ -164,8 +165,8 @@ impl LogBuffer {
         }
     }
 
-    /// The bytes of log that the volume has ever written below `at`. Each open after a crash skips 64 MiB of addresses
-    /// or more.
+    /// The bytes of log that the volume has ever written below `at`. This can be less than `at`, because each open
+    /// after a crash skips 64 MiB of addresses or more.
     #[inline]
     pub fn written_below(&self, at: Lsn) -> u64 {
         at.0.saturating_sub(self.skipped)
@@ -487,7 +488,7 @@ impl AppendGuard<'_> {
             return Err(ReserveError::Shut);
         }
         let mut layout = RecordLayout::of(state);
-        // The MTR spans from its first frame, which may get only a filler, to the frame of its last record.
+        // The MTR's frames run from the current frame, which may get only padding, to the frame of its last record.
         let mut base = layout.next_begin().floor(format::FRAME);
         let mut last = base;
         for &len in lengths {
@@ -530,8 +531,8 @@ struct RecordLayout {
 }
 
 struct PlacedRecord {
-    /// Set if the open group must be closed first, because the record does not fit into its frame: where the group's
-    /// filler begins, and where the group ends.
+    /// Set if the record does not fit into the open group's frame, so that this group must be closed first. Holds the
+    /// addresses at which the group's padding begins and ends.
     closes: Option<(Lsn, Lsn)>,
     /// Address and length of the record, padding included.
     record: (Lsn, u64),

@@ -12,9 +12,9 @@ use std::ops::Range;
 
 /// The number of frames in the ring's table, which covers twice the LAL.
 pub const FRAMES: usize = if cfg!(quorate_loom) { 2 } else { 16 };
-/// The maximum number of replaced frames that writes in flight and readers may still hold.
+/// The maximum number of frames that have left the ring but are still held by readers or by writes in flight.
 const SPARES: usize = if cfg!(quorate_loom) { 1 } else { 12 };
-/// Bytes of log that the table covers.
+/// The number of log bytes that the ring's table of frames covers.
 pub const SPAN: u64 = FRAMES as u64 * format::FRAME;
 
 /// The frames of the newest part of the log.
@@ -57,7 +57,7 @@ impl Ring {
         Ok(frame)
     }
 
-    /// The frame of `lsn`, if it is still in the table.
+    /// The frame that holds `lsn`, if it is still in the ring.
     pub fn get(&self, lsn: Lsn) -> Option<Arc<Frame>> {
         let base = lsn.floor(format::FRAME);
         let table = self.table.lock();

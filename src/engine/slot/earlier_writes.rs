@@ -51,8 +51,9 @@ fn lock_evidence(azs: &Azs, previous: u64, own: u64) -> LockEvidence {
     answers.into_iter().flatten().max().unwrap_or(LockEvidence::Unknown)
 }
 
-/// Whether all earlier writes have ended. For use in an open, so it waits only briefly. `was_complete` says that the
-/// last writer closed the volume with nothing left to compare, and so knew of no write in flight.
+/// Whether all writes of earlier writers have ended. For use in an open, so it waits only briefly. `was_complete` says
+/// that the last writer closed the volume with no log left to compare between the slots, and so knew of no write in
+/// flight.
 pub(crate) fn have_ended(azs: &Azs, previous: u64, own: u64, was_complete: bool) -> bool {
     for _ in 0..CHECKS_MAX {
         match lock_evidence(azs, previous, own) {

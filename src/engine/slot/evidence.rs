@@ -24,8 +24,8 @@ pub fn ends<'a>(histories: impl IntoIterator<Item = &'a EpochHistory>) -> EpochE
     ends
 }
 
-/// Reads the evidence of the slot whose newest superblock is `newest`. The log beyond `ends` is searched for groups
-/// that were nevertheless durable.
+/// Reads what a slot shows about the volume's history. `newest` is its newest superblock. Also searches the log beyond
+/// the epoch ends in `ends` for groups that were durable nevertheless.
 pub fn read(dir: &dyn SlotDir, newest: &Superblock, ends: &EpochEnds) -> SlotEvidence {
     let geometry = newest.geometry;
     let has_group = |entry: &EpochEntry, at: Lsn| {

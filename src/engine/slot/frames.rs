@@ -16,8 +16,8 @@ use std::hash::{BuildHasher, Hasher};
 use std::io;
 use std::ops::Range;
 
-/// Finds the groups of `part` that verify on a slot. With `keep`, their bytes are returned too. With `flush`, they are
-/// made durable, because a killed process may have written them without a flush.
+/// Finds the slot's valid groups in the log range `part`. With `keep`, their bytes are returned too. With `flush`, they
+/// are made durable, because a killed process may have written them without a flush.
 ///
 /// A group that cannot be read counts as missing.
 pub fn read(dir: &dyn SlotDir, part: &LogPart, geometry: &Geometry, keep: bool, flush: bool) -> io::Result<SlotCopy> {
@@ -72,8 +72,8 @@ pub fn read_by(
     Ok(copy)
 }
 
-/// Reads the frames of `part` in one call, up to the end of their segment. Returns nothing if there is only one frame,
-/// or if one of them cannot be read.
+/// Reads the frames of the log range `part` in one call, up to the end of their segment. Returns nothing if there is
+/// only one frame, or if one of them cannot be read.
 fn read_ahead(dir: &dyn SlotDir, part: &LogPart, geometry: &Geometry) -> Vec<Bytes> {
     let base = part.from.floor(format::FRAME);
     let (name, offset) = FileName::segment_of(base, geometry.pg_size);
@@ -123,7 +123,8 @@ fn find_in_frame(
     complete
 }
 
-/// The part's groups in a frame from a bucket. They are marked as not being in any segment.
+/// Finds the groups of the log range `part` in a frame that was read from a bucket. They are marked as not being in any
+/// segment.
 pub fn from_bucket(frame: Vec<u8>, part: &LogPart, geometry: &Geometry) -> SlotCopy {
     let bytes = Bytes::from(frame);
     let mut copy = SlotCopy::new();

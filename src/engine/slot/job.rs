@@ -58,7 +58,8 @@ pub enum Job {
     Stripe(Slot, StripeJob),
     /// One slot's share of the work of converting cold log between full copies and fragments.
     Coding(Slot, StripeJob),
-    /// Punches the freed ranges `runs`, and removes segments that lie whole in `all`, the ranges freed so far.
+    /// Punches the newly freed ranges `runs`, and removes the segments that lie entirely within `all`, the ranges freed
+    /// so far.
     Punch { runs: Vec<LogRange>, all: Vec<LogRange>, geometry: Geometry, epoch: u64 },
     /// Checks both copies of this epoch's superblock, and the claim, and repairs them.
     CheckSuperblock(Box<Superblock>),
@@ -124,7 +125,7 @@ pub enum JobOutput {
     Merged,
     Reserved,
     OldEpochsRemoved,
-    /// Where the part begins, and the groups of it that verify.
+    /// The start of the log range that was read, and the valid groups in it.
     PartRead(Lsn, SlotCopy),
     /// The number of bytes that a repair has written.
     Repaired(u64),
@@ -228,8 +229,8 @@ fn allocate(
     }
     let parts = in_segments(from, to, pg_size);
     let frees_space = need > SpaceNeed::Merge;
-    // Space for a commit refills the reserve first, so check the disk quota before that refill can use up what is left
-    // of it.
+    // Allocating log space for a commit refills the reserve first. Check the disk quota before that, because the refill
+    // could use up the rest of the quota.
     if need == SpaceNeed::Commit {
         dir.check_quota(to - from, frees_space)?;
     }

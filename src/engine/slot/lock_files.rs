@@ -120,8 +120,8 @@ impl WriterLocks {
         let (epoch, text, held) = {
             let locks = locks.lock();
             let held = locks.held.iter().find(|held| held.path.parent() == Some(az));
-            // The new lock file must not say `quiet`: the io_uring does not keep this file open, so its lock could end
-            // before this process's writes do.
+            // The new lock file must not say `quiet` (all earlier writes have ended). The io_uring does not keep this
+            // file open, so its lock could be released before this process's writes end.
             let mut text = locks.text.clone();
             text.quiet = false;
             (locks.epoch, text.encode(locks.epoch), held.and_then(|held| held.file.try_clone().ok()))

@@ -17,7 +17,8 @@ use std::io;
 /// The maximum number of holes that are examined on a slot. A directory that was copied by a tool that skips zeros may
 /// have millions.
 const HOLES_MAX: usize = 4 << 10;
-/// The maximum number of frames that are read to find out whether a hole in them merely stands for zeros.
+/// The maximum number of frames that are read to find out whether a file hole in them is missing log, or only zeros
+/// that were not stored.
 const FRAMES_MAX: usize = 8;
 /// The maximum number of frames that are checked for zeros before gaps. A writer zeroes less than an extent plus a LAL
 /// ahead of its log.
@@ -27,7 +28,8 @@ const ZEROED_MAX: u64 = 2 * (format::EXTENT + format::LAL) / format::FRAME;
 const SEGMENTS_MAX: usize = 16;
 /// Bytes that are read at a time while groups are verified. A longer group is read again, as a whole.
 const READ_BYTES: u64 = 64 << 10;
-/// The maximum number of attempts to examine the files, while a running writer keeps swapping stripes.
+/// The maximum number of attempts to examine a slot's files while a running writer keeps converting stripes between
+/// full copies and fragments.
 const TRIES: usize = 8;
 
 /// The slot's gaps below `end` within `kept`, the log that is not freed. Other log may still be damaged, which the
@@ -79,7 +81,8 @@ fn missing_copies(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &G
             }
         }
     }
-    // Holes do not reveal a segment of another volume, so read group headers.
+    // Also read some group headers, because looking for holes would not reveal a segment that belongs to another
+    // volume.
     let is_same_segment = |a: &EpochEntry, b: &EpochEntry| segment(a, geometry) == segment(b, geometry);
     for parts in parts.chunk_by(is_same_segment).rev().take(SEGMENTS_MAX) {
         for gap in foreign(dir, parts, geometry) {
@@ -99,8 +102,8 @@ fn missing_copies(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &G
     Ok(lacks.as_slice().to_vec())
 }
 
-/// The frames just before gaps whose groups do not verify. An outdated file has zeros instead of a hole where its
-/// writer had zeroed ahead of the log.
+/// Finds the frames that lie just before gaps and have invalid groups. An outdated segment file has zeros instead of a
+/// hole where its writer had zeroed space ahead of the log, so looking for holes misses those frames.
 fn zeroed_before(dir: &dyn SlotDir, gaps: &[Gap], parts: &[EpochEntry], geometry: &Geometry) -> Vec<Gap> {
     let mut probes = 0..ZEROED_MAX;
     let mut found = Vec::new();
@@ -158,8 +161,8 @@ fn or_one_hole(
     }
 }
 
-/// Whether the hole covers a place where a group header must be: the start of a frame, or of a part of the log. Any
-/// other hole may stand for zeros.
+/// Whether a hole in a segment file covers a place where a group header must be: the start of a frame, or the start
+/// `begin` of the log range. Any other hole may just be zeros that were not stored.
 fn lies_over_a_group(hole: Gap, begin: Lsn) -> bool {
     hole.from == begin || hole.from.ceil(format::FRAME) < hole.to
 }
@@ -171,8 +174,8 @@ fn widened(hole: Gap, part: &EpochEntry) -> Gap {
     Gap { from: from.max(part.begin), to: hole.to }
 }
 
-/// Checks that the first and last frames of a segment's `parts` start with a group of this volume. Returns the frame
-/// that does not, or all parts if neither does.
+/// Checks that the first and the last frame of `parts`, the log ranges in one segment, start with a group of this
+/// volume. If one of the two does not, returns it as a gap. If neither does, returns all the ranges.
 fn foreign(dir: &dyn SlotDir, parts: &[EpochEntry], geometry: &Geometry) -> Vec<Gap> {
     let ([first, ..], [.., last]) = (parts, parts) else { return Vec::new() };
     let last_frame = Lsn(last.end.0 - 1).floor(format::FRAME).max(last.begin);

@@ -46,7 +46,8 @@ pub(crate) struct Azs {
     pub owner: Owner,
     /// The notes of a backup, as they were at the open.
     pub backup: BackupFiles,
-    /// Set if this value belongs to a writer, whose changes of side files must not undo those of its successor.
+    /// Set if these AZs were opened by a writer. Keeps that writer from overwriting a newer writer's changes to side
+    /// files.
     pub writer: Option<Arc<SuccessorCheck>>,
 }
 
@@ -56,7 +57,7 @@ pub(crate) struct Probe {
     /// The disks below the file system.
     disks: BTreeSet<PathBuf>,
     pub file_system: &'static str,
-    /// The number of the file system.
+    /// The file system's device number.
     pub device: u64,
     /// The alignment that direct I/O needs on the file system; none if the file system is volatile.
     pub direct: Option<u32>,
@@ -256,7 +257,7 @@ impl Azs {
         std::array::from_fn(|az| self.probes[az].as_ref().map(|_| &self.paths[az]))
     }
 
-    /// The AZs that were found, as the places of side files.
+    /// The directories for side files: the AZs that were found.
     pub fn side_dirs(&self) -> SideDirs {
         SideDirs::of_azs(self.present()).of_writer(self.writer.clone())
     }

@@ -28,7 +28,7 @@ pub(crate) struct GapEvidence<'a> {
     /// The gaps in each slot's files.
     pub missing: &'a [Vec<Gap>; SLOTS],
     pub blank: SlotSet,
-    /// The number of the decision that the opener chose.
+    /// The number of the decision (the epoch history) that the opener chose.
     pub number: u64,
     /// The clean mark of that decision.
     pub mark: Option<Lsn>,

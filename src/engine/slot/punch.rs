@@ -19,8 +19,8 @@ pub const PUNCH: u64 = 2 << 20;
 /// waiting for the file, so a lagging slot catches up with fewer, larger calls.
 const PUNCH_PART: u64 = 32;
 
-/// Punches the freed ranges `runs`, in segments that exist, and removes the segments that lie whole in `all`, the
-/// ranges freed so far.
+/// Punches the newly freed ranges `runs` out of the segments that exist. Removes the segments that lie entirely within
+/// `all`, the ranges freed so far.
 pub fn free(dir: &dyn SlotDir, runs: &[LogRange], all: &[LogRange], geometry: &Geometry, epoch: u64) -> io::Result<()> {
     let names = dir.list()?;
     // Another volume's directory may be in the slot's place by now, and its files must stay as they are.
@@ -50,7 +50,8 @@ pub fn free(dir: &dyn SlotDir, runs: &[LogRange], all: &[LogRange], geometry: &G
     Ok(())
 }
 
-/// The stripes that `run` touches, and that lie whole in one of `all`. Only their fragments are punched (K11).
+/// The stripes that overlap the newly freed range `run` and lie entirely within one of the freed ranges `all`. Only
+/// these stripes have their fragments punched (K11).
 fn whole_stripes(run: LogRange, all: &[LogRange]) -> LogRange {
     let around = all.iter().find(|around| around.from <= run.from && run.to <= around.to).unwrap_or(&run);
     seeded_bug!(PartOfStripePunched: return LogRange { from: run.from.floor(STRIPE), to: run.to.ceil(STRIPE) });

@@ -15,8 +15,8 @@ use std::io;
 use std::path::Path;
 use uuid::Uuid;
 
-/// The superblock of the clone's slot. It reads as if an opener of the origin had decided that the log ends at `end`
-/// (I48, see the protocol page). It is marked as unfinished.
+/// The superblock of the clone's slot. It looks as if an opener of the source volume had decided that the log ends at
+/// `end` (I48, see the protocol page). It is marked as unfinished.
 pub fn first_superblock(origin: &Superblock, volume: Uuid, end: Lsn) -> Superblock {
     // The clone's identity is random, so it can supply the random part of the epoch number.
     let number = EpochNumber::after(origin.number, volume.as_u128() as u64).0;
@@ -63,7 +63,7 @@ pub fn segments(from: &Path, epoch: u64, to: &Path, pg_size: u64, end: Lsn) -> i
         if !os::file::reflink(&target, &source)? {
             return Ok(false);
         }
-        // Cut off the log that the origin has written above `end`.
+        // Cut off the log that the source volume has written above `end`.
         if target.metadata()?.len() > end - begin {
             target.set_len(end - begin)?;
         }

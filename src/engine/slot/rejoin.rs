@@ -82,7 +82,8 @@ pub fn rejoin(
     match own {
         Some(own) => {
             superblock.incarnation = own.incarnation;
-            // The slot keeps its own join point if the decision that set it is in the history.
+            // The slot keeps its own join point if the epoch history includes the opener's decision that set that
+            // point.
             if !own.join.needs_one(&superblock.history) {
                 superblock.join = own.join;
             }
@@ -198,7 +199,7 @@ pub fn frames_back(history: &EpochHistory, end: Lsn) -> impl Iterator<Item = (Ls
 fn verify_groups(dir: &dyn SlotDir, read: RejoinRead, geometry: &Geometry, epoch: u64) -> io::Result<Lsn> {
     let at = missing::verified_end(dir, read.from, read.to, geometry, epoch);
     if at > read.from {
-        // The groups may lie in a device's cache, in each of the segments that were read.
+        // Flush each segment that was read, because its groups may so far be only in the device's cache.
         for pg in read.from.0 / geometry.pg_size..at.0.div_ceil(geometry.pg_size) {
             dir.flush(FileName::Segment(pg))?;
         }

@@ -32,16 +32,16 @@ use crate::engine::format::stripe::STRIPE;
 use std::io;
 use std::ops::Range;
 
-/// The size of the reserve's first part, which is for opens and never given to the log.
+/// The size of the reserve's first part, which is kept for opening the volume and never used for log.
 const FIRST: u64 = 256 << 10;
-/// The largest size of the part after `FIRST`, which is for log that frees space.
+/// The maximum size of the reserve's second part, which is kept for log writes whose purpose is to free space.
 const REST_MAX: u64 = 2 << 20;
-/// The bytes that are given up at a time.
+/// The number of bytes of the reserve that are released at a time.
 const STEP: u64 = 64 << 10;
 
 /// The offset in the reserve file of the parts that are kept for erasure coding.
 const COLD_AT: u64 = FIRST + REST_MAX;
-/// The size of the part for the fragment of a swap.
+/// The size of the reserve's part for writing a fragment before the full copy that it replaces is freed.
 const FOR_SWAPS: u64 = 5 << 20;
 /// The size of the part for checkpoints and relocated pages.
 const FOR_RECLAIMING: u64 = 12 << 20;
@@ -83,7 +83,7 @@ pub enum SpaceNeed {
     Merge,
     /// Log that lists removed keys.
     Removal,
-    /// Space for log that frees pages, or for a repair.
+    /// Space for log records that free pages, or for a repair.
     Upkeep,
     /// Space for relocated pages and for checkpoints.
     Reclaim,
@@ -101,7 +101,7 @@ fn with_cold_parts(dir: &dyn SlotDir, need: SpaceNeed, call: impl Fn() -> io::Re
     give_up_in_steps(dir, COLD_AT + kept_from(need)..COLD_AT + COLD_MAX, COLD_STEP, call)
 }
 
-/// The bytes of the parts for fragments that are withheld from `need`.
+/// How many bytes of the reserve's parts for erasure coding may not be used for the purpose `need`.
 fn kept_from(need: SpaceNeed) -> u64 {
     match need {
         SpaceNeed::Commit | SpaceNeed::Merge => COLD_MAX,

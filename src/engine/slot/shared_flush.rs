@@ -33,8 +33,9 @@ enum FlushStage {
 pub struct SharedFlushes([Option<(FlushDevice, FlushStage)>; SLOTS]);
 
 impl SharedFlushes {
-    /// Records that writes begin on the slots that have an entry in `devices`. Even a single write omits `RWF_DSYNC`,
-    /// which would commit the file system's journal for the zeros that its file is getting meanwhile.
+    /// Records that writes begin on the slots that have an entry in `devices`. Even a single write is flushed
+    /// separately instead of using `RWF_DSYNC`. That flag would also commit the file system's journal, because another
+    /// part of the file is being zeroed meanwhile.
     pub fn begin(&mut self, devices: [Option<FlushDevice>; SLOTS], now: Instant) {
         for (i, device) in devices.iter().enumerate().filter_map(|(i, device)| Some((i, (*device)?))) {
             self.0[i] = Some((device, FlushStage::Writing { until: now + WRITE_TIMEOUT }));
@@ -84,8 +85,8 @@ impl SharedFlushes {
         self.0[slot.index()] = None;
     }
 
-    /// When to check for a flush again: after this many completions, or at this time at the latest. None if no write
-    /// shares a flush.
+    /// When to check again whether a flush is due: after this many io_uring completions, or at this time at the latest.
+    /// `None` if no write shares a flush.
     pub fn wake_after(&self, now: Instant) -> Option<(usize, Option<Instant>)> {
         let each = self.0.iter().flatten().map(|(device, stage)| match *stage {
             FlushStage::Writing { until } if now < until => (self.awaited(*device, now).count(), Some(until)),

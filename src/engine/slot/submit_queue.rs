@@ -31,9 +31,11 @@ impl<T, O> SubmitQueue<T, O> {
         self.queue.lock().is_empty()
     }
 
-    /// Whether the caller must wake the owner, or a new one. Only the first caller after a [`SubmitQueue::take`] must.
+    /// Whether the caller must wake the thread that consumes the queue, or a new such thread. Only the first caller
+    /// after a [`SubmitQueue::take`] must.
     ///
-    /// The owner calls this itself before it runs code that may submit, because it will take those items anyway.
+    /// The consuming thread calls this itself before it runs code that may submit. It will take those items anyway, and
+    /// needs no wake-up.
     pub fn must_wake(&self) -> bool {
         !self.woken.swap(true, Ordering::SeqCst)
     }
@@ -44,7 +46,7 @@ impl<T, O> SubmitQueue<T, O> {
         std::mem::take(&mut *self.queue.lock())
     }
 
-    /// Whether no thread owns the queue, so that a submitter must wake a new owner.
+    /// Whether the queue has no consuming thread, so that a submitter must wake a new one.
     pub fn has_no_owner(&self) -> bool {
         self.left.lock().is_some()
     }

@@ -50,8 +50,9 @@ pub fn next_version(dir: &dyn SlotDir, superblock: Superblock, is_complete: bool
     if own.cold.present != superblock.cold.present { after_change_of_code(dir, &superblock) } else { Ok(()) }
 }
 
-/// Cleans up after the erasure code has changed. Removes the superblocks that earlier releases would use (I65). If the
-/// volume has no fragments any more, also removes their empty files and their parts of the reserve.
+/// Cleans up after the erasure code has changed. Removes the older superblocks, which earlier releases would use (I65).
+/// If the volume has no fragments any more, also removes the empty fragment files and releases the reserve's parts for
+/// erasure coding.
 pub fn after_change_of_code(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()> {
     reserve::with_reserve(dir, || erase_old_epochs(dir, superblock.number))?;
     let _lock = EpochLock::take(dir, superblock.number)?;

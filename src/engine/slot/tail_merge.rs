@@ -40,8 +40,8 @@ pub fn merge_tail_files(
         }
         Ok(())
     };
-    // Punch first, because on a full disk the merge needs that space. If a punch itself needs space, the next attempt
-    // can use the space of the removed tail files.
+    // Punch first, because on a full disk that space is needed to copy the tail files into the segments. If a punch
+    // itself needs space, the next attempt can use the space of the removed tail files.
     let mut punched = Ok(());
     let older = unused_before(history, unused.0);
     seeded_bug!(OlderSpaceStays: older = Vec::new());

@@ -26,7 +26,7 @@ const STACK: usize = 256 << 10;
 
 pub(super) type QueuedTask = Box<dyn FnOnce() + Send>;
 
-/// The pools, by the number of the file system and of the slot.
+/// The process's thread pools, keyed by the file system's device number and the slot.
 static POOLS: ProcessWide<(u64, Slot), PoolHandle> = ProcessWide::new();
 
 /// One slot's queue of tasks. Dropping the queue does not wait for its tasks, which still run.
@@ -52,7 +52,7 @@ struct SlotPool {
 struct SlotPoolState {
     /// The queues that have a waiting or a running task, by their numbers.
     queues: BTreeMap<u64, TaskQueueState>,
-    /// The numbers of the queues that wait for a thread, in order.
+    /// The numbers of the task queues that wait for a thread, in order.
     ready: VecDeque<u64>,
     last_number: u64,
     threads: usize,
@@ -153,7 +153,8 @@ impl PoolHandle {
 
 impl Drop for PoolHandle {
     fn drop(&mut self) {
-        // In a forked child a thread of the parent may hold the lock.
+        // Skip this in a forked child, where the lock may be held forever because a thread of the parent process held
+        // it at the fork.
         if self.0.owning_process.is_here() {
             self.0.state.lock().is_closed = true;
             self.0.has_work.notify_all();

@@ -52,8 +52,9 @@ const ENTRIES: u32 = 32;
 /// Marks the completion of the eventfd's read: the thread was woken.
 const WOKEN: u64 = u64::MAX;
 
-/// The bounds on a wait for several completions, which lasts as long as the newest write has taken so far. The thread
-/// then reports the completions that it has, so that a hung write does not hold up the others.
+/// The bounds on how long the io_uring thread waits for several completions at once. Within them, it waits as long as
+/// the newest write has taken so far. It then reports the completions that it has, so that a hung write does not hold
+/// up the others.
 const BATCH_WAIT_MIN: Duration = Duration::from_millis(1);
 const BATCH_WAIT_MAX: Duration = Duration::from_millis(100);
 /// A write that VCL does not need is waited for this long. After that the thread reports the others without it.
@@ -188,7 +189,7 @@ struct RingState {
     needed: AtomicUsize,
     vcl: AtomicU64,
     closed: AtomicBool,
-    /// Dropped when the last thread is done with the ring.
+    /// Dropped when the last thread has finished with the io_uring, which signals that the log writes have ended.
     guard: Mutex<Option<WorkGuard>>,
     workers: Arc<Workers>,
     pg_size: u64,
@@ -279,7 +280,7 @@ impl RingState {
     }
 }
 
-/// The ring's thread.
+/// The thread that owns the io_uring for log writes.
 struct RingThread {
     ring: WriteRing,
     shared: Arc<RingState>,
@@ -293,7 +294,8 @@ impl RingThread {
             self.ring.begin(self.shared.queue.take());
             let busy = self.ring.in_flight.iter().flatten().count();
             let closing = self.shared.closed.load(Ordering::SeqCst);
-            // A write that hangs is waited for after a close, too: the kernel would keep this thread anyway.
+            // Wait for a hung write even after the volume is closed, because the kernel would not let this thread end
+            // anyway.
             match (closing, busy) {
                 (true, 0) if self.shared.queue.is_empty() => break,
                 (true, 0) => continue,
@@ -310,8 +312,8 @@ impl RingThread {
             self.write_cancelled();
             if !done.is_empty() {
                 self.shared.workers.limits().over(Limit::Threads);
-                // The engine runs in this thread now, and the writes that it submits are taken next: it need not wake
-                // this thread.
+                // Suppress wake-ups: the engine is about to run on this thread, which takes the newly submitted writes
+                // right afterwards.
                 self.shared.queue.must_wake();
                 self.shared.workers.completions.push_all(done);
             } else if busy == 0 && self.ring.reads_eventfd {
@@ -377,7 +379,7 @@ impl RingThread {
                 let _ = rustix::io::read(&self.shared.eventfd, &mut *self.ring.wakes);
             }
         }
-        // Leak the ring, because its queue has entries that were never submitted.
+        // Leak the io_uring, because its queue has entries that were never submitted.
         std::mem::forget(self.ring);
         self.shared.guard.lock().take();
     }
@@ -444,7 +446,7 @@ struct WriteRing {
 }
 
 impl WriteRing {
-    /// Queues a read of the eventfd, unless one is in flight.
+    /// Queues a read of the eventfd that wakes the io_uring thread, unless such a read is in flight.
     fn read_eventfd(&mut self, eventfd: &OwnedFd) {
         if std::mem::replace(&mut self.reads_eventfd, true) {
             return;

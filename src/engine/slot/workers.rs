@@ -61,7 +61,8 @@ struct Worker {
     tasks: TaskQueue,
     /// A call timed out, and no call has ended since. The slot is not asked while this is set.
     hangs: Arc<AtomicBool>,
-    /// The slot has timed out during this open, which does not ask it again. So an open waits for hung slots only once.
+    /// True if the slot has timed out during this open. It is then not asked again, so that an open waits for a hung
+    /// slot only once.
     silent: AtomicBool,
 }
 
@@ -230,7 +231,8 @@ impl Workers {
             let timed_out = |a: &SlotAnswer| matches!(a, Some(Err(e)) if e.kind() == io::ErrorKind::TimedOut);
             for (worker, _) in self.slots.iter().zip(&out).filter(|(_, a)| timed_out(a)) {
                 worker.silent.store(true, Ordering::SeqCst);
-                // The call may have just ended, so queue an empty task that clears `hangs` in that case.
+                // The call that timed out may have ended just now. So queue an empty task, which clears `hangs` again
+                // in that case.
                 if !worker.hangs.swap(true, Ordering::SeqCst) {
                     worker.send(Box::new(|_| ()));
                 }
@@ -246,10 +248,12 @@ impl Drop for Workers {
             slot.dir.waits_for_descriptors.store(false, Ordering::Relaxed);
         }
         if !self.owning_process.is_here() {
-            // A thread of the parent may have held a queue's lock when this process was forked.
+            // Leak the task queues in a forked child, because a thread of the parent process may have held a queue's
+            // lock at the fork.
             std::mem::forget(std::mem::take(&mut self.slots));
         }
-        // A task keeps its slot's files open until it has ended.
+        // Wait for the tasks that are still queued or running, because each keeps its slot's files open until it has
+        // ended.
         let mut closing = Vec::new();
         for Worker { dir, tasks, hangs, .. } in self.slots.drain(..) {
             let (guard, end) = WorkEnd::new();

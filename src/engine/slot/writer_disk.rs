@@ -29,8 +29,8 @@ pub(crate) trait WriterDisk: Send {
     fn completions_needed(&mut self, _completions: usize, _vcl: Lsn) {}
     /// Reads the slots' claims now, or returns none and reports [`Completion::FenceChecked`] later.
     fn fence_check(&mut self, quorum: Lsn) -> Option<FenceCheck>;
-    /// Stops starting writes and jobs. Returns a handle for the end of the log writes, if waiting for the slots' files
-    /// to close is not enough.
+    /// Stops starting writes and jobs. Returns a handle for waiting until the log writes in flight have ended, if
+    /// waiting for the slots' files to close is not enough.
     fn close(&mut self) -> Option<WorkEnd> {
         None
     }
@@ -88,7 +88,7 @@ pub(crate) enum Completion {
     Wrote { slot: Slot, result: io::Result<()> },
     /// A job has ended.
     Job { slot: Slot, kind: job::JobKind, output: io::Result<job::JobOutput> },
-    /// The fence check that was asked for with this `quorum`.
+    /// The result of a fence check. `quorum` is the LSN that was passed with the request.
     #[cfg_attr(not(feature = "sim"), allow(dead_code, reason = "only simulated disks answer later"))]
     FenceChecked { quorum: Lsn, result: FenceCheck },
 }

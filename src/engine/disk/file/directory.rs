@@ -66,7 +66,7 @@ impl FileDir {
     }
 
     /// Opens the nearest ancestor of the slot's directory, normally its AZ. If the AZ's directory is missing, opens the
-    /// AZ of a fork's parent, or else the mount point of a new disk.
+    /// parent volume's AZ (for a fork), or else the mount point of a new disk.
     pub(super) fn open_above(&self) -> io::Result<Above> {
         let Some(az) = self.path.parent() else { return Err(io::ErrorKind::NotFound.into()) };
         match (open_dir(az), az.parent()) {

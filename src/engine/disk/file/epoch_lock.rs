@@ -13,7 +13,8 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The lock of one job. A slot's jobs run one at a time, so they can share the descriptor.
+/// The lock that a slot's worker holds during one job. A slot's jobs run one at a time, so they can share the
+/// descriptor.
 pub(crate) struct EpochLock(Option<Arc<OwnedFd>>);
 
 impl EpochLock {

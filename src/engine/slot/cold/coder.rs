@@ -13,9 +13,10 @@ use std::io;
 /// at the cost of more CPU time.
 const CALL_BYTES_DURING_COMMITS: usize = crate::base::lsn::format::BLOCK_MAX as usize;
 
-/// A step of a coding pass that is in progress.
+/// The current task of a pass that erasure codes the cold log: finding out what the slots have of some stripes, or
+/// converting one stripe.
 pub struct CodingTask {
-    /// The address of the stripe, or of a survey's first stripe.
+    /// The address of the stripe that is being converted, or of the first of the stripes that are being examined.
     pub at: Lsn,
     stage: CodingStage,
     error: Option<CodingError>,
@@ -35,7 +36,8 @@ enum CodingStage {
 }
 
 pub enum TaskStep {
-    /// Run the job on these slots. A job that [writes](StripeJob::writes) needs a clear fence check first.
+    /// Run the job on these slots. A job that [writes](StripeJob::writes) may start only after a fence check has found
+    /// no other writer.
     Run(SlotSet, StripeJob),
     /// The task has ended, and the stripe is converted between full copies and fragments.
     Swapped,

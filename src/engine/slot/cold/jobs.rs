@@ -33,16 +33,18 @@ pub type SharedAssembly = Arc<Mutex<StripeAssembly>>;
 pub enum StripeJob {
     /// Reports which forms the slot has of consecutive stripes in one protection group.
     Survey { from: Lsn, stripes: usize, pg_size: u64 },
-    /// Adds the slot's fragment to the assembly. With `before_coding`, also checks whether the slot may swap.
+    /// Reads the slot's fragment, to help reconstruct the stripe. With `before_coding`, also checks whether the slot
+    /// may replace its full copy by a fragment.
     ReadFragment { spec: StripeSpec, into: SharedAssembly, before_coding: bool },
-    /// Adds the groups of the slot's copy to the assembly.
+    /// Reads the groups of the slot's full copy, to help reconstruct the stripe.
     ReadCopy { spec: StripeSpec, into: SharedAssembly },
-    /// Puts the stripe together, with these groups from a bucket.
+    /// Reconstructs the stripe from what the slots have supplied, and from the groups in `fetched`, which come from a
+    /// bucket.
     Solve { of: SharedAssembly, fetched: SlotCopy, may_encode: bool },
     /// Ensures that the slot has one intact form of the stripe, and leaves the other form alone. With `flush`, a form
     /// that is already intact is made durable.
     Repair { stripe: Arc<SolvedStripe>, flush: bool },
-    /// Swaps the copy for the fragment.
+    /// Replaces the slot's full copy of the stripe by its fragment.
     ToFragment(Arc<SolvedStripe>),
     /// Swaps the fragment for the copy.
     ToCopy(Arc<SolvedStripe>),
@@ -107,7 +109,7 @@ impl StripeJob {
     }
 }
 
-/// The slot's superblock of the epoch. An error if another directory is in the slot's place.
+/// Reads the slot's superblock of the current epoch. Fails if the slot's directory has been replaced by another.
 fn own_superblock(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec) -> io::Result<Superblock> {
     let own = Superblock::newest_of(superblock_io::read_super(dir, FileName::Epoch(spec.epoch))?).ok();
     let own = own.filter(|own| own.geometry == spec.geometry && own.slot == slot);
@@ -250,8 +252,8 @@ fn punch_after_fragment(dir: &dyn SlotDir, spec: &StripeSpec, coded: &CodedStrip
     if has_more { dir.punch(name, offset + end, STRIPE - end) } else { Ok(()) }
 }
 
-/// Repairs a stripe on one slot (K10). An intact form is kept. Otherwise the slot gets its fragment if that can be
-/// built, or else the groups.
+/// Repairs a stripe on one slot (K10). An intact copy or fragment is kept. Otherwise the slot gets its fragment if that
+/// can be built, or else the stripe's groups.
 fn repair(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe, flush: bool) -> io::Result<StripeAnswer> {
     let spec = &stripe.spec;
     let pg_size = spec.geometry.pg_size;
@@ -352,8 +354,8 @@ fn swap_to_copy(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io::Res
     Ok(StripeAnswer::Done)
 }
 
-/// Fails if a successor has claimed the slot. The caller holds the [`EpochLock`], so a successor that claims later
-/// waits for this job.
+/// Fails if a newer writer has claimed the slot. The caller holds the [`EpochLock`], so a writer that claims the slot
+/// later waits until the caller's work on the stripe is done.
 fn check_no_successor(dir: &dyn SlotDir, spec: &StripeSpec) -> io::Result<()> {
     if superblock_io::highest_claim(dir)? > spec.epoch {
         Err(io::Error::new(io::ErrorKind::Unsupported, "another process has claimed it"))

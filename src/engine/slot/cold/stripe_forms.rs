@@ -88,7 +88,7 @@ pub fn coded_ranges(dir: &dyn SlotDir, slot: Slot, end: Lsn, geometry: &Geometry
         let data = data_in(dir, (name, 0), ((to - from) / STRIPE) as usize)?;
         let unbroken = (0..).zip(data).filter(|(_, data)| data.all > 0 && data.all == data.end);
         let mut found: Vec<(Lsn, u64)> = unbroken.map(|(n, data)| (from + n * STRIPE, data.all)).collect();
-        // Check headers, because the file may be truncated, or belong to another slot or volume.
+        // Check the fragments' headers, because the file may be truncated, or belong to another slot or volume.
         let is_bad = |(at, len): &(Lsn, u64)| {
             header(dir, slot, *at, geometry).is_none_or(|header| header.fragment_len() as u64 > *len)
         };

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 /// The name prefix of the new fork's directory during a reset.
 pub(super) const NEW: &str = ".new-";
-/// The name prefix of the old fork's directory at the end of a reset.
+/// The name prefix that a fork's old directory gets when a reset replaces it.
 pub(super) const OLD: &str = ".old-";
 /// The name prefix of the empty file that marks a fork as removed while an AZ was away.
 pub(super) const REMOVED: &str = ".removed-";
@@ -143,8 +143,8 @@ impl<'a> ForkTree<'a> {
         Ok(())
     }
 
-    /// Splits the directories of the fork `name` by whether their AZ has a removal mark for that name: marked ones
-    /// first.
+    /// Splits the directories of the fork `name` into those whose AZ has a `.removed-` file for that name, and all
+    /// others.
     fn by_mark(self, name: &str) -> Result<(Vec<PathBuf>, Vec<PathBuf>), OpenError> {
         let marks = self.existing(&format!("{REMOVED}{name}"))?;
         Ok(self.existing(name)?.into_iter().partition(|own| marks.iter().any(|mark| mark.parent() == own.parent())))
@@ -160,8 +160,8 @@ impl<'a> ForkTree<'a> {
         Ok(is_superseded.then(|| missed.clone()))
     }
 
-    /// Finds the directories of removed forks whose names newer forks have taken (see `superseded_by`). Both AZs with
-    /// the removal mark must hold the same newer fork. Returns the names and directories.
+    /// Finds leftover directories of removed forks whose names now belong to newer forks (see `superseded_by`). The two
+    /// AZs that record the removal must both hold the same newer fork. Returns the names and directories.
     pub(super) fn superseded(self) -> Result<Vec<(String, PathBuf)>, OpenError> {
         let listings = self.listings()?;
         let mut found = Vec::new();
@@ -249,8 +249,8 @@ pub(super) fn forks_among(listings: &[BTreeSet<String>]) -> BTreeSet<String> {
     let is_removed = |name: &String| {
         let mark = format!("{REMOVED}{name}");
         let marked: Vec<_> = listings.iter().filter(|entries| entries.contains(&mark)).collect();
-        // Trust a removal mark only if the fork's directory is in a single AZ, because only one AZ can miss a removal.
-        // Earlier releases may leave the marks behind when they create a new fork of that name.
+        // Trust a `.removed-` file only if the fork's directory is in a single AZ, because only one AZ can miss a
+        // removal. Earlier releases may leave such files behind when they create a new fork of that name.
         let is_in_one_az = listings.iter().filter(|entries| entries.contains(name)).count() == 1;
         seeded_bug!(MarkTrusted: is_in_one_az = true);
         is_in_one_az && !marked.is_empty() && marked.iter().all(|entries| !entries.contains(name))

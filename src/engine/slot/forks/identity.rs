@@ -47,7 +47,8 @@ pub(crate) fn of_slot(files: &dyn ForkFiles, slot: &Path) -> Result<Option<Geome
     first_found(names.iter().filter(|name| matches!(FileName::parse(name), Some(FileName::Epoch(_)))).map(read))
 }
 
-/// The geometry of the volume in these AZs of a fork, preferably read from a slot that was not moved.
+/// The geometry of the fork that has these AZ directories. It is preferably read from a slot that is not a link to
+/// another disk.
 pub(super) fn of_fork(files: &dyn ForkFiles, directories: &[PathBuf]) -> Result<Option<Geometry>, OpenError> {
     let slots = directories.iter().flat_map(|own| slots_in(own));
     let (moved, inside): (Vec<PathBuf>, Vec<PathBuf>) = slots.partition(|slot| files.is_link(slot));

@@ -16,12 +16,12 @@ use crate::error::OpenError;
 use std::path::{Path, PathBuf};
 
 const INNER: &str = ".new";
-/// The maximum number of directory names that are tried for a moved slot. Forks that were removed while the disk was
-/// away may have left files under some.
+/// The maximum number of names that are tried for a fork's slot directory on another disk. Some names may be taken by
+/// the files of forks that were removed while that disk was missing.
 const NAMES_MAX: usize = 100;
 
-/// Makes the links to moved slots in the empty AZs `own` of the fork `name`. Each link is made before its target, so
-/// that a removal finds all files.
+/// In the empty AZ directories `own` of the fork `name`, creates symbolic links for the slots that belong on other
+/// disks. Each link is created before its target, so that removing the fork finds all its files.
 pub(super) fn make(tree: ForkTree<'_>, name: &str, own: &[PathBuf; 3]) -> Result<(), OpenError> {
     let files = tree.files;
     let former = tree.paths(name);

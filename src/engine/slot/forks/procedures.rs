@@ -44,8 +44,8 @@ pub(crate) trait NewFork {
     /// Durably creates the fork's volume in these empty AZs, and returns its identity.
     fn build(&mut self, azs: &[PathBuf; 3]) -> Result<Uuid, ForkError>;
 
-    /// Makes the parent pin the fork's state in a checkpoint. That checkpoint also drops any other pin with the fork's
-    /// name.
+    /// Makes the parent write a checkpoint that pins the state on which the fork is based. That checkpoint also unpins
+    /// any state kept for an earlier fork of the same name.
     fn hold(&mut self, id: Uuid) -> Result<(), ForkError>;
 }
 
@@ -57,7 +57,7 @@ pub(crate) enum Removed {
     Files,
 }
 
-/// A change of one named fork.
+/// The creation, reset or removal of one named fork.
 #[derive(Clone, Copy)]
 pub(crate) struct ForkChange<'a> {
     pub parent: &'a dyn ForkParent,
@@ -65,7 +65,7 @@ pub(crate) struct ForkChange<'a> {
     pub name: &'a str,
 }
 
-/// The parent's pins, split into the one with this fork's name and all others.
+/// The parent's pins (the states that it keeps for its forks), split into the one with this fork's name and all others.
 struct Pins {
     own: Option<Uuid>,
     others: Vec<Uuid>,
@@ -110,7 +110,8 @@ impl<'a> ForkChange<'a> {
         new.hold(id)
     }
 
-    /// Refuses a creation while a disk is away. That disk may hold an earlier fork of this name, or the mark of its removal.
+    /// Refuses to create a fork while a disk is missing. That disk may hold an earlier fork of this name, or the file
+    /// that marks it as removed.
     fn check_all_disks(self) -> Result<(), ForkError> {
         seeded_bug!(ForkOnMountPoint: return Ok(()));
         if let Some(az) = self.tree.present.iter().position(|is_present| !is_present) {
@@ -143,7 +144,8 @@ impl<'a> ForkChange<'a> {
 
     pub fn remove(self) -> Result<Removed, ForkError> {
         seeded_bug!(ResetOutlivesRemoval: return self.remove_settled());
-        // Decide an interrupted reset first. Its pin could otherwise replace the pin that this removal drops.
+        // First complete or undo any interrupted reset of the fork. Otherwise the reset could pin a state in the parent
+        // again after this removal has unpinned the fork.
         self.settle()?;
         self.remove_settled()
     }
@@ -228,7 +230,7 @@ impl<'a> ForkChange<'a> {
         }
     }
 
-    /// Completes or undoes an interrupted reset, and decides an interrupted removal.
+    /// Completes or undoes an interrupted reset of the fork, and makes the outcome of an interrupted removal final.
     pub fn settle(self) -> Result<(), ForkError> {
         let swap = self.swap();
         if swap.has_begun()? {
@@ -252,7 +254,8 @@ impl<'a> ForkChange<'a> {
         if pinned.is_none() || pinned != swap.new_identity()? {
             return Ok(swap.delete_new()?);
         }
-        // Check for a writer first, because a process without a key can open the old fork for repairs.
+        // Check that the old fork has no writer before replacing it, because a process without a key can open it for
+        // repairs.
         self.check_unused(None)?;
         Ok(swap.finish()?)
     }

@@ -59,7 +59,8 @@ impl ForkTree<'_> {
         Ok(was_there)
     }
 
-    /// Writes a fork's removal mark in the reachable AZs, even though they have no directory of that fork.
+    /// Writes the file that marks a fork as removed in each reachable AZ, even though these AZs have no directory of
+    /// that fork.
     #[cfg(feature = "backup")]
     pub fn mark_removed(self, name: &str) -> Result<(), OpenError> {
         let mark = format!("{REMOVED}{name}");
@@ -77,7 +78,7 @@ impl ForkTree<'_> {
         Ok(())
     }
 
-    /// Deletes the marks of an earlier fork of this name.
+    /// Deletes the files that mark an earlier fork of this name as removed.
     pub fn unmark(self, name: &str) -> Result<(), OpenError> {
         for mark in self.existing(&format!("{REMOVED}{name}"))? {
             self.files.remove_file(&mark).map_err(io_at(&mark))?;
@@ -86,13 +87,13 @@ impl ForkTree<'_> {
         Ok(())
     }
 
-    /// Deletes a directory that [`superseded_by`](Self::superseded_by) has found.
+    /// Deletes the leftover directory of a removed fork, which [`superseded_by`](Self::superseded_by) has found.
     pub fn delete_superseded(self, name: &str, directory: &Path) -> Result<(), OpenError> {
         self.check_owner(name, &[])?;
         delete_directories(self.files, &[directory.into()])?;
         sync_above(self.files, directory)?;
-        // Delete the fork's removal marks only if all AZs are present. Otherwise the marks would remain in only some
-        // AZs.
+        // Delete the files that mark the fork as removed only if all AZs are present. Otherwise they would remain in
+        // only some AZs.
         if self.az_away().is_none() { self.unmark(name) } else { Ok(()) }
     }
 
@@ -159,7 +160,8 @@ pub(super) fn delete_slot(files: &dyn ForkFiles, slot: &Path) -> io::Result<()> 
         files.remove_file(&slot.join(name))?;
     }
     files.sync_dir(slot)?;
-    // The directories stay if they have other files, or if this account may not delete them.
+    // Ignore errors: the slot's directory and `forks` stay if they have other files, or if this account may not delete
+    // them.
     let _ = files.remove_dir(slot);
     if let Some(forks) = slot.parent()
         && forks.ends_with(FORKS)

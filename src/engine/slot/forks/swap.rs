@@ -119,8 +119,9 @@ impl ForkSwap<'_> {
         Ok(all)
     }
 
-    /// The directories in which a reader finds the fork. Once a reset is decided they are the new fork's, even if only
-    /// some have been renamed. `is_held` tells whether the parent has a pin for an identity.
+    /// The directories in which a reader finds the fork. Once a reset of the fork has taken effect, these are the new
+    /// fork's directories, even if only some have been renamed. `is_held` tells whether the parent keeps a state for
+    /// the fork with a given ID.
     pub fn place_to_read(self, is_held: impl FnOnce(Uuid) -> bool) -> Result<[PathBuf; 3], OpenError> {
         let mut place = self.all(CURRENT);
         if self.has_begun()? || self.new_identity()?.is_some_and(is_held) {
@@ -132,7 +133,8 @@ impl ForkSwap<'_> {
         Ok(place)
     }
 
-    /// The identity of the new fork, while it has a directory to rename.
+    /// The ID of the new fork that a reset has built, as long as one of its directories has yet to be renamed into
+    /// place.
     pub fn new_identity(self) -> Result<Option<Uuid>, OpenError> {
         Ok(self.volume_in(NEW)?.map(|new| new.log))
     }
@@ -157,7 +159,7 @@ impl ForkSwap<'_> {
         self.is_current(id)
     }
 
-    /// Refuses a reset while a disk is away, because that disk would keep the old fork.
+    /// Refuses to reset a fork while a disk is missing, because that disk would keep the old fork.
     pub(super) fn check_disks(self) -> Result<(), ForkError> {
         let files = self.tree.files;
         let old = self.volume_in(CURRENT)?;
@@ -206,7 +208,8 @@ impl ForkSwap<'_> {
         let [new, current, old] = [NEW, CURRENT, OLD].map(|prefix| az.join(FORKS).join(self.entry(prefix)));
         let volume_in = |own: &PathBuf| identity::of_fork(files, std::slice::from_ref(own));
         let has_old = self.tree.has(az, &self.entry(OLD))?;
-        // A writer that did not reach this AZ at its open may have made the directory again, and committed to it.
+        // The fork's directory may already hold the new fork: a writer that could not reach this AZ when it opened the
+        // fork may have recreated the directory later, and committed to it.
         let found = volume_in(&current)?;
         let is_rebuilt = found.is_some() && (has_old || found == volume_in(&new)?);
         seeded_bug!(RebuiltReplaced: is_rebuilt = false);
@@ -229,7 +232,8 @@ impl ForkSwap<'_> {
         for az in &self.existing(CURRENT)? {
             links::move_up(files, az)?;
         }
-        // Remove the old fork's links first, because they lead to the new fork's slots after `move_up`.
+        // Remove the old fork's symbolic links to slots first, because after `move_up` they lead to the new fork's
+        // slots.
         for link in self.existing(OLD)?.iter().flat_map(|az| slots_in(az)).filter(|slot| files.is_link(slot)) {
             files.remove_file(&link).map_err(io_at(&link))?;
             sync_above(files, &link)?;

@@ -30,7 +30,8 @@ impl NoteFile {
         if self.is_fence { FENCE } else { NOTE }
     }
 
-    /// The two files: the backup note, and the fence that keeps writers from opening the volume.
+    /// Returns both backup side files: the backup note, and the fence file, which keeps writers from opening the
+    /// volume.
     pub fn both(mode: u32) -> [NoteFile; 2] {
         [false, true].map(|is_fence| NoteFile { is_fence, mode })
     }
@@ -87,7 +88,7 @@ impl SideFile for NoteFile {
 pub(crate) struct BackupFiles {
     pub note: Option<Arc<BackupNote>>,
     pub fence: Option<Arc<BackupNote>>,
-    /// An AZ that has answered lacks the current note, or the final note of a stopped backup.
+    /// True if an AZ that has answered lacks the current backup note, or the final note of a stopped backup.
     lacks_note: bool,
 }
 

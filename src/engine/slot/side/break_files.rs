@@ -82,7 +82,7 @@ impl SideFile for BreakFiles {
     }
 }
 
-/// The newest break of each kind with its number, oldest first.
+/// The newest break in the history of each kind (rewind, promotion or switchover) with its number, oldest first.
 pub(crate) fn read(azs: &Azs, volume: Uuid) -> Vec<(u64, HistoryBreak)> {
     let breaks = with_short_timeout(|| BreakFiles { volume, mode: azs.file_mode }.read(&azs.side_dirs()));
     let numbered = breaks.into_iter().flatten().zip(KINDS).filter_map(|(number, (kind, _))| Some((number?, kind)));

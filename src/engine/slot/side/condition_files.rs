@@ -1,7 +1,8 @@
-//! Conditions that outlive the process that found them: a file `condition-<name>` in each AZ, with the cause as its text.
+//! Conditions that outlive the process that found them: a file `condition-<name>` in each AZ, with the cause as its
+//! text.
 //!
-//! A process that should keep running writes its condition in advance, and locks the files. The condition takes effect
-//! once the locks are gone, or while the process is stopped.
+//! A process that should keep running writes the files in advance, and locks them. The condition takes effect when the
+//! process ends and so loses the locks, or while it is suspended.
 
 #[cfg(feature = "backup")]
 use super::dir::DiskDir;

@@ -35,8 +35,8 @@ pub(crate) enum SideWriteMode {
     New,
     /// Overwrites the file, so a crash may leave a mix of old and new bytes.
     InPlace,
-    /// Like `InPlace`, but only the file's first contents are flushed, and a replaced writer's late write cannot reach
-    /// the file.
+    /// Like `InPlace`, but the file is flushed only when it is first written, and a delayed write by a replaced writer
+    /// cannot reach it.
     Unflushed,
 }
 
@@ -71,7 +71,7 @@ impl dyn SideDir + '_ {
         self.write(&staged(name), bytes, access, SideWriteMode::New)
     }
 
-    /// Removes a file, and the staged one that could still take its place.
+    /// Removes a file, and any temporary new version of it that could still be renamed into its place.
     #[cfg(feature = "backup")]
     pub fn remove_with_staged(&self, name: &str) -> io::Result<()> {
         self.remove(&staged(name))?;
@@ -147,8 +147,8 @@ impl DiskDir {
         self.unlink(&aside)
     }
 
-    /// Like `remove_as_writer`, on a disk without space for the rename. The file is put back empty, and its name alone
-    /// reports the condition.
+    /// Like `remove_as_writer`, for a disk that is too full for a rename. If a newer writer has taken over, the
+    /// condition's file is recreated empty, and its name alone reports the condition.
     fn remove_from_full_disk(&self, name: &str) -> io::Result<()> {
         let mode = self.open_file(name, OFlags::RDONLY)?.metadata()?.mode() & 0o777;
         self.unlink(name)?;

@@ -116,7 +116,7 @@ impl SideDirs {
         self.only(|i| slots.iter().any(|slot| slot.index() == i))
     }
 
-    /// The number of directories that are not left out.
+    /// The number of directories in this set, not counting absent ones.
     pub fn count(&self) -> usize {
         self.places.iter().flatten().count()
     }

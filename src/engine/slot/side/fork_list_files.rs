@@ -78,7 +78,7 @@ pub(crate) fn read(azs: &Azs) -> Option<ForkSet> {
     with_short_timeout(|| ForkListFiles { mode: azs.file_mode }.read(&azs.side_dirs()))
 }
 
-/// Replaces the list. It writes nothing to an AZ that has the same one.
+/// Replaces the stored list of forks. Writes nothing to an AZ that already has the same list.
 pub(crate) fn write(azs: &Azs, forks: ForkSet) -> Result<(), OpenError> {
     Ok(with_short_timeout(|| ForkListFiles { mode: azs.file_mode }.write(&azs.side_dirs(), forks))?)
 }

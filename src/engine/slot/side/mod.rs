@@ -82,7 +82,7 @@ pub(crate) trait SideFile: Clone + Send + Sync + 'static {
     /// Replaces the copy in one directory.
     fn store(&self, dir: &dyn SideDir, value: &Self::Value) -> io::Result<()>;
 
-    /// Chooses the value in effect among the directories' copies. Does no I/O.
+    /// Chooses which of the directories' copies of the side file is in effect. Does no I/O.
     fn choose(&self, copies: &[SideCopy<Self::Value>]) -> Option<Self::Value>;
 
     /// Whether `fill` should replace this copy. By default an existing copy is kept, because its writer may have just
