@@ -69,7 +69,8 @@ pub fn listen(az: &Path, epoch: u64, file_mode: u32) -> io::Result<Listener> {
         }
     }
     let socket = os::socket::bind(&directory, az, &name)?;
-    // Connecting requires write permission. Grant it to users who may read the slots' files, so that they can join.
+    // Connecting to the control socket requires write permission. Grant it to users who may read the slots' files, so
+    // that they can become members.
     rustix::fs::chmodat(&directory, &name, os::mode(file_mode | (file_mode & 0o044) >> 1), AtFlags::empty())?;
     // Give the socket to the volume's owner, who may then send requests to a writer that runs as root.
     Owner::of(&directory)?.take_socket(&directory, &name)?;

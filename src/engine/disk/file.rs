@@ -442,7 +442,7 @@ impl SlotDir for FileDir {
     }
 
     fn allocate(&self, name: FileName, offset: u64, len: u64) -> io::Result<()> {
-        // Only formatting makes a slot's directory.
+        // Fail if the slot's directory is missing, because only formatting the slot may create it.
         self.directory()?;
         let fd = self.open(name, true)?;
         // `find_sectors` reads sysfs. Skip it for the reserve, which a full disk allocates in many small steps.
@@ -457,8 +457,8 @@ impl SlotDir for FileDir {
         let is_too_long = len > ALLOCATION_STEP_MIN && len > free / 8;
         self.meter.disk_free.store(free.saturating_sub(if is_too_long { 0 } else { len }).max(1), Ordering::Relaxed);
         if is_too_long {
-            // A range that is allocated already needs no space, so that repair works on a full disk, too. Moving the
-            // descriptor's own position does no harm, because no call uses it.
+            // Succeed if the range is already allocated, so that repair works on a full disk too. Looking for a hole
+            // moves the descriptor's file position, which is harmless because no call uses that position.
             let hole = os::file::next_hole(&fd, offset).ok().flatten().unwrap_or(offset);
             return if hole >= offset + len { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) };
         }

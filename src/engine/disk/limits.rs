@@ -36,7 +36,8 @@ impl ProcessLimits {
     /// Records that `limit` has stopped being an obstacle.
     pub fn over(&self, limit: Limit) {
         let bit = 1 << limit as u8;
-        // Load first: the limit was nearly always not hit, and then no shared memory is written.
+        // Read the limit's bit before clearing it. It is nearly always clear already, and then no shared memory is
+        // written.
         if self.now.load(Ordering::Relaxed) & bit != 0 && self.now.fetch_and(!bit, Ordering::Relaxed) & bit != 0 {
             self.report(Event::LimitOver { limit });
         }

@@ -224,7 +224,7 @@ pub(crate) trait SlotDir: Send + Sync {
 pub(crate) fn read_across(dirs: &SlotDirs, parts: &[(Slot, FilePart)], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
     let slots: SlotSet = parts.iter().map(|(slot, _)| *slot).collect();
     let done = if slots.len() > 1 { file::read_together(dirs, parts, f) } else { Vec::new() };
-    // Read the remaining parts slot by slot, because only a slot's own read shows that it hangs.
+    // Read the remaining ranges slot by slot, because a timeout of a combined read would not show which slot hangs.
     for (slot, dir) in slots.iter().filter_map(|slot| Some((slot, dirs[slot.index()].as_ref()?))) {
         let left = || (0..parts.len()).filter(|i| parts[*i].0 == slot && !done.contains(i));
         let own: Vec<FilePart> = left().map(|i| parts[i].1).collect();

@@ -8,7 +8,7 @@ use std::ops::{Deref, DerefMut};
 /// An io_uring whose memory a forked child does not inherit. The child may have mapped other memory at those addresses,
 /// so dropping the ring there must unmap nothing.
 pub(crate) struct OwnRing {
-    /// The ring; `None` only while it is being dropped in a forked child.
+    /// The io_uring; `None` only while it is being dropped in a forked child.
     ring: Option<Uring>,
     creator: OwningProcess,
 }

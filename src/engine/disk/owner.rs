@@ -67,7 +67,8 @@ impl Owner {
         Slot::ALL.into_iter().filter_map(owner).collect()
     }
 
-    /// The owner of a new volume in these directories. An account other than root keeps what it creates.
+    /// Chooses the owner of a new volume in these directories. If this process is root, that is the account that owns
+    /// most of them. Otherwise it is this process's account.
     pub fn of_new_volume(directories: &[impl AsRef<Path>]) -> io::Result<Owner> {
         let found = directories.iter().map(|directory| Owner::at(directory.as_ref()));
         let found = found.collect::<io::Result<Vec<_>>>()?;
@@ -171,7 +172,8 @@ impl Owner {
         Ok(())
     }
 
-    /// Changes the owner of a directory that joins the volume, if this process is root. Fails for a symbolic link.
+    /// Gives a directory that becomes part of the volume to the volume's owner, if this process is root. Fails for a
+    /// symbolic link.
     pub fn take_directory(self, path: &Path) -> io::Result<()> {
         if is_root() {
             self.give(rustix::fs::open(path, DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?)?;

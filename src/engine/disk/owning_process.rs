@@ -21,7 +21,7 @@ pub(crate) struct OwningProcess {
 }
 
 static PAGE: OnceLock<Option<&'static AtomicU64>> = OnceLock::new();
-/// Keeps the page's handle reachable, so that leak checkers do not report it.
+/// Keeps a pointer to the memory mapping that holds the process ID, so that leak checkers do not report it.
 #[used]
 static MAPPING: AtomicPtr<MmapMut> = AtomicPtr::new(std::ptr::null_mut());
 

@@ -35,13 +35,13 @@ pub struct ReadRings {
     limits: Arc<ProcessLimits>,
     /// The io_uring instances whose reads timed out, with the buffers that the kernel may still write to.
     stuck: Mutex<Vec<ReadRing>>,
-    /// The length of `stuck`, readable without the lock.
+    /// The number of io_uring instances in `stuck`, readable without locking that list.
     stuck_count: AtomicUsize,
     /// True only in a test where an empty pipe stands for a disk that hangs.
     may_wait: bool,
 }
 
-/// A ring with the buffer that its reads go to.
+/// An io_uring with the buffer that its reads go to.
 struct ReadRing {
     /// The io_uring instance. It is dropped before the buffer, which is registered with it.
     ring: OwnRing,
@@ -59,12 +59,12 @@ struct ReadRing {
 /// fails at once with `TimedOut`, until the reads of one of those instances complete.
 const STUCK_MAX: usize = 8;
 
-/// The maximum number of concurrent reads per ring: enough for the longest chain that a record lists.
+/// The maximum number of concurrent reads per io_uring: enough for the longest chain that a record lists.
 const READS_MAX: usize = ChainSteps::MAX + 1;
 /// The minimum size of an io_uring's read buffer: enough for the chain of a 16 KiB page.
 const BUFFER: usize = 128 << 10;
 
-/// The maximum number of idle rings per volume. Further rings are freed after their read.
+/// The maximum number of idle io_uring instances per volume. Further instances are freed after their read.
 const IDLE_MAX: usize = 32;
 
 impl IdleRings {
@@ -197,8 +197,9 @@ impl ReadRing {
         Ok(ReadRing { ring, buffer, registered, files: Vec::new(), in_flight: 0 })
     }
 
-    /// Reads into the buffer, back to back, and puts the number of bytes of each read, or its negative error, into
-    /// `results`. If reads are stuck the caller must keep the ring, with the descriptors, until [`ReadRing::has_ended`].
+    /// Performs the reads into the buffer, back to back, and puts each read's byte count or negative error code into
+    /// `results`. If reads hang, the caller must keep this io_uring and the file descriptors until
+    /// [`ReadRing::has_ended`].
     fn read(
         &mut self,
         reads: &[FileRead],
@@ -260,7 +261,7 @@ impl ReadRing {
     }
 }
 
-/// The outcome of a ring's batch of reads.
+/// The outcome of a batch of reads on an io_uring.
 enum ReadsEnd {
     Ended,
     /// The kernel did not accept some reads, and none is in flight.
@@ -269,7 +270,7 @@ enum ReadsEnd {
     Stuck,
 }
 
-/// The limit that prevented the creation of a ring.
+/// The resource limit that prevented the creation of an io_uring.
 fn limit_of(e: &io::Error) -> Limit {
     match e.kind() {
         io::ErrorKind::OutOfMemory => Limit::LockedMemory,

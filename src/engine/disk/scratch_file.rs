@@ -49,7 +49,7 @@ impl FileCopy {
         let (answer, answered) = bounded(1);
         let call: FileCall = Box::new(move |file| {
             let result = file.map_err(|e| io::Error::new(e.kind(), e.to_string())).and_then(call);
-            // The caller may have given up.
+            // Ignore a failed send, because the caller may have stopped waiting for the answer.
             drop(answer.send(result));
         });
         drop(self.0.send_deadline(call, deadline));
@@ -68,7 +68,8 @@ pub(crate) struct ScratchFile {
 }
 
 impl ScratchFile {
-    /// Fails only if threads cannot be started. If a file cannot be created in a directory, the first write fails.
+    /// Creates a scratch file with a copy in each directory. Fails only if threads cannot be started. If a copy cannot
+    /// be created, the first write fails.
     pub fn new(directories: [&Path; 2]) -> io::Result<ScratchFile> {
         let [first, second] = directories.map(|directory| FileCopy::start(directory.into()));
         Ok(ScratchFile { copies: [first?, second?], preferred: 0 })

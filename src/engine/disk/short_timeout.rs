@@ -18,7 +18,7 @@ thread_local! {
     static IS_ON: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs `work` with the short timeout.
+/// Runs `work` with the short timeout: once enough disks have answered a call, the others are waited for only briefly.
 pub fn with_short_timeout<R>(work: impl FnOnce() -> R) -> R {
     struct Restore(bool);
     impl Drop for Restore {
@@ -39,8 +39,8 @@ pub struct AnswerDeadline {
     at: Instant,
     asked: Instant,
     missing: usize,
-    /// How long the remaining disks may take once enough disks have answered. It does not apply under the short
-    /// timeout.
+    /// How long the remaining disks may take once enough disks have answered. It does not apply within
+    /// `with_short_timeout`.
     grace: Duration,
 }
 

@@ -28,17 +28,17 @@ pub struct TimedReads {
     pub limits: Arc<ProcessLimits>,
 }
 
-/// A read of a part of a file. Offset and length are aligned for direct I/O.
+/// A read of a byte range of a file. Offset and length are aligned for direct I/O.
 #[derive(Clone)]
 pub struct FileRead {
-    /// The caller's index of the part.
+    /// The index of this read in the caller's list of file ranges.
     pub part: usize,
     pub fd: Arc<OwnedFd>,
     pub offset: u64,
     pub len: usize,
 }
 
-/// A read, and the channel that receives its part's index and result.
+/// A request to a slot's read thread: the read, and the channel that receives its index and result.
 type ReadRequest = (FileRead, Sender<(usize, io::Result<Vec<u8>>)>);
 
 /// Resources for page reads that the slots of a volume share.

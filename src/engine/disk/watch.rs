@@ -34,10 +34,10 @@ pub struct DirectoryWatch {
     plan: Arc<WatchPlan>,
     /// The active watcher; `None` until one could be created, and after its queue has overflowed.
     events: Option<Arc<Watcher>>,
-    /// A new instance that another thread has made.
+    /// A new file system watcher that another thread has created.
     next: Arc<Mutex<Option<WatchInstance>>>,
     is_restarting: Arc<AtomicBool>,
-    /// When another thread was last asked for a new instance.
+    /// When another thread was last asked to create a new file system watcher.
     restart_requested_at: Option<Instant>,
     /// The subscription that calls `wake`. Dropping it ends those calls.
     pub listener: Arc<Mutex<Option<WatchSubscription>>>,
@@ -54,7 +54,7 @@ enum WatchTrust {
     Trusted,
     /// A claim may have been missed, so the claims must be read from disk.
     Untrusted,
-    /// The claims are being read from disk. If they show no successor, the watch is trusted.
+    /// The claims are being read from disk. If they show no newer writer, the directory watch is trusted.
     ReadingClaims,
 }
 
@@ -133,7 +133,7 @@ impl DirectoryWatch {
 
     /// Watches a slot's directory again after it was lost.
     pub fn add(&mut self, slot: Slot) {
-        // Without an active watcher there is nothing to do, because the next one watches all slots.
+        // Without an active file system watcher there is nothing to do, because the next watcher will watch all slots.
         if let Some(events) = &self.events
             && let Ok(watch) = watch_slot(events, &self.plan.directories[slot.index()])
         {
@@ -141,7 +141,8 @@ impl DirectoryWatch {
         }
     }
 
-    /// Checks for a successor, using only the reported events. Returns `Unsure` if the claims must be read from disk.
+    /// Checks whether a newer writer has claimed a slot, using only the directory events that were reported. Returns
+    /// `Unsure` if the claims must be read from disk.
     pub fn fence_check(&mut self) -> FenceCheck {
         self.read_events();
         if let Some(claimed) = self.claimed {
@@ -164,7 +165,7 @@ impl DirectoryWatch {
         FenceCheck::Unsure
     }
 
-    /// True if an event has reported a successor's claim.
+    /// True if a directory event has reported a newer writer's claim.
     pub fn has_seen_claim(&mut self) -> bool {
         self.read_events();
         // Wake the volume if slots or segments have disappeared. This call may have consumed those events before the
@@ -175,7 +176,7 @@ impl DirectoryWatch {
         self.claimed.is_some()
     }
 
-    /// Records that the slots' claims were read from disk since the last fence check, and show no successor.
+    /// Records that the slots' claims were read from disk since the last fence check, and show no newer writer.
     pub fn claims_read(&mut self) {
         if self.events.is_some() && self.trust == WatchTrust::ReadingClaims {
             self.trust = WatchTrust::Trusted;

@@ -15,7 +15,7 @@ use std::io::{self, PipeReader, PipeWriter, Read, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The pause after a volume was woken, because many events may come at once.
+/// How long the watch thread pauses after it has woken a volume, because many directory events may come at once.
 const WAKE_PAUSE: Duration = Duration::from_millis(100);
 
 static THREAD: ProcessWide<(), WatchThread> = ProcessWide::new();

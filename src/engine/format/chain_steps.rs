@@ -18,7 +18,8 @@ pub struct ChainSteps {
 const STEP: usize = size_of::<U32>();
 
 impl ChainSteps {
-    /// The maximum number of steps. A cached page gets a new image when its chain has one more delta than this.
+    /// The maximum number of steps (distances between a chain's records) that a delta lists. A cached page gets a new
+    /// image when its chain has one more delta than this.
     pub const MAX: usize = 15;
     pub const NONE: ChainSteps = ChainSteps { count: 0, steps: [0; ChainSteps::MAX] };
 
@@ -31,9 +32,9 @@ impl ChainSteps {
         count * STEP
     }
 
-    /// Returns the chain steps for a new record, written `distance` bytes after the record that `self` belongs to. That
-    /// older record is `depth` deltas above its image. Returns `NONE` if its steps are unknown, or if the new step
-    /// would exceed the maximum count or distance.
+    /// Returns the chain steps (distances between records) for a new record, written `distance` bytes after the record
+    /// that `self` belongs to. That older record is `depth` deltas above its image. Returns `NONE` if its steps are
+    /// unknown, or if the new step would exceed the maximum count or distance.
     pub fn above(&self, depth: usize, distance: u64) -> ChainSteps {
         match u32::try_from(distance / 8) {
             Ok(step) if step > 0 && self.len() == depth && depth < ChainSteps::MAX => {
@@ -62,7 +63,8 @@ impl ChainSteps {
         all * 8 + format::BLOCK_MIN <= from.0
     }
 
-    /// Writes the steps to the beginning of `out`, and returns their length.
+    /// Writes the steps (the distances between a chain's records) to the beginning of `out`, and returns their encoded
+    /// length.
     #[inline]
     pub fn encode(&self, out: &mut [u8]) -> usize {
         let len = ChainSteps::encoded_len(self.len());
@@ -72,8 +74,8 @@ impl ChainSteps {
         len
     }
 
-    /// Decodes `count` steps down from the record at `from`, and also returns the remaining bytes. Returns `None` if no
-    /// chain could have such steps.
+    /// Decodes `count` steps (distances between a chain's records) that lead back from the record at `from`, and also
+    /// returns the remaining bytes. Returns `None` if no chain could have such steps.
     pub fn decode(bytes: &[u8], count: usize, from: Lsn) -> Option<(ChainSteps, &[u8])> {
         let (raw, rest) = <[U32]>::ref_from_prefix_with_elems(bytes, count).ok()?;
         let mut steps = ChainSteps { count: count as u8, ..ChainSteps::NONE };

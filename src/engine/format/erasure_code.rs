@@ -5,7 +5,7 @@ use crate::base::cold::Cold;
 
 use crate::base::lsn::SLOTS;
 
-/// The unit of coding, in bytes.
+/// The size of a cell, the unit of erasure coding, in bytes.
 pub const CELL: usize = 4096;
 pub type CellBytes = [u8; CELL];
 

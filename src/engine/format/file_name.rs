@@ -19,7 +19,7 @@ pub const NOTE_ENDED: &str = "backup-ended";
 pub const BREAK: &str = "break-";
 /// The prefix of a file that records a fork which a promoted volume never received.
 pub const LEFT_OUT: &str = "left-out-";
-/// The prefix of a file that lists a named fork.
+/// The name prefix of a file that records that the volume has a certain named fork.
 pub const HAS_FORK: &str = "has-fork-";
 /// The secrets that `serve` keeps in an AZ. Their names end in `.new` while they are written.
 const SECRETS: [&str; 3] = [PASSWORD, TOKEN_KEY, TLS_KEYS];

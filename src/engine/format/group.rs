@@ -136,7 +136,8 @@ fn vdl_after(group: &[u8], from: usize, header: &GroupHeader, seed: u32) -> Lsn 
     let mut vdl = Lsn::NONE;
     while pos + record::HEADER <= group.len() {
         let here = header.lsn + pos as u64;
-        // This loop tries every 8 bytes, so compute a checksum only if the header holds its own address.
+        // This loop looks for a record at every eighth byte, which would make checksums costly. So compute one only if
+        // the supposed header holds its own address.
         if record::claimed_lsn(&group[pos..]) == Some(here)
             && let Ok(record) = record::decode(&group[pos..], here, seed)
             && record.epoch == header.epoch

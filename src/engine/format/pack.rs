@@ -50,7 +50,8 @@ pub fn without_zeros(plain: &[u8]) -> Option<Bytes> {
     Some(packed.into())
 }
 
-/// Whether `packed` saves an eighth of what [`without_zeros`] would leave of `plain`.
+/// Whether `packed` is at least an eighth shorter than `plain` without its longest run of zeros, which is what
+/// [`without_zeros`] would leave.
 pub fn saves_more_than_zeros(plain: &[u8], packed: &[u8]) -> bool {
     let left = plain.len() - longest_zeros(plain).len();
     packed.len() <= left - left / 8

@@ -101,7 +101,7 @@ pub enum RecordKind {
     Delta = 2,
     /// The page no longer exists.
     Free = 3,
-    /// Fills the rest of a block.
+    /// A padding record, which fills the rest of a block.
     Filler = 4,
     /// A node of the page table, or part of a *run*: a list of page table changes that no leaf has yet.
     Table = 5,
@@ -163,7 +163,8 @@ pub enum RecordFault {
     NotAGroup,
 }
 
-/// The length of a record in the log, without the padding that its group may add. `payload` includes the chain steps.
+/// The length of a record in the log, without the padding that its group may add. `payload` includes the list of
+/// distances between the chain's records.
 pub fn encoded_len(payload: usize, cpl: bool) -> u64 {
     (HEADER + if cpl { CPL } else { 0 } + payload).next_multiple_of(8) as u64
 }
@@ -174,7 +175,8 @@ pub fn encoded_len(payload: usize, cpl: bool) -> u64 {
 #[inline]
 pub fn assert_readable(lsn: Lsn, fields: &RecordFields, cpl: Option<Cpl>) {
     assert!(lsn.0 < format::NUMBER_LIMIT && fields.page < PageId::LIMIT, "a volume can have the address and the page");
-    // An opener treats missing log below this VDL as lost, and refuses the volume (I20).
+    // Check the VDL stored in the record, because an opener that finds log missing below it treats that log as lost,
+    // and refuses the volume (I20).
     assert!(cpl.is_none_or(|cpl| cpl.vdl <= lsn), "a record is not durable before it is written");
     if fields.kind == RecordKind::Delta {
         assert!(!fields.prev.is_none(), "a delta has a record below it");
@@ -204,7 +206,7 @@ pub fn encode(
     set_checksum(out, seed);
 }
 
-/// Encodes a filler that takes all of `out`.
+/// Encodes a filler (a padding record) that takes all of `out`.
 pub fn encode_filler(out: &mut [u8], seed: u32, lsn: Lsn, epoch: u64) {
     encode_unchecked(out, lsn, epoch, &RecordFields::filler(), None, &[]);
     let crc = super::crc_of_zeros::extend(checksum(seed, &out[..HEADER]), (out.len() - HEADER) / 8);
@@ -390,7 +392,7 @@ const CPL: usize = size_of::<RawCpl>();
 const FLAG_CPL: u8 = 1;
 /// The record is the last one of a relocated page: `base` holds the original LSN.
 const FLAG_RELOCATED: u8 = 2;
-/// The delta's payload is preceded by the steps of its chain. Format 1 has no such records.
+/// The delta's payload is preceded by the distances between the records of its chain. Format 1 has no such records.
 const FLAG_STEPS: u8 = 4;
 /// The payload is compressed. Format 1 has no such records.
 const FLAG_PACKED: u8 = 8;

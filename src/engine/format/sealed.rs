@@ -9,7 +9,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 /// Encryption makes a record longer by this many bytes.
 pub const OVERHEAD: usize = 40;
-/// The kind bytes of an encrypted record without a preamble, and with one.
+/// The record kinds of an encrypted record without a preamble (an unencrypted start of the payload), and with one.
 pub const KINDS: [u8; 2] = [KIND_WITHOUT_PREAMBLE, KIND_WITH_PREAMBLE];
 const KIND_WITHOUT_PREAMBLE: u8 = 7;
 const KIND_WITH_PREAMBLE: u8 = 8;

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// The length of a stripe in log addresses. A stripe begins at a multiple of this length.
 pub const STRIPE: u64 = 8 << 20;
-/// The length of a buffer for a stripe's input or dense bytes.
+/// The length of a buffer for a stripe's log, with or without the trailing zeros of its blocks.
 pub const BUFFER: usize = StripeHeader::BUFFER;
 /// The length of the longest fragment.
 pub const FRAGMENT_MAX: usize = (1 + (STRIPE as usize).div_ceil(2 * PAYLOAD)) * CELL;
@@ -62,7 +62,7 @@ pub struct SizedHeader<const BLOCKS: usize> {
 pub struct CellRun {
     pub fragment: usize,
     pub columns: Range<usize>,
-    /// The byte offsets of this range, counted within the joined cell payloads of `columns`.
+    /// The range's byte offsets within the concatenated payloads of the cells in `columns`.
     pub bytes: Range<usize>,
 }
 
@@ -299,7 +299,8 @@ impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
         }
     }
 
-    /// Writes the dense bytes of an input into a buffer of zeros.
+    /// Copies a stripe's log into the zeroed buffer `dense`, omitting the trailing zeros of each 4 KiB unless the
+    /// stripe is stored with all its zeros.
     pub fn condense(&self, input: &[u8], dense: &mut [u8]) {
         let mut at = 0;
         for (block, length) in input.chunks(CELL).zip(self.lengths.as_deref().unwrap_or(&Self::FLAT)) {

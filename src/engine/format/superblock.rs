@@ -46,7 +46,7 @@ pub struct Superblock {
     pub durability: Durability,
     /// The volume is a clone that is not complete yet (I49).
     pub unfinished: bool,
-    /// The possible gaps of all slots, for repair. Votes do not depend on them.
+    /// The possible gaps of all slots, for repair. They play no part when an opener chooses among the superblocks.
     pub gaps: Vec<(Slot, Gap)>,
     /// The range in which the slots' copies have not been compared since a writer died.
     pub unchecked: Gap,
@@ -240,7 +240,7 @@ impl Superblock {
         Superblock::newest_of(Superblock::places(file))
     }
 
-    /// [`Superblock::newest`], of copies that are decoded already.
+    /// Like [`Superblock::newest`], but for the file's two copies after they were decoded.
     pub fn newest_of(places: SuperblockCopies) -> Result<Superblock, SuperFault> {
         match places {
             [Ok(a), Ok(b)] => Ok(if a.version >= b.version { a } else { b }),
@@ -302,14 +302,15 @@ impl Geometry {
     }
 }
 
-/// How log writes are made durable. Informative: `Flush` is read, and never written.
+/// How log writes are made durable. The value is for information only. `Flush` is accepted when a superblock is read,
+/// but is never written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum Durability {
     /// Each write is durable by itself (`RWF_DSYNC`).
     #[default]
     Dsync,
-    /// A flush follows the writes.
+    /// Log writes become durable by a flush that follows them.
     Flush,
 }
 
@@ -319,7 +320,8 @@ pub struct ColdSetting {
     /// The erasure code of the fragments that slots may have. It changes only while no slot has fragments (K13).
     pub present: Cold,
     pub wanted: Cold,
-    /// How often the setting was changed in this epoch, which identifies the superblock with the newest setting.
+    /// How often the cold log setting was changed in this epoch. The superblock with the highest count has the newest
+    /// setting.
     pub changes: u32,
 }
 
@@ -374,7 +376,8 @@ pub struct CommitSetting {
     pub lease: Option<Duration>,
     /// An operator has forced synchronous commit off without reaching the bucket.
     pub is_forced: bool,
-    /// How often the setting was changed in this epoch, which identifies the superblock with the newest setting.
+    /// How often the commit setting was changed in this epoch. The superblock with the highest count has the newest
+    /// setting.
     pub changes: u32,
 }
 
@@ -499,8 +502,8 @@ struct RawSuper {
     mounts: [U64; SLOTS],
 }
 
-/// Bit 63: a dedicated mount; bits 56 to 62: the depth; the rest: the file system. No slot encodes to 0, because a slot
-/// on `/` has a nonzero depth.
+/// Encodes a slot's mount. Bit 63 is set for a dedicated mount, bits 56 to 62 hold the slot's depth below the mount
+/// point, and the rest identifies the file system. The result is never 0, because a slot on `/` has a nonzero depth.
 fn encode_mount(mount: SlotMount) -> u64 {
     u64::from(mount.own) << 63 | u64::from(mount.depth.min(127)) << 56 | mount.file_system & FILE_SYSTEM
 }

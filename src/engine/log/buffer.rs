@@ -26,7 +26,7 @@ pub struct LogBuffer {
     pub skipped: u64,
     pub ring: Ring,
     state: Mutex<BufferState>,
-    /// All records below this address are filled. It advances only under the append lock.
+    /// All records below this address are completely written into the ring. It advances only under the append lock.
     published: AtomicU64,
     /// A copy of `BufferState::vdl`, for readers that take no lock.
     vdl: AtomicU64,
@@ -34,7 +34,7 @@ pub struct LogBuffer {
     filled: Condvar,
 }
 
-/// The state under the append lock.
+/// The log buffer's state that the append lock protects.
 pub struct BufferState {
     /// The end of the log: the address at which the next reservation begins.
     tail: Lsn,
@@ -48,7 +48,7 @@ pub struct BufferState {
     closed: VecDeque<ClosedGroup>,
     /// Four slots have allocated the space below this address.
     space: Lsn,
-    /// The end of the log that [`Headroom::limited`] appends must not pass.
+    /// The address beyond which the log must not grow by appends that are [`Headroom::limited`].
     limit: Lsn,
     /// The bytes of allocated space (below both `space` and `limit`) that only appends with
     /// [`Headroom::uses_set_aside`] may use.
@@ -83,7 +83,7 @@ pub struct Reservation {
     ticket: u64,
     /// Address and length of each record.
     pub records: Vec<(Lsn, u64)>,
-    /// The end of the last record.
+    /// The end of the MTR's last record.
     pub end: Lsn,
     /// The VDL at the time of the reservation, which is stored in the MTR's last record.
     pub vdl: Lsn,
@@ -127,7 +127,7 @@ pub enum ReserveError {
     Space(Lsn),
     /// The log would exceed the volume's size limit.
     Full,
-    /// The MTR is longer than [`format::MTR_MAX`], group headers and fillers included.
+    /// The MTR is longer than [`format::MTR_MAX`], including group headers and padding.
     TooLarge,
     /// The volume is being closed.
     Shut,
@@ -211,7 +211,8 @@ impl LogBuffer {
         }
     }
 
-    /// All records below this address are filled, and can be read as long as the ring holds them.
+    /// All records below this address are completely written into the ring, and can be read as long as the ring holds
+    /// them.
     pub fn published(&self) -> Lsn {
         Lsn(self.published.load(Ordering::Acquire))
     }
@@ -270,7 +271,7 @@ impl LogBuffer {
         }
     }
 
-    /// Closes the open group, with a filler up to the end of its last block. False if no group is open.
+    /// Closes the open group, and pads it to the end of its last block. Returns false if no group is open.
     pub fn close_group(&self) -> bool {
         self.lock().close_group()
     }
@@ -304,7 +305,7 @@ impl LogBuffer {
         state.space = space;
     }
 
-    /// Sets the end that the log must not pass, except by appends that free space or close the volume.
+    /// Sets the address beyond which the log must not grow, except for appends that free space or close the volume.
     pub fn set_limit(&self, limit: Lsn) {
         self.state.lock().limit = limit;
     }
@@ -333,7 +334,7 @@ impl LogBuffer {
         self.state.lock().tail
     }
 
-    /// Closes a group at `end`: writes its header, and a filler from `filler_at` to `end` if they differ.
+    /// Closes a group at `end`: writes its header, and pads it from `filler_at` to `end` if they differ.
     fn close_group_at(&self, state: &mut BufferState, group: OpenGroup, filler_at: Lsn, end: Lsn) {
         let OpenGroup { begin, cpl } = group;
         assert!((begin.0 | end.0).is_multiple_of(self.block), "a group is whole blocks");
@@ -358,7 +359,7 @@ impl LogBuffer {
 }
 
 impl BufferState {
-    /// The address below which all reservations are filled.
+    /// The address below which all appended records are completely written into the ring.
     fn filled_to(&self) -> Lsn {
         seeded_bug!(PublishOutOfOrder: return self.tail);
         self.pending.front().map_or(self.tail, |p| p.begin)
@@ -382,16 +383,17 @@ impl AppendGuard<'_> {
         self.state.space
     }
 
-    /// The bytes set aside for queued writes, which an append must leave unused. If a slot's failure has taken that
-    /// space away, appends that free space may use what remains, because nothing else could regain it.
+    /// The log space set aside for queued writes, which an append must leave unused. If a slot's failure has reduced
+    /// the allocated space so that it no longer covers those bytes, the result is 0 for appends that free space,
+    /// because only they can regain it.
     pub fn kept_from(&self, is_limited: bool) -> u64 {
         // Check `has_shrunk` too: the sum counts a queued commit twice until that commit releases its set-aside bytes.
         let are_lost = self.state.has_shrunk && self.state.tail + self.state.set_aside > self.state.space;
         if are_lost && !is_limited { 0 } else { self.state.set_aside }
     }
 
-    /// Sets more bytes aside, if they fit within the size limit and leave `headroom` of the allocated space. The error
-    /// is the total that would have been set aside.
+    /// Sets more log space aside for queued writes, if it fits within the size limit and leaves `headroom` bytes of the
+    /// allocated space. The error is the total that would have been set aside.
     #[cfg(any(test, feature = "mount"))]
     pub fn set_aside(&mut self, bytes: u64, headroom: u64) -> Result<(), u64> {
         let all = self.state.set_aside + bytes;
@@ -536,7 +538,7 @@ struct PlacedRecord {
     closes: Option<(Lsn, Lsn)>,
     /// Address and length of the record, padding included.
     record: (Lsn, u64),
-    /// The record ends where its frame does, so its group is closed without a filler.
+    /// The record ends where its frame does, so its group is closed without padding.
     ends_frame: bool,
 }
 
@@ -545,7 +547,7 @@ impl RecordLayout {
         RecordLayout { tail: state.tail, has_open_group: state.group.is_some() }
     }
 
-    /// Where the next record or filler begins.
+    /// The address at which the next record or padding begins.
     fn next_begin(&self) -> Lsn {
         self.tail + if self.has_open_group { 0 } else { group::HEADER as u64 }
     }

@@ -35,8 +35,8 @@ impl Ring {
         Ring { table: Mutex::new(FrameTable { frames: vec![None; FRAMES], held: Vec::new(), allocated: 0 }) }
     }
 
-    /// Puts a frame for the addresses from `base` on into the table. It replaces the frame one whole ring below, which
-    /// must not be needed from memory any more.
+    /// Puts a frame for the addresses from `base` on into the ring. It replaces the frame whose addresses are lower by
+    /// the ring's size, which must not be needed in memory any more.
     pub fn open(&self, base: Lsn) -> Result<Arc<Frame>, NoFrame> {
         assert!(base.0.is_multiple_of(format::FRAME));
         let mut table = self.table.lock();
@@ -75,7 +75,7 @@ impl Ring {
 }
 
 impl FrameTable {
-    /// A replaced frame that nothing else holds, for the addresses from `base` on.
+    /// Reuses a frame that has left the ring and that nothing else holds, for the addresses from `base` on.
     fn reuse(&mut self, base: Lsn) -> Option<Arc<Frame>> {
         seeded_bug!(ReuseHungFrame: if let Some(frame) = self.reuse_held(base) { return Some(frame) });
         // `get_mut` succeeds only if nothing else holds the frame. It also orders all earlier reads of it before our
@@ -202,7 +202,7 @@ pub mod kept {
     }
 
     pub(super) fn keep(map: MmapRaw) {
-        // `try_with` fails while the thread is exiting, and the map is then freed.
+        // `try_with` fails while the thread is exiting. The memory map is then freed instead of being kept for reuse.
         let _ = KEPT.try_with(|kept| {
             if let Some(kept) = kept.borrow_mut().as_mut()
                 && kept.len() < MAPS_MAX

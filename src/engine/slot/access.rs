@@ -6,8 +6,8 @@ use crate::engine::seal::key_store::KeyStore;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The slots together with a process's keys, bucket and branch. A survey needs all of these, and later steps need only
-/// a [`Fleet`].
+/// The slots together with a process's keys, bucket and branch. The first examination of a volume during an open needs
+/// all of these, and later steps need only a [`Fleet`].
 pub(crate) trait VolumeAccess: Fleet {
     /// The keys of the process. None in tests that know only plain volumes.
     fn key_store(&self) -> Option<Arc<KeyStore>> {

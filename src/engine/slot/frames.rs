@@ -91,8 +91,8 @@ fn read_frame(dir: &dyn SlotDir, base: Lsn, geometry: &Geometry) -> Bytes {
     })
 }
 
-/// Adds the part's groups in the frame at `base` to `copy`, with a reference to `keep` if there is one. False if a
-/// group is missing or bad.
+/// Adds to `copy` the groups of the log range `part` that lie in the frame at `base`. If `keep` is set, each group
+/// refers to its bytes there. Returns false if a group is missing or bad.
 fn find_in_frame(
     bytes: &[u8],
     base: Lsn,
@@ -154,7 +154,7 @@ fn verified_header(bytes: &[u8], at: Lsn, seed: u32) -> Option<group::GroupHeade
     Some(group::verify(bytes, at, seed, |_| ()).ok()?.header)
 }
 
-/// Adds the part's groups that an opener copied into tail files, and that are not in the segment yet.
+/// Adds those groups of the log range that an opener copied into tail files, and that are not in the segment yet.
 fn find_in_tail_files(
     dir: &dyn SlotDir,
     part: &LogPart,

@@ -119,7 +119,7 @@ impl WriterDisk for MemoryDisk {
         self.slots.completions.take(done);
     }
 
-    /// A fence check is always clear, because no other writer can reach these slots.
+    /// A fence check never finds another writer, because no other writer can reach these slots.
     fn fence_check(&mut self, _quorum: Lsn) -> Option<FenceCheck> {
         Some(FenceCheck::Clear)
     }

@@ -42,15 +42,17 @@ pub enum Job {
     /// Gives the slot the newest claim and decision, and reads back the log that was sent to it. A `stale` slot may
     /// hold an older state than it once had. `kept` lists the log that is not freed.
     Rejoin { read: RejoinRead, superblock: Box<Superblock>, stale: bool, kept: Vec<EpochEntry> },
-    /// Merges tail files into the segments, and punches the `unused` addresses between the old end of the log and its
-    /// new start. Waits for writes of earlier processes there, and in the segments of `possible_gaps`.
+    /// Copies tail files into the segments, and punches the `unused` addresses between the previous epoch's end and
+    /// this epoch's start. First waits for earlier processes' writes to those segments, and to the segments of
+    /// `possible_gaps`.
     Merge { geometry: Geometry, history: EpochHistory, unused: (Lsn, Lsn), possible_gaps: Vec<Gap> },
     /// Allocates the first part of the reserve, which an open uses on a full disk. If `for_store` is set, instead
     /// resizes the parts that are kept for removing keys and for merging them into trees.
     Reserve { for_store: Option<u64> },
     /// Removes claims and superblocks of epochs below `below`, which a newer decision made obsolete.
     RemoveOldEpochs { below: u64 },
-    /// Reports which groups of a part verify. With `keep` their bytes are returned, too; with `flush` they are durable.
+    /// Reports which groups of a log range are valid. With `keep` their bytes are returned too. With `flush` they are
+    /// made durable.
     ReadPart { part: LogPart, geometry: Geometry, keep: bool, flush: bool },
     /// Writes the groups that do not verify on the slot.
     Repair { pieces: Vec<RepairPiece>, geometry: Geometry, epoch: u64, is_coded_later: bool },
@@ -270,7 +272,8 @@ fn in_segments(from: Lsn, to: Lsn, pg_size: u64) -> impl Iterator<Item = (FileNa
 
 fn give_back(dir: &dyn SlotDir, (from, to): (Lsn, Lsn), pg_size: u64, epoch: u64) -> io::Result<()> {
     let names = dir.list()?;
-    // If the slot's directory was replaced, it holds no space that this epoch allocated.
+    // Check that the slot still has this epoch's superblock. If its directory was replaced, it holds no space that this
+    // epoch allocated.
     if !names.contains(&FileName::Epoch(epoch)) {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"));
     }
@@ -290,7 +293,8 @@ fn zero(dir: &dyn SlotDir, from: Lsn, to: Lsn, pg_size: u64, epoch: u64, mode: W
     if !names.contains(&FileName::Epoch(epoch)) || !names.contains(&name) {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its segment or superblock"));
     }
-    // A successor claims the slot before it writes there, and zeros must not land on its records (C35).
+    // Check for a newer writer's claim. That writer claims the slot before it writes there, and these zeros must not
+    // overwrite its records (C35).
     let is_claimed = names.iter().any(|n| matches!(n, FileName::Claim(claim) if *claim > epoch));
     seeded_bug!(ZeroUnderClaim: is_claimed = false);
     if is_claimed {

@@ -197,8 +197,8 @@ impl WriterLocks {
         in_background(move || {
             for HeldLock { path, writes, .. } in held {
                 if fs::remove_file(path).is_err() {
-                    // The file remains, so keep its record lock: it warns the next process of writes that may still
-                    // hang.
+                    // The lock file could not be removed, so keep its record lock (`fcntl`). That lock warns the next
+                    // process of writes that may still hang.
                     std::mem::forget(writes);
                 }
             }
@@ -225,7 +225,8 @@ pub(crate) fn is_left(azs: &Azs, epoch: u64) -> bool {
     found.contains(&Some(true))
 }
 
-/// The epoch and the text of the highest lock that is held in an AZ. The text may not be written yet.
+/// Of the lock files that are held in an AZ, returns the highest epoch and that file's text. The text may not be
+/// written yet.
 pub(crate) fn highest_in(az: &Path) -> Option<(u64, Option<LockText>)> {
     let held = |(epoch, path): (u64, PathBuf)| {
         let file =
@@ -235,7 +236,7 @@ pub(crate) fn highest_in(az: &Path) -> Option<(u64, Option<LockText>)> {
     lock_files(az).into_iter().filter_map(held).max_by_key(|(epoch, _)| *epoch)
 }
 
-/// When the highest lock was taken, if its process is a `quorate serve`.
+/// When the lock file with the highest epoch was locked, if its holder is a `quorate serve`.
 pub(crate) fn served_since(azs: &Azs) -> Option<std::time::SystemTime> {
     let (found, _) = each_az(azs.present(), |az| {
         let (epoch, text) = highest_in(az)?;

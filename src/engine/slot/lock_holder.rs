@@ -16,7 +16,7 @@ pub(crate) struct LockText {
     boot: String,
     /// The PID namespace. Empty in the locks of older releases.
     namespace: String,
-    /// The process takes requests as soon as it has opened the volume.
+    /// True if the lock's holder accepts requests on its control socket as soon as it has opened the volume.
     pub takes_requests: bool,
     /// No write of an earlier process is in flight, and this process holds a record lock on the file until its own
     /// writes have ended.
@@ -92,7 +92,7 @@ impl LockText {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HolderOrigin {
     Here,
-    /// In another container, or on another machine.
+    /// The lock's holder runs in another container, or on another machine.
     Elsewhere,
     /// The text comes from an older release, which recorded no namespace.
     Unknown,

@@ -32,7 +32,7 @@ pub(crate) enum SlotContents {
     Something,
 }
 
-/// The verdict on a location at which no volume could be opened.
+/// Whether a volume may be created at a location where none could be opened.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum PlaceVerdict {
     /// A creation may be tried. It refuses directories that are missing or hold other files.
@@ -149,7 +149,8 @@ pub(crate) fn sync_name(directory: &Path) -> io::Result<()> {
 pub(crate) struct CreationTurn(Option<File>);
 
 impl CreationTurn {
-    /// Waits at most `timeout` for the lock. Proceeds without the lock after that, or if locking is not possible.
+    /// Waits at most `timeout` for the lock on the directory where a volume is to be created. Proceeds without the lock
+    /// after that, or if locking is not possible.
     pub fn take(at: &Placement, timeout: Duration) -> CreationTurn {
         let directory = at.paths().first().and_then(|first| open_directory(first).ok());
         let begun = clock::now();

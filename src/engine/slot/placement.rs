@@ -33,7 +33,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub(crate) struct Azs {
     pub paths: [PathBuf; 3],
-    /// None for an AZ that is missing or did not answer.
+    /// The properties of each AZ's file system; `None` for an AZ that is missing or did not answer.
     pub probes: [Option<Probe>; 3],
     /// Slots whose AZ did not answer in time. The rest of the open does not wait for them again.
     pub silent: SlotSet,

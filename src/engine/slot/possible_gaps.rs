@@ -46,8 +46,9 @@ impl GapEvidence<'_> {
         let decided = || self.newest.iter().flatten().filter(|s| s.number == self.number);
         let mut unchecked = decided().map(|s| s.unchecked).fold(Gap::NONE, Gap::hull);
         if !self.clean {
-            // Writes in flight when the writer died may have landed on some slots only, or in part. Only the log above
-            // the redo point is added: the last checkpoint's superblocks already list what may be missing below it.
+            // Writes in flight when the writer died may have reached only some slots, or only in part. Add only the log
+            // above the redo point to the range that repair must compare: the last checkpoint's superblocks already
+            // list what may be missing below it.
             let last_writes = Gap { from: self.redo.max(self.history.last().begin), to: self.end };
             seeded_bug!(UncheckedForgotten: last_writes = Gap::NONE);
             unchecked = unchecked.hull(last_writes);
@@ -66,7 +67,8 @@ impl GapEvidence<'_> {
                     }
                 }
                 (None, true) => lacks.add(Gap { from: self.history.entries()[0].begin, to: self.end }),
-                // An unreadable slot misses the comparison of the unchecked range, so that range becomes its gap.
+                // An unreadable slot takes no part when the slots' copies of the range `unchecked` are compared, so
+                // that range is listed as a gap of this slot.
                 (None, false) => lacks.add(unchecked),
             }
             gaps.extend(lacks.as_slice().iter().map(|gap| (slot, *gap)));
@@ -81,7 +83,8 @@ impl GapEvidence<'_> {
 pub fn of_slot(own: Option<&Superblock>, slot: Slot, history: &EpochHistory, to: Lsn, stale: bool) -> Vec<Gap> {
     let everything = Gap { from: history.entries()[0].begin, to };
     let Some(own) = own else { return vec![everything] };
-    // A listed gap may reach above `to`. That part was read back, or will still be written.
+    // Cut the superblock's gaps off at `to`. The log above `to` was either verified by reading it back from the slot,
+    // or is still to be written.
     let listed = own.gaps.iter().filter(|(s, _)| *s == slot).map(|(_, g)| Gap { from: g.from, to: g.to.min(to) });
     let listed: Vec<Gap> = listed.collect();
     let lacks_all = match own.join {

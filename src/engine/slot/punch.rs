@@ -15,8 +15,8 @@ use std::io;
 /// take 20 to 30 ms on ext4.
 pub const PUNCH: u64 = 2 << 20;
 
-/// One call punches 1/32 of the bytes that are due, if that is more than [`PUNCH`]. Most of a call's time goes into
-/// waiting for the file, so a lagging slot catches up with fewer, larger calls.
+/// One call punches 1/32 of the bytes that are waiting to be punched, if that is more than [`PUNCH`]. Most of a call's
+/// time goes into waiting for the file, so a lagging slot catches up with fewer, larger calls.
 const PUNCH_PART: u64 = 32;
 
 /// Punches the newly freed ranges `runs` out of the segments that exist. Removes the segments that lie entirely within

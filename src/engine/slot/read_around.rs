@@ -77,7 +77,8 @@ fn read_filled(
     };
     for at in (0..len_max).step_by(block) {
         let read = || dir.read(name, offset + at as u64, block.min(len_max - at));
-        // Try twice, because repair would rewrite a good block that a transient error had hidden.
+        // Try the read twice. Otherwise a transient error would make a good block look bad, and repair would rewrite
+        // it.
         match read().or_else(|_| read()) {
             Ok(read) => {
                 any_read = true;

@@ -146,7 +146,8 @@ fn may_be_formatted(dir: &dyn SlotDir, names: &[FileName], superblock: &Superblo
     if has_own_tail {
         return true;
     }
-    // The checksum of a fragment's header covers the volume and the slot.
+    // A valid fragment proves that the files belong to this volume and slot, because the checksum of its header covers
+    // both.
     if names.iter().any(|name| matches!(name, FileName::Cold(_)))
         && coded_ranges(dir, superblock.slot, end, geometry).is_ok_and(|coded| !coded.ranges().is_empty())
     {

@@ -76,8 +76,8 @@ impl Azs {
         }
         let above = target.parent().unwrap_or(&target);
         self.check_disk(if target.is_dir() { &target } else { above })?;
-        // Put the slot in a subdirectory of a mount point, because the mount point would look like a blank slot without
-        // its disk.
+        // If the new location is a mount point, put the slot in a subdirectory. While its disk is not mounted, the
+        // mount point itself would look like a blank slot.
         let is_mount_point = fs::File::open(&target).is_ok_and(mount::is_mount_point);
         let target = match place.file_name() {
             Some(name) if is_mount_point => target.join(name),
@@ -170,7 +170,7 @@ impl Replacement {
         }
         new_disks::carry_over(place, &self.target, self.volume, self.file_mode).map_err(io_at(&self.target))?;
         if link.is_symlink() {
-            // An interrupted replacement has left this link.
+            // Remove the symbolic link that an interrupted replacement of this directory has left behind.
             fs::remove_file(&link).map_err(io_at(&link))?;
         }
         self.owner.make_link(&self.target, &link).map_err(io_at(&link))?;

@@ -43,24 +43,24 @@ const STEP: u64 = 64 << 10;
 const COLD_AT: u64 = FIRST + REST_MAX;
 /// The size of the reserve's part for writing a fragment before the full copy that it replaces is freed.
 const FOR_SWAPS: u64 = 5 << 20;
-/// The size of the part for checkpoints and relocated pages.
+/// The size of the reserve's part for checkpoints and relocated pages.
 const FOR_RECLAIMING: u64 = 12 << 20;
-/// The largest total size of the parts for erasure coding.
+/// The maximum total size of the reserve's parts for erasure coding.
 pub const COLD_MAX: u64 = FOR_SWAPS + FOR_RECLAIMING + (8 << 20);
 const COLD_STEP: u64 = 1 << 20;
 
 /// The offset in the reserve file of the part for key removals.
 const REMOVALS_AT: u64 = 32 << 20;
-/// The largest size of the part for key removals.
+/// The maximum size of the reserve's part for key removals.
 const REMOVALS_MAX: u64 = 512 << 20;
-/// The step in which the part for key removals is allocated.
+/// The number of bytes by which the reserve's part for key removals grows at a time.
 const REMOVALS_STEP: u64 = 2 << 20;
 /// The disk space that must stay free when the reserve's part for key removals is allocated, and therefore before each
 /// commit. A slot refuses to allocate more than an eighth of the free space at once. So no slot takes the space that
 /// another slot needs to reclaim a frame.
 pub const REMOVALS_FREE_SPACE_MIN: u64 = 8 * REMOVALS_STEP;
 
-/// The largest size of the part for merges.
+/// The maximum size of the reserve's part for merges.
 const MERGES_MAX: u64 = 512 << 20;
 /// The bytes of log that a merge of sorted runs writes before the space freed by its earlier steps can be reused.
 const RUN_STEPS_SPACE: u64 = 16 << 20;
@@ -90,7 +90,7 @@ pub enum SpaceNeed {
     Swap,
 }
 
-/// The size of the parts for fragments in a volume with `log_bytes` of log.
+/// The size of the reserve's parts for erasure coding, in a volume with `log_bytes` of log.
 pub fn cold_size(log_bytes: u64) -> u64 {
     if log_bytes < STRIPE / 2 { 0 } else { (FOR_SWAPS + log_bytes / 2).min(COLD_MAX) / COLD_STEP * COLD_STEP }
 }
@@ -111,7 +111,8 @@ fn kept_from(need: SpaceNeed) -> u64 {
     }
 }
 
-/// Allocates a range of a file in a volume with fragments.
+/// Allocates a range of a file. On a full disk it may use the reserve's parts for erasure coding, as far as `need`
+/// allows.
 pub fn allocate_for(need: SpaceNeed, dir: &dyn SlotDir, name: FileName, offset: u64, len: u64) -> io::Result<()> {
     with_cold_parts(dir, need, || allocate_in_steps(dir, name, offset..offset + len))
 }
@@ -130,7 +131,7 @@ pub fn refill_for_swaps(dir: &dyn SlotDir) -> io::Result<()> {
     unless_full(allocate_in_steps(dir, FileName::Reserve, COLD_AT..COLD_AT + FOR_SWAPS))
 }
 
-/// Releases the parts for fragments, once the volume has no fragments left.
+/// Releases the reserve's parts for erasure coding, once the volume has no fragments left.
 pub fn give_up_cold_parts(dir: &dyn SlotDir) -> io::Result<()> {
     match dir.punch(FileName::Reserve, COLD_AT, COLD_MAX) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -263,8 +264,9 @@ pub fn give_up(dir: &dyn SlotDir) -> io::Result<()> {
     dir.remove(FileName::Reserve)
 }
 
-/// Allocates space for the log with `call`. `urgent` log will free space, so on a full disk it may use the reserve
-/// above `FIRST`. Other log gets space only once the reserve is fully allocated.
+/// Allocates space for the log with `call`. `urgent` means that the log to be written will free space, so on a full
+/// disk it may use all of the reserve except its first part. Other log gets space only once the reserve is fully
+/// allocated.
 pub fn allocate_log(
     dir: &dyn SlotDir,
     written: u64,

@@ -35,7 +35,7 @@ fn gather(
             let answer = call(i);
             // Drop `call` before answering. It may hold locks, and the caller expects to be their last holder.
             drop(call);
-            // An answer that comes too late is dropped, and with it a lock that it holds.
+            // An answer that arrives after the deadline is dropped, which releases any lock that it holds.
             drop(send.send((i, answer)));
         };
         if let Err(not_started) = start_thread("quorate-az", 256 << 10, Duration::ZERO, ask) {

@@ -1,8 +1,8 @@
-//! A queue for a thread that blocks elsewhere, in io_uring. Submitters wake it, unless it will look into the queue
-//! anyway.
+//! A queue whose consuming thread, its *owner*, blocks in io_uring instead of on the queue. Submitters wake that
+//! thread, unless it will check the queue anyway.
 //!
-//! After a long idle time the thread, the queue's *owner*, ends and leaves its ring here. The next submitter wakes a
-//! new owner, which takes the ring.
+//! After a long idle time the owner ends, and leaves its io_uring here. The next submitter wakes a new owner, which
+//! takes the io_uring over.
 
 use crate::base::sync::Mutex;
 use crate::base::sync::atomic::{AtomicBool, Ordering};
@@ -10,14 +10,14 @@ use crate::base::sync::atomic::{AtomicBool, Ordering};
 /// A queue of `T` for one consuming thread, its *owner*. `O` is the resource that passes from one owner to the next.
 pub struct SubmitQueue<T, O> {
     queue: Mutex<Vec<T>>,
-    /// The owner has been woken, or will look into the queue without that.
+    /// True if the consuming thread has been woken, or will check the queue without being woken.
     woken: AtomicBool,
-    /// The resources that the last owner left behind, while the queue has no owner.
+    /// While the queue has no consuming thread, the resources that the last such thread left for the next.
     left: Mutex<Option<O>>,
 }
 
 impl<T, O> SubmitQueue<T, O> {
-    /// An empty queue without an owner.
+    /// An empty queue without a consuming thread.
     pub fn new(left: O) -> SubmitQueue<T, O> {
         SubmitQueue { queue: Mutex::new(Vec::new()), woken: AtomicBool::new(false), left: Mutex::new(Some(left)) }
     }
@@ -40,7 +40,7 @@ impl<T, O> SubmitQueue<T, O> {
         !self.woken.swap(true, Ordering::SeqCst)
     }
 
-    /// Takes all items. For items that are added later the owner must be woken again.
+    /// Takes all items. For items that are added later, the consuming thread must be woken again.
     pub fn take(&self) -> Vec<T> {
         self.woken.swap(false, Ordering::SeqCst);
         std::mem::take(&mut *self.queue.lock())
@@ -51,8 +51,8 @@ impl<T, O> SubmitQueue<T, O> {
         self.left.lock().is_some()
     }
 
-    /// Ends this thread's ownership of the queue, and stores the resource `left` for the next owner. If the thread was
-    /// woken since its last [`SubmitQueue::take`], it gets `left` back and must continue.
+    /// Ends this thread's role as the queue's consumer, and stores the resource `left` for the next consumer. If the
+    /// thread was woken since its last [`SubmitQueue::take`], it gets `left` back and must continue.
     pub fn leave(&self, left: O) -> Option<O> {
         let mut place = self.left.lock();
         if self.woken.load(Ordering::SeqCst) {
@@ -62,8 +62,8 @@ impl<T, O> SubmitQueue<T, O> {
         None
     }
 
-    /// Makes the calling thread the queue's owner, and returns the resource that the last owner left. `None` if there
-    /// is an owner already.
+    /// Makes the calling thread the queue's consumer, and returns the resource that the last consumer left. `None` if
+    /// there is a consumer already.
     pub fn become_owner(&self) -> Option<O> {
         self.left.lock().take()
     }

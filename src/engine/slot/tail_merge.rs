@@ -13,16 +13,16 @@ use crate::engine::slot::reserve::{is_out_of_space, with_reserve_of_tails};
 use crate::health::Gap;
 use std::io;
 
-/// The number of newest epochs between which unused addresses are punched.
+/// The unused addresses between consecutive epochs are punched only for this many of the newest epochs.
 const OLDER_MAX: usize = 512;
 /// The bytes that one call punches between older epochs. Most of that range is already a hole.
 const PUNCH_OLDER: u64 = 8 * PUNCH;
 
-/// Merges the slot's tail files, and punches the `unused` addresses between the old end of the log and its new start, and
-/// those between older epochs.
+/// Copies the slot's tail files into its segments. Also punches the `unused` addresses between the previous epoch's end
+/// and this epoch's start, and the unused addresses between older epochs.
 ///
-/// The caller makes sure that no earlier process is running. Their writes in flight are waited for here, in each
-/// segment that is changed and in those of `possible_gaps`, which repair will write.
+/// The caller makes sure that no earlier process is running. This function waits for such processes' writes in flight,
+/// in each segment that it changes and in the segments of `possible_gaps`, which repair will write.
 pub fn merge_tail_files(
     dir: &dyn SlotDir,
     geometry: &Geometry,
@@ -72,13 +72,13 @@ pub fn merge_tail_files(
             let is_valid = |bytes: &[u8]| {
                 group::verify(bytes, at, geometry.seed(), |_| ()).is_ok_and(|s| history.holds(s.header.epoch, at))
             };
-            // A later decision may have left the group out of the log.
+            // Skip a group that is not part of the log: a later opener may have decided that the log ends before it.
             if !is_valid(bytes) {
                 continue;
             }
             let (segment, offset) = FileName::segment_of(at, geometry.pg_size);
             drain(segment)?;
-            // A group that verifies is not written again (I4).
+            // If the segment already has a valid copy of the group, do not write it again (I4).
             let existing = read_or_empty(dir, segment, offset, bytes.len()).unwrap_or_default();
             let is_present = is_valid(&existing);
             seeded_bug!(MergeRewrites: is_present = false);

@@ -18,7 +18,8 @@ use std::sync::Arc;
 use std::thread::ThreadId;
 use std::time::Duration;
 
-/// The tasks that may wait in one queue. One more is refused, because the slot must be hanging.
+/// The maximum number of tasks that wait in one slot's queue. Further tasks are refused, because such a backlog means
+/// that the slot hangs.
 const TASKS_MAX: usize = 16;
 /// A thread ends after this time without work, unless it is the last one of its pool.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);

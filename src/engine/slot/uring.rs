@@ -47,7 +47,7 @@ use std::thread::Thread;
 use std::time::{Duration, Instant};
 use zerocopy::IntoBytes;
 
-/// Entries of the submission queue. Six writes and the read of the eventfd are the most that it holds.
+/// The size of the io_uring's submission queue. It holds at most six writes and the read of the wake-up eventfd.
 const ENTRIES: u32 = 32;
 /// Marks the completion of the eventfd's read: the thread was woken.
 const WOKEN: u64 = u64::MAX;
@@ -64,7 +64,7 @@ const TRAILING_MAX: Duration = Duration::from_millis(1);
 /// fail.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The writer's side: hands log writes to the ring's thread.
+/// The writer's handle for passing log writes to the io_uring's thread.
 pub struct UringWriter {
     shared: Arc<RingState>,
     end: WorkEnd,
@@ -90,8 +90,8 @@ impl RingWrite {
 }
 
 impl UringWriter {
-    /// Sets up the ring, and fails if the kernel lacks or denies io_uring. The ring keeps the `locks` open until its
-    /// last write has ended, even after this process was killed.
+    /// Sets up the io_uring, and fails if the kernel lacks or denies it. The io_uring keeps the lock files `locks` open
+    /// until its last write has ended, even after this process was killed.
     pub fn new(pg_size: u64, workers: Arc<Workers>, locks: &[RawFd]) -> io::Result<UringWriter> {
         let ring = OwnRing::new(ENTRIES)?;
         if !locks.is_empty() {
@@ -141,7 +141,8 @@ impl UringWriter {
                 let device = if write.is_over_zeros { dir.flush_device(name, &fd) } else { None };
                 self.shared.queue.hand_over(RingWrite { write, fd, offset, done: 0, begun: clock::now(), device });
             }
-            // The slot's worker waits for a descriptor, or reports the error.
+            // If the segment cannot be opened at once, hand the write to the slot's worker, which waits for a free
+            // descriptor or reports the error.
             Err(_) => self.shared.write_by_worker(write),
         }
     }
@@ -170,19 +171,19 @@ impl UringWriter {
 
 impl Drop for UringWriter {
     fn drop(&mut self) {
-        // A forked child shares the eventfd with the thread of its parent.
+        // A forked child must not signal the close, because it shares the eventfd with its parent's io_uring thread.
         if self.shared.owning_process.is_here() {
             self.close();
         }
     }
 }
 
-/// The state that the writer shares with the ring's thread.
+/// The state that the writer shares with the io_uring's thread.
 struct RingState {
     queue: SubmitQueue<RingWrite, WriteRing>,
-    /// Writing to this descriptor wakes the io_uring's thread, because the io_uring has a read of it in flight.
+    /// An eventfd. Writing to it wakes the io_uring's thread, because the io_uring has a read of it in flight.
     eventfd: OwnedFd,
-    /// A parked thread that has submitted nothing yet. It takes over the ring after the current thread has ended.
+    /// A parked thread that has submitted nothing yet. It takes over the io_uring after the current thread has ended.
     successor: Mutex<Option<Thread>>,
     /// How many writes beyond `vcl` must complete to advance VCL. The thread reports no fewer unless its wait times
     /// out.
@@ -197,7 +198,7 @@ struct RingState {
 }
 
 impl RingState {
-    /// Makes the ring's thread look into the queue. Wakes its successor if it has ended.
+    /// Makes the io_uring's thread check the queue. If that thread has ended, wakes the parked thread that replaces it.
     fn wake(&self) {
         if !self.queue.must_wake() {
             return;
@@ -242,7 +243,8 @@ impl RingState {
         Ok(())
     }
 
-    /// Ends the read of the eventfd, so that the kernel uses nothing of the ring any more. No write may be in flight.
+    /// Completes the pending read of the wake-up eventfd, so that the kernel no longer uses any memory of the io_uring.
+    /// No write may be in flight.
     fn end_read(&self, ring: &mut WriteRing) -> io::Result<()> {
         self.signal();
         while ring.reads_eventfd {
@@ -266,7 +268,7 @@ impl RingState {
         }
     }
 
-    /// Hands a write, or its flush, to the slot's worker instead of the ring.
+    /// Hands a write, or its flush, to the slot's worker instead of the io_uring.
     fn hand_to_worker(&self, write: RingWrite) {
         match write.left() {
             0 => self.workers.write(write.write.slot, move |_| Ok(os::file::sync_data(&write.fd)?)),

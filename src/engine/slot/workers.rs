@@ -43,7 +43,7 @@ type SlotTask = Box<dyn FnOnce(&Arc<FileDir>) + Send>;
 pub struct Workers {
     slots: Vec<Worker>,
     pub completions: Arc<Completions>,
-    /// The volume is open. Until then a slot that did not answer once is not asked again.
+    /// True once the volume is open. Until then, a slot that has once failed to answer is not asked again.
     opened: AtomicBool,
     limits: Arc<ProcessLimits>,
     /// Called by a slot's thread when the slot is ready to rejoin.

@@ -36,12 +36,12 @@ pub(crate) trait WriterDisk: Send {
     }
     /// Closes the files that an idle volume does not need.
     fn close_idle_files(&mut self) {}
-    /// Whether a successor's claim is already known without a fence check.
+    /// Whether a newer writer's claim is already known without a fence check.
     fn has_seen_claim(&mut self) -> bool {
         false
     }
-    /// Reports that the slots' claims were read since the last `Unsure` of [`WriterDisk::fence_check`], and show no
-    /// successor.
+    /// Reports that the slots' claims were read since [`WriterDisk::fence_check`] last returned `Unsure`, and show no
+    /// newer writer.
     fn claims_read(&mut self) {}
     /// The free bytes of the slot's file system after its last allocation, if they are known.
     fn free_bytes(&self, _slot: Slot) -> Option<u64> {
@@ -62,8 +62,8 @@ pub(crate) trait WriterDisk: Send {
     }
     /// Processes the pending notifications of changes in the slots' directories. Called when no fence check is due.
     fn read_events(&mut self) {}
-    /// The slots whose directory was removed or replaced since the last call, or that lost a segment that `needs`
-    /// accepts.
+    /// The slots whose directory was removed or replaced since the last call, or that have lost a segment for which
+    /// `needs` returns true.
     fn lost(&mut self, _needs: &dyn Fn(FileName) -> bool) -> SlotSet {
         SlotSet::NONE
     }

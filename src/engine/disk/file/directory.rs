@@ -102,7 +102,7 @@ impl FileDir {
                 _ => Owner::of(&dir)?,
             };
             let new = match owner.create_directory(&dir, name) {
-                // The other slot's worker has made the AZ's directory.
+                // The worker of the AZ's other slot has already created the AZ's directory.
                 Err(Errno::EXIST) if !names.is_empty() => {
                     rustix::fs::openat(&dir, name, DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?
                 }
@@ -119,7 +119,8 @@ impl FileDir {
         self.give_directories_to_owner()?;
         let owner = self.owner_in(dir)?;
         if matches!(name, FileName::Claim(_)) && owner::is_root() && !owner.is_root() {
-            // Root may have been killed between creating a file and changing its owner, or may have copied the slot.
+            // Give root's files to the volume's owner. A root process may have been killed between creating a file and
+            // changing its owner, or root may have copied the slot.
             for entry in std::fs::read_dir(&self.path)? {
                 let name = entry?.file_name();
                 if name.to_str().and_then(FileName::parse).is_some() {

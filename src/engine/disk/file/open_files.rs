@@ -101,7 +101,7 @@ impl FileDir {
     /// Closes the superblock and reserve files that no call is using. Neither commits nor page reads need them.
     pub fn close_idle_files(&self) {
         let idle = Vec::from_iter(self.files.lock().open.extract_if(|name, file| file.is_idle(*name)));
-        // Close the files without holding the lock, because a disk may hang.
+        // Close the files without holding the mutex, because a disk may hang.
         drop(idle);
     }
 
@@ -123,7 +123,8 @@ impl FileDir {
         let fd = Arc::new(self.with_descriptor(timeout, || self.open_file(name, create))?);
         let mut files = self.files.lock();
         if files.forgotten != forgotten {
-            // The name may refer to another file by now, so do not cache this descriptor.
+            // The cache of open files was cleared during this open, so the name may refer to another file by now. Do
+            // not cache this descriptor.
             return Ok(fd);
         }
         if let Some(fd) = files.get(name) {

@@ -99,7 +99,7 @@ impl StripeSpec {
 pub struct StripeAssembly {
     spec: StripeSpec,
     fragments: [Option<Bytes>; SLOTS],
-    /// The groups that were read from copies, at their offsets in the stripe.
+    /// The groups that were read from full copies, at their offsets in the stripe.
     copied: Option<MmapMut>,
     /// For each group in `copied`, by its address: where it ends, and the slots that have it.
     groups: BTreeMap<Lsn, (Lsn, SlotSet)>,
@@ -110,7 +110,7 @@ pub struct StripeAssembly {
 pub struct SolvedStripe {
     pub spec: StripeSpec,
     pub input: Bytes,
-    /// The input for fragments. None if no fragment can be built from the stripe.
+    /// The data from which the stripe's fragments are encoded. `None` if no fragment can be built.
     pub coded: Option<CodedStripe>,
     groups: Vec<Gap>,
     pub nowhere: Vec<Gap>,
@@ -223,7 +223,8 @@ impl StripeAssembly {
         StripeHeader::decode(self.fragment(slot)?, self.spec.at, self.spec.geometry.seed(), slot)
     }
 
-    /// Adds the groups that verify in `bytes`, which begin with a frame or a group. `holders` is empty for a bucket.
+    /// Adds the valid groups in `bytes`, which begin at the start of a frame or a group. `holders` are the slots that
+    /// have these bytes, and is empty if they come from a bucket.
     pub fn add_copy(&mut self, holders: SlotSet, base: Lsn, bytes: &[u8]) -> io::Result<()> {
         for group in self.spec.find_groups(base, bytes).groups {
             let new = &bytes[(group.from - base) as usize..(group.to - base) as usize];

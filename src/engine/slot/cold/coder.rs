@@ -1,4 +1,5 @@
-//! Turns the steps of a [`CodingPass`] into jobs for the slots: a survey, or the search for a stripe and its swap.
+//! Turns the steps of a [`CodingPass`] into jobs for the slots. A step either finds out which stripes are stored as
+//! full copies and which as fragments, or reads one stripe and converts it.
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::repair::coding::{CodingError, CodingFacts, CodingPass, PassStep, StripePlace};
@@ -84,7 +85,8 @@ impl CodingTask {
         }
     }
 
-    /// The task's next step, once all slots have answered the previous one. The task reports its end to `pass`.
+    /// Returns the next step of this erasure coding task, once all slots have answered the previous one. The task
+    /// reports its end to `pass`.
     pub fn next(&mut self, pass: &mut CodingPass, facts: &CodingFacts<'_>) -> TaskStep {
         let at = self.at;
         // If one disk is full, still swap the remaining AZs, so that their disks get space back.
@@ -111,7 +113,8 @@ impl CodingTask {
                 let all = Gap { from: at, to: search.spec.end() };
                 let job = match stripe {
                     Some(stripe) if !is_reverting && stripe.coded.is_some() => StripeJob::ToFragment(stripe),
-                    // Fragments that cannot be completed are useless, so their stripe is also converted back to copies.
+                    // A stripe that has some fragments but cannot be encoded again is also converted back to full
+                    // copies, because an incomplete set of fragments is useless.
                     Some(stripe) if is_reverting || search.has_fragments() || facts.freed.touches(all.from, all.to) => {
                         StripeJob::ToCopy(stripe)
                     }

@@ -215,7 +215,8 @@ fn write_cells(
     let cells_of = |block: usize| block * per_block..((block + 1) * per_block).min(1 + coded.header.columns);
     let mut blocks: Vec<usize> = bad.iter().map(|number| number / per_block).collect();
     blocks.dedup();
-    // Do not overwrite a block with a cell of a lost column, because the slot may have that column's last good cell.
+    // Skip blocks that contain a cell whose column cannot be rebuilt, because the slot may have that column's last good
+    // cell.
     blocks.retain(|block| cells_of(*block).all(|number| coded.can_make(number)));
     let runs = || blocks.chunk_by(|a, b| a + 1 == *b);
     let block_len = per_block * CELL;

@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SearchPurpose {
-    /// The stripe is being repaired. The `lacking` slots are read last.
+    /// The stripe is read in order to repair it. The `lacking` slots are read last.
     Repair {
         lacking: SlotSet,
     },
-    /// The stripe is being coded. `is_intact` says that no part of it is freed.
+    /// The stripe is read in order to erasure code it. `is_intact` says that no part of it is freed.
     ToFragments {
         is_intact: bool,
     },

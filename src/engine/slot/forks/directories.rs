@@ -103,7 +103,8 @@ impl<'a> ForkTree<'a> {
             self.make(name, name)?;
             return self.unmark(name);
         }
-        // Keep the removal marks of an earlier fork of this name, because the third AZ still has that fork's directory.
+        // Keep the files that mark an earlier fork of this name as removed, because the third AZ still has that fork's
+        // directory.
         ForkTree { present, ..self }.make_in_reach(name, name)
     }
 

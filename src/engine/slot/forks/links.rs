@@ -56,8 +56,8 @@ fn free_place(files: &dyn ForkFiles, forks: &Path, name: &str) -> Result<PathBuf
     names.find(is_free).map(|free| forks.join(free)).ok_or_else(|| OpenError::NotEmpty(forks.join(name)))
 }
 
-/// Moves the new slots of a fork's AZ up from `.new` into the directories of the old slots. It may be repeated after a
-/// crash.
+/// After a fork's reset, moves the files of each slot of this AZ that lies on another disk from its `.new` subdirectory
+/// up into the old slot's directory. It may be repeated after a crash.
 pub(super) fn move_up(files: &dyn ForkFiles, az: &Path) -> Result<(), OpenError> {
     for link in slots_in(az) {
         // Skip a slot whose disk is away. Its link remains valid.

@@ -228,7 +228,7 @@ pub(crate) fn names(parent: &Azs) -> Result<BTreeSet<String>, OpenError> {
     ForkTree::of(parent).names()
 }
 
-/// Like `names`, for a volume that is not open. One failing or hung disk is tolerated.
+/// Lists the named forks as `names` does, for a volume that is not open. One failing or hung disk is tolerated.
 pub(crate) fn names_at(parent: &[PathBuf; 3]) -> Result<BTreeSet<String>, OpenError> {
     let answers = with_short_timeout(|| each_az(parent.each_ref().map(Some), entries)).0;
     let mut listings = Vec::new();

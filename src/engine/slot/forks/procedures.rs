@@ -53,7 +53,8 @@ pub(crate) trait NewFork {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Removed {
     All,
-    /// Only the files were deleted. The pin stays, because the parent cannot be opened for writing.
+    /// Only the fork's files were deleted. The parent still pins the fork's state, because the parent cannot be opened
+    /// for writing.
     Files,
 }
 
@@ -135,8 +136,8 @@ impl<'a> ForkChange<'a> {
             return Ok(());
         };
         match self.parent.release(leftover.log) {
-            // Ignore a parent that cannot be written, or whose writer accepts no requests: it cannot be in the middle
-            // of adding a pin.
+            // Ignore a parent that cannot be written, or whose writer accepts no requests. Such a parent cannot be in
+            // the middle of pinning a state for the fork.
             Err(e) if is_unwritable(&e) || is_writer_unreachable(&e) => Ok(()),
             released => released,
         }
@@ -240,8 +241,8 @@ impl<'a> ForkChange<'a> {
             return Ok(());
         }
         seeded_bug!(SettledUnconfirmed: return self.follow_pin());
-        // A change of the pin may still be in flight, or on too few slots. One more checkpoint of the parent makes the
-        // outcome final.
+        // A checkpoint that pins or unpins the fork's state may still be in flight, or on too few slots. One more
+        // checkpoint of the parent makes the outcome final.
         match self.parent.release(Uuid::nil()) {
             Err(e) if !is_unwritable(&e) => Err(e),
             _ => self.follow_pin(),

@@ -118,7 +118,8 @@ pub(super) fn sync_above(files: &dyn ForkFiles, path: &Path) -> Result<(), OpenE
     files.sync_dir(above).map_err(io_at(above))
 }
 
-/// Deletes the AZs of one fork. Its moved slots go first, while the other slots still show the fork's identity.
+/// Deletes the AZ directories of one fork. Its slots on other disks are deleted first, while the remaining slots still
+/// show which fork this is.
 pub(super) fn delete_directories(files: &dyn ForkFiles, directories: &[PathBuf]) -> Result<(), OpenError> {
     let fork = identity::of_fork(files, directories)?.filter(|found| found.is_fork);
     for own in directories {

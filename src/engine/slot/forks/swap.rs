@@ -84,8 +84,8 @@ impl ForkSwap<'_> {
         Ok(self.all(NEW))
     }
 
-    /// Makes the next writer of the fork wait for the outcome of a removal. Otherwise it could commit to a fork whose pin is
-    /// gone once the parent has recovered.
+    /// Makes the fork's next writer wait until it is known whether the fork's removal took effect. Otherwise it could
+    /// commit to a fork that turns out to be removed once the parent has recovered.
     pub(super) fn announce_removal(self) -> Result<(), OpenError> {
         seeded_bug!(RemovalUnannounced: return Ok(()));
         let files = self.tree.files;

@@ -46,7 +46,8 @@ impl SideFile for NoteFile {
 
     fn load(&self, dir: &dyn SideDir) -> SideCopy<Arc<BackupNote>> {
         let read = |name| match SideCopy::of(dir, name, FILE_BYTES, |file| file.bytes.ok()) {
-            // Treat an empty note as absent. A replaced writer may create the file, but cannot fill it.
+            // Treat an empty backup note as absent, because a replaced writer can still create the file, but cannot
+            // write to it.
             SideCopy::Good(bytes) if bytes.is_empty() && name == NOTE => SideCopy::Absent,
             SideCopy::Good(bytes) => {
                 BackupNote::of_file(&bytes).map(Arc::new).map_or(SideCopy::Damaged, SideCopy::Good)
@@ -83,7 +84,7 @@ impl SideFile for NoteFile {
     }
 }
 
-/// The backup note and the fence that are in effect.
+/// The backup note and the fence file that are in effect.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BackupFiles {
     pub note: Option<Arc<BackupNote>>,
@@ -92,11 +93,11 @@ pub(crate) struct BackupFiles {
     lacks_note: bool,
 }
 
-/// The note and the fence of one AZ.
+/// The backup note and the fence file of one AZ.
 type NoteCopies = [SideCopy<Arc<BackupNote>>; 2];
 
 impl BackupFiles {
-    /// Reads the note and the fence of one AZ. An open does this in the same call that probes the AZ.
+    /// Reads the backup note and the fence file of one AZ. An open does this in the same call that probes the AZ.
     pub fn load(az: &Path) -> NoteCopies {
         let dir = DiskDir::open(az);
         NoteFile::both(0).map(|file| dir.as_ref().map_or(SideCopy::Away, |dir| file.load(dir)))
@@ -117,7 +118,7 @@ pub(crate) fn read_note(azs: &[PathBuf; 3]) -> Option<Arc<BackupNote>> {
     with_short_timeout(|| NoteFile { is_fence: false, mode: 0 }.read(&dirs)).filter(|note| !is_end(note))
 }
 
-/// Writes a note, or a fence.
+/// Writes the backup note, or the fence file if the note says that the volume is fenced.
 #[cfg(feature = "backup")]
 pub(crate) fn write(azs: &Azs, note: &BackupNote) -> Result<(), OpenError> {
     note.to_file().map_err(OpenError::Undecodable)?;

@@ -71,8 +71,8 @@ impl SideFile for BreakFiles {
         Ok(())
     }
 
-    /// Takes the highest number of each kind. Each break is in at least two AZs, so any two AZs together have all
-    /// breaks.
+    /// Takes the highest number for each kind of break in the history, such as a rewind. Each break is recorded in at
+    /// least two AZs, so any two AZs together have all breaks.
     fn choose(&self, copies: &[SideCopy<Breaks>]) -> Option<Breaks> {
         copies.iter().filter_map(SideCopy::good).copied().reduce(|a, b| [0, 1, 2].map(|kind| a[kind].max(b[kind])))
     }
@@ -91,8 +91,8 @@ pub(crate) fn read(azs: &Azs, volume: Uuid) -> Vec<(u64, HistoryBreak)> {
     all
 }
 
-/// Records a break durably. Its number is at least the current time, so it also exceeds the numbers on disks that are
-/// away.
+/// Durably records a break in the history, such as a rewind. Its number is at least the current time, so it also
+/// exceeds the numbers recorded on disks that are unavailable now.
 pub(crate) fn add(azs: &Azs, volume: Uuid, kind: HistoryBreak) -> Result<(), OpenError> {
     Ok(BreakFiles { volume, mode: azs.file_mode }.add(&azs.side_dirs(), kind, micros_of(wall_now()))?)
 }

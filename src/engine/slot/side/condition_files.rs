@@ -47,9 +47,9 @@ pub(crate) struct ConditionFile {
 #[derive(Clone)]
 pub(crate) struct Recorded {
     condition: Condition,
-    /// A running process has the file locked.
+    /// True if a running process has the condition's file locked.
     is_locked: bool,
-    /// A stopped process has the file locked.
+    /// True if a suspended process has the condition's file locked.
     is_of_process: bool,
 }
 
@@ -98,7 +98,8 @@ impl SideFile for ConditionFile {
             }
             let text = file.bytes.ok().filter(|text| !text.is_empty());
             let cause = text.as_deref().map_or(kind.meaning().into(), String::from_utf8_lossy);
-            // The file was written in advance, so it does not show when the backup's process died.
+            // Use the current time for a stopped backup. The condition's file was written in advance, so its timestamp
+            // does not show when the backup's process died.
             let since = if kind == ConditionKind::BackupStopped { wall_now() } else { file.modified };
             Some(Recorded {
                 condition: Condition::at(kind, since, cause),
@@ -158,7 +159,7 @@ pub(super) fn fill(from: &SideDirs, to: &SideDirs, mode: u32) -> Result<(), Side
     let files = ConditionFile::all(mode);
     for (file, copies) in files.iter().zip(copies_of(from, &files)) {
         let lacking = to.only(|az| matches!(copies[az], SideCopy::Absent));
-        // Do not copy the file of a stopped process, because only that process may write it.
+        // Do not copy a condition's file that a suspended process has locked, because only that process may write it.
         if let Some(recorded) = file.choose(&copies)
             && !recorded.is_of_process
             && lacking.count() > 0

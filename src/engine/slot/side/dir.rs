@@ -31,7 +31,7 @@ pub(crate) enum SideAccess {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SideWriteMode {
-    /// Fails if the file exists.
+    /// Creates the file, and fails if it already exists.
     New,
     /// Overwrites the file, so a crash may leave a mix of old and new bytes.
     InPlace,
@@ -54,7 +54,7 @@ pub(crate) trait SideDir: Send + Sync {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
-    /// No error if there is no such file.
+    /// Removes a file. A missing file is not an error.
     fn remove(&self, name: &str) -> io::Result<()>;
 
     /// Locks the directory exclusively until this value is dropped. `WouldBlock` if it is already locked.
@@ -101,7 +101,8 @@ impl DiskDir {
         Ok(DiskDir { path: path.into(), directory: directory.into(), writer: None })
     }
 
-    /// Makes changes check for a successor of `writer`, so that they cannot undo that successor's changes.
+    /// Makes each change of a side file first check whether `writer` has been replaced, so that it cannot undo the
+    /// newer writer's changes.
     pub fn of_writer(self, writer: Option<Arc<SuccessorCheck>>) -> DiskDir {
         DiskDir { writer, ..self }
     }
@@ -113,11 +114,12 @@ impl DiskDir {
 
     /// Overwrites a file that a replaced writer may be about to overwrite, too.
     ///
-    /// Each process locks the file before it checks for a successor. A later process that finds the lock puts a new file in
-    /// its place, so the late write goes to a file without a name.
+    /// Each writer locks the file before it checks whether it has been replaced. A newer writer that finds the file
+    /// locked puts a new file in its place, so the old writer's delayed write goes to a deleted file.
     fn overwrite_or_replace(&self, name: &str, bytes: &[u8], access: SideAccess) -> io::Result<()> {
         let (file, _) = self.open_to_write(name, access, SideWriteMode::Unflushed)?;
-        // On a file system without locks, the check for a successor is the only protection.
+        // On a file system without locks, only the check for a newer writer keeps a replaced writer from overwriting
+        // the file.
         let is_shared = os::lock::share(&file).is_ok() && matches!(os::lock::is_only_sharer(&file), Ok(false));
         self.check_no_successor()?;
         if !is_shared {

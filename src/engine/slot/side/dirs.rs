@@ -46,9 +46,9 @@ enum Waiting {
 pub(crate) struct SideDirs {
     /// The directories. `None` for one that calls skip.
     places: Vec<Option<SideLocation>>,
-    /// The number of directories in which a change must succeed.
+    /// The number of directories in which a change of a side file must succeed.
     needed: usize,
-    /// Only a directory with slots is changed.
+    /// If true, side files are changed only in directories that contain slots.
     needs_slots: bool,
     waiting: Waiting,
     writer: Option<Arc<SuccessorCheck>>,
@@ -65,17 +65,17 @@ impl SideDirs {
         }
     }
 
-    /// The three AZs. A change must succeed in two.
+    /// The set of the three AZ directories. A change of a side file must succeed in two.
     pub fn of_azs(azs: [Option<&PathBuf>; 3]) -> SideDirs {
         SideDirs::new(azs.map(Option::<&PathBuf>::cloned), 2, Waiting::Usual)
     }
 
-    /// The six slots. A change must succeed in four.
+    /// The set of the six slot directories. A change of a side file must succeed in four.
     pub fn of_slots(slots: [PathBuf; 6]) -> SideDirs {
         SideDirs { needs_slots: false, ..SideDirs::new(slots.map(Some), 4, Waiting::Long) }
     }
 
-    /// Any directories that hold slots or AZs. A change must succeed in one.
+    /// A set of arbitrary directories that hold slots or AZs. A change of a side file must succeed in at least one.
     pub fn of_any(paths: &[PathBuf]) -> SideDirs {
         SideDirs::new(paths.iter().cloned().map(Some), 1, Waiting::Long)
     }
@@ -92,7 +92,8 @@ impl SideDirs {
         SideDirs { waiting: Waiting::InTurn, ..self }
     }
 
-    /// Makes changes check for a successor of `writer`, so that they cannot undo that successor's changes.
+    /// Makes each change of a side file first check whether `writer` has been replaced, so that it cannot undo the
+    /// newer writer's changes.
     pub fn of_writer(self, writer: Option<Arc<SuccessorCheck>>) -> SideDirs {
         SideDirs { writer, ..self }
     }
@@ -169,7 +170,8 @@ impl SideDirs {
         Err(failure.unwrap_or(SideError { path, source: io::ErrorKind::TimedOut.into() }))
     }
 
-    /// Makes a change, and returns the directories in which it succeeded. They stay open, and keep their locks.
+    /// Runs `change` in each directory, and returns the directories in which it succeeded. They stay open, so any locks
+    /// that `change` took are kept.
     pub fn after(
         &self,
         change: impl Fn(&dyn SideDir) -> io::Result<()> + Send + Sync + 'static,

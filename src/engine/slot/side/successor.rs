@@ -1,4 +1,5 @@
-//! Tells a writer that is about to change a side file whether a successor may have changed it since.
+//! Tells a writer that is about to change a side file whether a newer writer has taken over, and so may have changed
+//! that file.
 
 use crate::base::lsn::{SLOTS, Slot};
 use crate::engine::disk::{SlotDir, SlotDirs};
@@ -23,7 +24,7 @@ impl SuccessorCheck {
         SuccessorCheck { volume, history, azs, slots: slots.each_ref().map(|dir| dir.as_ref().map(Arc::downgrade)) }
     }
 
-    /// Fails if a successor has claimed the AZ, or if this writer has closed the volume.
+    /// Fails if a newer writer has claimed a slot of the AZ, or if this writer has closed the volume.
     pub fn run(&self, az: &Path) -> io::Result<()> {
         let own = self.history.last().epoch;
         let mut has_own_claim = false;
@@ -38,8 +39,8 @@ impl SuccessorCheck {
                     has_successor |= claim_of(&*dir, self.volume, &self.history).is_ok_and(|claim| claim > own);
                 }
                 Ok(claim) => has_own_claim |= claim == own,
-                // Assume that a slot which cannot be read has no successor's claim, unless this writer has closed its
-                // files.
+                // Assume that no newer writer has claimed a slot that cannot be read. But fail if this writer has
+                // closed the slot's files.
                 Err(_) => {
                     if let Some(files) = dir.on_files() {
                         files.check_not_closed()?;
@@ -47,8 +48,8 @@ impl SuccessorCheck {
                 }
             }
         }
-        // A successor that has dropped this epoch from its history looks like a diverged slot (I64). So a higher claim is
-        // ignored only if this writer still has the AZ's other slot.
+        // If a newer writer has dropped this writer's epoch from its history, its slot looks like one that has diverged
+        // (I64). So a higher claim on one slot is ignored only if this writer still owns the AZ's other slot.
         if has_successor || has_higher_claim && !has_own_claim {
             return Err(io::Error::other("another writer has taken over the volume"));
         }
