@@ -11,8 +11,8 @@ use crate::engine::format::superblock;
 use crate::os::{self, BlockDevice, DeviceKind, DirectIo};
 use std::os::fd::AsFd;
 
-/// If this environment variable is 1, the user vouches for layers, loop devices and unknown drivers. Their reported
-/// sizes are still checked.
+/// If this environment variable is 1, the user vouches that layered devices, loop devices and unknown drivers are safe
+/// for 512-byte log blocks. The sizes that these devices report are still checked.
 const TRUST_DEVICES: &str = "QUORATE_TRUST_DEVICES";
 const SMALL: u32 = SMALL_BLOCK as u32;
 

@@ -57,8 +57,8 @@ pub fn send_message(socket: &OwnedFd, message: &MemberMessage) {
 
 /// The next message, if one has arrived. After an error the connection is unusable.
 pub fn next_message(socket: &OwnedFd) -> io::Result<Option<MemberMessage>> {
-    // A peer that closed with unread messages causes one reset error. The peer's own last messages can be read after
-    // it.
+    // Retry after a connection reset. A peer that closes with unread messages causes one such error, and the last
+    // messages that it sent can still be read afterwards.
     let received = match receive(socket, false) {
         Err(e) if e.kind() == io::ErrorKind::ConnectionReset => receive(socket, false),
         other => other,

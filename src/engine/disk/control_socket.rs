@@ -116,7 +116,8 @@ impl ControlServer {
         let taken = new.clone();
         let (open, closed) = crossbeam_channel::bounded::<()>(0);
         let serving = move || {
-            // The sockets are removed before `closed` disconnects.
+            // Hold the sender of the channel `closed` until the thread ends, so that the channel disconnects only after
+            // the sockets are removed.
             let _open = open;
             let mut requests = RequestQueue { answer: Arc::new(answer), queue: None };
             serve(sockets, &taken, &woken, &mut |connection, owner| {
@@ -212,8 +213,8 @@ fn serve_one(
 
 type Answerer = dyn Fn(&str) -> Result<String, String> + Send + Sync;
 
-/// The queue of requests that may take long. The first one starts a separate thread for them, so that a busy process is
-/// not mistaken for a hung one.
+/// The queue of control socket requests that may take long. The first one starts a separate thread for them, so that a
+/// busy process is not mistaken for a hung one.
 struct RequestQueue {
     answer: Arc<Answerer>,
     queue: Option<SyncSender<(OwnedFd, String)>>,

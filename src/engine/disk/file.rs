@@ -88,7 +88,8 @@ pub struct IoMeter {
     pub bytes_read: AtomicU64,
     /// The number of punches that the file system refused.
     pub punches_refused: AtomicU64,
-    /// The free bytes of the file system after the last allocation, and at least 1. 0 before the first one.
+    /// The free bytes of the file system after the last allocation, and at least 1. The value 0 means that nothing was
+    /// allocated yet.
     pub disk_free: AtomicU64,
 }
 
@@ -221,7 +222,8 @@ impl FileDir {
 impl SlotDir for FileDir {
     fn list(&self) -> io::Result<Vec<FileName>> {
         let dir = match self.open_directory() {
-            // The slot counts as blank if its AZ is there. Otherwise the disk is not mounted.
+            // The slot's directory is missing. The slot counts as blank if its AZ exists. Otherwise the disk is not
+            // mounted.
             Err(e) if e.kind() == io::ErrorKind::NotFound => return self.check_slot_may_be_made().map(|()| Vec::new()),
             other => other?,
         };
@@ -412,8 +414,8 @@ impl SlotDir for FileDir {
 
     fn write_many(&self, name: FileName, writes: &[(u64, &[u8])]) -> io::Result<()> {
         let fd = self.open(name, true)?;
-        // Aligned ranges that follow each other go in one call, because the thread must be scheduled again
-        // after each call.
+        // Write adjacent aligned ranges in one system call, because after each call the thread has to wait until it is
+        // scheduled again.
         let follows = |a: &(u64, &[u8]), b: &(u64, &[u8])| {
             a.0 + a.1.len() as u64 == b.0
                 && b.0.is_multiple_of(self.block as u64)
@@ -449,9 +451,9 @@ impl SlotDir for FileDir {
         if name != FileName::Reserve {
             self.find_sectors(&fd);
         }
-        // A file system that has too little space allocates a part and keeps it in the file, and another slot on the
-        // same disk would get none. So large steps are refused long before the disk is full, and no slot gets far ahead
-        // of the other.
+        // If a file system has too little space for an allocation, it allocates what it can and leaves that in the
+        // file, so another slot on the same disk would get none. Therefore large allocations are refused long before
+        // the disk is full, and no slot gets far ahead of the other.
         let disk = rustix::fs::fstatvfs(&fd)?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
         let is_too_long = len > ALLOCATION_STEP_MIN && len > free / 8;

@@ -17,7 +17,7 @@ use std::time::Duration;
 pub(crate) struct ProcessLimits {
     /// One bit for each limit that currently applies.
     now: AtomicU8,
-    /// The changes of `now` that have not been delivered yet.
+    /// The events about limits that were reached or lifted, which have not been delivered yet.
     events: Mutex<Vec<Event>>,
     /// Wakes the thread that delivers events. Set once the volume is open.
     pub bell: OnceLock<Box<dyn Fn() + Send + Sync>>,

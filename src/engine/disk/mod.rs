@@ -85,8 +85,8 @@ pub(crate) trait SlotDir: Send + Sync {
         Ok(())
     }
 
-    /// Reads several parts as [`SlotDir::read_with`] does, in parallel if possible. Passes each part's index and bytes
-    /// to `f`, in any order.
+    /// Reads several file ranges as [`SlotDir::read_with`] does, in parallel if possible. Passes each range's index and
+    /// bytes to `f`, in any order.
     fn read_parts(&self, parts: &[FilePart], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
         for (i, part) in parts.iter().enumerate() {
             if let Err(e) = self.read_with(part.name, part.offset, part.len, &mut |bytes| f(i, Ok(bytes))) {
@@ -220,7 +220,8 @@ pub(crate) trait SlotDir: Send + Sync {
     }
 }
 
-/// Reads parts of several slots as [`SlotDir::read_parts`] does. Parts of slots without a directory are left out.
+/// Reads file ranges from several slots as [`SlotDir::read_parts`] does. Ranges of slots without a directory are
+/// skipped.
 pub(crate) fn read_across(dirs: &SlotDirs, parts: &[(Slot, FilePart)], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
     let slots: SlotSet = parts.iter().map(|(slot, _)| *slot).collect();
     let done = if slots.len() > 1 { file::read_together(dirs, parts, f) } else { Vec::new() };

@@ -47,7 +47,7 @@ impl OwningProcess {
 }
 
 fn new_page() -> Option<&'static AtomicU64> {
-    // The page is never unmapped, because every volume of this process uses it.
+    // The memory page that holds the process ID is never unmapped, because every volume of this process uses it.
     let page = Box::leak(Box::new(MmapMut::map_anon(size_of::<AtomicU64>()).ok()?));
     MAPPING.store(page, Ordering::Relaxed);
     if !os::memory::wipe_in_forked_children(page) {

@@ -227,8 +227,8 @@ impl ReadRing {
         }
         let begun = clock::now();
         let mut missing = reads.len();
-        // The first call does not wait. A read from RAM has ended when it returns, and only slower disks need the
-        // second call, which waits.
+        // Submit the reads without waiting. Reads from RAM are complete when this call returns, so only slower disks
+        // need a second system call that waits.
         let mut failed = self.ring.submit().err().filter(|e| e.kind() != io::ErrorKind::Interrupted);
         loop {
             for (i, result) in self.ring.completions() {

@@ -75,7 +75,7 @@ impl ScratchFile {
         Ok(ScratchFile { copies: [first?, second?], preferred: 0 })
     }
 
-    /// Writes both copies. After an error the earlier writes can still be read.
+    /// Writes to both copies of the scratch file. After an error the earlier writes can still be read.
     pub fn write(&self, offset: u64, bytes: Vec<u8>) -> io::Result<()> {
         let bytes = Arc::new(bytes);
         let deadline = clock::now() + CALL_TIMEOUT;
@@ -124,7 +124,7 @@ impl ScratchFile {
         Ok(bytes)
     }
 
-    /// Runs a call on one copy, and does not wait for it.
+    /// Runs a call on one of the scratch file's two copies, and does not wait for it.
     #[cfg(test)]
     pub fn tamper(&self, copy: usize, call: impl FnOnce(&File) -> io::Result<()> + Send + 'static) {
         self.copies[copy].begin(clock::now() + CALL_TIMEOUT, call);

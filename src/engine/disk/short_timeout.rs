@@ -6,8 +6,8 @@ use crate::engine::disk::ANSWER_MAX;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-/// The minimum extra wait for the remaining disks under the short timeout. Once enough disks have answered, the others
-/// get as much time again as those took.
+/// Under the short timeout, once enough disks have answered, the remaining disks get as much time again as those took,
+/// but at least this long.
 const GRACE: Duration = Duration::from_millis(50);
 
 /// How long `AnswerDeadline::long` waits for the required number of disks. The remaining disks then get `LONG_GRACE`.

@@ -66,7 +66,7 @@ impl TimedReads {
         }
     }
 
-    /// Performs all reads in parallel, and passes each part's index and bytes to `f`. Reads that take longer than
+    /// Performs all reads in parallel, and passes each read's index and bytes to `f`. Reads that take longer than
     /// [`READ_MAX`] get an error of kind `TimedOut`.
     pub fn read(&self, reads: &[FileRead], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
         let Some(rings) = &self.rings else { return self.read_by_threads(reads, f) };
@@ -76,8 +76,8 @@ impl TimedReads {
         }
     }
 
-    /// Performs only the reads that io_uring can do without a thread, because this slot's threads must not wait for
-    /// another slot's disk.
+    /// Performs a batch of reads that spans several slots, but only those that io_uring can do without a thread. This
+    /// slot's read threads must not wait for another slot's disk.
     pub fn read_of_several_slots(&self, reads: &[FileRead], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
         if let Some(rings) = &self.shared_rings {
             rings.read(reads, READ_MAX, f);

@@ -39,7 +39,7 @@ pub struct DirectoryWatch {
     is_restarting: Arc<AtomicBool>,
     /// When another thread was last asked to create a new file system watcher.
     restart_requested_at: Option<Instant>,
-    /// The subscription that calls `wake`. Dropping it ends those calls.
+    /// The subscription that calls `wake` when a slot's directory changes. Dropping it ends those calls.
     pub listener: Arc<Mutex<Option<WatchSubscription>>>,
     trust: WatchTrust,
     /// The highest claim that an event has reported. All later fence checks return it.
@@ -47,7 +47,7 @@ pub struct DirectoryWatch {
     seen: ObservedSlots,
 }
 
-/// Whether the watch can be trusted to have seen every claim.
+/// Whether the directory watch can be trusted to have seen every claim.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum WatchTrust {
     /// The directory watch has missed no claim.
@@ -58,11 +58,12 @@ enum WatchTrust {
     ReadingClaims,
 }
 
-/// Everything needed to create a new watcher.
+/// Everything needed to create a new file system watcher.
 struct WatchPlan {
     directories: [PathBuf; SLOTS],
     limits: Arc<ProcessLimits>,
-    /// Called when there are events, because an idle volume makes no fence checks.
+    /// Called when there are directory events. An idle volume makes no fence checks, and would otherwise not notice
+    /// them.
     wake: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -96,7 +97,7 @@ struct SlotWatch {
     identity: Option<(u64, u64)>,
 }
 
-/// The time between two attempts to create a new watcher.
+/// The time between two attempts to create a new file system watcher.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The maximum number of removed segments that are remembered individually. If more are removed, their whole slot is
@@ -331,8 +332,8 @@ fn watch_slot(events: &Watcher, directory: &Path) -> io::Result<SlotWatch> {
     let watch = events.add(directory, Interest::Names)?;
     let opened = rustix::fs::open(directory, os::file::TO_INSPECT | OFlags::CLOEXEC, Mode::empty()).map(File::from);
     let identity = opened.iter().flat_map(File::metadata).map(|dir| (dir.dev(), dir.ino())).next();
-    // A claim that another machine makes on a remote file system is not reported here, so such a slot does not count as
-    // watched.
+    // A slot on a remote file system does not count as watched, because a claim that another machine makes there causes
+    // no event on this machine.
     let is_local = opened.and_then(os::file_system::name).is_ok_and(|kind| !file_system::is_remote(kind));
     Ok(SlotWatch { directory: if is_local { watch } else { None }, az, identity })
 }

@@ -55,7 +55,7 @@ pub fn subscribe(events: Arc<Watcher>, wake: impl Fn() + Send + Sync + 'static) 
 
 impl Drop for WatchSubscription {
     fn drop(&mut self) {
-        // A forked child shares the pipe with the thread of its parent.
+        // A forked child must not unsubscribe, because it shares the wake-up pipe with its parent's watch thread.
         if self.thread.owning_process.is_here() {
             self.thread.change(|all| all.retain(|other| !Arc::ptr_eq(other, &self.own)));
         }
@@ -89,7 +89,7 @@ fn run(subscribers: &Mutex<Subscribers>, mut pipe: &PipeReader) {
         let has_events = ready.as_ref().is_ok_and(|ready| !ready.is_empty());
         let must_pause = has_events || ready.is_err();
         for subscriber in ready.into_iter().flatten() {
-            // A panic becomes a condition, and the other volumes keep their thread.
+            // Catch a panic and report it as a condition, so that this thread goes on serving the other volumes.
             drop(panics::caught(&subscriber.wake));
         }
         drop(all);

@@ -17,7 +17,7 @@ struct WorkState {
 
 #[derive(Default)]
 struct WorkStatus {
-    /// The thread that does the work; `None` until the work begins.
+    /// The thread whose work is being waited for; `None` until the work begins.
     thread: Option<ThreadId>,
     has_ended: bool,
 }

@@ -22,7 +22,8 @@ pub struct BackupNote {
     pub acknowledged: Lsn,
     /// True if a volume with synchronous commit could not be opened. `error` holds the error.
     pub is_away: bool,
-    /// The end of the newest gap in the backup, until the states before it expire. Otherwise 0. It is only reported.
+    /// The end of the newest gap in the backup's log, or 0 if there is none or the states before it have expired. It is
+    /// used only for reporting.
     pub gap_below: Lsn,
     pub rpo: Duration,
     pub hold: u64,

@@ -27,7 +27,7 @@ impl ChainSteps {
         usize::from(self.count)
     }
 
-    /// The bytes that `count` steps take in a record.
+    /// The number of bytes that `count` steps (distances between a chain's records) take in a record.
     pub const fn encoded_len(count: usize) -> usize {
         count * STEP
     }
@@ -47,7 +47,7 @@ impl ChainSteps {
         }
     }
 
-    /// The addresses of the records to which the steps lead from the record at `from`; the last one is the image.
+    /// The addresses of the chain's earlier records, going back from the record at `from`. The last one is the image.
     pub fn addresses(self, from: Lsn) -> impl Iterator<Item = Lsn> {
         let mut at = from.0;
         (0..self.len()).map(move |i| {

@@ -65,7 +65,7 @@ impl ErasureCode {
 const WORDS: usize = 32;
 const LANE: usize = 8 * WORDS;
 
-/// Writes the sum of each source times its factor.
+/// Multiplies each source cell by its factor in GF(2^8), and writes the sum to `out`.
 pub fn combine(factors: Factors, sources: &[&CellBytes], out: &mut CellBytes) {
     #[cfg(target_arch = "x86_64")]
     if is_x86_feature_detected!("avx2") {

@@ -95,8 +95,8 @@ impl FileName {
             return Some(FileName::Reserve);
         }
         let (kind, number) = name.split_once('-')?;
-        // Accept numbers only in the form that `Display` writes: no sign, no extra leading zero, and not above the
-        // limit.
+        // Accept the number in a file name only in the form that `Display` writes: no sign, no extra leading zero, and
+        // not above the limit.
         let decimal = || number.parse::<u64>().ok().filter(|n| n.to_string() == number && *n < format::NUMBER_LIMIT);
         let pg = || u64::from_str_radix(number, 16).ok().filter(|pg| format!("{pg:08x}") == number && *pg < PGS_MAX);
         match kind {

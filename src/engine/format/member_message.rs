@@ -41,7 +41,8 @@ pub enum MemberMessage {
     },
     /// The writer's answer to `Hello`, sent with the file descriptor of the shared log tail.
     Welcome(EpochHistory),
-    /// The redo point of the oldest page table that the member reads, and its newest state.
+    /// The redo point of the oldest page table that the member still reads, and the newest state that the member has
+    /// seen.
     Hold {
         redo: Lsn,
         seen: Lsn,

@@ -11,7 +11,7 @@ pub const LEN_MIN: usize = 1024;
 const LEN_MAX: usize = format::PAGE_MAX as usize;
 /// An LZ4 block must end with this many literal bytes.
 const LAST_LITERALS: usize = 5;
-/// Zeros are looked for in steps of this many bytes.
+/// The search for a payload's longest run of zeros advances this many bytes at a time.
 const STEP: usize = 32;
 
 /// Compresses a payload. Returns `None` unless that saves an eighth.

@@ -34,7 +34,7 @@ const RANGE: usize = size_of::<RawPatchRange>();
 pub enum WrongRanges {
     /// The range at this offset, with this length, goes past the page's end.
     Outside(u32, usize),
-    /// The range at the first offset begins before the previous range ends, at the second offset.
+    /// A range begins (at the first offset) before the previous range ends (at the second offset).
     Order(u32, u32),
 }
 

@@ -45,7 +45,7 @@ pub struct RecordFields {
     /// The page id. A page table record stores the number of its node here, or of its part of a list of pending
     /// changes.
     pub page: u64,
-    /// The page's previous record; none if there is none.
+    /// The LSN of the page's previous record, or `Lsn::NONE`.
     pub prev: Lsn,
     /// The LSN of the page image at the start of this delta's chain. If it is unknown (`Lsn::NONE`), following `prev`
     /// leads to the image.
@@ -53,7 +53,8 @@ pub struct RecordFields {
     /// Set in the last record of a relocated page: the LSN by which users know this version of the page, because
     /// relocating does not change the contents. Such a record has no `base`.
     pub original_lsn: Lsn,
-    /// The steps from `prev` down to the image, if the writer knew them. Readers check where they lead.
+    /// The distances between the records of the page's chain, from `prev` back to the image, if the writer knew them.
+    /// Readers verify the records that they find this way.
     pub steps: ChainSteps,
     /// True if the payload of an image or a delta is compressed.
     pub packed: bool,
@@ -80,7 +81,7 @@ impl RecordFields {
         if self.kind == RecordKind::Manifest { self.offset as usize } else { 0 }
     }
 
-    /// The steps from this record, which lies at `lsn`, down to its image.
+    /// The distances between the records of the page's chain, from this record, which lies at `lsn`, back to the image.
     pub fn steps_from(&self, lsn: Lsn) -> ChainSteps {
         match self.kind {
             RecordKind::Delta => {

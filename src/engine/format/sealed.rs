@@ -1,5 +1,5 @@
-//! The layout of an encrypted (sealed) record: a header with all that recovery and repair need, the preamble if it is a
-//! manifest, and the ciphertext of an ordinary record without its first 24 bytes.
+//! The layout of an encrypted (sealed) record. It has a header with all that recovery and repair need, then for a
+//! manifest an unencrypted *preamble*, and then the ciphertext of an ordinary record without its first 24 bytes.
 
 use crate::base::lsn::{Lsn, format};
 use crate::engine::format::record::{self, Cpl, HEADER, Record, RecordFault, RecordFields, RecordKind};
@@ -53,7 +53,7 @@ pub struct SealedParts<'a> {
 impl<'a> SealedParts<'a> {
     pub fn of(record: &'a [u8]) -> Result<SealedParts<'a>, RecordFault> {
         let (header, body) = RawSealed::ref_from_prefix(record).map_err(|_| RecordFault::Short)?;
-        // A preamble begins with its length.
+        // A preamble (the unencrypted start of a manifest) begins with its own length.
         let len = match body.first_chunk() {
             Some(len) if header.kind == KIND_WITH_PREAMBLE => u32::from_le_bytes(*len),
             _ => 0,
@@ -118,7 +118,8 @@ pub fn decode(record: &[u8]) -> Result<Record<'_>, RecordFault> {
     Ok(Record { lsn: Lsn(lsn.get()), len: record.len() as u64, epoch: epoch.get(), fields, cpl, payload: record })
 }
 
-/// Turns an encrypted manifest into a manifest record that has only its preamble. Other records are returned unchanged.
+/// Turns an encrypted manifest into a manifest record that holds only its unencrypted start, the preamble. Other
+/// records are returned unchanged.
 pub fn without_key<'a>(record: &Record<'a>) -> Record<'a> {
     if record.fields.kind != RecordKind::Sealed {
         return *record;

@@ -26,7 +26,7 @@ pub const FRAGMENT_MAX: usize = (1 + (STRIPE as usize).div_ceil(2 * PAYLOAD)) * 
 /// A cell's bytes before its checksum.
 pub const PAYLOAD: usize = CELL - 4;
 
-/// Zeros are left out in units of this many bytes.
+/// A block's trailing zeros are not stored. They are omitted in units of this many bytes.
 const UNIT: usize = 32;
 const ZEROS: CellBytes = [0; CELL];
 /// The slot of each fragment of stripe 0, with the data fragments in different AZs. Each later stripe rotates by one
@@ -38,7 +38,7 @@ const CODE_AT: usize = 16;
 const DIGEST_AT: usize = 20;
 const LENGTHS_AT: usize = 64;
 
-/// The first cell of each fragment.
+/// The header that is stored in the first cell of each fragment.
 pub type StripeHeader = SizedHeader<{ STRIPE as usize / CELL }>;
 
 /// The header of a stripe of `BLOCKS` times 4 KiB. Only fuzzing uses a size other than that of [`StripeHeader`].
@@ -248,7 +248,7 @@ impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
         faults
     }
 
-    /// Decodes the stripe's input from whole fragments into `buffer`, which must be zeroed. Returns the lost columns,
+    /// Decodes the stripe's log from whole fragments into `buffer`, which must be zeroed. Returns the lost columns,
     /// sorted.
     pub fn decode_all(&self, fragments: &[Option<&[u8]>; SLOTS], buffer: &mut [u8]) -> Vec<usize> {
         let cells = fragments.map(|fragment| fragment?.get(CELL..));
@@ -284,8 +284,8 @@ impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
         })
     }
 
-    /// Restores the omitted zeros in place. `buffer` starts with the dense bytes of `range`, followed by zeros.
-    /// Afterwards it holds that range of the input.
+    /// Restores, in place, the trailing zeros that were omitted from each 4 KiB. `buffer` starts with the remaining
+    /// bytes of `range`, followed by zeros. Afterwards it holds that range of the stripe's log.
     pub fn expand(&self, range: Range<usize>, buffer: &mut [u8]) {
         let Some(lengths) = &self.lengths else { return };
         let dense_len = self.dense_offset(range.end) - self.dense_offset(range.start);

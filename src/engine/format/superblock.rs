@@ -440,15 +440,16 @@ pub const PLACE: usize = 16 << 10;
 const MAGIC: [u8; 8] = *b"QUORSUPR";
 /// The incompatible feature flag that marks an unfinished clone. Releases that do not know the flag refuse the volume.
 const UNFINISHED_CLONE: u64 = 1 << 3;
-/// The incompatible feature of a volume that follows a bucket.
+/// The feature flag of a volume that follows a bucket. Releases that do not know it refuse the volume.
 const STANDBY: u64 = 1 << 1;
-/// The incompatible feature of a fork.
+/// The feature flag of a fork. Releases that do not know it refuse the volume.
 const FORK: u64 = 1 << 4;
-/// The incompatible feature of a volume whose slots may have fragments in place of copies.
+/// The feature flag of a volume whose slots may have fragments in place of copies. Releases that do not know it refuse
+/// the volume.
 const FRAGMENTS: u64 = 1 << 5;
-/// The incompatible feature of a volume with blocks of 512 bytes.
+/// The feature flag of a volume with blocks of 512 bytes. Releases that do not know it refuse the volume.
 const SMALL_BLOCKS: u64 = 1 << 6;
-/// The incompatible feature of a volume whose commits wait for its bucket.
+/// The feature flag of a volume whose commits wait for its bucket. Releases that do not know it refuse the volume.
 const SYNCHRONOUS: u64 = 1 << 7;
 /// The superblock offset of the fields about the bucket that the volume follows. They come after the longest possible
 /// lists of epochs and gaps.

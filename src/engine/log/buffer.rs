@@ -118,7 +118,7 @@ impl Headroom {
     pub const NONE: Headroom = Headroom { bytes: 0, limited: false, uses_set_aside: false };
 }
 
-/// Why a reservation failed.
+/// Why addresses for an MTR could not be reserved in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReserveError {
     /// The ring is full. There is space again once VDL has moved.
@@ -387,7 +387,8 @@ impl AppendGuard<'_> {
     /// the allocated space so that it no longer covers those bytes, the result is 0 for appends that free space,
     /// because only they can regain it.
     pub fn kept_from(&self, is_limited: bool) -> u64 {
-        // Check `has_shrunk` too: the sum counts a queued commit twice until that commit releases its set-aside bytes.
+        // Check `has_shrunk` too, because `tail + set_aside` can exceed the space even if none was lost: it counts a
+        // queued commit twice until that commit releases its set-aside bytes.
         let are_lost = self.state.has_shrunk && self.state.tail + self.state.set_aside > self.state.space;
         if are_lost && !is_limited { 0 } else { self.state.set_aside }
     }
@@ -562,7 +563,7 @@ impl RecordLayout {
             closes = Some((at, end));
             at = end + group::HEADER as u64;
         }
-        // If the rest of the block is too short for a filler it becomes padding of this record.
+        // If the rest of the block is too short for a separate padding record, this record is padded to cover it.
         let rest = (at + len).ceil(block) - (at + len);
         let len = if rest < record::HEADER as u64 { len + rest } else { len };
         self.tail = at + len;

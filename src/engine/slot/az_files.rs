@@ -43,7 +43,7 @@ impl AzFiles {
         if self.server.lock().is_none() || control_socket::is_in(az, self.epoch) {
             return;
         }
-        // The disk may hang, so the control socket is not locked meanwhile.
+        // Create the socket before taking the server's mutex, because the disk may hang.
         let Ok(socket) = control_socket::listen(az, self.epoch, self.file_mode) else { return };
         if let Some(server) = &*self.server.lock() {
             server.add(socket);

@@ -12,10 +12,10 @@ use crate::engine::slot::read_around::read_or_empty;
 use crate::error::SlotFault;
 use std::collections::BTreeMap;
 
-/// The lowest end that any history gives each epoch.
+/// For each epoch, the lowest end LSN that any of the epoch histories gives it.
 pub type EpochEnds = BTreeMap<u64, Lsn>;
 
-/// The ends of all epochs that `histories` have closed.
+/// The end LSN of each epoch that has ended in any of the `histories`.
 pub fn ends<'a>(histories: impl IntoIterator<Item = &'a EpochHistory>) -> EpochEnds {
     let mut ends = EpochEnds::new();
     for entry in histories.into_iter().flat_map(|h| h.entries()).filter(|e| e.end != Lsn::MAX) {

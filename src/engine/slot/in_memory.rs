@@ -73,8 +73,8 @@ impl MemorySlots {
 /// The disk of a temporary volume. Once it is closed or dropped its thread removes all files, and ends.
 pub(crate) struct MemoryDisk {
     slots: Arc<MemorySlots>,
-    /// The thread's work; none once the disk is closed. The queue stays short, because a slot has one write at a time,
-    /// and few jobs.
+    /// The queue of log writes and jobs for the in-memory disk's thread; `None` once the disk is closed. The queue
+    /// stays short, because a slot has one write at a time, and few jobs.
     queue: Option<Sender<MemoryWork>>,
     end: WorkEnd,
 }
@@ -98,7 +98,7 @@ impl MemoryDisk {
 
     fn send(&self, work: MemoryWork) {
         if let Some(queue) = &self.queue {
-            // Only a panic ends the thread early. Commits then end as they do on disks that hang.
+            // Sending fails only if the disk's thread has panicked. Commits then behave as they do on disks that hang.
             let _ = queue.send(work);
         }
     }

@@ -67,7 +67,7 @@ pub enum Job {
     CheckSuperblock(Box<Superblock>),
 }
 
-/// The kind of a job. A slot has at most one job of each kind outstanding.
+/// The kind of a job for a slot's worker. A slot has at most one job of each kind outstanding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum JobKind {
     Allocate,
@@ -113,7 +113,7 @@ impl Job {
     }
 }
 
-/// The result of a job.
+/// The result of a job of a slot's worker.
 #[derive(Debug)]
 pub enum JobOutput {
     /// The address up to which space is allocated.

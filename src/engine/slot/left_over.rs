@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 /// What an interrupted creation or clone may have left in the slots' directories.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum LeftOver {
-    /// Nothing, or claims and too few superblocks for an open: no volume was ever there.
+    /// The directories hold nothing, or only claims and too few superblocks for an open. So no volume was ever there.
     Formatting,
     /// A clone that is marked as unfinished.
     Clone,

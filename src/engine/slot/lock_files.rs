@@ -102,8 +102,9 @@ impl WriterLocks {
             let mut azs = covered.filter_map(|held| held.path.parent().map(Path::to_path_buf));
             ([(); 3].map(|()| azs.next()), locks.epoch, locks.text.encode(locks.epoch))
         };
-        // Overwrite the lock file in place. Its new text only adds a word, so no process reads half a line. If the
-        // write fails, the next writer merely has to wait.
+        // Overwrite the lock file in place. Its new text only adds the word `quiet`, so no process reads half a line.
+        // If the write fails, the next writer merely has to wait, because it cannot tell that the earlier writes have
+        // ended.
         let rewrite = move |az: &Path| {
             let write = || File::options().write(true).open(lock_path(az, epoch))?.write_all(line.as_bytes());
             let Err(e) = write() else { return Ok(()) };
@@ -131,8 +132,8 @@ impl WriterLocks {
         if held.is_some_and(is_in_place) {
             return;
         }
-        // Ignore a failure, because the claims are enough. The worker of the AZ's other slot may have taken the lock,
-        // or the disk may be full.
+        // Ignore a failure to take the lock file, because the claims alone decide which writer may continue. The worker
+        // of the AZ's other slot may have taken the lock, or the disk may be full.
         let Ok(Some(taken)) = take_in(az, epoch, &text) else { return };
         let mut locks = locks.lock();
         if locks.is_released {
@@ -312,12 +313,12 @@ fn holder_in(az: &Path, is_relevant: impl Fn(u64) -> bool) -> Option<Holder> {
 
 /// Removes the lock files of the epochs that `is_old` accepts, unless a process holds them or has a write in flight.
 fn remove_unused(az: &Path, is_old: impl Fn(u64) -> bool) {
-    // Test with a shared lock. An exclusive lock would look like an earlier writer to a concurrent check, and a full
-    // volume waits for space only if there is no earlier writer.
+    // Use a shared lock to test whether the lock file is free. A concurrent check would mistake an exclusive lock for
+    // an earlier writer, and a full volume waits for space only if there is no earlier writer.
     let is_free = |file: File| file.try_lock_shared().is_ok() && os::lock::is_free(&file).unwrap_or(true);
     for (number, path) in lock_files(az) {
         if is_old(number) && File::open(&path).is_ok_and(is_free) {
-            // If the removal fails, the next writer tries again.
+            // If removing the old lock file fails, the next writer tries again.
             let _ = fs::remove_file(path);
         }
     }

@@ -21,7 +21,8 @@ pub(crate) struct LockText {
     /// No write of an earlier process is in flight, and this process holds a record lock on the file until its own
     /// writes have ended.
     pub quiet: bool,
-    /// The writer rewrites the first block of a SQLite file in each SQLite commit, which earlier releases do not.
+    /// True if the lock's holder rewrites the first block of a SQLite file in each SQLite commit, which earlier
+    /// releases do not do.
     pub marks: bool,
     pub address: String,
 }
@@ -94,7 +95,7 @@ enum HolderOrigin {
     Here,
     /// The lock's holder runs in another container, or on another machine.
     Elsewhere,
-    /// The text comes from an older release, which recorded no namespace.
+    /// The lock file was written by an older release, which recorded no PID namespace.
     Unknown,
 }
 

@@ -195,8 +195,8 @@ fn has_group(dir: &dyn SlotDir, at: Lsn, epoch: u64, geometry: &Geometry) -> boo
     group::decode_header(&block, at, geometry.seed()).is_ok_and(|header| header.epoch == epoch)
 }
 
-/// Verifies the groups of `part` in the frame that holds `within`. Returns the range that the slot may lack, which is
-/// empty if they all verify.
+/// Verifies the groups of the log range `part` in the frame that holds `within`. Returns the range that the slot may
+/// lack, which is empty if they all verify.
 fn unverified(dir: &dyn SlotDir, within: Gap, part: &EpochEntry, geometry: &Geometry) -> Gap {
     let base = within.from.floor(format::FRAME);
     let from = base.max(part.begin);

@@ -24,20 +24,21 @@ use std::time::Duration;
 /// The contents of the directories of all slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SlotContents {
-    /// No files, or only those of an interrupted creation.
+    /// The slots' directories hold no files, or only those of an interrupted creation.
     Nothing,
     /// No volume, but a lock file or a reserve shows that there was one.
     Emptied,
-    /// Anything else: a volume or a part of one, a clone or restore, a link, files that cannot be read.
+    /// The slots' directories hold something else: a volume or a part of one, a clone or restore, a link, or files that
+    /// cannot be read.
     Something,
 }
 
 /// Whether a volume may be created at a location where none could be opened.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum PlaceVerdict {
-    /// A creation may be tried. It refuses directories that are missing or hold other files.
+    /// Creating a volume may be tried. The creation still refuses directories that are missing or hold other files.
     Create,
-    /// Only an open may be tried.
+    /// The location is not empty, so a volume may only be opened there, and not created.
     Open,
     Emptied,
     NotMounted(MountPoint),
@@ -121,7 +122,7 @@ pub(crate) fn in_new_directory<R, E: From<OpenError>>(
         Err(e) => Err(io_at(directory)(e).into()),
     };
     if result.is_err() {
-        // Removing the new directory succeeds only if it is empty.
+        // Clean up the directory that was just created. This removes it only if it is empty.
         let _ = fs::remove_dir(directory);
     }
     result

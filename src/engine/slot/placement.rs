@@ -44,7 +44,7 @@ pub(crate) struct Azs {
     pub file_mode: u32,
     /// The owner of most slots.
     pub owner: Owner,
-    /// The notes of a backup, as they were at the open.
+    /// The backup note and the fence file, as they were when the volume was opened.
     pub backup: BackupFiles,
     /// Set if these AZs were opened by a writer. Keeps that writer from overwriting a newer writer's changes to side
     /// files.
@@ -174,7 +174,8 @@ impl Azs {
                     *found = Some(probe);
                     modes.extend(mode);
                 }
-                // The disk is not mounted, dead, or hangs. Its slots will report that, and the others may be enough.
+                // The AZ's disk is not mounted, is dead, or hangs. Its slots will report that, and the other slots may
+                // be enough.
                 None | Some(Err(OpenError::Missing(_))) => (),
                 Some(Err(e @ OpenError::Io { .. })) => refused = refused.or(Some(e)),
                 Some(Err(e)) => return Err(e),
@@ -324,8 +325,8 @@ pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Re
             "write-through, exclusive creation and locks are not known to work there; allow it with `allow_remote`",
         );
     }
-    // The probe fails where no file can be created, as on read-only media. That is harmless, since nothing is written
-    // there.
+    // Probing the file system fails where no file can be created, as on read-only media. That is harmless, since
+    // nothing is written there.
     let direct_io = direct_io_below(path).unwrap_or(DirectIo::Unknown);
     let block = if let DirectIo::Aligned(block) = direct_io { block } else { format::BLOCK_MIN as u32 };
     let disks = os::file_system::disks(&dir).map_err(sys)?;

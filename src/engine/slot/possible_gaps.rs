@@ -30,7 +30,7 @@ pub(crate) struct GapEvidence<'a> {
     pub blank: SlotSet,
     /// The number of the decision (the epoch history) that the opener chose.
     pub number: u64,
-    /// The clean mark of that decision.
+    /// The clean mark in the superblock that the opener chose.
     pub mark: Option<Lsn>,
     /// The last writer closed the volume cleanly.
     pub clean: bool,

@@ -25,8 +25,8 @@ pub struct RealDisk {
 
 /// How log writes reach the slots.
 pub enum LogWrites {
-    /// A thread for each slot, which calls `pwrite` with `RWF_DSYNC`. A channel of crossbeam would yield before it
-    /// sleeps, which takes the processor from the threads that the commit still needs.
+    /// A thread for each slot, which calls `pwrite` with `RWF_DSYNC`. The threads do not use a crossbeam channel,
+    /// because it yields before it sleeps, which takes processor time from the threads that the commit still needs.
     Threads([SyncSender<LogWrite>; SLOTS]),
     Uring(Box<crate::engine::slot::uring::UringWriter>),
 }

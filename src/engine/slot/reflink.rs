@@ -39,11 +39,11 @@ pub fn first_superblock(origin: &Superblock, volume: Uuid, end: Lsn) -> Superblo
     }
 }
 
-/// Clones the segments and fragments in directory `from` into `to`, up to the end of the frame that holds `end`, durably.
-/// The slot must not swap meanwhile.
+/// Durably clones the segments and fragments in directory `from` into `to`, up to the end of the frame that holds
+/// `end`. The slot must not convert stripes between full copies and fragments meanwhile.
 ///
-/// False if that is not possible: the file system has no reflinks, the directories lie on two file systems, or `from`
-/// has no superblock of `epoch`, because another directory is in the slot's place.
+/// Returns false if that is not possible: the file system has no reflinks, the directories lie on two file systems, or
+/// `from` has no superblock of `epoch`, because another directory is in the slot's place.
 pub fn segments(from: &Path, epoch: u64, to: &Path, pg_size: u64, end: Lsn) -> io::Result<bool> {
     if !from.join(FileName::Epoch(epoch).to_string()).try_exists()? {
         return Ok(false);

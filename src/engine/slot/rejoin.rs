@@ -32,7 +32,7 @@ pub struct Rejoined {
     pub lacks: Vec<Gap>,
     /// The segment for the next write is missing, so its space must be allocated again.
     pub no_space: bool,
-    /// Where the slot lies.
+    /// The mount on which the slot lies.
     pub mount: Option<SlotMount>,
     /// The slot was formatted on a disk whose mount hides the slot's former directory.
     pub covers: bool,
@@ -90,8 +90,8 @@ pub fn rejoin(
         }
         None => superblock.incarnation += 1,
     }
-    // The end of the log may still have to be written to the slot. It is listed as a gap, too, because during a close
-    // nothing else would tell the next opener (C64).
+    // The end of the log may still have to be written to the slot. List it as a gap too, because if the volume is being
+    // closed, nothing else would tell the next opener that the slot lacks it (C64).
     let log_end = Gap { from: read.from, to: read.end };
     seeded_bug!(RejoinUnlisted: log_end = Gap::NONE);
     let gaps = lacks.iter().copied().chain([log_end]).filter(|gap| !gap.is_empty());

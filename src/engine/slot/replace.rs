@@ -36,7 +36,7 @@ pub(crate) struct Replacement {
     volume: Uuid,
     file_mode: u32,
     owner: Owner,
-    /// The slot's path in its AZ, or the AZ's.
+    /// The path that is replaced: that of a slot in its AZ, or that of the AZ itself.
     place: PathBuf,
     /// The new directory, absolute and without links.
     target: PathBuf,
@@ -119,8 +119,8 @@ impl Azs {
         Owner::at(az).ok().filter(|owner| !owner.is_root()).unwrap_or(self.owner)
     }
 
-    /// Refuses a target with an ancestor that the volume's owner cannot enter, unless that is also an ancestor of the
-    /// AZ.
+    /// Refuses the new location `target` if the volume's owner cannot enter one of its ancestor directories, unless
+    /// that is also an ancestor of the AZ.
     fn check_owner_can_reach(&self, target: &Path, az: &Path) -> Result<(), ReplaceError> {
         let owner = self.owner_at(az);
         let az = fs::canonicalize(az).map_err(io_at(az))?;
@@ -133,7 +133,7 @@ impl Azs {
         Ok(())
     }
 
-    /// The directory's file system must be one that an AZ may have, and must take the volume's direct I/O.
+    /// Checks that the directory's file system is allowed for an AZ, and supports the direct I/O that the volume uses.
     fn check_disk(&self, directory: &Path) -> Result<(), ReplaceError> {
         let found = probe(directory, self.allow_volatile, self.allow_remote).map_err(|e| match e {
             OpenError::FileSystem { path, kind, why } => ReplaceError::FileSystem { path, kind, why },
@@ -179,7 +179,7 @@ impl Replacement {
             Ok(old)
         });
         if put.is_err() && place.symlink_metadata().is_ok() {
-            // The old directory is still in place, and the link is of no use.
+            // The replacement failed and the old directory is still in place, so remove the new link.
             let _ = fs::remove_file(&link);
         }
         sync_dir(az).map_err(io_at(az))?;
@@ -234,7 +234,8 @@ fn move_to(from: &Path, to: &Path) -> io::Result<()> {
     if os::file::rename_to_new(from, to)? {
         return Ok(());
     }
-    // The file system has no exclusive rename. Checking first is enough, because only replacements create these names.
+    // The file system cannot make a rename fail if its target exists. Checking first is enough, because only the
+    // replacement of a directory creates these names.
     if to.symlink_metadata().is_err() { fs::rename(from, to) } else { Err(io::ErrorKind::AlreadyExists.into()) }
 }
 

@@ -81,7 +81,7 @@ pub enum SpaceNeed {
     Commit,
     /// Space for log that merges buffered inserts or sorted runs. Nothing else may use the reserve's part for merges.
     Merge,
-    /// Log that lists removed keys.
+    /// Space for log records that list removed keys.
     Removal,
     /// Space for log records that free pages, or for a repair.
     Upkeep,
@@ -117,8 +117,9 @@ pub fn allocate_for(need: SpaceNeed, dir: &dyn SlotDir, name: FileName, offset: 
     with_cold_parts(dir, need, || allocate_in_steps(dir, name, offset..offset + len))
 }
 
-/// Allocates the parts for fragments in a volume with `log_bytes` of log. If a nearly full disk refuses that, allocates
-/// only the part for swaps, because the disk's other slot needs one too.
+/// Allocates the reserve's parts for erasure coding, in a volume with `log_bytes` of log. If a nearly full disk refuses
+/// that, allocates only the part for replacing a stripe's copy by its fragment, because the disk's other slot needs
+/// that part too.
 pub fn refill_after_swap(dir: &dyn SlotDir, log_bytes: u64) -> io::Result<()> {
     if dir.allocate(FileName::Reserve, COLD_AT, cold_size(log_bytes).max(FOR_SWAPS)).is_ok() {
         return Ok(());
@@ -214,10 +215,11 @@ pub fn full_size(written: u64) -> u64 {
     FIRST + (written / 8).min(REST_MAX) / ALLOCATION_STEP_MIN * ALLOCATION_STEP_MIN
 }
 
-/// Makes a call that writes a claim or a decision. On a full disk it may get the whole reserve.
+/// Runs `call`, which writes a claim or a decision. On a full disk it may use the whole reserve.
 pub fn with_reserve<T>(dir: &dyn SlotDir, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
     match with_all_above(dir, 0, &call) {
-        // The file system may be unable to punch holes.
+        // The file system may be unable to punch holes, so that releasing the reserve in steps freed nothing. Release
+        // it as a whole, and retry.
         Err(e) if is_out_of_space(&e) => {
             give_up(dir)?;
             call()
@@ -232,8 +234,7 @@ pub fn with_reserve_of_tails<T>(dir: &dyn SlotDir, call: impl Fn() -> io::Result
     with_all_above(dir, FIRST / 2, call)
 }
 
-/// Makes a call. While the disk is full it gives up one more step of the reserve, down to `kept` bytes, and repeats the
-/// call.
+/// Runs `call`. While the disk is full, releases one more step of the reserve, down to `kept` bytes, and retries.
 fn with_all_above<T>(dir: &dyn SlotDir, kept: u64, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
     give_up_in_steps(dir, kept..FIRST + REST_MAX, STEP, call)
 }
@@ -274,8 +275,8 @@ pub fn allocate_log(
     call: impl Fn() -> io::Result<()>,
 ) -> io::Result<()> {
     if urgent {
-        // Run the call even if the reserve cannot be refilled: it needs no new space if the last writer has already
-        // allocated this range.
+        // Try to allocate the log's space even if the reserve cannot be refilled. No new space is needed if the last
+        // writer has already allocated this range.
         return with_all_above(dir, FIRST, || {
             unless_full(refill_first(dir))?;
             call()
@@ -285,8 +286,8 @@ pub fn allocate_log(
     call()
 }
 
-/// Like `allocate_log`, in a volume whose parts for fragments should have `cold_size` bytes. The parts that are
-/// withheld from `need` are allocated first, so that freed space goes to them.
+/// Like `allocate_log`, in a volume whose reserve should have `cold_size` bytes for erasure coding. The parts of the
+/// reserve that `need` may not use are allocated first, so that freed space goes to them.
 pub fn allocate_log_with_fragments(
     dir: &dyn SlotDir,
     written: u64,
@@ -311,7 +312,7 @@ pub fn allocate_log_with_fragments(
     }
 }
 
-/// Allocates as much as the disk allows of the reserve of a volume that has written so many bytes of log.
+/// Allocates the reserve, as far as the disk allows, at the size for a volume that has written `written` bytes of log.
 pub fn refill_if_possible(dir: &dyn SlotDir, written: u64) -> io::Result<()> {
     unless_full(refill(dir, written))
 }

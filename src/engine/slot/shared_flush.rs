@@ -8,7 +8,7 @@ use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
-/// A shared flush waits for another slot's write only until that write has taken this long.
+/// A flush that several slots share waits for another slot's write only until that write has taken this long.
 const WRITE_TIMEOUT: Duration = Duration::from_millis(1);
 /// A slot waits this long for another slot's flush. Then it flushes its own file.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(50);
@@ -18,9 +18,10 @@ pub type FlushDevice = NonZeroU64;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum FlushStage {
-    /// The write is in flight. Other slots delay their flush for it up to `until`.
+    /// The slot's log write is in flight. The other slots on its disk delay their shared flush for it, at most until
+    /// `until`.
     Writing { until: Instant },
-    /// The write has ended, and no flush has begun since.
+    /// The slot's log write has ended, and no flush has begun since.
     Written,
     /// The slot's file is being flushed.
     Flushing,
@@ -52,7 +53,7 @@ impl SharedFlushes {
         self.set(slot, FlushStage::Written);
     }
 
-    /// The next slot whose file the caller must flush.
+    /// The next slot whose file the caller must flush to make the pending log writes durable.
     pub fn next_flush(&mut self, now: Instant) -> Option<Slot> {
         let (slot, device) = Slot::ALL.into_iter().find_map(|slot| match self.0[slot.index()]? {
             (device, FlushStage::Written) if self.awaited(device, now).next().is_none() => Some((slot, device)),
@@ -97,7 +98,7 @@ impl SharedFlushes {
         each.reduce(|a, b| (a.0.min(b.0), a.1.into_iter().chain(b.1).min()))
     }
 
-    /// The deadlines of the writes to the device that a flush still waits for.
+    /// The deadlines of the log writes to `device` for which the shared flush is still waiting.
     fn awaited(&self, device: FlushDevice, now: Instant) -> impl Iterator<Item = Instant> {
         self.0.iter().flatten().filter_map(move |(own, stage)| match *stage {
             FlushStage::Writing { until } if *own == device && now < until => Some(until),

@@ -20,7 +20,7 @@ pub struct SlotFiles {
     pub segments: Vec<u64>,
     /// Why a superblock was rejected.
     pub fault: Option<SuperFault>,
-    /// Where the slot lies.
+    /// The location of the slot's directory.
     pub site: SlotSite,
 }
 

@@ -37,14 +37,16 @@ pub fn write_super(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()>
 /// also keeps its join point, unless `is_complete` says that it has the entire log.
 pub fn next_version(dir: &dyn SlotDir, superblock: Superblock, is_complete: bool) -> io::Result<()> {
     let copies = read_super(dir, FileName::Epoch(superblock.number))?;
-    // A blank directory in the slot's place must not become a full member: a rejoin formats it.
+    // Fail if the slot has no superblock. A blank directory in the slot's place must not pass for a complete copy, and
+    // is formatted only when the slot rejoins.
     let own = Superblock::newest_of(copies)
         .map_err(|_| io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"))?;
     let join = if is_complete { Join::Full } else { own.join };
     let superblock = Superblock { join, incarnation: own.incarnation, ..superblock };
     write_super(dir, &superblock)?;
     if own.commit.lease.is_none() && superblock.commit.lease.is_some() {
-        // Remove the older superblocks, which earlier releases would otherwise use (I65).
+        // Synchronous commit was just turned on. Remove the older superblocks, which earlier releases would otherwise
+        // use (I65).
         reserve::with_reserve(dir, || erase_old_epochs(dir, superblock.number))?;
     }
     if own.cold.present != superblock.cold.present { after_change_of_code(dir, &superblock) } else { Ok(()) }

@@ -15,7 +15,8 @@ use std::io;
 
 /// The unused addresses between consecutive epochs are punched only for this many of the newest epochs.
 const OLDER_MAX: usize = 512;
-/// The bytes that one call punches between older epochs. Most of that range is already a hole.
+/// The number of bytes per call when punching the unused addresses between older epochs. Most of that range is already
+/// a hole.
 const PUNCH_OLDER: u64 = 8 * PUNCH;
 
 /// Copies the slot's tail files into its segments. Also punches the `unused` addresses between the previous epoch's end

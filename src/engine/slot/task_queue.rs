@@ -44,8 +44,8 @@ struct SlotPool {
     slot: Slot,
     owning_process: OwningProcess,
     state: Mutex<SlotPoolState>,
-    /// Wakes idle threads. A crossbeam channel would yield before sleeping, and beside a busy process each yield costs
-    /// milliseconds.
+    /// Wakes idle threads. This is not a crossbeam channel, because that would yield before sleeping, and each yield
+    /// costs milliseconds when another process is busy.
     has_work: Condvar,
 }
 
@@ -181,7 +181,7 @@ impl SlotPool {
                 self.has_work.wait(&mut state);
             } else {
                 let is_idle = self.has_work.wait_for(&mut state, IDLE_TIMEOUT).timed_out() && state.ready.is_empty();
-                // Keep one idle thread in addition to the busy ones, which may hang.
+                // Keep one idle thread in the pool in addition to the busy ones, which may hang.
                 if is_idle && state.threads > state.busy + 1 {
                     break;
                 }
@@ -203,7 +203,7 @@ impl SlotPool {
             if let Some(limits) = short_of_threads {
                 limits.over(Limit::Threads);
             }
-            // A panic becomes a condition, and the other volumes keep their thread.
+            // Catch a panic and report it as a condition, so that this thread goes on serving the other volumes.
             if let Some(task) = task {
                 let _ = panics::caught(task);
             }

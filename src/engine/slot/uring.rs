@@ -57,11 +57,12 @@ const WOKEN: u64 = u64::MAX;
 /// up the others.
 const BATCH_WAIT_MIN: Duration = Duration::from_millis(1);
 const BATCH_WAIT_MAX: Duration = Duration::from_millis(100);
-/// A write that VCL does not need is waited for this long. After that the thread reports the others without it.
+/// The io_uring's thread waits this long for a write that is not needed to advance VCL. After that it reports the other
+/// completions without it.
 const TRAILING_MAX: Duration = Duration::from_millis(1);
-/// The ring's thread ends after this time without a write, because the kernel keeps a worker for it that wakes up every
-/// five seconds. The next write wakes a successor thread, which is started in advance because starting one later could
-/// fail.
+/// The io_uring's thread ends after this time without a write, because the kernel keeps a worker for it that wakes up
+/// every five seconds. The next write wakes a replacement thread, which is started in advance because starting one
+/// later could fail.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The writer's handle for passing log writes to the io_uring's thread.
@@ -70,12 +71,12 @@ pub struct UringWriter {
     end: WorkEnd,
 }
 
-/// A write that was handed over.
+/// A log write that was handed to the io_uring's thread.
 struct RingWrite {
     write: LogWrite,
     fd: Arc<OwnedFd>,
     offset: u64,
-    /// Bytes that are written already.
+    /// The number of bytes of this log write that are already written.
     done: usize,
     begun: Instant,
     /// How the write shares a flush with other slots; none if it cannot.
@@ -185,8 +186,8 @@ struct RingState {
     eventfd: OwnedFd,
     /// A parked thread that has submitted nothing yet. It takes over the io_uring after the current thread has ended.
     successor: Mutex<Option<Thread>>,
-    /// How many writes beyond `vcl` must complete to advance VCL. The thread reports no fewer unless its wait times
-    /// out.
+    /// How many writes beyond `vcl` must complete to advance VCL. The io_uring's thread waits for that many before it
+    /// reports them, unless its wait times out.
     needed: AtomicUsize,
     vcl: AtomicU64,
     closed: AtomicBool,
@@ -233,7 +234,7 @@ impl RingState {
             if shared.closed.load(Ordering::SeqCst)
                 && let Some(successor) = shared.successor.lock().take()
             {
-                // The successor finds no ring, and ends.
+                // Wake the thread that was parked to take over the io_uring. It finds none, and ends.
                 successor.unpark();
             }
         };
@@ -255,8 +256,8 @@ impl RingState {
         Ok(())
     }
 
-    /// Lets the ring's thread end. Returns the ring if the thread must continue, because it was woken meanwhile or no
-    /// successor can be started.
+    /// Lets the io_uring's thread end. Returns the io_uring if the thread must continue, because it was woken meanwhile
+    /// or no thread can be started to replace it.
     fn leave(self: &Arc<RingState>, mut ring: WriteRing) -> Option<WriteRing> {
         let has_successor = self.successor.lock().is_some();
         if !has_successor && self.start_successor().is_err() {
@@ -290,7 +291,8 @@ struct RingThread {
 
 impl RingThread {
     fn run(mut self) {
-        // Raise the limit on kernel workers. On one core the default is four, of which three may hang.
+        // Raise the limit on the kernel's io_uring workers. On one core the default is four, and three of them may be
+        // blocked by hung writes.
         let _ = self.ring.ring.set_workers(SLOTS as u32 + 2);
         loop {
             self.ring.begin(self.shared.queue.take());
@@ -328,12 +330,13 @@ impl RingThread {
             }
         }
         let is_used = self.shared.end_read(&mut self.ring).is_err();
-        // Unregister the lock files. The kernel tears down a ring later, even after the process has ended, and they
-        // would prevent unmounting until then. An error costs no more than that, and is expected for a ring without
-        // files.
+        // Unregister the lock files. The kernel tears an io_uring down with a delay, even after the process has ended,
+        // and the files would prevent unmounting until then. An error only causes that delay, and is expected if no
+        // files are registered.
         let _ = self.ring.ring.unregister_files();
         if is_used {
-            // The eventfd is still being read, so the kernel may use the ring's memory at any time.
+            // Leak the io_uring. A read of the eventfd is still in flight, so the kernel may use its memory at any
+            // time.
             std::mem::forget(self.ring);
         }
         self.shared.guard.lock().take();
@@ -401,7 +404,8 @@ impl RingThread {
         let now = clock::now();
         let (completions_max, due) = self.ring.flushes.wake_after(now).unwrap_or((needed, None));
         let needed = needed.min(completions_max);
-        // A wait for one completion needs no limit, because a wake-up is a completion, too.
+        // A wait for a single io_uring completion needs no timeout, because waking the thread also produces a
+        // completion.
         let has_limit = idle || needed > 1;
         let timeout = match due {
             Some(due) if has_limit => Some(timeout.min(due - now)),
@@ -429,13 +433,13 @@ impl RingThread {
     }
 }
 
-/// The ring, with the memory that the kernel reads from and writes to.
+/// The io_uring for log writes, with the memory that the kernel reads from and writes to.
 ///
 /// It must not be dropped while a write or the read of the eventfd is in flight. [`RingThread::run`] and
 /// [`RingState::leave`] see to that, except when the thread panics.
 struct WriteRing {
     ring: OwnRing,
-    /// The tags of the entries that the kernel has not taken yet, in order.
+    /// The tags of the io_uring entries that are queued but that the kernel has not taken yet, in order.
     queued: Vec<u64>,
     /// Writes that the kernel has cancelled, because it could not start a worker thread for them.
     cancelled: Vec<RingWrite>,

@@ -165,7 +165,8 @@ impl Workers {
             completions.push(Completion::Wrote { slot, result });
         });
         if !self.slots[slot.index()].send(task) {
-            // Avoid `Completions::push`, which would run the engine: the caller may be the engine.
+            // Do not use `Completions::push`, which could run the writer's engine recursively: the engine may be the
+            // caller.
             let result = Err(io::ErrorKind::TimedOut.into());
             self.completions.done.lock().push(Completion::Wrote { slot, result });
         }
@@ -188,7 +189,8 @@ impl Workers {
             completions.push(Completion::Job { slot, kind, output });
         });
         if !self.slots[slot.index()].send(task) {
-            // Avoid `Completions::push`, which would run the engine: the caller is the engine.
+            // Do not use `Completions::push`, which would run the writer's engine recursively: the engine is the
+            // caller.
             let output = Err(io::ErrorKind::TimedOut.into());
             self.completions.done.lock().push(Completion::Job { slot, kind, output });
         }

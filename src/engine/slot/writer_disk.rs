@@ -86,7 +86,7 @@ pub(crate) struct LogWrite {
 pub(crate) enum Completion {
     /// A log write has ended. After success its bytes are durable.
     Wrote { slot: Slot, result: io::Result<()> },
-    /// A job has ended.
+    /// A job of a slot's worker has ended.
     Job { slot: Slot, kind: job::JobKind, output: io::Result<job::JobOutput> },
     /// The result of a fence check. `quorum` is the LSN that was passed with the request.
     #[cfg_attr(not(feature = "sim"), allow(dead_code, reason = "only simulated disks answer later"))]

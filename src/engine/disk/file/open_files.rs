@@ -44,8 +44,8 @@ struct OpenFile {
 pub(crate) struct DeviceFlush {
     /// The device number of the file system.
     pub device: NonZeroU64,
-    /// The file on which the flush is called. Its blocks must not change: flushing a segment that is being zeroed would
-    /// also commit the file system's journal.
+    /// The file on which to call the flush. It must be one whose block allocation is not changing: flushing a segment
+    /// that is being zeroed would also commit the file system's journal.
     pub file: Arc<OwnedFd>,
 }
 
@@ -191,8 +191,9 @@ impl FileDir {
         result
     }
 
-    /// How long the slot's worker waits for a file descriptor. It waits indefinitely while a writer has the volume
-    /// open. Otherwise only the first of several calls waits, because their sum would look like a hung disk.
+    /// How long the slot's worker waits for a free file descriptor. It waits indefinitely while a writer has the volume
+    /// open. Otherwise it does not wait again shortly after a timeout, because repeated waits would look like a hung
+    /// disk.
     pub(super) fn descriptor_timeout(&self) -> Duration {
         if self.waits_for_descriptors.load(Ordering::Relaxed) {
             return NEVER;

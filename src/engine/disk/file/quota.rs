@@ -10,7 +10,8 @@ const FREEING_MARGIN: u64 = 8 << 20;
 /// If fewer bytes of the disk quota are left, something other than the log has used up the safety margin.
 const INTACT_MIN: u64 = 7 << 20;
 
-/// The unused quota that guarantees an allocation of `len` bytes, even if the disk's other slot allocates as much.
+/// The amount of unused disk quota at which `len` bytes can certainly be allocated, even if the disk's other slot
+/// allocates as much.
 pub fn enough_for(len: u64) -> u64 {
     2 * len + COMMIT_MARGIN
 }

@@ -48,7 +48,8 @@ impl FileDir {
         self.sectors.are_small.store(is_allowed, Ordering::Relaxed);
     }
 
-    /// Whether small blocks are known to be allowed at the end of the log. It makes no call that could hang.
+    /// Whether 512-byte blocks are known to be allowed at the end of the log. This function makes no call that could
+    /// hang.
     pub fn appends_small_blocks(&self) -> bool {
         self.sectors.are_small.load(Ordering::Relaxed)
     }

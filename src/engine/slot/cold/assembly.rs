@@ -117,7 +117,7 @@ pub struct SolvedStripe {
     pub differs: Vec<Differs>,
 }
 
-/// All that is needed to make any fragment.
+/// The data from which any of a stripe's fragments can be encoded.
 pub struct CodedStripe {
     pub header: StripeHeader,
     pub dense: Bytes,
@@ -333,7 +333,7 @@ impl StripeAssembly {
             solved.coded = Some(CodedStripe::new(header, &solved.input, Vec::new())?);
             self.groups.clear();
         } else {
-            // Keep the groups, because more copies may be added.
+            // Keep the groups that were read, because more copies may be added and the stripe assembled again.
             self.copied.insert(in_huge_pages(BUFFER)?).copy_from_slice(&solved.input);
         }
         Ok(solved)

@@ -10,8 +10,8 @@ use crate::engine::slot::reserve::is_out_of_space;
 use crate::health::Gap;
 use std::io;
 
-/// The bytes per call while commits are running. A log write may have to wait for such a call, so calls are kept short,
-/// at the cost of more CPU time.
+/// The number of bytes that erasure coding reads or writes per system call while commits are running. A log write may
+/// have to wait for such a call, so calls are kept short, at the cost of more CPU time.
 const CALL_BYTES_DURING_COMMITS: usize = crate::base::lsn::format::BLOCK_MAX as usize;
 
 /// The current task of a pass that erasure codes the cold log: finding out what the slots have of some stripes, or
@@ -29,7 +29,7 @@ enum CodingStage {
         places: Box<[Vec<StripePlace>; SLOTS]>,
     },
     Search(Box<StripeSearch>),
-    /// One AZ swaps at a time (K7).
+    /// The stripe is being converted between full copies and fragments, in one AZ at a time (K7).
     Swap {
         job: StripeJob,
         azs: std::ops::Range<usize>,
@@ -44,12 +44,13 @@ pub enum TaskStep {
     Swapped,
     /// The task has ended without converting a stripe, and has found these gaps.
     Ended(Vec<(Slot, Gap)>),
-    /// The task has ended, because this slot's superblock is too old to allow the swap.
+    /// The task has ended, because this slot's superblock is too old to allow converting the stripe.
     OldSuperblock(Slot),
 }
 
 impl CodingTask {
-    /// Starts the task for a step of the pass. None if the step needs no jobs.
+    /// Starts the task for one step of a pass that erasure codes the cold log. `None` if the step needs no jobs on the
+    /// slots.
     pub fn begin(step: &PassStep, facts: &CodingFacts<'_>) -> Option<CodingTask> {
         let (at, stage) = match *step {
             PassStep::Survey { from, stripes } => {
@@ -89,7 +90,7 @@ impl CodingTask {
     /// reports its end to `pass`.
     pub fn next(&mut self, pass: &mut CodingPass, facts: &CodingFacts<'_>) -> TaskStep {
         let at = self.at;
-        // If one disk is full, still swap the remaining AZs, so that their disks get space back.
+        // If one disk is full, still convert the stripe in the remaining AZs, so that their disks get space back.
         let has_azs_left = matches!(&self.stage, CodingStage::Swap { azs, .. } if !azs.is_empty());
         if let Some(why) = self.error.take_if(|why| !(has_azs_left && matches!(why, CodingError::Full(_)))) {
             pass.skip(at, why, facts.now);

@@ -26,12 +26,13 @@ use std::sync::Arc;
 
 const FRAME: usize = format::FRAME as usize;
 
-/// An assembly that the slots' workers fill in parallel. No worker holds the lock during a call to its disk.
+/// Collects what the slots' workers read of one stripe in parallel. No worker holds the lock during a call to its disk.
 pub type SharedAssembly = Arc<Mutex<StripeAssembly>>;
 
 #[derive(Clone)]
 pub enum StripeJob {
-    /// Reports which forms the slot has of consecutive stripes in one protection group.
+    /// Reports whether the slot has a full copy, a fragment or both, for each of some consecutive stripes in one
+    /// protection group.
     Survey { from: Lsn, stripes: usize, pg_size: u64 },
     /// Reads the slot's fragment, to help reconstruct the stripe. With `before_coding`, also checks whether the slot
     /// may replace its full copy by a fragment.
@@ -41,12 +42,12 @@ pub enum StripeJob {
     /// Reconstructs the stripe from what the slots have supplied, and from the groups in `fetched`, which come from a
     /// bucket.
     Solve { of: SharedAssembly, fetched: SlotCopy, may_encode: bool },
-    /// Ensures that the slot has one intact form of the stripe, and leaves the other form alone. With `flush`, a form
-    /// that is already intact is made durable.
+    /// Ensures that the slot has either an intact full copy or an intact fragment of the stripe, and leaves the other
+    /// of the two alone. With `flush`, one that is already intact is made durable.
     Repair { stripe: Arc<SolvedStripe>, flush: bool },
     /// Replaces the slot's full copy of the stripe by its fragment.
     ToFragment(Arc<SolvedStripe>),
-    /// Swaps the fragment for the copy.
+    /// Replaces the slot's fragment of the stripe by a full copy.
     ToCopy(Arc<SolvedStripe>),
 }
 

@@ -60,8 +60,8 @@ impl StripeSearch {
         }
     }
 
-    /// The next step of the search for the stripe. `able` are the slots that accept jobs and have not failed during
-    /// this search.
+    /// Decides which fragments or copies of the stripe to read next, or returns the result. `able` are the slots that
+    /// accept jobs and have not failed while this stripe was read.
     pub fn next(&mut self, able: SlotSet) -> SearchStep {
         let needs_code = self.purpose != SearchPurpose::ToCopies;
         if self.solved.as_ref().is_some_and(|solved| solved.is_complete() && (solved.coded.is_some() || !needs_code)) {

@@ -34,8 +34,8 @@ pub(crate) fn inherit_note(azs: &mut Azs, geometry: &Geometry) {
     }
 }
 
-/// Whether a process holds the lock of one of a fork's ancestors. A standby's process follows all its forks, but locks
-/// only some.
+/// Whether a process holds the writer's lock of one of a fork's ancestors. A standby's process follows all forks of its
+/// volume, but takes the locks of only some.
 pub(crate) fn is_parent_held(azs: &Azs) -> bool {
     let mut parents = std::iter::successors(parent_of(&azs.paths), parent_of);
     parents.any(|paths| lock_files::holder(&Azs { paths, ..azs.clone() }).0.is_some())

@@ -25,7 +25,7 @@ pub(super) const REMOVED: &str = ".removed-";
 pub(crate) struct ForkTree<'a> {
     pub files: &'a dyn ForkFiles,
     pub azs: &'a [PathBuf; 3],
-    /// False for an AZ that is missing, or did not answer.
+    /// Whether each AZ is present: false for one that is missing, or did not answer.
     pub present: [bool; 3],
 }
 
@@ -55,7 +55,7 @@ impl<'a> ForkTree<'a> {
         self.files.lists(&forks, entry).map_err(io_at(&forks))
     }
 
-    /// The paths of an entry in the AZs that list it.
+    /// The path `<az>/forks/<entry>` in each AZ that has such an entry.
     pub fn existing(self, entry: &str) -> Result<Vec<PathBuf>, OpenError> {
         let mut found = Vec::new();
         for az in self.in_reach() {

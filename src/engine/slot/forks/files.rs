@@ -59,7 +59,7 @@ pub(crate) trait ForkFiles {
 }
 
 impl dyn ForkFiles + '_ {
-    /// Whether the path leads to an entry, under whatever spelling.
+    /// Whether the path exists, even if the file system stores its name with different case.
     pub fn exists(&self, path: &Path) -> bool {
         self.kind(path).is_ok()
     }

@@ -12,8 +12,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-/// The first result that has a value. Without one, any error is returned, because unreadable files could belong to any
-/// volume.
+/// Returns the first result that has a value. If none has, returns the first error if there is one, because files that
+/// cannot be read could belong to any volume.
 fn first_found<T, E>(results: impl Iterator<Item = Result<Option<T>, E>>) -> Result<Option<T>, E> {
     let mut failure = None;
     for result in results {
@@ -33,7 +33,7 @@ fn is_absent(e: &io::Error) -> bool {
     matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
-/// The volume of a slot, by any superblock that verifies.
+/// The geometry of the volume to which a slot belongs, taken from any valid superblock.
 pub(crate) fn of_slot(files: &dyn ForkFiles, slot: &Path) -> Result<Option<Geometry>, OpenError> {
     let names = match files.names(slot) {
         Err(e) if is_absent(&e) => return Ok(None),
@@ -95,7 +95,7 @@ impl ForkTree<'_> {
             if others.contains(&found.log) {
                 return refuse(&slot, "belongs to a fork with another name");
             }
-            // A link to another volume is accepted, because only the link will be deleted.
+            // A slot that is a symbolic link may belong to another volume, because only the link will be deleted.
             if !found.is_fork && !self.files.is_link(&slot) {
                 return refuse(&slot, "belongs to a volume that is not a fork");
             }

@@ -1,8 +1,8 @@
-//! Places the slots of a new fork on other disks, where `replace` has moved the slots of its parent, or of the old fork
-//! in a reset.
+//! Places a new fork's slots on other disks if `replace` has moved the corresponding slots there: those of its parent
+//! or, in a reset, those of the old fork.
 //!
-//! The old fork's slot must stay until the reset is decided. So the new slot starts in a directory `.new` inside the
-//! old one, and moves up afterward.
+//! The old fork's slot must stay until the reset has taken effect. So the new slot starts in a directory `.new` inside
+//! the old one, and moves up afterward.
 
 use crate::base::lsn::Slot;
 use crate::config::placement::FORKS;
@@ -76,8 +76,8 @@ pub(super) fn move_up(files: &dyn ForkFiles, az: &Path) -> Result<(), OpenError>
     Ok(())
 }
 
-/// Moves a slot's files from `inner` to `outer`. Superblocks move first, so that a retry knows which fork `outer`
-/// holds.
+/// Moves a slot's files from the subdirectory `inner` to `outer`. Superblocks move first, so that a retry can tell
+/// which fork the files in `outer` belong to.
 fn move_files(files: &dyn ForkFiles, inner: &Path, outer: &Path) -> Result<(), OpenError> {
     let new = identity::of_slot(files, inner)?;
     if new.is_some() && identity::of_slot(files, outer)? != new {

@@ -20,7 +20,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The number of AZs that must answer a check for locks. A fork's user locks at least as many, so the two sets overlap.
+/// The number of AZs that must answer when checking whether a fork is in use. A process that uses a fork takes its lock
+/// in at least as many AZs, so the two sets overlap.
 const AZS_NEEDED: usize = 2;
 /// How long an open, creation, reset or removal of a fork waits for another process's conflicting lock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -32,8 +33,8 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 )]
 struct ForksBusy;
 
-/// The offset at which a fork's lock lies in its parent's AZ directories. It is made from random bits of the fork's
-/// identity.
+/// The byte offset that a process locks in the parent's AZ directories to show that it uses a fork. It is made from
+/// random bits of the fork's identity.
 fn number_of(id: Uuid) -> i64 {
     (id.as_u64_pair().1 & ((1 << 62) - 1)) as i64
 }
@@ -61,7 +62,7 @@ impl DirectoryLocks {
                 Err(e) => failure = Some(e),
             }
         }
-        // One locked AZ is accepted, because a rescue may read a single AZ. No writer can run in that case.
+        // A lock in a single AZ is enough, because a rescue may read just one AZ. No writer can run in that case.
         if locks.uses.is_empty() {
             let first = parent.into_iter().flatten().next().cloned().unwrap_or_default();
             return Err(failure.unwrap_or(OpenError::Missing(first)));
@@ -183,7 +184,8 @@ pub(crate) fn make_missing(fork: &Placement) {
     // An AZ without the parent's slots may be a mount point whose disk is not mounted.
     let has_slots = Slot::ALL.iter().any(|slot| slot.az() == az && slot_path(&parent, *slot).is_dir());
     if has_slots && exists.iter().filter(|exists| **exists == Some(true)).count() == AZS_NEEDED {
-        // If this fails, the fork reports two slots as missing.
+        // Ignore a failure to create the fork's directory in this AZ. The fork then reports the AZ's two slots as
+        // missing.
         let _ = make_in(&parent[az], &own[az]);
     }
 }

@@ -18,11 +18,12 @@ use uuid::Uuid;
 
 /// The operations on a parent volume that creating, resetting or removing one of its forks needs.
 pub(crate) trait ForkParent {
-    /// The identities and names of the parent's named forks. Without a writer, the list may lack a pin that a killed
-    /// process has written and that the next writer recovers.
+    /// The identities and names of the parent's named forks. If the parent has no writer, the list may lack a fork that
+    /// a killed process has added and that the next writer will recover.
     fn pins(&self) -> Result<Vec<(Uuid, String)>, ForkError>;
 
-    /// Makes the parent complete a checkpoint that does not pin the fork `id`, whether or not it was pinned before.
+    /// Makes the parent complete a checkpoint that does not pin a state for the fork `id`, whether or not one was
+    /// pinned before.
     fn release(&self, id: Uuid) -> Result<(), ForkError>;
 
     /// Whether a process has the fork `name` open for writing.
@@ -49,7 +50,7 @@ pub(crate) trait NewFork {
     fn hold(&mut self, id: Uuid) -> Result<(), ForkError>;
 }
 
-/// The result of a removal.
+/// The result of removing a fork.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Removed {
     All,
@@ -86,7 +87,8 @@ impl<'a> ForkChange<'a> {
     pub fn create(self, new: &mut dyn NewFork) -> Result<(), ForkError> {
         let ForkChange { parent, tree, name } = self;
         let pins = self.pins()?;
-        // If the parent has branches, do not reuse directories that it does not pin: another branch may pin their fork.
+        // If the parent has branches, do not reuse fork directories that this branch does not know: their fork may
+        // exist in another branch.
         if pins.own.is_some() || tree.names()?.contains(name) && parent.has_branches()? {
             return Err(ForkError::Exists(name.into()));
         }
@@ -98,7 +100,8 @@ impl<'a> ForkChange<'a> {
         let made = self.build_and_pin(new);
         let is_refused = made.as_ref().is_err_and(|e| e.kind() != ErrorKind::OutcomeUnknown);
         if is_refused && self.pins().is_ok_and(|pins| pins.own.is_none()) {
-            // Report the first error. The next creation or removal deletes anything that is left.
+            // Report the original error, not that of this cleanup. The next creation or removal of a fork deletes
+            // anything that is left.
             let _ = tree.delete(name, &pins.others);
         }
         made
@@ -128,8 +131,9 @@ impl<'a> ForkChange<'a> {
         Err(OpenError::Placement(format!("{}: {why}", az.display())).into())
     }
 
-    /// Makes sure that the parent never pins the leftover directories of this name. Their creation may have been killed
-    /// during the checkpoint that adds the pin, which the next writer could still recover.
+    /// Makes sure that leftover directories of this name never become a fork of the parent. The process that created
+    /// them may have been killed during the checkpoint that adds the fork, and the parent's next writer could still
+    /// recover that checkpoint.
     fn release_leftover(self) -> Result<(), ForkError> {
         seeded_bug!(LeftoverUnreleased: return Ok(()));
         let Some(leftover) = identity::of_fork(self.tree.files, &self.tree.existing(self.name)?)? else {
@@ -176,7 +180,8 @@ impl<'a> ForkChange<'a> {
             Err(e) if is_unwritable(&e) && tree.delete(name, &pins.others)? => Ok(Removed::Files),
             Err(e) => {
                 if is_writer_unreachable(&e) {
-                    // Report the first error. The fork's next writer deletes anything that is left.
+                    // Report the original error, not that of this cleanup. The fork's next writer deletes anything that
+                    // is left.
                     let _ = self.swap().delete_new();
                 }
                 Err(e)
@@ -208,15 +213,16 @@ impl<'a> ForkChange<'a> {
         if tree.has_forks_below(name)? {
             return Err(ForkError::HasForks(name.into()));
         }
-        // Check last whether a process has the fork open, so that a caller who then stops that process is not refused
-        // for another reason.
+        // Of all checks, do the one for a process that has the fork open last. A user who stops that process and
+        // retries is then not refused for another reason.
         self.check_unused(Some(old))?;
         swap.delete_old()?;
         tree.unmark(name)?;
         new.inherit(old)?;
         let built = swap.make_new().map_err(ForkError::from).and_then(|azs| new.build(&azs));
         if built.is_err() {
-            // Report the first error. The fork's next writer deletes anything that is left.
+            // Report the error of building the new fork, not that of this cleanup. The fork's next writer deletes
+            // anything that is left.
             let _ = swap.delete_new();
         }
         let id = built?;

@@ -1,7 +1,7 @@
 //! Deletes the files of a named fork: its directories, and its slots that were moved elsewhere.
 //!
-//! If an AZ is away, the other AZs get a mark. When the AZ returns, the mark identifies its directory as a leftover,
-//! even without a key, and the next scrub deletes it.
+//! If an AZ is unavailable, the other AZs get a `.removed-` file. When the AZ returns, that file identifies the fork's
+//! directory there as a leftover, even without an encryption key, and the next scrub deletes it.
 
 use crate::config::placement::FORKS;
 use crate::engine::format::file_name::{FileName, SETTINGS};
@@ -97,8 +97,8 @@ impl ForkTree<'_> {
         if self.az_away().is_none() { self.unmark(name) } else { Ok(()) }
     }
 
-    /// Does the deletions of [`finish`]. Requires all AZs, because one that is away may show that a mark is out of
-    /// date.
+    /// Deletes the leftovers of removed forks, for [`finish`]. Requires all AZs, because a missing one may show that a
+    /// `.removed-` file is out of date.
     pub fn finish_removals(self) -> Result<(), OpenError> {
         if self.az_away().is_some() {
             return Ok(());
@@ -139,7 +139,8 @@ fn delete_moved_slots(files: &dyn ForkFiles, own: &Path, fork: Option<Geometry>)
         let Some(target) = files.link_target(&link) else { continue };
         let is_own = match identity::of_slot(files, &target) {
             Ok(Some(found)) => Some(found) == fork,
-            // A current slot may be blank, but an old link `slot-<s>.replaced-<n>` may lead to anything.
+            // A directory without a superblock is deleted only if a current slot links to it, because that slot may be
+            // blank. An old link `slot-<s>.replaced-<n>` may lead to anything.
             Ok(None) => link.extension().is_none(),
             Err(_) if link.extension().is_some() => false,
             Err(e) => return Err(e),

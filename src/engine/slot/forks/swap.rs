@@ -78,7 +78,7 @@ impl ForkSwap<'_> {
         identity::of_fork(self.tree.files, &self.existing(prefix)?)
     }
 
-    /// Makes the directories in which the new fork is built.
+    /// Makes the directories in which a reset builds the new fork.
     pub(super) fn make_new(self) -> Result<[PathBuf; 3], OpenError> {
         self.tree.make(&self.entry(NEW), self.name)?;
         Ok(self.all(NEW))
@@ -112,7 +112,7 @@ impl ForkSwap<'_> {
         Ok(())
     }
 
-    /// The directories of the new fork that are still to be renamed.
+    /// The directories that a reset has built for the new fork, and has yet to rename into place.
     fn waiting(self) -> Result<Vec<PathBuf>, OpenError> {
         let mut all = self.existing(NEW)?;
         all.retain(|new| !self.tree.files.names(new).is_ok_and(|names| names.is_empty()));
@@ -226,7 +226,7 @@ impl ForkSwap<'_> {
         sync_above(files, &current)
     }
 
-    /// Deletes what is left of the old fork after the renames.
+    /// Deletes what is left of the old fork after a reset has renamed the directories.
     pub(super) fn delete_old(self) -> Result<(), OpenError> {
         let files = self.tree.files;
         for az in &self.existing(CURRENT)? {
@@ -241,7 +241,7 @@ impl ForkSwap<'_> {
         self.delete(OLD)
     }
 
-    /// Deletes a new fork whose state the parent has not pinned.
+    /// Deletes the new fork that a reset has built, if the reset has not taken effect.
     pub(super) fn delete_new(self) -> Result<(), OpenError> {
         self.delete(NEW)
     }

@@ -62,8 +62,8 @@ impl SideFile for NoteFile {
         }
     }
 
-    /// Writes a note or a fence. Only fences, final notes and the first note are flushed: if a power cut brings back an
-    /// older note, that merely retains more log.
+    /// Writes the backup note or the fence file. Only a fence file, the first note and a stopped backup's final note
+    /// are flushed. If a power cut brings back an older note, that merely retains more log.
     fn store(&self, dir: &dyn SideDir, note: &Arc<BackupNote>) -> io::Result<()> {
         let name = if is_end(note) { NOTE_ENDED } else { self.name() };
         let mode = if name != NOTE { SideWriteMode::InPlace } else { SideWriteMode::Unflushed };
@@ -155,7 +155,8 @@ pub(crate) fn remove_note(azs: &Azs) -> Result<(), OpenError> {
     let file = NoteFile { is_fence: false, mode: azs.file_mode };
     let dirs = azs.side_dirs();
     let last = with_short_timeout(|| file.read(&dirs));
-    // Remove the note first, because on full disks that frees the space for the final note.
+    // Remove the backup note first. On full disks that frees the space for the final note, which records that the
+    // backup was stopped.
     if dirs.change(|dir| dir.remove_with_staged(NOTE))?.iter().all(Option::is_some) {
         dirs.change(|dir| dir.remove(NOTE_ENDED))?;
     } else if let Some(last) = last.filter(|last| !is_end(last)) {

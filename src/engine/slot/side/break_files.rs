@@ -55,7 +55,8 @@ impl SideFile for BreakFiles {
         }
     }
 
-    /// Stores the breaks in one directory, but never lowers a number.
+    /// Stores the number of the newest break in the history of each kind, such as a rewind, in one directory. Never
+    /// lowers a number.
     fn store(&self, dir: &dyn SideDir, breaks: &Breaks) -> io::Result<()> {
         for ((prefix, old), new) in self.prefixes().into_iter().zip(self.list(dir)?).zip(*breaks) {
             let Some(number) = new else { continue };

@@ -62,7 +62,7 @@ impl ConditionFile {
         format!("{CONDITION}{}", self.kind.name())
     }
 
-    /// Writes the file, and returns it with this process's lock.
+    /// Writes the condition's file in advance, and returns it locked by this process.
     #[cfg(feature = "backup")]
     fn arm(self, dir: &dyn SideDir, cause: &str) -> io::Result<File> {
         let dir = DiskDir::open(dir.path())?;
@@ -227,7 +227,8 @@ impl Armed {
         if !lacking.into_iter().flatten().any(|lacks| lacks) {
             return Ok(());
         }
-        // A file that is locked is not opened again, because closing either descriptor would unlock it.
+        // Do not reopen a condition's file that this process has locked, because closing either descriptor would unlock
+        // it.
         let text = self.cause.clone();
         let found = azs.side_dirs().change(move |dir| match own_id(&**dir) {
             Some(id) => Ok((Some(id), None)),

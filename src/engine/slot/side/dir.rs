@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// A file as it was read.
+/// A side file's contents and metadata, as they were read.
 pub(crate) struct SideContents {
     pub bytes: io::Result<Vec<u8>>,
     pub modified: SystemTime,
@@ -125,15 +125,16 @@ impl DiskDir {
         if !is_shared {
             return self.overwrite(&file, bytes, file.metadata()?.len() == 0);
         }
-        // A later process removes the staged file first, so a late rename fails.
+        // Remove any existing temporary file first. A newer writer does the same, so that a delayed rename by this
+        // writer fails.
         self.unlink(&staged(name))?;
         self.write(&staged(name), bytes, access, SideWriteMode::New)?;
         self.check_no_successor()?;
         self.rename(&staged(name), name)
     }
 
-    /// Removes a file that a successor may have written meanwhile. The file is renamed first, and is put back if a
-    /// successor has appeared.
+    /// Removes a file that a newer writer may have written meanwhile. The file is renamed first, and is put back if a
+    /// newer writer turns out to have taken over.
     fn remove_as_writer(&self, name: &str) -> io::Result<()> {
         self.check_no_successor()?;
         let aside = format!("{name}.old");
@@ -262,7 +263,7 @@ impl SideDir for DiskDir {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        // On a read-only file system the removal of a missing file fails, too.
+        // Check for the file first, because a read-only file system refuses even the removal of a missing file.
         if !self.has(name)? {
             return Ok(());
         }

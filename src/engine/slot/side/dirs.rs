@@ -26,12 +26,12 @@ impl From<SideError> for OpenError {
 
 #[derive(Clone)]
 enum SideLocation {
-    /// A directory that is opened anew for each call.
+    /// The path of a directory that is opened anew for each call.
     Path(PathBuf),
     Open(Arc<dyn SideDir>),
 }
 
-/// How a call waits for its directories.
+/// How a call on side files waits for the directories to answer.
 #[derive(Clone, Copy)]
 enum Waiting {
     /// Uses the same timeout as the calls of an open.
@@ -44,7 +44,7 @@ enum Waiting {
 
 #[derive(Clone)]
 pub(crate) struct SideDirs {
-    /// The directories. `None` for one that calls skip.
+    /// The directories that hold the side file's copies. An entry is `None` if that directory is skipped.
     places: Vec<Option<SideLocation>>,
     /// The number of directories in which a change of a side file must succeed.
     needed: usize,
@@ -80,7 +80,7 @@ impl SideDirs {
         SideDirs::new(paths.iter().cloned().map(Some), 1, Waiting::Long)
     }
 
-    /// Directories that never hang.
+    /// A set of simulated directories, which never hang.
     #[cfg(test)]
     pub fn simulated(dirs: impl IntoIterator<Item = Arc<dyn SideDir>>, needed: usize) -> SideDirs {
         let places = dirs.into_iter().map(|dir| Some(SideLocation::Open(dir))).collect();
@@ -164,7 +164,7 @@ impl SideDirs {
             .into_iter()
             .zip(&self.places)
             .filter_map(|(answer, place)| Some(SideError { path: place.as_ref()?.path(), source: answer.err()? }));
-        // Prefer to report a busy lock, which may be free at the next attempt.
+        // Among the failures, prefer to report a busy lock, because it may be free at the next attempt.
         let failure = failures.min_by_key(|failure| failure.source.kind() != io::ErrorKind::WouldBlock);
         let path = self.places.iter().flatten().next().map(SideLocation::path).unwrap_or_default();
         Err(failure.unwrap_or(SideError { path, source: io::ErrorKind::TimedOut.into() }))

@@ -16,7 +16,7 @@ use std::io;
 use uuid::Uuid;
 use uuid::fmt::Hyphenated;
 
-/// The file that shows that an AZ has the list. It is written after the entries.
+/// The file that shows that an AZ has the list of forks. It is written after the list's entries.
 const MARKER: &str = "has-fork-list";
 
 type ForkSet = BTreeSet<(Uuid, String)>;
@@ -26,8 +26,8 @@ pub(crate) struct ForkListFiles {
     pub mode: u32,
 }
 
-/// Parses an entry's file name. The identity comes last, so that a file that was renamed for its removal does not
-/// parse.
+/// Parses the name of a `has-fork-` file into the fork's ID and name. The ID must come last, so a file that got a
+/// suffix in preparation for its removal does not parse.
 fn parse(file: &str) -> Option<(Uuid, String)> {
     let (name, id) = file.split_at_checked(file.len().checked_sub(Hyphenated::LENGTH)?)?;
     Some((id.parse().ok()?, name.strip_prefix(HAS_FORK)?.strip_suffix('-')?.into()))
@@ -64,7 +64,8 @@ impl SideFile for ForkListFiles {
         if has_marker { Ok(()) } else { dir.write(MARKER, &[], access, SideWriteMode::InPlace) }
     }
 
-    /// Keeps the forks that at least half of the lists have, because an AZ that was away may still list a removed fork.
+    /// Keeps the forks that appear in at least half of the AZs' lists, because an AZ that was unavailable may still
+    /// list a removed fork.
     fn choose(&self, copies: &[SideCopy<ForkSet>]) -> Option<ForkSet> {
         let lists = copies.iter().filter_map(SideCopy::good).count();
         let listed = || copies.iter().filter_map(SideCopy::good).flatten();

@@ -65,8 +65,8 @@ impl<T> SideCopy<T> {
     }
 }
 
-/// The first good copy, if at least half of the directories that answer have one. A directory that was away may have a
-/// file that the others have removed.
+/// The first good copy of a side file, if at least half of the directories that answer have one. A directory that was
+/// unavailable may have a file that the others have removed.
 fn in_half<T>(copies: &[SideCopy<T>]) -> Option<&T> {
     let answers = copies.iter().filter(|copy| !copy.is_away()).count();
     let good = || copies.iter().filter_map(SideCopy::good);
@@ -79,14 +79,14 @@ pub(crate) trait SideFile: Clone + Send + Sync + 'static {
 
     fn load(&self, dir: &dyn SideDir) -> SideCopy<Self::Value>;
 
-    /// Replaces the copy in one directory.
+    /// Replaces the side file's copy in one directory.
     fn store(&self, dir: &dyn SideDir, value: &Self::Value) -> io::Result<()>;
 
     /// Chooses which of the directories' copies of the side file is in effect. Does no I/O.
     fn choose(&self, copies: &[SideCopy<Self::Value>]) -> Option<Self::Value>;
 
-    /// Whether `fill` should replace this copy. By default an existing copy is kept, because its writer may have just
-    /// written it.
+    /// Whether `fill` should replace this copy of the side file. By default an existing copy is kept, because another
+    /// process may have just written it.
     fn is_lacking(&self, copy: &SideCopy<Self::Value>, _chosen: &Self::Value) -> bool {
         matches!(copy, SideCopy::Absent)
     }

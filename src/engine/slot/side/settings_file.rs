@@ -20,12 +20,13 @@ use std::io;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The number of slots that must be read. A change is on four slots, so any three include it.
+/// The number of slots from which the settings must be read. A change is written to four slots, so any three include
+/// it.
 pub const READ_MIN: usize = 3;
 const WRITTEN_MIN: usize = 4;
 /// Everybody who can enter the directory may read the file.
 const ACCESS: SideAccess = SideAccess::Mode(0o644);
-/// The longest wait for another change.
+/// How long to wait for another process to finish changing the settings.
 #[cfg(feature = "cli")]
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -33,7 +34,7 @@ pub(crate) type SettingsCopy = SideCopy<SettingsRecord>;
 
 #[derive(Clone, Copy)]
 pub(crate) struct SettingsFile {
-    /// The volume whose copies are accepted. With none, copies of any volume are accepted.
+    /// The volume whose settings files are accepted. With `None`, those of any volume are accepted.
     pub volume: Option<Uuid>,
 }
 
@@ -60,8 +61,8 @@ impl SideFile for SettingsFile {
     }
 }
 
-/// The copy on which all reachable slots agree, if there are at least three. A single disk of another volume cannot
-/// supply that many.
+/// The settings on which all reachable slots agree, if at least three slots are reachable. A single disk of another
+/// volume cannot supply that many copies.
 #[cfg(feature = "cli")]
 pub(crate) fn agreed(copies: &[SettingsCopy]) -> Option<&SettingsCopy> {
     let present: Vec<&SettingsCopy> = copies.iter().filter(|copy| !copy.is_away()).collect();
@@ -137,7 +138,8 @@ fn lock(slots: &SideDirs) -> Result<SideDirs, SettingsError> {
     loop {
         match slots.after(|dir| dir.try_lock()) {
             Err(e) if e.source.kind() == io::ErrorKind::WouldBlock && clock::since(begun) < LOCK_TIMEOUT => {
-                // Add jitter, so that two processes with three locks each do not retry at the same time.
+                // Add jitter, so that two processes that have each locked three of the six slots do not retry at the
+                // same time.
                 clock::sleep(Duration::from_millis(u64::from(5 + clock::since(begun).subsec_nanos() % 31)));
             }
             locked => return locked.map_err(|e| SettingsError::Locked(e.source)),

@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use uuid::Uuid;
 
-/// A writer's fence check for one AZ. It asks no other AZ, so a disk that hangs holds up only its own copy of a file.
+/// A writer's fence check for one AZ, made before it changes a side file there. It asks no other AZ, so a disk that
+/// hangs holds up only its own copy of the file.
 #[derive(Debug)]
 pub(crate) struct SuccessorCheck {
     volume: Uuid,
