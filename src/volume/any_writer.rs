@@ -19,7 +19,7 @@ pub enum AnyWriter<'a, E> {
     Here(&'a Volume),
     /// Another process has opened the volume.
     Elsewhere {
-        /// Sends requests to that process.
+        /// Sends requests to the process that has the volume open for writing.
         writer: RunningWriter,
         /// Opens a `Reader` of the volume's newest state.
         #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only the command asks for the health"))]
@@ -138,8 +138,8 @@ impl<E: From<HistoryError> + From<AskError> + From<ColdError>> AnyWriter<'_, E> 
         }
     }
 
-    /// Waits for the conversion of cold log. Another process may keep writing, so for it the wait covers only the log
-    /// up to the end recorded in `health`.
+    /// Waits until the cold log is converted to its chosen form. If the writer is another process, it may keep writing,
+    /// so the wait then covers only the log up to the end recorded in `health`.
     pub fn wait_cold(&self, timeout: Duration, mut health: Health) -> Result<(bool, Health), E> {
         let writer = match self {
             AnyWriter::Here(volume) => return Ok((volume.wait_cold(timeout)?, volume.own_health())),
@@ -147,7 +147,8 @@ impl<E: From<HistoryError> + From<AskError> + From<ColdError>> AnyWriter<'_, E> 
         };
         let is_done = writer.wait_cold(timeout, &mut health)?;
         if !is_done {
-            // Erasure coding waits for missing copies and would look stalled, so report the repair's progress too.
+            // Erasure coding first waits for the repair of missing copies, and would look stalled meanwhile. So report
+            // the repair's progress too.
             writer.wait_repaired(Duration::ZERO, &mut health)?;
         }
         Ok((is_done, health))

@@ -1,4 +1,5 @@
-//! Breaks in a volume's history (rewinds and promotions), for programs whose data other systems replicate.
+//! Records the *breaks* in a volume's history, which are rewinds and promotions. They matter to programs whose data
+//! other systems replicate.
 
 use super::Volume;
 use crate::base::states::HistoryBreak;
@@ -14,7 +15,8 @@ impl Volume {
         self.handle.azs().map(|azs| break_files::read(azs, self.handle.writer.geometry.volume)).unwrap_or_default()
     }
 
-    /// Records a break. Errors are ignored, because the event has already happened and must not appear to have failed.
+    /// Records a rewind or a promotion. Errors are ignored, because the event has already happened and must not appear
+    /// to have failed.
     pub(crate) fn record_break(&self, kind: HistoryBreak) {
         if let Some(azs) = self.handle.azs() {
             let _ = break_files::add(azs, self.handle.writer.geometry.volume, kind);

@@ -11,7 +11,7 @@ use crate::error::{HistoryError, KeyError};
 use crate::volume::Volume;
 use crate::volume::view::View;
 
-/// How many bytes of pages one MTR copies.
+/// How many bytes of pages one MTR copies into a clone.
 const BATCH_BYTES: usize = 1 << 20;
 
 impl View {
@@ -61,7 +61,7 @@ impl View {
         self.copy_to(&to, &self.options_of_clone(options)?)
     }
 
-    /// The options for a clone: the origin's page size and block size, and the origin's keys unless `options` has some.
+    /// The options for a clone: the original volume's page size and block size, and its keys unless `options` has some.
     fn options_of_clone(&self, options: &Options) -> Result<Options, KeyError> {
         let key_store = &self.state().reads().pages.reader.key_store;
         key_store.check_key()?;
@@ -93,7 +93,7 @@ impl View {
         Ok(Some(clone))
     }
 
-    /// Records the cloning in the origin's audit trail, or in the clone's if the origin has none.
+    /// Records the cloning in the audit trail of the original volume, or in the clone's if the original has none.
     fn record(&self, clone: &Volume) {
         let origin = self.origin().filter(|origin| origin.writer.options.audit.is_some());
         let subject = format!("LSN {} to volume {}", self.lsn(), clone.handle.writer.geometry.volume);
@@ -140,10 +140,10 @@ struct Batch {
 }
 
 impl Batch {
-    /// Adds a page. Returns the batch once it is full.
+    /// Adds a page to the batch that is copied into a clone. Returns the batch once it is full.
     fn add(&mut self, page: PageId, bytes: &[u8]) -> Option<MtrContent> {
         let zero = bytes.iter().all(|b| *b == 0);
-        // Page 0 of the new volume exists already.
+        // Every copied page is newly allocated except page 0, which the new volume already has.
         let what = if zero { ChangeKind::Zero } else { ChangeKind::Put(bytes.to_vec().into()) };
         self.bytes += if zero { 64 } else { bytes.len() };
         self.content.changes.push(MtrChange { page, what, fresh: page != PageId::ROOT });

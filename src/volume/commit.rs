@@ -1,4 +1,4 @@
-//! Commit tickets: wait for one, await it on any async runtime, or drop it.
+//! `Commit`, the handle for the outcome of a commit: wait for it, await it on any async runtime, or drop it.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;
@@ -37,19 +37,19 @@ use std::time::Duration;
 pub struct Commit {
     writer: Arc<Writer>,
     awaited: Awaited,
-    /// Whether the commit changed nothing, so that no outcome is in doubt if the ticket fails.
+    /// Whether the commit changed nothing. If waiting for such a commit fails, no change is in doubt.
     is_empty: bool,
     key: Option<(Lsn, u64)>,
     marks: spans::Marks,
 }
 
 impl Commit {
-    /// A ticket for the MTR that the caller has just appended, which ends at `end`.
+    /// The `Commit` for the MTR that the caller has just appended, which ends at `end`.
     pub(crate) fn new(writer: Arc<Writer>, end: Lsn) -> Commit {
         Commit { writer, awaited: end.into(), is_empty: false, key: None, marks: spans::Marks::of_append() }
     }
 
-    /// A ticket for everything that was appended so far.
+    /// A `Commit` that waits for everything that was appended so far.
     pub(crate) fn of_all(writer: Arc<Writer>) -> Commit {
         // A handle that closed the volume was its writer to the end, so its own commits need no further fence check.
         let is_closed = writer.reads.is_here() && writer.tickets.ended() == Some(EndReason::Closed);
@@ -61,10 +61,10 @@ impl Commit {
         commit
     }
 
-    /// A ticket for a commit that changes nothing in the newest state.
+    /// A `Commit` that changes nothing in the newest state.
     pub(crate) fn empty(writer: Arc<Writer>) -> Commit {
-        // Read the number of the next fence check before reading the end of the log, so that the fence check that
-        // acknowledges a later MTR also satisfies this ticket.
+        // Read the number of the next fence check before reading the end of the log. That way, the fence check that
+        // acknowledges a later MTR also completes this `Commit`.
         let check = writer.tickets.next_check();
         let awaited = Awaited { end: writer.appended(), check, is_confirmed: true };
         seeded_bug!(ConfirmationSkipped: awaited = Awaited { is_confirmed: false, ..awaited });
@@ -78,7 +78,7 @@ impl Commit {
         commit
     }
 
-    /// Makes the ticket promise only durability, like `fsync`. It then sends no request to a bucket that already has
+    /// Makes the `Commit` promise only durability, like `fsync`. It then sends no request to a bucket that already has
     /// all the writes.
     #[cfg(any(feature = "sqlite", feature = "mount"))]
     pub(crate) fn only_durable(mut self) -> Commit {
@@ -86,7 +86,7 @@ impl Commit {
         self
     }
 
-    /// The end of the commit in the log. Everything below it is durable once the ticket resolves.
+    /// The end of the commit in the log. Everything below it is durable once the commit is acknowledged.
     pub fn lsn(&self) -> Lsn {
         self.awaited.end
     }
@@ -111,8 +111,8 @@ impl Commit {
         }
     }
 
-    /// Stores this ticket, for one MTR of background work, in `in_flight`. At full speed, also starts writing the MTR
-    /// and waits for the previous one. Otherwise the MTR is written with the next commit.
+    /// Stores this commit, which is one MTR of background work, in `in_flight`. If the work runs at full speed, also
+    /// starts writing the MTR and waits for the previous one. Otherwise the MTR is written with the next commit.
     pub(crate) fn follow(self, in_flight: &mut Option<Commit>, pace: Pace) -> Result<(), WriteError> {
         if pace != Pace::FullSpeed {
             *in_flight = Some(self);
@@ -174,7 +174,7 @@ impl Commit {
     /// The errors of [`Commit::wait`]. [`WriteError::NotShipped`] after `timeout`, or if the backup has ended.
     pub fn wait_shipped(&self, timeout: Duration) -> Result<(), WriteError> {
         let begun = clock::now();
-        // A commit that is not acknowledged in time is not shipped either.
+        // A commit that is not acknowledged within the timeout cannot be shipped within it either.
         if !self.wait_for(timeout)? && self.writer.tickets.vdl() >= self.lsn() {
             return Err(WriteError::NotShipped(self.writer.backup.late("the commit was not acknowledged in time")));
         }
@@ -220,7 +220,7 @@ impl Future for Commit {
             self.writer.replication.poll_elsewhere();
             self.writer.background.wake();
             if self.writer.drive() && self.decided().is_none() {
-                // In the simulator nothing else wakes the task.
+                // Wake the task at once, because in the simulator nothing else would.
                 context.waker().wake_by_ref();
             }
         }

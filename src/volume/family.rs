@@ -1,5 +1,5 @@
-//! The single traversal of a volume's family, used by checks and maintenance. The family consists of the volume's
-//! parents, the volume itself, and its named forks, recursively.
+//! The one function that visits all volumes of a family, used by checks and maintenance. The family consists of the
+//! volume's parents, the volume itself, and its named forks, recursively.
 
 use crate::base::states::Relation;
 use crate::config::keys::Keys;
@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum number of volumes in one walk. The limit also stops a cycle of links.
+/// The maximum number of parents and forks that are listed for one volume. The limit also ends a cycle of links.
 const RELATIVES_MAX: usize = 4096;
 /// How long a health check waits for a process that is creating, resetting or removing a fork.
 const CHECK_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -32,7 +32,7 @@ const CHECK_WAIT_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Relative {
-    /// How this volume is related to the one whose family was requested.
+    /// How this volume is related to the one whose parents and forks were listed.
     pub relation: Relation,
     /// The volume's directories.
     pub placement: Placement,
@@ -63,14 +63,16 @@ impl FamilyFacts {
     }
 }
 
-/// The options and keys with which a walk opens volumes. Listing an encrypted volume's forks requires its key.
+/// The options and keys with which a volume's parents and forks are opened. Listing an encrypted volume's forks
+/// requires its key.
 struct FamilyAccess {
     options: Options,
     /// The data keys of the family's root. They open its forks without a call to a key provider.
     root: Option<Arc<Keyring>>,
-    /// User keys for the forks that `root` does not open, such as those of release 0.3.0.
+    /// User keys for the forks that the root volume's data keys do not open, such as those of release 0.3.0.
     user_keys: Option<Keys>,
-    /// The walk leaves out forks that another process keeps locked, so that a health check answers in time.
+    /// Whether this is for a health check. To answer in time, a health check leaves out forks that another process
+    /// keeps locked.
     is_check: bool,
 }
 
@@ -94,7 +96,7 @@ impl FamilyAccess {
             return Ok(volume);
         }
         match open_without_parent(at, &self.options.clone().keys(self.user_keys.clone())) {
-            // `fork_keys_differ` reports a fork that has other user keys.
+            // Ignore a fork that has other user keys here, because the condition `fork_keys_differ` reports it.
             Err(OpenError::Key(KeyError::Wrong { .. })) => Ok(volume),
             unlocked => unlocked,
         }
@@ -175,7 +177,7 @@ impl Volume {
 
 impl Reader {
     pub(super) fn add_relatives(&self, health: &mut Health) {
-        // In a forked child process, the health lists no slots.
+        // Skip this in a forked child process, which can be recognized by a health report without slots.
         if let Some(azs) = self.inner.azs()
             && !health.slots.is_empty()
         {
@@ -278,7 +280,7 @@ impl Relative {
         failures
     }
 
-    /// Removes the parents from a family, leaving the volume itself and its forks.
+    /// Removes the parents from a list of related volumes, leaving the volume itself and its forks.
     #[doc(hidden)]
     pub fn without_parents(mut family: Vec<Relative>) -> Vec<Relative> {
         family.retain(|relative| !matches!(relative.relation, Relation::Parent(_)));
@@ -289,7 +291,7 @@ impl Relative {
         Relative { relation, placement, unfinished: Vec::new(), forks_unknown: None }
     }
 
-    /// Returns this volume's forks, and records the unfinished ones in `unfinished`.
+    /// Returns this volume's forks, and records in `unfinished` those that have a directory but cannot be opened.
     fn forks(&mut self, access: &FamilyAccess, known: Option<FamilyFacts>) -> Result<Vec<Relative>, OpenError> {
         let azs = az_paths(&self.placement)?;
         let names = fork_places::names_at(&azs)?;
@@ -320,7 +322,7 @@ impl Relative {
         let unreadable = |e: &OpenError| Condition::new(ConditionKind::VolumeUnreadable, e);
         let own = match &self.relation {
             Relation::Itself => Ok(Vec::new()),
-            // A parent's settings and other forks do not matter here, so it is opened without a key.
+            // Open a parent without a key, because its settings and its other forks do not matter here.
             Relation::Parent(_) => open_without_parent(&self.placement, &access.options)
                 .map(|inner| Reader { inner }.health_of_log().conditions),
             _ => access.open(&self.placement).map(|inner| Reader { inner }.own_health().conditions),
@@ -358,7 +360,8 @@ fn survey(azs: &Azs, access: &FamilyAccess, facts: FamilyFacts) -> Vec<Condition
         found.extend(forks.iter().filter_map(of_keys));
     }
     if found.iter().any(|condition| matches!(condition.relation, Relation::Fork(_))) {
-        // Walk again, because a fork that was removed meanwhile looks like one that has lost its slots.
+        // List the parents and forks again, because a fork that was removed meanwhile looks like one that has lost its
+        // slots.
         let now = walk(at, access, None);
         if now.iter().all(|relative| relative.forks_unknown.is_none()) {
             found.retain(|condition| now.iter().any(|relative| relative.relation == condition.relation));
@@ -367,7 +370,7 @@ fn survey(azs: &Azs, access: &FamilyAccess, facts: FamilyFacts) -> Vec<Condition
     found
 }
 
-/// The options that open a relative for a health check, without a key.
+/// The options that open a parent or a fork for a health check, without a key.
 pub(super) fn check_options(azs: &Azs) -> Options {
     Options {
         allow_volatile: azs.allow_volatile,

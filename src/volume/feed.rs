@@ -19,7 +19,7 @@ pub(crate) enum Feed {
     Member(Arc<Membership>),
 }
 
-/// Why a feed has no later states.
+/// Why a `Feed`, which follows the volume's durable states, will get no later state.
 pub(crate) enum FeedEnd {
     Writer(WriteError),
     Member(FollowError),

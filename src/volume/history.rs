@@ -211,7 +211,7 @@ impl Volume {
             return Err(HistoryError::Mounted(at));
         }
         let deadline = writer.history_deadline();
-        // The state of a view can be restored from the view itself, if it is not kept otherwise.
+        // A rewind to a view's state works even if nothing but the view keeps that state.
         let by_view = |view: &View| {
             if !view.is_of(writer.geometry.volume) {
                 return Err(HistoryError::OtherVolume);

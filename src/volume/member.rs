@@ -177,7 +177,7 @@ impl Member {
     }
 
     fn drop_cached_view(&self) {
-        // Only try the lock, because in a forked child process it may be held forever.
+        // Do not wait for the lock, because in a forked child process it may be held forever.
         let cached = self.0.visible.try_lock().and_then(|mut cached| cached.take());
         drop(cached);
     }
@@ -207,7 +207,8 @@ impl Member {
         };
         let lsn = self.inner().wait(timeout.saturating_sub(clock::since(begun)), fresh)?;
         let view = self.view_at_least(lsn, timeout.saturating_sub(clock::since(begun)))?;
-        // Wait for the shared log tail, or another member's later fresh view could be older than this one.
+        // Wait until the shared log tail has reached this view. Otherwise another member that asks for an up-to-date
+        // view later could get an older one.
         self.inner().wait_for_board(view.lsn(), timeout.saturating_sub(clock::since(begun)))?;
         Ok(view)
     }
@@ -274,7 +275,7 @@ impl Member {
         Volume::open_read_only(self.inner().at.clone(), &self.inner().options)
     }
 
-    /// Returns a notification for the first state above `after`. Checkpoints and filler records, which change no page,
+    /// Returns a notification for the first state above `after`. Checkpoints and padding records, which change no page,
     /// create new states too.
     pub fn news(&self, after: Lsn) -> News {
         News::new(self.0.membership.clone(), after)
@@ -445,7 +446,8 @@ impl std::fmt::Debug for Member {
 pub struct News {
     member: Arc<Membership>,
     key: (Lsn, u64),
-    /// The notification's registration with the writer, while this member is the writer.
+    /// The writer that wakes the task waiting for this `News`, and the key of that registration. Set only while this
+    /// member is the writer.
     ticket: Option<(Arc<Writer>, (Lsn, u64))>,
 }
 
@@ -490,7 +492,7 @@ impl Future for News {
     type Output = Result<Lsn, FollowError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        // The member's threads apply the log, and wake the task.
+        // Only register the waker: the member's threads apply the log, and wake the task.
         if self.arrived()?.is_none() {
             self.forget();
             self.member.register(self.key, context.waker().clone());

@@ -241,7 +241,8 @@ impl Volume {
             self.newest()
         };
         let state = self.share(SharedViewState::Newest, lsn_min, view, make);
-        // Check last, because a view taken after the volume has stopped shows only the durable state.
+        // Check that the volume is open only after taking the view, because a view taken after the volume has stopped
+        // shows only the durable state.
         writer.check_open()?;
         state
     }
@@ -318,17 +319,17 @@ impl Volume {
         View::of_volume(self.handle.writer.newest_view(), &self.handle)
     }
 
-    /// A ticket that resolves when everything appended so far is durable, and no other writer has taken over.
+    /// A `Commit` that succeeds once everything appended so far is durable, if no other writer has taken over.
     pub fn sync(&self) -> Commit {
         Commit::of_all(self.handle.writer.clone())
     }
 
-    /// The ticket of a transaction that has changed nothing.
+    /// The `Commit` of a transaction that has changed nothing.
     pub(crate) fn commit_nothing(&self) -> Commit {
         Commit::empty(self.handle.writer.clone())
     }
 
-    /// A ticket that resolves if no other writer has taken over. It waits for no other commit.
+    /// A `Commit` that succeeds if no other writer has taken over. It waits for no other commit.
     pub(crate) fn confirm(&self) -> Commit {
         let writer = &self.handle.writer;
         Commit::empty_at(writer.clone(), writer.tickets.vdl())
@@ -447,7 +448,8 @@ impl Volume {
             return;
         }
         side_files::fill_live_slots(&self.handle);
-        // Finish the removal of forks. After a failure the removal marks stay, and the next scrub tries again.
+        // Finish deleting the files of removed forks. After a failure they stay marked as removed, and the next scrub
+        // tries again.
         if let Some(azs) = self.handle.azs() {
             drop(engine::slot::fork_removal::finish(azs));
         }

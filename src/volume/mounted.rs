@@ -30,7 +30,7 @@ impl super::Volume {
     /// Whether a mount may queue writes. False while a backup holds back commits, during a handover, once a close has
     /// begun, and once the volume accepts no more writes.
     pub(crate) fn may_queue(&self) -> bool {
-        // Read `leaving` first, because a handover stops the volume before it decrements that counter.
+        // Read the counter `leaving` first, because a handover stops the volume before it decrements that counter.
         let stays = self.handle.leaving.load(Ordering::SeqCst) == 0;
         stays && self.takes_writes() && !self.handle.writer.backup.holds_commits()
     }

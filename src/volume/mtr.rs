@@ -40,13 +40,13 @@ pub struct Mtr {
     content: MtrContent,
     /// The page IDs that this MTR has allocated, and whether each page has been changed since.
     allocated: BTreeMap<PageId, bool>,
-    /// The error of the first invalid call.
+    /// The error of the first invalid call on this MTR.
     error: Option<WriteError>,
 }
 
 impl super::Volume {
     /// Registers `step`, which `compact` and `close` call until it returns false. Each call commits an MTR that frees
-    /// unused pages. Its first argument is where the log ended before the first call.
+    /// unused pages. The first argument of `step` is where the log ended before the first call.
     pub(crate) fn free_unused_with(&self, step: impl Fn(Lsn, FreeingFor) -> bool + Send + Sync + 'static) {
         self.handle.writer.cleaner.set_free_step(Some(Arc::new(step)));
     }
@@ -76,7 +76,8 @@ impl super::Volume {
         w.replicator().space().reserve_for_removals(bytes, w.clock.now());
     }
 
-    /// Sizes the slots' reserve for a store that must merge `inserted` bytes of inserts before it can free them.
+    /// Sizes the slots' reserve for a store that must merge `inserted` bytes of inserted entries into its tables before
+    /// it can free their pages.
     pub(crate) fn reserve_for_merges(&self, inserted: u64) {
         let w = &self.handle.writer;
         w.replicator().space().reserve_for_merges(inserted, w.clock.now());
@@ -88,13 +89,13 @@ impl super::Volume {
         w.replicator().space().reserve_for_runs(bytes, w.clock.now());
     }
 
-    /// How much background work may append now. `lag` tells how far behind the work is: from 1 on, it runs at full
-    /// speed.
+    /// How much log background work may append now. `lag` tells how far behind the work is: at 1 or more, it runs at
+    /// full speed.
     pub(crate) fn pace(&self, lag: f64) -> Pace {
         self.handle.writer.pace(lag)
     }
 
-    /// Charges a step of background work to the pacing budget.
+    /// Counts the bytes of one step of background work against the limit on how fast such work may write.
     pub(crate) fn note_step(&self, pace: Pace, lag: f64) {
         if let Pace::Step(bytes) = pace {
             self.handle.writer.pacer.spend(bytes as u64, lag);
@@ -117,13 +118,13 @@ impl super::Volume {
         self.pages_allocated() + self.handle.writer.appender.pages_freed()
     }
 
-    /// Frees unused pages while the log is in the last extent that its limit allows, for `stall_max` at most.
+    /// Frees unused pages while the log is in the last extent that its size limit allows, for `stall_max` at most.
     pub(crate) fn free_unused_near_limit(&self) {
         let w = &self.handle.writer;
         w.cleaner.free_unused_while(w.appended(), FreeingFor::Space, w.options.stall_max, || self.is_at_limit());
     }
 
-    /// Whether the log is in the last extent that its limit allows.
+    /// Whether the log has grown into the last extent that its size limit allows.
     pub(crate) fn is_at_limit(&self) -> bool {
         let w = &self.handle.writer;
         let (held, limit) = w.replication.log_bytes(w.log_buffer.tail());
@@ -189,7 +190,7 @@ impl Mtr {
         let mut freed = false;
         for change in own {
             if freed {
-                // The page was changed after it was freed, which `commit` reports as well.
+                // The page was changed after this MTR had freed it. `commit` reports that as well.
                 return Err(ReadError::NoSuchPage(page));
             }
             let bytes = match &change.what {
@@ -306,8 +307,8 @@ impl Mtr {
         self
     }
 
-    /// A new, empty MTR that may use the same reserved space as this one, and fails after any rewind since this one
-    /// began.
+    /// Begins a new, empty MTR. It may use the same reserved space as this one, and it fails if the volume has been
+    /// rewound since this one began.
     pub(crate) fn again(&self) -> Mtr {
         let MtrContent { timeline, uses_set_aside, reserve, .. } = self.content;
         let content = MtrContent { timeline, uses_set_aside, reserve, ..MtrContent::default() };
@@ -383,8 +384,8 @@ impl Mtr {
         if self.content.timeline == self.writer.timeline.timeline() { Ok(()) } else { Err(WriteError::Rewound) }
     }
 
-    /// Whether the volume was rewound after the MTR began. This takes the append lock, because a rewind holds it while
-    /// it first replaces the pages and then changes the timeline.
+    /// Whether the volume was rewound after the MTR began. This takes the append lock, because a rewind holds that lock
+    /// from replacing the pages until it has incremented the count of rewinds.
     pub(crate) fn may_have_read_rewound_pages(&self) -> bool {
         let _append = self.writer.log_buffer.lock();
         self.check_timeline().is_err()

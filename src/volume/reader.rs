@@ -147,7 +147,7 @@ impl Reader {
     /// If no writer or backup is running, a bucket in a directory is checked for a promoted standby, for up to three seconds.
     pub fn health(&self) -> Health {
         let mut health = self.own_health();
-        // An error shows up in the health as `is_role_unknown`.
+        // Ignore an error here, because it shows up in the health as `is_role_unknown`.
         #[cfg(feature = "backup")]
         drop(self.add_replacement(&mut health, false));
         self.add_relatives(&mut health);
@@ -158,7 +158,7 @@ impl Reader {
     /// promoted standby.
     pub fn own_health(&self) -> Health {
         let mut health = self.health_of_log();
-        // In a forked child process, the health lists no slots.
+        // Skip this in a forked child process, which can be recognized by a health report without slots.
         if let Some(azs) = self.inner.azs()
             && !health.slots.is_empty()
         {

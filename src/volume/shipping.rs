@@ -32,8 +32,8 @@ impl Volume {
         Ok(())
     }
 
-    /// Makes a synchronous primary offer its role to a ready site when it closes, unless a failover candidate waits on
-    /// this machine.
+    /// Makes a synchronous primary, when it closes, offer its role to a site that is ready to take over. It does not if
+    /// a failover candidate waits on this machine.
     #[doc(hidden)]
     #[cfg(feature = "backup")]
     pub fn offer_role_at_close(&self) {
@@ -105,8 +105,8 @@ impl Reader {
     }
 }
 
-/// If a volume is about to get its first backup and `is_empty` finds no data in it, fails if the bucket may already
-/// hold a backup, as creating a volume does.
+/// Applies to a volume that is about to get its first backup and in which `is_empty` finds no data. Fails if the bucket
+/// may already hold a backup, just as creating a volume does.
 pub(crate) fn check_first_backup(
     at: &Placement,
     options: &Options,
@@ -123,7 +123,8 @@ pub(crate) fn check_first_backup(
         // Creating a volume checks the bucket by itself. If the bucket has no backup, there is nothing to protect.
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(()),
         Err(_) if existing_backup::check_none(Some(backup), None).is_ok() => return Ok(()),
-        // Another process may have been creating the volume, and have started this backup since.
+        // Open the volume again: another process may have been creating it, and may have started this backup in the
+        // meantime.
         Err(_) => open()?,
     };
     let is_standby = reader.own_health().upstream.is_some();
@@ -159,8 +160,8 @@ pub(crate) fn set_commit_mode(volume: &OpenVolume) -> Result<(), OpenError> {
         && backup.mode.is_some_and(|wanted| wanted != volume.writer.backup.mode().lease())
     {
         let result = commit_mode::set(volume, backup);
-        // Ignore bucket errors after the mode was forced off. Otherwise a program that always asks for synchronous
-        // commit could not run until the bucket is back.
+        // Ignore bucket errors if synchronous commit was switched off by force. Otherwise a program that always asks
+        // for synchronous commit could not run until the bucket is back.
         let is_forced = volume.writer.replicator().copies().commit_setting().is_forced;
         return match result {
             Err(OpenError::Backup(_)) if is_forced => Ok(()),

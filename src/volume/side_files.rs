@@ -136,7 +136,8 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(
     let mut forks = forks.unwrap_or_default();
     let file = SettingsFile { volume: Some(health.volume) };
     let own = own_slots(health);
-    // Reading the directories in this thread is safe, because it has just read their sizes.
+    // Reading the slots' directories in this thread is safe from hung disks, because the thread has just read their
+    // sizes.
     let copies = file.copies(&SideDirs::of_slots(azs.slots()).only_slots(own).in_turn());
     let mut facts = SideFacts::default();
     match file.newest(&copies) {
@@ -145,7 +146,7 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(
             facts.settings_lacking = own.iter().filter(lacks).count();
             facts.settings = newest.settings;
             if facts.expects_serve() {
-                // The version of the settings is the time of their last change, unless a clock was ahead.
+                // The version number of the settings is the time of their last change, unless a clock was ahead.
                 let age = |micros: u64| Duration::from_micros(micros_of(wall_now()).abs_diff(micros));
                 let since = with_short_timeout(|| lock_files::served_since(&azs.only(own)));
                 facts.served_for = since.map(|since| age(micros_of(since)).min(age(newest.version)));
@@ -157,7 +158,8 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(
     }
     let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
     if is_standby {
-        // A new fork may lag as much as the log may. Its creation time is from the primary's clock, which may be ahead.
+        // On a standby, do not report a new fork as missing until it is older than the lag that is allowed for the log.
+        // Its creation time is from the primary's clock, which may be ahead.
         let now_us = micros_of(wall_now());
         forks.retain(|(id, _)| Duration::from_micros(now_us.abs_diff(created_us(*id))) > STANDBY_LAG_MAX);
     }
@@ -173,7 +175,8 @@ pub(super) fn missing_forks(azs: &Azs, mut forks: Vec<(Uuid, String)>, is_standb
     forks.retain(|(_, name)| fork_places::bytes_of(azs, name) == 0);
     if !forks.is_empty() {
         let left_out = left_out_files::read(azs);
-        // A standby, or a former standby, is expected to lack only the forks that are excluded from the backup.
+        // On a standby or a former standby, do not report the forks that are excluded from the backup: they are
+        // expected to be missing.
         forks.retain(|(id, _)| !(is_left_out(*id) && (is_standby || left_out.contains(id))));
     }
     forks.into_iter().map(|(_, name)| name).collect()

@@ -60,8 +60,8 @@ pub(super) fn add_to(health: &mut Health) {
     let azs: Vec<&Path> = (0..health.azs.len()).filter(has_slot).map(|az| &*health.azs[az].path).collect();
     let mut own = std::mem::take(&mut health.conditions);
     let mut answer = ask(holder, &azs);
-    // After a failed promotion a standby holds the locks of a new epoch, so it is asked again under that epoch. The
-    // condition `no_primary` is known only to its process.
+    // After a failed promotion a standby holds the locks of a new epoch, so ask it again under that epoch. Only the
+    // standby's process knows about the condition `no_primary`.
     if is_standby && matches!(answer, Ok(None)) {
         answer = match azs.iter().filter_map(|az| Some(lock_files::highest_in(az)?.0)).max() {
             Some(epoch) => ask(Holder { epoch, ..holder }, &azs),

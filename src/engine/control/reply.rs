@@ -137,7 +137,7 @@ impl Reply for Vec<MemberInfo> {
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct ColdProgress {
     pub is_done: bool,
-    /// The state of cold log. Its `trouble` field is not sent.
+    /// The state of the cold log, for a reply to another process. Its `trouble` field is not sent.
     pub cold: ColdHealth,
     pub device_bytes: u64,
 }

@@ -46,7 +46,8 @@ pub(crate) enum Request {
         at: Option<StateName>,
         paths: Vec<String>,
     },
-    /// Pins a state for a fork. For a named fork, `data_key` is the number of the data key that it was created with.
+    /// Retains a state for a fork. For a named fork, `data_key` is the number of the data key that the fork was created
+    /// with.
     HoldFork {
         fork: ForkPin,
         at: Option<StateName>,
@@ -94,7 +95,7 @@ pub(crate) enum Request {
         to: Lsn,
     },
     Scrub,
-    /// Scrubs the forks, which `Scrub` and `WaitRepaired` leave out.
+    /// Scrubs the forks. The requests `Scrub` and `WaitRepaired` do not cover them.
     ScrubForks,
     /// Waits for the scrub of the forks. Reply: whether all forks are scrubbed and complete.
     WaitForksScrubbed {
@@ -132,7 +133,7 @@ pub(crate) enum StateName {
     Snapshot(String),
 }
 
-/// Stands for an argument that is not given.
+/// The text that stands for an absent argument in a request.
 const NONE: &str = "-";
 
 /// Encodes a state's name as two arguments, its kind and its value. `None` stands for the newest state.

@@ -59,7 +59,7 @@ impl Directories {
             let _lock = az_locks[i].lock();
             let of_slots = slots[2 * i..2 * i + 2].iter().map(|slot| (slot.as_path(), Interest::Entries));
             for (path, interest) in [(az, Interest::EntriesAndWrites)].into_iter().chain(of_slots) {
-                // If a directory is missing, a later check adds its watch.
+                // If a directory is missing now, a later check starts watching it for changes.
                 if let Some(events) = &events {
                     let _ = events.add(path, interest);
                 }
@@ -69,7 +69,8 @@ impl Directories {
         let locks: Vec<_> = with_short_timeout(|| each_az(free, in_az)).0.into_iter().flatten().flatten().collect();
         let claims = with_short_timeout(|| {
             m.workers.each(m.follower.claimable, |_, dir| {
-                // The directory may have been replaced, and removed files keep their space while they are open.
+                // Reopen the slot's directory: it may have been replaced, and removed files keep their space while they
+                // are open.
                 dir.reopen();
                 highest_claim(dir)
             })

@@ -1,18 +1,19 @@
-//! Decides when a member whose follower fails is stuck. Most errors are transient: the writer has freed log, or changed
-//! the keys.
+//! Decides when a member that fails to follow the log counts as stuck. Most errors are transient: the writer has freed
+//! log, or changed the keys.
 
 use crate::base::lsn::Lsn;
 use crate::engine::format::record::RecordFault;
 use crate::error::{FollowError, KeyError, OpenError, ReadError, Stuck, StuckKind, older_releases};
 use std::time::Duration;
 
-/// A follower's error is persistent once it has occurred this many times, and has lasted for `TRANSIENT_MAX`.
+/// An error in following the log is persistent once it has occurred this many times, and has lasted for
+/// `TRANSIENT_MAX`.
 const ERRORS_MIN: u32 = 4;
 pub(super) const TRANSIENT_MAX: Duration = Duration::from_secs(1);
-/// After this time an error is persistent, even if no further attempt has finished.
+/// After this time an error in following the log is persistent, even if no further attempt has finished.
 const UNDECIDED_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A follower's errors since it last followed the log successfully. Times are by the member's clock.
+/// The errors of a member since it last followed the log successfully. Times are by the member's clock.
 pub(super) struct FollowFailure {
     pub began: Duration,
     errors: u32,
@@ -38,7 +39,8 @@ impl FollowFailure {
     }
 
     pub fn add(&mut self, now: Duration, error: &FollowError) {
-        // Another thread may read a record encrypted with the new key after that key was found to be missing.
+        // Keep the earlier error if it is a divergence or a missing key. Once a new key was found to be missing,
+        // another thread may still fail on a record that is encrypted with it.
         if self.diverged.is_some() || self.newest.kind == StuckKind::LockedOut && is_of_unknown_key(error) {
             return;
         }
@@ -62,7 +64,7 @@ impl FollowFailure {
         self.is_persistent |= self.errors >= ERRORS_MIN && now >= self.began + TRANSIENT_MAX;
     }
 
-    /// Marks the failure as permanent.
+    /// Marks the member's failure to follow the log as permanent.
     pub fn give_up(&mut self) {
         self.is_persistent = true;
         self.is_final = true;

@@ -15,7 +15,7 @@ impl Membership {
         found.into_iter().chain(panics::first()).collect()
     }
 
-    /// The follower's newest error, or else the supervisor's.
+    /// The newest error in following the log, or else in connecting to the writer or replacing it.
     fn last_error(&self) -> Option<String> {
         let status = self.status.lock();
         match &status.failure {

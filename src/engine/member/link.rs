@@ -27,9 +27,9 @@ const WELCOME_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between two batches in which a member applies the log. There is no pause while an async task waits for an
 /// LSN.
 const BATCH_PAUSE: Duration = Duration::from_millis(50);
-/// The minimum time between two reports to the writer.
+/// The minimum time between two of the member's reports to the writer.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
-/// The time between two reports of a member that is stuck.
+/// How often a member that is stuck reports that to the writer.
 const STUCK_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a failover candidate pauses after failing to update its `SharedStructure`.
 const STRUCTURE_RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -63,8 +63,8 @@ pub(super) struct WriterLink {
     pub address: String,
     pub socket: OwnedFd,
     pub board: Arc<Board>,
-    /// True if the follower reads this link's shared log tail. Otherwise the link only reports that the member is
-    /// stuck.
+    /// True if the member follows the log through this connection's shared log tail. Otherwise the connection serves
+    /// only to tell the writer that the member is stuck.
     is_attached: AtomicBool,
     has_ended: AtomicBool,
     /// The number of this process's threads that sleep on the shared log tail's futexes, or are about to.
@@ -135,7 +135,8 @@ impl WriterLink {
                 link.sleep_on(liveness_futex, seen, NEVER);
             }
             alarm.ring();
-            // The kernel wakes only one sleeper.
+            // When the writer dies, the kernel wakes only one of the threads that sleep on this futex, so wake the
+            // others.
             wake_all(liveness_futex);
         })?;
         Ok(())
@@ -151,7 +152,8 @@ impl WriterLink {
         bell
     }
 
-    /// Sleeps until the futex that changes with VDL differs from `seen`, the link ends, or `timeout` has passed.
+    /// Sleeps until the futex that changes with the VDL differs from `seen`, the connection to the writer ends, or
+    /// `timeout` has passed.
     pub fn sleep(&self, seen: u64, timeout: Duration) {
         self.sleep_on(self.board.bell(), seen, timeout);
     }
@@ -164,8 +166,8 @@ impl WriterLink {
         self.sleepers.fetch_sub(1, SeqCst);
     }
 
-    /// Ends the link and wakes all sleepers. A member cannot change the futexes, so a thread that is about to sleep
-    /// would miss a single wake-up, and the wake-up is repeated.
+    /// Ends the connection to the writer, and wakes all threads that sleep on its futexes. The wake-up is repeated,
+    /// because a member cannot change the futexes, so a thread that is about to sleep would miss a single one.
     pub fn end(&self) {
         if !self.has_ended.swap(true, SeqCst) {
             send_message(&self.socket, &MemberMessage::Leaves);

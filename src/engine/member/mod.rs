@@ -47,7 +47,7 @@ use std::time::{Duration, Instant};
 
 /// How long a caller waits for another thread that is applying the log.
 const APPLY_TIMEOUT: Duration = Duration::from_millis(100);
-/// A later record usually proves a commit durable within this time.
+/// Within this time after a commit, the log usually gets a later record that proves the commit durable.
 const PROOF_MAX: Duration = Duration::from_millis(500);
 /// The number of attempts to read the volume when joining. A writer that opens or frees log can make one fail.
 const TRIES: usize = 4;
@@ -63,12 +63,12 @@ pub(crate) struct Membership {
     status: Mutex<Status>,
     supervisor: Mutex<Supervisor>,
     thread: std::sync::OnceLock<std::thread::ThreadId>,
-    /// Wakes the supervisor.
+    /// Wakes the member's thread, which changes its role.
     alarm: Arc<Alarm>,
     /// True while `status` has a failure. The log cannot be followed until the superblocks are read again.
     is_failing: AtomicBool,
-    /// True if the last writer found gives a SQLite file's first block a new version in each commit. Old releases do
-    /// not.
+    /// True if the last writer that was found gives the first block of a SQLite file a new version in every commit.
+    /// Writers of old releases do not.
     pub writer_marks: AtomicBool,
     /// Signals changes of the role, and those changes of the state that the shared log tail's futex does not signal.
     progress: Progress,
@@ -91,20 +91,21 @@ impl PromotionSteps {
 
 struct Status {
     role: MemberRole,
-    /// True if a fresh view should wait for a shared log tail, because the writer is expected to provide one.
+    /// True if a caller that needs an up-to-date view should wait for a shared log tail, because the writer is expected
+    /// to provide one.
     expects_board: bool,
-    /// The last epoch whose slots were read after its writer was killed.
+    /// The last epoch for which this member has read the slots after that epoch's writer was killed.
     read_after_kill: Option<u64>,
 
-    /// Why the supervisor last failed to get the shared log tail, or to become the writer.
+    /// Why the member last failed to get the shared log tail, or to become the writer.
     error: Option<String>,
     failure: Option<FollowFailure>,
 }
 
 #[derive(Clone)]
 enum MemberRole {
-    /// This member is the writer. After the volume has ended, the role stays until the follower has reached its last
-    /// state.
+    /// This member is the writer. After the volume was closed or has stopped, the member keeps this role until it has
+    /// read the log up to the volume's last state.
     Writer(Arc<OpenVolume>),
     Linked(Arc<WriterLink>),
     /// The member follows the writer with this epoch and address by reading the slots' files.
@@ -230,14 +231,15 @@ impl Membership {
         }
     }
 
-    /// Wakes a task when the member shows `key.0`, or changes its role.
+    /// Wakes a task when the member has reached the LSN `key.0`, or changes its role.
     pub fn register(&self, key: (Lsn, u64), waker: Waker) {
         self.tasks.lock().insert(key, waker);
-        // Wake the link's thread, which may be pausing between batches.
+        // Wake the thread that applies the writer's log, because it may be pausing between batches.
         self.progress.moved();
     }
 
-    /// Records a follower's error, if there is one, and has the supervisor retry. Returns true if `result` is `Ok`.
+    /// If following the log has failed, records the error and wakes the member's thread to retry. Returns true if
+    /// `result` is `Ok`.
     fn note(&self, result: Result<(), FollowError>) -> bool {
         let Err(e) = result else { return true };
         let seen = self.follower.seen();
@@ -249,7 +251,7 @@ impl Membership {
         false
     }
 
-    /// Clears the failure once the follower has caught up again. A divergence or panic is never cleared.
+    /// Clears the member's failure once it has caught up with the log again. A divergence or a panic is never cleared.
     fn end_failure(&self) {
         let mut status = self.status.lock();
         if status.failure.take_if(|failure| failure.diverged.is_none() && !failure.is_final).is_some() {
@@ -262,9 +264,9 @@ impl Membership {
         self.is_failing.load(Ordering::SeqCst)
     }
 
-    /// Why the member is stuck, while the follower has a persistent error.
+    /// Why the member is stuck, if it has a persistent error in following the log.
     pub fn stuck(&self) -> Option<Stuck> {
-        // In a forked child the status lock may be held forever.
+        // Do not wait for the status lock in a forked child process, where it may be held forever.
         if !self.is_failing() || !self.follower.reads.is_here() {
             return None;
         }
@@ -284,7 +286,8 @@ impl Membership {
         Err(stuck.into())
     }
 
-    /// Waits until a follower's error has cleared or become persistent, for at most `timeout` after it first occurred.
+    /// Waits until an error in following the log has cleared or become persistent, for at most `timeout` after it first
+    /// occurred.
     pub fn await_outcome_of_error(&self, timeout: Duration) {
         while self.is_failing() && self.check_open().is_ok() {
             let turn = self.progress.turn();
@@ -299,11 +302,13 @@ impl Membership {
 
     /// Reads the superblocks again. Fails if the slots lack log that the member has already shown.
     fn refresh(&self) -> Result<(), FollowError> {
-        // Read `seen` before the slots, because it may advance from the shared log tail meanwhile.
+        // Note how far the member has got before reading the slots, because the shared log tail may advance it
+        // meanwhile.
         let seen = self.follower.seen();
         let known = self.follower.history().last();
         let recovered = recover(&*self.workers).map_err(|e| match e {
-            // The volume was no unfinished clone when the member joined, so a standby must have set that flag.
+            // The volume was not marked as unfinished when the member joined, so a standby must have marked it since,
+            // not a clone.
             OpenError::UnfinishedClone(_) => OpenError::of_kind(
                 ErrorKind::Retry,
                 "the volume cannot be read until its standby has fetched the bucket's newest state",
@@ -329,7 +334,8 @@ impl Membership {
         self.note(self.refresh());
     }
 
-    /// Advances to the state at `lsn`, which a standby in this process wrote. No later record shows it as durable yet.
+    /// Advances to the state at `lsn`, which a standby in this process has written. The member cannot tell from the log
+    /// alone that this state is durable, because no later record says so yet.
     #[cfg(feature = "backup")]
     pub fn reach_applied(&self, epoch: u64, lsn: Lsn) {
         if self.check_open().is_ok() && !self.is_failing() && self.follower.history().last().epoch == epoch {
@@ -352,13 +358,13 @@ impl Membership {
         if self.options.tier.is_some() { self.follower.reads.structure.lock().clone() } else { None }
     }
 
-    /// Preloads what a failover candidate's first commit would need. On failure returns false, and the next read tells
-    /// why.
+    /// Preloads what a failover candidate's first commit would need. Returns false on failure, and the next read
+    /// reports the cause.
     pub fn follow_structure(&self) -> bool {
         self.structure_to_follow().is_none_or(|structure| structure.follow(self.follower.view(self.now())))
     }
 
-    /// Advances the follower to the last state that this member committed as the writer of `volume`.
+    /// Follows the log up to the last state that this member committed as the writer of `volume`.
     fn follow_own(&self, volume: &OpenVolume) -> Result<(), FollowError> {
         let w = &volume.writer;
         let follower = &self.follower;
@@ -376,14 +382,15 @@ impl Membership {
         Ok(())
     }
 
-    /// The open volume that has this member's newest state, or `None` if the follower has that state.
+    /// The volume that this member has open for writing, if that has the member's newest state. `None` if the newest
+    /// state comes from following the log.
     pub fn source(&self) -> Option<Arc<OpenVolume>> {
         self.follower.reads.check_open().ok()?;
         let MemberRole::Writer(volume) = self.role() else {
             self.catch_up();
             return None;
         };
-        // The user may have closed the volume.
+        // If the user has closed the volume that this member was writing, read its last state from the log instead.
         let is_replaced = volume.writer.reads.check_open().is_err() && self.note(self.follow_own(&volume));
         (!is_replaced).then_some(volume)
     }
@@ -443,7 +450,8 @@ impl Membership {
         }
     }
 
-    /// The `Writer`, if that is this member's role. It may have ended. Dropping the result does not close the volume.
+    /// The `Writer`, if this member is the writer. That writer may have stopped. Dropping the result does not close the
+    /// volume.
     pub fn own_writer(&self) -> Option<Arc<Writer>> {
         match &self.status.lock().role {
             MemberRole::Writer(volume) => Some(volume.writer.clone()),
@@ -496,8 +504,8 @@ impl Membership {
         }
     }
 
-    /// Waits until the member shows the state at `lsn`. No later record shows that the log's last commit is durable, so
-    /// after a while this reads the slots again to count that commit's copies (I27).
+    /// Waits until the member shows the state at `lsn`. The log's last commit has no later record to prove it durable,
+    /// so after a while this reads the slots again to count that commit's copies (I27).
     pub fn wait_until(&self, lsn: Lsn, timeout: Duration) -> Result<Lsn, FollowError> {
         let begun = clock::now();
         loop {
@@ -654,7 +662,8 @@ impl Membership {
     /// Ends the membership. Returns the volume if this member writes it.
     pub fn detach(&self) -> Option<Arc<OpenVolume>> {
         self.follower.reads.check_here().ok()?;
-        // Do not lock on the supervisor's own thread, which may hold the lock while a callback drops the last handle.
+        // Do not take this lock on the member's own thread, which may already hold it while a callback drops the last
+        // handle.
         let is_supervisor = self.thread.get() == Some(&std::thread::current().id());
         let _supervisor = if is_supervisor { None } else { Some(self.supervisor.lock()) };
         self.follower.reads.closed.store(true, Ordering::SeqCst);

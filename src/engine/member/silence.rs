@@ -5,14 +5,14 @@ use std::time::Duration;
 
 /// A writer is silent once this many consecutive pings are unanswered.
 const PINGS: u32 = 3;
-/// After a failover for silence, the timeout is doubled for this long, so that a starved machine does not keep failing
-/// over.
+/// After a failover from a writer that stopped answering, the timeout for answers is doubled for this long, so that an
+/// overloaded machine does not keep failing over.
 const DOUBLED_FOR: Duration = Duration::from_secs(600);
 pub(super) const DOUBLED_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Silence {
     usual: Duration,
-    /// The timeout after a failover for silence.
+    /// The longer timeout that applies after a failover from a writer that stopped answering.
     doubled: Duration,
     /// The time at which the timeout reverts from `doubled` to `usual`.
     doubled_until: Duration,
@@ -40,7 +40,8 @@ impl Silence {
         self.unanswered = 0;
     }
 
-    /// Records one ping interval. Unless VDL `has_moved`, the caller then sends a ping.
+    /// Records that one interval between pings has passed. Unless the VDL has advanced (`has_moved`), the caller then
+    /// pings the writer.
     pub fn turn(&mut self, now: Duration, has_moved: bool) {
         let interval = self.limit(now) / PINGS;
         // Do not count a ping as missed if this process itself ran late: the writer may have been stalled too.
@@ -54,8 +55,8 @@ impl Silence {
         self.unanswered > PINGS
     }
 
-    /// Records that the writer was replaced, and doubles the timeout if that writer was silent. One missed ping is
-    /// enough to count as silent, because another failover candidate may have acted first.
+    /// Records that the writer was replaced, and doubles the timeout if that writer had stopped answering. One missed
+    /// ping is enough for that, because another failover candidate may have acted first.
     pub fn replaced(&mut self, now: Duration) {
         if std::mem::take(&mut self.unanswered) > 1 {
             self.doubled = (self.limit(now) * 2).min(DOUBLED_MAX).max(self.usual);

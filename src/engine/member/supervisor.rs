@@ -26,15 +26,15 @@ use std::time::{Duration, SystemTime};
 const MILLISECOND: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
-/// Each tier waits this much longer than the one before.
+/// Before it takes over, a failover candidate waits this much longer than one of the next lower tier.
 const TIER_WAIT: Duration = Duration::from_millis(20);
 /// The longest pause between two reads of the files.
 const POLL_MAX: Duration = Duration::from_millis(100);
 /// After a writer ends, other members delay their disk reads for this long, so that the failover candidate opens
 /// faster.
 const CANDIDATE_HEAD_START: Duration = Duration::from_millis(250);
-/// If an opener has no control socket after this time, and after `silent_after`, a failover candidate tries to replace
-/// it. The timeout doubles each time, until the member connects to a writer.
+/// If an opener still has no control socket after both this time and `silent_after` have passed, a failover candidate
+/// tries to replace it. The timeout doubles with each try, until the member connects to a writer.
 const OPENER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The opener of a synchronous volume gets this much extra time, because it waits for the bucket.
 const BUCKET_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,7 +64,7 @@ impl Retry {
 pub(super) struct Supervisor {
     directories: Directories,
     silence: Silence,
-    /// The VDL at the last ping interval, to tell whether the writer has made progress since.
+    /// The VDL when the last ping was due, to tell whether the writer has made progress since.
     vdl: Lsn,
     /// The writers up to this epoch are ignored, because they are dead or timed out. They may still hold their locks.
     gone: u64,
@@ -78,7 +78,8 @@ pub(super) struct Supervisor {
     /// True once a writer of this volume was seen to have a control socket. From then on, a writer without a socket is
     /// assumed to be still opening the volume.
     has_seen_control_socket: bool,
-    /// The volume that this member had open as the writer. It is kept until the follower has reached its last commit.
+    /// The volume that this member had open as the writer. It is kept until the member has read the log up to that
+    /// volume's last commit.
     unreached: Option<Arc<OpenVolume>>,
     opener_timeout: Duration,
     check: Retry,
@@ -136,10 +137,10 @@ impl Supervisor {
         }
     }
 
-    /// Runs one step of the supervisor for the member's current role. Returns the time at which the next step is due.
+    /// Runs one step of the member's thread for its current role. Returns the time at which the next step is due.
     pub fn step(&mut self, m: &Arc<Membership>) -> Duration {
         if self.directories.have_changed() {
-            // Wait briefly before checking, because an opener creates many files in a row.
+            // Wait briefly before checking the directories, because an opener creates many files in a row.
             self.check = Retry::at(self.check.at.min(m.now() + 5 * MILLISECOND));
         }
         let next = match m.role() {
@@ -260,7 +261,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Makes the role vacant, because the writer has ended or cannot be reached.
+    /// Records that the volume has no writer, because the writer has ended or cannot be reached.
     fn lose_writer(&mut self, m: &Membership) {
         m.catch_up();
         m.set_role(MemberRole::Vacant(clock::now()));
@@ -271,7 +272,7 @@ impl Supervisor {
         self.refresh = Retry::at(m.now() + CANDIDATE_HEAD_START);
     }
 
-    /// Schedules an attempt to become the writer if this failover candidate `wants` to, and otherwise cancels it.
+    /// Schedules an attempt to become the writer if `wants` is set, and otherwise cancels the attempt.
     fn want_volume(&mut self, m: &Membership, wants: bool) {
         match m.options.tier {
             Some(tier) if wants => {
@@ -305,8 +306,8 @@ impl Supervisor {
 
     fn find_writer(&mut self, m: &Arc<Membership>) {
         let (claim, writer) = self.directories.check(m);
-        // Never ignore the process that runs a standby: it is not replaced, and its epochs may be below a former
-        // primary's.
+        // Never ignore a process that runs a standby: no failover replaces it, and its epochs may be below those of a
+        // former primary.
         if m.follower.is_of_standby() {
             self.gone = 0;
         }
@@ -355,8 +356,8 @@ impl Supervisor {
         if !has_no_socket && (!is_unresponsive || seen != self.seen) {
             self.found_at = m.now();
         }
-        // A writer without a socket has finished opening once it has written log. If no writer has had a socket yet,
-        // sockets may not work here, and a recorded decision is enough.
+        // A writer without a control socket has finished opening once it has written log. If no writer has had a socket
+        // yet, sockets may not work here, so it is enough that the writer has recorded its epoch history.
         let has_opened = has_no_socket && last.epoch == claim && (seen > last.begin || !self.has_seen_control_socket);
         let is_overdue = |timeout| m.now() > self.found_at + timeout;
         let mut status = m.status.lock();
@@ -386,7 +387,8 @@ impl Supervisor {
         }
         let (link, history) = WriterLink::connect(m, writer)?;
         let attach = || m.follower.attach(history.clone(), Some(link.board.clone()));
-        // A stuck member keeps the connection without using the shared log tail, so that the writer knows about it.
+        // A member that cannot follow the log does not use the shared log tail. It keeps its connection anyway, so that
+        // the writer knows that the member is stuck.
         if m.stuck().is_none() {
             let attached = match attach() {
                 Ok(false) => m.refresh().and_then(|()| attach()),
@@ -413,7 +415,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Reads the superblocks if the follower fails, or may have missed the end of an epoch.
+    /// Reads the superblocks if the member fails to follow the log, or may have missed the end of an epoch.
     fn refresh_if_needed(&mut self, m: &Membership) -> Duration {
         let is_needed = match m.role() {
             MemberRole::Writer(_) => return NEVER,
@@ -461,7 +463,8 @@ impl Supervisor {
         }
     }
 
-    /// Opens the volume for writing. If a shared log tail proves the VDL (I71), the short timeout is tried first.
+    /// Opens the volume for writing. If a shared log tail proves the VDL (I71), the first try waits only briefly for
+    /// slow disks.
     pub fn promote(
         &mut self,
         m: &Membership,

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 /// A failed call is not retried once its tries and pauses add up to this time.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(10);
-/// The maximum time that one try counts toward `RETRY_TIME_MAX`, so that a call that times out gets three tries.
+/// One try of a call counts toward `RETRY_TIME_MAX` with at most this time, so that a call that times out gets three
+/// tries.
 const TRY_MAX: Duration = Duration::from_secs(4);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(2));
 /// The number of names that every object store can list or remove in one call.
@@ -20,8 +21,8 @@ pub const PAGE: usize = 1000;
 /// The maximum number of names that one listing asks for.
 const PAGE_MAX: usize = 256 * PAGE;
 
-/// The size of the listing that follows one of `limit` names. Sizes grow quickly, because a file system reads a whole
-/// directory for each listing.
+/// How many names the next listing asks for, after one that asked for `limit`. The number grows quickly, because a file
+/// system reads a whole directory for each listing.
 pub fn next_page(limit: usize) -> usize {
     (16 * limit).clamp(PAGE, PAGE_MAX)
 }

@@ -20,13 +20,13 @@ const BACKUP: usize = 1;
 
 #[derive(Default)]
 pub struct BucketFallback {
-    /// The upstream bucket from the options, and the bucket of the volume's own backup.
+    /// The bucket from which the volume is restored, if the options name it, and the bucket of the volume's own backup.
     given: Mutex<Option<Bucket>>,
     backup: Option<Bucket>,
     upstream: Mutex<Option<Upstream>>,
     /// The identity of the volume's log.
     log_id: OnceLock<Uuid>,
-    /// The logs of the upstream and of the backup, each opened on first use.
+    /// The log from which the volume is restored, and the log of its own backup. Each is opened on first use.
     logs: [Mutex<Option<Arc<RemoteLog>>>; 2],
 }
 
@@ -43,7 +43,7 @@ impl BucketFallback {
         Arc::new(BucketFallback { backup: Some(log.calls.0.clone()), logs, ..BucketFallback::default() })
     }
 
-    /// Sets the upstream to the one in the newest superblock.
+    /// Sets the upstream (the bucket from which the volume is restored) to the one that the newest superblock names.
     pub fn set_upstream(&self, upstream: Option<&Upstream>, log_id: Uuid) {
         self.log_id.get_or_init(|| log_id);
         let mut own = self.upstream.lock();
@@ -52,15 +52,15 @@ impl BucketFallback {
         }
     }
 
-    /// The URL of the upstream bucket in the options, if it differs from the URL in `upstream` and that bucket has the
-    /// log.
+    /// The URL of the bucket in `Options::upstream`, if it differs from the URL in `upstream` and that bucket has the
+    /// volume's log.
     pub fn moved_to(&self, upstream: &Upstream) -> Option<String> {
         let url = self.given.lock().as_ref()?.own_url();
         // An error is ignored here, and reported when the bucket is needed.
         (!url.is_empty() && url != upstream.url && matches!(self.log(UPSTREAM, Lsn::NONE), Ok(Some(_)))).then_some(url)
     }
 
-    /// Switches the upstream to `bucket`. Fails unless that bucket has the upstream's log.
+    /// Makes `bucket` the one from which the volume is restored. Fails unless it has the same log as the previous one.
     #[cfg(feature = "backup")]
     pub fn move_to(&self, bucket: Bucket) -> RemoteResult<()> {
         let Some(upstream) = self.upstream.lock().clone() else { return Ok(()) };
@@ -70,13 +70,15 @@ impl BucketFallback {
         Ok(())
     }
 
-    /// Opens the log of the upstream's lineage. A damaged log is accepted if its readable part extends beyond `at`.
+    /// Opens the log from which the volume is being restored. A damaged log is accepted if its readable part extends
+    /// beyond `at`.
     fn upstream_log(&self, calls: &Calls, upstream: &Upstream, at: Lsn) -> RemoteResult<RemoteLog> {
         let lineage = log::lineage_with_term(calls, upstream.term).map_err(|e| explain(calls, e))?;
         if self.log_id.get().is_some_and(|own| *own != lineage.geometry.log) {
             return Err(RemoteError::Moved { bucket: calls.name() });
         }
-        // The loss of later log does not affect a volume that was restored to an earlier state.
+        // Accept damage above `at`, because the loss of later log does not affect a volume that was restored to an
+        // earlier state.
         match RemoteLog::of(calls, lineage.clone()) {
             Err(e) if e.is_damage() => {
                 let (log, _) = RemoteLog::rescue(calls, lineage)?;
@@ -86,8 +88,8 @@ impl BucketFallback {
         }
     }
 
-    /// Returns an error if the upstream is a directory that has lost the backup. Other object stores are not checked,
-    /// because that needs credentials and may be slow.
+    /// Returns an error if the volume is being restored from a directory that has lost the backup. Other object stores
+    /// are not checked, because that needs credentials and may be slow.
     #[cfg(feature = "backup")]
     pub fn loss_in_directory(&self) -> Option<RemoteError> {
         let upstream = self.upstream.lock().clone()?;
@@ -108,8 +110,8 @@ impl BucketFallback {
         self.upstream.lock().is_some()
     }
 
-    /// The error to report when the upstream lacks log that it should have, for example because its bucket is an older
-    /// copy.
+    /// The error to report when the bucket from which the volume is restored lacks log that it should have, for example
+    /// because it is an older copy.
     pub fn missing_log_error(&self) -> Option<RemoteError> {
         let cached = self.logs[UPSTREAM].lock();
         let log = cached.as_ref()?;
@@ -120,7 +122,8 @@ impl BucketFallback {
         self.backup.is_some() || self.has_upstream()
     }
 
-    /// The log of the [`UPSTREAM`] or of the [`BACKUP`]. It is reopened if it ends at or below `at`.
+    /// The log in the bucket from which the volume is restored ([`UPSTREAM`]), or in its own backup ([`BACKUP`]). The
+    /// log is reopened if it ends at or below `at`.
     fn log(&self, which: usize, at: Lsn) -> RemoteResult<Option<Arc<RemoteLog>>> {
         // Release the lock on `upstream` first, because `missing_log_error` takes the two locks in the other order.
         let upstream = self.upstream.lock().clone();
@@ -143,8 +146,8 @@ impl BucketFallback {
         Ok(log.clone())
     }
 
-    /// Calls `read` with the upstream's log and then the backup's. Returns the first value found, or else the first
-    /// error.
+    /// Calls `read` with the log from which the volume is restored, and then with the log of its own backup. Returns
+    /// the first value found, or else the first error.
     pub fn first_answer<T>(
         &self,
         at: Lsn,
@@ -161,7 +164,8 @@ impl BucketFallback {
             match answer {
                 Ok(None) => (),
                 Err(e) => {
-                    // Drop the cached log, because a writer may change the upstream's URL.
+                    // If the bucket seems to have moved, drop its cached log, because a writer may set a new URL for
+                    // the bucket.
                     self.logs[which].lock().take_if(|_| matches!(e, RemoteError::Moved { .. }));
                     if result.is_ok() {
                         result = Err(e);
@@ -173,7 +177,7 @@ impl BucketFallback {
         result
     }
 
-    /// Returns [`RemoteLog::frame`] from the first log that has any group in the range.
+    /// Returns [`RemoteLog::frame`] from the first of the two buckets that has any group in the range.
     pub fn frame(&self, from: Lsn, to: Lsn, until: Lsn) -> RemoteResult<Option<Vec<u8>>> {
         self.first_answer(from, |log| {
             Ok(Some(log.frame(from, to, until)?).filter(|frame| frame.iter().any(|byte| *byte != 0)))
@@ -188,7 +192,7 @@ impl BucketFallback {
     }
 }
 
-/// Adds advice to an error of the upstream, in case its bucket has moved.
+/// Adds advice to an error of the bucket from which the volume is restored, in case that bucket has moved.
 fn explain(calls: &Calls, error: RemoteError) -> RemoteError {
     match error {
         RemoteError::Lost { bucket, .. } if log::highest(calls, LINEAGES) == Ok(0) => RemoteError::Moved { bucket },

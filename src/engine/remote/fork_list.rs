@@ -1,5 +1,5 @@
 //! The list of a volume's named forks that is stored in its lineage. The list is readable without a key, and determines
-//! which fork backups are valid. This module is pure.
+//! which fork backups are valid. This module does no I/O.
 
 use crate::config::placement::is_fork_name;
 #[cfg(feature = "backup")]
@@ -20,7 +20,7 @@ pub enum ForkState {
     LeftOut,
     /// The fork's first upload may not have finished.
     Pending,
-    /// The fork's backup has a complete state, so a bucket without one is damaged.
+    /// The fork's backup has reached a complete state. If the bucket has none now, it is damaged.
     Stored,
     /// The fork was removed this many seconds after the backup began. Past states of its parent still include it.
     Removed(u64),
@@ -47,8 +47,8 @@ impl ListedFork {
     }
 }
 
-/// Updates `list` for a volume that has pins for the forks in `held`. `age` and `keep` are the backup's age and
-/// retention period, in seconds.
+/// Updates the list of forks `list` for a volume that retains states for the forks in `held`. `age` and `keep` are the
+/// backup's age and retention period, in seconds.
 #[cfg(feature = "backup")]
 pub fn updated(
     list: &[ListedFork],

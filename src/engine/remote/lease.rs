@@ -19,7 +19,8 @@ const RACES: &str = "race/";
 /// these numbers.
 const TRIES: usize = 4;
 
-/// An object that shows that the owner of a term is alive, or that it offers its role.
+/// A lease renewal: an object in the bucket that shows that the owner of a term is alive. An *offer* is a renewal by
+/// which the owner invites a standby to take over.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Renewal {
     pub volume: Uuid,
@@ -27,7 +28,8 @@ pub struct Renewal {
     /// The lease period. `None` in an offer: the bucket has all acknowledged commits, and a standby may take over at
     /// once.
     pub lease: Option<Duration>,
-    /// The writer's `Options::address`. An offer may hold the identity of a standby here instead.
+    /// The writer's `Options::address`. In an offer to hand over the primary role, this may instead be the identity of
+    /// the chosen standby.
     pub address: String,
 }
 
@@ -38,12 +40,12 @@ impl Renewal {
         Renewal { volume, term, lease: None, address: successor.map(|site| site.to_string()).unwrap_or_default() }
     }
 
-    /// The standby that an offer names.
+    /// The standby that the primary has chosen as its successor, if this is an offer of its role that names one.
     pub fn successor(&self) -> Option<Uuid> {
         self.address.parse().ok()
     }
 
-    /// Whether this renewal is an offer that gives up `term`.
+    /// Whether this renewal is an offer, by which the owner of `term` gives up the primary role.
     pub fn ends(&self, term: u64) -> bool {
         self.lease.is_none() && self.term == term
     }
@@ -63,7 +65,8 @@ impl Renewal {
         Some(Renewal { volume, term, lease, address: str::from_utf8(rest).ok()?.replace(char::is_control, "") })
     }
 
-    /// Reads a renewal: `None` if it does not exist, and `Some(None)` if it is damaged, which is still a sign of life.
+    /// Reads a lease renewal: `None` if it does not exist, and `Some(None)` if it is damaged, which still shows that
+    /// the primary is alive.
     pub fn read(calls: &Calls, number: u64) -> RemoteResult<Option<Option<Renewal>>> {
         Ok(calls.read(&numbered(RENEWALS, number), 0..OBJECT_MAX)?.map(|bytes| Renewal::decode(&bytes)))
     }
@@ -74,11 +77,11 @@ impl Renewal {
     }
 }
 
-/// Adds each renewal under the next free number.
+/// Stores a primary's lease renewals in the bucket, each under the next free number.
 pub struct Renewer {
     pub calls: Calls,
-    /// The number of this renewer's last renewal, and the [`lease_time`] until which no later renewal can have been
-    /// deleted.
+    /// The number of the last lease renewal that this process stored, and the [`lease_time`] before which no later
+    /// renewal can have been deleted.
     last: Option<(u64, Duration)>,
 }
 
@@ -87,7 +90,7 @@ impl Renewer {
         Renewer { calls, last: None }
     }
 
-    /// Adds a renewal. Returns false if the newest one belongs to a later term (F6).
+    /// Stores a lease renewal. Returns false if the newest renewal in the bucket belongs to a later term (F6).
     pub fn renew(&mut self, renewal: &Renewal) -> RemoteResult<bool> {
         let begun = lease_time();
         let mut own = match self.last.take() {
@@ -124,8 +127,8 @@ impl Renewer {
 pub struct Renewing(#[allow(dead_code, reason = "its drop ends the thread")] crossbeam_channel::Sender<()>);
 
 impl Renewing {
-    /// Renews every third of the lease period, starting after the first third. If the renewals fail, a standby takes
-    /// over and this process is fenced.
+    /// Renews the lease at intervals of a third of the lease period, starting after the first interval. If the renewals
+    /// fail, a standby takes over and this process is fenced.
     pub fn start(calls: &Calls, renewal: Renewal) -> Option<Renewing> {
         let pause = renewal.lease? / 3;
         let mut renewer = Renewer::new(calls.clone());
@@ -159,7 +162,7 @@ pub fn test_races(calls: &Calls) -> RemoteResult<()> {
             };
             winners += u8::from(has_won?);
         }
-        // The credentials may not allow deletion.
+        // Ignore a failure to delete the test object, because the credentials may not allow deletion.
         drop(calls.remove(&[name]));
         if winners != 1 {
             return Err(calls.unfit("it lets several requests create one object at the same time"));

@@ -36,7 +36,8 @@ const LIST_AHEAD_BYTES: u64 = 64 << 20;
 /// The maximum number of log objects whose names and headers are cached.
 const NAMES_MAX: usize = 128 << 10;
 const HEADERS_MAX: usize = 256;
-/// How often the search for a lineage is tried. A new owner may remove the lineage between the listing and the read.
+/// How many times reading the newest lineage is tried. A new owner may remove the lineage between the listing and the
+/// read.
 const TRIES: usize = 8;
 /// The maximum number of damaged log objects that a rescue skips.
 const DAMAGED_MAX: usize = 1024;
@@ -60,11 +61,12 @@ struct ListedObject {
 pub struct RemoteLog {
     pub calls: Calls,
     pub lineage: Lineage,
-    /// The lineage's spans, followed by the span of its own term if that term has log objects.
+    /// The ranges of log that the lineage inherits from earlier terms, followed by the range of its own term if that
+    /// term has log objects.
     pub spans: Vec<Span>,
     /// The header of the newest log object.
     pub head: Option<Arc<LogObjectHeader>>,
-    /// The term of a newer lineage that has not caught up, if this log is its stand-in (I80).
+    /// If readers use this log in place of a newer lineage that has not caught up, the term of that lineage (I80).
     #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a restore reads it"))]
     pub unfinished: Option<u64>,
     listed: Mutex<BTreeMap<Lsn, ListedObject>>,
@@ -83,7 +85,8 @@ pub struct ManifestOutline {
 
 #[cfg(feature = "backup")]
 impl ManifestOutline {
-    /// Decodes the outline in `record`. `None` if the record is not a manifest.
+    /// Decodes the parts of the manifest in `record` that can be read without a key. `None` if the record is not a
+    /// manifest.
     pub fn of(record: &record::Record<'_>) -> Option<ManifestOutline> {
         let plain = Some(sealed::without_key(record)).filter(|r| r.fields.kind == RecordKind::Manifest)?;
         let keyring = preamble::keyring(&plain.fields, plain.payload).map(<[u8]>::to_vec);
@@ -140,7 +143,8 @@ fn read_lineage(calls: &Calls, term: u64) -> RemoteResult<Option<Lineage>> {
     if lineage.term == term { Ok(Some(lineage)) } else { Err(calls.damaged(&name, "it belongs to another lineage")) }
 }
 
-/// The name of a term's newest log object, closing mark or end marker.
+/// The name of the newest object in a term's log: a log object, an end marker, or the mark by which a later owner has
+/// closed the term.
 pub fn newest_name(calls: &Calls, term: u64) -> RemoteResult<Option<LogObjectName>> {
     first_listed(
         calls,
@@ -200,29 +204,31 @@ pub fn is_newest(calls: &Calls, term: u64) -> RemoteResult<bool> {
 }
 
 impl RemoteLog {
-    /// Opens the log in effect: that of the newest lineage, or of its stand-in (I80).
+    /// Opens the log that readers use: that of the newest lineage, or, until that lineage has caught up, that of the
+    /// earlier lineage that stands in for it (I80).
     pub fn open(calls: &Calls) -> RemoteResult<RemoteLog> {
         let lineage = newest_lineage(calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?;
         RemoteLog::of(calls, lineage)?.or_stand_in(|lineage| RemoteLog::of(calls, lineage))
     }
 
-    /// The term of the lineage that stands in for this log, if this log has not caught up (I80).
+    /// If this log's lineage has not caught up, the term of the earlier lineage that readers use instead (I80).
     pub fn stand_in(&self) -> Option<u64> {
         let (term, shared) = self.lineage.stand_in()?;
         self.head.as_ref().is_none_or(|head| head.position.complete <= shared).then_some(term)
     }
 
-    /// Returns this log if it has caught up. Otherwise opens its stand-in with `read`.
+    /// Returns this log if its lineage has caught up. Otherwise uses `read` to open the earlier lineage that readers
+    /// use meanwhile.
     pub fn or_stand_in(self, read: impl FnOnce(Lineage) -> RemoteResult<RemoteLog>) -> RemoteResult<RemoteLog> {
         let Some(term) = self.stand_in() else { return Ok(self) };
         let lineage = read_lineage(&self.calls, term)?.ok_or_else(|| self.calls.lost(&numbered(LINEAGES, term)))?;
-        // Use the newer lineage's list of branches, because the stand-in's own list may name branches that have
-        // expired.
+        // Use the newer lineage's list of branches, because the list in the earlier lineage that stands in for it may
+        // name branches that have expired.
         let branches = self.lineage.branches.into_iter().filter(|(branch, _)| *branch != term).collect();
         Ok(RemoteLog { unfinished: Some(self.lineage.term), ..read(Lineage { branches, ..lineage })? })
     }
 
-    /// The starts of the log objects above `from` where the wall clock stepped back, newest first.
+    /// The start addresses of those log objects above `from` in which the wall clock went back, newest first.
     #[cfg(feature = "backup")]
     pub fn clock_steps(&self, from: Lsn) -> RemoteResult<Vec<Lsn>> {
         let mut steps = Vec::new();
@@ -234,7 +240,7 @@ impl RemoteLog {
         Ok(steps)
     }
 
-    /// The log that `lineage` inherits from earlier terms, without `head`.
+    /// The log that `lineage` inherits from earlier terms. Its `head` field is not set.
     pub fn before_term(calls: &Calls, lineage: Lineage) -> RemoteLog {
         RemoteLog {
             calls: calls.clone(),
@@ -350,7 +356,7 @@ impl RemoteLog {
         }
     }
 
-    /// The span that contains the named log object. `None` if that object is not part of this log.
+    /// The range of log of the term that contains the named log object. `None` if that object is not part of this log.
     fn span_of(&self, name: LogObjectName) -> Option<&Span> {
         let span = &self.spans[self.spans.binary_search_by_key(&name.term, |span| span.term).ok()?];
         (span.from..span.to).contains(&name.from).then_some(span)
@@ -381,7 +387,7 @@ impl RemoteLog {
                 let until = std::mem::replace(&mut until, name.from).min(own.to);
                 found.insert(name.from, ListedObject { name, len, until });
             }
-            // Keep the rest of the listing too, since it costs no further request.
+            // Cache the rest of the listed log objects too, since that costs no further request.
             left = left.saturating_sub(1);
             Ok(until > at || left > 0)
         })?;
@@ -514,7 +520,8 @@ impl RemoteLog {
         let mut bytes = 0;
         while at < self.end() && objects.len() < READ_AHEAD_OBJECTS_MAX && bytes < READ_AHEAD_BYTES_MAX / 4 {
             let object = match self.object_at(at, Lsn::MAX) {
-                // The error is reported by the call in which that log object comes first.
+                // Return the log objects that were read so far. The next call starts with the one that has failed, and
+                // reports the error.
                 Err(_) if !objects.is_empty() => break,
                 object => object?,
             };
@@ -622,7 +629,7 @@ impl RemoteLog {
         }
     }
 
-    /// The outline of the manifest at `lsn`, or `None` for the address 0.
+    /// The parts of the manifest at `lsn` that can be read without a key, or `None` for the address 0.
     #[cfg(feature = "backup")]
     pub fn outline(&self, lsn: Lsn) -> RemoteResult<Option<ManifestOutline>> {
         if lsn.is_none() {

@@ -17,7 +17,7 @@ use zerocopy::FromBytes;
 #[cfg(feature = "backup")]
 use zerocopy::IntoBytes;
 
-/// A log object ends once it has this much log.
+/// A log object is full once it has this many bytes of log.
 pub const LOG_MAX: u64 = 8 << 20;
 /// The maximum size of a log object: its last group may fill a frame, and its header may list all epochs of a manifest.
 pub const BYTES_MAX: u64 = LOG_MAX + 2 * format::FRAME;
@@ -34,8 +34,8 @@ pub struct Position {
     pub state: Lsn,
     /// The address of the last manifest.
     pub base: Lsn,
-    /// Log freed by the manifest at this address was not shipped. Only states based on that manifest or a later one are
-    /// complete.
+    /// The log that was freed by the manifest at this address was never shipped. So only states based on that manifest
+    /// or a later one can be restored.
     pub floor: Lsn,
     /// The LSN of the newest state that can be restored from the bucket.
     pub complete: Lsn,
@@ -64,7 +64,7 @@ pub struct LogObjectHeader {
     pub position: Position,
     /// The hash of the audit file's newest line, or zeros.
     pub audit: [u8; 32],
-    /// The epochs from that of `base_before` to that of the last group. The last entry is open.
+    /// The epochs from that of the manifest `base_before` to that of the last group. The last epoch has no end yet.
     pub history: EpochHistory,
     pub groups: Vec<StoredGroup>,
 }

@@ -22,7 +22,8 @@ pub const KEEP: u64 = 7 * 24 * 3600;
 
 #[cfg(feature = "backup")]
 pub const CLAIMS: &str = "claim/";
-/// The prefix of start objects. Each term has one, which decides whether its owner may add to the log.
+/// The name prefix of start objects. Each term has one, and its owner may add to the log only if it creates that object
+/// before a later owner does.
 #[cfg(feature = "backup")]
 pub const STARTS: &str = "start/";
 pub const LINEAGES: &str = "line/";
@@ -34,21 +35,22 @@ pub const CLOCK_STEPS: &str = "clock/";
 /// A reserved value for a branch's age. It marks the branch as the *stand-in*: the log that readers use until the new
 /// lineage has caught up (I80).
 pub const STANDS_IN: u64 = format::NUMBER_LIMIT - 1;
-/// The contents of a *mark*: an object whose name is all that matters.
+/// The contents of a *mark*: an object in the bucket of which only the name matters.
 pub const MARK: &[u8] = b"QUORMARK";
 /// The maximum size of a claim or a lineage, in bytes.
 pub const OBJECT_MAX: u64 = 8 << 20;
 const VERSION: u32 = 1;
-/// The version of a lineage that belongs to a fork, lists forks, or has small blocks. Release 0.3.0 refuses this
+/// The format version of a lineage that belongs to a fork, lists forks, or has small blocks. Release 0.3.0 refuses this
 /// version, and so cannot promote a volume without its forks.
 const WITH_FORKS: u32 = 2;
-/// The version of a synchronous lineage.
+/// The format version of a lineage that uses synchronous commit.
 const WITH_LEASE: u32 = 3;
-/// The version of a lineage with [`Lineage::must_be_closed`]. Release 0.4.0, which would not close the term, refuses
-/// it.
+/// The format version of a lineage with [`Lineage::must_be_closed`]. Release 0.4.0, which would not close the term,
+/// refuses this version.
 const WITH_CLOSING: u32 = 4;
 
-/// The name of a numbered object, such as a claim, a lineage, a restore test's record or a clock step.
+/// The name of a numbered object, such as a claim, a lineage, or the record of a restore test or of a backward jump of
+/// the clock.
 pub fn numbered(prefix: &str, number: u64) -> String {
     format!("{prefix}{:016x}", !number)
 }
@@ -140,9 +142,9 @@ pub fn uuid(bytes: &mut &[u8]) -> Option<Uuid> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClaimPurpose {
     Ship = 0,
-    /// A standby is being promoted, so the previous owner must also stop its commits.
+    /// A standby is being promoted, so the previous owner must stop committing as well as uploading.
     Promote = 1,
-    /// The backup runs only once, so the previous owner continues afterwards.
+    /// The claim is for a backup that runs only once, so the previous owner continues afterwards.
     ShipOnce = 2,
 }
 
@@ -150,7 +152,7 @@ pub enum ClaimPurpose {
 #[cfg(feature = "backup")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Claim {
-    /// A random value, so that no other process writes the same bytes.
+    /// A random value, so that no other process writes an object with the same bytes.
     pub token: Uuid,
     pub volume: Uuid,
     /// The newest epoch that the claiming process knows.
@@ -210,14 +212,14 @@ pub struct Span {
     pub to: Lsn,
 }
 
-/// The end of the log that `spans` have from `term` and earlier terms. Above that address, a later term may have
-/// shipped different log of the same epoch, from a cloned machine.
+/// The address at which the log shipped by `term` and earlier terms ends in `spans`. Above that address, a later term
+/// may have shipped different log of the same epoch, from a cloned machine.
 pub fn end_of_term(spans: &[Span], term: u64) -> Lsn {
     spans.iter().rfind(|span| span.term <= term).map_or(Lsn::NONE, |span| span.to)
 }
 
-/// A lineage: the earlier log that a term builds on. The newest lineage defines the bucket's log, once it has caught
-/// up.
+/// A lineage: the earlier log that a term builds on. The newest lineage defines the bucket's log, once it has *caught
+/// up*: once enough log is shipped to restore a state from it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Lineage {
     pub term: u64,
@@ -232,9 +234,10 @@ pub struct Lineage {
     pub pruned: u64,
     /// When the backup began, in seconds since 1970.
     pub begun: u64,
-    /// The log of earlier terms, in order. This term's log objects follow the last span.
+    /// The ranges of log from earlier terms, in order. This term's log objects follow the last range.
     pub spans: Vec<Span>,
-    /// The terms of truncated lineages that are still kept, each with the backup's age at the truncation.
+    /// The lineages that a later one has cut short, but that are still kept. Each entry has the term, and the backup's
+    /// age when the lineage was cut.
     pub branches: Vec<(u64, u64)>,
     /// The retention period for past states in seconds, if a user has set one.
     pub keep: Option<u64>,
@@ -242,8 +245,8 @@ pub struct Lineage {
     /// The lease period of a synchronous lineage: the bucket has all acknowledged commits, and the owner acknowledges
     /// no others.
     pub lease: Option<Duration>,
-    /// This term's owner or an earlier one confirms log objects without a fence check. Only the mark that closes its
-    /// term stops such an owner, so these marks are never deleted (F13).
+    /// The owner of this term or of an earlier one treats its uploads as final without a fence check. Such an owner is
+    /// stopped only by the object that marks its term as closed, so these objects are never deleted (F13).
     pub must_be_closed: bool,
 }
 
@@ -255,8 +258,8 @@ impl Lineage {
         LogObjectName { term: self.term, from: self.spans.last().map_or(Lsn::NONE, |span| span.to) }
     }
 
-    /// The term of the lineage that readers use until this lineage has caught up (I80), and the end of the log that the
-    /// two share. `None` if it was written without such a stand-in.
+    /// The term of the earlier lineage that readers use until this lineage has caught up (I80), and the end of the log
+    /// that the two share. `None` if there is no such earlier lineage.
     pub fn stand_in(&self) -> Option<(u64, Lsn)> {
         let (term, _) = self.branches.iter().find(|(_, age)| *age == STANDS_IN)?;
         Some((*term, end_of_term(&self.spans, *term)))

@@ -24,7 +24,8 @@ use uuid::Uuid;
 
 /// The maximum number of truncated lineages that are kept as branches.
 const BRANCHES_MAX: usize = 64;
-/// The maximum number of claims before a promotion that `has_replaced` reads, and of lost claims that one run replaces.
+/// The maximum number of claims before a promotion that `has_replaced` reads. The next constant limits how many lost
+/// claims are replaced by placeholders at a time.
 const DEAD_CLAIMS_MAX: usize = 8;
 const LOST_CLAIMS_MAX: usize = 10_000;
 /// The maximum number of old lineages that one term removes. Without permission to delete, each term leaves one more
@@ -35,9 +36,11 @@ const OLD_LINEAGES_MAX: usize = 16;
 const HEAD_BYTES: usize = 12;
 const HEADS_MAX: usize = 4;
 
-/// The contents of a start object created by the term's own owner. A later owner writes [`MARK`] instead.
+/// The contents of a term's start object if the term's own owner has created it. A later owner that closes the term
+/// writes [`MARK`] instead.
 const STARTED: &[u8] = b"QUORTERM";
-/// A new owner gives up after losing this many names to an earlier owner, or after reading the log this many times.
+/// A new owner of the bucket gives up after an earlier owner has been first to create this many objects, or after
+/// reading the log `READS_MAX` times.
 const LOST_NAMES_MAX: usize = 10_000;
 const READS_MAX: usize = 8;
 
@@ -47,7 +50,7 @@ pub struct Claimed {
     term: u64,
     purpose: ClaimPurpose,
     claim: Vec<u8>,
-    /// Whether all earlier owners have been stopped.
+    /// Whether all earlier owners of the bucket have been stopped.
     has_closed: bool,
     reads: usize,
 }
@@ -55,7 +58,8 @@ pub struct Claimed {
 pub struct BucketOwner {
     pub calls: Calls,
     pub lineage: Lineage,
-    /// The names and first bytes of the objects that this owner created last. Kept only for a synchronous lineage.
+    /// The names and first bytes of the objects that this owner of the bucket created last. Kept only for a synchronous
+    /// lineage.
     created: Mutex<VecDeque<(String, Vec<u8>)>>,
 }
 
@@ -66,8 +70,8 @@ pub fn read_claim(calls: &Calls, term: u64) -> RemoteResult<Option<Claim>> {
         .map(|bytes| Claim::decode(&bytes).unwrap_or(Claim::unknown())))
 }
 
-/// Whether the lineage's last promotion took the backup from `volume`. Several claims are read, because some may be
-/// from processes that died.
+/// Whether the lineage's last promotion took the backup away from `volume`. Several of the claims before it are read,
+/// because some may be from processes that died.
 pub fn has_replaced(calls: &Calls, lineage: &Lineage, volume: Uuid) -> RemoteResult<bool> {
     for term in (1..lineage.promoted).rev().take(DEAD_CLAIMS_MAX) {
         if read_claim(calls, term)?.is_some_and(|claim| claim.volume == volume) {
@@ -77,8 +81,8 @@ pub fn has_replaced(calls: &Calls, lineage: &Lineage, volume: Uuid) -> RemoteRes
     Ok(false)
 }
 
-/// Puts a placeholder object under the name of each lost claim up to the term `last`. It stops an earlier owner just as
-/// the claim would.
+/// Creates a placeholder object under the name of each claim that the bucket has lost, up to the term `last`. A
+/// placeholder stops an earlier owner just as the claim would.
 pub fn replace_lost_claims(calls: &Calls, last: u64) -> RemoteResult<()> {
     let mut existing = BTreeSet::new();
     calls.list_each(CLAIMS, "", |name, _| {
@@ -96,7 +100,8 @@ pub fn outbid(calls: &Calls, term: u64, claim: Option<Claim>) -> RemoteError {
     RemoteError::Outbid { bucket: calls.name(), term, by }
 }
 
-/// Uses a newly created claim to test every operation that a backup needs from its object store, except deletion.
+/// Uses a newly created claim object to test every operation that a backup needs from its object store, except
+/// deletion.
 fn test_store(calls: &Calls, term: u64, claim: &[u8]) -> RemoteResult<()> {
     let name = numbered(CLAIMS, term);
     let demand = |is_met: bool, why| if is_met { Ok(()) } else { Err(calls.unfit(why)) };
@@ -107,7 +112,7 @@ fn test_store(calls: &Calls, term: u64, claim: &[u8]) -> RemoteResult<()> {
         listed("")? == Some(claim.len() as u64),
         "it does not list a newly uploaded object with the correct length",
     )?;
-    // A listing must be able to start after a name that exists, and after one that does not.
+    // Test that a listing can start after a name that exists, and after one that does not.
     let begins_right = match calls.list(CLAIMS, &name, 1).and_then(|_| listed(&numbered(CLAIMS, term + 1))) {
         Err(RemoteError::Unfit { .. }) => false,
         found => found?.is_some(),
@@ -177,8 +182,8 @@ impl Claimed {
         Ok(self.has_closed)
     }
 
-    /// Like `close_earlier_terms`, but ignores damage. It is for an owner that ships its whole volume again, and so
-    /// builds on no earlier object.
+    /// Like `close_earlier_terms`, but ignores damaged log. It is for an owner that ships its whole volume again, and
+    /// so builds on no earlier object.
     pub fn close_what_is_left(&mut self, log: Option<&RemoteLog>) -> RemoteResult<()> {
         match self.close_earlier_terms(log) {
             Err(e) if !e.is_damage() => return Err(e),
@@ -187,7 +192,8 @@ impl Claimed {
         Ok(())
     }
 
-    /// Closes a term by putting a mark after its last log object. Returns whether the mark is at the end of `log`.
+    /// Closes a term by creating a marker object under the name of its next log object. Returns whether the marker is
+    /// at the end of `log`.
     fn close_term(&self, log: &RemoteLog) -> RemoteResult<bool> {
         seeded_bug!(TermLeftOpen: return Ok(true));
         let mut next = LogObjectName { term: log.lineage.term, from: log.end() };
@@ -195,15 +201,16 @@ impl Claimed {
             if self.calls.create(&next.to_string(), MARK)? {
                 return Ok(next.from == log.end());
             }
-            // The earlier owner may be far ahead by now, so list its log again.
+            // The earlier owner has created that log object first, and may be far ahead by now, so list its log again.
             let listed = RemoteLog::of(&self.calls, log.lineage.clone())?.end();
             next.from = if listed > next.from { listed } else { log.header(next)?.position.end };
         }
         Err(outbid(&self.calls, log.lineage.term, read_claim(&self.calls, log.lineage.term)?))
     }
 
-    /// Builds the lineage that continues after the log object `last`. `log` must have been read after the claim.
-    /// Without `last`, the whole volume is shipped again. `first` is the lineage that a new backup would get now.
+    /// Builds the lineage that continues after the log object `last`. `log` must have been read after the term was
+    /// claimed. Without `last`, the whole volume is shipped again. `first` is the lineage that a new backup would get
+    /// now.
     pub fn lineage(&self, log: Option<&RemoteLog>, last: Option<&LogObjectHeader>, first: Lineage) -> Lineage {
         let end = last.map_or(Lsn::NONE, |last| last.position.end);
         let mut lineage = log.map_or(first.clone(), |log| Lineage { geometry: first.geometry, ..log.lineage.clone() });
@@ -213,7 +220,8 @@ impl Claimed {
             if end.is_none() {
                 lineage.horizon = Lsn::NONE;
             }
-            // A lineage that has not caught up has no state of its own, so its stand-in is kept.
+            // A lineage that has not caught up has no restorable state of its own, so keep the earlier lineage that
+            // stands in for it.
             let head = if log.stand_in().is_none() { log.head.as_ref() } else { None };
             // A branch's retention period starts now, however long the bucket has been idle.
             let age = |head: Position| head.age + first.begun.saturating_sub(head.uploaded);
@@ -245,8 +253,8 @@ impl Claimed {
         let owner = BucketOwner::new(self.calls, lineage);
         owner.create(&numbered(LINEAGES, self.term), &owner.lineage.encode()?)?;
         owner.create(&numbered(STARTS, self.term), STARTED)?;
-        // Check the fence for a successor from an older release, which does not close earlier terms. If it claims after
-        // this check, it finds the new lineage.
+        // Make a fence check, because a successor that runs an older release does not close earlier terms. If such a
+        // successor claims after this check, it finds the new lineage.
         owner.check_fence()?;
         Ok(owner)
     }
@@ -274,7 +282,8 @@ impl BucketOwner {
         Err(outbid(&self.calls, self.lineage.term + u64::from(is_closed), None))
     }
 
-    /// Fails if the next term is claimed. Success confirms all objects that were created before the call (I74).
+    /// Fails if the next term is claimed. Success proves that all objects created before the call are part of the
+    /// bucket's log (I74).
     pub fn check_fence(&self) -> RemoteResult<()> {
         let next = self.lineage.term + 1;
         match read_claim(&self.calls, next)? {
@@ -283,7 +292,8 @@ impl BucketOwner {
         }
     }
 
-    /// Whether a log object is confirmed only by a fence check (I74), and not by its creation (F13).
+    /// Whether an uploaded log object counts as part of the log only after a fence check (I74), and not as soon as it
+    /// is created (F13).
     pub fn needs_fence_check(&self, has_lease: bool) -> bool {
         seeded_bug!(ObjectWithoutFenceCheck: return false);
         !has_lease || !self.lineage.must_be_closed

@@ -20,8 +20,8 @@ use uuid::Uuid;
 pub struct NeededLog(pub Vec<EpochEntry>);
 
 impl NeededLog {
-    /// All log that the manifest at `horizon` has not freed. This includes all later log, because its last epoch is
-    /// open.
+    /// All log that the manifest at `horizon` has not freed. This includes all later log, because the last epoch in
+    /// that manifest has no end yet.
     pub fn at(log: &RemoteLog, horizon: Lsn) -> RemoteResult<NeededLog> {
         let everything = || vec![EpochEntry { epoch: 1, begin: Lsn::NONE, end: Lsn::MAX }];
         let manifest = log.outline(horizon)?.map(|outline| outline.manifest);
@@ -33,8 +33,8 @@ impl NeededLog {
         &self.0
     }
 
-    /// Removes the spans without needed log from a lineage. The last span stays, because the lineage's own term begins
-    /// at its end.
+    /// Removes from a lineage the ranges of earlier terms that hold no needed log. The last range stays, because the
+    /// lineage's own term begins at its end.
     pub fn trim(&self, lineage: &mut Lineage) {
         let end = lineage.first().from;
         lineage.spans.retain(|span| span.to == end || self.touches(span.from, span.to));
@@ -45,8 +45,9 @@ impl NeededLog {
     }
 }
 
-/// Moves the horizon of `lineage`, which is not written yet, past the states that were shipped up to the age `cutoff`.
-/// `log` is the lineage's log. Returns the log that is still needed, or `None` if nothing has expired.
+/// Moves the horizon of `lineage`, which is not written yet, past the states that were shipped before the backup
+/// reached the age `cutoff`. `log` is the lineage's log. Returns the log that is still needed, or `None` if nothing has
+/// expired.
 pub fn move_horizon(log: &RemoteLog, lineage: &mut Lineage, cutoff: u64) -> RemoteResult<Option<NeededLog>> {
     let end = lineage.first().from;
     let branches = lineage.branches.len();
@@ -58,7 +59,8 @@ pub fn move_horizon(log: &RemoteLog, lineage: &mut Lineage, cutoff: u64) -> Remo
         None => None,
     };
     let old = young.map_or(end, |young| young.name.from).min(end);
-    // A branch that is still kept may need log that a later manifest frees.
+    // Do not move the horizon while a branch is still kept, because the branch may need log that a later manifest
+    // frees.
     let last =
         if old > lineage.horizon && lineage.branches.is_empty() { Some(log.header_below(old)?.position) } else { None };
     if let Some(last) = last
@@ -90,7 +92,8 @@ pub fn delete(calls: &Calls, lineage: &Lineage, needed: &NeededLog, spared: LogO
         };
         let span =
             lineage.spans.iter().find(|span| span.term == name.term && (span.from..span.to).contains(&name.from));
-        // Without the mark that closes its term, a paused owner could create that name again (I73).
+        // Keep the object that marks a term as closed. Without it, a paused owner of that term could create a log
+        // object under the same name (I73).
         let stops_owner = !is_end_marker && len == MARK.len() as u64;
         seeded_bug!(ClosingMarkDeleted: stops_owner = false);
         let is_needed = match span {
@@ -99,7 +102,7 @@ pub fn delete(calls: &Calls, lineage: &Lineage, needed: &NeededLog, spared: LogO
                 let next = above.replace(name).filter(|above| above.term == name.term);
                 needed.touches(name.from, next.map_or(span.to, |next| next.from))
             }
-            // A standby may still be waiting at the mark that closes a term.
+            // A standby may still need the object that marks a term as closed, in order to move on to the next term.
             _ => {
                 !lineage.branches.is_empty()
                     || name.from > lineage.horizon && span.is_none() && is_at_span_end(lineage, name)

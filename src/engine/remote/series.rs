@@ -8,17 +8,17 @@ use crate::health::panics;
 
 pub const RENEWALS: &str = "lease/";
 pub const SITE_TABLES: &str = "sites/";
-/// At least this many objects of a series are kept. A process that may be further behind must list the series before
-/// adding to it.
+/// At least this many of the newest numbered objects in a series are kept. A process that may be further behind must
+/// list the series before adding to it.
 pub const KEPT: u64 = 32;
 
-/// Adds an object to a series. Returns false if another process has taken the number. Old objects are deleted in the
-/// background.
+/// Adds an object to a series of numbered objects. Returns false if another process has taken the number. Old objects
+/// are deleted in the background.
 pub fn add(calls: &Calls, prefix: &str, number: u64, bytes: &[u8]) -> RemoteResult<bool> {
     let is_added = calls.create(&numbered(prefix, number), bytes)?;
     if is_added && number.is_multiple_of(KEPT) && number > KEPT {
-        // Compute the names instead of listing them: in a versioned bucket, a listing scans all objects that were ever
-        // deleted.
+        // Compute the names of the objects instead of listing them: in a versioned bucket, a listing scans all objects
+        // that were ever deleted.
         let old = Vec::from_iter((number - 2 * KEPT + 1..=number - KEPT).map(|old| numbered(prefix, old)));
         let calls = calls.clone();
         // Errors are ignored: `delete_leftovers` finds what is left, and the shipper reports a store that refuses
@@ -28,7 +28,7 @@ pub fn add(calls: &Calls, prefix: &str, number: u64, bytes: &[u8]) -> RemoteResu
     Ok(is_added)
 }
 
-/// Deletes the old objects that have survived a crash or an error.
+/// Deletes the old objects of a series that have survived a crash or an error.
 pub fn delete_leftovers(calls: &Calls) -> RemoteResult<()> {
     for prefix in [RENEWALS, SITE_TABLES] {
         let Some(oldest) = log::highest(calls, prefix)?.checked_sub(2 * KEPT) else { continue };

@@ -14,9 +14,10 @@ use uuid::Uuid;
 pub const SITES_MAX: usize = 64;
 /// The maximum number of characters in a site's name or error.
 const TEXT_MAX: usize = 400;
-/// How often a change of the table is tried when other sites keep storing the next version first.
+/// How many times a site tries to change the table of sites while other sites keep storing the next version first.
 pub const TRIES: usize = 8;
-/// A reader that is more than this many versions behind lists the series instead of reading each version.
+/// A process that is more than this many versions behind on the table of sites lists the versions instead of reading
+/// each one.
 const READS_MAX: u64 = 4;
 
 /// The sites that share a bucket, as they last reported there. See [the manual](crate::manual::sites).
@@ -29,7 +30,7 @@ pub struct Sites {
     pub is_paused: bool,
     /// The primary's keys for TLS and tokens, encrypted under the volume's key. Empty if the primary has shared none.
     pub(crate) secrets: Vec<u8>,
-    /// The number of the object that holds this table, or 0 if there is none.
+    /// The number of the object that holds this version of the table of sites, or 0 if there is none.
     pub(crate) version: u64,
 }
 
@@ -51,14 +52,15 @@ pub struct SiteRecord {
     pub error: Option<String>,
     /// The site is still catching up, or finding out whether it could take over.
     pub is_starting: bool,
-    /// Another site has seen this one miss three reports.
+    /// Another site has seen this one miss three updates of its record in the table of sites.
     pub is_silent: bool,
     /// The site was the primary, and has stopped shipping its log to this bucket.
     pub has_left: bool,
-    /// The site could not serve as the primary, and no site has served steadily since.
+    /// The site has failed to serve as the primary, and no primary has served long enough since then to clear this
+    /// flag.
     pub(crate) has_failed: bool,
     pub(crate) term: u64,
-    /// The version of the table in which the site last wrote this record.
+    /// The version of the table of sites in which the site last wrote this record.
     pub(crate) version: u64,
     /// A random value chosen by the reporting process. It distinguishes two machines with copies of one volume.
     pub(crate) process: Uuid,
@@ -70,8 +72,8 @@ impl SiteRecord {
         self.why_not_ready().is_none()
     }
 
-    /// Whether the site is a standby that reports and has no error. It may still be starting, or need a manual
-    /// promotion.
+    /// Whether the site is a standby that keeps updating its record and has no error. It may still be starting, or need
+    /// a manual promotion.
     #[doc(hidden)]
     pub fn is_running_standby(&self) -> bool {
         !self.is_primary && !self.is_silent && self.error.is_none()
@@ -165,7 +167,8 @@ impl Sites {
         self.records.iter().find(|record| record.volume == volume)
     }
 
-    /// Reads the newest version of the table. If that is damaged, the contents of the last good version are used.
+    /// Reads the newest version of the table of sites. If that is damaged, the contents of the last good version are
+    /// used.
     pub(crate) fn list(calls: &Calls) -> RemoteResult<Sites> {
         let newest = log::highest(calls, SITE_TABLES)?;
         for version in (1..=newest).rev().take(TRIES) {
@@ -178,8 +181,8 @@ impl Sites {
         Ok(Sites { version: newest, ..Sites::default() })
     }
 
-    /// Like `list`, for a process that knows this table. A directory whose disk is away lists nothing, which must not pass
-    /// for an empty table.
+    /// Like `list`, for a process that has already read this table of sites. A directory whose disk is unavailable
+    /// lists nothing, and that must not be mistaken for an empty table.
     pub(crate) fn list_again(&self, calls: &Calls) -> RemoteResult<Sites> {
         let listed = Sites::list(calls)?;
         if listed.version > 0 || self.version == 0 {
@@ -188,11 +191,11 @@ impl Sites {
         if log::highest(calls, objects::LINEAGES)? == 0 {
             return Err(calls.unavailable("list", "the table of sites", &std::io::ErrorKind::NotFound.into()));
         }
-        // List the table again, because the bucket's disk may have come back between the two requests.
+        // List the table of sites again, because the bucket's disk may have come back between the two requests.
         Sites::list(calls)
     }
 
-    /// Updates the table to the newest version, usually with one request.
+    /// Updates the table of sites to the newest version, usually with one request.
     pub(crate) fn refresh(&mut self, calls: &Calls) -> RemoteResult<()> {
         for version in self.version + 1..=self.version + READS_MAX {
             let Some(bytes) = calls.read(&numbered(SITE_TABLES, version), 0..OBJECT_MAX)? else { return Ok(()) };
@@ -202,23 +205,25 @@ impl Sites {
         Ok(())
     }
 
-    /// Stores this table under its `version`, which must be the next one. Returns false if another site was faster.
+    /// Stores this table of sites under its `version`, which must be the next one. Returns false if another site was
+    /// faster.
     pub(crate) fn store(&self, calls: &Calls) -> RemoteResult<bool> {
-        // Never write into an empty mount point, or under an old version number whose object was deleted.
+        // Check that the previous version of the table of sites still exists, or else that the bucket has a backup.
+        // This avoids writing into an empty mount point, or reusing the number of a deleted version.
         if self.version > 1 {
             calls.read_required(&numbered(SITE_TABLES, self.version - 1), 0..1)?;
         } else if log::highest(calls, objects::LINEAGES)? == 0 {
             return Err(RemoteError::NoBackup { bucket: calls.name() });
         } else if log::highest(calls, SITE_TABLES)? > 1 {
-            // Later versions exist, so the bucket was unavailable when this process found no table. Starting again at
-            // version 1 would give the sites two separate tables.
+            // Later versions of the table of sites exist, so the bucket was unavailable when this process found none.
+            // Starting again at version 1 would give the sites two separate tables.
             return Err(calls.lost(&numbered(SITE_TABLES, 1)));
         }
         series::add(calls, SITE_TABLES, self.version, &self.encode())
     }
 }
 
-/// The error after other sites have won all [`TRIES`] attempts to change the table.
+/// The error after other sites have been faster in all [`TRIES`] attempts to change the table of sites.
 pub fn overtaken(calls: &Calls) -> RemoteError {
     calls.unavailable("update", "the table of sites", &std::io::Error::other("other sites keep changing it"))
 }

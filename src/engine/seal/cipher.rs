@@ -45,7 +45,7 @@ pub fn wrap(key: &Secret, associated: &[u8], mut keys: Secret) -> Vec<u8> {
     [keys.bytes(), &tag].concat()
 }
 
-/// The `count` keys that [`wrap`] has encrypted.
+/// Decrypts the `count` keys that [`wrap`] has encrypted.
 pub fn unwrap(key: &Secret, associated: &[u8], wrapped: &[u8], count: usize) -> Option<Secret> {
     let (text, tag) = wrapped.split_last_chunk().filter(|(text, _)| text.len() == 32 * count)?;
     let mut keys = Secret::copy(text);

@@ -10,12 +10,12 @@ use crate::engine::seal::keyring::KeyList;
 /// Where a fork's newest data key comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ForkKey {
-    /// The key is derived from the root's newest data key, or neither volume is encrypted.
+    /// The fork's data key is derived from the root volume's newest data key, or neither volume is encrypted.
     Present,
-    /// A change of the root's keys has not reached the fork, or is unfinished in the fork.
+    /// A key change of the root volume has not reached the fork, or is unfinished in the fork.
     Former,
-    /// The root lacks the key: release 0.3.0 generated it at random, or the root is in an older state. Only the user
-    /// keys that the fork lists can unwrap it.
+    /// The fork's data key is not derived from a key of its root volume: release 0.3.0 generated it at random, or the
+    /// root is in an older state. Only the user keys that the fork lists can unwrap it.
     Own { has_same_user_keys: bool },
 }
 

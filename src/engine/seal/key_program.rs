@@ -23,7 +23,8 @@ const DATA_KEY_BYTES: usize = 48;
 const OUTPUT_MAX: usize = WRAPPED_MAX - DATA_KEY_BYTES;
 /// The most intermediate keys that are cached for a program. Each takes a page of memory.
 const CACHED_MAX: usize = 256;
-/// A failed unwrap is not repeated within this time. A command opens a volume several times, and a member retries.
+/// A key that has failed to unwrap is not sent to the key service again within this time. Otherwise there would be many
+/// such calls, because a command opens a volume several times, and a member retries.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The key programs and their cached keys. All handles share them, so that a process can reopen a volume while the key
@@ -92,7 +93,8 @@ impl KeyProgram {
         cached.truncate(CACHED_MAX);
     }
 
-    /// Generates an intermediate key, has the service wrap it, and checks that the service can unwrap it.
+    /// Generates an intermediate key (which wraps a data key), has the key service wrap it, and checks that the service
+    /// can unwrap it.
     fn draw(&self, number: u32) -> Result<IntermediateKey, KeyFault> {
         let line = RawKey::draw_line().map_err(|e| KeyFault::Unavailable(e.to_string()))?;
         let digits = line.bytes().trim_ascii();
@@ -109,7 +111,7 @@ impl KeyProgram {
         Ok(key)
     }
 
-    /// Asks the service for an intermediate key.
+    /// Asks the key service to unwrap an intermediate key, which in turn wraps a data key.
     fn fetch(&self, wrapped: &[u8]) -> Result<Arc<dyn KeyProvider>, KeyFault> {
         let is_recent = |failed: &&FailedUnwrap| failed.wrapped == wrapped && clock::since(failed.at) < RETRY_DELAY;
         if let Some(failed) = self.failed.lock().as_ref().filter(is_recent) {

@@ -28,7 +28,7 @@ pub fn has_unlocked_volume() -> bool {
     HAS_UNLOCKED_VOLUME.load(Ordering::Acquire)
 }
 
-/// The keys of one handle. The default value has none, and shows only what can be read without a key.
+/// The keys of one handle of a volume. The default value has none, and allows reading only what needs no key.
 #[derive(Default)]
 pub struct KeyStore {
     pub user_keys: Mutex<Option<Keys>>,
@@ -71,7 +71,7 @@ impl KeyStore {
         *self.user_keys.lock() = keys;
     }
 
-    /// Lets a named fork be unlocked by the data keys of its root, so that no provider is asked.
+    /// Lets a named fork be unlocked by the data keys of its root volume, so that no key provider is asked.
     pub fn set_root(&self, root: Arc<Keyring>) {
         self.root.get_or_init(|| root);
     }
@@ -88,7 +88,8 @@ impl KeyStore {
     pub fn matching_keys(&self) -> Result<Option<Keys>, KeyError> {
         self.check_key()?;
         let Some(list) = self.list() else { return Ok(None) };
-        // The handle may have been given keys that the volume no longer has.
+        // Keep only the user keys that still open the volume: the handle may have been given some that were removed
+        // since.
         let mut own = self.user_keys.lock().clone().map_or_else(Vec::new, |keys| keys.0);
         let is_of_root = |id: String| list.wrapped.contains(&(id, Vec::new()));
         let mut refusal = KeyError::Missing { needed: list.ids() };
@@ -189,7 +190,8 @@ impl KeyStore {
         let ring = self.ring.load();
         let ring = match (&*ring, record.fields.kind) {
             (Some(ring), RecordKind::Sealed) => ring,
-            // An encrypted record but no keyring: the volume was encrypted after this handle read its manifest.
+            // The record is encrypted, but this handle has no keyring: the volume was encrypted after the handle read
+            // its manifest.
             (None, RecordKind::Sealed) if self.needs_key => return Err(RecordFault::Seal),
             (None, RecordKind::Sealed) => return Ok(f(&sealed::without_key(record), None)),
             (None, _) | (_, RecordKind::Filler) => return Ok(f(record, None)),

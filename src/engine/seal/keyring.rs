@@ -135,7 +135,8 @@ impl Keyring {
         let mut list = KeyList { newest, wrapped: Vec::new(), older: Vec::new() };
         for source in &keys.0 {
             let key = source()?;
-            // Test the unwrap, because a provider that may encrypt but not decrypt would lock the user out.
+            // Check that the key provider can also unwrap the key, because a provider that may encrypt but not decrypt
+            // would lock the user out.
             let wrapped = key.wrap(&newest, secret.key()).and_then(|wrapped| {
                 if key.unwrap(&newest, &wrapped)?.key() == secret.key() { Ok(wrapped) } else { Err(KeyFault::Wrong) }
             });
@@ -171,7 +172,7 @@ impl Keyring {
         Keyring { list, newest: Arc::new(secret), older: Vec::new() }
     }
 
-    /// A data key of this volume, or of a fork of which it is the root.
+    /// Returns a data key of this volume, or derives the data key of one of the forks below it.
     pub fn key_for(&self, of: KeyUse) -> Option<Arc<Secret>> {
         if of.number == PLAIN {
             return None;
@@ -191,7 +192,7 @@ impl Keyring {
         self.list.older.push((number, Lsn::MAX));
         self.older.push(secret);
         if let Some(at) = self.list.older.iter().position(|(older, _)| *older == self.list.newest.number) {
-            // A fork returns to an older data key if its root was restored to an older state.
+            // A fork goes back to an older data key if its root volume was restored to an older state.
             self.list.older.remove(at);
             if self.older.remove(at).key() != self.newest.key() {
                 return Err(KeyError::Limit("the randomly chosen key number is already in use; try again"));
@@ -261,7 +262,7 @@ impl Keyring {
         Ok(bytes)
     }
 
-    /// Checks the list, and unwraps the older data keys.
+    /// Unwraps the older data keys, which also verifies that `list` is unchanged.
     pub fn unlock(list: KeyList, wrapped: &[u8], newest: Arc<Secret>) -> Result<Keyring, KeyError> {
         let all = cipher::unwrap(&wrapping(&newest, list.newest.log), &list.encode(), wrapped, list.older.len());
         let older = all.ok_or(KeyError::Damaged)?.bytes().chunks(32).map(|key| Arc::new(Secret::copy(key))).collect();

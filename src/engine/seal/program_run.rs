@@ -41,8 +41,8 @@ pub(super) enum ProgramFault {
 /// Runs a key program, and returns its standard output. The input must fit into a pipe.
 pub(super) fn run(program: &Path, operation: &str, input: &[u8], output_max: usize) -> Result<Secret, ProgramFault> {
     let mut group = ProcessGroup::new()?;
-    // Write the input before the program starts, so that it cannot raise SIGPIPE. The host application may not ignore
-    // that signal.
+    // Write the key program's input before the program starts, so that the write cannot raise SIGPIPE. The host
+    // application might not be ignoring that signal.
     let (stdin, mut feed) = io::pipe()?;
     feed.write_all(input)?;
     drop(feed);
@@ -82,8 +82,8 @@ fn quote(stderr: &[u8]) -> String {
 
 /// A process group that is killed when this value is dropped, or when this process dies.
 struct ProcessGroup {
-    /// A shell that kills the group when its pipe from this process closes. It also keeps the group's id from being
-    /// reused.
+    /// A shell that kills the process group when its pipe from this process closes. It also keeps the process group's
+    /// id from being reused.
     leader: Child,
     program: Option<Child>,
 }
@@ -99,10 +99,10 @@ impl ProcessGroup {
 
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        // These calls fail only for processes that have ended, or have changed their user.
+        // These system calls fail only for processes that have ended, or have changed their user.
         let _ = kill_process_group(Pid::from_child(&self.leader), Signal::KILL);
         for child in self.program.iter_mut().chain([&mut self.leader]) {
-            // The program may have left the group.
+            // Kill the key program directly too, because it may have left the process group.
             if child.kill().is_ok() {
                 let _ = child.wait();
             }

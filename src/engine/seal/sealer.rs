@@ -58,7 +58,7 @@ impl Sealer {
         f: impl FnOnce(&Record<'_>, Option<&Bytes>) -> R,
     ) -> Result<R, RecordFault> {
         let parts = SealedParts::of(outer.payload)?;
-        // Checksum, length, LSN and epoch are the outer record's.
+        // The decrypted record takes its checksum, length, LSN and epoch from the encrypted record that contains it.
         let mut plain = [&outer.payload[..HEADER - OVERHEAD], parts.text].concat();
         let text = &mut plain[HEADER - OVERHEAD..];
         cipher::open(&self.key, &nonce(outer.lsn), &parts.associated(), text, &parts.tag).ok_or(RecordFault::Seal)?;

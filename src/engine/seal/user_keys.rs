@@ -17,7 +17,8 @@ use std::sync::{Arc, OnceLock};
 
 /// Key files and passphrase files must be shorter than this many bytes.
 const FILE_MAX: usize = 4096;
-/// KiB of memory, passes and lanes of Argon2id: the second choice of RFC 9106. They are part of the format.
+/// The parameters of Argon2id: KiB of memory, passes and lanes. They are the second set that RFC 9106 recommends, and
+/// are part of the format.
 const ARGON2: (u32, u32, u32) = (64 << 10, 3, 4);
 const SALT: usize = 16;
 
@@ -53,7 +54,8 @@ impl Keys {
     /// [The manual](crate::manual::key_services) describes the program, and has recipes.
     pub fn program(path: impl Into<PathBuf>) -> Keys {
         let path = path.into();
-        // The process may change its directory. A failure is reported when the key is used.
+        // Make the path absolute, because the process may change its working directory. If that fails, the error is
+        // reported when the key is used.
         let path = std::path::absolute(&path).unwrap_or(path);
         Keys::from(format!("program:{}", path.display()), move || key_program::load(&path))
     }
@@ -68,7 +70,7 @@ impl Keys {
             (_, Some(path)) => Keys::in_file(path.into(), |text| {
                 Passphrase::parse(without_mark(text).split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default())
             }),
-            // An existing key file takes precedence, because earlier releases accept file names that start with
+            // If a key file with this name exists, use it, because earlier releases accept file names that start with
             // `program:`.
             _ if name.is_file() => Keys::file(&name),
             _ => match after_prefix(b"program:") {
@@ -114,7 +116,7 @@ fn without_key(name: String) -> String {
     if is_key { "(a name that looks like a key itself)".into() } else { name }
 }
 
-/// Reads a file without a copy in ordinary memory.
+/// Reads a file that holds a secret, without leaving a copy in ordinary memory.
 fn read(path: &Path) -> io::Result<Secret> {
     let mut file = File::open(path)?;
     let mut text = Secret::zeroed(FILE_MAX);

@@ -1,5 +1,5 @@
-//! Decides whether a volume may continue a bucket's log, and from which log object (I75 and I80). The shipper and the
-//! explorer both call this module.
+//! Decides whether a volume may continue a bucket's log, and from which log object (I75 and I80). Both the shipper and
+//! the protocol's tests (the explorer) call this module.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
@@ -55,7 +55,7 @@ impl LocalLog for &dyn Origin {
     }
 }
 
-/// A volume that wants the next term.
+/// A volume that wants to claim the next term in a bucket.
 pub struct Claimant<'a> {
     pub calls: &'a Calls,
     pub own: &'a dyn LocalLog,
@@ -64,7 +64,8 @@ pub struct Claimant<'a> {
     pub shipped: Lsn,
     pub adopt: bool,
     pub anew: bool,
-    /// The address up to which the volume's lineage needs log in order to catch up (I80).
+    /// The address up to which the volume's new lineage needs log before it counts as caught up, and readers use it
+    /// (I80).
     pub goal: Lsn,
 }
 
@@ -160,7 +161,8 @@ impl Claimant<'_> {
             && ownership::has_replaced(self.calls, lineage, own)?)
     }
 
-    /// Fails unless this volume may finish a lineage that has not caught up, and thereby replace its stand-in.
+    /// Fails unless this volume may finish a lineage that has not caught up. Finishing it replaces the earlier lineage
+    /// that readers use meanwhile.
     fn check_stand_in(&self, term: u64, is_mine: bool) -> BackupResult<()> {
         if is_mine && !self.goal.is_none() {
             return Ok(());
@@ -185,7 +187,7 @@ impl Claimant<'_> {
         }
     }
 
-    /// Fails if the unreadable newest lineage belongs to another volume, according to its claim.
+    /// Fails if the newest lineage, which cannot be read, belongs to another volume according to the claim of its term.
     fn check_last_claim(&self) -> BackupResult<()> {
         let term = log::highest(self.calls, LINEAGES)?.max(log::shipped_term(self.calls)?);
         let owner =
@@ -212,7 +214,8 @@ impl Claimant<'_> {
         }
     }
 
-    /// The address up to which a lineage that continues from `position` must ship in order to catch up (I80).
+    /// The address up to which a new lineage that continues from `position` must ship log before it counts as caught
+    /// up, and readers use it (I80).
     pub fn next_goal(&self, log: Option<&RemoteLog>, position: &Position) -> BackupResult<Lsn> {
         let continues = log.is_some_and(|log| log.end() == position.end);
         let has_caught_up = !position.complete.is_none() && log.is_some_and(|log| log.stand_in().is_none());
@@ -241,8 +244,9 @@ impl Claimant<'_> {
         Ok(lineage)
     }
 
-    /// Records when each branch of a new lineage was cut off, which starts its retention period. A log that the lineage
-    /// truncates stays in effect, as its *stand-in*, until the lineage has caught up.
+    /// Records when each branch of a new lineage was cut off, which starts the branch's retention period. If the new
+    /// lineage cuts off part of the current log, readers keep using the current log (the *stand-in*) until the new
+    /// lineage has caught up.
     fn date_branches(&self, lineage: &mut Lineage, log: &RemoteLog, now: u64) -> BackupResult<()> {
         let has_more = next_range(&self.own.history(), lineage.first().from, self.goal).is_some();
         let has_state = log.head.as_ref().is_some_and(|head| !head.position.complete.is_none());
@@ -253,7 +257,7 @@ impl Claimant<'_> {
             && log.stand_in().is_none()
         {
             match log.search(shared, |object| object.position.complete > shared) {
-                // If the search meets damage, the branch's retention period starts now.
+                // If the search in the bucket finds damaged log, the branch's retention period starts now.
                 Err(e) if e.is_damage() => (),
                 first => replaced = first?.map(|first| (term, first.position.age)),
             }

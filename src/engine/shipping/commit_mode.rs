@@ -1,6 +1,6 @@
-//! Opens a synchronous volume, and switches the commit mode. The slots become synchronous before the lineage in the
-//! bucket does, and stay so until after it has stopped (F11, F12). A standby therefore never takes over automatically
-//! from a writer that acknowledges local-only commits.
+//! Opens a synchronous volume, and switches the commit mode. Synchronous commit is switched on in the slots before the
+//! bucket's lineage, and switched off in the lineage before the slots (F11, F12). A standby therefore never takes over
+//! automatically from a writer that acknowledges commits which the bucket lacks.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
@@ -44,7 +44,7 @@ fn backup_of(options: &Options, note: Option<&BackupNote>) -> RemoteResult<Backu
     }
     let note = note.ok_or_else(|| refuse("its bucket", UNKNOWN))?;
     let bucket = Bucket::url(&note.bucket).map_err(|e| refuse(&note.bucket, format!("{UNKNOWN} ({e})")))?;
-    // Allow unencrypted pages: either this bucket was already allowed to hold them, or the volume has none.
+    // Allow uploading unencrypted pages: either this bucket was already allowed to hold them, or the volume has none.
     Ok(Backup::to(bucket).rpo(note.rpo).hold(note.hold).late(note.late).plain(true))
 }
 
@@ -81,14 +81,15 @@ fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(),
             .clone()?
             .is_none_or(|lineage| lineage.lease.is_none() || lineage.geometry.volume != newest.geometry.volume)
     {
-        // The standbys of the original bucket would take over while this writer is running.
+        // Refuse a different bucket: the standbys of the original bucket would take over while this writer is running.
         return Err(refuse(&note.bucket, format!("and {} is another backup", calls.name())).into());
     }
     let check = || {
         let lineage = lineage?.ok_or(RemoteError::Vanished { bucket: calls.name(), shipped })?;
         fence_if_replaced(azs, newest.geometry.volume, &calls, &lineage, options)?;
         if newest.history.entries().len() > ENTRIES_MAX / 4 * 3 {
-            // Only a checkpoint shortens the epoch history, and a checkpoint needs the bucket.
+            // Refuse to add another epoch to a history that is nearly full. Only a checkpoint shortens the history, and
+            // a checkpoint needs the bucket to accept uploads.
             return Err(refuse(
                 &calls.name(),
                 "which has accepted nothing from hundreds of successive writers, so synchronous mode can only be \
@@ -109,12 +110,12 @@ fn note_failure(azs: &Azs, error: &OpenError) {
     {
         let written_us = micros_of(wall_now()).max(note.written_us + 1);
         let note = BackupNote { is_away: true, error: Some(error.to_string()), written_us, ..(*note).clone() };
-        // A failure to write the note is ignored, so that the caller gets the original error.
+        // A failure to write the backup note is ignored, so that the caller gets the original error.
         drop(backup_files::write(azs, &note));
     }
 }
 
-/// Takes a term and ships the recovered log, before the volume shows anything (F5).
+/// Takes a term and ships the recovered log, before anything can be read from the volume (F5).
 fn start_shipping(volume: &OpenVolume) -> Result<(), OpenError> {
     let w = &volume.writer;
     own_writer::start(volume, backup_of(&w.options, volume.azs().and_then(|azs| azs.backup.note.as_deref()))?);
@@ -178,7 +179,7 @@ pub fn set(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
     if wanted.is_none() { switch_off(volume, false) } else { Ok(()) }
 }
 
-/// Like `set`, for a request from another process, which has already shipped most of the log.
+/// Like `set`, but on behalf of another process, which has already shipped most of the log.
 pub fn set_by_name(
     volume: &OpenVolume,
     bucket: &str,
@@ -202,7 +203,8 @@ fn catch_up(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
     lease::test_races(&Calls(backup.bucket.clone()))?;
     let end = w.tickets.vdl();
     let is_shipped = || w.backup.wait_shipped(end, Duration::ZERO).is_ok();
-    // Requesting lineage settings makes the shipper take a term, and not yield it to other backups of the volume.
+    // Ask the shipper for lineage settings, because that makes it take a term and not give the bucket up to other
+    // backups of the volume.
     w.backup.mode().set_plan(None, backup.keep);
     if !w.backup.has_shipper() {
         own_writer::start(volume, backup.clone());

@@ -18,7 +18,8 @@ pub fn holds((history, end): LogExtent<'_>, object: &LogObjectHeader) -> bool {
             || history.may_have_forgotten(last.epoch, EPOCHS_LISTED))
 }
 
-/// Whether each of two logs has something that the other one lacks. A log that is only behind has not diverged.
+/// Whether two logs have diverged: each has something that the other one lacks. A log that is only behind has not
+/// diverged.
 pub fn have_diverged(a: LogExtent<'_>, b: LogExtent<'_>) -> bool {
     let lacks = |own: &EpochHistory, (other, end): LogExtent<'_>| {
         let last = other.entries().iter().rfind(|entry| entry.begin < entry.end.min(end));

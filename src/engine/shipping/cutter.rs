@@ -1,5 +1,5 @@
-//! Cuts a volume's log into log objects. Log that the volume has freed is left out, and the object's `floor` records
-//! that.
+//! Cuts a volume's log into log objects. Log that the volume has freed is left out. An object's `floor` then records
+//! the address below which no state can be restored.
 
 use crate::base::lsn::{Lsn, PageId, format};
 use crate::engine::checkpoint::freed::FreedRanges;
@@ -23,9 +23,9 @@ pub struct CutLogObject {
 
 #[derive(Default)]
 pub struct Cutter {
-    /// The address of a manifest, and the ranges that are left out because that manifest frees them.
+    /// The address of a manifest, and the ranges of log that are not shipped because that manifest frees them.
     skip: (Lsn, FreedRanges),
-    /// No new state is declared complete until the log up to this address is shipped (I80).
+    /// No new state is declared restorable until the log up to this address is shipped (I80).
     pub goal: Lsn,
 }
 
@@ -38,14 +38,14 @@ pub struct HeaderFields {
 }
 
 impl Cutter {
-    /// A cutter that continues from `position`. While the bucket has no complete state to build on, it leaves out all
-    /// log that has been freed so far.
+    /// Prepares to cut the log after `position` into log objects. While the bucket has no complete state to build on,
+    /// all log that has been freed so far is left out.
     pub fn new(reader: &LogReader, position: &Position, goal: Lsn) -> Cutter {
         let is_seeding = position.end.is_none() || position.base < position.floor;
         Cutter { skip: if is_seeding { reader.newest_manifest() } else { Default::default() }, goal }
     }
 
-    /// Cuts the log object that follows `before`, with about `bytes_max` bytes of groups that begin below `durable`.
+    /// Builds the log object that follows `before`, with about `bytes_max` bytes of groups that begin below `durable`.
     /// `None` if there are no such groups.
     pub fn cut(
         &mut self,
@@ -110,7 +110,7 @@ impl Cutter {
     }
 }
 
-/// The epochs from the one that contains `from` to the one that contains `last`. The last entry is left open.
+/// The epochs from the one that contains `from` to the one that contains `last`. The last epoch is given no end.
 fn epochs_of(history: &EpochHistory, from: Lsn, last: Lsn) -> EpochHistory {
     let all = history.up_to(last + 1);
     EpochHistory::from_entries(all.since(from).to_vec()).unwrap_or(all)

@@ -24,7 +24,7 @@ pub enum BackupError {
     /// A restore test (drill) found that the bucket's data differs from the volume's.
     #[error("page {page} at LSN {lsn} {DIFFERS}; report this, and run `backup run --anew`")]
     Differs {
-        /// The page that differs.
+        /// The page that differs between the volume and the bucket.
         page: PageId,
         /// The LSN of the state that was compared.
         lsn: Lsn,
@@ -38,10 +38,10 @@ pub enum BackupError {
     /// The volume cannot be written.
     #[error(transparent)]
     Write(#[from] WriteError),
-    /// A state cannot be reconstructed.
+    /// A past state of the volume cannot be reconstructed.
     #[error(transparent)]
     History(HistoryError),
-    /// The volume's writer cannot be followed.
+    /// Following the volume's writer as a member has failed.
     #[error(transparent)]
     Follow(#[from] FollowError),
     /// All settled commits were shipped, but the log ends in unsettled ones that may have been acknowledged. These were

@@ -42,14 +42,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// Every this many polls that find nothing, a standby also checks for a new term, because the closing mark may have
-/// been deleted.
+/// After this many polls that find nothing, a standby also checks for a new term, because the object that marks the old
+/// term as closed may have been deleted.
 const FENCE_CHECK_EVERY: u64 = 60;
-/// A poll that is this much overdue also checks the fence, because the next log object may have been created and lost
-/// meanwhile.
+/// A standby whose poll is this much overdue also checks for a newer claim, because the next log object may have been
+/// created and lost meanwhile.
 const POLL_OVERDUE_AFTER: Duration = Duration::from_secs(1);
-/// A standby is behind if it has found at least three log objects in a row, and spent this long on their requests. It
-/// then lists the log objects and fetches many at once.
+/// A standby counts as behind if it has found at least three new log objects in a row, and has spent this long on
+/// reading them. It then lists the log objects and fetches many at once.
 const ONE_BY_ONE_MAX: Duration = Duration::from_millis(250);
 
 pub struct Following<M = Mirror> {
@@ -319,7 +319,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             let may_discard = (is_given_up || is_replaced) && !options.keeps_acknowledged;
             former_writer::give_up(azs, &self.log.calls.0, may_discard, options)?;
             self.mirror.shipped = note.map_or(Lsn::MAX, |n| n.shipped.min(end_of_term(&self.log.spans, n.term)));
-            // The fence prevents the volume from accidentally becoming a writer again.
+            // Record the volume as fenced, so that it cannot accidentally become a writer again.
             let fence = BackupNote { bucket, shipped: common, is_fenced: true, ..BackupNote::default() };
             backup_files::write(&self.mirror.azs, &fence)?;
         }
@@ -356,8 +356,8 @@ impl<M: StandbyVolume> Following<M> {
         }
     }
 
-    /// The end of the log that a volume and the bucket share, and whether the bucket is behind the volume or has no
-    /// complete state.
+    /// Returns the address up to which a volume and the bucket have the same log, and whether the bucket is behind the
+    /// volume or has no complete state.
     fn compare(&self, own: LogExtent<'_>) -> BackupResult<(Lsn, bool)> {
         let Some(head) = &self.log.head else { return Ok((Lsn::NONE, true)) };
         let position = head.position;
@@ -437,9 +437,9 @@ impl<M: StandbyVolume> Following<M> {
         Ok(false)
     }
 
-    /// Whether the log really ends at the missing object `next`. That object may instead be lost, or the bucket emptied
-    /// or unmounted. Requests cost money except in a directory, so other object stores are checked only along with a
-    /// fence check.
+    /// Whether the log really ends at the missing object `next`. That object may instead be lost, or the bucket may be
+    /// emptied or unmounted. A bucket in a directory is always checked. Requests to other object stores cost money, so
+    /// they are checked only along with a fence check.
     fn ends_at(&self, next: LogObjectName, is_fence_check: bool) -> BackupResult<bool> {
         let calls = &self.log.calls;
         if is_fence_check && log::newest_name(calls, next.term)?.is_some_and(|newest| newest > next) {
@@ -448,8 +448,8 @@ impl<M: StandbyVolume> Following<M> {
         Ok(!is_fence_check && !calls.0.is_local() || calls.read(&numbered(LINEAGES, next.term), 0..1)?.is_some())
     }
 
-    /// Records a wait for the claimed `term` to get a lineage that has caught up. No log can be trusted until then.
-    /// Fails once the wait has lasted for `stall_max`.
+    /// Records that the standby is waiting until the claimed `term` has a lineage that has caught up. Until then no log
+    /// in the bucket can be trusted. Fails once the wait has lasted for `stall_max`.
     fn wait_for_claim(&mut self, term: u64) -> BackupResult<()> {
         let now = clock::now();
         let since = match self.claimed {
@@ -510,15 +510,15 @@ impl<M: StandbyVolume> Following<M> {
         if self.mirror.state().term != term {
             self.mirror.enter_term(term)?;
         }
-        // If no log object is known to be completely written, reread the one that contains the volume's end, because it
-        // may be only partly written.
+        // If no log object is known to be completely written to the slots, reread the one that contains the volume's
+        // end, because it may be only partly written.
         let mut at = self.last.as_ref().map_or(Lsn(self.mirror.state().end.0 - 1), |last| last.position.end);
         let mut fetched = Vec::new().into_iter();
         while at < self.log.end() {
             if fetched.len() == 0 && (at > self.log.lineage.horizon || self.log.lineage.horizon.is_none()) {
                 fetched = M::fetch(&self.log, at)?.into_iter();
-                // Check the fence after the fetch: a replaced owner may have created a log object under a name that had
-                // been pruned.
+                // Check for a newer claim after fetching: a replaced owner may have created a log object under the name
+                // of one that had expired and been deleted.
                 if !log::is_newest(&self.log.calls, claimed)? {
                     return Ok(CatchUp::Outbid);
                 }

@@ -12,7 +12,8 @@ mod upload;
 
 use uuid::Uuid;
 
-/// The maximum number of forks that a backup or a standby keeps open at once. If there are more, they take turns.
+/// The maximum number of forks that a backup or a standby keeps open at once. If there are more, they are opened in
+/// rotation.
 const OPEN_MAX: usize = 8;
 /// The maximum number of levels of forks that are read from a bucket. The limit also ends a cycle in the lists of
 /// forks.

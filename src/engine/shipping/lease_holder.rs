@@ -1,8 +1,9 @@
-//! Renews a writer's lease, and offers its role to another site. [`HolderState`] decides, and is pure. The lease holder
-//! has its own thread, so that a long upload or a new term does not delay a renewal.
+//! Renews a writer's lease, and offers the primary role to another site. [`HolderState`] makes the decisions, and does
+//! no I/O. This work has its own thread, so that a long upload or a new term does not delay a renewal.
 //!
-//! An offer is a renewal without a length. The writer ends its lease first, and stays open. If the standby takes over,
-//! the writer is fenced as in any failover. Otherwise it renews the lease again, and has lost only a few seconds (F14).
+//! An offer is a renewal without a lease period. The writer ends its lease first, and stays open. If the standby takes
+//! over, the writer is fenced as in any failover. Otherwise it renews the lease again, and has lost only a few seconds
+//! (F14).
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock::lease_time;
@@ -14,17 +15,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The maximum number of claims that the fence check after a renewal skips because the same volume made them.
+/// The fence check after a lease renewal skips claims that the same volume has made, but at most this many.
 const OWN_CLAIMS_MAX: u64 = 8;
-/// How long an offer stands, and the minimum time between two offers.
+/// How long a primary waits for a standby to accept its offer of the primary role, and the minimum time between two
+/// offers.
 const OFFER_TIME: Duration = Duration::from_secs(5);
 const OFFER_EVERY: Duration = Duration::from_secs(30);
-/// The link to the bucket is too slow if the lease has expired during this many successful renewals in a row.
+/// The connection to the bucket counts as too slow if the lease has expired during this many successful renewals in a
+/// row.
 const LAPSES_MAX: u32 = 3;
 
 #[derive(Clone, Copy, Debug)]
 enum HolderEvent {
-    /// A turn begins. `term` is `None` while commits are failing. `relief` is a standby that should take over.
+    /// The lease thread wakes up. `term` is `None` while commits are failing. `relief` is a standby that should take
+    /// over.
     Turn {
         term: Option<u64>,
         relief: Option<Uuid>,
@@ -38,12 +42,12 @@ enum HolderEvent {
 enum HolderAction {
     Renew(u64),
     Offer(Uuid),
-    /// The lease runs from `begun`. The next turn is at `next`.
+    /// Count the lease as valid from `begun`, and run again at `next`.
     Hold {
         begun: Duration,
         next: Duration,
     },
-    /// Ask the shipper to check for a successor, and to report any error.
+    /// Ask the shipper to check whether another process has taken over the bucket, and to report any error.
     Doubt {
         next: Duration,
     },
@@ -104,7 +108,8 @@ pub struct LeaseHolder {
 }
 
 impl LeaseHolder {
-    /// Calls `turn` whenever it is due or `woken` gets a message, until that channel is closed.
+    /// Calls `turn`, which renews the lease, whenever that is due or `woken` gets a message. Returns once that channel
+    /// is closed.
     pub fn run(mut self, woken: &Receiver<()>) -> LeaseHolder {
         let mut state = HolderState { lease: self.lease, ..HolderState::default() };
         loop {
@@ -115,7 +120,8 @@ impl LeaseHolder {
         }
     }
 
-    /// Renews the lease or offers the role, if either is due. Returns the time of the next turn.
+    /// Renews the lease or offers the primary role to a standby, if either is due. Returns the time at which the next
+    /// call is due.
     fn turn(&mut self, state: &mut HolderState) -> Duration {
         let watch = self.watch.clone();
         let mode = watch.mode();
@@ -151,10 +157,11 @@ impl LeaseHolder {
         }
     }
 
-    /// Renews the lease. Returns whether the renewal took effect: it was stored, and then no other writer had a higher
-    /// claim (F6).
+    /// Renews the lease. Returns whether the renewal took effect: it was stored, and no other writer had a higher claim
+    /// afterwards (F6).
     fn renew(&mut self, term: u64) -> RemoteResult<bool> {
-        // A writer must not renew if it cannot read the bucket, or sees an empty mount point in its place.
+        // A writer must not renew its lease if it cannot read the bucket, or sees an empty mount point in the bucket's
+        // place.
         if ownership::read_claim(&self.renewer.calls, term)?.is_none_or(|claim| claim.volume != self.writer.0) {
             return Ok(false);
         }
@@ -165,7 +172,8 @@ impl LeaseHolder {
         for next in term + 1..=term + OWN_CLAIMS_MAX {
             match ownership::read_claim(&self.renewer.calls, next)? {
                 None => return Ok(true),
-                // This writer's shipper is taking a term, or another backup of the same volume and epoch has taken one.
+                // The higher claim does not replace this writer: either its own shipper is taking a term, or another
+                // backup of the same volume and epoch has taken one.
                 Some(claim) if (claim.volume, claim.epoch) == self.writer && !claim.promotes() => {
                     self.watch.mode().doubt()
                 }

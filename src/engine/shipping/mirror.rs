@@ -36,7 +36,7 @@ use crate::health::{Gap, Upstream};
 use std::io;
 use std::sync::Arc;
 
-/// A state that a mirror should show.
+/// A state in the bucket that the slots of a standby or a restore should get.
 pub struct MirrorTarget {
     pub history: EpochHistory,
     /// The address of the state's manifest, and that manifest's redo point.
@@ -67,7 +67,7 @@ pub struct Mirror<F = Workers> {
 }
 
 impl<F: VolumeAccess> Mirror<F> {
-    /// A mirror that shows nothing yet. `geometry` has the volume's own identity.
+    /// Creates a `Mirror` whose slots have no state yet. `geometry` has the volume's own identity.
     pub fn new(
         workers: Arc<F>,
         azs: Azs,
@@ -149,7 +149,7 @@ impl<F: VolumeAccess> Mirror<F> {
         Ok(())
     }
 
-    /// Takes the mirror's first locks. Fails if another process holds the volume.
+    /// Locks the volume for the standby or restore for the first time. Fails if another process holds the volume.
     pub fn lock_alone(&mut self, epoch: u64) -> Result<(), OpenError> {
         if let (Some(holder), _) = lock_files::holder(&self.azs) {
             return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
@@ -194,7 +194,7 @@ impl<F: VolumeAccess> Mirror<F> {
         Ok(())
     }
 
-    /// Updates the slots that are not live to the shown state, and makes them live.
+    /// Brings the slots that are not in use up to the volume's current state, and puts them in use.
     fn take_slots(&mut self, common: Lsn) -> BackupResult<()> {
         let away = SlotSet::ALL.minus(self.live);
         let dirs = self.workers.dirs();
@@ -260,12 +260,12 @@ impl<F: VolumeAccess> Mirror<F> {
             Some(_) => Lsn::MAX,
             None => self.shipped,
         };
-        // In its first epoch after a promotion, a slot holds a writer's log but still has the standby's superblock too.
+        // In the first epoch after a promotion, a slot holds a writer's log but still has the standby's superblock too.
         let of_writer = survey.and_then(|survey| survey.files(slot)?.newest()).filter(|newest| !newest.is_standby());
         let both = || own.into_iter().chain(of_writer);
         let cuts = both().filter(has_left).map(own_end).chain(both().map(trusted).filter(|at| *at < end));
-        // No fragment may lie above the redo point, or hold discarded log. The rest of its stripe is fetched again
-        // (K12).
+        // No fragment may lie above the redo point, or hold discarded log. So discard the whole stripe at that address,
+        // and fetch its valid part again (K12).
         let coded = both().rfind(|own| own.cold.is_on());
         seeded_bug!(CutWithinStripe: coded = None);
         let cuts = cuts.chain(coded.filter(|own| own.redo > self.shown.redo).map(|_| self.shown.redo));
@@ -308,8 +308,8 @@ impl<F: VolumeAccess> Mirror<F> {
         let gaps = gaps.filter(|(_, gap)| !gap.is_empty()).collect();
         self.shown.version += 2;
         let shown = Superblock { gaps, ..self.shown.clone() };
-        // Check for the previous superblock first, so that a blank directory in a slot's place never appears to have
-        // the log.
+        // Write the new superblock only if the previous one is there. Otherwise a blank directory that has replaced a
+        // slot would appear to have the log.
         self.on_live(move |slot, dir| {
             check_has_superblock(dir, had)?;
             install_superblock(dir, &Superblock { slot, ..shown.clone() })
@@ -412,7 +412,8 @@ impl<F: VolumeAccess> Mirror<F> {
                 self.shown.manifest = lsn;
                 self.shown.redo = outline.manifest.redo;
                 self.publish()?;
-                // Readers cannot hold back log on a mirror, so punch only what the previous manifest has freed.
+                // The readers of a standby or a restore cannot keep log from being freed, so punch only what the
+                // previous manifest has freed.
                 if self.freed != outline.manifest.freed {
                     self.punch()?;
                 }
@@ -454,19 +455,19 @@ fn verify_groups(
     Ok((writes, newest))
 }
 
-/// The steps that bring one slot to the mirror's current state.
+/// The steps that bring one slot of a standby or a restore to the volume's current state.
 #[derive(Clone)]
 struct SlotPlan {
     /// The address from which the slot's log is discarded, because it may belong to another branch.
     cut: Option<Lsn>,
-    /// Whether the slot's fragments can be trusted.
+    /// Whether the slot's erasure-coded fragments can be trusted.
     is_coded: bool,
     superblock: Superblock,
 }
 
 impl SlotPlan {
-    /// Discards the log above `cut`, and then writes the superblock. Only the old superblock shows that the cut is
-    /// needed.
+    /// Discards the log above `cut`, and then writes the new superblock. The order matters, because only the old
+    /// superblock shows that this log must be discarded.
     fn apply(&self, dir: &dyn SlotDir) -> io::Result<()> {
         let pg_size = self.superblock.geometry.pg_size;
         for file in dir.list()? {

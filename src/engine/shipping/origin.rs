@@ -44,14 +44,14 @@ const PROVED_MAX: Duration = Duration::from_secs(1);
 /// The cache size of a member that only ships.
 pub const MEMBER_CACHE: u64 = 8 << 20;
 
-/// What the origin wants its shipper to do.
+/// Tells a shipper whether to continue, to finish, or to end at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ShipperOrder {
     #[default]
     Continue,
     /// Ship the remaining log, and then end.
     Finish,
-    /// End at once.
+    /// End at once, without shipping the remaining log.
     Quit,
 }
 
@@ -62,15 +62,16 @@ pub trait Origin {
     /// The end of the last MTR that four slots have.
     fn durable(&self) -> BackupResult<Lsn>;
     fn view(&self) -> ReadPoint;
-    /// The forks that the volume has pins for now. These pins may not be durable yet.
+    /// The forks for which the volume now retains a state. The newest of these entries may not be durable yet.
     fn named_forks(&self) -> Vec<(Uuid, String)>;
     fn order(&self) -> ShipperOrder;
     /// The address up to which a caller is waiting for the log to be shipped.
     fn wanted(&self) -> Lsn;
-    /// Waits for at most `timeout`, until the log passes `above` or the order changes. It may return early.
+    /// Waits for at most `timeout`, until the log grows beyond `above` or the `ShipperOrder` changes. It may return
+    /// early.
     fn wait_for_log(&self, above: Lsn, timeout: Duration);
-    /// Waits for at most `timeout`, until a caller wants more than `wanted` or the order differs from `order`. It may
-    /// return early.
+    /// Waits for at most `timeout`, until a caller asks for log beyond `wanted` to be shipped, or the shipper is told
+    /// something other than `order`. It may return early.
     fn wait_for_request(&self, wanted: Lsn, order: ShipperOrder, timeout: Duration);
     /// Tells the writer of the backup's progress. If `is_own`, the volume owns the backup, and the note is also written
     /// to its files.
@@ -92,7 +93,7 @@ pub struct JoinedOrigin<'a> {
     member: &'a Membership,
     azs: Azs,
     order: &'a dyn Fn() -> ShipperOrder,
-    /// Set for a fork, whose directories may be removed or become those of another fork.
+    /// The volume's directories, if it is a fork. A fork's directories may be removed, or be reused by another fork.
     fork: Option<&'a VolumeDirs>,
     /// The last backup note, and the epoch of the writer that has received it.
     told: RefCell<Option<(BackupNote, u64)>>,
@@ -179,7 +180,8 @@ impl<'a> JoinedOrigin<'a> {
     /// unsettled, and so were not shipped.
     pub fn ship_settled(&self, lsn_min: Lsn, ship: impl FnOnce() -> BackupResult<Lsn>) -> BackupResult<Lsn> {
         self.member.wait_until(lsn_min, SEEN_MAX)?;
-        // A running writer soon proves that its last commits are durable. If not, they are reported below.
+        // If the last commits are unsettled, wait: a running writer soon proves that they are durable. If it does not,
+        // they are reported below.
         if let Some(unsettled) = self.member.unsettled() {
             drop(self.member.wait_until(unsettled.visible, PROVED_MAX));
         }
@@ -228,7 +230,8 @@ impl Origin for JoinedOrigin<'_> {
             // last read it.
             self.member.read_to_end();
         }
-        // `reached` applies the shared log tail. After an error, the member's state may be short of the log's end.
+        // Call `reached` to apply the shared log tail. If that fails, the member may not be at the log's end yet, so
+        // wait until the error has cleared or become persistent.
         let _: Result<_, FollowError> = self.member.reached(Lsn::MAX);
         self.member.await_outcome_of_error(NEVER);
         self.member.reached(Lsn::MAX).map_err(|e| match e {
@@ -246,7 +249,7 @@ impl Origin for JoinedOrigin<'_> {
     }
 
     fn named_forks(&self) -> Vec<(Uuid, String)> {
-        // `with_state_finder` fails only after the member has left.
+        // `with_state_finder` fails only after the member has left the volume.
         self.member.follower.with_state_finder(|finder| Ok(finder.past.named_forks().collect())).unwrap_or_default()
     }
 

@@ -43,7 +43,7 @@ use uuid::Uuid;
 
 /// The minimum time between two writes of the backup note in synchronous mode.
 const NOTE_PAUSE: Duration = Duration::from_millis(50);
-/// The longest wait for space to append a filler.
+/// The longest wait for space in the log to append a padding record.
 const SPACE_MAX: Duration = Duration::from_millis(200);
 
 /// Starts the shipper's thread, which reports its result to the writer.
@@ -59,8 +59,8 @@ pub fn start(volume: &OpenVolume, backup: Backup) {
         OwnWriter { writer: w.clone(), files, bucket, threads: RefCell::default(), plan_seen: Cell::default() };
     let run = move || {
         let w = &origin.writer;
-        // This backup replaces any that has died, so clear that condition. If the disks refuse, writing the note fails
-        // too.
+        // Clear the condition that an earlier backup has stopped, because this backup replaces it. Ignore a failure: if
+        // the disks refuse writes, writing the backup note fails too.
         drop(condition_files::set(origin.azs(), ConditionKind::BackupStopped, None));
         let result = panics::caught(|| {
             let site = ReportedWriter { files: origin.files.clone(), findings: FindingsFile::default() };
@@ -100,7 +100,7 @@ struct NoteFiles {
     azs: Azs,
     /// The number that identifies this shipper among those that the writer has started.
     number: u64,
-    /// The timestamp of the last note written. The lock is held during a write.
+    /// The timestamp of the last backup note that was written. The lock is held while a note is written.
     written: Mutex<u64>,
 }
 
@@ -111,10 +111,11 @@ impl NoteFiles {
 
     fn write(&self, note: &BackupNote) -> Result<(), OpenError> {
         let mut written = self.written.lock();
-        // Check the fence first. Readers use the newest backup note, so one written after a successor's claim would
-        // override the successor's.
+        // Make a fence check before writing the backup note. Readers use the newest note, so one written after a
+        // successor's claim would override the successor's note.
         self.writer.replication.check_fence();
-        // After a failover the files belong to the new writer. A temporary volume has no files.
+        // Do not write the backup note after a failover, when the files belong to the new writer, or for a temporary
+        // volume, which has no files.
         if *written < note.written_us && self.are_own() && self.azs.present().iter().any(Option::is_some) {
             *written = note.written_us;
             backup_files::write(&self.azs, note)?;
@@ -125,8 +126,8 @@ impl NoteFiles {
     /// Writes the newest backup note after each wake-up, so that no commit waits for that write.
     fn keep_up(&self, woken: &Receiver<()>) {
         for note in woken.iter().filter_map(|()| self.writer.backup.note()) {
-            // Ignore a failure: readers then rely on the log's records instead of the note, and the shipper reports the
-            // error when it takes its next term.
+            // Ignore a failure: readers then rely on the log's records instead of the backup note, and the shipper
+            // reports the error when it takes its next term.
             drop(self.write(&note));
             clock::sleep(NOTE_PAUSE);
         }
@@ -193,8 +194,9 @@ struct OwnWriter {
 }
 
 impl OwnWriter {
-    /// Reports that the bucket will never accept this volume's log. Commits still succeed, so a program that handles no
-    /// events would not find out before it closes the volume. The condition outlasts the process.
+    /// Reports that the bucket will never accept this volume's log. Commits still succeed, so without this report a
+    /// program that handles no events would not find out until it closes the volume. The condition stays after the
+    /// process has ended.
     fn report_refusal(&self, error: &RemoteError) {
         use RemoteError::{Behind, Diverged, OtherVolume, Unfit};
         if !matches!(error, Behind { .. } | Diverged { .. } | OtherVolume { .. } | Unfit { .. })
@@ -206,19 +208,20 @@ impl OwnWriter {
         if self.writer.options.on_event.is_none() {
             drop(writeln!(std::io::stderr(), "quorate: {}", crate::base::printable::printable(&cause)));
         }
-        // Readers show a backup's conditions only if the volume has a note. An existing note for another bucket must
-        // stay.
+        // Write a backup note if there is none, because readers show a backup's conditions only if the volume has one.
+        // An existing note for another bucket must stay.
         if let Some(note) = self.writer.backup.note()
             && self.azs().backup.note.is_none()
         {
-            // If this write or the next one fails, the writer's health and its close still report the error.
+            // Even if the backup note or the condition cannot be written, the writer's health and its close still
+            // report the error.
             drop(self.files.write(&note));
         }
         drop(condition_files::set(self.azs(), ConditionKind::BackupStopped, Some(cause)));
     }
 
-    /// Offers the role to a ready standby, if that was requested. After an error the standbys wait for the lease to
-    /// expire.
+    /// Offers the primary role to a standby that is ready, if that was requested. After an error the standbys wait for
+    /// the lease to expire.
     fn offer_at_close(&self) {
         let is_asked = self.writer.backup.mode().succession(|succession| succession.offers_at_close);
         if !is_asked {
@@ -305,8 +308,8 @@ impl Origin for OwnWriter {
         let turn = self.writer.progress.turn();
         let mode = self.writer.backup.mode();
         let plan = mode.plan().number;
-        // Once the lease is lost, a fresh read can only be answered by uploading new log. So a waiting read alone does
-        // not wake the shipper.
+        // A read may be waiting for proof that this volume is still the primary. Once the lease is lost, only an upload
+        // of new log gives that proof, so such a read alone does not wake the shipper.
         let must_confirm =
             mode.wants_confirmation() && self.writer.appender.appended() <= above && !mode.has_lost_lease();
         let has_work =

@@ -32,20 +32,22 @@ pub fn compare_with(calls: &Calls, own: &ReadPoint, options: &Options) -> Backup
     let gone = || BackupError::NotKept(format!("{} does not contain the state at LSN {}", calls.name(), own.lsn()));
     let state = StoredState::at(&states.log, own.lsn().min(states.log.end()))?.ok_or_else(gone)?;
     let report = run(&states, &state, Some(own))?;
-    // A failure to record the result is an error here, because a process that ships must be able to write.
+    // Here it is an error if the result of the restore test cannot be recorded in the bucket, because a process that
+    // ships must be able to write there.
     match report.no_proof {
         Some(refusal) => Err(refusal.into()),
         None => Ok(report.pages),
     }
 }
 
-/// Reads random pages of a state, and compares them with `own` if that is given.
+/// Reads random pages of a state in the bucket, and compares them with the volume's view `own` if that is given.
 pub fn run(states: &StoredStates, state: &StoredState, own: Option<&ReadPoint>) -> BackupResult<Drilled> {
     let open = states.open(state)?;
     let view = open.view()?;
     let changed = view.map()?.current.sorted(Lsn::MAX).last().map_or(0, |(page, _)| page.0 + 1);
     let ids = open.next_page.max(changed).max(view.reads().base().map_or(0, |base| base.marks().end));
-    // Pick one ID from each thousandth of the range, so that a small volume is read completely.
+    // Pick one page ID from each thousandth of the range of IDs, so that the restore test reads a small volume
+    // completely.
     let step = ids.div_ceil(PAGES_MAX).max(1);
     let mut count = 0;
     for first in (0..ids).step_by(step as usize) {
@@ -62,7 +64,8 @@ pub fn run(states: &StoredStates, state: &StoredState, own: Option<&ReadPoint>) 
     Ok(Drilled { pages: count, no_proof })
 }
 
-/// Reads a page. `None` if it does not exist, or if a fork that is read without its parent inherits it.
+/// Reads a page. `None` if it does not exist, or if a fork inherits the page from its parent and is read without that
+/// parent.
 fn read(view: &ReadPoint, page: PageId) -> Result<Option<Page>, ReadError> {
     match view.read(page) {
         Err(ReadError::Closed) if view.reads().pages.reader.geometry().is_fork && view.reads().check_open().is_ok() => {

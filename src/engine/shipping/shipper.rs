@@ -1,6 +1,6 @@
-//! The loop of a backup: it waits for log, takes a term if it has none, and uploads when the RPO demands it. The pure
-//! modules `stage`, `pace` and `rivals` decide, and the other files make the requests. The parent module describes the
-//! steps.
+//! The loop of a backup: it waits for log, takes a term if it has none, and uploads when the RPO demands it. The
+//! modules `stage`, `pace` and `rivals` make the decisions and do no I/O, and the other files make the requests. The
+//! parent module describes the steps.
 
 mod fork_list;
 mod free_space;
@@ -46,13 +46,13 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 /// After this many log objects without a manifest, the writer is asked for a checkpoint, because a restore must read
 /// them all.
 const OBJECTS_PER_CHECKPOINT_MAX: u64 = 256;
-/// Log objects in quick succession share a fence check, and wait at most this long for it.
+/// Log objects that are uploaded in quick succession share one fence check, and wait at most this long for it.
 const FENCE_CHECK_EVERY: Duration = SECOND;
 /// How often a busy owner checks that its lineage is still in the bucket.
 const LINEAGE_CHECK_EVERY: Duration = Duration::from_secs(600);
 /// How often an idle shipper checks whether the uploads of its forks require a new lineage.
 const FORK_CHECK_EVERY: Duration = Duration::from_millis(500);
-/// The maximum number of passes to the log's end that a finishing backup makes in order to get a restorable state.
+/// How many times at most a backup that is finishing ships up to the log's end in order to get a restorable state.
 const FINAL_PASSES_MAX: u32 = 8;
 
 pub struct Shipper<'a> {
@@ -110,7 +110,7 @@ impl<'a> Shipper<'a> {
         }
     }
 
-    /// Ships until the origin orders an end. Returns the newest state in the bucket.
+    /// Ships until the shipper is told to end. Returns the newest state in the bucket.
     pub fn run(mut self) -> BackupResult<Lsn> {
         let mut backoff = Backoff::new(RETRY_DELAY_MIN, self.backup.rpo.min(RETRY_DELAY_MAX));
         loop {
@@ -152,14 +152,14 @@ impl<'a> Shipper<'a> {
         };
         self.follow_plan()?;
         let end = self.stage.position().unwrap_or(attached).end;
-        // If a caller waits for the shipper to finish, let `finish` collect the results of pruning and restore tests,
-        // so that the caller gets their errors.
+        // If a caller waits for the shipper to finish, leave it to `finish` to collect the results of deletions and
+        // restore tests, so that the caller gets their errors.
         if order != ShipperOrder::Finish || !self.origin.is_awaited() {
             self.collect_maintenance(false)?;
         }
         let now = clock::now();
-        // Read the requested LSN before the durable one. A request above the durable LSN would cause an upload that
-        // cannot satisfy it.
+        // Read the LSN that callers want shipped before reading the durable LSN. In the other order it could be above
+        // the durable LSN, and would cause an upload that cannot reach it.
         let wanted = self.origin.wanted();
         let durable = self.origin.durable()?;
         if order == ShipperOrder::Finish {
@@ -198,11 +198,12 @@ impl<'a> Shipper<'a> {
         if self.origin.is_awaited() { self.read_back() } else { Ok(()) }
     }
 
-    /// Does the work of an idle shipper, and waits for new log. All log was confirmed at the time `begun`.
+    /// Does the work of an idle shipper, and waits for new log. All log was known to be in the bucket at the time
+    /// `begun`.
     fn idle(&mut self, begun: Instant, durable: Lsn) -> BackupResult<()> {
         self.check_while_idle()?;
         self.list_forks()?;
-        // Log that arrives during a slow check must be dated from before the check.
+        // The check below may be slow. Count the age of any log that arrives during it from before the check.
         self.pace.unshipped_since = Some(begun);
         let next_check = self.watch_promotions()?;
         if self.origin.durable()? != durable {
@@ -232,8 +233,8 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
-    /// Ships until the bucket has a complete state at or above `durable`. That needs log beyond `durable` if a new
-    /// lineage has a later goal, or if the writer frees log meanwhile.
+    /// Ships until the bucket has a complete state at or above `durable`. That takes log beyond `durable` if a new
+    /// lineage needs more log to catch up, or if the writer frees log meanwhile.
     fn ship_rest(&mut self, mut durable: Lsn) -> BackupResult<()> {
         let wanted = durable;
         for _ in 0..FINAL_PASSES_MAX {
@@ -270,7 +271,8 @@ impl<'a> Shipper<'a> {
             if self.stage.term().is_none_or(|term| term.pending.is_none() && self.is_time_to_prune(&term.owner.lineage))
             {
                 self.take_term()?;
-                // A new lineage cannot be restored until it reaches its goal, so that log must not wait for the RPO.
+                // Nothing can be restored from a new lineage until the log up to `goal` is shipped, so ship that log
+                // now instead of waiting for the RPO.
                 if self.cutter.goal > durable {
                     durable = self.cutter.goal;
                     if let Some(view) = &mut view {
@@ -302,7 +304,7 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
-    /// Cuts the next log object and makes it the pending one, unless one is already pending.
+    /// Builds the next log object and makes it the one to upload, unless one is already waiting to be uploaded.
     fn cut_log_object(&mut self, before: &Position, durable: Lsn) -> BackupResult<()> {
         let Some(term) = self.stage.term().filter(|term| term.pending.is_none()) else { return Ok(()) };
         let check = self.begin_check();
@@ -318,8 +320,8 @@ impl<'a> Shipper<'a> {
                 "I80: a lineage would count before it has caught up"
             );
             let is_refused = object.has_plain_pages && !self.backup.allows_plain();
-            // If the first upload is refused for its unencrypted pages, retain no log for the backup. The user must
-            // re-encrypt the volume, which could not free the retained log.
+            // If the first upload is refused because it has unencrypted pages, do not retain log for the backup. The
+            // user must re-encrypt the volume, and retained log would keep the unencrypted pages from being freed.
             self.note.hold = if is_refused && before.complete.is_none() { 0 } else { self.backup.hold };
             if is_refused {
                 return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
@@ -360,8 +362,8 @@ impl<'a> Shipper<'a> {
             term.checked_object = Some(name);
             self.pace.presence_checked = begun;
         } else {
-            // An earlier log object was not found. Check again to get the error. If this check passes, the next
-            // iteration uploads the new log object again.
+            // An earlier log object was not found during the upload. Look for it again to get the error. If it is found
+            // this time, the next iteration uploads the new log object again.
             for object in earlier {
                 self.check_log_object(object)?;
             }
@@ -400,7 +402,8 @@ impl<'a> Shipper<'a> {
         }
     }
 
-    /// Confirms the log objects that have been uploaded (I74, F13), and tells the writer.
+    /// Makes sure that the uploaded log objects are part of the bucket's log, with a fence check if necessary (I74,
+    /// F13), and tells the writer.
     fn confirm_uploads(&mut self) -> BackupResult<()> {
         let Some(term) = self.stage.term().filter(|term| term.unconfirmed.is_some()) else { return Ok(()) };
         let now = clock::now();
@@ -448,8 +451,8 @@ impl<'a> Shipper<'a> {
         if let Err(e) = self.origin.deliver_note(&self.note, is_own)
             && !std::mem::replace(&mut self.has_reported_note_error, true)
         {
-            // The shipped log is still in the bucket, but the next writer may not retain the unshipped log for the
-            // backup.
+            // The backup note could not be written. The shipped log is still in the bucket, but the next writer may not
+            // retain the unshipped log for the backup.
             self.note.error = Some(format!("the backup status cannot be written: {e}"));
             drop(self.origin.deliver_note(&self.note, false));
             self.origin.report(Event::BackupFailed);
@@ -466,8 +469,8 @@ impl<'a> Shipper<'a> {
                 self.stage.drop_term();
                 return Ok(());
             }
-            // Keep rereading the bucket until its disk is back. The note keeps its position, so unshipped log is
-            // retained.
+            // Keep rereading the bucket until its disk is back. The backup note keeps its position, so the volume
+            // retains the unshipped log.
             BackupError::Remote(Vanished { .. }) => self.stage = ShipperStage::Detached,
             // The bucket is an older copy, which has less log than was shipped.
             BackupError::Remote(Fenced { shipped, .. }) if *shipped < self.note.shipped => {
@@ -479,8 +482,8 @@ impl<'a> Shipper<'a> {
         let continues = pace::should_retry(&error, order, self.origin.is_awaited(), self.was_attached);
         self.note.is_fenced = matches!(error, BackupError::Remote(Fenced { .. }));
         self.note.is_paused &= continues;
-        // `BackupFailed` is an event about the bucket. It is omitted if a waiting caller gets an error with another
-        // cause.
+        // The event `BackupFailed` is meant for problems with the bucket. Omit it if the error has another cause and is
+        // returned to a waiting caller.
         let caller_gets_error = !continues && self.origin.is_awaited() && !matches!(error, BackupError::Remote(_));
         // Being fenced is not a bucket failure. The writer reports it, and a caller gets it as the error.
         if self.note.error.replace(error.to_string()) == self.maintenance.error()

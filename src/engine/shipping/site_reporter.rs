@@ -22,17 +22,19 @@ use uuid::Uuid;
 /// take over automatically.
 const TURN: Duration = Duration::from_secs(1);
 const ASYNCHRONOUS_TURN: Duration = Duration::from_secs(5);
-/// A process that has found no new version of the table for this long lists the series, because the next version may
-/// already be deleted.
+/// A process that has found no new version of the table of sites for this long lists the versions, because the next one
+/// may already be deleted.
 const LIST_AFTER: Duration = Duration::from_secs(40);
-/// A primary that knows no table lists this often. The first version may have been deleted while it could not see the bucket.
+/// A primary that has found no table of sites lists the versions this often. Reading only the first version is not
+/// enough: it may have been deleted while the primary could not reach the bucket.
 const LIST_EMPTY_AFTER: Duration = Duration::from_secs(300);
-/// A standby is not ready if its link to the bucket was too slow for the lease in this many turns in a row.
+/// A standby is not ready to take over if its requests to the bucket were too slow to keep a lease in this many
+/// consecutive checks of the table of sites.
 const SLOW_TURNS: u32 = 3;
-/// The longest wait for a standby's last report.
+/// The longest wait for a stopping standby to store its last record in the table of sites.
 const STOP_MAX: Duration = Duration::from_secs(2);
 
-/// The primary or standby for which a reporter reports.
+/// The primary or standby whose record a `SiteReporter` keeps up to date in the table of sites.
 pub trait ReportedSite: Send + 'static {
     /// The site's current record. `None` while another process or thread reports for the volume.
     fn record(&mut self) -> Option<SiteRecord>;
@@ -42,7 +44,8 @@ pub trait ReportedSite: Send + 'static {
     fn is_primary(&self) -> bool;
 }
 
-/// The handle of the reporter's thread. Dropping it ends the thread without waiting for the bucket.
+/// The handle of the thread that updates this site's record in the bucket. Dropping it ends the thread without waiting
+/// for the bucket.
 pub struct SiteReporter {
     site: Arc<Mutex<Option<Box<dyn ReportedSite>>>>,
     last_record: Sender<SiteRecord>,
@@ -101,7 +104,8 @@ struct ReporterThread {
     site: Arc<Mutex<Option<Box<dyn ReportedSite>>>>,
     watch: SiteWatch,
     table: Sites,
-    /// When `table` was last known to be the newest version. `None` if the series must be listed.
+    /// When `table` was last known to be the newest version of the table of sites. `None` if the versions must be
+    /// listed again.
     current_at: Option<Instant>,
     listed_at: Instant,
     slow_turns: u32,
@@ -113,8 +117,8 @@ impl ReporterThread {
     }
 
     fn run(&mut self, orders: &Receiver<SiteRecord>) {
-        // A primary waits one interval before its first report, so that a short-lived program makes no request to the
-        // bucket.
+        // A primary waits one interval before it first writes its record to the table of sites, so that a short-lived
+        // program makes no such request to the bucket.
         if self.with_site(|site| site.is_primary()) == Some(false) {
             self.turn();
         }
@@ -138,8 +142,9 @@ impl ReporterThread {
         let begun = clock::now();
         let version = self.table.version;
         let reported = self.report();
-        // A renewal takes three requests, and two renewals must fit into the lease. Each new version of the table took
-        // up to two.
+        // Estimate the time of one request, to tell whether this site could keep a lease. A renewal takes three
+        // requests, and two renewals must fit into the lease. Each new version of the table of sites has taken up to
+        // two requests.
         let requests = 1 + 2 * self.table.version.saturating_sub(version).min(4) as u32;
         if lease.is_none_or(|lease| clock::since(begun) < (lease / 6).max(TURN / 2)) {
             self.slow_turns = 0;
@@ -183,7 +188,7 @@ impl ReporterThread {
             self.listed_at = begun;
         } else {
             self.table.refresh(&self.calls)?;
-            // An empty table is not expected to get new versions, so it stays current.
+            // An empty table of sites is not expected to get new versions, so it keeps counting as current.
             if self.table.version == version && !self.table.records.is_empty() {
                 return Ok(());
             }
@@ -195,7 +200,7 @@ impl ReporterThread {
 
 pub const SLOW_LINK: &str = "its requests to the bucket take too long for the lease";
 
-/// The name under which the volume in these directories reports.
+/// The name of this site in the table of sites, made from the host name and the volume's directories.
 pub fn site_name(azs: &Azs) -> String {
     let first = &azs.paths[0];
     let common = if first.ends_with("az-0") { first.parent() } else { None };
@@ -214,7 +219,8 @@ pub fn why_not_serving(conditions: &[Condition]) -> Option<&Condition> {
     [NoWriteQuorum, MountStuck, WriterSilent, ServerDown].into_iter().find_map(find)
 }
 
-/// The record of a primary whose writer has these conditions. `None` unless the volume owns the backup.
+/// The primary's record for the table of sites, given its writer's conditions. `None` unless the volume owns the
+/// backup.
 pub fn primary_record(azs: &Azs, volume: Uuid, note: &BackupNote, conditions: &[Condition]) -> Option<SiteRecord> {
     let error = why_not_serving(conditions).map(|condition| condition.cause.clone());
     let name = site_name(azs);

@@ -14,26 +14,28 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// The time between two reports. It grows beyond five sites, so that the table does not change more often.
+/// The time between two updates of a site's record. With more than five sites this time is lengthened in proportion, so
+/// that the table of sites does not change more often.
 const PERIOD: Duration = Duration::from_secs(10);
-/// A standby that has been starting for longer than this reports an error.
+/// A standby that has been starting for longer than this reports an error to the other sites.
 const START_MAX: Duration = Duration::from_secs(30);
-/// A primary offers its role after it has been unable to serve for this long.
+/// A primary asks a standby to take over after it has been unable to serve for this long.
 const FAILING_MAX: Duration = Duration::from_secs(5);
-/// The marks of failed sites are cleared once a primary has served for this long.
+/// Once a primary has served for this long, no site stays marked as failed.
 const STEADY_AFTER: Duration = Duration::from_secs(60);
 /// Once a primary has been unable to serve for this long, no site stays marked as failed, because one of them may have
 /// recovered.
 const RETRY_FAILED_AFTER: Duration = Duration::from_secs(180);
-/// A copy of the volume on another machine would replace this site's record within this time.
+/// If another machine ran a copy of this volume, it would overwrite this site's record in the table of sites within
+/// this time.
 const UNCONTESTED_AFTER: Duration = Duration::from_secs(3);
 
-/// The conclusions of one site.
+/// What one site concludes from the table of sites, about itself and the others.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SiteFindings {
     /// What is wrong with the other sites.
     pub of_others: Option<String>,
-    /// Why this site could not take over, apart from the error in its own record.
+    /// Why this site would be unable to take over, apart from the error in its own record in the table of sites.
     pub of_own: Option<String>,
     /// The site has finished starting, and has found no other machine that runs a copy of its volume.
     pub has_started: bool,
@@ -53,17 +55,18 @@ pub struct SiteWatch {
     state_since: Instant,
     /// When the site last saw its log grow, or saw the primary's lease.
     primary_seen: Instant,
-    /// The record that this process last stored, and when.
+    /// The site's record as this process last stored it in the table of sites, and when.
     stored: Option<(SiteRecord, Instant)>,
-    /// Since when this site has had an error while the bucket worked. A bucket outage may cause an error that ends with
-    /// the outage.
+    /// Since when this site has had an error while the bucket was working. Time during a bucket outage does not count,
+    /// because the outage may be the cause of the error.
     failing_since: Option<Instant>,
-    /// The version of each record, and the time at which it was first read.
+    /// For each site, the version of its record in the table of sites, and the time at which that version was first
+    /// read.
     seen: BTreeMap<Uuid, (u64, Instant)>,
     last_step: Instant,
     /// How many times in a row another process has replaced this site's record.
     replacements: u32,
-    /// Since when no other process has replaced this process's record in the table.
+    /// Since when no other process has replaced this process's record in the table of sites.
     uncontested_since: Option<Instant>,
     duplicate_of: Option<String>,
     has_started: bool,
@@ -91,7 +94,8 @@ impl SiteWatch {
         }
     }
 
-    /// Updates the site's own record. `knows_primary` means that the site sees the primary's lease.
+    /// Updates the site's own record for the table of sites. `knows_primary` means that the site sees the primary's
+    /// lease.
     pub fn set_own(&mut self, now: Instant, own: SiteRecord, knows_primary: bool) {
         if (own.is_starting, own.error.is_some()) != (self.own.is_starting, self.own.error.is_some()) {
             self.state_since = now;
@@ -107,8 +111,8 @@ impl SiteWatch {
         self.own = SiteRecord { process: self.process, ..own };
     }
 
-    /// Records a bucket failure. The other sites may have been cut off too, so their silence is measured anew from the
-    /// next step.
+    /// Records that a request to the bucket has failed. The other sites may have been cut off too, so the time for
+    /// which they have not reported is measured anew.
     pub fn failed(&mut self) {
         self.seen.clear();
         self.failing_since = None;
@@ -124,8 +128,8 @@ impl SiteWatch {
         let own = self.record(now);
         let is_same = |old: &SiteRecord| *old == SiteRecord { lsn: old.lsn, ..own.clone() };
         let is_current = self.stored.as_ref().is_some_and(|(old, at)| is_same(old) && now - *at < period(table));
-        // A standby rewrites its record at once if another process has replaced it. Two standbys with the same identity
-        // thus keep replacing each other's record, until one notices and stops reporting.
+        // A standby rewrites its record in the table of sites at once if another process has replaced it. Two standbys
+        // with the same identity thus keep replacing each other's record, until one notices and stops reporting.
         let is_current = is_current && (own.is_primary || !self.is_replaced_in(table));
         let is_alone = own.is_primary && table.records.is_empty();
         if is_alone || self.duplicate_of.is_some() || is_current && next == *table {
@@ -142,7 +146,8 @@ impl SiteWatch {
         (next.records.len() <= SITES_MAX).then_some(next)
     }
 
-    /// Records that the table of sites returned by the last `step` is in the bucket. `now` is the time of that step.
+    /// Records that the table of sites returned by the last `step` was stored in the bucket. `now` is the time of that
+    /// step.
     pub fn stored(&mut self, now: Instant, before: &Sites) {
         let was_replaced = self.stored.is_some() && self.is_replaced_in(before);
         self.replacements = if was_replaced { self.replacements + 1 } else { 0 };
@@ -170,8 +175,8 @@ impl SiteWatch {
         }
         let is_uncontested = self.uncontested_since.is_some_and(|since| now - since >= UNCONTESTED_AFTER);
         self.has_started |= is_uncontested && !self.own.is_starting;
-        // Conclude that another machine runs this volume only if it has replaced this site's record repeatedly. A
-        // single replacement may be the last write of the process that ran here before.
+        // Conclude that another machine runs this volume only if that machine has repeatedly overwritten this site's
+        // record in the table of sites. A single overwrite may be the last write of the process that ran here before.
         let other = table.of(self.own.volume).filter(|other| other.process != self.process && !other.is_silent);
         let rank = |record: &SiteRecord| (record.tier.unwrap_or(u8::MAX), record.process);
         let is_preferred = |other: &&SiteRecord| other.is_primary || rank(other) < rank(&self.own);
@@ -197,8 +202,8 @@ impl SiteWatch {
         is_late.then(|| "the standby is still catching up, or trying to start its server".into())
     }
 
-    /// The site's conclusions from `table`. `error` is set if the table could not be read, or the site's record could
-    /// not be stored.
+    /// What this site concludes from the table of sites. `error` is set if the table could not be read, or the site's
+    /// record could not be stored.
     pub fn findings(&self, now: Instant, table: &Sites, error: Option<&str>) -> SiteFindings {
         let others = || table.records.iter().filter(|record| record.volume != self.own.volume);
         let is_full = table.records.len() >= SITES_MAX && table.of(self.own.volume).is_none();
@@ -226,8 +231,8 @@ impl SiteWatch {
         seeded_bug!(FailingPrimaryStays: must_give_way = false);
         let relief = ready().filter(|record| must_give_way && !record.has_failed).min_by_key(|record| record.tier);
         let running = || others().filter(|record| record.is_running_standby());
-        // Report these problems only for a standby with a tier. One without a tier only reads, and need not be allowed
-        // to write to the table of sites.
+        // Report these problems only for a standby with a tier. A standby without one only reads the bucket, and does
+        // not need permission to write to the table of sites.
         let own_problem = if self.own.tier.is_some() { unreported.or(self.late_start(now)) } else { None };
         SiteFindings {
             awaits_promotion: running().next().is_some() && running().all(|record| record.tier.is_none()),
@@ -250,14 +255,14 @@ pub fn successor(table: &Sites, own: Uuid) -> Option<Uuid> {
     candidates.min_by_key(|record| (record.is_starting, record.has_failed, record.tier)).map(|record| record.volume)
 }
 
-/// Puts a site's record into the next version of a table.
+/// Puts a site's record into the next version of the table of sites.
 fn insert(table: &mut Sites, own: SiteRecord) {
     let had_failed = table.of(own.volume).is_some_and(|old| old.has_failed);
-    // A primary that reports an error is marked as failed. A standby that reports one loses that mark, because it is
-    // not offered the role until it is ready again anyway.
+    // A primary that reports an error is marked as failed. A standby that reports an error is no longer marked: it will
+    // not be offered the primary role until it is ready again anyway.
     let has_failed = if own.error.is_some() && !own.is_starting { own.is_primary } else { had_failed };
     seeded_bug!(RoleCircles: has_failed = has_failed && own.is_primary);
-    // A site that was recreated in the same place replaces the old site's record.
+    // If a site was recreated in the same place, its record replaces the old site's record in the table of sites.
     let is_former = |old: &SiteRecord| old.name == own.name && old.is_silent && !old.is_primary;
     table.records.retain(|old| old.volume != own.volume && !is_former(old));
     table.records.push(SiteRecord { version: table.version, has_failed, ..own });

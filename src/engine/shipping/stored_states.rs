@@ -29,7 +29,7 @@ use uuid::Uuid;
 /// A complete state in a bucket, with the facts about it that can be read without a key.
 pub struct StoredState {
     pub lsn: Lsn,
-    /// The address and the outline of the last manifest below the state.
+    /// The address of the last manifest below the state, and the parts of that manifest that can be read without a key.
     pub base: Lsn,
     pub outline: Option<ManifestOutline>,
     /// All epochs up to the state.
@@ -151,8 +151,8 @@ impl StoredStates {
             key_store.copy_keys(known);
         }
         match newest.keyring() {
-            // An error is ignored, because the user's keys may still open an older state. Opening a state checks its
-            // own keys.
+            // Ignore an error here, because the user's keys may still open an older state. The keys are checked again
+            // when a state is opened.
             Some(keyring) => drop(key_store.unlock(log.lineage.geometry.log, keyring)),
             None if key_store.requires_encryption && known.is_none() => return Err(KeyError::NotSealed.into()),
             None => (),
@@ -209,12 +209,13 @@ impl StoredStates {
         }
     }
 
-    /// A state with its time, and whether the clock went back before it.
+    /// Returns the LSN and commit time of `state`, and whether the wall clock went back before that commit.
     pub fn moment(&self, state: &StoredState) -> BackupResult<Moment> {
         let commits = self.commits(&state.object)?;
         let stamp = commits.iter().find(|(end, _)| *end == state.lsn).map_or(0, |(_, stamp)| *stamp);
         let highest = commits.iter().filter(|(end, _)| *end < state.lsn).map(|(_, stamp)| *stamp).max().unwrap_or(0);
-        // Ignore steps under a second: concurrent commits get their timestamps slightly before their addresses.
+        // Ignore backward jumps of less than a second, because concurrent commits get their timestamps slightly before
+        // their log addresses.
         let by = Duration::from_micros(highest.saturating_sub(stamp));
         let clock = if by.as_secs() > 0 { Clock::WentBack { by, at: state.lsn } } else { state.clock };
         Ok(Moment { lsn: state.lsn, time: time_of(stamp), clock })
@@ -276,7 +277,7 @@ impl OpenState {
         StateFinder { reader: &self.reads.pages.reader, history: &self.history, past: &self.past, durable: self.lsn }
     }
 
-    /// The past state that is pinned for the fork `id`.
+    /// The past state that the volume retains for the fork `id`.
     fn held_base(&self, id: Uuid) -> BackupResult<ForkBase> {
         let removed = || BackupError::NotKept("the fork was removed: `quorate restore --at` recovers it".into());
         let (_, pin) = self.past.forks().find(|(fork, _)| fork.id == id).ok_or_else(removed)?;

@@ -1,5 +1,5 @@
-//! Finds the state for a given time in a bucket. Marks record where the wall clock stepped back. Timestamps rise
-//! between two such marks, so each of these runs of log objects gets a binary search.
+//! Finds the state for a given time in a bucket. Marker objects record where the wall clock went back. Between two such
+//! markers the timestamps rise, so the log objects between them can be searched by binary search.
 
 use crate::base::lsn::Lsn;
 use crate::engine::remote::log_object::LogObjectHeader;
@@ -21,17 +21,18 @@ impl StoredStates {
     pub fn at_time(&self, wall_us: u64) -> BackupResult<Option<StoredState>> {
         let log = &*self.log;
         let first = match StoredState::oldest(log) {
-            // The loss of old states does not affect later ones.
+            // If the oldest log objects are lost, search without them, because later states do not depend on them.
             Err(BackupError::Remote(RemoteError::Lost { .. })) => None,
             oldest => Some(oldest?.0),
         };
         let oldest = first.as_ref().map_or(log.lineage.horizon, |object| object.name.from);
         let steps = log.clock_steps(oldest)?;
         let mut known: Vec<Stamped> = first.as_deref().map(last_commit).into_iter().collect();
-        // The best commit so far, and whether a gap follows it. The gap may hide later commits that match the time
-        // better.
+        // The commit that best matches the requested time so far, and whether log is missing after it. The missing log
+        // may hold commits that match better.
         let mut best: Option<(Stamped, bool)> = None;
-        // The start of the log object read last, and the highest floor among the adjacent log objects read so far.
+        // The start of the log object that was read last, and the highest `floor` (below which no state can be
+        // restored) among the adjacent log objects read so far.
         let mut behind = (Lsn::MAX, Lsn::NONE);
         let mut next = log.head.clone();
         while let Some(last) = next {

@@ -51,15 +51,16 @@ use uuid::Uuid;
 
 /// The lease period that is assumed if the bucket names none.
 pub const DEFAULT_LEASE: Duration = Duration::from_secs(6);
-/// Each tier waits this much longer than the one before.
+/// Before it takes over, a standby waits this much longer than a standby of the next lower tier.
 const TIER_WAIT: Duration = Duration::from_secs(1);
-/// How long a site waits after its own switchover before it takes the role back: `NAMED_WAIT` if it has named a
-/// successor, and otherwise `UNNAMED_WAIT`, so that all tiers get their turn.
+/// How long a site waits after its own switchover before it takes the primary role back: `NAMED_WAIT` if it has named a
+/// successor, and otherwise `UNNAMED_WAIT`, so that standbys of every tier have time to take over.
 const NAMED_WAIT: Duration = Duration::from_secs(10);
 const UNNAMED_WAIT: Duration = Duration::from_secs(20);
 /// Having no primary for longer than this is reported as a condition.
 const VACANCY_MAX: Duration = Duration::from_secs(5);
-/// The bucket is listed at least this often. In between, only the next renewal is read, which costs less.
+/// A standby that watches the lease lists the bucket at least this often. In between, it reads only the next lease
+/// renewal, which costs less.
 const LIST_EVERY: Duration = Duration::from_secs(60);
 
 /// The numbers of the newest renewal, claim and lineage in a bucket. A standby may take over only if no other process
@@ -69,7 +70,7 @@ pub struct Vacancy {
     pub renewal: u64,
     pub claim: u64,
     pub lineage: u64,
-    /// Whether the bucket has all acknowledged commits. False if a manual promotion is being finished.
+    /// Whether the bucket has all acknowledged commits. False if the standby is finishing a manual promotion.
     pub has_all_commits: bool,
 }
 
@@ -77,7 +78,7 @@ pub struct Vacancy {
 /// commits.
 fn silence_needed(own: Uuid, tier: u8, lineage: &Lineage, claim: u64, renewal: Option<&Renewal>) -> Option<Duration> {
     let lease = lineage.lease.max(renewal.and_then(|renewal| renewal.lease)).unwrap_or(DEFAULT_LEASE);
-    // An extra tenth allows for clocks that run at different rates.
+    // Wait an extra tenth of the lease period, because the machines' clocks may run at different rates.
     let expiry = lease + lease / 10;
     seeded_bug!(SilenceTooShort: expiry = lease / 3);
     let turn = TIER_WAIT * tier.into();
@@ -102,14 +103,14 @@ fn silence_needed(own: Uuid, tier: u8, lineage: &Lineage, claim: u64, renewal: O
 
 enum WatchEvent {
     Turn,
-    /// The next renewal does not exist. The request took this long.
+    /// The next lease renewal does not exist. The request for it took this long.
     NoRenewal(Duration),
-    /// The next renewal exists. `None` if it is damaged, which is still a sign of life.
+    /// The next lease renewal exists. `None` if it is damaged, which still shows that the primary is alive.
     Renewed(Option<Renewal>),
     Listed(Box<NewestObjects>),
 }
 
-/// The newest objects in the bucket.
+/// The newest lease renewal, claim and lineage in the bucket.
 struct NewestObjects {
     number: u64,
     renewal: Option<Renewal>,
@@ -131,21 +132,22 @@ pub struct LeaseWatch {
     seen: Vacancy,
     lineage: Option<Lineage>,
     renewal: Option<Renewal>,
-    /// The last renewal of the highest term, and when it was read. A replaced primary may add a later renewal with a
-    /// lower term.
+    /// The last lease renewal of the highest term, and when it was read. This may not be the newest renewal, because a
+    /// replaced primary may add one with a lower term.
     holder: Option<(Renewal, Instant)>,
-    /// The start of the current silence: since this time the bucket has answered promptly and had nothing new.
+    /// The time since which the bucket has answered promptly and shown nothing new.
     quiet_since: Instant,
-    /// When a new lineage or another site's renewal was last seen. Neither an error nor a failed promotion changes this
-    /// time.
+    /// When a new lineage or another site's lease renewal was last seen. Neither an error nor a failed promotion
+    /// changes this time.
     alive_at: Instant,
     /// When the bucket was last listed. `None` after an error.
     listed: Option<Instant>,
-    /// Whether the silence was already long enough when the listing was requested.
+    /// Whether, when the listing was requested, the bucket had already shown nothing new for long enough to take over.
     was_due: bool,
 }
 
-/// Polls the bucket once, and returns the vacancy if the standby should take over now. Without a tier it never does.
+/// Polls the bucket once, and returns `Some` if the standby should take over now. A standby without a tier never takes
+/// over.
 pub fn poll(watch: &mut LeaseWatch, calls: &Calls, tier: Option<u8>) -> RemoteResult<Option<Vacancy>> {
     let mut event = WatchEvent::Turn;
     loop {
@@ -164,7 +166,7 @@ pub fn poll(watch: &mut LeaseWatch, calls: &Calls, tier: Option<u8>) -> RemoteRe
     }
 }
 
-/// Lists the newest renewal, claim and lineage. Only objects that the watch does not know yet are read.
+/// Lists the newest lease renewal, claim and lineage. Only objects that the `LeaseWatch` does not know yet are read.
 fn list(known: &LeaseWatch, calls: &Calls) -> RemoteResult<WatchEvent> {
     let number = log::highest(calls, RENEWALS)?;
     let claim = log::highest(calls, CLAIMS)?;
@@ -197,13 +199,15 @@ impl LeaseWatch {
         let mut must_list = self.listed.is_none_or(|listed| now - listed >= LIST_EVERY);
         match event {
             WatchEvent::Turn if self.listed.is_some() => return WatchAction::ReadRenewal(self.seen.renewal + 1),
-            // A slow request restarts the wait, because the primary may have waited for the bucket too (F7).
+            // After a slow request, restart the wait for the lease to expire, because the primary's renewal may have
+            // been held up by the bucket too (F7).
             WatchEvent::NoRenewal(took) if took > lease / 3 => self.quiet_since = now,
             WatchEvent::Turn | WatchEvent::NoRenewal(_) => (),
             WatchEvent::Renewed(renewal) => {
                 let is_usual =
                     |new: &Renewal| new.term <= self.seen.lineage && new.lease.is_some() && new.lease == self.lease();
-                // List after a pause: more renewals may have piled up, and each would look like a new sign of life.
+                // After a pause, list the lease renewals instead of reading the next one: several may have piled up,
+                // and each would look like a new sign that the primary is alive.
                 must_list |= now - self.quiet_since > lease || !renewal.as_ref().is_some_and(is_usual);
                 self.seen.renewal += 1;
                 self.set_renewal(now, renewal);
@@ -259,8 +263,8 @@ impl LeaseWatch {
         (!is_replaced && now - *read_at < renewal.lease?).then(|| renewal.address.clone())
     }
 
-    /// Whether another volume owns the newest term, and has neither offered its role nor been silent for a lease
-    /// period.
+    /// Whether another volume owns the newest term, and has neither offered to give up the primary role nor been silent
+    /// for a lease period.
     pub fn is_held_by_other(&self, now: Instant) -> bool {
         let is_other = self
             .lineage
@@ -283,13 +287,13 @@ impl LeaseWatch {
         self.renewal.as_ref().is_some_and(|renewal| renewal.ends(self.seen.lineage))
     }
 
-    /// Whether this site was the last primary, and has offered its role.
+    /// Whether this site was the last primary, and has invited the standbys to take over.
     pub fn has_switched(&self) -> bool {
         self.is_offered() && self.lineage.as_ref().is_some_and(|lineage| lineage.geometry.volume == self.own)
     }
 
-    /// Whether a takeover would be a failover from another site, rather than the answer to an offer or this site's own
-    /// promotion.
+    /// Whether taking over would be a failover from another site. It is not if the primary has offered its role, or if
+    /// the newest lineage is this site's own.
     pub fn would_fail_over(&self) -> bool {
         !self.is_offered() && self.lineage.as_ref().is_some_and(|lineage| lineage.geometry.volume != self.own)
     }

@@ -86,7 +86,7 @@ fn pages_with_other_records(a: &DiffSide<'_>, b: &DiffSide<'_>) -> Result<Vec<Pa
     Ok(changed)
 }
 
-/// Adds the pages whose entries in the leaves differ.
+/// Compares the leaves of the two page tables, and adds the pages whose entries differ to `candidates`.
 fn add_from_leaves(a: &DiffSide<'_>, b: &DiffSide<'_>, candidates: &mut BTreeSet<PageId>) -> Result<(), ReadError> {
     for i in 0..a.index.root.top.len().max(b.index.root.top.len()) as u64 {
         let first = PageId(i * FANOUT * FANOUT);

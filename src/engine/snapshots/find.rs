@@ -23,9 +23,9 @@ use std::time::{Duration, SystemTime};
 /// Searches the states of a volume.
 pub struct StateFinder<'a> {
     pub reader: &'a LogReader,
-    /// The epochs of the log.
+    /// The epoch history of the log.
     pub history: &'a EpochHistory,
-    /// The states that are kept.
+    /// The past states that the volume keeps.
     pub past: &'a Retention,
     /// The end of the durable log, where a search stops.
     pub durable: Lsn,
@@ -69,7 +69,7 @@ impl StateFinder<'_> {
     pub fn at_time(&self, time: SystemTime) -> Result<FoundState, HistoryError> {
         let wanted = micros_of(time);
         let mut best: Option<(Stamped, RestoreBase, ClockWatch)> = None;
-        // The lowest commit timestamp that was read so far, after the newer checkpoints.
+        // The lowest timestamp among the commits read so far, which all follow checkpoints newer than `base`.
         let mut lowest = None;
         for base in self.past.bases_at(wanted) {
             if best.as_ref().is_some_and(|(state, ..)| !outranks(base.highest_stamp, state.1)) {
@@ -102,9 +102,9 @@ impl StateFinder<'_> {
         Some(Clock::WentBack { by: Duration::from_micros(highest - stamp), at: base.redo })
     }
 
-    /// Detects that the clock went back after a found state, so that later commits may really have been made before the
-    /// state's time. `clock` has the highest commit timestamp for the checkpoint `base`, and the lowest one read after
-    /// it.
+    /// Detects that the wall clock went back after the state that a search by time has found. Later commits may then
+    /// really have been made before that state's time. `clock` has the highest commit timestamp for the checkpoint
+    /// `base`, and the lowest one read after it.
     fn step_after(&self, base: &RestoreBase, clock: &ClockWatch) -> Option<Clock> {
         let later = self.past.bases.iter().filter(|b| b.redo > base.redo).map(|b| (b.redo, b.wall_us));
         let highest = later.clone().next().map_or(0, |(_, next)| next).max(clock.highest);
@@ -134,7 +134,7 @@ impl StateFinder<'_> {
     fn map_over(&self, manifest: Manifest, found: &FoundState, generation: u64) -> Result<PageIndex, HistoryError> {
         let FoundState { base, moment } = found;
         let layer = Layer::new();
-        // Apply an MTR's records only once its last record, which has the stamp, is read.
+        // Apply an MTR's records only after reading its last record, which has the commit timestamp.
         let mut mtr: Vec<RecordBrief> = Vec::new();
         self.walk(base.redo, moment.lsn, |r| {
             match r.fields.kind {
@@ -207,7 +207,7 @@ impl StateFinder<'_> {
     }
 }
 
-/// Adds a record to the layer as a new version of its page.
+/// Adds a record to a layer of the overlay, as a new version of the record's page.
 fn push(layer: &Layer, r: &RecordBrief) {
     let fields = &r.fields;
     let base = if fields.kind == RecordKind::Image { r.lsn } else { fields.base };
@@ -215,12 +215,12 @@ fn push(layer: &Layer, r: &RecordBrief) {
     layer.push(PageId(fields.page), version, Lsn::MAX, &[]);
 }
 
-/// Notices when the wall clock went back, from the stamps in the order of the log.
+/// Notices when the wall clock went back, from the commit timestamps in log order.
 #[derive(Default)]
 struct ClockWatch {
     highest: u64,
     lowest: Option<Stamped>,
-    /// The clock's largest step back.
+    /// The largest backward jump of the wall clock.
     anomaly: Clock,
 }
 

@@ -35,7 +35,7 @@ pub(crate) fn checkpoints(past: &Retention) -> Vec<PastCheckpoint> {
     all.collect()
 }
 
-/// The window, the snapshots, and how much log is kept for them.
+/// Reports the history window, the snapshots, and how much log is kept for them.
 pub(crate) fn health(past: &Retention) -> HistoryHealth {
     let held = past.retained_bytes();
     HistoryHealth {
@@ -75,8 +75,8 @@ pub fn sealing(key_store: &KeyStore, kept: &[EpochEntry], past: &Retention, tail
 }
 
 /// Clears the report that forks or past states retain log under an old key, if that log holds no page. This matters
-/// because a volume created with a key begins with a few unencrypted manifests and fillers. May read the log's first
-/// frame.
+/// because a volume created with a key begins with a few unencrypted manifests and padding records. May read the log's
+/// first frame.
 pub fn ignore_log_without_pages(sealing: &mut Sealing, reader: &LogReader) {
     let is_held = sealing.held_by_history || !sealing.held_by_forks.is_empty();
     let Some(end) = reader.key_store.list().map(|list| list.newest_from()) else { return };

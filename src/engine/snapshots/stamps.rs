@@ -9,11 +9,11 @@ use std::time::Duration;
 /// A commit's end LSN, and its timestamp in microseconds since 1970.
 pub type Stamped = (Lsn, u64);
 
-/// If the clock goes back by more than this many microseconds, it is taken to be wrong. A search by time skips the
-/// commits with such early timestamps, which would otherwise match all earlier times.
+/// If the wall clock goes back by more than this many microseconds, it is taken to be wrong. A search by time skips the
+/// commits made after such a jump, which would otherwise match all earlier times.
 const WRONG_CLOCK_STEP_US: u64 = 24 * 3600 * 1_000_000;
-/// Smaller steps back are ignored: threads take their stamps before their addresses, and a log object records whole
-/// seconds.
+/// The wall clock counts as having gone back only if it did so by at least this much. Threads take their timestamps
+/// before their log addresses, and a log object records only whole seconds.
 const STEP_MIN_US: u64 = 2_000_000;
 
 /// Whether the clock went far back between two commits, given their timestamps in log order. A search by time then
@@ -22,7 +22,8 @@ pub fn outranks(earlier: u64, later: u64) -> bool {
     earlier > later.saturating_add(WRONG_CLOCK_STEP_US)
 }
 
-/// The step back between two stamps that are in the order of the log. `at` ends the later commit.
+/// How far the wall clock went back between two commit timestamps, given in log order. `at` is the end of the later
+/// commit.
 pub fn step_back(earlier: u64, (at, later): Stamped) -> Option<Clock> {
     let by = earlier.saturating_sub(later);
     (by >= STEP_MIN_US).then(|| Clock::WentBack { by: Duration::from_micros(by), at })
@@ -53,7 +54,7 @@ impl TimeSearch {
         TimeSearch { wanted, highest: 0, found: None }
     }
 
-    /// Feeds the next commit of the log into the search.
+    /// Passes the next commit of the log to the search by time.
     pub fn saw(&mut self, (end, stamp): Stamped) {
         seeded_bug!(FirstStamp: if self.found.is_some() {
             return;

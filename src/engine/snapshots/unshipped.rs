@@ -29,12 +29,13 @@ pub fn age(reader: &LogReader, note: &BackupNote, durable: Lsn, wall_us: u64) ->
         let _ = reader.key_store.verify(&groups, first.begin, reader.geometry().seed(), first_commit);
     }
     let since = stamp.into_iter().chain([note.written_us]).find(|time| *time > 0).unwrap_or(wall_us);
-    // A clock that was ahead must not make old commits look young for weeks.
+    // If the timestamp is more than the RPO in the future, the clock was ahead. Report the RPO as the age then, or
+    // unshipped commits could look recent for weeks.
     let is_ahead = Duration::from_micros(since.saturating_sub(wall_us)) > note.rpo;
     Some(if is_ahead { note.rpo } else { Duration::from_micros(wall_us.saturating_sub(since)) })
 }
 
-/// Reports the health of a backup. `kept` is the history without the freed ranges.
+/// Reports the health of a backup. `kept` is the epoch history without the ranges of log that were freed.
 pub fn health(note: &BackupNote, lag: Duration, kept: &[EpochEntry], durable: Lsn) -> BackupHealth {
     let not_deleted = note.error.as_deref().and_then(older_releases::not_deleted);
     let error = if not_deleted.is_some() { None } else { note.error.clone() };

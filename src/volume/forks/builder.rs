@@ -39,8 +39,8 @@ impl<'a> ForkBuilder<'a> {
         &self.options
     }
 
-    /// Fails with `KeysChanged` if a key change overlapped the creation. A new fork takes its key from the root's
-    /// disks, whose keys may then differ from those of the parent's handle.
+    /// Fails with `KeysChanged` if the keys were changed while the fork was being created. A new fork takes its key
+    /// from the root volume's disks, whose keys may then differ from those of the parent's handle.
     fn check_keys(&self, created: Result<OpenVolume, OpenError>) -> Result<OpenVolume, ForkError> {
         let keys = self.parent.key_store().list();
         let is_former = |number| keys.as_ref().is_some_and(|list| list.older.iter().any(|older| older.0 == number));
@@ -81,7 +81,8 @@ impl NewFork for ForkBuilder<'_> {
     }
 
     fn hold(&mut self, id: Uuid) -> Result<(), ForkError> {
-        // The writer refuses the request once this lock is gone, so a killed process's request cannot take effect late.
+        // The writer refuses the request once the sender no longer holds this lock, so the request of a killed process
+        // cannot take effect late.
         let _locks = DirectoryLocks::of_fork(self.parent.azs()?.present(), id)?;
         self.parent.hold(ForkPin { id, name: Some(self.name.into()) }, self.at.clone(), Some(self.data_key))
     }

@@ -23,8 +23,8 @@ use crate::volume::forks::parent::ParentHandle;
 use crate::volume::reader::Reader;
 use std::time::Duration;
 
-/// The maximum number of walks over the forks in one key change. Each walk finds the forks that were created or removed
-/// during the previous one.
+/// The maximum number of passes over the forks in one key change. Each pass finds the forks that were created or
+/// removed during the previous one.
 const WALKS_MAX: usize = 3;
 /// The minimum time to re-encrypt a fork that is opened just for that, because closing it discards unfinished work.
 const RESEAL_MIN: Duration = Duration::from_secs(10);
@@ -44,7 +44,8 @@ impl ForksOf {
         ForksOf { at: Placement::from(azs.paths.clone()), options }
     }
 
-    /// Ensures that each fork can follow a change of the volume's keys. `present` is `None` for an unencrypted volume.
+    /// Ensures that each fork can take part in a change of the volume's keys. `present` has the current keys, and is
+    /// `None` for an unencrypted volume.
     pub fn prepare_rekey(&self, present: Option<Keys>) -> Result<(), KeyError> {
         let options = self.options.clone().keys(present);
         let failures = family::on_forks(&self.at, &options, |fork| {
@@ -52,7 +53,7 @@ impl ForksOf {
             if let Some(writer) = self.keyless_reader(fork)?.running_writer() {
                 match writer.members() {
                     Err(e) if writer.refuses_requests() || is_lasting(&e) => return Err(e.into()),
-                    // If this writer is closing, the key change asks the next one.
+                    // Ignore other errors: if the fork's writer is closing, the key change goes to its next writer.
                     _ => (),
                 }
             }
@@ -146,7 +147,8 @@ fn key_of(fork: &Placement, root: &Placement) -> Result<ForkKey, OpenError> {
 fn give_key_of_root(fork: &Placement, options: &Options) -> Result<(), ForkError> {
     let reader = Volume::open_read_only(fork.clone(), options)?;
     let root = reader.inner.view().reads().root_keyring().ok_or(OpenError::Key(KeyError::NotSealed))?;
-    // A writer refuses the request if its keys have changed since the reader opened, so no later change is undone.
+    // This cannot undo a later key change, because the fork's writer refuses the request if its keys have changed since
+    // `reader` was opened.
     let given = ParentHandle::Reader(&reader, options).with_writer(|writer| match writer {
         AnyWriter::Here(volume) => {
             volume.handle.copy_fork_list();
@@ -177,8 +179,8 @@ pub(in crate::volume) fn condition(fork: &Placement, root: &Placement) -> Option
 }
 
 impl Reader {
-    /// If this volume is a named fork that a key change has not reached, finishes that change. Returns whether it did
-    /// so.
+    /// If this volume is a named fork that has missed a key change of its root volume, applies that change now. Returns
+    /// whether it did so.
     #[doc(hidden)]
     pub fn take_keys_of_parent(&self, options: &Options) -> Result<bool, ForkError> {
         let Some(azs) = self.inner.azs() else { return Ok(false) };
@@ -212,7 +214,7 @@ impl ParentHandle<'_> {
 }
 
 impl Volume {
-    /// The volume's named forks. `None` if there is no family to walk.
+    /// The volume's named forks. `None` if the volume neither has named forks nor is a fork.
     fn named_forks(&self) -> Option<ForksOf> {
         let azs = self.handle.azs()?;
         self.handle.writer.keys.is_in_family().then(|| ForksOf::new(azs))

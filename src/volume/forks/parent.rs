@@ -41,8 +41,8 @@ pub(super) enum ParentHandle<'a> {
 /// Keeps other processes from changing or opening the parent's forks.
 pub(super) struct ChangeLocks {
     locks: Option<DirectoryLocks>,
-    /// A writer opened for this change, if the parent uses synchronous commit and had no writer. Closing it uploads the
-    /// forks to the bucket, which needs `locks`, so those are released first.
+    /// A writer that was opened for this change to the forks, if the parent uses synchronous commit and had no writer.
+    /// Closing it uploads the forks to the bucket, which needs `locks`, so those are released first.
     writer: Option<Volume>,
 }
 
@@ -69,7 +69,7 @@ impl<'a> ParentHandle<'a> {
             match Volume::open(Placement::from(azs.paths.clone()), &options_of_writer(options, true))
                 .map_err(ForkError::from)
             {
-                // Another process has the parent or is opening it. `with_writer` handles that.
+                // Another process has the parent open or is opening it. `with_writer` handles that case.
                 Err(ForkError::Open(OpenError::Locked { .. } | OpenError::Outbid { .. })) => (),
                 Err(e) if is_unwritable(&e) => (),
                 opened => change.writer = Some(opened?),
@@ -174,20 +174,20 @@ impl<'a> ParentHandle<'a> {
         })
     }
 
-    /// Looks up a fork by name among the parent's current pins.
+    /// Looks up a fork by name among those for which the parent currently retains a state.
     pub fn find(self, name: &str) -> Result<Fork, ForkError> {
         let mut all = super::list(&self.retention()?, Some(self.azs()?), &[]).into_iter();
         all.find(|fork| fork.name.as_deref() == Some(name)).ok_or_else(|| ForkError::Missing(name.into()))
     }
 
-    /// The states that the parent currently pins, including those of its forks. The directories of a fork without a
-    /// pinned state get deleted, so this fails if the handle might not know all pins.
+    /// The states that the parent currently retains, including those for its forks. The directories of a fork without
+    /// such a state get deleted, so this fails if the handle might not know all of these states.
     fn retention(self) -> Result<Retention, ForkError> {
         let azs = self.azs()?;
         let past = match self {
             ParentHandle::Writer(volume) => {
                 volume.handle.writer.key_store().check_key().map_err(HistoryError::from)?;
-                // The sync fails if another process has taken over.
+                // Call `sync` first, because it fails if another process has taken over the parent.
                 volume.sync().wait().map_err(HistoryError::from)?;
                 volume.handle.writer.timeline.retention().clone()
             }
@@ -223,8 +223,8 @@ impl<'a> ParentHandle<'a> {
                 Some(writer) => {
                     match change(&AnyWriter::Elsewhere { writer: writer.clone(), open_reader: Box::new(open_reader) }) {
                         Err(ForkError::Ask(e)) => {
-                            // A writer that releases its lock during `refuses_requests` also seems to refuse, so only a
-                            // second refusal in the same epoch counts.
+                            // A writer that releases its lock during `refuses_requests` also seems to refuse requests.
+                            // So believe a refusal only if it is the second one in the same epoch.
                             let refuses = writer.refuses_requests().then_some(writer.holder().epoch);
                             let is_lasting = refuses.is_some() && refuses == refused_by;
                             refused_by = refuses;

@@ -31,12 +31,13 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// The initial pause before a check of the forks. It doubles while work is left. A short command exits before it ends.
+/// The first pause before the forks are checked for needed repairs. It doubles while work is left. A short command
+/// exits before the pause ends, and so checks no forks.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
-/// The first pause while a requested scrub is unfinished.
+/// The first pause between two checks of the forks while a requested scrub is unfinished.
 const REQUEST_PAUSE_MIN: Duration = Duration::from_millis(200);
-/// After this long without progress, a fork's repair is abandoned for the next fork.
+/// If a fork's repair makes no progress for this long, the repair thread moves on to the next fork.
 const STUCK_MAX: Duration = Duration::from_secs(30);
 /// How often a repair checks whether it should stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -92,10 +93,10 @@ struct RepairState {
     is_running: bool,
     is_stopped: bool,
     next_check: Option<Instant>,
-    /// Whether a check was requested since the last one, which resets the backoff.
+    /// Whether a new check of the forks was requested since the last one. A request resets the backoff.
     is_check_requested: bool,
-    /// The sequence numbers of scrub requests: the latest one made, the latest that all forks passed, and the latest
-    /// that any fork failed.
+    /// Scrub requests are numbered. These are the numbers of the latest request, of the latest one that all forks have
+    /// passed, and of the latest one that a fork has failed.
     requested: u64,
     passed: u64,
     failed: u64,
@@ -134,16 +135,16 @@ impl ForkUpkeep for ForkRepair {
         let mut state = self.state.lock();
         state.is_stopped = true;
         self.changed.notify_all();
-        // The wait is limited because a disk may hang. The thread then ends later.
+        // Wait for the thread only for a limited time, because a disk may hang. The thread then ends later.
         self.changed.wait_while_for(&mut state, |state| state.is_running, CLOSE_MAX);
     }
 }
 
-/// The work that a fork still needs after a check.
+/// The repair or scrub that a fork still needs after it was checked.
 enum WorkLeft {
-    /// No work until the fork's next scrub is due, which is after this time.
+    /// The fork needs no work until its next scrub, which is due after this time.
     Nothing(Duration),
-    /// The work was interrupted, or could not begin yet.
+    /// The fork's repair or scrub was interrupted, or could not begin yet.
     Retry,
     /// Some of the fork's log has no good copy.
     Damage,
@@ -293,7 +294,8 @@ impl ForkRepair {
         } else if is_requested {
             self.scrub_open(&reader)?
         } else {
-            // The fork's own writer does the work, but may close the fork before finishing, so check again.
+            // The fork's own writer does the repair, but may close the fork before finishing it, so check the fork
+            // again later.
             return Ok(if request.is_some() { WorkLeft::Nothing(Duration::ZERO) } else { WorkLeft::Retry });
         };
         let Some(is_complete) = is_complete else { return Ok(WorkLeft::Retry) };
@@ -304,7 +306,7 @@ impl ForkRepair {
         Ok(if is_complete { WorkLeft::Nothing(due) } else { WorkLeft::Damage })
     }
 
-    /// Whether the fork needs repair on slots that are live in the parent. Comparing copies requires all six slots.
+    /// Whether the fork needs repair on slots that work for its parent. Comparing copies requires all six slots.
     fn needs_repair(&self, fork: &Health) -> bool {
         let live = self.parent.upgrade().map_or(SlotSet::NONE, |parent| parent.lock().quorum().live());
         let mut slots = fork.slots.iter().filter(|slot| live.contains(slot.slot));
@@ -328,7 +330,8 @@ impl ForkRepair {
                 break;
             }
             if scrub == Scrub::Overdue && repair.scrubs == 0 {
-                // A periodic scrub pauses between its steps until the background thread runs again, so wake that.
+                // A periodic scrub pauses between its steps until the writer's background thread runs again, so wake
+                // that thread.
                 writer.background.wake_now();
                 self.changed.wait_for(&mut self.state.lock(), POLL_INTERVAL);
             } else if writer.wait_repaired(POLL_INTERVAL) {
@@ -337,7 +340,7 @@ impl ForkRepair {
                 outcome = writer.replicator().repair().outcome();
             }
         }
-        // Start the next scrub period, so that the close records it.
+        // Start the fork's next scrub period now, so that closing the fork records it.
         writer.replicator().repair().pace_scrub(writer.clock.wall_us(), self.options.scrub_period);
         let health = volume.own_health();
         let outcome =
@@ -364,8 +367,8 @@ impl ForkRepair {
         Ok(None)
     }
 
-    /// Opens a fork, locking out removals and resets meanwhile. `None` if the repair should stop, or after an
-    /// interrupted reset, which only a user's open finishes.
+    /// Opens a fork for repair, and keeps it from being removed or reset meanwhile. `None` if the repair should stop,
+    /// or if a reset was interrupted, because only an open by a user finishes that reset.
     fn open(&self, fork: &Placement) -> Result<Option<Volume>, OpenError> {
         let azs = Azs::open(fork, self.options.allow_volatile, self.options.allow_remote)?;
         let Some(parent) = fork_places::parent_of(&azs.paths) else { return Ok(None) };

@@ -1,8 +1,8 @@
-//! Resets a named fork: builds a new fork beside the old one, has the parent exchange their pins in one checkpoint, and
-//! renames the new fork's directories (I94).
+//! Resets a named fork: builds a new fork beside the old one, has the parent release the old fork's state and retain
+//! the new fork's in one checkpoint, and renames the new fork's directories (I94).
 //!
-//! After a kill, the pin decides which of the two is the fork. Readers open that one wherever it is, and the next
-//! writer cleans up (I95).
+//! After a kill, the valid fork is the one whose state the parent retains. Readers open that one wherever it is, and
+//! the next writer cleans up (I95).
 
 use crate::base::states::Fork;
 use crate::config::options::Options;
@@ -58,7 +58,8 @@ impl Volume {
         };
         let reader = Volume::open_read_only(parent, &of_parent).map_err(ForkError::from);
         match reader.and_then(|reader| ParentHandle::Reader(&reader, &of_parent).change(&name)?.settle()) {
-            // Without a key nothing can be committed to the old fork.
+            // If the volume is opened without a key, the reset can stay unfinished, because nothing can then be
+            // committed to the old fork.
             Err(ForkError::Open(OpenError::Key(_))) if options.keys.is_none() => Ok(()),
             Err(ForkError::Open(e @ OpenError::Key(_))) => Err(e),
             settled => settled.map_err(|e| OpenError::Fork {

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 /// The address of the SQLite extension's writer, which closes the volume on request unless a transaction is using it.
 pub(crate) const LETS_GO: &str = "the SQLite extension";
-/// The address of a writer that has opened a fork only to repair it.
+/// The `Options::address` of a writer that has opened a fork only to repair it.
 pub(crate) const FORK_REPAIR: &str = "the repair by its parent";
 /// How long a writer that closes the volume on request may take to do so.
 const LET_GO_MAX: Duration = Duration::from_secs(5);
@@ -43,7 +43,7 @@ fn lets_go(lock: &LockText) -> bool {
     [LETS_GO, FORK_REPAIR].contains(&&*lock.address)
 }
 
-/// The epoch and the text of the highest lock that is held, and an AZ that has it.
+/// The epoch and the contents of the held lock file with the highest epoch, and an AZ that has that file.
 fn highest_lock(azs: &Azs) -> Option<(u64, Option<LockText>, PathBuf)> {
     let read = |az: &std::path::Path| lock_files::highest_in(az).map(|(epoch, text)| (epoch, text, az.to_path_buf()));
     let found = with_short_timeout(|| each_az(azs.present(), read)).0.into_iter().flatten().flatten();
@@ -68,7 +68,7 @@ pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool)
                 if holder.inherited || is_stopped(holder.pid) || clock::since(begun) >= timeout {
                     return LetGo::Stays;
                 }
-                // Without an answer the process is opening the volume, closing it, or ending.
+                // A process that does not answer is opening the volume, closing it, or exiting.
                 match control::ask(&az, epoch, &Request::LetGo { only_if_idle: false }, REQUEST_WAIT_MAX) {
                     Ok(Err(_)) if clock::since(begun) >= REQUEST_WAIT_MAX => return LetGo::OtherProgram,
                     Ok(Ok(false)) if clock::since(begun) >= REQUEST_WAIT_MAX / if is_patient { 1 } else { 10 } => {
@@ -88,7 +88,7 @@ pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool)
 /// Closes the volume at another process's request, if this writer is the SQLite extension or a fork's repair.
 pub(super) fn let_go(volume: Volume, only_if_idle: bool) -> bool {
     if volume.handle.writer.options.address == FORK_REPAIR {
-        // A repair has no commits to lose, and even a failed close releases the locks.
+        // A writer that only repairs a fork has no commits to lose, and even a failed close releases its locks.
         return !matches!(volume.handle.close(repair::CLOSE_MAX), Err(CloseError::Closed));
     }
     let epoch = volume.handle.writer.epoch;
@@ -112,7 +112,8 @@ pub(crate) fn open_after_asking(at: &Placement, options: &Options) -> Result<Ope
 }
 
 impl Volume {
-    /// If only its parent's repair or an idle SQLite extension keeps the volume open, asks that to close it, and waits.
+    /// If the volume is open only for a repair by its parent, or by an idle SQLite extension, asks that writer to close
+    /// it, and waits.
     #[doc(hidden)]
     pub fn end_lingering(at: &Placement, options: &Options) {
         let Ok(azs) = with_short_timeout(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else {
@@ -122,7 +123,8 @@ impl Volume {
         let works = |holder: Holder| holder.epoch == epoch && !holder.inherited && !is_stopped(holder.pid);
         let with_socket = || azs.present().into_iter().flatten().find(|az| control_socket::is_in(az, epoch));
         let begun = clock::now();
-        // A process without a control socket is opening or closing the volume. The SQLite extension may never open one.
+        // A process without a control socket is usually opening or closing the volume, so wait for it. But the SQLite
+        // extension may never open a socket.
         let is_repair = text.address == FORK_REPAIR;
         let mut timeout = if is_repair { LET_GO_MAX } else { REQUEST_WAIT_MAX };
         while lets_go(&text)

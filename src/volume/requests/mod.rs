@@ -97,7 +97,7 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::Compact { timeout } => {
             UpkeepProgress::of(volume.compact(timeout.min(REQUEST_WAIT_MAX)), &volume.own_health()).encode()
         }
-        // The engine answers status requests itself, so one gets here only after the engine is gone.
+        // The engine answers status requests itself, so such a request gets here only after the volume was closed.
         Request::Status => return Err(WriteError::Closed.into()),
         Request::StopFollowing => return Err(Refusal::new(ErrorKind::Invalid, "the volume is not a standby")),
     })
@@ -133,8 +133,8 @@ fn name_of(point: Point) -> StateName {
 }
 
 fn share_to(volume: &Volume, at: Option<Point>, to: Placement) -> Result<Lsn, Refusal> {
-    // The AZs' owner may send requests to a writer that runs as root, and must not get files created with root's
-    // rights.
+    // The user who owns the volume's directories may send requests to a writer that runs as root, and must not be able
+    // to make it create files with root's rights.
     let me = rustix::process::geteuid().as_raw();
     if volume.own_health().azs.iter().any(|az| az.path.metadata().is_ok_and(|az| az.uid() != me)) {
         return Ok(Lsn::NONE);

@@ -47,7 +47,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub struct RunningWriter {
     holder: Holder,
     azs: Vec<PathBuf>,
-    /// This is unwind safe because each of its values is replaced as a whole.
+    /// This type is unwind safe because each of its values is replaced as a whole.
     volume: Arc<AssertUnwindSafe<KnownVolume>>,
 }
 
@@ -59,7 +59,7 @@ struct KnownVolume {
     is_fork: bool,
     has_named_forks: bool,
     forks: Option<ForksOf>,
-    /// A scrub of the forks was requested, so a wait for the repair includes them.
+    /// A scrub of the forks was requested, so waiting for the repair also waits for the forks.
     scrubs_forks: AtomicBool,
 }
 
@@ -203,7 +203,7 @@ impl RunningWriter {
         Ok((lsn != Lsn::NONE).then_some(lsn))
     }
 
-    /// Asks the writer to pin a past state, or the newest one, for a fork.
+    /// Asks the writer to retain a past state, or the newest one, for a fork.
     pub(crate) fn hold_fork(&self, fork: &ForkPin, at: Option<Point>, data_key: Option<u32>) -> Result<(), AskError> {
         self.ask(Request::HoldFork { fork: fork.clone(), at: at.map(name_of), data_key })
     }
@@ -378,7 +378,8 @@ impl RunningWriter {
                     return answer.map_err(|refusal| refusal.by(pid));
                 }
             }
-            // The lock's age comes from a clock that may jump, so the duration of this call is limited as well.
+            // The age of the writer's lock is measured by a clock that may jump, so also limit the duration of this
+            // call.
             match opening {
                 Some(age) if age < OPENING_MAX && clock::since(begun) < OPENING_MAX.min(timeout) => {
                     clock::sleep(POLL_INTERVAL)

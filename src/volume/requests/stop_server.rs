@@ -68,10 +68,10 @@ pub(crate) fn ask(azs: &Azs, timeout: Duration) -> Result<(), String> {
     Ok(())
 }
 
-/// Gives a `quorate serve` that still responds a short time to stop its server.
+/// If a `quorate serve` is running and still responds, gives it a short time to stop its database server.
 pub(crate) fn before_take_over(at: &Placement, options: &Options) {
     let served = with_short_timeout(|| {
-        // The takeover itself reports directories that cannot be opened.
+        // If the directories cannot be opened, do nothing: the takeover itself reports that.
         let azs = Azs::open(at, options.allow_volatile, options.allow_remote).ok()?;
         lock_files::served_since(&azs).map(|_| azs)
     });

@@ -40,9 +40,9 @@ pub(super) struct SiteKeeper {
     state: RoleState,
     standby: Option<Standby>,
     watch: Option<LeaseWatch>,
-    /// The site's reporter, which runs for as long as the volume is a standby.
+    /// The thread that updates the site's record in the table of sites. It runs for as long as the volume is a standby.
     reporter: Option<SiteReporter>,
-    /// Renews the lease from a promotion until a failover candidate has opened the volume.
+    /// Keeps renewing the lease after a promotion, until a failover candidate has opened the volume.
     renewing: Option<Renewing>,
 }
 
@@ -68,7 +68,7 @@ impl SiteKeeper {
         }
     }
 
-    /// Performs the actions that are due, and updates the site's status. Returns the time until the next turn.
+    /// Performs the site's actions that are due, and updates its status. Returns the time until the next call is due.
     pub fn turn(&mut self) -> Duration {
         let error = self.act().err().filter(|e| !self.is_transient(e)).map(|e| e.to_string());
         let now = clock::now();
@@ -115,7 +115,7 @@ impl SiteKeeper {
     fn tier(&self) -> Option<u8> {
         let is_stuck = self.why_stuck().is_some();
         let reports = self.shared.context.reports.lock();
-        // After a switchover to a standby that needs a manual promotion, this site must not take the role back.
+        // After a switchover to a standby that needs a manual promotion, this site must not take the primary role back.
         let awaits_promotion =
             reports.findings.awaits_promotion && self.watch.as_ref().is_some_and(LeaseWatch::has_switched);
         seeded_bug!(PromotionNotAwaited: awaits_promotion = false);

@@ -1,6 +1,8 @@
-//! Opens a standby and its forks for writing. The root comes last, so that an interrupted promotion can be repeated.
+//! Opens a standby and its forks for writing. The root volume comes last, so that an interrupted promotion can be
+//! repeated.
 //!
-//! A fork that fails does not block its parent. It keeps its pin, its files and its backup, and can be promoted later.
+//! A fork that fails does not block its parent. Its state in the parent, its files and its backup are kept, and it can
+//! be promoted later.
 
 use crate::base::states::HistoryBreak;
 use crate::bucket::Bucket;
@@ -40,8 +42,8 @@ pub fn open(at: &Placement, options: &Options, bucket: &str, kind: HistoryBreak)
     Ok(volume)
 }
 
-/// Makes the forks of a standby writable, except for those in `skipped`. A fork that never arrived keeps its pin,
-/// because the former writer may still have that fork.
+/// Makes the forks of a standby writable, except for those in `skipped`. The state for a fork that never arrived stays
+/// retained, because the former writer may still have that fork.
 pub fn open_forks(
     parent: &VolumeDirs,
     options: &Options,
@@ -49,7 +51,7 @@ pub fn open_forks(
     skipped: &BTreeSet<Uuid>,
 ) -> Result<(), OpenError> {
     let mut reader = open_without_parent(&parent.placement(), options)?;
-    // Pins cannot be read without a key, so every fork would appear to be removed.
+    // Without a key it is unknown for which forks the parent retains a state, so every fork would appear to be removed.
     if !parent.forks()?.is_empty() {
         reader.key_store().check_key()?;
     }
@@ -60,7 +62,7 @@ pub fn open_forks(
     for fork in parent.forks()? {
         let Some(own) = fork.superblock().filter(|own| !skipped.contains(&own.geometry.log)) else { continue };
         let is_usable = !own.unfinished && held.iter().any(|(id, _)| *id == own.geometry.log);
-        // After an error the fork stays a standby or is unreadable. Either is reported as a condition.
+        // Ignore errors: the fork then stays a standby or is unreadable, and a condition reports either case.
         if is_usable {
             drop(open_fork(&fork, own.is_standby(), options, kind, skipped));
         } else if own.is_standby() {
@@ -94,7 +96,8 @@ fn open_fork(
     Ok(())
 }
 
-/// The fork at `at`, if it is still a standby although its parent is not. It may be too incomplete to be opened.
+/// The fork at `at`, if a promotion has skipped it: it is still a standby although its parent is not. It may be too
+/// incomplete to be opened.
 fn find_skipped(at: &Placement) -> Option<(VolumeDirs, Superblock)> {
     let fork = VolumeDirs::at(az_paths(at).ok()?);
     if fork.parent()?.superblock()?.is_standby() {
@@ -131,7 +134,7 @@ impl Volume {
         let Some((fork, own)) = find_skipped(at) else { return Ok(false) };
         let invalid = |why| Err(OpenError::of_kind(ErrorKind::Invalid, why).into());
         let root = std::iter::successors(fork.parent(), VolumeDirs::parent).last().unwrap_or_else(|| fork.clone());
-        // Open the root first, so that a wrong key fails before the claim.
+        // Open the root volume first, so that a wrong key fails before a term is claimed.
         let root = Volume::open_read_only(root.placement(), options)?.inner.geometry();
         let mut skipped = BTreeSet::new();
         if !alone {

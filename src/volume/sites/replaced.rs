@@ -16,11 +16,12 @@ use std::time::Duration;
 
 /// The longest wait for a bucket in a directory, which may be on a network file system that hangs.
 const DIRECTORY_ANSWER_MAX: Duration = Duration::from_secs(3);
-/// The longest wait for any other bucket. It is below the usual timeout of a health check or a metrics scrape.
+/// The longest wait for a bucket that is not a directory. It is below the usual timeout of a health check or a metrics
+/// scrape.
 const NETWORK_ANSWER_MAX: Duration = Duration::from_secs(8);
 /// The most threads in one process that unresponsive buckets can block.
 const THREADS_MAX: usize = 16;
-/// Counts the threads that are reading a bucket for this check: each holds a reference.
+/// Counts the threads that are reading a bucket to check for a promoted standby. Each thread holds one reference.
 static THREADS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
 
 impl Reader {
@@ -68,8 +69,8 @@ impl Reader {
         let own = self.inner.view().reads().pages.reader.geometry();
         let lineage = newest_lineage(bucket, uses_network)?.filter(|lineage| lineage.geometry.log == own.log);
         let lineage = lineage.ok_or_else(|| format!("{bucket} has no backup of this volume"))?;
-        // The volume is replaced if another volume was promoted in a later term. The next backup run would fence it by
-        // this rule.
+        // This volume counts as replaced if another volume was promoted in a later term. The next backup run would
+        // fence it by the same rule.
         let is_replaced = lineage.geometry.volume != own.volume && lineage.promoted > note.term;
         let cause =
             format!("a standby of {bucket} was promoted, so any commits that this volume still accepts will be lost");
@@ -97,7 +98,7 @@ fn newest_lineage(url: &str, uses_network: bool) -> Result<Option<Lineage>, Stri
     let calls = Calls(Bucket::url(url).map_err(|e| e.to_string())?);
     let (sender, answer) = crossbeam_channel::bounded(1);
     let ask = move || {
-        // Sending fails if the caller has stopped waiting.
+        // Sending the result fails if the caller has stopped waiting for it.
         drop(sender.send(log::newest_lineage(&calls).map_err(|e| e.to_string())));
         drop(counted);
     };

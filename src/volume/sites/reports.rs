@@ -12,8 +12,8 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// A standby without a `Site` starts reporting once it has been caught up for this long, so that one that only catches
-/// up once is not listed as a site.
+/// A standby without a `Site` adds itself to the table of sites only after it has been caught up for this long, so that
+/// one that catches up once and exits is not listed.
 const REPORT_AFTER: Duration = Duration::from_secs(3);
 
 /// The state that a site shares with each standby that it starts.
@@ -21,7 +21,7 @@ const REPORT_AFTER: Duration = Duration::from_secs(3);
 pub(super) struct SiteContext {
     /// The members in this process, which are notified of each new state at once.
     pub members: Mutex<Vec<Weak<Membership>>>,
-    /// No other lock is taken under this one.
+    /// No other lock is taken while this one is held.
     pub reports: Mutex<SiteReports>,
 }
 
@@ -63,8 +63,8 @@ impl SiteReports {
     /// A condition that keeps the health check from saying OK until the site knows whether it could take over.
     fn condition_of_start(&self) -> Option<Condition> {
         let is_known = self.findings.has_started || self.findings.of_own.is_some() || self.why_blocked().is_some();
-        // A site without a tier is normally not reported as starting. But the site of a database server gets its tier
-        // only after `set_rehearsing` was called.
+        // A site without a tier is normally not reported as starting. The exception is a site for which
+        // `set_rehearsing` was called, because a database server's site gets its tier only after that call.
         if is_known || !self.is_site || self.tier.is_none() && !self.is_rehearsing {
             return None;
         }
@@ -92,7 +92,8 @@ fn why_unfit(health: &StandbyHealth) -> Option<String> {
     if !health.conditions.iter().any(is_cause) {
         return None;
     }
-    // Do not use the condition's cause: it includes the current lag, so the record would change in every turn.
+    // Do not use the condition's cause: it includes the current lag, so the site's record in the bucket would change
+    // all the time.
     Some(health.trouble.clone().unwrap_or("it is behind the bucket, or has fewer than four copies".into()))
 }
 

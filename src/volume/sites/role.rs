@@ -1,5 +1,5 @@
-//! Decides what a site does next. This file is pure: the site's thread performs each action, and reports the result as
-//! an event.
+//! Decides what a site does next. This file does no I/O: the site's thread performs each action, and reports the result
+//! as an event.
 //!
 //! A site's role is read from its disks, because any process on the machine can promote or fence the volume. A standby
 //! follows the bucket and watches the lease. A primary without a writer checks the bucket to see whether it was
@@ -10,8 +10,8 @@ use crate::config::options::TIER_MAX;
 use crate::engine::shipping::vacancy::{DEFAULT_LEASE, Vacancy};
 use std::time::{Duration, Instant};
 
-/// The time that another process on this machine gets to promote a standby that this process has stopped following, to
-/// open the promoted volume, or to close a replaced one.
+/// How long this process waits for another process on this machine to finish a change of role: to promote a standby
+/// that this process has stopped following, to open the promoted volume, or to close a replaced one.
 const GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,7 +37,7 @@ pub(super) enum RoleEvent {
         has_primary: bool,
     },
     Promoted,
-    /// The promotion has failed. No error means that another site was faster, or the primary is back.
+    /// The promotion has failed. If `error` is `None`, another site was faster or the primary is back.
     NotPromoted {
         error: Option<String>,
     },
@@ -47,7 +47,7 @@ pub(super) enum RoleEvent {
 pub(super) enum RoleAction {
     ReadRole,
     Follow,
-    /// Stop the process on this machine that follows the bucket but has no tier, and follow instead.
+    /// Another process on this machine follows the bucket but has no tier. Stop it, and follow in this process instead.
     Displace,
     AskIfReplaced,
     WatchLease,
@@ -57,7 +57,7 @@ pub(super) enum RoleAction {
 
 pub(super) struct RoleState {
     pub role: SiteRole,
-    /// Why the site could not take over. The error is kept until there is a primary again.
+    /// Why the site has failed to take over. The error is kept until there is a primary again.
     pub failure: Option<String>,
     since: Instant,
     is_following: bool,
@@ -138,7 +138,7 @@ impl RoleState {
             }
             SiteRole::Standby if now < self.follows_from => self.watch(),
             SiteRole::Standby | SiteRole::Replaced => RoleAction::Follow,
-            // The backup of a running writer notices a promotion by itself.
+            // If the primary has a running writer, that writer's backup notices the promotion of a standby by itself.
             SiteRole::Primary if is_held || now < self.asks_from => RoleAction::EndTurn,
             SiteRole::Primary => RoleAction::AskIfReplaced,
         }
@@ -160,8 +160,8 @@ impl RoleState {
         now < self.since + GRACE
     }
 
-    /// The tier with which the site competes for a takeover. After a failed takeover, all other sites go first. Among
-    /// the processes of one machine, the one that follows the bucket goes first.
+    /// The tier with which the site competes to become the primary. After this site has failed to take over, all other
+    /// sites go first. Among the processes of one machine, the one that follows the bucket goes first.
     pub fn tier(&self, configured: u8) -> u8 {
         if self.failure.is_some() { TIER_MAX + 2 } else { configured + u8::from(!self.is_following) }
     }

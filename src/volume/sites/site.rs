@@ -65,7 +65,7 @@ pub struct SiteHealth {
     pub standby: Option<StandbyHealth>,
     /// At a standby: the [`Options::address`] of the primary, while the primary holds its lease.
     pub primary: Option<String>,
-    /// Why the site cannot take its next role, or watch the lease.
+    /// Why the site cannot change to its next role, or cannot watch the primary's lease.
     pub trouble: Option<String>,
 }
 
@@ -79,8 +79,8 @@ impl SiteHealth {
         let others = standby.conditions.into_iter().filter(|condition| condition.kind() != Some(kind));
         let own = error.iter().map(|why| Condition::new(kind, why));
         health.conditions = in_order(health.conditions.into_iter().chain(others).chain(own));
-        // Having no writer to connect to is normal at such a site, so keep the member's error only if the member is
-        // stuck.
+        // At a site that is not the primary, it is normal that a member finds no writer. So keep the member's own error
+        // only if the member is stuck.
         if health.stuck.is_none() || health.trouble.is_none() {
             health.trouble = error;
         }
@@ -119,7 +119,8 @@ impl Site {
         let at = at.into();
         let shared =
             Arc::new(SharedSite { at, context: Arc::default(), state: Mutex::default(), changed: Condvar::new() });
-        // The caller has yet to set a tier, so the site counts as starting until this returns.
+        // The caller can set a tier only after this call, so the site reports itself as starting until the call
+        // returns.
         *shared.context.reports.lock() = SiteReports { is_site: true, is_rehearsing: true, ..SiteReports::default() };
         let options = Options { tier: None, keeps_acknowledged: true, ..options.clone() };
         let mut keeper = SiteKeeper::new(shared.clone(), bucket, options.clone());
@@ -179,7 +180,7 @@ impl Site {
         self.shared.context.reports.lock().reported = holding.collect();
     }
 
-    /// While `is_rehearsing` is set, the site reports itself as still starting, and so as not ready.
+    /// While `is_rehearsing` is set, the site reports itself as still starting, and so as not ready to take over.
     #[doc(hidden)]
     pub fn set_rehearsing(&self, is_rehearsing: bool) {
         self.shared.context.reports.lock().is_rehearsing = is_rehearsing;
@@ -187,7 +188,7 @@ impl Site {
 
     /// Reports the current status.
     pub fn health(&self) -> SiteHealth {
-        // In a forked child process, the lock may be held forever.
+        // Do not take the lock in a forked child process, where it may be held forever.
         if self.process == std::process::id() { self.shared.state.lock().health() } else { SiteHealth::default() }
     }
 

@@ -66,7 +66,8 @@ pub struct Standby {
     options: Options,
     pub(super) shared: Arc<SharedStandby>,
     thread: Option<JoinHandle<Option<Following>>>,
-    /// The standby's own reporter. `None` if a `Site` reports for the standby.
+    /// The thread that updates this standby's record in the table of sites. `None` if a `Site` does that for the
+    /// standby.
     reporter: Option<SiteReporter>,
 }
 
@@ -112,7 +113,8 @@ struct StandbyState {
     /// When the standby last had everything in the bucket, or else when it started.
     caught_up_at: Option<Instant>,
     is_woken: bool,
-    /// Who has asked the thread to end. The thread releases its locks if another process has asked.
+    /// Who has asked the standby's thread to end. If it was another process, the thread also releases the volume's
+    /// locks.
     stop: Option<StopRequester>,
 }
 
@@ -323,7 +325,8 @@ impl Standby {
         let options = options.backup(backup.clone());
         Volume::check_backup(&options, !is_plain)?;
         let skipped = claim_family(&mut following, decided)?;
-        // `owned` renews the lease, which keeps the other standbys waiting until the new writer does so itself.
+        // `owned` keeps renewing the lease until the new writer does so itself, so that no other standby takes over
+        // meanwhile.
         let owned = following.owned.take();
         let synchronous = owned.as_ref().filter(|owned| owned.lineage.lease.is_some());
         if let Some(owned) = synchronous {
@@ -341,8 +344,8 @@ impl Standby {
         // Commits to forks do not wait for the bucket, so only a switchover guarantees that forks lose nothing.
         let of_forks = if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion };
         promotion::open_forks(&VolumeDirs::root(&following.mirror.azs), &options, of_forks, &skipped)?;
-        // Record the break first: the open may fail after making the volume a primary. The promotion is valid even
-        // without this record.
+        // Record the promotion in the volume's list of breaks before opening the volume, because the open may fail
+        // after making it a primary. The promotion is valid even if recording fails.
         drop(break_files::add(&following.mirror.azs, following.mirror.shown.geometry.volume, kind));
         drop(following);
         let volume = promotion::open(&self.at, &options, self.bucket.name(), kind)?;
@@ -421,7 +424,8 @@ fn run(mut following: Following, shared: &Arc<SharedStandby>, options: &Options)
             if is_due && following.poll()? {
                 return Ok(true);
             }
-            // The list of forks is valid only once the log with their pins has arrived.
+            // Follow the forks only once the root volume has caught up. The lineage's list of forks is valid only after
+            // the log that created those forks has arrived.
             let has_forks_log = following.is_caught_up() && forks.step(&following, is_due);
             if is_due {
                 if following.is_caught_up() {
@@ -437,8 +441,8 @@ fn run(mut following: Following, shared: &Arc<SharedStandby>, options: &Options)
             }
             let fills = following.fill()?;
             has_filled |= fills;
-            // Write the superblocks in the same step as the last frame, because a caller may stop once `bytes_left` is
-            // 0.
+            // Write the superblocks in the same step that fetches the last frame, because a caller may stop once
+            // `bytes_left` is 0.
             let fills = fills && (following.mirror.bytes_left() > 0 || following.fill()?);
             if !fills && std::mem::take(&mut has_filled) {
                 following.mirror.publish()?;

@@ -18,9 +18,10 @@ use crate::engine::shipping::{BackupResult, comparison};
 use crate::error::RemoteError;
 use std::time::Duration;
 
-/// How often a manual promotion tries to claim, because the previous owner may be taking a term at the same moment.
+/// How many times a manual promotion tries to claim a term, because the previous owner may be taking one at the same
+/// moment.
 const CLAIMS_MAX: usize = 4;
-/// The first and the longest pause while another standby's claim has no lineage.
+/// The first and the longest pause between checks while another standby has claimed a term but not written its lineage.
 const RIVAL_POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 /// The facts on which a promotion was decided.
@@ -28,11 +29,11 @@ const RIVAL_POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::f
 pub struct Promotion {
     /// The last state of a switchover. The bucket must have that state.
     pub end: Option<Lsn>,
-    /// The newest term that the standby had seen.
+    /// The newest term that the standby had seen when its promotion was decided.
     pub watched: u64,
     /// Another standby's claim is considered dead after this time without a lineage.
     pub claim_wait: Duration,
-    /// Set if the promotion is automatic.
+    /// For an automatic promotion, what the standby saw in the bucket when it decided that the primary was gone.
     pub vacancy: Option<Vacancy>,
 }
 
@@ -47,7 +48,8 @@ pub struct OwnedTerm {
 }
 
 impl Promotion {
-    /// The promotion of a fork. It ignores rivals, because the promotion of the root has already decided the winner.
+    /// The promotion of a fork. It ignores competing standbys, because the promotion of the root volume has already
+    /// decided the winner.
     pub const OF_FORK: Promotion =
         Promotion { end: None, watched: u64::MAX, claim_wait: Duration::ZERO, vacancy: None };
 
@@ -63,7 +65,7 @@ impl Promotion {
 }
 
 impl<M: StandbyVolume> Following<M> {
-    /// Catches up with the bucket in advance, because a claim stops the owner's commits and all standbys.
+    /// Catches up with the bucket before claiming a term, because the claim stops the owner's commits and all standbys.
     pub fn prepare_claim(&mut self, promotion: Promotion) -> BackupResult<()> {
         let calls = self.log.calls.clone();
         let log = RemoteLog::open(&calls)?;
@@ -132,7 +134,8 @@ impl<M: StandbyVolume> Following<M> {
         let is_all_shipped = self.log.lineage.lease.is_some() || !geometry.is_fork && self.has_switched()?;
         let caught_up = self.catch_up(highest + 1)?;
         seeded_bug!(OutbidPromotionCutsLog: caught_up = CatchUp::Done);
-        // Write no lineage: it would lack the rest of the log, and the next owner would build on it.
+        // If a higher claim has interrupted catching up, write no lineage: it would lack the rest of the log, and the
+        // next owner would build on it.
         if caught_up == CatchUp::Outbid {
             return Err(ownership::outbid(&calls, highest + 2, ownership::read_claim(&calls, highest + 2)?).into());
         }
@@ -156,7 +159,7 @@ impl<M: StandbyVolume> Following<M> {
         Ok(())
     }
 
-    /// Whether the previous owner has given up its term with an offer, after shipping everything.
+    /// Whether the bucket's previous owner has shipped everything, and then offered the primary role to the standbys.
     fn has_switched(&self) -> BackupResult<bool> {
         let calls = &self.log.calls;
         let newest = Renewal::read(calls, log::highest(calls, RENEWALS)?)?.flatten();
@@ -166,21 +169,24 @@ impl<M: StandbyVolume> Following<M> {
     /// Reads the log after the claim of `term`. Fails if the facts on which the promotion was decided no longer hold.
     fn read_log_for(&mut self, promotion: Promotion, term: u64) -> BackupResult<()> {
         self.log = RemoteLog::open(&self.log.calls)?;
-        // A rival that was considered dead may have written its lineage just before this standby's claim.
+        // Another standby that was considered dead may have written its lineage just before this standby's claim.
         let Some(vacancy) = promotion.vacancy else { return self.check_is_first(promotion, term) };
         seeded_bug!(LateLineIgnored: return Ok(()));
-        // Under a newer lineage, the primary may have changed its commit mode (F11).
+        // Give up if the bucket has a newer lineage than the standby has watched, because the primary may have changed
+        // its commit mode in it (F11).
         if self.log.lineage.term == vacancy.lineage { Ok(()) } else { Err(self.outbid_by_primary()) }
     }
 
-    /// Takes the name of the primary's next renewal. If the primary was faster, an automatic promotion gives up (F9).
+    /// Stores a lease renewal under the number that the primary would use next. If the primary has used that number
+    /// first, an automatic promotion gives up (F9).
     fn take_lease(&self, renewal: &Renewal, vacancy: Option<Vacancy>) -> BackupResult<()> {
         let calls = &self.log.calls;
         let is_next_term = vacancy.is_none_or(|vacancy| renewal.term == vacancy.claim + 1);
         assert!(is_next_term, "F9: a standby would take the lease from a primary that it has not watched");
         seeded_bug!(LateRenewalIgnored: vacancy = None);
         let is_taken = match vacancy {
-            // After a long pause of this process, the next renewal may have been created and deleted again.
+            // After a long pause of this process, the primary's next lease renewal may have been created and deleted
+            // again, so look for the newest one.
             Some(vacancy) if log::highest(calls, RENEWALS)? > vacancy.renewal => false,
             Some(vacancy) => renewal.create(calls, vacancy.renewal + 1)?,
             None => Renewer::new(calls.clone()).renew(renewal)?,
@@ -221,11 +227,12 @@ impl<M: StandbyVolume> Following<M> {
         {
             return Ok(());
         }
-        // Follow the other promotion, so that the user can overrule it by promoting again.
+        // Catch up with the standby that was promoted first, so that the user can overrule that promotion by promoting
+        // this standby again.
         self.catch_up(claimed)?;
         if self.mirror.state().term < self.log.lineage.promoted {
-            // This standby cannot follow the promoted one, which has shipped nothing and lacks some of this standby's
-            // commits.
+            // This standby cannot follow the one that was promoted first: that one has shipped nothing, and lacks some
+            // of this standby's commits.
             return Ok(());
         }
         let calls = &self.log.calls;

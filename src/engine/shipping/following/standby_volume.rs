@@ -1,4 +1,5 @@
-//! The interface between a standby's logic and its volume. The explorer implements it without files.
+//! The interface between a standby's logic and its volume. The protocol's tests (the explorer) implement it without
+//! files.
 
 use crate::base::lsn::Lsn;
 use crate::config::options::Options;
@@ -38,7 +39,8 @@ pub trait StandbyVolume {
     fn check_slots(&mut self) -> BackupResult<()>;
     /// Fetches the log that a writer's recovery reads.
     fn fill_from_redo(&mut self, log: &RemoteLog) -> BackupResult<()>;
-    /// Stores the lineage's commit mode for the first writer, overriding any older mode on a slot that is unavailable.
+    /// Stores the lineage's commit mode in the slots, for the first writer after a promotion. It overrides any older
+    /// mode on a slot that is unavailable now.
     fn store_mode(&mut self, log: &RemoteLog) -> BackupResult<()>;
 
     /// Reads the log object that contains the address `at`, and any number of the following ones.

@@ -1,4 +1,5 @@
-//! The forks of a standby. Each fork is a standby of its own backup, and the root's thread polls them in turn.
+//! The forks of a standby. Each fork is a standby of its own backup, and the root volume's thread polls them one after
+//! the other.
 
 use super::place::VolumeDirs;
 use super::{OPEN_MAX, former_writer, identity_of_copy};
@@ -20,13 +21,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// After this time, a fork with more to fetch yields to the other forks.
+/// After fetching one fork's log for this long, a standby moves on to the other forks.
 const TIME_SLICE: Duration = Duration::from_millis(500);
 /// The pause after a fork's error.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The slots of an open fork are checked this often.
 const SLOT_CHECK_EVERY: Duration = Duration::from_secs(5);
-/// A closed fork is reopened after this many polls that find nothing, to check its slots and its lineage.
+/// A standby reopens a closed fork after this many polls that find no new log, to check the fork's slots and its
+/// lineage.
 const QUIET_POLLS: u32 = 60;
 
 type ForkStep<'a> = &'a dyn Fn(&mut Following) -> BackupResult<()>;
@@ -109,8 +111,8 @@ impl FollowedParent {
     /// Calls `step` with each fork that has a backup, parents first, and fetches all its log. A fork that fails is
     /// added to `skipped`. Skipped forks and their own forks are left alone.
     fn complete(&self, step: ForkStep<'_>, skipped: &mut BTreeSet<Uuid>) -> BackupResult<()> {
-        // Ignore a removed fork whose files cannot be deleted. Its parent does not pin it, so it is later treated as an
-        // unfinished fork.
+        // Ignore a removed fork whose files cannot be deleted. Its parent retains no state for it, so it is later
+        // treated as an unfinished fork.
         drop(self.delete_removed());
         for fork in self.list.iter().filter(|fork| fork.needs_backup()) {
             if skipped.contains(&fork.id) {
@@ -129,7 +131,7 @@ impl FollowedParent {
         Ok(())
     }
 
-    /// Calls `step` with one fork, and fetches all its log. `None` if there is nothing to fetch.
+    /// Opens one fork as a standby, calls `step` with it, and fetches all its log. `None` if there is nothing to fetch.
     fn complete_one(&self, fork: &ListedFork, step: ForkStep<'_>) -> BackupResult<Option<FollowedParent>> {
         let mut following = match self.open(fork) {
             Err(e) if e.is_without_state() && fork.state == ForkState::Pending => return Ok(None),
@@ -173,7 +175,7 @@ pub fn claim_family(root: &mut Following, promotion: Promotion) -> BackupResult<
 #[derive(Default)]
 struct FollowedFork {
     open: Option<Following>,
-    /// What this fork's own forks need to know about it, as of the last time that it had caught up with the bucket.
+    /// What the forks of this fork need to know about it, as of the last time that it had caught up with the bucket.
     as_parent: Option<FollowedParent>,
     /// The name of the fork's next log object, if its last poll found nothing newer.
     next: Option<LogObjectName>,
@@ -186,7 +188,7 @@ struct FollowedFork {
 }
 
 impl FollowedFork {
-    /// Polls and fetches the fork for one turn. Returns whether new log has arrived.
+    /// Polls the fork's backup, and fetches new log for a limited time. Returns whether new log has arrived.
     fn step(&mut self, parent: &FollowedParent, fork: &ListedFork) -> BackupResult<bool> {
         let place = parent.place.fork(&fork.name);
         self.quiet_polls = self.quiet_polls.wrapping_add(1);
@@ -243,8 +245,8 @@ pub struct ForkFollowers {
 }
 
 impl ForkFollowers {
-    /// Gives a turn to the forks that have work left, or to all forks if `polls` is set. Returns whether new log has
-    /// arrived.
+    /// Fetches some log for each fork that has work left, or for all forks if `polls` is set. Returns whether new log
+    /// has arrived.
     pub fn step(&mut self, root: &Following, polls: bool) -> bool {
         let mut has_new_log = false;
         let mut seen = BTreeSet::new();
@@ -292,7 +294,8 @@ impl ForkFollowers {
             fork.next = None;
             fork.is_busy = false;
         }
-        // A fork stays open after an error of the bucket, because closing it would reset the timer of its wait.
+        // Keep the fork open after a bucket error, because closing it would restart the timeout of its wait for a new
+        // lineage.
         let is_broken = stepped.as_ref().is_err_and(|e| e.of_bucket().is_none());
         if is_broken || others_open >= OPEN_MAX || is_crowded && !fork.is_busy && fork.quiet_polls >= QUIET_POLLS {
             fork.open = None;

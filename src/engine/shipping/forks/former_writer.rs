@@ -58,7 +58,8 @@ pub fn is_only_a_copy(fork: &VolumeDirs, options: &Options) -> BackupResult<bool
     Ok(true)
 }
 
-/// Fails if following the bucket might drop the pin of a fork that exists only on this machine.
+/// Fails if following the bucket might release the state that the volume retains for a fork which exists only on this
+/// machine.
 pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Options) -> BackupResult<()> {
     let root = VolumeDirs::root(azs);
     if root.forks()?.is_empty() {
@@ -77,7 +78,8 @@ pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Opti
         let id = fork.superblock().map(|own| own.geometry.log);
         let is_safe = match log.lineage.forks.iter().find(|listed| Some(listed.id) == id) {
             Some(listed) if !listed.exists() => is_only_a_copy(&fork, options)?,
-            // The pins in an encrypted manifest are unreadable here. The bucket has all pins if it has all of the log.
+            // Without the key, an encrypted manifest does not show for which forks it retains a state. But if the
+            // bucket has all of the log, it has all of those entries too.
             listed => is_sealed && (listed.is_some() || !discards_log),
         };
         if !is_safe {

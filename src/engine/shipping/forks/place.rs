@@ -121,13 +121,14 @@ impl VolumeDirs {
         let turn = DirectoryLocks::of_opening([0, 1, 2].map(|az| (readable[az] == Some(true)).then(|| &parent[az])))?;
         let is_here = match self.superblock() {
             Some(own) => own.geometry.log == id,
-            // The fork is damaged or access is denied. Opening it reports which.
+            // The fork cannot be read: it is damaged, or access is denied. Opening it later reports which.
             None => fork_places::names_at(&parent)?.contains(self.own_name()),
         };
         Ok(is_here.then_some(turn))
     }
 
-    /// Finishes a reset that was interrupted after the parent had pinned the state of the new fork `id`.
+    /// Finishes a fork's reset that was interrupted after the parent had begun to retain the state for the new fork
+    /// `id`.
     pub fn finish_reset(&self, id: Uuid, options: &Options) -> Result<(), OpenError> {
         let Some((_, name)) = with_short_timeout(|| fork_swap::pending(&self.placement())) else { return Ok(()) };
         let parent = &self.parent_azs(options)?;

@@ -31,11 +31,12 @@ use uuid::Uuid;
 /// The longest interval between checks for changes in a fork that has no running upload.
 const CHECK_MAX: Duration = Duration::from_secs(2);
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
-/// How often a fork's final upload is tried when other processes keep taking its term.
+/// How many times the upload of a fork's remaining log is tried while other processes keep taking over the fork's
+/// backup.
 const FINAL_TRIES_MAX: u32 = 4;
 
-/// Ships a volume and its forks until `origin` tells the shipper to stop. `lsn_min` gives, for some forks, an LSN that
-/// their backups must reach.
+/// Ships a volume and its forks until `origin`, the source of the log, tells the shipper to stop. `lsn_min` gives, for
+/// some forks, an LSN that their backups must reach.
 pub fn ship_family(
     origin: &dyn Origin,
     backup: &Backup,
@@ -56,7 +57,7 @@ pub fn ship_family(
     let shipped = panics::caught(|| Shipper::new(origin, backup, note, &family).run());
     family.change(|state| state.order = ShipperOrder::Quit);
     let thread = family.state.lock().thread.take();
-    // A panic of that thread is already recorded in `result`.
+    // If the thread that schedules the forks' uploads has panicked, that is already recorded in `result`.
     if let Some(thread) = thread {
         drop(thread.join());
     }
@@ -79,7 +80,8 @@ pub struct FamilyBackup {
     pub(super) options: Options,
     backup: Backup,
     pub(super) lsn_min: BTreeMap<Uuid, Lsn>,
-    /// A fork's shipper has found another owner, so the root may have been replaced too.
+    /// Set when a fork's shipper has found that another process owns the fork's backup. The root volume may then have
+    /// been replaced too.
     must_check_owner: AtomicBool,
     state: Mutex<FamilyBackupState>,
     changed: Progress,
@@ -142,7 +144,7 @@ impl FamilyBackup {
         self.must_check_owner.swap(false, Ordering::SeqCst)
     }
 
-    /// Orders a final upload of every fork, and waits until they end or `gives_up` returns true.
+    /// Tells every fork to upload its remaining log, and waits until the uploads end or `gives_up` returns true.
     pub fn finish(&self, gives_up: impl Fn() -> bool) {
         self.change(|state| state.order = ShipperOrder::Finish);
         let is_running = |state: &FamilyBackupState| state.thread.is_some() && state.result.is_none();
@@ -195,10 +197,10 @@ struct ScheduledFork {
     running: Option<Arc<RunningUpload>>,
     /// The fork's epoch and log end as of its last upload. `None` if the fork needs another upload.
     shipped: Option<ForkActivity>,
-    /// The start of the running upload, or else the time of the next check.
+    /// When the fork's running upload started. If none is running, when the fork is next checked for changes.
     due: Instant,
     backoff: Backoff,
-    /// The number of final uploads ordered for the fork since the whole backup was told to finish.
+    /// How many times the fork was told to upload its remaining log since the whole backup was told to finish.
     final_tries: u32,
     failure: Option<BackupError>,
 }
@@ -359,7 +361,7 @@ impl ForkScheduler {
         }
     }
 
-    /// Tells the `count` oldest uploads to finish, so that waiting forks get a turn.
+    /// Tells the `count` oldest uploads to finish, so that the forks that are waiting can be uploaded.
     fn preempt_oldest(&self, count: usize) {
         let mut running: Vec<&ScheduledFork> = self.forks.values().filter(|fork| fork.running.is_some()).collect();
         running.sort_by_key(|fork| fork.due);

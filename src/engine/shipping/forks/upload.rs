@@ -36,8 +36,8 @@ pub struct ForkActivity {
 impl ForkActivity {
     /// Reads a fork's activity. `None` if it cannot be determined.
     pub fn of(place: &VolumeDirs, id: Uuid, options: &Options) -> Option<ForkActivity> {
-        // Read the claim before the lock. A writer takes its lock before its claim, so no writer can come and go
-        // unnoticed.
+        // Read the highest claim before the lock file. A writer takes its lock before its claim, so no writer can come
+        // and go unnoticed.
         let claim = place.highest_claim()?;
         let azs = place.azs(options).ok()?;
         if lock_files::holder(&azs).0.is_none() {
@@ -53,7 +53,7 @@ pub struct ForkUpload {
     pub family: Arc<FamilyBackup>,
     pub id: Uuid,
     pub place: VolumeDirs,
-    /// The parent's lineage does not yet list the fork as stored.
+    /// Whether the parent's lineage has yet to list the fork's backup as restorable.
     pub is_pending: bool,
 }
 
@@ -87,8 +87,8 @@ impl ForkUpload {
         let root = self.family.options.clone();
         let keys = self.family.keys.user_keys.lock().clone();
         let options = Options { keys, tier: None, window: None, cold: None, door: true, ..root.of_fork() };
-        // Forward only these events: others would be mistaken for the root's. The fork's conditions report everything
-        // else.
+        // Forward only these events of the fork, because others would be mistaken for events of the root volume. The
+        // fork's conditions report everything else.
         options.cache_bytes(MEMBER_CACHE).on_event(move |event| {
             if matches!(event, Event::BackupFailed | Event::BackupNotDeleted) {
                 root.deliver(*event);
@@ -138,8 +138,8 @@ impl ForkUpload {
         }
         let options = Options { door: false, ..self.options() };
         let fork = match OpenVolume::open(&self.place.placement(), &options, false) {
-            // Another process is writing the fork. The fork is then shipped after its first commit, or by the next
-            // backup run.
+            // Another process has the fork open for writing. The fork is then shipped after its first commit, or by the
+            // next backup run.
             Err(OpenError::Locked { .. } | OpenError::Outbid { .. }) => return Ok(()),
             fork => fork?,
         };
@@ -147,8 +147,8 @@ impl ForkUpload {
         Ok(fork.close(options.stall_max)?)
     }
 
-    /// The backup settings for this upload. The volume that owns the root's backup takes over those of its forks too,
-    /// so any run finishes a takeover that was interrupted.
+    /// The backup settings for a fork's upload. The volume that owns the root's backup takes over the backups of its
+    /// forks too, so any later backup run finishes a takeover that was interrupted.
     fn plan(&self, volume: Uuid) -> BackupResult<Backup> {
         let backup = self.backup();
         let is_first = !self.family.has_state(self.id);
@@ -182,7 +182,7 @@ impl ForkUpload {
         note.error = Some(error.to_string());
         note.written_us = micros_of(wall_now()).max(note.written_us + 1);
         backup_files::write(&azs, &note)?;
-        // If the writer cannot be notified, readers still find the note in the files.
+        // If the writer cannot be notified, readers still find the backup note in the files.
         drop(tell_writer(&azs, Some(&note)));
         Ok(())
     }

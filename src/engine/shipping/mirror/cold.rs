@@ -1,4 +1,4 @@
-//! A mirror erasure codes and repairs its own cold log. It uses the same steps as a writer, but runs them
+//! A standby or a restore erasure codes and repairs its own cold log. It uses the same steps as a writer, but runs them
 //! synchronously.
 
 use crate::base::bugs::seeded_bug;
@@ -67,9 +67,10 @@ impl<F: VolumeAccess> Mirror<F> {
         Ok(())
     }
 
-    /// Takes one step toward the chosen form of the cold log. Returns false if no step is possible now.
+    /// Takes one step in converting the cold log to its chosen form. Returns false if no step is possible now.
     ///
-    /// No fence check is needed: a mirror refuses a volume that another process holds, and each swap checks the claims.
+    /// No fence check is needed: a standby or restore refuses a volume that another process holds, and a slot checks
+    /// the claims each time it switches between a full copy and a fragment.
     pub fn code(&mut self) -> BackupResult<bool> {
         let setting = self.shown.cold;
         if !setting.is_on() || self.shown.unfinished {
@@ -125,8 +126,8 @@ impl<F: VolumeAccess> Mirror<F> {
         }
     }
 
-    /// Takes enough coding steps for `bytes` of new log plus one stripe, so that the full copies do not outgrow the
-    /// disks.
+    /// Erasure codes enough cold log to make up for `bytes` of new log, plus one stripe, so that the full copies do not
+    /// outgrow the disks.
     pub(super) fn keep_up_with_coding(&mut self, bytes: u64) -> BackupResult<()> {
         for _ in 0..bytes / STRIPE + 2 {
             if !self.code()? {

@@ -1,4 +1,4 @@
-//! How a shipper keeps the list of forks in its lineage equal to the pins that it has shipped.
+//! How a shipper keeps the list of forks in its lineage equal to the forks in the last manifest that it has shipped.
 
 use super::Shipper;
 use crate::base::lsn::{Lsn, PageId};
@@ -19,7 +19,7 @@ pub(super) struct KnownForks {
     /// The list of forks in the newest lineage that this process knows, and that lineage's retention period in seconds.
     pub listed: Vec<ListedFork>,
     pub keep: u64,
-    /// The address of a manifest in the bucket, and the forks that it pins.
+    /// The address of a manifest in the bucket, and the forks for which that manifest retains a state.
     held: Option<(Lsn, Vec<(Uuid, String)>)>,
     /// The number of the volume's newest encryption key when the list of forks was last checked.
     data_key: u32,
@@ -38,8 +38,8 @@ impl Shipper<'_> {
             && (has_new_key || self.forks.listed.iter().any(is_stored) || !listed.eq(held.iter().map(|(id, _)| *id)))
     }
 
-    /// Writes a new lineage if the forks have changed, and passes the list to the scheduler. Does nothing until the
-    /// bucket has caught up.
+    /// Writes a new lineage if the forks have changed, and passes the list of forks to the scheduler of their uploads.
+    /// Does nothing until the bucket has caught up.
     pub(super) fn list_forks(&mut self) -> BackupResult<()> {
         let reader = self.origin.reader();
         let Some(position) = self.stage.position().filter(|p| p.complete == p.state && !p.complete.is_none()) else {
@@ -79,8 +79,8 @@ impl Shipper<'_> {
         Ok(decode_manifest(manifest, &record)?.past.named_forks().collect())
     }
 
-    /// The list of forks for the next lineage. While it is unknown which forks the bucket's last manifest pins, no fork
-    /// is added to `list` or removed from it.
+    /// The list of forks for the next lineage. No fork is added to `list` or removed from it until it is known which
+    /// forks the last manifest in the bucket has.
     pub(super) fn next_list(&self, list: &[ListedFork]) -> Vec<ListedFork> {
         let is_last = |manifest: Lsn| self.stage.position().is_some_and(|position| position.base == manifest);
         let held = match &self.forks.held {
@@ -108,7 +108,7 @@ impl Shipper<'_> {
         Ok(())
     }
 
-    /// Records the list of a lineage that was just written, and starts deleting the expired forks.
+    /// Records the list of forks in a lineage that was just written, and starts deleting the backups of expired forks.
     pub(super) fn take_list(&mut self, list: Vec<ListedFork>) {
         self.forks.listed.clone_from(&list);
         if list.iter().any(|fork| fork.state == ForkState::Expired) {

@@ -7,7 +7,7 @@ use crate::engine::remote::prune::{self, NeededLog};
 use crate::engine::shipping::BackupResult;
 use std::time::Duration;
 
-/// The pause after a search for space that has found none. Each search lists the whole bucket.
+/// The pause after finding nothing to delete in a full bucket. Each such search lists the whole bucket.
 const SEARCH_EVERY: Duration = Duration::from_secs(60);
 
 impl Shipper<'_> {
@@ -33,14 +33,15 @@ impl Shipper<'_> {
         } else {
             None
         };
-        // Another process may be adding to the newest term.
+        // Delete nothing of the newest term from the horizon on, because another process may be adding to that term.
         let spared = LogObjectName { term: log.lineage.term, from: next.horizon };
         let has_space = match moved {
             // The horizon has not moved, but an earlier deletion may have been interrupted.
             None => prune::delete(&self.calls, &next, &NeededLog::at(&log, next.horizon)?, spared)? > 0,
             Some(needed) => {
                 match self.take_term() {
-                    // The bucket has no space even for the lineage with the new horizon, so delete first (I77).
+                    // The bucket has no space even for the lineage that records the new horizon, so delete the expired
+                    // objects first (I77).
                     Err(super::BackupError::Remote(e)) if e.is_full() => {
                         prune::delete(&self.calls, &next, &needed, spared)?;
                         self.take_term()?;

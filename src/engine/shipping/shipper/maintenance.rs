@@ -1,4 +1,4 @@
-//! Pruning and restore tests. They run in their own threads, so that they delay no upload.
+//! The deletion of expired objects, and restore tests. They run in their own threads, so that they delay no upload.
 
 use super::Shipper;
 use crate::base::lsn::Lsn;
@@ -12,7 +12,8 @@ use crate::health::event::Event;
 use crate::health::panics;
 use std::thread::JoinHandle;
 
-/// A background thread. A restore test has the LSN of the state that it reads, and pruning has `None`.
+/// A background thread of the shipper. For a restore test the LSN is that of the state being read. For the deletion of
+/// expired objects it is `None`.
 type MaintenanceThread = (Option<Lsn>, JoinHandle<BackupResult<()>>);
 
 #[derive(Default)]
@@ -20,7 +21,7 @@ pub struct Maintenance {
     running: Vec<MaintenanceThread>,
     /// No restore test begins before this time, in seconds since 1970.
     pub next_test: u64,
-    /// The last errors of pruning and of restore tests. A successful upload does not clear them.
+    /// The last errors of deleting expired objects and of restore tests. A successful upload does not clear them.
     prune_error: Option<String>,
     test_error: Option<String>,
 }
@@ -57,7 +58,7 @@ impl Shipper<'_> {
         self.take_results(ended, all)
     }
 
-    /// Waits for the pruning threads. Returns false if there are none.
+    /// Waits for the threads that delete expired objects. Returns false if there are none.
     pub(super) fn wait_for_deleting(&mut self) -> BackupResult<bool> {
         let ended: Vec<_> = self.maintenance.running.extract_if(.., |(tested, _)| tested.is_none()).collect();
         let has_waited = !ended.is_empty();
@@ -76,7 +77,7 @@ impl Shipper<'_> {
         }
     }
 
-    /// Joins the threads, and records their results. With `fails`, a thread's error is returned.
+    /// Joins the threads in `ended`, and records their results. If `fails` is set, a thread's error is also returned.
     fn take_results(&mut self, ended: Vec<MaintenanceThread>, fails: bool) -> BackupResult<()> {
         for (tested, thread) in ended {
             // A panic has already been recorded as a condition.

@@ -1,4 +1,4 @@
-//! Decides when a shipper uploads, checks its bucket, and retries. This file is pure.
+//! Decides when a shipper uploads, checks its bucket, and retries. This file does no I/O.
 
 use super::SECOND;
 use crate::engine::remote::log_object::LOG_MAX;
@@ -8,14 +8,15 @@ use crate::engine::shipping::origin::ShipperOrder;
 use crate::error::RemoteError;
 use std::time::{Duration, Instant, SystemTime};
 
-/// Replacing a bucket is assumed to interrupt the uploads for at least this long.
+/// If someone replaces the bucket, for example with an older copy, uploads are assumed to be interrupted for at least
+/// this long.
 pub const PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ShipperStep {
     Idle,
     ShipAll,
-    /// Ship only full log objects, and leave the remainder until it is due.
+    /// Ship only log objects that are full, and leave the remaining log until its upload is due.
     ShipFullObjects,
     Wait(Duration),
 }
@@ -25,13 +26,14 @@ pub struct UploadPace {
     pub upload: Duration,
     /// All unshipped log was written after this time. `None` if unknown.
     pub unshipped_since: Option<Instant>,
-    /// When the last log object was uploaded. `None` once an end marker follows it.
+    /// When the last log object was uploaded. `None` once an end marker has been written after that object.
     pub unmarked: Option<Instant>,
     pub presence_checked: Instant,
     pub lineage_checked: Instant,
-    /// A turn has failed, and no confirmation or fence check has succeeded since.
+    /// An iteration of the shipper has failed, and since then no log object was confirmed and no fence check has
+    /// succeeded.
     pub is_failing: bool,
-    /// The monotonic clock and the wall clock at the last confirmation of a log object.
+    /// The monotonic clock and the wall clock when a log object was last confirmed as part of the bucket's log.
     pub confirmed_at: (Instant, SystemTime),
 }
 
@@ -48,7 +50,8 @@ impl UploadPace {
         }
     }
 
-    /// Chooses the next step. `backlog` is the number of bytes not yet uploaded, or `None` if all log is confirmed.
+    /// Chooses the shipper's next step. `backlog` is the number of bytes not yet uploaded, or `None` if all log is
+    /// known to be in the bucket.
     pub fn step(&self, now: Instant, rpo: Duration, backlog: Option<u64>, is_awaited: bool) -> ShipperStep {
         let due_after = rpo.saturating_sub((2 * self.upload).max(SECOND.min(rpo / 2))).max(rpo / 4);
         let left = self.unshipped_since.map_or(Duration::ZERO, |since| due_after.saturating_sub(now - since));
@@ -71,7 +74,7 @@ impl UploadPace {
 
     /// The earlier log objects to look for during an upload, to detect an emptied or replaced bucket. `first` is
     /// checked once a second. After a pause or a failure, both `first` and `last` are checked. Most commits of a busy
-    /// writer thus take one request. `None` stands for the lineage.
+    /// writer thus take one request. `None` means that the lineage is checked instead of a log object.
     pub fn objects_to_check(
         &self,
         now: Instant,

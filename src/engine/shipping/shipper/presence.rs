@@ -40,8 +40,8 @@ impl Shipper<'_> {
         url.starts_with("file://") || url.starts_with("ssh://")
     }
 
-    /// Whether the presence check runs in parallel with the upload, so that a synchronous commit does not wait for a
-    /// second request to a cloud store.
+    /// Whether to check during an upload, instead of before it, that the bucket still has the earlier log. That way a
+    /// synchronous commit does not wait for a second request to a cloud store.
     pub(super) fn checks_during_upload(&self) -> bool {
         self.synchronous().is_some_and(|mode| !mode.has_lost_lease()) && !self.is_in_directory()
     }
@@ -54,13 +54,15 @@ impl Shipper<'_> {
             Some(checked) => return Ok(checked?),
             None => Ok(()),
         };
-        // A standby may have been promoted in an older copy of the bucket, under the same term number.
+        // If the log object is missing, check whether this volume was fenced: a standby may have been promoted in an
+        // older copy of the bucket, under the same term number.
         if lost.is_err()
             && let Err(fenced @ BackupError::Remote(RemoteError::Fenced { .. })) = self.resume_point()
         {
             return Err(fenced);
         }
-        // Check the lineage last, so that a disk that has just disappeared is not mistaken for an older copy.
+        // Check for the lineage last, so that a bucket whose disk has just disappeared is not mistaken for an older
+        // copy of the bucket.
         match owner.check_lineage() {
             Err(RemoteError::Lost { .. }) => Err(self.vanished()),
             Err(e) => Err(e.into()),
@@ -69,7 +71,7 @@ impl Shipper<'_> {
     }
 
     /// Checks that the bucket still has the previous log object. A cloud store is not checked between uploads in quick
-    /// succession, because confirming them includes another check.
+    /// succession, because another check is made before those uploads count as shipped.
     pub(super) fn check_before_upload(&self) -> BackupResult<()> {
         let is_due = self.is_in_directory() || self.pace.has_paused(clock::now(), SECOND);
         if is_due { self.check_log_object(self.stage.term().and_then(|term| term.sent_object)) } else { Ok(()) }
@@ -84,7 +86,7 @@ impl Shipper<'_> {
         if lineage.geometry.log != self.origin.reader().geometry().log {
             return Err(RemoteError::OtherVolume { bucket, volume: lineage.geometry.volume }.into());
         } else if lineage.term > self.note.term {
-            // A later owner has become responsible for the bucket.
+            // A later term has begun, so its owner is now responsible for the bucket's log.
             return Ok(());
         }
         let log = RemoteLog::of(&self.calls, lineage)?;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 pub(super) struct PromotionWatch {
     /// The time of the last fence check.
     pub checked: Instant,
-    /// The claims up to this term have been checked, and have not replaced the volume.
+    /// The claims up to this term have been checked, and none of them has replaced the volume.
     passed: u64,
     has_failed: bool,
 }
@@ -25,7 +25,8 @@ impl PromotionWatch {
 impl Shipper<'_> {
     /// Checks the fence if no upload has done so within `rpo`. Returns the time until the next check.
     pub(super) fn watch_promotions(&mut self) -> BackupResult<Duration> {
-        // Forks are fenced with their root, and each renewal of a lease checks the fence.
+        // No check is needed for a fork, which is fenced with its root volume, or with a lease, whose renewals each
+        // include a fence check.
         if self.note.term == 0 || self.lease().is_some() || self.origin.reader().geometry().is_fork {
             return Ok(NEVER);
         }
@@ -41,8 +42,8 @@ impl Shipper<'_> {
         Ok(self.backup.rpo.saturating_sub(clock::since(self.promotions.checked)))
     }
 
-    /// Reads the next claim, and fails if a promotion has replaced the volume. A term is taken only after an unfinished
-    /// promotion, so that idle shippers do not keep taking terms from each other.
+    /// Reads the next claim in the bucket, and fails if a promotion has replaced the volume. The shipper takes a new
+    /// term only if it finds an unfinished promotion. Otherwise idle shippers would keep taking terms from each other.
     fn check_next_claim(&mut self) -> BackupResult<()> {
         let next = self.note.term.max(self.promotions.passed) + 1;
         let Some(claim) = ownership::read_claim(&self.calls, next)? else {

@@ -1,4 +1,4 @@
-//! Decides what a shipper does about the claims of other processes before it claims a term. This file is pure.
+//! Decides what a shipper does about the claims of other processes before it claims a term. This file does no I/O.
 
 use crate::engine::remote::objects::{Claim, ClaimPurpose};
 use crate::engine::shipping::error::BackupError;
@@ -13,14 +13,13 @@ pub struct Terms {
     pub with_lineage: u64,
 }
 
-/// The shipper that wants the next term.
+/// The shipper that wants to claim the next term.
 pub struct Contender {
     pub volume: Uuid,
     /// A backup of this volume with a lower epoch belongs to a writer that was replaced, and is ignored.
     pub first_rival_epoch: u64,
     pub runs_once: bool,
-    /// How long the shipper waits for a promotion's lineage, for a single-run backup of its volume, and for other
-    /// claims.
+    /// How long the shipper waits for a promotion's lineage, for a one-time backup of its volume, and for other claims.
     pub promotion_wait: Duration,
     pub single_run_wait: Duration,
     pub other_wait: Duration,
@@ -47,8 +46,8 @@ pub enum RivalStep {
 pub struct Rivals {
     /// The last term that this process has claimed, if any. Higher terms belong to other processes.
     pub own_up_to: Option<u64>,
-    /// The term of the last claim that was waited for, and the start of that wait. A bucket error does not restart the
-    /// wait.
+    /// The term of the last claim whose lineage was waited for, and the start of that wait. A bucket error does not
+    /// restart the wait.
     awaited: Option<(u64, Instant)>,
 }
 
@@ -70,8 +69,8 @@ impl Rivals {
         self.is_rivals(terms.with_lineage) || self.is_pending(terms)
     }
 
-    /// Decides whether to claim, wait or end. `claim` is the highest claim, if it had to be read. `refusal` is why the
-    /// volume may not continue the bucket's log.
+    /// Decides whether the shipper claims a term, waits or ends. `claim` is the highest claim, if it had to be read.
+    /// `refusal` is why the volume may not continue the bucket's log.
     pub fn step(
         &mut self,
         now: Instant,
@@ -81,7 +80,8 @@ impl Rivals {
         refusal: Option<&BackupError>,
     ) -> RivalStep {
         let is_pending = self.is_pending(terms);
-        // A cache may still hide a claim that the listing has shown. Assume that such a claim is a promotion.
+        // Because of a cache, reading a claim may find nothing although the listing has shown it. Assume that such a
+        // claim is for a promotion.
         let claim = match claim {
             None if is_pending => Some(Claim { purpose: ClaimPurpose::Promote, ..Claim::unknown() }),
             claim => claim,
@@ -93,7 +93,7 @@ impl Rivals {
         };
         let is_promotion = claim.promotes();
         let is_pending_promotion = is_pending && is_promotion;
-        // A continuous backup must not end because a single-run backup of the same volume has taken a term.
+        // A continuous backup must not end just because a one-time backup of the same volume has taken a term.
         let is_single_run = claim.purpose == ClaimPurpose::ShipOnce && claim.volume == own.volume && !own.runs_once;
         let has_taken_over = self.is_rivals(terms.with_lineage) && !is_single_run && !is_promotion;
         match refusal {

@@ -1,4 +1,4 @@
-//! The stages of a shipper, from reading its bucket to owning a term. This file is pure.
+//! The stages of a shipper, from reading its bucket to owning a term. This file does no I/O.
 
 use crate::engine::remote::log_object::Position;
 use crate::engine::remote::objects::{Lineage, LogObjectName};
@@ -22,15 +22,17 @@ pub enum ShipperStage {
 pub struct Term {
     pub owner: BucketOwner,
     confirmed: Position,
-    /// The end of the uploaded log objects that are not confirmed yet, and the time when the first of them was stored.
+    /// The end of the uploaded log objects that are not yet known to be part of the bucket's log, and the time when the
+    /// first of them was stored.
     pub unconfirmed: Option<(Position, Instant)>,
     /// A log object whose upload has not succeeded. It may have been stored anyway, so no other object may take its
     /// name.
     pub pending: Option<CutLogObject>,
-    /// Identifies the fresh reads and empty commits that were waiting before the first attempt to upload the newest log
-    /// object (see `begin_check`).
+    /// Identifies the reads and empty commits that were waiting for proof of ownership before the first attempt to
+    /// upload the newest log object (see `begin_check`).
     pub check: u64,
-    /// The newest uploaded log object, and the one that the next check for an older copy of the bucket reads.
+    /// The newest uploaded log object, and the log object that is read next to check that the bucket was not replaced
+    /// by an older copy.
     pub sent_object: Option<LogObjectName>,
     pub checked_object: Option<LogObjectName>,
     pub objects: u64,
@@ -64,7 +66,7 @@ impl ShipperStage {
             || self.lineage().is_some_and(|lineage| lineage.lease.is_some())
     }
 
-    /// The end of the confirmed log.
+    /// The address up to which the log is known to be part of the bucket's log.
     pub fn position(&self) -> Option<Position> {
         if let ShipperStage::Attached(position) = self {
             Some(*position)
@@ -73,20 +75,21 @@ impl ShipperStage {
         }
     }
 
-    /// The end of all uploaded log objects, whether confirmed or not.
+    /// The end of all uploaded log objects, including those that are not yet known to be part of the bucket's log.
     pub fn sent(&self) -> Option<Position> {
         self.term().and_then(|term| term.unconfirmed).map(|(position, _)| position).or(self.position())
     }
 
-    /// Gives up the term. The next term either finds the unconfirmed log objects, or ships their log again.
+    /// Gives up the term. Uploaded log objects that did not count as shipped yet are either found by the next term, or
+    /// their log is shipped again.
     pub fn drop_term(&mut self) {
         if let ShipperStage::Shipping(term) = self {
             *self = ShipperStage::Attached(term.confirmed);
         }
     }
 
-    /// After a failed attempt to take a term, goes back to the position `confirmed`. Log objects found beyond it stay
-    /// unconfirmed, because only the new term's lineage would have confirmed them.
+    /// After a failed attempt to take a term, goes back to the position `confirmed`. Log objects found beyond it do not
+    /// count as shipped, because only the new term's lineage would have made them part of the log.
     pub fn fall_back(&mut self, confirmed: Option<Position>) {
         if matches!(self, ShipperStage::Attached(found) if confirmed.is_none_or(|confirmed| confirmed.end < found.end))
         {

@@ -1,5 +1,5 @@
-//! The shipper's part in synchronous commit: it keeps the lineage's mode equal to the writer's, and tells the writer
-//! which log is confirmed.
+//! The shipper's part in synchronous commit: it keeps the commit mode in the lineage equal to the writer's, and tells
+//! the writer which log is safely in the bucket.
 
 use super::Shipper;
 use super::stage::Term;
@@ -13,10 +13,10 @@ use crate::engine::snapshots::unshipped::next_range;
 use crate::engine::writer::monitor::commit_mode::CommitMode;
 use std::time::Duration;
 
-/// An object store with faster uploads than this probably keeps a term in one directory, and reads all of it for each
-/// listing.
+/// An object store whose uploads are faster than this probably keeps all objects of a term in one directory, and reads
+/// that whole directory for each listing.
 const FAST_UPLOAD_MAX: Duration = Duration::from_millis(25);
-/// In an object store that is faster than `FAST_UPLOAD_MAX`, a term ends after this many log objects.
+/// If uploads take less than `FAST_UPLOAD_MAX`, the shipper starts a new term after this many log objects.
 const OBJECTS_PER_TERM_MAX: u64 = 20_000;
 /// The longest wait for more commits before an upload.
 const GATHER_MAX: Duration = Duration::from_millis(10);
@@ -38,8 +38,8 @@ impl<'a> Shipper<'a> {
             .filter(|mode| mode.lease().is_some() || mode.plan().number > 0 && !mode.is_fulfilled())
     }
 
-    /// The maximum bytes of log in one log object. On a slow link the limit is lower, so that commits are acknowledged
-    /// in smaller steps.
+    /// The maximum bytes of log in one log object. On a slow connection the limit is lower, so that commits are
+    /// acknowledged in smaller steps.
     pub(super) fn object_bytes_max(&self) -> u64 {
         if self.lease().is_some_and(|lease| self.pace.upload > lease / 6) { LOG_MAX / 8 } else { LOG_MAX }
     }
@@ -53,13 +53,13 @@ impl<'a> Shipper<'a> {
     /// commit (F12).
     pub(super) fn next_lease(&self, last: &Lineage) -> Option<Duration> {
         let Some(mode) = self.origin.commit_mode() else {
-            // This shipper has no writer. In a switchover it keeps the lease period, so that the successor stays
-            // synchronous.
+            // This shipper does not run in a writer's process. In a switchover it keeps the lineage's lease period, so
+            // that the next primary uses synchronous commit too.
             return if self.origin.options().sees_unshipped { last.lease } else { None };
         };
         seeded_bug!(LineBeforeUpload: return self.plan.lease);
-        // While the writer is opening, the backup note says how much of the recovered log was acknowledged. The bucket
-        // need not have the rest yet.
+        // While the writer is opening, the backup note says how much of the recovered log was acknowledged. Only that
+        // part must be in the bucket.
         let is_opening = self.plan.number == 0 && !mode.is_fulfilled() && last.lease.is_some();
         let lease = self.plan.lease?;
         let of_writer = mode.acknowledged();
@@ -68,7 +68,7 @@ impl<'a> Shipper<'a> {
         self.has_state(acknowledged).then_some(lease)
     }
 
-    /// Reads the writer's `LineagePlan` for this turn.
+    /// Reads the lineage settings that the writer has requested (`LineagePlan`), for this iteration of the shipper.
     pub(super) fn read_plan(&mut self) {
         if let Some(plan) = self.origin.commit_mode().map(CommitMode::plan).filter(|plan| *plan != self.plan) {
             self.plan = plan;
@@ -103,14 +103,15 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
-    /// Returns a number that identifies the fresh reads and empty commits that are waiting now. Call it before a
-    /// request that proves that the volume is still the primary: that request's success answers them (F4).
+    /// Returns a number that identifies the reads and empty commits that are now waiting for proof that this volume is
+    /// still the primary. Call it before a request to the bucket that gives this proof: they are released when it
+    /// succeeds (F4).
     pub(super) fn begin_check(&self) -> u64 {
         self.synchronous().map_or(0, CommitMode::begin_check)
     }
 
-    /// Tells the writer how far the log is confirmed, and releases the fresh reads and empty commits that `check`
-    /// identifies (see `begin_check`).
+    /// Tells the writer how much log is safely in the bucket, and releases the waiting reads and empty commits that
+    /// `check` identifies (see `begin_check`).
     pub(super) fn acknowledge(&self, check: u64) {
         if let (Some(mode), Some(lineage), Some(position)) =
             (self.synchronous(), self.stage.lineage(), self.stage.position())
@@ -119,17 +120,18 @@ impl<'a> Shipper<'a> {
         }
     }
 
-    /// Whether the lease is valid, and no renewal has hinted at a successor. If not, a fence check lets a replaced
-    /// writer find out sooner.
+    /// Whether the lease is valid, and no renewal has suggested that another process has taken over. If the result is
+    /// false, the caller makes a fence check, so that a replaced writer finds out sooner.
     pub(super) fn trusts_lease(&self) -> bool {
         self.synchronous().is_some_and(|mode| !mode.take_doubt() && !mode.has_lost_lease())
     }
 
-    /// Checks the bucket when there is no log to ship: for fresh reads, and after a failed renewal or upload.
+    /// Checks the bucket when there is no log to ship: after a failed renewal or upload, and for reads that wait for
+    /// proof that this volume is still the primary.
     pub(super) fn check_while_idle(&mut self) -> BackupResult<()> {
         let (Some(mode), Some(Term { owner, .. })) = (self.synchronous(), self.stage.term()) else { return Ok(()) };
-        // Waiting fresh reads are normally answered by uploading another log object (F4). A writer that cannot append
-        // answers them only with a valid lease and a fence check.
+        // Reads that wait for proof that this volume is still the primary normally get it from the upload of another
+        // log object (F4). If the writer cannot append, they get it only from a valid lease and a fence check.
         seeded_bug!(FreshReadByFenceCheck: owner.check_fence()?; self.acknowledge(self.begin_check()););
         let must_answer = mode.wants_confirmation() && !self.origin.append_filler();
         if mode.take_doubt() || must_answer || self.pace.is_failing {

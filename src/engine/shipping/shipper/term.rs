@@ -21,7 +21,7 @@ use std::time::Duration;
 
 /// Expired states are pruned once in this many seconds, or four times per retention period if that is more often.
 const PRUNE_EVERY: u64 = 24 * 3600;
-/// The longest wait for a single-run backup before this shipper takes the term back.
+/// How long this shipper waits at most for a backup that runs only once, before it takes ownership of the bucket back.
 const SINGLE_RUN_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The lineage of a new backup.
@@ -42,8 +42,8 @@ pub fn first_lineage(geometry: Geometry) -> Lineage {
     }
 }
 
-/// How much of the time since the last upload counts toward the retention period `keep`. A pause of over a day may come
-/// from a wrong clock, which must not expire all states.
+/// How much of the time since the last upload counts toward the retention period `keep`. A pause of over a day is not
+/// counted in full, because it may come from a wrong clock, which must not expire all states.
 fn counted_pause(uploaded: u64, now: u64, keep: u64) -> u64 {
     let pause = now.saturating_sub(uploaded);
     if pause <= PRUNE_EVERY { pause } else { pause.min(keep.div_ceil(2)) }
@@ -61,14 +61,15 @@ impl Shipper<'_> {
         let begun = log.as_ref().map_or_else(wall_seconds, |log| log.lineage.begun);
         self.maintenance.next_test = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
         let is_own = log.as_ref().is_some_and(|log| log.lineage.geometry.volume == self.origin.reader().volume());
-        // The previous shipper may have ended before the fence check that confirms its last log objects. If the next
-        // term is claimed by now, only a new lineage can confirm them.
+        // The previous shipper may have ended before the fence check that makes its last log objects part of the log.
+        // If the next term is claimed by now, only a new lineage can make them part of it.
         let unconfirmed = log.as_ref().filter(|log| log.end() > self.note.position);
         let is_outbid = match unconfirmed {
             Some(log) => !log::is_newest(&self.calls, log.lineage.term)?,
             None => false,
         };
-        // The previous process may also have uploaded to an older copy of the bucket, which leaves a hole in the log.
+        // The process that shipped before this one may have uploaded to an older copy of the bucket, which leaves a
+        // hole in the bucket's log.
         let may_have_hole = is_own && last.is_some();
         if let Some(log) = unconfirmed
             && may_have_hole
@@ -87,8 +88,8 @@ impl Shipper<'_> {
             self.forks.listed.clone_from(&log.lineage.forks);
             self.forks.keep = self.retention_secs(&log.lineage);
         }
-        // Reuse the term that the promotion has taken, because commits are waiting. If its lineage has branches, take a
-        // new term, whose lineage starts their retention periods.
+        // Reuse the term that the promotion has taken, because commits are waiting. But if that term's lineage has
+        // branches, take a new term, because only a new lineage starts their retention periods.
         if let Some(promoted) = self.backup.promoted.take()
             && !must_take
             && !is_outbid
@@ -124,7 +125,7 @@ impl Shipper<'_> {
             && let Some(head) = &log.head
         {
             let head = head.position;
-            // Prefer this process's own count of the age, which clock jumps do not affect.
+            // Prefer this process's own count of the backup's age, which clock jumps do not affect.
             if head.age > self.age() || self.stage.position().is_none() {
                 self.age = (
                     head.age + counted_pause(head.uploaded, wall_seconds(), self.retention_secs(&log.lineage)),
@@ -132,7 +133,7 @@ impl Shipper<'_> {
                 );
             }
         }
-        // A lineage without log objects still has a lower bound for the age.
+        // Even a lineage without log objects gives a lower bound for the backup's age.
         if let Some(log) = log.filter(|log| log.lineage.pruned > self.age()) {
             self.age = (log.lineage.pruned, clock::now());
         }
@@ -170,7 +171,8 @@ impl Shipper<'_> {
         self.age() > keep && (is_shorter || self.age() >= lineage.pruned + (keep / 4).clamp(1, PRUNE_EVERY))
     }
 
-    /// The backup's age up to which states have expired. Ages are whole seconds, so one extra second is kept.
+    /// States that were shipped before the backup reached this age have expired. Ages are whole seconds, so one extra
+    /// second is kept.
     pub(super) fn cutoff(&self, lineage: &Lineage) -> u64 {
         self.age().saturating_sub(self.retention_secs(lineage) + 1)
     }
@@ -192,12 +194,12 @@ impl Shipper<'_> {
         self.stage.drop_term();
         self.rivals.own_up_to = Some(last_term + 1);
         let purpose = if self.backup.is_brief { ClaimPurpose::ShipOnce } else { ClaimPurpose::Ship };
-        // A successful claim proves that no successor existed before it, so it also answers the fresh reads that are
-        // waiting now.
+        // A successful claim proves that no other process had taken over before it. So it also releases the reads that
+        // are now waiting for that proof.
         let check = self.begin_check();
         let mut claimed = Claimed::after(&calls, last_term, reader.volume(), reader.history().last().epoch, purpose)?;
-        // Skip the test in synchronous mode: commits wait for this term, and enabling the mode has tested the object
-        // store.
+        // With synchronous commit, skip the test of the object store. It would delay the commits that are waiting for
+        // this term, and the store was already tested when synchronous commit was switched on.
         if self.lease().is_none() {
             claimed.test_store()?;
         }
@@ -236,8 +238,8 @@ impl Shipper<'_> {
         self.note.is_paused = false;
         self.backup.anew = false;
         self.backup.adopt = false;
-        // Stop reporting log that was never shipped, once its states have expired or the new lineage does not cover
-        // that range.
+        // The backup note reports a range of log that was never shipped. Clear that report once the range's states have
+        // expired, or the new lineage does not cover the range.
         if lineage.horizon >= self.note.gap_below || position.floor < self.note.gap_below {
             self.note.gap_below = Lsn::NONE;
         }
@@ -256,8 +258,8 @@ impl Shipper<'_> {
         loop {
             let written = log::highest(&self.calls, LINEAGES)?;
             let highest = log::highest(&self.calls, CLAIMS)?.max(written);
-            // Return at once: commits are waiting, and no other process has claimed a term since this volume did. The
-            // bucket's log is checked after the claim.
+            // Do not wait for other processes: synchronous commits are waiting, and no other process has claimed a term
+            // since this volume did. The bucket's log is checked after the claim.
             if self.lease().is_some() && highest == self.note.term && written == highest {
                 return Ok(highest);
             }
