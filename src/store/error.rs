@@ -41,7 +41,7 @@ pub enum StoreError {
     Damaged {
         /// The page.
         page: PageId,
-        /// The rule that the page breaks.
+        /// What is wrong with the page's contents.
         what: &'static str,
     },
     /// A page is in use, although no table or file refers to it.
@@ -176,7 +176,7 @@ pub enum StoreError {
          watch it from there; `Options::window` or a snapshot keeps such states"
     )]
     ChangesGone {
-        /// The LSN of that state.
+        /// The LSN of the state that is no longer kept.
         since: Lsn,
     },
     /// The call needs a thread, and none could be started. Nothing was done.

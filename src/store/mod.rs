@@ -2,7 +2,7 @@
 
 // The layers, from the top down. Each imports only those below it, and tests/tidy/store.rs checks that.
 
-// Access to files by number. Apart from the public types, the mount and SQLite use only this module.
+// Access to files by number. The mount and SQLite use only this module and the store's public types.
 #[cfg(any(feature = "mount", feature = "sqlite"))]
 pub(crate) mod raw;
 

@@ -117,7 +117,7 @@ impl ReadTxn {
     fn file_tables(&self) -> Result<Option<(NamesTable, ContentsTable)>, StoreError> {
         match (self.open(NAMES), self.open(CONTENTS)) {
             (Ok(names), Ok(contents)) => Ok(Some((names, contents))),
-            // The store has never had a file in these tables.
+            // The internal tables for files do not exist yet, so there is no such file.
             (Err(StoreError::NoSuchTable(_)), _) | (_, Err(StoreError::NoSuchTable(_))) => Ok(None),
             (Err(e), _) | (_, Err(e)) => Err(e),
         }
@@ -337,7 +337,7 @@ impl WriteTxn {
         let mut number = TOP;
         for name in path.split('/') {
             let next = names.get((number, name))?.map(|next| next.value());
-            // Here `number` is still the parent of `name`.
+            // At this point, `number` still identifies the parent directory of `name`.
             if self.attributes(number)?.is_some_and(|parent| !parent.is_directory() && !parent.is_file()) {
                 return Err(StoreError::NotAFile(path.into()));
             }
@@ -510,7 +510,7 @@ pub struct WriteFile<'t> {
 }
 
 impl WriteFile<'_> {
-    /// The state to read the file's contents from.
+    /// Returns the state of the volume from which this file's contents must be read.
     fn pages(&self) -> TxnSnapshot {
         // Staged contents are newer than the state that the transaction reads.
         if self.changes.is_new() { self.txn.staged_pages() } else { self.txn.all_pages() }
@@ -543,7 +543,8 @@ impl WriteFile<'_> {
         self.changes.write_at(&pages, offset, bytes, |memory| self.txn.take_memory(memory))
     }
 
-    /// Applies a change that needs no additional memory, and updates the transaction's memory count.
+    /// Applies a change to the file that needs no additional memory, and updates how much memory the transaction counts
+    /// as used.
     fn shrink(&mut self, change: impl FnOnce(&mut FileChanges) -> Result<(), StoreError>) -> Result<(), StoreError> {
         let page_size = self.txn.page_size();
         let before = self.changes.memory(page_size);

@@ -12,8 +12,8 @@ const ATTEMPTS_MAX: usize = 64;
 
 /// Chooses the numbers of new files and directories. It draws no random numbers, so that a simulated run can be repeated.
 pub(crate) struct FileNumbers {
-    /// Derived from the volume's identity, because a fork or clone inherits its origin's files and its LSNs may
-    /// restart.
+    /// A value that is mixed into each new file number. It is derived from the volume's identity, because a fork or
+    /// clone inherits its origin's files and may repeat its LSNs, and must still choose different numbers.
     salt: u64,
     count: AtomicU64,
 }
@@ -33,7 +33,8 @@ impl FileNumbers {
                 return Ok(number);
             }
         }
-        // A conflict lets the transaction retry with other numbers.
+        // Every file number that was tried is in use. Report a conflict, so that the transaction is retried with other
+        // numbers.
         Err(StoreError::Conflict)
     }
 }

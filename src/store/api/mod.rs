@@ -113,9 +113,10 @@ impl Store {
         if inner.volume.may_pack() && matches!(catalog.compresses(&TxnSnapshot::new(inner.volume.newest())), Ok(true)) {
             inner.volume.pack_by_default();
         }
-        // Create the buffer registry, which the volume's health report asks for the debt.
+        // Create the registry of write buffers now, because the volume's health report gets the store's debt from it.
         BufferRegistry::of(&inner.volume.newest());
-        // The first commit takes on the work that an earlier process has left.
+        // Journals that an earlier process has left are merged once this process commits, so tell the cleaner to expect
+        // their space to be freed.
         if let Ok([oldest, ..]) = catalog.journals(&TxnSnapshot::new(inner.volume.newest())).as_deref() {
             inner.volume.expect_frees_from(Some(oldest.made_at));
         }

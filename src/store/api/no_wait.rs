@@ -45,7 +45,7 @@ impl Store {
 }
 
 impl NoWaitStore {
-    /// The store, for all other calls.
+    /// The underlying `Store`, for the methods that this handle does not have.
     pub fn store(&self) -> &Store {
         &self.0
     }

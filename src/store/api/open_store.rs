@@ -53,7 +53,8 @@ pub(crate) struct OpenStore {
 impl OpenStore {
     /// Returns the store that is already open on a volume, or creates one.
     pub fn of(volume: &Volume) -> Arc<OpenStore> {
-        // Two stores with separate locks would corrupt the tables. An earlier store may still be freeing pages.
+        // Reuse the volume's store if it still exists, as it may while it frees pages after its last handle was
+        // dropped. Two stores with separate locks would corrupt the tables.
         let mut structure = volume.structure().lock();
         let open = structure.as_ref().and_then(Weak::upgrade).and_then(|open| open.downcast().ok());
         if let Some(open) = open {
@@ -162,7 +163,8 @@ impl Drop for Handles {
     fn drop(&mut self) {
         let Some(store) = self.0.upgrade().filter(|store| store.volume.is_here()) else { return };
         let deadline = clock::now() + STOP_TIMEOUT;
-        // A thread that misses the deadline closes the volume itself when it ends.
+        // Wait for the background threads only until the deadline. A thread that takes longer closes the volume itself
+        // when it ends.
         let wait = |ended: Option<Receiver<()>>| {
             if let Some(ended) = ended {
                 let _ = ended.recv_deadline(deadline);
@@ -171,7 +173,8 @@ impl Drop for Handles {
         wait(store.merger.end());
         wait(store.freeing.take_ended());
         wait(store.recounter.take_ended());
-        // Clear `MergeStuck`, because nothing else would if the volume stays open.
+        // Clear the `MergeStuck` condition now that the store is going away. If the volume stays open, nothing else
+        // would clear it.
         store.volume.report(ConditionKind::MergeStuck, None);
     }
 }

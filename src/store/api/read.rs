@@ -69,7 +69,7 @@ impl ReadTxn {
         Ok(ReadTxn { snapshot: TxnSnapshot::of_tables(view)? })
     }
 
-    /// The state's address in the log.
+    /// The LSN of the state that this transaction reads.
     pub fn lsn(&self) -> Lsn {
         self.snapshot.view.lsn()
     }
@@ -94,7 +94,7 @@ impl ReadTxn {
     pub fn unfreed_pages(&self) -> Result<(bool, Option<u64>), StoreError> {
         let Some(catalog) = self.snapshot.catalog()? else { return Ok((false, None)) };
         let oldest = catalog.journals(&self.snapshot)?.first().map(|journal| journal.number);
-        // A sorted run counts as the journal that it came from.
+        // A sorted run is unmerged work too, so count it under the number of the journal that it came from.
         let oldest = catalog.all_runs(&self.snapshot)?.iter().map(|run| run.id.journal).chain(oldest).min();
         Ok((!catalog.detached(&self.snapshot, 1)?.is_empty(), oldest))
     }
@@ -201,7 +201,8 @@ impl std::fmt::Debug for ReadTxn {
 /// ```
 pub struct ReadTable<K, V> {
     pub(in crate::store) pages: TxnSnapshot,
-    /// `None` for a table that the transaction has created, or that was never written.
+    /// The table as it is stored in the volume. `None` if this transaction has created the table, or it was never
+    /// written.
     pub(in crate::store) stored: Option<StoredTable>,
     /// A write transaction's changes to the table, or `None` for a reader. Shared with iterators, and copied on write.
     pub(in crate::store) changes: Option<Arc<TableChanges>>,

@@ -94,7 +94,7 @@ impl Store {
     /// # Errors
     /// The errors of `close`, and [`StoreError::NoThread`].
     pub fn close_async(self) -> RunFuture<()> {
-        // Use a new pool, because the store's own may be full of closures that wait for the close.
+        // Use a new thread pool, because the store's own may be full of closures that wait for the store to close.
         RunFuture::new(&pool(), &self._handles.clone(), self, |store| store.clone().close())
     }
 }
@@ -126,14 +126,15 @@ pub struct RunFuture<R> {
     pool: Arc<BlockingPool>,
     stage: RunStage,
     outcome: Arc<Mutex<RunOutcome<R>>>,
-    /// Tells whether the job holds the store's last handle, so that dropping the job would close the store.
+    /// Tells whether the closure to run holds the store's last handle, so that dropping the closure would close the
+    /// store.
     has_last_handle: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 enum RunStage {
-    /// The job has not been submitted yet. The lock only makes the future `Sync`.
+    /// The closure has not been submitted to the thread pool yet. The mutex exists only to make the future `Sync`.
     New(Mutex<PoolJob>),
-    /// The job was submitted to the pool under this number.
+    /// The closure was submitted to the thread pool, and is identified there by this number.
     Submitted(u64),
     Done,
 }
@@ -165,7 +166,8 @@ impl<R: Send + 'static> RunFuture<R> {
                 waker.wake();
             }
         };
-        // The waker, and the drop of a result that nobody awaits, are the user's code. Their panics must not end the thread.
+        // The job may run the user's code, by waking a task or by dropping a result that nobody awaits. A panic there
+        // must not end the pool's thread.
         let job: PoolJob = Box::new(move || drop(catch_unwind(AssertUnwindSafe(job))));
         let count = Arc::downgrade(count);
         let has_last_handle = Box::new(move || count.strong_count() == 1);
@@ -210,8 +212,8 @@ impl<R> Drop for RunFuture<R> {
         if let Some(job) = job
             && (self.has_last_handle)()
         {
-            // Drop the job on the pool, because closing the store writes to the disks. Without a thread, it is dropped
-            // here.
+            // The unstarted closure holds the store's last handle, so dropping it closes the store, which writes to the
+            // disks. Do that on the thread pool, or here if no thread can be started.
             drop(self.pool.submit(Box::new(move || drop(catch_unwind(AssertUnwindSafe(|| drop(job)))))));
         }
     }

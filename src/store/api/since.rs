@@ -76,8 +76,9 @@ pub(crate) struct Comparison {
     new: TxnSnapshot,
     /// The pages that differ between the two states, computed on first use.
     pages: Option<Arc<BTreeSet<PageId>>>,
-    /// The [buffered keys](buffered_keys) of each compared table, by the table's numbers in both states. A table's
-    /// second comparison sorts and caches all of them, so that later ranges need not scan the whole write buffer.
+    /// A cache of each compared table's [buffered keys](buffered_keys), keyed by the table's numbers in the two states.
+    /// It is filled, in sorted order, when a table is compared for the second time, so that comparing further ranges
+    /// need not scan the whole write buffer.
     buffered: BTreeMap<[Option<u32>; 2], Option<Vec<Vec<u8>>>>,
 }
 
@@ -156,7 +157,8 @@ impl Comparison {
         let new = self.new.layers()?.unwrap_or_default();
         let mut numbers = BTreeSet::new();
         numbers.extend(old.tables_beyond(&new).chain(new.tables_beyond(&old)));
-        // Compare the lists of sorted runs, because a run may have lost keys before it was freed.
+        // A table also counts as changed if its list of sorted runs differs. The changed pages may not show this,
+        // because a run may have lost keys and then been freed.
         let old_runs = match self.old.catalog_of_runs()? {
             Some(catalog) => catalog.all_runs(&self.old)?,
             None => Vec::new(),
@@ -168,7 +170,7 @@ impl Comparison {
         }
         for page in pages.iter() {
             match self.new.read(*page) {
-                // The page was freed, so its parent has changed too and identifies the table.
+                // Skip a page that was freed. Its parent page has changed too, and tells which table was affected.
                 Err(StoreError::Read(ReadError::NoSuchPage(_))) => (),
                 bytes => numbers.extend(Node::open(&bytes?).ok().map(|node| node.place().table)),
             }
@@ -219,7 +221,7 @@ impl Comparison {
 struct TableState {
     pages: TxnSnapshot,
     table: Option<StoredTable>,
-    /// Keeps the write buffer's layers in memory until the comparison ends.
+    /// The state's buffered entries. Holding them here keeps them in memory until the two states have been compared.
     layers: Arc<BufferLayers>,
     runs: Vec<SortedRun>,
 }
@@ -266,15 +268,16 @@ fn buffered_keys<'s>(old: &'s TableState, new: &'s TableState, keys: &KeySpan) -
 pub(crate) struct ChangedEntries {
     old: TableState,
     new: TableState,
-    /// One comparison for the table's tree, then one for each tree of its sorted runs, each with its peeked next key.
+    /// The comparisons between the older and the newer state: first of the table's own tree, then of each tree of its
+    /// sorted runs. Each is paired with the next differing key that it has found.
     trees: Vec<(TreeComparison, Option<diff::ChangedKey>)>,
     /// The next key whose value differs between the older and the newer state's trees, once it has been found.
     of_trees: Option<TreeChange>,
-    /// The remaining [`buffered_keys`], in descending order.
+    /// The [`buffered_keys`] that have not been compared between the two states yet, in descending order.
     buffered: Vec<Vec<u8>>,
 }
 
-/// A key in which a tree or a run differs.
+/// A key whose entry in the table's tree or in a sorted run differs between two states.
 struct TreeChange {
     key: Vec<u8>,
     /// The key's older and newer value in the table's tree, if they are known.
@@ -284,7 +287,7 @@ struct TreeChange {
 enum TreeComparison {
     /// Both states have the same tree, so only its changed pages are compared.
     Diff(Diff),
-    /// The states have different trees, which are both scanned.
+    /// The table has a different tree in each of the two states, so both trees are scanned.
     Walk(Box<[StateEntries; 2]>),
 }
 

@@ -21,7 +21,7 @@ pub struct TableStats {
     pub entries: u64,
     /// Levels of the tree, from its root to its leaves.
     pub depth: u32,
-    /// Pages of the tree that lead to other pages.
+    /// The number of the tree's inner pages, which point to other pages.
     pub branch_pages: u64,
     /// Pages of the tree that hold entries.
     pub leaf_pages: u64,
@@ -72,7 +72,8 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         match buffered_growth(&self.pages, table, &ALL_KEYS, || is_over(1.0))? {
             Some(growth) => stats.entries = stats.entries.saturating_add_signed(growth),
             None => {
-                // Keep a lower bound: each buffered entry may be a removal, as may each entry of a run with removals.
+                // Keep the entry count a lower bound: assume that every buffered entry removes a key, and so does every
+                // entry of a sorted run that has removals.
                 let layers = table.layers(&self.pages)?.unwrap_or_default();
                 let layers = layers.0.iter();
                 stats.entries = stats.entries.saturating_sub(layers.map(|layer| u64::from(layer.count)).sum());

@@ -122,16 +122,17 @@ impl<'t, K: Key, V: StreamValue> WriteTable<'t, K, V> {
 pub struct ValueWriter<'w, 't, K: Key, V: StreamValue> {
     table: &'w mut WriteTable<'t, K, V>,
     key: Vec<u8>,
-    /// The beginning of a long value, once a flush has given it to the table. The table owns the pages, because the stream
-    /// may outlive the commit.
+    /// The beginning of a long value, once a flush has stored it in the table. The table owns these pages, because this
+    /// `ValueWriter` may outlive the transaction's commit.
     stored: Option<(Weak<Mutex<StagedPages>>, Blocks)>,
-    /// The bytes after `stored` that did not fit into `part`. They have pages of their own, so a drop can discard them.
+    /// The unflushed bytes of the value that follow `stored` and did not fit into the memory buffer `part`. They are in
+    /// staged pages of their own, so that dropping the `ValueWriter` can discard them.
     staged: Option<(StagedPages, Blocks)>,
     /// The last bytes of the value.
     part: Vec<u8>,
     /// The kind and message of the first error. They are kept because a dropped `BufWriter` swallows errors.
     failure: Option<(io::ErrorKind, String)>,
-    /// `None` within `insert_with`, where a flush stores nothing.
+    /// Counts the bytes written since the last flush. `None` within `insert_with`, where a flush stores nothing.
     unflushed: Option<UnflushedBytes>,
 }
 
@@ -149,7 +150,8 @@ impl Drop for UnflushedBytes {
         }
         let event = Event::ValueDiscarded { bytes: self.count };
         if self.on_event.is_none() {
-            // A drop cannot fail, and there is no other place to report to.
+            // The user has set no event handler, and a drop cannot return an error, so report the discarded bytes on
+            // stderr.
             drop(writeln!(io::stderr(), "quorate: table {:?}: {event}", self.table));
         }
         Options { on_event: self.on_event.take(), ..Options::default() }.deliver(event);
@@ -223,7 +225,8 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
         Ok(remaining)
     }
 
-    /// Gives the table `staged`, followed by the first `len` bytes of `part`.
+    /// Appends the staged bytes in `staged`, and then the first `len` bytes of the memory buffer `part`, to the value
+    /// in the table.
     fn store_long(&mut self, len: usize) -> Result<(), StoreError> {
         let Some((pages, mut blocks)) = self.stored.take() else {
             if len > 0 {
@@ -233,7 +236,8 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
             return self.publish(&Arc::new(Mutex::new(staged)), blocks);
         };
         let Some(pages) = pages.upgrade() else { unreachable!("the borrowed table keeps the value") };
-        // Publish the value after each append, so that the table owns all appended pages even after an error.
+        // Update the value in the table after each append, so that the table owns all appended pages even after an
+        // error.
         if let Some((staged, later)) = self.staged.take() {
             let mut buffer = vec![0; PART_BYTES];
             let mut offset = 0;
@@ -265,7 +269,7 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
     /// [`StoreError::Decode`] if the value should be text and is not UTF-8, an earlier write has failed, or the volume
     /// cannot be written. The key then has its old value, or at least the bytes up to the last flush.
     pub fn finish(mut self) -> Result<u64, StoreError> {
-        // The caller learns from the result whether bytes were lost.
+        // Do not report discarded bytes on drop: the caller learns from this call's result whether any were lost.
         if let Some(unflushed) = &mut self.unflushed {
             unflushed.count = 0;
         }

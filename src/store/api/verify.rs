@@ -18,7 +18,8 @@ impl ReadTxn {
     pub fn verify(&self) -> Result<(), StoreError> {
         let pages = self.snapshot();
         let mut reached = Reached::default();
-        // The pages in use that are not yet known to exist. The walk does not read the data of files and long values.
+        // The pages that are referenced but not yet known to exist. Walking the trees does not prove that they do,
+        // because it does not read the data of files and long values.
         let mut missing = Reached::default();
         reached.mark(PageId::ROOT)?;
         if let Some(catalog) = Catalog::find(pages)? {

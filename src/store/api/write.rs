@@ -73,13 +73,14 @@ pub struct WriteTxn {
     listed: Mutex<Option<Vec<(String, TableEntry)>>>,
     /// The changes of each opened file, by its number. `None` while a `WriteFile` holds them.
     pub(super) files: Mutex<BTreeMap<u64, Option<FileChanges>>>,
-    /// Serializes access to the file tables among threads that share the transaction.
+    /// Lets only one of the threads that share the transaction use the internal tables of file names and contents at a
+    /// time.
     pub(super) names_lock: ReentrantMutex<()>,
     /// The memory that the read set occupies.
     read_set_bytes: Arc<AtomicUsize>,
     /// Trees and long values that the commit makes unreachable, and that must then be freed.
     pub(super) unused: Mutex<Vec<Part>>,
-    /// Pages that were written ahead of the commit. Each load has its own set, so a failed load leaves nothing behind.
+    /// The transaction's staged pages. Each bulk load has its own set of them, so a failed load leaves nothing behind.
     staged: Mutex<Vec<StagedPages>>,
     /// A newer state that contains the trees that the transaction has loaded. Its earlier reads are still valid there.
     loaded: Mutex<Option<TxnSnapshot>>,
@@ -91,7 +92,8 @@ pub struct WriteTxn {
     is_poisoned: AtomicBool,
     /// See [`WriteTxn::has_met_conflict`].
     has_met_conflict: AtomicBool,
-    /// Declared last, so that it is dropped after the views and the staged pages.
+    /// Reclaims space on drop if staging found the volume full. Declared last, so that it is dropped after the views
+    /// and the staged pages.
     refusal_guard: OnceLock<RefusalGuard>,
 }
 
@@ -177,7 +179,8 @@ impl WriteTxn {
         }
     }
 
-    /// Calls `with` on the table that a name refers to. The transaction then conflicts with any that rebinds the name.
+    /// Calls `with` on the table that has this name. The transaction then conflicts with any other that makes the name
+    /// refer to a different table.
     fn with<R>(
         &self,
         name: &str,
@@ -220,7 +223,8 @@ impl WriteTxn {
                 _ => (None, table.types(), TableChanges::noting(&opened.reads)),
             })
         })?;
-        // A tree that the transaction has loaded is newer than the state that it reads.
+        // A tree that this transaction has bulk-loaded does not exist in the state that the transaction began with, so
+        // read it from a newer state.
         let loaded = changes.loaded.and_then(|_| self.loaded.lock().clone());
         let is_buffered = loaded.is_none() && is_user_table(name);
         let stored = entry.as_ref().map(|entry| StoredTable { is_buffered, ..StoredTable::of(name, entry) });
@@ -272,7 +276,7 @@ impl WriteTxn {
     /// The catalog cannot be read, or a table is open.
     pub fn tables(&self) -> Result<Vec<TableInfo>, StoreError> {
         let before = self.catalog.tables(&self.snapshot())?;
-        // Remember the list, so that a table created by another transaction causes a conflict.
+        // Remember the list of tables, so that the commit reports a conflict if another transaction creates a table.
         *self.listed.lock() = Some(before.clone());
         let mut all: BTreeMap<String, [String; 2]> =
             before.into_iter().map(|(name, entry)| (name, entry.types)).collect();
@@ -364,7 +368,8 @@ impl WriteTxn {
     /// transaction has committed since this one began, so that both states have the same tables and files.
     fn renew_view(&self) -> Option<TxnSnapshot> {
         let inner = &self.store.inner;
-        // After an error the transaction keeps its view, and a later call hits the error again.
+        // If the newest state cannot be opened, the transaction keeps its old view. A later call hits the error again
+        // and reports it.
         let newest = TxnSnapshot::of_tables(inner.volume.newest()).ok()?;
         let state = inner.locks.lock_commits(&self.mtr).ok()?;
         let is_same = self.open.follows_last_commit();
@@ -376,7 +381,8 @@ impl WriteTxn {
         Some(newest)
     }
 
-    /// Whether a call has returned a conflict. The caller may have wrapped it in an error of its own.
+    /// Whether any method of this transaction has returned a conflict error. The user's code may have wrapped that
+    /// error in one of its own.
     pub(super) fn has_met_conflict(&self) -> bool {
         self.has_met_conflict.load(Ordering::Relaxed)
     }
@@ -399,7 +405,7 @@ impl WriteTxn {
         self.frees_space.store(true, Ordering::Relaxed);
     }
 
-    /// Keeps staged pages for the commit.
+    /// Keeps staged pages from being freed until the transaction commits or is dropped.
     pub(super) fn keep(&self, staged: StagedPages) {
         self.staged.lock().push(staged);
     }
@@ -409,7 +415,8 @@ impl WriteTxn {
         self.store.inner.stager.pages(self.mtr.timeline())
     }
 
-    /// The state that the transaction reads, recording each page read, because file contents have no keys to record.
+    /// Returns the state that the transaction reads, set up to record every page read. Conflicts on file contents are
+    /// detected by page, because they have no keys.
     pub(super) fn all_pages(&self) -> TxnSnapshot {
         self.snapshot.lock().noting(&self.seen)
     }

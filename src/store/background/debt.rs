@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The number of page allocations between two checks of the debt.
 const CHECK_INTERVAL: u64 = 256;
 
-/// The pages that the process has allocated and freed.
+/// How many pages this process has allocated, and how many it has freed.
 #[derive(Clone, Copy, Default)]
 struct PageCounts {
     allocated: u64,
@@ -35,8 +35,8 @@ pub(crate) struct DebtPayer {
     merger: Arc<Merger>,
     /// The number of allocated pages at which the next check is due.
     due_at: AtomicU64,
-    /// The page counts at the last check. This lock is held during a payment, and taken before the merge, freeing, tree
-    /// and commit locks.
+    /// The numbers of allocated and freed pages when the debt was last checked. A commit holds this lock while it works
+    /// off debt, and takes it before the merge, freeing, tree and commit locks.
     checked: Mutex<Option<PageCounts>>,
 }
 
@@ -58,7 +58,7 @@ impl DebtPayer {
             return;
         }
         let mut checked = self.checked.lock();
-        // Another commit may have paid meanwhile.
+        // Another commit may have checked the debt while this one waited for the lock.
         if !self.is_due() {
             return;
         }
@@ -104,7 +104,7 @@ impl DebtPayer {
             journals,
             has_excess_runs: has_excess_runs(&pages, catalog)?,
         };
-        // The view would keep a full volume from freeing space.
+        // Drop the view first, because it would keep a full volume from freeing space.
         drop(pages);
         let payment = debt_rules::payment(debt, turnover);
         // A merge takes space before it frees any. If space is short, leave it to the commits that find the volume

@@ -7,7 +7,7 @@ use crate::store::catalog::runs::SortedRun;
 
 /// The bytes of unfreed pages that any store may have, and the bytes that any table may have in sorted runs.
 const ALLOWANCE: u64 = 8 << 20;
-/// In addition to `ALLOWANCE`, one unfreed page is allowed per this many other pages.
+/// Beyond the fixed `ALLOWANCE`, one page may wait to be freed for every this many other pages in the volume.
 const UNFREED_SHARE: u64 = 8;
 /// The usual number of journals: one takes commits while the other is merged.
 const JOURNALS_USUAL: usize = 2;
@@ -19,7 +19,8 @@ const RUN_ENTRIES_PER_TREE_ENTRY: u64 = 2;
 const FREED_PER_ALLOCATED: u64 = 2;
 /// A commit makes one merge step per this many allocated pages.
 const ALLOCATED_PER_MERGE_STEP: u64 = 32;
-/// The minimum payment of a process's first commit beyond the bound, since that commit may be its only one.
+/// The least work that a process's first commit does if the debt is beyond its bound, since that commit may be the
+/// process's only one.
 const FIRST_PAYMENT: Payment = Payment { pages: 2048, merge_steps: 8 };
 
 /// The debt of the newest state.
@@ -43,7 +44,7 @@ pub(super) struct PageTurnover {
     pub is_first: bool,
 }
 
-/// The work that a commit does before it returns.
+/// The share of the store's debt that a commit must work off before it returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Payment {
     /// The pages to free.
@@ -66,8 +67,8 @@ impl DebtFacts {
 }
 
 impl PageTurnover {
-    /// The maximum number of pages that a commit must free. It is 0 if the background thread keeps up, whatever the
-    /// debt.
+    /// The most pages that a commit may be required to free. However large the debt, this is 0 if the freeing thread
+    /// keeps up with the allocations.
     pub fn pages_owed(self) -> u64 {
         let owed = (self.allocated * FREED_PER_ALLOCATED).saturating_sub(self.freed);
         if self.is_first { owed.max(FIRST_PAYMENT.pages) } else { owed }

@@ -33,13 +33,13 @@ const STEP_BYTES: usize = 16 << 10;
 /// The maximum number of freeing steps before a commit is retried on a full volume.
 const FREE_STEPS_MAX: usize = 8;
 
-/// The detached parts that one step frees.
+/// The work of one freeing step: the unreferenced pages that it frees, and the resulting changes to the catalog.
 #[derive(Default)]
 struct FreeStep {
-    /// The catalog keys of the parts.
+    /// The catalog keys of the unreferenced parts that this step frees.
     entries: Vec<Vec<u8>>,
     freed: Vec<PageId>,
-    /// Child parts that remain for later steps.
+    /// The subtrees and other parts below the freed pages, which later steps must free.
     left: Vec<Part>,
     /// The number of entries in the freed leaves of removed ranges, to subtract from the tables' entry counts. The key
     /// is the table number and the `series` of its count.
@@ -47,8 +47,8 @@ struct FreeStep {
 }
 
 impl FreeStep {
-    /// Collects pages from `parts` until the step is full. Many parts are single pages. A damaged part stays, and its
-    /// error is returned only if nothing else can be freed.
+    /// Collects the pages for one freeing step from the unreferenced `parts`, many of which are single pages. A damaged
+    /// part stays in the catalog, and its error is returned only if nothing else can be freed.
     fn of(pages: &impl ReadPages, parts: Vec<(Vec<u8>, Part)>) -> Result<FreeStep, StoreError> {
         let mut step = FreeStep::default();
         let mut lost = Vec::new();
@@ -85,7 +85,8 @@ impl FreeStep {
         }
     }
 
-    /// Frees the pages, and replaces the parts' catalog entries with entries for what remains.
+    /// Frees this step's pages. In the catalog, replaces the parts that they belonged to with what remains of those
+    /// parts.
     fn free(self, catalog: &Catalog, edit: &mut Edit) -> Result<(), StoreError> {
         for entry in &self.entries {
             catalog.forget(edit, entry)?;
@@ -121,7 +122,7 @@ struct PreparedStep {
     mtr: Mtr,
     catalog: Catalog,
     step: FreeStep,
-    /// The LSN of the state in which the parts were found.
+    /// The LSN of the state in which the pages to free were found.
     at: Lsn,
 }
 
@@ -133,13 +134,15 @@ pub(crate) struct Freeing {
     /// The sets of staged pages that are in use, each identified by the first page of its list of page ids. An id can
     /// appear twice: the owner of a set may outlive its commit, and a later set may get the same first page.
     staged: Mutex<Vec<PageId>>,
-    /// Serializes freeing steps, because the catalog keys that identify parts are reused.
+    /// Allows only one freeing step at a time, because the catalog reuses the keys under which it lists the data to
+    /// free.
     step_lock: Mutex<()>,
     pub lost: LostParts,
     pub reserve: RemovalReserve,
-    /// The number of steps that have freed pages, plus those that have freed log by shrinking leaves.
+    /// The number of steps so far that have gained space, either by freeing pages or by rewriting leaves without their
+    /// removed keys.
     pub(super) steps: AtomicU64,
-    /// The number of pages that the steps have freed.
+    /// The number of pages that all freeing steps so far have freed.
     pages: AtomicU64,
     /// The end LSN of the last commit that freed detached pages itself because the volume was full. Changed under the
     /// tree lock.
@@ -212,8 +215,8 @@ impl Freeing {
         self.staged.lock().clone()
     }
 
-    /// Frees detached pages for a commit that found the volume full. Returns whether this call or another thread has
-    /// freed any since the step counter was `steps`.
+    /// Frees unreferenced pages for a commit that found the volume full. Returns whether this call or another thread
+    /// has freed any since the caller read `steps`, the number of freeing steps so far.
     pub fn try_free_space(&self, steps: u64) -> bool {
         let mut freed_steps = 0;
         while freed_steps < FREE_STEPS_MAX && matches!(self.free_some(), Ok(true)) {
@@ -226,8 +229,8 @@ impl Freeing {
     fn find_parts(&self) -> Result<Option<FreeParts>, StoreError> {
         let before = TxnSnapshot::new(self.volume.newest());
         let Some(catalog) = Catalog::find(&before)? else { return Ok(None) };
-        // Read the catalog's sets of staged pages both before and after reading which sets are in use. A set that
-        // appears only in the second read is new, not abandoned.
+        // Staged pages are abandoned if the catalog lists them but no transaction uses them. Read the catalog both
+        // before and after checking which are in use: those that appear only in the second read are new, not abandoned.
         let listed_before = catalog.staged_lists(&before)?;
         let in_use = self.staged.lock().clone();
         let snapshot = TxnSnapshot::new(self.volume.newest());
@@ -240,7 +243,7 @@ impl Freeing {
         Ok((!parts.is_empty()).then_some(FreeParts { catalog, parts, snapshot }))
     }
 
-    /// Frees some pages of unused parts. Returns whether there were any.
+    /// Frees some unreferenced pages. Returns whether there were any.
     pub fn free_some(&self) -> Result<bool, StoreError> {
         self.free_step(Pace::FullSpeed)
     }
@@ -261,12 +264,12 @@ impl Freeing {
         };
         match freed {
             Err(e) if mtr.check_timeline().is_ok() => Err(e),
-            // After a rewind, the next step finds the parts of the new state.
+            // The volume was rewound. The next freeing step looks for unreferenced pages in the new state.
             _ => Ok(true),
         }
     }
 
-    /// Prepares the next step. Unused pages never change, so they are read without the tree lock.
+    /// Prepares the next freeing step. Unused pages never change, so they are read without the tree lock.
     fn next_step(&self) -> Result<Option<PreparedStep>, StoreError> {
         let mtr = self.volume.begin();
         let Some(FreeParts { catalog, parts, snapshot }) = self.find_parts()? else { return Ok(None) };
@@ -276,7 +279,8 @@ impl Freeing {
 
     fn free(&self, PreparedStep { mtr, catalog, step, at }: PreparedStep, pace: Pace) -> Result<(), StoreError> {
         let trees = self.locks.lock_trees()?;
-        // A commit on a full volume may have freed the same parts, and their page ids may have been reused.
+        // Since this freeing step was prepared, a commit on a full volume may have freed the same pages, and their ids
+        // may have been reused.
         let are_gone = self.freed_in_commit_at.load(Ordering::SeqCst) > at.0;
         seeded_bug!(FreedTwice: are_gone = false);
         if are_gone {
@@ -301,17 +305,18 @@ impl Freeing {
         Ok(())
     }
 
-    /// If the log is near its size limit, frees unused pages before a commit that may have to wait for space. That
-    /// commit would hold the tree lock, which freeing needs, while the cleaner relocated the very pages that are due to
-    /// be freed. The caller holds no lock.
+    /// If the log is near its size limit, frees unused pages before a commit that may have to wait for space. Otherwise
+    /// the waiting commit would block freeing by holding the tree lock, and the cleaner would relocate pages that are
+    /// about to be freed. The caller holds no lock.
     pub fn free_before_growing(&self) {
-        // Until the first commit no thread works on the parts that an earlier process has left.
+        // The freeing thread does not start before this process's first commit, so until then pages that an earlier
+        // process left may be waiting to be freed.
         if (self.is_running.load(Ordering::Relaxed) || !self.volume.has_committed()) && self.volume.is_here() {
             self.volume.free_unused_near_limit();
         }
     }
 
-    /// Starts a thread that frees all detached parts, and then ends.
+    /// Starts a thread that frees all unreferenced pages, and then ends.
     pub fn free_soon(self: &Arc<Self>) {
         if self.volume.is_driven() {
             self.is_wanted.store(true, Ordering::SeqCst);
@@ -323,7 +328,8 @@ impl Freeing {
         let weak = self.lifetime.unpinned(self);
         let (running, ended) = crossbeam_channel::bounded::<()>(0);
         let free = move || {
-            // Dropped last, when the thread no longer keeps the volume open.
+            // Dropping this signals that the thread has ended. It is dropped last, when the thread no longer keeps the
+            // volume open.
             let _running = running;
             pacer::mark_background_thread();
             while let Some(freeing) = weak.pin()
@@ -332,19 +338,19 @@ impl Freeing {
         };
         match start_thread("quorate-free", 512 << 10, Duration::ZERO, free) {
             Ok(_) => *self.ended.lock() = Some(ended),
-            // The next detached part retries starting the thread.
+            // The freeing thread could not be started. The next commit that leaves pages to free tries again.
             Err(_) => self.is_running.store(false, Ordering::SeqCst),
         }
     }
 
-    /// In a simulated volume, which has no threads, frees all detached parts after every fourth commit. This imitates a
-    /// thread's delay. The caller holds no lock.
+    /// Frees all unreferenced pages after every fourth commit if the volume is simulated. Such a volume has no freeing
+    /// thread, and this imitates that thread's delay. The caller holds no lock.
     pub fn free_if_simulated(&self) {
         if !self.volume.is_driven() || self.commits.fetch_add(1, Ordering::SeqCst) % 4 != 3 {
             return;
         }
         while self.is_wanted.swap(false, Ordering::SeqCst) {
-            // After an error, freeing resumes when the next part is detached.
+            // After an error, freeing resumes with the next commit that leaves pages to free.
             while matches!(self.free_some(), Ok(true)) {}
         }
     }
@@ -364,8 +370,8 @@ fn step_of_thread(freeing: &Freeing) -> bool {
         return true;
     }
     freeing.is_running.store(false, Ordering::SeqCst);
-    // A part may have been detached just before `is_running` was cleared. After an error, freeing resumes when the next
-    // part is detached.
+    // Check for work once more: a commit may have left pages to free just before `is_running` was cleared. After an
+    // error, freeing resumes with the next commit that leaves pages to free.
     result.is_ok()
         && !freeing.lifetime.is_over()
         && matches!(freeing.find_parts(), Ok(Some(_)))

@@ -9,19 +9,20 @@ use std::any::Any;
 use std::ops::Deref;
 use std::sync::{Arc, Weak};
 
-/// An object of a higher layer, of which only the lifetime matters here.
+/// An object whose type belongs to a higher layer of the store. This module only keeps it alive.
 type Opaque = dyn Any + Send + Sync;
 
 pub(crate) struct Lifetime {
     store: Weak<Opaque>,
-    /// The object that all of the user's handles share.
+    /// The object that all of the user's `Store` handles share.
     handles: Mutex<Option<Weak<Opaque>>>,
 }
 
 /// A reference to a component that keeps its whole store alive.
 pub(crate) struct PinnedComponent<T> {
     part: Arc<T>,
-    /// Dropped last, so that the store drops its components in its own order.
+    /// Keeps the whole store alive. Dropped after the reference to the component, so that the store controls the order
+    /// in which its components are dropped.
     _store: Option<Arc<Opaque>>,
 }
 
@@ -36,7 +37,7 @@ impl Lifetime {
         Lifetime { store, handles: Mutex::default() }
     }
 
-    /// The object that the user's handles share. `new` makes it if no handle is left.
+    /// Returns the object that all of the user's `Store` handles share. If no handle is left, calls `new` to create it.
     pub fn handles<H: Any + Send + Sync>(&self, new: impl FnOnce() -> H) -> Arc<H> {
         let mut handles = self.handles.lock();
         let shared = handles.as_ref().and_then(Weak::upgrade).and_then(|shared| shared.downcast().ok());

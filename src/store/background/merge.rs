@@ -37,13 +37,13 @@ use crate::volume::mtr::Mtr;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A step ends at about this many bytes of log, or an eighth of its journal's limit.
+/// A merge step ends after about this many bytes of log, or an eighth of the journal's size limit if that is less.
 const STEP_BYTES: usize = 128 << 10;
-/// The maximum number of leaves in a step. They are read in parallel.
+/// The maximum number of leaves that one merge step changes. They are read in parallel.
 const STEP_LEAVES: usize = 64;
 /// Merging into this many uncached leaves takes a few tenths of a second.
 const MANY_LEAVES: usize = if cfg!(test) { 128 } else { 2048 };
-/// The maximum number of keys in a step.
+/// The maximum number of keys that one merge step takes from the journal.
 const STEP_KEYS: usize = 2048;
 /// The number of entries prefetched into the CPU cache at once.
 const PREFETCHED: usize = 64;
@@ -52,7 +52,7 @@ const CARRY_OVER_BYTES_MAX: usize = 256 << 10;
 /// The maximum bytes of entries that are moved to a newer journal because the volume is too full to merge them. The old
 /// journal must also be larger than these entries by this many bytes.
 const CARRY_OVER_BYTES_IF_FULL: usize = 64 << 10;
-/// With less free space than this, freeing goes first. A merge step that waited for space would block it.
+/// With less free space than this, pages are freed before merging: a merge step waiting for space would block freeing.
 const SPACE_FOR_STEP: u64 = 1 << 20;
 /// The number of entries sampled per table to estimate their typical length and the share of removals.
 const SAMPLED_ENTRIES: usize = 256;
@@ -61,7 +61,7 @@ const STEP_RUN_BYTES: usize = 1 << 20;
 
 /// The merge of one journal, in progress.
 pub(crate) struct JournalMerge {
-    /// The template for each step's MTR, so that steps fail after a rewind.
+    /// The MTR from which the MTR of each merge step is derived, so that the steps fail after a rewind.
     mtr: Mtr,
     catalog: Catalog,
     layer: BufferLayer,
@@ -71,12 +71,13 @@ pub(crate) struct JournalMerge {
     /// The number of leading `keys` that have been merged or marked to be carried over.
     pub done: usize,
     rules: RunRules,
-    /// How much the current merge step may append, and the bytes per leaf that the previous step logged.
+    /// How much log this merge step may write, and how many bytes per leaf the previous step wrote.
     pace: Pace,
     logged_per_leaf: usize,
     /// Whether the merge was started by a pause in commits or by an explicit call, rather than by further commits.
     is_last: bool,
-    /// Whether space is reserved for the merge, and whether only that reserve was left when the last step was planned.
+    /// Whether space is reserved for this merge, and whether the volume was otherwise full when its last step was
+    /// planned.
     has_reserve: bool,
     needs_reserve: bool,
     /// The table of the last merge step, and the approximate number of keys per step if that table's inserts go to a
@@ -89,9 +90,9 @@ pub(crate) struct JournalMerge {
     carried_over: Vec<SortedKey>,
     carried_over_bytes: usize,
     carry_over_reason: Option<String>,
-    /// The entries already checked for long values that they replace, while the volume was full.
+    /// The journal entries that were already checked, on a full volume, for long values that they replace.
     checked: BufferLayers,
-    /// The commit of the previous step. The next step is prepared while it is written.
+    /// The commit of the previous merge step. The next step is prepared while this commit is written to the disks.
     in_flight: Option<Commit>,
 }
 
@@ -218,7 +219,7 @@ impl JournalMerge {
         found
     }
 
-    /// Merges up to `count` of the next keys, and returns how many are done.
+    /// Merges up to `count` of the journal's next keys, and returns how many it has merged.
     fn apply(&self, edit: &mut Edit, layers: &BufferLayers, count: usize) -> Result<usize, StoreError> {
         let keys = &self.keys[self.done..][..count];
         let table = keys[0].table();
@@ -320,9 +321,9 @@ impl JournalMerge {
     }
 }
 
-/// Whether the runs and the tree have no value for an entry's key. Leaf shrinking may already have applied its removal.
+/// Whether an entry's key is absent from the sorted runs and the tree. Leaf shrinking may already have removed it.
 fn is_gone(pages: &TxnSnapshot, tree: Tree, JournalEntry { table, key, .. }: JournalEntry<'_>) -> bool {
-    // After an error the entry is kept, and its merge reports the error.
+    // If a lookup fails, assume that the key exists. Merging its journal entry then reports the error.
     match pages.get_from_runs(table, key) {
         Ok(None) => matches!(tree.get(pages, key), Ok(None)),
         Ok(Some(value)) => value.is_none(),
@@ -392,7 +393,7 @@ impl MergeWorker {
                 Ok(MergeStep::Ended(ended.and_then(|merge| merge.carry_over_reason)))
             }
             Ok(None) => Ok(MergeStep::Progressed),
-            // After a rewind, the next step starts a new merge.
+            // The volume was rewound, so abandon this merge. The next step starts a new one.
             Err(_) if merge.mtr.check_timeline().is_err() => Ok(MergeStep::Progressed),
             Err(e) if e.is_full() => {
                 self.free_space_for(merge, steps, e)?;
@@ -410,7 +411,7 @@ impl MergeWorker {
             return false;
         }
         let own = self.locks.lock_newest().journals.as_ref().filter(|all| all.are_all_own()).map(Journals::layers);
-        // After an error, do not leave the journals: their merge encounters the error again and reports it.
+        // If this check fails, merge the journals now: the merge hits the same error and reports it.
         own.is_some_and(|layers| matches!(self.are_scattered_inserts(&layers), Ok(true)))
     }
 
@@ -539,7 +540,7 @@ impl MergeWorker {
                 read => read?,
             }
         }
-        // The tree lock waits out a long commit, which needs the journal to stay open.
+        // Taking the tree lock waits for any long direct commit, during which the open journal must not be closed.
         let trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_newest();
         let mtr = self.volume.begin();
@@ -596,7 +597,7 @@ impl MergeWorker {
             drop(pages);
             self.append_step(merge, planned, leaves.len())
         };
-        // A small step takes fewer leaves rather than part of one, because each step may log a whole leaf.
+        // To make a merge step smaller, take fewer leaves, not part of a leaf: each step may log the whole leaf.
         let leaves = (merge.pace.limit(usize::MAX) / merge.logged_per_leaf).clamp(1, STEP_LEAVES);
         let merged = match merge_leaves(merge, leaves) {
             Err(e) if e.is_damage() => {
@@ -659,8 +660,8 @@ impl MergeWorker {
         Ok(commit)
     }
 
-    /// The pages of a step that should get Bloom filters. None unless the keys are scattered and the volume exceeds its
-    /// cache.
+    /// The pages written by a merge step that should get Bloom filters. None unless the merged keys are scattered and
+    /// the volume is larger than its cache.
     fn worth_filters(&self, edit: &Edit) -> Option<Vec<PageId>> {
         if !self.volume.outgrows_cache() {
             return None;

@@ -15,12 +15,13 @@ pub(super) struct JournalsLeft {
 pub(super) struct MergeFailure {
     /// The number of rewinds before the error occurred.
     timeline: u64,
-    /// The error of the last step.
+    /// The error of the last merge step, if it failed.
     failed: Option<String>,
     /// Why entries could not be merged and were moved to a newer journal, and an LSN before which that journal was
     /// created.
     carried_over: Option<(String, Lsn)>,
-    /// How many commits had removed tables or many buffered entries before the merge step that hit the error.
+    /// How many commits had removed tables or many buffered entries before the merge step that failed. Another such
+    /// commit makes a retry worthwhile.
     removals: u64,
 }
 
@@ -55,7 +56,7 @@ impl MergeFailure {
         self.failed.is_some() || self.carried_over.is_some()
     }
 
-    /// Whether an error persists, and no commit has removed data since it occurred.
+    /// Whether the merge still has an error, and no commit has removed data since it occurred.
     pub fn is_unchanged(&self, removals: u64) -> bool {
         self.is_active() && self.removals == removals
     }

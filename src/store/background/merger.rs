@@ -30,10 +30,11 @@ const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 /// The longest pause after a merge step found the volume full. Such a step fails at little cost.
 const RETRY_DELAY_IF_FULL_MAX: Duration = Duration::from_secs(4);
-/// A commit that waits for the merge checks again after this time, even without a notification.
+/// A commit that waits for a merge of journals checks the merge's progress after this time, even if it was not woken.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Where buffered entries must be when a merge returns: just out of the journals, or in their tables' trees.
+/// How far a merge must move the buffered entries before it returns: only out of the journals, or all the way into
+/// their tables' trees.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MergeDepth {
     /// The entries may stay in sorted runs.
@@ -45,13 +46,14 @@ pub(crate) enum MergeDepth {
 struct MergeWork {
     journal: Option<JournalMerge>,
     runs: RunMerger,
-    /// Whether the last journal step failed. A failed merge of runs does not count, so it blocks no journal.
+    /// Whether the last step of merging a journal failed. A failed merge of sorted runs does not set this, so that it
+    /// does not hold up the journals.
     is_stuck: bool,
 }
 
 impl MergeWork {
-    /// Makes one step. Journals go first, as long as the merges of runs keep up. A close leaves the runs to the next
-    /// writer.
+    /// Makes one merge step. Journals are merged before sorted runs, unless the merges of runs have fallen behind.
+    /// While the store is closing, runs are left to the next writer.
     fn step(&mut self, merger: &Merger, before: Lsn, depth: MergeDepth, pace: Pace) -> Result<MergeStep, StoreError> {
         let MergeWork { journal, runs, is_stuck } = self;
         runs.pace = pace;
@@ -213,7 +215,8 @@ impl Merger {
         failure.follow(self.volume.begin().timeline(), journals);
         change(&mut failure);
         if was_active || failure.is_active() {
-            // Clear `MergeStuck` if the writer has stopped, because a stopped writer reports a condition of its own.
+            // Clear the `MergeStuck` condition if the writer has stopped, because a stopped writer reports a condition
+            // of its own.
             let is_watched = self.volume.takes_writes() && !self.lifetime.is_over();
             let cause = if is_watched { failure.cause() } else { None };
             self.volume.report(ConditionKind::MergeStuck, cause);
@@ -221,8 +224,9 @@ impl Merger {
         failure
     }
 
-    /// Tries to gain space for a commit that has found the volume full: by freeing pages, by a merge that is not stuck,
-    /// or by shrinking leaves. Returns whether any was gained since the freeing step counter was `steps`.
+    /// Tries to gain space for a commit that has found the volume full: by freeing pages, by merging (unless the merge
+    /// is stuck), or by rewriting leaves without their removed keys. Returns whether space was freed since the caller
+    /// read `steps`, the number of freeing steps so far.
     pub fn try_gain_space(&self, steps: u64) -> bool {
         self.freeing.reserve.resize_if_due();
         if self.freeing.try_free_space(steps) {
@@ -231,13 +235,14 @@ impl Merger {
         let has_removed_keys = self.has_removed_keys.swap(false, Ordering::SeqCst);
         let is_stuck = !has_removed_keys && self.failure.lock().is_unchanged(self.removals());
         let before = self.volume.appended();
-        // Runs are merged only until pages are freed. An error is reported as the `MergeStuck` condition.
+        // Merge the journals, and then the sorted runs, but those only until some pages have been freed. An error is
+        // reported as the `MergeStuck` condition.
         let mut should_continue = !is_stuck && self.merge_all(MergeDepth::OutOfJournals).is_ok();
         while should_continue && self.freeing.steps() == steps {
             let step = self.step_and_report(Pace::FullSpeed, before, MergeDepth::IntoTrees);
             should_continue = matches!(step, Ok(MergeStep::Progressed | MergeStep::Ended(_)));
         }
-        // After an error the volume is still full, which the commit reports.
+        // Ignore errors here: the volume then stays full, and the commit reports that.
         self.freeing.try_free_space(steps)
             || matches!(self.worker.shrinker.gain_space(), Ok(true))
             || self.freeing.steps() != steps
@@ -246,7 +251,7 @@ impl Merger {
     /// Makes up to `steps` merge steps for a commit, and stops once at most `journals_left` journals remain. The caller
     /// holds no lock.
     pub fn pay(&self, steps: u64, journals_left: usize) -> Result<(), StoreError> {
-        // Leave a stuck merge to the merge thread, which retries after its pause.
+        // If the merge is stuck, do not retry it here. The merge thread retries it after a pause.
         if self.failure.lock().is_unchanged(self.removals()) {
             return Ok(());
         }
@@ -278,8 +283,9 @@ impl Merger {
         }
     }
 
-    /// Makes one merge step for the journals older than `before`, or else one freeing step. Returns whether it made
-    /// progress. After an error the journals and parts stay in the catalog, and `Store::wait_freed` reports why.
+    /// Makes one step of merging the journals older than `before`, or else one step of freeing pages. Returns whether
+    /// it made progress. After an error the unfinished work stays listed in the catalog, and `Store::wait_freed`
+    /// reports why.
     pub fn merge_or_free(&self, before: Lsn, purpose: FreeingFor) -> bool {
         let is_close = purpose == FreeingFor::Close;
         let leaves_journals = is_close && *self.leaves_journals.get_or_init(|| self.worker.is_worth_leaving());
@@ -319,7 +325,8 @@ impl Merger {
         let merger = self.lifetime.unpinned(self);
         let (running, ended) = crossbeam_channel::bounded::<()>(0);
         let run = move || {
-            // Dropped last, when the thread no longer keeps the volume open.
+            // Dropping this signals that the thread has ended. It is dropped last, when the thread no longer keeps the
+            // volume open.
             let _running = running;
             pacer::mark_background_thread();
             let now = clock::now();
@@ -337,15 +344,15 @@ impl Merger {
                 }
             }
         };
-        // If the thread cannot start, commits do the merging when they have to.
+        // If the merge thread cannot be started, commits do the merging when they have to.
         if start_thread("quorate-merge", 1 << 20, Duration::ZERO, run).is_ok() {
             state.has_merger = true;
             *self.ended.lock() = Some(ended);
         }
     }
 
-    /// Waits for the next merge step, or makes it if the thread will not. A failed step marks the merge as stuck, and
-    /// then no commit waits.
+    /// Waits until the merge thread has made another step, or makes that step itself if the thread will not. If the
+    /// step fails, the merge is marked as stuck, and commits stop waiting for it.
     pub fn wait_for_merge(self: &Arc<Self>, mut state: MutexGuard<'_, CommitState>) {
         if !state.has_merger && self.volume.takes_writes() {
             self.merge_soon(&mut state);
@@ -375,15 +382,16 @@ impl Merger {
 /// The state that the merge thread keeps between iterations.
 struct MergerThread {
     merger: WeakComponent<Merger>,
-    /// The open journal's creation LSN, its number of entries, and when that number was first seen.
+    /// For noticing that commits have paused: the LSN at which the open journal was created, its number of entries, and
+    /// when it was first seen with that number.
     seen: (Lsn, u32, Instant),
     /// The backoff after failures, and the end of the current pause.
     backoff: Backoff,
     paused_until: Instant,
-    /// Whether the last merge step failed. If it only moved entries to a newer journal, the pause applies to that
-    /// journal alone.
+    /// Whether the last merge step failed. If so, the thread pauses all merging. If the step only moved entries that it
+    /// could not merge to a newer journal, just the merge of that journal waits.
     has_failed: bool,
-    /// Whether the thread has already cleared `has_merger`.
+    /// Whether the merge thread has already recorded its own end, by clearing `has_merger`.
     has_ended: bool,
 }
 
@@ -393,7 +401,8 @@ impl MergerThread {
         self.backoff.set_limit(delay_max);
     }
 
-    /// Does the work that is due. Returns the time until the next iteration, or None if the thread must end.
+    /// Does the merge thread's work that is due. Returns how long to wait before the next call, or None if the thread
+    /// must end.
     fn run_once(&mut self) -> Option<Duration> {
         let merger = self.merger.pin()?;
         let now = clock::now();
@@ -414,7 +423,7 @@ impl MergerThread {
             return Some(IDLE_TIMEOUT);
         }
         if waits && (self.has_failed || state.journals.as_ref().is_some_and(|journals| journals.closed.is_empty())) {
-            // Poll, because a rewind does not wake this thread.
+            // Sleep only briefly and then check again, because a rewind does not wake the merge thread.
             return Some(IDLE_TIMEOUT.min(self.paused_until - now));
         }
         let mut before = Lsn::NONE;
@@ -456,7 +465,8 @@ impl MergerThread {
 }
 
 impl Drop for MergerThread {
-    /// Clears `has_merger` after a panic, so that commits do the merging or start another thread.
+    /// If the merge thread has panicked, records that it no longer runs, so that commits do the merging or start
+    /// another thread.
     fn drop(&mut self) {
         if let Some(merger) = self.merger.pin()
             && !self.has_ended

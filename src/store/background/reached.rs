@@ -43,7 +43,7 @@ impl Reached {
         words.map(|(index, word)| PageId(index * 64 + u64::from(word.trailing_zeros()))).min()
     }
 
-    /// Marks all pages of a part.
+    /// Marks all pages of an unreferenced part of a tree, file or value as reached.
     pub fn mark_part(&mut self, pages: &impl ReadPages, part: Part) -> Result<(), StoreError> {
         let mut parts = vec![part];
         while let Some(part) = parts.pop() {

@@ -19,12 +19,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Counts one table at a time.
+/// Counts the entries of tables that have no entry count, one table at a time.
 pub(crate) struct Recounter {
     volume: Volume,
     locks: Arc<StoreLocks>,
     lifetime: Arc<Lifetime>,
-    /// The numbers of the tables whose count was started. A failed count is retried after the next open.
+    /// The numbers of the tables whose entries are being counted, or have been. If counting a table fails, it is
+    /// retried only after the store is reopened.
     begun: Mutex<BTreeSet<u32>>,
     /// A channel that is disconnected when the counting thread ends.
     ended: Mutex<Option<Receiver<()>>>,
@@ -66,9 +67,11 @@ impl Recounter {
         let weak = self.lifetime.unpinned(self);
         let (running, ended) = crossbeam_channel::bounded::<()>(0);
         let count = move || {
-            // Dropped last, when the thread no longer keeps the volume open.
+            // Dropping this signals that the thread has ended. It is dropped last, when the thread no longer keeps the
+            // volume open.
             let _running = running;
-            // Ignore errors: without a count, `len` reads the table and encounters the same error.
+            // Ignore errors: if the table stays without an entry count, `len` reads the table and reports the same
+            // error.
             if let Some(recounter) = weak.pin() {
                 drop(recounter.count_table(catalog, table));
             }

@@ -13,20 +13,23 @@ use std::cmp::Reverse;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The reserve is resized once the allocated and freed pages reach the volume's pages divided by this number.
+/// The reserve is resized when the number of pages allocated or freed since the last resize reaches the volume's page
+/// count divided by this number.
 const RESIZE_DIVISOR: u64 = 32;
-/// The minimum number of allocated and freed pages between two resizes.
+/// The minimum number of pages that must be allocated or freed between two resizes of the reserve.
 const RESIZE_INTERVAL_PAGES_MIN: u64 = 256;
-/// Key lengths are sampled in this many of the largest trees. The smallest of them stands in for the rest.
+/// To estimate the length of keys, this many of the largest trees are sampled. The result for the smallest sampled tree
+/// is used for all other trees.
 const SAMPLED_TABLES: usize = 16;
-/// The number of keys sampled at each end of a tree.
+/// The number of keys that are sampled at each end of a tree to estimate the length of its keys.
 const SAMPLED_KEYS: usize = 16;
-/// The fixed part of the reserve is enough for a table with fewer entries.
+/// A table with fewer entries than this does not enlarge the reserve, whose fixed part is enough to remove all its
+/// keys.
 const ENTRIES_MIN: u64 = 1000;
 
 pub(crate) struct RemovalReserve {
     volume: Volume,
-    /// The total of allocated and freed pages at which the next resize is due.
+    /// The total of allocated and freed pages at which the reserve is next resized.
     due_at: AtomicU64,
 }
 

@@ -19,8 +19,8 @@ use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
 use std::sync::Arc;
 
-/// The maximum number of keys that one call looks up, and of values that it detaches. The next call continues from
-/// there.
+/// The maximum number of keys that one call looks up, and of replaced long values that it hands over for freeing. The
+/// next call continues from there.
 const KEYS_MAX: usize = 32 << 10;
 const VALUES_MAX: usize = 64;
 
@@ -31,10 +31,11 @@ type TableKey = (u32, Vec<u8>);
 #[derive(Default)]
 struct RunSearch {
     timeline: u64,
-    /// The sorted runs at the start of the search. The search is repeated only if the runs change, because writing a
-    /// new long value deletes its key from all runs.
+    /// The sorted runs that existed when the search for replaced long values began. The search is repeated only if the
+    /// runs change: a long value that is written later cannot be replaced by them, because its write deletes its key
+    /// from all runs.
     runs: Vec<SortedRun>,
-    /// The key at which the search continues. None once it is finished.
+    /// The key at which the search for replaced long values continues. None once it is finished.
     next: Option<TableKey>,
 }
 
@@ -42,7 +43,8 @@ pub(super) struct ReplacedValues {
     volume: Volume,
     locks: Arc<StoreLocks>,
     freeing: Arc<Freeing>,
-    /// Locked for the duration of a call, and before the tree lock.
+    /// The progress of the search for long values that sorted runs replace. This lock is held for a whole call, and is
+    /// taken before the tree lock.
     search: Mutex<RunSearch>,
 }
 
@@ -51,7 +53,8 @@ impl ReplacedValues {
         ReplacedValues { volume, locks, freeing, search: Mutex::default() }
     }
 
-    /// Detaches some replaced long values, and returns whether it found any. The caller holds no lock.
+    /// Finds some long values that entries of sorted runs have replaced, and hands them over for freeing. Returns
+    /// whether it found any. The caller holds no lock.
     pub fn detach_some(&self) -> Result<bool, StoreError> {
         let mut search = self.search.lock();
         let mtr = self.volume.begin();
@@ -63,11 +66,12 @@ impl ReplacedValues {
         }
         let Some(from) = &search.next else { return Ok(false) };
         let (found, next) = find(&pages, catalog, &runs, from)?;
-        // The view would keep the values from being reclaimed.
+        // Drop the view, because it would keep the replaced long values from being reclaimed.
         drop(pages);
         for (done, key) in found.iter().enumerate() {
             match self.detach(catalog, &mtr, key) {
-                // Freeing the values detached so far may make space for the others.
+                // The volume is full, so stop here. Freeing the long values that were already unlinked may make space
+                // to handle the others.
                 Err(e) if e.is_full() => return Ok(done > 0),
                 detached => detached?,
             }
@@ -79,7 +83,8 @@ impl ReplacedValues {
     /// Applies the runs' entry for a key to the tree, if the tree has a long value for the key. The entry stays in its
     /// run.
     fn detach(&self, catalog: Catalog, mtr: &Mtr, (table, key): &TableKey) -> Result<(), StoreError> {
-        // The tree lock keeps commits from deleting keys from the runs meanwhile.
+        // Hold the tree lock, so that no commit deletes this key from the sorted runs while its entry is applied to the
+        // tree.
         let _trees = self.locks.lock_trees()?;
         let mut edit = Edit::new(&self.volume, mtr.again());
         let newest = runs::get(&edit, &catalog.runs(&edit, *table)?, key)?;
@@ -95,7 +100,7 @@ impl ReplacedValues {
         catalog.note_effects(&mut edit, *table, entry, &effects)?;
         if edit.must_free {
             edit.mtr().detaches();
-            // No need to wait: the step that frees the value comes later in the log.
+            // No need to wait until this is durable: the step that frees the replaced value comes later in the log.
             drop(edit.finish().append().map_err(of_commit)?);
             self.freeing.free_soon();
         }

@@ -39,16 +39,18 @@ struct RunMerge {
     catalog: Catalog,
     table: u32,
     plan: RunPlan,
-    /// All keys below this key have been copied.
+    /// The merge has copied all keys below this one.
     from: Vec<u8>,
-    /// The number of steps since the sources were last trimmed. A small step counts as a fraction.
+    /// The number of merge steps since the keys already copied were last deleted from the runs being merged. A small
+    /// step counts as a fraction.
     steps: f64,
     /// Whether a caller is waiting for the merge to finish.
     is_awaited: bool,
 }
 
 impl RunMerge {
-    /// The source runs that still exist. There are none if the table was removed or loaded.
+    /// Those of the sorted runs being merged that still exist. There are none if the table was removed, or replaced by
+    /// a bulk load.
     fn sources(&self, pages: &impl ReadPages) -> Result<Vec<SortedRun>, StoreError> {
         let mut runs = self.catalog.runs(pages, self.table)?;
         runs.retain(|run| self.plan.sources.contains(&run.id));
@@ -82,7 +84,8 @@ impl RunMerge {
         Ok(end)
     }
 
-    /// Writes a prefix of `entries` to the merge's target, and returns its length.
+    /// Writes the first of `entries`, as many as fit in one step, to the sorted run or tree that the merge produces.
+    /// Returns how many it wrote.
     fn write(&self, edit: &mut Edit, entries: &[UnionChange]) -> Result<usize, StoreError> {
         let root = self.catalog.tree().root;
         let changes = entries.iter().map(|(key, value)| match value {
@@ -101,7 +104,8 @@ impl RunMerge {
         let Some(table) = self.catalog.tree_entry(edit, self.table)? else { return Ok(changes.len()) };
         let mut effects = TreeEffects::default();
         let mut done = 0;
-        // A commit may have spread these keys over many more leaves since `read_ahead`.
+        // Limit the changed bytes again here: since `read_ahead` chose these keys, a commit may have spread them over
+        // many more leaves.
         while done < changes.len() && edit.changed_bytes() < 4 * STEP_LEAF_BYTES {
             done += table.tree.change_leaf(edit, &changes[done..], &mut effects)?;
         }
@@ -114,9 +118,10 @@ impl RunMerge {
 #[derive(Default)]
 struct RunSchedule {
     timeline: u64,
-    /// The merges in progress. The last goes first, so that short merges of new runs do not wait for a long merge.
+    /// The merges of sorted runs that are in progress. The last in the list is worked on first, so that short merges of
+    /// new runs do not wait for a long merge.
     merges: Vec<RunMerge>,
-    /// The number of the oldest journal when the merges were last planned.
+    /// The number that the oldest journal had when the merges of sorted runs were last planned.
     planned_at: Option<u64>,
     /// The merges that a caller is waiting for cover all sorted runs of the journals created before this LSN.
     awaited_below: Lsn,
@@ -124,7 +129,7 @@ struct RunSchedule {
     level: u8,
     /// The number of entries that run merges must copy before journal merges continue.
     owed: usize,
-    /// The commit of the previous step. The next step is prepared while it is written.
+    /// The commit of the previous merge step. The next step is prepared while this commit is written to the disks.
     in_flight: Option<Commit>,
 }
 
@@ -152,8 +157,8 @@ impl RunMerger {
         }
     }
 
-    /// Adds the work for `keys` keys from a journal to what the merges of sorted runs must copy. Each key may be copied
-    /// once per level of runs, and once to the tree.
+    /// Records that `keys` keys have left a journal, which raises the number of entries that the merges of sorted runs
+    /// must copy to keep up. Each key may be copied once per level of runs, and once to the tree.
     pub fn owe(&mut self, keys: usize) {
         self.schedule.owed += keys * (usize::from(self.schedule.level) + 2);
     }
@@ -177,11 +182,11 @@ impl RunMerger {
         if !matches!(step, Ok(true)) {
             self.schedule.owed = 0;
         }
-        // Ignore the result after a rewind: the next step plans the merges again.
+        // Ignore the result after a rewind: the next step plans the merges of sorted runs again.
         if mtr.check_timeline().is_err() { Ok(true) } else { step }
     }
 
-    /// Begins the merges that are due, once after each journal.
+    /// Begins the merges of sorted runs that are due. They are planned once after each journal has been merged.
     fn plan(&mut self, mtr: &Mtr, before: Lsn) -> Result<(), StoreError> {
         let schedule = &mut self.schedule;
         let mut state = self.locks.lock_commits(mtr)?;
@@ -250,7 +255,8 @@ impl RunMerger {
         should_continue.map(|_| true)
     }
 
-    /// Stops all merges and trims their sources, so that the next writer continues where they stopped.
+    /// Stops all merges of sorted runs, and deletes the keys already copied from the runs that they read, so that the
+    /// next writer continues where they stopped.
     pub fn save_progress(&mut self) -> Result<(), StoreError> {
         let mtr = self.volume.begin();
         let schedule = std::mem::take(&mut self.schedule);
@@ -284,10 +290,11 @@ impl RunMerger {
     fn copy(&mut self, merge: &mut RunMerge, mtr: &Mtr) -> Result<bool, StoreError> {
         let leaf_bytes = self.pace.limit(STEP_LEAF_BYTES);
         let end = merge.read_ahead(&TxnSnapshot::new(self.volume.newest()), leaf_bytes)?;
-        // The tree lock keeps commits from deleting keys from the source runs meanwhile.
+        // Hold the tree lock, so that no commit deletes keys from the sorted runs while this step copies them.
         let trees = self.locks.lock_trees()?;
         let mut edit = Edit::of_merge(&self.volume, mtr.again());
-        // The reserve has space to write each entry only once, so only merges into the tree may use it.
+        // Only a merge into the table's tree may use the reserve, which has space to write each entry just once. A
+        // merge into another sorted run would have to write its entries again later.
         if merge.plan.target.is_none() {
             edit.mtr().uses_reserve(ReserveUse::Merge);
         }
@@ -295,8 +302,8 @@ impl RunMerger {
         let mut entries = Vec::new();
         let mut bytes = 0;
         let usual = pace::run_step_bytes(pace::limits(self.volume.write_buffer_bytes()));
-        // A step that writes to the tree is already limited to the prefetched leaves, so pacing need not limit it
-        // again.
+        // A merge step that writes to the table's tree covers only the leaves that were prefetched for it. That already
+        // limits its size, so the pacer's limit is not applied as well.
         let bytes_max = if end.is_some() { usual } else { self.pace.limit(usual) };
         while bytes < bytes_max
             && let Some((key, value)) = left.next_change(&edit)?
@@ -326,7 +333,8 @@ impl RunMerger {
         Ok(true)
     }
 
-    /// Deletes the copied keys from the source runs, or removes those runs entirely if `is_end`.
+    /// Deletes the keys that a merge has copied from the sorted runs that it reads. If `is_end` is set, removes those
+    /// runs entirely.
     fn trim(&mut self, merge: &mut RunMerge, mtr: &Mtr, is_end: bool) -> Result<(), StoreError> {
         let trees = self.locks.lock_trees()?;
         let mut edit = Edit::new(&self.volume, mtr.again());

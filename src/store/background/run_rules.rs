@@ -6,23 +6,24 @@
 use crate::store::catalog::runs::{RUN_LEVEL_MAX, SortedRun, SortedRunId};
 use std::ops::RangeInclusive;
 
-/// No journal adds a run to a table that already has this many.
+/// Once a table has this many sorted runs, merging a journal adds no further run to it.
 const RUNS_MAX: usize = 48;
 /// A table's runs are merged into its tree after this many journals that added no run to it.
 const JOURNALS_WITHOUT_RUN: u64 = 2;
 
-/// Below the minimum share of removals, the removals go to the tree, which costs little. Above the maximum, all entries
-/// do, because the table is shrinking and its space should be returned soon.
+/// Bounds on the fraction of a table's journal entries that are removals. Below the minimum, the removals go straight
+/// to the tree, which costs little. Above the maximum, all entries bypass the sorted runs, because the table is
+/// shrinking and its space should be returned soon.
 const REMOVALS_MIN: f64 = 1.0 / 32.0;
 const REMOVALS_MAX: f64 = 0.75;
 
 #[derive(Clone, Copy)]
 pub(crate) struct RunRules {
-    /// If set, all entries go to a run, except those of every fourth journal.
+    /// If set, journal entries go to a sorted run even in a small table, except for those of every fourth journal.
     is_eager: bool,
     /// The number of runs of one level that are merged into one run of the next.
     fan_in: usize,
-    /// The number of merge steps after which the copied keys are trimmed from the source runs.
+    /// After this many steps, a merge of sorted runs deletes the keys that it has copied from the runs that it reads.
     pub steps_to_trim: u32,
 }
 
@@ -30,7 +31,7 @@ pub(crate) struct RunRules {
 #[derive(Clone, Copy)]
 pub(super) struct JournalShare {
     pub journal: u64,
-    /// The approximate number of pages that the entries fill.
+    /// The approximate number of pages that the journal's entries for this table would fill.
     pub pages: usize,
     /// The approximate share of the entries that remove keys.
     pub removals: f64,
@@ -38,29 +39,32 @@ pub(super) struct JournalShare {
     pub is_large: bool,
     /// Whether the merge was started by a pause in commits or by an explicit call, rather than by further commits.
     pub is_last: bool,
-    /// Whether the merge can use only the reserve, which is little larger than the entries themselves.
+    /// Whether the volume is so full that the merge can use only the space reserved for it, which is little more than
+    /// the size of the entries to merge.
     pub needs_reserve: bool,
 }
 
 /// A table that has runs.
 #[derive(Clone, Copy)]
 pub(super) struct TableRuns<'r> {
-    /// The runs whose journals have been removed, oldest first.
+    /// The table's sorted runs, oldest first. Runs whose source journal still exists are left out.
     pub runs: &'r [SortedRun],
-    /// The highest run id that a merge in progress reads or writes, and whether such a merge writes to the tree.
+    /// The highest id of a sorted run that a merge in progress reads or writes, and whether such a merge writes to the
+    /// table's tree.
     pub busy: Option<SortedRunId>,
     pub is_tree_busy: bool,
     pub tree_entries: u64,
-    /// See [`RunWaste`](crate::store::buffer::runs::RunWaste). A lookup costs about as much as rewriting an entry.
+    /// The extra lookups that the table's sorted runs have cost readers: see
+    /// [`RunWaste`](crate::store::buffer::runs::RunWaste). A lookup costs about as much as rewriting an entry.
     pub waste: u64,
-    /// The number of the oldest journal. If None, all runs are to be merged into the tree.
+    /// The number of the oldest journal. None means that all of the table's sorted runs should be merged into its tree.
     pub oldest_journal: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct RunPlan {
     pub sources: RangeInclusive<SortedRunId>,
-    /// The run to write, or None for the table's tree.
+    /// The sorted run that the merge writes, or None if it writes to the table's tree.
     pub target: Option<SortedRunId>,
 }
 
@@ -69,15 +73,17 @@ impl RunRules {
     /// Rules under which even a table of a few entries gets runs.
     pub const EAGER: RunRules = RunRules { is_eager: true, fan_in: 2, steps_to_trim: 2 };
 
-    /// The number of leaves over which the entries must be scattered to go to a run. None if they go to the tree in any case.
+    /// Over how many leaves a journal's entries for a table must be scattered to go to a sorted run. None if they go to
+    /// the table's tree in any case.
     pub(super) fn leaves_for_run(self, share: JournalShare, runs: &[SortedRun]) -> Option<usize> {
-        // An earlier writer may have begun this journal's run.
+        // Add no sorted run if the table has too many, or already has one from this journal, which an earlier writer
+        // may have begun.
         if runs.len() >= RUNS_MAX || runs.last().is_some_and(|run| run.id.journal >= share.journal) {
             return None;
         }
         if share.needs_reserve {
-            // Prefer a run, because each leaf of the tree that gets an entry may split, which takes a page of the
-            // reserve.
+            // When only the reserve is left, prefer a sorted run to the table's tree. Each leaf of the tree that gets
+            // an entry may split, which takes a page of the reserve.
             return Some(share.pages / 8 + 2);
         }
         if self.is_eager {
@@ -87,8 +93,8 @@ impl RunRules {
         (is_worth && !(share.is_last && runs.is_empty())).then_some(4 * share.pages)
     }
 
-    /// The number of leaves over which the removals must be scattered to follow the inserts into their run. None if they go to
-    /// the tree in any case.
+    /// Over how many leaves a journal's removals must be scattered to go to the same sorted run as its inserts. None if
+    /// they go to the table's tree in any case.
     pub(super) fn leaves_for_removals(self, share: JournalShare) -> Option<usize> {
         if share.needs_reserve {
             return None;

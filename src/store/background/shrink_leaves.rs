@@ -58,21 +58,22 @@ struct UnitCost {
 
 impl UnitCost {
     /// Whether it is worthwhile to rewrite the leaves in a range of log, to free `frees` bytes. The gain must outweigh
-    /// the cost of a checkpoint, and enough of the range must be dead for the cleaner to take it. A small gain is
-    /// accepted only for removals, or a volume that only grows would be rewritten repeatedly before it is full.
+    /// the cost of a checkpoint, and enough of the range must be obsolete for the cleaner to reclaim it. A small gain
+    /// is accepted only if it comes from removed keys. Otherwise a volume that only grows would be rewritten repeatedly
+    /// before it is full.
     fn is_worth(self, frees: u64) -> bool {
         let cost_max = if self.removed >= frees / 64 { frees / 16 * 15 } else { frees / 4 * 3 };
         self.leaves + self.others <= cost_max && self.others <= frees / 4 * 3
     }
 
-    /// Whether the leaves in a range of log can be rewritten without their removed keys at a small loss of space at
-    /// most, which the reserve covers. Freeing the range gains `frees` bytes.
+    /// Whether a range of log has leaves with removed keys, and rewriting them without those keys costs at most
+    /// slightly more than the `frees` bytes that freeing the range gains. The reserve covers the difference.
     fn can_apply_removals(self, frees: u64) -> bool {
         self.has_removals && self.leaves + self.others <= frees + frees / 32 && self.others <= frees / 4 * 3
     }
 }
 
-/// A leaf of a user's table, without its holes and its removed keys.
+/// A leaf of a user's table, rewritten without its removed keys and without the unused space between its entries.
 struct ShrunkLeaf {
     table: u32,
     entry: TreeEntry,
@@ -96,7 +97,8 @@ impl ShrunkLeaf {
         let Some(node) = Node::open(&bytes).ok().filter(Node::is_leaf) else { return Ok(None) };
         let table = node.place().table;
         let Some((first, entry)) = node.entry(0).ok().zip(catalog.tree_entry(pages, table)?) else { return Ok(None) };
-        // A block of a file may look like a leaf, and so does a leaf that is staged or detached.
+        // Check that a tree of the table really leads to this page. It could also be a file block that looks like a
+        // leaf, or a leaf that is staged or waiting to be freed.
         let mut owner = None;
         for tree in trees_of(pages, catalog, table, entry)? {
             if owner.is_none() && tree.path_to(pages, &first.key())?.leaf == page {
@@ -135,7 +137,8 @@ impl ShrunkLeaf {
             let changes: Vec<KeyChange<'_>> = self.removed.iter().map(|key| (&key[..], None)).collect();
             self.tree.change_leaf(edit, &changes, &mut TreeEffects::default())?;
         }
-        // The entries of a run are not counted, and have no long values.
+        // Only the table's own tree needs this update: the entries of a sorted run are not in the table's entry count,
+        // and have no long values.
         if self.tree == self.entry.tree {
             catalog.note_effects(edit, self.table, self.entry, &self.effects)
         } else {
@@ -153,10 +156,11 @@ fn trees_of(pages: &impl ReadPages, catalog: Catalog, table: u32, entry: TreeEnt
 #[derive(Default)]
 struct ShrinkPass {
     left: VecDeque<LogRange>,
-    /// The LSN at which the next pass starts.
+    /// The LSN from which the next pass of leaf shrinking continues through the log.
     resumes_at: Lsn,
-    /// The end of the log and the number of removed keys when this pass of leaf shrinking started. None if the pass
-    /// freed space or was blocked.
+    /// For avoiding useless repeats of leaf shrinking: the end of the log and the number of removed keys when this pass
+    /// over the log started. None if the pass freed space, or if something such as a snapshot kept the log from being
+    /// freed.
     no_gain_at: Option<(Lsn, u64)>,
     /// The number of buffered removals when [`Shrinker::apply_removals`] last found none that it could apply.
     unappliable: usize,
@@ -168,7 +172,8 @@ pub(crate) struct Shrinker {
     locks: Arc<StoreLocks>,
     freeing: Arc<Freeing>,
     replaced: ReplacedValues,
-    /// Locked for the duration of a step, and before the tree lock.
+    /// The progress of the current pass of leaf shrinking. This lock is held for a whole step, and is taken before the
+    /// tree lock.
     pass: Mutex<ShrinkPass>,
     /// The number of keys removed using the reserve since leaf shrinking last freed space.
     removed: AtomicU64,
@@ -198,8 +203,8 @@ impl Shrinker {
         self.removed.fetch_add(keys.into(), Ordering::Relaxed);
     }
 
-    /// Frees replaced long values or one unit of log on a full volume. Returns whether it gained space. The caller
-    /// holds no lock.
+    /// Gains space on a full volume, by freeing long values that were replaced, or by shrinking the leaves in one range
+    /// of log and freeing that range. Returns whether it gained any. The caller holds no lock.
     pub fn gain_space(&self) -> Result<bool, StoreError> {
         let steps = self.freeing.steps();
         if self.replaced.detach_some()? && self.freeing.try_free_space(steps) {
@@ -276,8 +281,9 @@ impl Shrinker {
         Ok(catalog.tables(&pages)?.iter().any(|(name, _)| is_user_table(name)))
     }
 
-    /// The ranges of log that a new pass tries to free. Those with sampled removed keys come first. Otherwise older
-    /// ranges from `from` on come first, because their leaves have deltas in newer ones.
+    /// The ranges of log that a new pass of leaf shrinking tries to free, in order. Ranges in which sampling found
+    /// removed keys come first. Otherwise the order is from old to new, starting at `from`, because the leaves in older
+    /// ranges have deltas in newer ones.
     fn units(&self, from: Lsn) -> Result<VecDeque<LogRange>, StoreError> {
         let mut all = self.volume.cleaner().units(self.volume.is_at_limit());
         let images = if all.is_empty() { BTreeSet::new() } else { self.images_of_removed()? };

@@ -16,24 +16,24 @@ use crate::volume::mtr::Mtr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The maximum number of pages that one commit lists.
+/// The maximum number of unused pages that one commit lists for freeing.
 const LISTED_MAX: usize = 64 << 10;
 
-/// Parts that can be freed.
+/// Unreferenced parts of trees, files and values, which can be freed.
 pub(super) struct FreeParts {
     pub catalog: Catalog,
-    /// The parts, each with its catalog key.
+    /// The unreferenced parts of trees, files and values, each with the key under which the catalog lists it.
     pub parts: Vec<(Vec<u8>, Part)>,
-    /// The state in which the detached parts were looked up.
+    /// The state in which the catalog listed these parts as waiting to be freed.
     pub snapshot: TxnSnapshot,
 }
 
-/// Frees the detached parts that cannot be traversed because a page is lost.
+/// Frees removed trees, files and values that cannot be traversed because one of their pages is lost.
 pub(crate) struct LostParts {
     volume: Volume,
     locks: Arc<StoreLocks>,
-    /// The detached parts for which the search for unused pages failed, because data in use is damaged too. The search
-    /// reads all trees, so it is repeated only for other parts, or on request.
+    /// The damaged parts that could not be freed even by searching for all unused pages, because data in use is damaged
+    /// too. That search reads all trees, so it is repeated only for other parts, or on request.
     failed_searches: Mutex<Vec<Part>>,
 }
 
@@ -42,14 +42,15 @@ impl LostParts {
         LostParts { volume, locks, failed_searches: Mutex::default() }
     }
 
-    /// Makes the next step search again, even if the search has failed before.
+    /// Makes the next freeing step search all trees for unused pages again, even if that search has failed before.
     pub fn search_again(&self) {
         self.failed_searches.lock().clear();
     }
 
-    /// Replaces all detached parts in the catalog with lists of the pages that are not in use. The caller holds the
-    /// lock for freeing steps, and `loss` is the error that its step hit. `begun` is an MTR begun before the state was
-    /// read, and `freed_in_commit_at` is the end of the last commit that freed detached pages itself.
+    /// Recovers from a lost page in data that waits to be freed: replaces all such data in the catalog with plain lists
+    /// of the pages that are not in use. The caller holds the lock for freeing steps, and `loss` is the error that its
+    /// step hit. `begun` is an MTR begun before the state was read. `freed_in_commit_at` is the end LSN of the last
+    /// commit that freed pages itself on a full volume.
     pub(super) fn replace(
         &self,
         FreeParts { catalog, parts, snapshot }: FreeParts,
@@ -76,7 +77,8 @@ impl LostParts {
             let mut edit = Edit::new(&self.volume, self.volume.begin());
             begun.check_timeline()?;
             if number == 0 {
-                // A commit on a full volume may have freed some of these pages, and their ids may have been reused.
+                // Since these unused pages were found, a commit on a full volume may have freed some of them, and their
+                // ids may have been reused.
                 if freed_in_commit_at.load(Ordering::SeqCst) > snapshot.view.lsn().0 {
                     return Ok(());
                 }
@@ -148,8 +150,8 @@ impl Unreached {
     }
 }
 
-/// Subtracts the entries of removed ranges from a table's entry count, unless the count has been reset since the
-/// removal, which changes its `series`.
+/// Subtracts the entries of removed ranges from a table's entry count. Does nothing if the count has been reset since
+/// the removal: each reset changes the count's generation number, `series`.
 pub(super) fn uncount(
     catalog: &Catalog,
     edit: &mut Edit,

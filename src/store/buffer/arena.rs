@@ -8,7 +8,7 @@ use std::io;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
-/// An arena uses small pages below this offset, so that a few entries take little memory.
+/// The buffer's memory uses the OS's huge pages only from this offset on, so that a few entries take little memory.
 const HUGE_PAGE: usize = 2 << 20;
 
 fn zeros(len: usize) -> io::Result<MmapRaw> {
@@ -25,7 +25,8 @@ pub(super) struct ByteArena {
 impl ByteArena {
     pub fn new(capacity: usize) -> io::Result<ByteArena> {
         let map = zeros(capacity)?;
-        // Entries are read at random, and each small page costs a lookup in the page table.
+        // Prefer huge memory pages, because entries are read at random and each small page costs a lookup in the CPU's
+        // page table.
         os::memory::prefer_huge_pages_from(&map, HUGE_PAGE);
         Ok(ByteArena { map, len: AtomicUsize::new(0), appending: Mutex::new(()) })
     }

@@ -9,15 +9,15 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The number of entries of a key run that a scan prefetches into the CPU cache at once.
+/// The number of buffered entries from one sorted list of keys that a scan prefetches into the CPU cache at once.
 const PREFETCHED: usize = 32;
 
-/// The keys of one `KeyRun` that the cursor has not passed yet.
+/// The keys that the cursor has not passed yet in one sorted list of a write buffer's keys (a `KeyRun`).
 struct RunPart {
     layer: usize,
     keys: KeyRun,
     left: Range<usize>,
-    /// The number of keys passed so far.
+    /// The number of keys in this list that the cursor has passed so far.
     passed: usize,
 }
 
@@ -32,7 +32,8 @@ impl RunPart {
     fn pass(&mut self, end: RangeEnd, buffer: &WriteBuffer) {
         end.next(&mut self.left);
         self.passed += 1;
-        // Prefetching starts at the fourth key, so a very short scan fetches nothing extra.
+        // Start prefetching entries into the CPU cache only at the fourth key, so that a very short scan fetches
+        // nothing extra.
         if self.passed % PREFETCHED == 4 {
             let mut left = self.keys[self.left.clone()].iter();
             buffer.prefetch_cells((0..PREFETCHED).map_while(|_| end.next(&mut left)).map(|key| key.cell));
@@ -63,7 +64,7 @@ struct PeekedVersion {
 pub(crate) struct BufferCursor {
     layers: Arc<BufferLayers>,
     table: u32,
-    /// The key runs of all layers, newest layer first.
+    /// The sorted lists of keys of all journals, newest journal first.
     parts: Vec<RunPart>,
     /// The entry that was peeked at each end, if any.
     peeked: [Option<PeekedVersion>; 2],
@@ -108,7 +109,8 @@ impl BufferCursor {
         }
     }
 
-    /// Like `peek`, but skips no key. The flag is true if the entry determines the key's value.
+    /// Like `peek`, but also returns an entry that does not determine its key's value, such as one that a later write
+    /// to the tree has superseded. The flag is true if the entry does determine the value.
     #[inline]
     pub fn peek_any(&mut self, end: RangeEnd) -> Option<(JournalEntry<'_>, bool)> {
         self.at_end(end).map(|version| (self.entry(version), version.is_effective))
@@ -151,7 +153,8 @@ impl BufferCursor {
         self.layers.0[layer].buffer.version(place).entry
     }
 
-    /// Takes the next key from the key runs, and finds its newest version in this state.
+    /// Takes the next key from the sorted lists of buffered keys, and finds the newest entry that this state sees for
+    /// it.
     fn find(&mut self, end: RangeEnd) -> Option<PeekedVersion> {
         let layers = &self.layers.0;
         let order = |(a, one): (usize, SortedKey), (b, other): (usize, SortedKey)| {
@@ -183,7 +186,7 @@ impl BufferCursor {
 
 impl Drop for BufferCursor {
     fn drop(&mut self) {
-        // A few skipped keys are not worth a write to a counter that all readers share.
+        // Report skipped keys only if there were many, because all readers write to the same counter.
         if self.skipped >= 16 {
             self.layers.note_waste(self.skipped);
         }

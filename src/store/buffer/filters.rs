@@ -1,7 +1,7 @@
-//! Bloom filters of the leaves that merges have written. They let a count recognize a buffered key as new without
-//! reading its leaf.
+//! Bloom filters of the leaves that merges have written. When a table's entries are counted, they show that a buffered
+//! key is new without reading its leaf.
 //!
-//! A filter is tied to one record of its page. After a change or a rewind the filter is simply not found, so it is
+//! A filter is tied to one log record of its page. After a change or a rewind the filter is simply not found, so it is
 //! never wrong.
 
 use crate::base::lsn::{Lsn, PageId};
@@ -18,11 +18,11 @@ use std::sync::{Arc, OnceLock};
 /// The approximate memory of a filter in addition to its bits, in bytes.
 const OVERHEAD: u64 = 112;
 
-/// The keys of a journal that one step has merged.
+/// The range of a journal's keys that one merge step has written to the tree.
 pub(crate) struct MergedKeys {
     pub journal: Journal,
-    /// The end of the log before the merge step. A state whose version of a leaf is older than this may lack journal
-    /// entries that the step saw.
+    /// The end of the log before this merge step. A state that has an older version of the leaf may lack some of the
+    /// journal entries that the step merged.
     pub after: Lsn,
     pub keys: RangeInclusive<Vec<u8>>,
 }
@@ -32,7 +32,8 @@ pub(crate) struct LeafFilter {
     /// The LSN of the leaf's newest record, before and after the cleaner last relocated the leaf.
     heads: [Lsn; 2],
     bits: Arc<[u8]>,
-    /// The merge step that wrote the leaf, if its keys came from a journal.
+    /// The journal and the range of keys that the merge step wrote to this leaf. None if the keys did not come from a
+    /// journal.
     merged: Option<Arc<MergedKeys>>,
 }
 
@@ -103,7 +104,8 @@ impl LeafFilters {
         (filter.heads.contains(&head.lsn) && view.state().check().is_ok()).then_some(filter)
     }
 
-    /// Notes that the cleaner has relocated a page from the record `from` to the record `to`.
+    /// Records that the cleaner has relocated a page from the LSN `from` to the LSN `to`, so that the page's Bloom
+    /// filter stays usable.
     pub fn relocated(&self, page: PageId, from: Lsn, to: Lsn) {
         if let Some(all) = self.0.get()
             && let Some(filter) = all.peek(&page).filter(|filter| filter.heads.contains(&from))

@@ -7,18 +7,19 @@ use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::registry::KeptBuffers;
 use std::sync::{Arc, Weak};
 
-/// The maximum number of buffers that only older states keep. Each buffer has its own memory mappings, even if it is
-/// nearly empty.
+/// The maximum number of write buffers that are kept in memory only for older states. Each buffer has its own memory
+/// mappings, even if it is nearly empty.
 const OLD_BUFFERS_MAX: usize = 32;
 
 /// The buffers that a state uses, or is likely to use.
 pub(crate) struct HeldBuffers {
     pub buffers: KeptBuffers,
-    /// The state's entries in these buffers, once they have been determined.
+    /// Which entries of these write buffers the state sees, once that has been determined.
     pub layers: Option<Arc<BufferLayers>>,
 }
 
-/// Holds a state's buffers, so that they can be evicted while the state is open.
+/// Holds the write buffers that a state uses. The state reaches them only through this holder, so that they can be
+/// evicted while the state is open.
 #[derive(Default)]
 pub(crate) struct BufferHolder(Mutex<Option<HeldBuffers>>);
 
@@ -28,7 +29,7 @@ impl BufferHolder {
     }
 }
 
-/// All holders that have buffers, in the order in which they received them.
+/// The holders of all states that keep write buffers in memory, in the order in which they received their buffers.
 #[derive(Default)]
 pub(super) struct BufferHolders(Vec<Weak<BufferHolder>>);
 
@@ -46,8 +47,8 @@ impl BufferHolders {
         before
     }
 
-    /// Evicts buffers from the earliest states, until the buffers other than `newest` take at most `bytes_max` bytes. The
-    /// latest state that has such buffers always keeps them.
+    /// Evicts write buffers, starting with the states that received theirs first, until the buffers other than `newest`
+    /// take at most `bytes_max` bytes. The last state that received such older buffers always keeps them.
     pub fn take_beyond(&mut self, newest: &[Arc<WriteBuffer>], bytes_max: u64) -> Vec<HeldBuffers> {
         let mut old: Vec<Arc<WriteBuffer>> = Vec::new();
         let mut taken = Vec::new();

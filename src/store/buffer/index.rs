@@ -26,11 +26,11 @@ pub(super) const OVERHEAD: usize = size_of::<VersionLinks>() + 2 * 4 + 4 + 24;
 struct VersionLinks {
     /// The key's position in the hash index.
     cell: U32,
-    /// The number of the key's earlier versions, and the place of the last one.
+    /// How many earlier entries the buffer has for the same key, and the buffer offset of the latest of them.
     depth: U32,
     before: U32,
-    /// A skip pointer to an earlier version, or the entry's own place. It makes a search logarithmic in the number of
-    /// versions, which is large for a counter.
+    /// The buffer offset of some earlier entry for the same key, or else of this entry. These skip pointers make a
+    /// search logarithmic in the number of a key's entries, which is large if the key is a counter.
     jump: U32,
 }
 
@@ -48,7 +48,7 @@ impl BufferedVersion<'_> {
         self.place + (size_of::<VersionLinks>() + self.entry.len()) as u32
     }
 
-    /// The key's index cell, if this entry is the first version of its key.
+    /// The key's slot in the hash index, if this is the buffer's first entry for the key.
     pub(super) fn new_cell(&self) -> Option<u32> {
         (self.links.depth == 0 && self.entry.kind != JournalKind::HideRange).then(|| self.links.cell.get())
     }
@@ -58,8 +58,8 @@ impl BufferedVersion<'_> {
 pub(crate) struct WriteBuffer {
     pub journal: Journal,
     arena: ByteArena,
-    /// The hash index: open addressing, at most half full. A cell holds the place of a key's newest version in the bits
-    /// of `place_mask`, and hash bits above them.
+    /// The hash index: open addressing, at most half full. In each slot, the bits of `place_mask` hold the buffer
+    /// offset of a key's newest entry, and the higher bits hold part of the key's hash.
     cells: AtomicWords,
     place_mask: u32,
     hasher: foldhash::quality::RandomState,
@@ -116,7 +116,8 @@ impl WriteBuffer {
     /// The approximate memory that the buffer uses, in bytes.
     pub fn memory(&self) -> u64 {
         let len = self.len() as usize;
-        // While the index is sparse, each key touches a different memory page of it.
+        // Count one memory page of the hash index per entry, up to its full size: while the index is sparse, each key
+        // touches a different page.
         let cells = size_of_val(&*self.cells).min(len.saturating_mul(4096));
         (self.arena.bytes().len() + cells + len * (OVERHEAD - size_of::<VersionLinks>() - 2 * 4)) as u64
     }
@@ -126,12 +127,12 @@ impl WriteBuffer {
         u64::from(self.journal.limits.bytes) + u64::from(self.journal.limits.entries) * OVERHEAD as u64
     }
 
-    /// The place after the first `count` entries. The buffer must have that many.
+    /// The buffer offset after the first `count` entries. The buffer must have that many.
     pub(super) fn end_of(&self, count: u32) -> u32 {
         count.checked_sub(1).map_or(FIRST_PLACE, |last| self.ends[last as usize].load(Ordering::Relaxed))
     }
 
-    /// The size in the journal of the `count` entries that end at the place `end`.
+    /// How many bytes the buffer's first `count` entries take in the journal. `end` is the buffer offset after them.
     pub(super) fn bytes_below(end: u32, count: u32) -> u32 {
         end - FIRST_PLACE - count * size_of::<VersionLinks>() as u32
     }
@@ -155,15 +156,16 @@ impl WriteBuffer {
         std::iter::successors(at(from), move |version| at(version.end()))
     }
 
-    /// Returns the cell where the search for a key starts, and the hash bits to store in the key's cell.
+    /// Returns the slot of the hash index at which the search for a key starts, and the bits of the key's hash that are
+    /// stored in its slot.
     #[inline]
     fn first_cell(&self, table: u32, key: &[u8]) -> (usize, u32) {
         let hash = self.hasher.hash_one((table, key));
         ((((hash >> 32) * self.cells.len() as u64) >> 32) as usize, hash as u32 & !self.place_mask)
     }
 
-    /// Prefetches the newest versions in these cells into the CPU cache. This short loop overlaps the cache misses,
-    /// which a search would incur one by one.
+    /// Prefetches into the CPU cache the entries to which these slots of the hash index point. In this short loop the
+    /// cache misses overlap, whereas a search would wait for them one by one.
     pub fn prefetch_cells(&self, cells: impl Iterator<Item = u32>) {
         let bytes = self.arena.bytes();
         let places = cells.map(|cell| (self.cells[cell as usize].load(Ordering::Relaxed) & self.place_mask) as usize);
@@ -177,7 +179,8 @@ impl WriteBuffer {
         self.prefetch_cells(cells.into_iter());
     }
 
-    /// Returns a key's cell, the hash bits to store there, and the key's newest version.
+    /// Looks up a key in the hash index. Returns its slot, the hash bits to store there, and the key's newest entry, if
+    /// any.
     #[inline]
     fn cell_of(&self, table: u32, key: &[u8]) -> (usize, u32, Option<BufferedVersion<'_>>) {
         let cells = &*self.cells;
@@ -203,7 +206,7 @@ impl WriteBuffer {
         self.below(self.cell_of(table, key).2?, end)
     }
 
-    /// Like `find`, for the key in index cell `cell`.
+    /// Like `find`, for the key in slot `cell` of the hash index.
     #[inline]
     pub(super) fn find_in_cell(&self, cell: u32, end: u32) -> Option<BufferedVersion<'_>> {
         self.below(self.version(self.cells[cell as usize].load(Ordering::Acquire) & self.place_mask), end)
@@ -221,7 +224,8 @@ impl WriteBuffer {
         Some(version)
     }
 
-    /// The skip pointer for the version that follows `before`. Two consecutive jumps of equal length are combined.
+    /// Computes the skip pointer for a key's new entry, whose previous entry is `before`. If the next two skips from
+    /// `before` have equal length, the new pointer spans both.
     fn jump_after(&self, before: BufferedVersion<'_>) -> u32 {
         let first_jump = self.version(before.links.jump.get());
         let second_jump = self.version(first_jump.links.jump.get());

@@ -23,7 +23,8 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 const MARK: u8 = b'J';
 const PAGE_HEADER: usize = 5;
 pub(crate) const ENTRY_HEADER: usize = size_of::<EntryHeader>();
-/// The maximum number of deltas on a journal page. At 32 the engine would read the page and log a new image.
+/// The maximum number of deltas that commits log for one journal page. At 32 deltas, the engine would read the page and
+/// log a new image of it.
 const DELTAS_MAX: u8 = 30;
 
 #[derive(FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
@@ -39,9 +40,10 @@ struct EntryHeader {
 pub(crate) enum JournalKind {
     Insert = 1,
     Remove = 2,
-    /// Masks the key's earlier journal entries, so that the sorted runs or the tree determine its value.
+    /// Invalidates the key's earlier journal entries, so that the key's value comes from the sorted runs or the table's
+    /// tree.
     Hide = 3,
-    /// Like `Hide`, for all keys from `key` to `value` inclusive.
+    /// Like `Hide`, for a range of keys. The entry's `key` is the range's first key, and its `value` is the last.
     HideRange = 4,
 }
 
@@ -180,8 +182,8 @@ impl JournalEnd {
     pub fn write(mut self, mtr: &mut Mtr, page_size: usize, batch: &JournalBatch) -> Result<JournalEnd, WriteError> {
         let mut left = batch.decoded(page_size)?;
         let mut new_ids = Vec::new();
-        // On a full volume, let the engine log a new image of the page, so that the headers of its deltas can be
-        // reclaimed.
+        // For removals on a full volume, allow so many deltas on the journal page that the engine logs a new image of
+        // it. The old deltas and their headers can then be reclaimed.
         let deltas_max = if mtr.reserve_use() == ReserveUse::Removal { DEPTH_MAX } else { DELTAS_MAX };
         if self.deltas < deltas_max {
             let chunk = self.take(&mut left, page_size - self.used);

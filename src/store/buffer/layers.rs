@@ -21,7 +21,7 @@ pub(crate) struct BufferLayer {
     /// The number of the journal's entries that the state sees, and the buffer offset after the last one.
     pub count: u32,
     pub end: u32,
-    /// The places of the entries that hide ranges.
+    /// The buffer offsets of the `HideRange` entries, which invalidate the earlier entries in a range of keys.
     hidden_ranges: Vec<u32>,
 }
 
@@ -55,12 +55,12 @@ impl BufferLayer {
         if insert_bytes >= RESERVE_BYTES_MIN { insert_bytes } else { 0 }
     }
 
-    /// The newest entry of the key in index cell `cell`.
+    /// The newest entry that this state sees for the key in slot `cell` of the hash index.
     pub fn entry_in_cell(&self, cell: u32) -> Option<JournalEntry<'_>> {
         self.buffer.find_in_cell(cell, self.end).map(|version| version.entry)
     }
 
-    /// Whether a `HideRange` entry after the buffer offset `after` covers the key.
+    /// Whether a `HideRange` entry later than the buffer offset `after` invalidates this key's entry.
     fn hides(&self, after: u32, JournalEntry { table, key, .. }: JournalEntry<'_>) -> bool {
         let later = self.hidden_ranges.iter().rev().take_while(|place| **place > after);
         later
@@ -69,7 +69,7 @@ impl BufferLayer {
     }
 }
 
-/// The layers of all journals of a state, oldest first.
+/// The buffered entries that a state sees, as one `BufferLayer` per journal, oldest first.
 #[derive(Default)]
 pub(crate) struct BufferLayers(pub Vec<BufferLayer>);
 
@@ -116,8 +116,8 @@ impl BufferLayers {
             .all(|layer| layer.buffer.journal == *journal || layer.buffer.find(table, key, layer.end).is_none())
     }
 
-    /// Whether a key's newest version, in layer `number`, determines its value: it is neither a `Hide` nor in a hidden
-    /// range.
+    /// Whether a key's newest buffered entry, which is in the journal at index `number`, determines the key's value. It
+    /// does not if it is a `Hide` entry, or if a later `HideRange` entry invalidates it.
     #[inline]
     pub(super) fn is_effective(&self, number: usize, version: BufferedVersion<'_>) -> bool {
         let is_in_range = self.0[number].hides(version.place, version.entry)
@@ -133,14 +133,15 @@ impl BufferLayers {
         }
     }
 
-    /// The single-key entries that `other` lacks, or all single-key entries if `all` is set.
+    /// The buffered entries that this state has and `other` lacks, or all of them if `all` is set. `HideRange` entries
+    /// are left out.
     pub fn entries_beyond(&self, other: &BufferLayers, all: bool) -> impl Iterator<Item = JournalEntry<'_>> {
         let begins: Vec<u32> = self.0.iter().map(|layer| if all { FIRST_PLACE } else { other.end_in(layer) }).collect();
         let versions = self.0.iter().zip(begins).flat_map(|(layer, from)| layer.buffer.versions(from, layer.end));
         versions.map(|version| version.entry).filter(|entry| entry.kind != JournalKind::HideRange)
     }
 
-    /// The table of each entry that `other` does not have.
+    /// The table number of each buffered entry that this state has and `other` lacks.
     pub fn tables_beyond(&self, other: &BufferLayers) -> impl Iterator<Item = u32> {
         let versions = self.0.iter().flat_map(|layer| layer.buffer.versions(other.end_in(layer), layer.end));
         versions.map(|version| version.entry.table)
@@ -154,7 +155,7 @@ impl BufferLayers {
         })
     }
 
-    /// The buffer offset at which this state's entries end in the journal of `layer`.
+    /// The buffer offset at which this state's entries end, in the journal that `layer` belongs to.
     fn end_in(&self, layer: &BufferLayer) -> u32 {
         let own = self.0.iter().find(|own| own.buffer.journal == layer.buffer.journal);
         own.map_or(FIRST_PLACE, |own| own.end)

@@ -11,7 +11,8 @@ const LOG_MAX: u64 = 64 << 20;
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A journal is merged at this age even under load, because the long values that it replaces take space until then.
 pub(crate) const AGE_MAX: Duration = Duration::from_secs(60);
-/// A larger commit changes the trees directly. An MTR holds twice as much.
+/// The size of the largest commit that can go to a journal. A larger one changes the trees directly. An MTR can hold
+/// twice this size.
 pub(crate) const COMMIT_MAX: u32 = 4 << 20;
 /// The share of a journal that commits may fill before the merge of the previous journal has made any progress.
 const HEAD_START: f64 = 0.3;
@@ -39,7 +40,7 @@ pub(crate) fn run_step_bytes(limits: JournalSize) -> usize {
     if limits.entries == 0 { RUN_STEP_BYTES } else { (limits.bytes as usize / 4).clamp(1, RUN_STEP_BYTES) }
 }
 
-/// The share of its limits that a journal has used.
+/// How full a journal is, as a fraction of its size limits.
 pub(crate) fn fill(size: JournalSize, limits: JournalSize) -> f64 {
     let share = |used: u32, limit: u32| f64::from(used) / f64::from(limit.max(1));
     share(size.entries, limits.entries).max(share(size.bytes, limits.bytes))
@@ -52,8 +53,8 @@ pub(crate) fn must_wait(fill: f64, unmerged: f64) -> bool {
     unmerged > 0.0 && fill > 1.0 - (1.0 - HEAD_START) * unmerged.min(1.0)
 }
 
-/// The lag of a merge that has done the share `merged` of its work, while the next journal has used the share `used` of
-/// its lifetime. The lag reaches 1 shortly before commits [must wait](must_wait).
+/// How far a merge lags behind the commits, when it has done the fraction `merged` of its work and the next journal has
+/// used the fraction `used` of its lifetime. The result reaches 1 shortly before commits [must wait](must_wait).
 pub(crate) fn merge_lag(used: f64, merged: f64) -> f64 {
     (used - (1.0 - HEAD_START) * merged) / (0.8 * HEAD_START)
 }
@@ -67,8 +68,8 @@ fn log_max(limits: JournalSize) -> u64 {
     LOG_MAX.max(2 * u64::from(limits.bytes))
 }
 
-/// Whether a journal has cost readers more than its merge would. For example, each read of a queue skips its removed
-/// keys. A merge costs about as much as four reads of each entry.
+/// Whether a journal has cost readers more work than merging it would. For example, if a table is used as a queue, each
+/// read must skip the keys that the journal removes. A merge costs about as much as four reads of each entry.
 pub(crate) fn is_wasteful(size: JournalSize, wasted: u64) -> bool {
     wasted > 20_000 + 4 * u64::from(size.entries)
 }

@@ -117,7 +117,7 @@ impl BufferRegistry {
         drop(past);
     }
 
-    /// Builds a state's layers from its `journals`. Returns None if it has no journal.
+    /// Finds the buffered entries that a state sees in each of its `journals`. Returns None if it has no journal.
     pub fn layers(
         &self,
         pages: &TxnSnapshot,
@@ -130,7 +130,7 @@ impl BufferRegistry {
         let layers = (!layers.0.is_empty()).then(|| Arc::new(layers));
         let holder = if layers.is_some() { Some(holder.get_or_init(Arc::default)) } else { holder.get() };
         let mut known = self.buffers.lock();
-        // Another thread may have built this state's layers first.
+        // Another thread may have determined this state's buffered entries first.
         if let Some(first) = holder.and_then(|holder| holder.layers()) {
             return Ok(Some(first));
         }
@@ -143,8 +143,8 @@ impl BufferRegistry {
     }
 }
 
-/// Returns a state's layer of one journal, and loads any entries that `buffer` lacks. The journal's last page gives the
-/// number of entries in the state.
+/// Finds which entries of one journal a state sees, and loads any of them that `buffer` lacks. The journal's last page
+/// tells how many there are.
 pub(crate) fn read_layer(pages: &TxnSnapshot, buffer: Arc<WriteBuffer>) -> Result<BufferLayer, StoreError> {
     let ids = JournalPages::read(pages, &buffer.journal)?;
     let Some(last) = ids.iter().next_back() else { return Ok(BufferLayer::new(buffer, 0)) };

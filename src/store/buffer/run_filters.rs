@@ -17,14 +17,16 @@ use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// One search in a filter tree takes longer than copying the filters of this many keys.
+/// One search in the pages of a sorted run's Bloom filters takes longer than copying the filters of this many keys into
+/// memory.
 const KEYS_PER_SEARCH: u64 = 64;
 
 /// The LSN of the last leaf of a sorted run's filter tree. None if that leaf cannot be read.
 pub(crate) type FilterVersion = Option<Lsn>;
 
 pub(crate) fn version(pages: &TxnSnapshot, run: &SortedRun) -> FilterVersion {
-    // Without a version, each read searches the filter pages and encounters the error there.
+    // Ignore a read error here. Without a version, the Bloom filters are not cached, so each lookup reads their pages
+    // and hits the error there.
     let leaf = run.filters.last_leaf(pages).ok()?;
     pages.view.read(leaf).ok().map(|page| page.lsn())
 }
@@ -32,9 +34,10 @@ pub(crate) fn version(pages: &TxnSnapshot, run: &SortedRun) -> FilterVersion {
 /// The filters of one run, in order.
 #[derive(Default)]
 struct FilterCopy {
-    /// The first eight bytes of each filter's last key, as a number.
+    /// For each Bloom filter, the first eight bytes of the last key that it covers, as a number.
     heads: Vec<u64>,
-    /// For each filter: where its last key begins in `bytes`, where its bits begin, and where they end.
+    /// For each Bloom filter, three offsets in `bytes`: the start of the last key that it covers, the start of its
+    /// bits, and their end.
     places: Vec<[usize; 3]>,
     bytes: Vec<u8>,
 }
@@ -79,14 +82,17 @@ impl FilterCopy {
 /// The filter copies of one volume. They take at most a quarter as much memory as its cache.
 #[derive(Default)]
 pub(crate) struct RunFilters {
-    /// The copies, keyed by the root of the run's filter tree.
+    /// The in-memory copies of the sorted runs' Bloom filters, keyed by the root page of the tree that stores the
+    /// filters.
     copies: RwLock<HashMap<PageId, (FilterVersion, FilterCopy), foldhash::fast::FixedState>>,
-    /// The number of searches in filter pages since the last attempt to make a copy.
+    /// How often the pages of Bloom filters were searched since the last attempt to copy a sorted run's filters into
+    /// memory.
     searches: AtomicU64,
 }
 
 impl RunFilters {
-    /// The entry of a key in the newest run that has it. `versions` are those of the runs' filters.
+    /// Looks up a key in the newest sorted run that has it. `versions` identifies the current version of each run's
+    /// Bloom filters.
     pub fn get(
         &self,
         pages: &TxnSnapshot,
@@ -117,8 +123,8 @@ impl RunFilters {
         }
     }
 
-    /// Counts a search, and copies the run's filters once searches have cost more than the copy will. A few reads
-    /// therefore copy nothing.
+    /// Counts a search in the pages of a sorted run's Bloom filters. Copies the filters into memory once such searches
+    /// have cost more than copying will, so a few reads copy nothing.
     fn count_search(&self, pages: &TxnSnapshot, run: &SortedRun, version: FilterVersion) {
         let bytes_max = pages.view.state().reads().pages.cache_max() / 4;
         if version.is_none()
@@ -130,7 +136,8 @@ impl RunFilters {
         self.searches.store(0, Ordering::Relaxed);
         let Some(copy) = FilterCopy::read(pages, run, bytes_max) else { return };
         let mut copies = self.copies.write();
-        // Many copies belong to runs that were merged since. Those still needed are copied again.
+        // If the cached Bloom filters would take too much memory, drop them all. Many belong to sorted runs that no
+        // longer exist, and the others are copied again when needed.
         if copies.values().map(|(_, other)| other.memory()).sum::<u64>() + copy.memory() > bytes_max {
             copies.clear();
         }

@@ -21,7 +21,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The maximum number of keys of one filter.
+/// The maximum number of keys that one Bloom filter of a sorted run covers.
 const FILTER_KEYS: usize = 256;
 pub(crate) const LONG_VALUE: Damage = Damage("a sorted run has a long value");
 
@@ -163,12 +163,14 @@ pub(crate) fn check(pages: &impl ReadPages, run: &SortedRun) -> Result<(), Store
     Ok(())
 }
 
-/// The work that sorted runs have cost this process's readers, in filter lookups. Several tables may share a counter.
+/// The extra work that unmerged sorted runs have cost this process's readers, per table, measured in Bloom filter
+/// lookups. Several tables may share a counter.
 #[derive(Default)]
 pub(crate) struct RunWaste([Arc<AtomicU64>; 32]);
 
 impl RunWaste {
-    /// The cost of a range scan per run: it reads one leaf of the run, which may not be cached.
+    /// What each sorted run adds to the cost of a range scan, measured in Bloom filter lookups. The scan reads one leaf
+    /// of the run, which may not be cached.
     pub const OF_RANGE: u64 = 64;
 
     pub fn counter(&self, table: u32) -> &Arc<AtomicU64> {

@@ -43,7 +43,8 @@ pub(crate) struct TxnSnapshot {
 /// A view, with a cache of what its readers have looked up. Cached items are never replaced, so threads share no lock.
 pub(crate) struct CachedView {
     pub view: View,
-    /// If set, reads fail: see [`StagedPagesView::is_rewound`].
+    /// Whether a rewind has removed the staged pages that this view should contain. If so, reads fail: see
+    /// [`StagedPagesView::is_rewound`].
     is_rewound: bool,
     /// The catalog, and whether any table has a sorted run.
     catalog: OnceLock<Option<(Catalog, bool)>>,
@@ -52,7 +53,8 @@ pub(crate) struct CachedView {
     tables: [OnceLock<(Box<str>, TableEntry)>; TABLES_MAX],
     /// A cache of the entry counts of the first few tables that were counted in this state, by table number.
     lens: [OnceLock<(u32, u64)>; TABLES_MAX],
-    /// The state's buffered entries, cached on first use. The reference is valid until they are evicted from `holder`.
+    /// The state's buffered entries, cached on first use. This weak reference stays valid until the write buffers are
+    /// evicted from `holder`.
     layers: OnceLock<Option<Weak<BufferLayers>>>,
     holder: OnceLock<Arc<BufferHolder>>,
     /// In a rescue, the state's buffered entries. They are not shared with other states.
@@ -168,8 +170,8 @@ impl TxnSnapshot {
         // In a forked child the locks of the registry may be held forever.
         self.view.state().reads().check_here()?;
         let Some(KeptRuns { runs, filters, .. }) = self.kept_runs(table) else {
-            // Skip the cached Bloom filters on a state's first read, which may be its only one. Finding their versions
-            // would cost as much as they save.
+            // On a state's first read, which may be its only one, do not use the in-memory copies of the sorted runs'
+            // Bloom filters. Checking which copies are current would cost as much as they save.
             let runs = self.runs(table)?;
             BufferRegistry::of(&self.view).run_waste.add(table, runs.len() as u64);
             return runs::get(self, &runs, key);
@@ -237,7 +239,7 @@ impl TxnSnapshot {
     }
 }
 
-/// Returns the cell's value, initializing it with `find`. After an error the next call tries again.
+/// Returns the value of a `OnceLock`, initializing it with `find` if needed. After an error the next call tries again.
 #[inline]
 fn once<T>(cell: &OnceLock<T>, find: impl FnOnce() -> Result<T, StoreError>) -> Result<&T, StoreError> {
     match cell.get() {
@@ -277,7 +279,7 @@ impl ReadPages for TxnSnapshot {
 
     fn keep_branch(&self, page: PageId, bytes: Bytes) {
         let branches = self.branches.get_or_init(|| (0..BRANCHES_MAX).map(|_| OnceLock::new()).collect());
-        // If another branch page occupies the position, it stays.
+        // If another branch page is already cached in this position, keep that one.
         let _ = branches[place(page)].set((page, bytes));
     }
 }

@@ -5,11 +5,11 @@ use crate::store::buffer::index::{FIRST_PLACE, WriteBuffer};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Each key run is at least this many times as long as the next. So there are few runs, and a key is moved only a few
-/// times.
+/// Each sorted list of a write buffer's keys is at least this many times as long as the next list. So there are few
+/// lists, and a key is moved between them only a few times.
 const RUN_FACTOR: usize = 8;
 
-/// The table's number, and the first twelve bytes of the key. They decide most comparisons.
+/// A table's number and the first twelve bytes of a key. Most comparisons of keys need nothing more.
 pub(crate) type KeyHead = (u64, u64);
 
 pub(crate) fn head_of(table: u32, key: &[u8]) -> KeyHead {
@@ -26,7 +26,7 @@ pub(crate) struct SortedKey {
     pub head: KeyHead,
     /// The buffer offset of the key's first entry.
     pub first: u32,
-    /// The key's index cell, which leads to all its versions.
+    /// The key's slot in the hash index, which leads to all of the key's entries.
     pub cell: u32,
 }
 
@@ -55,12 +55,13 @@ pub(crate) type KeyRun = Arc<Vec<SortedKey>>;
 pub(crate) struct SortedKeys {
     /// The keys of all entries before this buffer offset have been sorted.
     end: u32,
-    /// The key runs, longest first.
+    /// The sorted lists of the write buffer's keys, longest first.
     runs: Vec<KeyRun>,
 }
 
 impl WriteBuffer {
-    /// Returns sorted key runs that contain all keys below the place `end`, and possibly later ones.
+    /// Returns sorted lists that together contain the keys of all entries before the buffer offset `end`, and possibly
+    /// of later entries.
     pub(crate) fn runs(&self, end: u32) -> Vec<KeyRun> {
         let mut sorted = self.sorted.lock();
         let versions = self.versions(sorted.end.max(FIRST_PLACE), end);

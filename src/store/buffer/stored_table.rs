@@ -29,7 +29,8 @@ pub(crate) type NextKey = Result<Option<(SmallBytes, Option<Stored>)>, StoreErro
 pub(crate) struct StoredTable {
     pub number: u32,
     pub tree: Tree,
-    /// False for the store's own tables, so that files never depend on a journal, and for a tree that a transaction has loaded.
+    /// Whether reads of the table must consult the write buffer. False for the store's internal tables, so that files
+    /// never depend on a journal, and for a tree that a transaction has bulk-loaded.
     pub is_buffered: bool,
 }
 
@@ -82,7 +83,7 @@ impl StoredTable {
         if self.is_buffered { pages.runs(self.number) } else { Ok(Cow::Borrowed(&[])) }
     }
 
-    /// Records reader work that a merge of the runs would have saved.
+    /// Records extra lookups that a reader made because the table's sorted runs are not merged yet.
     pub fn note_waste(&self, pages: &TxnSnapshot, lookups: u64) {
         // In a forked child, the lock that guards access to the registry may be held forever.
         if lookups > 0 && pages.view.state().reads().check_here().is_ok() {
@@ -116,7 +117,8 @@ impl StoredTable {
     }
 }
 
-/// The entries that were read at either end of a lower layer, and not returned yet.
+/// The entries that a cursor has read ahead from one of its sources, at the front and at the back, and has not returned
+/// yet.
 pub(crate) struct Peeked<V>([Option<(SmallBytes, V)>; 2]);
 
 impl<V> Default for Peeked<V> {
@@ -130,7 +132,7 @@ impl<V> Peeked<V> {
         self.0.iter().all(Option::is_none)
     }
 
-    /// Takes the peeked entry at one end, or else reads one from the layer with `next`.
+    /// Takes the entry that was read ahead at one end of the range. If there is none, reads one with `next`.
     #[inline]
     pub fn take_or(
         &mut self,
@@ -143,8 +145,9 @@ impl<V> Peeked<V> {
         }
     }
 
-    /// Returns the lower layer's entry if it comes before the key `upper`. An entry with a later key is kept for the
-    /// next call, and one with an equal key is dropped.
+    /// For merging two sorted sources: returns the entry `lower` if it comes before `upper`, the next key of the source
+    /// that takes precedence. An entry with a later key is kept for the next call, and one with an equal key is
+    /// dropped.
     #[inline]
     pub fn if_before(
         &mut self,

@@ -23,7 +23,8 @@ impl LeafWalk {
     }
 }
 
-/// The parts of removed ranges that a table's count still includes.
+/// Finds the subtrees of a table's removed ranges that are not freed yet, and that its entry count therefore still
+/// includes.
 fn unfreed(pages: &impl ReadPages, catalog: Catalog, table: u32, series: u32) -> Result<LeafWalk, StoreError> {
     let mut left = Vec::new();
     for part in catalog.unused(pages)? {
@@ -74,8 +75,8 @@ pub(crate) fn true_count(
     Ok(None)
 }
 
-/// A table's count `entries`, less the removed ranges that it includes. Reads those ranges or the tree, whichever is
-/// smaller.
+/// Returns a table's true number of entries. The catalog's count, `entries`, still includes removed ranges that are not
+/// freed yet. Reads either those ranges or the table's tree, whichever is smaller.
 pub(crate) fn without_unfreed(
     pages: &impl ReadPages,
     catalog: Catalog,

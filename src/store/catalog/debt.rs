@@ -6,13 +6,14 @@ use crate::health::Debt;
 use crate::store::error::StoreError;
 use crate::store::tree::pages::ReadPages;
 
-/// The maximum number of parts that an estimate reads on each level.
+/// The maximum number of subtrees per level that are read to estimate how many pages wait to be freed.
 const SAMPLED_PARTS: usize = 32;
-/// An estimate stops after this many parts, because damaged pages may form a cycle.
+/// The estimate of the pages to free stops after reading this many subtrees, because damaged pages may form a cycle.
 const READ_MAX: usize = 2048;
 
 impl Catalog {
-    /// The debt of a state. Staged pages count as unfreed, because the state does not tell whether their commit will come.
+    /// The debt of a state. Staged pages count as pages to be freed, because the state does not tell whether they will
+    /// ever be committed.
     pub fn debt(&self, pages: &impl ReadPages) -> Result<Debt, StoreError> {
         let page_size = pages.page_size() as u64;
         let journals = self.journals(pages)?.iter().map(|journal| Part::Listed(journal.list)).collect();
@@ -24,15 +25,16 @@ impl Catalog {
     }
 }
 
-/// The approximate number of pages in these parts.
+/// Estimates the number of pages in these unreferenced parts of trees, files and values.
 pub(crate) fn estimate_pages(pages: &impl ReadPages, parts: Vec<Part>) -> Result<u64, StoreError> {
-    // Sample small and large parts separately, or the sample could miss one table among thousands of values.
+    // Sample small values separately from trees and large values. Otherwise the sample could miss one removed table
+    // among thousands of removed values.
     let (small, large) = parts.into_iter().partition(|part| matches!(part, Part::Blocks { level: 0 | 1, .. }));
     Ok((extrapolate(pages, small)? + extrapolate(pages, large)?).round() as u64)
 }
 
-/// Estimates the number of pages in detached subtrees, level by level. Each sampled subtree stands for an equal share
-/// of its level.
+/// Estimates the number of pages in unreferenced subtrees, level by level. Each sampled subtree stands for an equal
+/// share of its level.
 fn extrapolate(pages: &impl ReadPages, mut level: Vec<Part>) -> Result<f64, StoreError> {
     let mut total = 0.0;
     let mut weight = 1.0;
@@ -43,7 +45,7 @@ fn extrapolate(pages: &impl ReadPages, mut level: Vec<Part>) -> Result<f64, Stor
         let mut next = Vec::new();
         for place in 0..count {
             let (page_ids, below) = match level[(2 * place + 1) * level.len() / (2 * count)].expand(pages) {
-                // Skip a lost page. Freeing finds the pages below it.
+                // Leave an unreadable page out of the estimate. The pages below it are found when it is freed.
                 Err(e) if e.is_damage() => continue,
                 expanded => expanded?,
             };

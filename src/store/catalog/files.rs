@@ -16,7 +16,7 @@ use crate::store::types::{Table, internal_key};
 pub(crate) const NAMES: Table<'static, (u64, &str), u64> = Table::new("\0names");
 pub(crate) const CONTENTS: Table<'static, u64, &[u8]> = Table::new("\0contents");
 
-/// The number of the directory in which paths begin.
+/// The number of the root directory.
 pub(crate) const TOP: u64 = 0;
 
 /// A file's contents as a block map. A new file has an empty inline value instead.

@@ -13,8 +13,8 @@ pub(crate) struct Journal {
     /// The journal's number, which is higher than that of any earlier journal in its state. A rewind causes numbers to
     /// be reused.
     pub number: u64,
-    /// The end of the log when the journal was created. In a clone this may be an LSN of the origin's log, which
-    /// implies no order.
+    /// The end of the log when the journal was created. In a clone this may be an LSN of the original volume's log, so
+    /// it cannot be compared with the clone's LSNs.
     pub made_at: Lsn,
     /// The first page of the journal's list of page ids.
     pub list: PageId,

@@ -43,7 +43,7 @@ const REMOVALS_MARK: &[u8; 8] = b"QSTORE04";
 const ROOT_AT: usize = 8;
 const FIRST_PAGE_USED: usize = 16;
 
-/// Kinds of entries, which are the first part of their keys.
+/// The kinds of catalog entries. An entry's kind is the first part of its key.
 const COUNTER: u8 = 0;
 const TABLE: u8 = 1;
 const DETACHED: u8 = 2;
@@ -96,7 +96,8 @@ pub(crate) struct TableEntry {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Part {
     Tree(PageId),
-    /// A subtree of a removed range, whose entries the table's count includes: see [`TreeEntry`].
+    /// A subtree of a removed range of keys. The table's entry count includes its entries until it is freed: see
+    /// [`TreeEntry`].
     Range {
         series: u32,
         root: PageId,
@@ -149,7 +150,8 @@ impl Part {
         })
     }
 
-    /// Reads one level of the part. Returns its own page and the pages that it lists, and then its child parts.
+    /// Reads the top page of this unreferenced part. Returns the pages that can be freed now (the top page and any that
+    /// it merely lists), and the parts below it.
     pub fn expand(self, pages: &impl ReadPages) -> Result<(Vec<PageId>, Vec<Part>), StoreError> {
         Ok(match self {
             Part::Tree(root) | Part::Range { root, .. } => {
@@ -185,7 +187,8 @@ impl Part {
         })
     }
 
-    /// The part that holds the blocks of a value or file. None if the contents are a single hole.
+    /// Describes the pages of a long value or a file as a `Part` that can be freed. None if the contents are one hole,
+    /// and so have no pages.
     pub fn overflow(page_size: usize, len: u64, root: PageId) -> Option<Part> {
         let part = Blocks { len, root }.detached(page_size)?;
         Some(Part::Blocks { level: part.level, root: part.root })
@@ -262,7 +265,8 @@ impl Catalog {
     }
 
     fn put(&self, pages: &mut impl PagesMut, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
-        // The names of a table and of its types share the space of an entry.
+        // A table's name and its type names must fit into one catalog entry together, so long type names lower the
+        // limit for the table's name.
         let limit = node::inline_max(pages.page_size(), value.len());
         if key.len() > limit {
             return Err(StoreError::KeyTooLong { len: key.len(), most: limit });
@@ -385,7 +389,8 @@ impl Catalog {
         self.detach(pages, part)
     }
 
-    /// Returns up to `limit` of the most recently detached parts, with their catalog keys.
+    /// Returns up to `limit` of the parts that most recently became unreferenced and wait to be freed, with their
+    /// catalog keys.
     pub fn detached(&self, pages: &impl ReadPages, limit: usize) -> Result<Vec<(Vec<u8>, Part)>, StoreError> {
         let mut entries = self.entries(DETACHED);
         let mut all = Vec::new();
@@ -425,7 +430,7 @@ impl Catalog {
         Ok(all)
     }
 
-    /// All detached parts, and all sets of staged pages.
+    /// All unreferenced parts of trees, files and values that wait to be freed, and all sets of staged pages.
     pub fn unused(&self, pages: &impl ReadPages) -> Result<Vec<Part>, StoreError> {
         let mut all = Vec::new();
         let mut entries = self.entries(DETACHED);

@@ -30,7 +30,8 @@ use std::collections::BTreeMap;
 const ROOT: &[u8; 8] = b"QFROOT01";
 const DIRECTORY: &[u8; 8] = b"QFDIR-01";
 const INDEX: &[u8; 8] = b"QFINDX01";
-/// Offsets in the root: the chain of an unfinished import, the chain of a removed file, then the directory chains.
+/// The offsets in page 0 of the pointers to chains of pages: those of an unfinished import, those of a removed file,
+/// and then the chains of directory pages.
 const PENDING_AT: usize = 8;
 const GARBAGE_AT: usize = 16;
 const CHAINS_AT: usize = 64;
@@ -47,7 +48,7 @@ const LEVEL_MAX: u32 = 6;
 /// The file that a killed `quorate bench` leaves behind. The migration discards it.
 const BENCH_FILE: &str = "quorate bench (temporary)";
 
-/// A file's entry.
+/// A file's directory entry in the old file layout.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OldFile {
     pub len: u64,
@@ -97,14 +98,15 @@ fn chains(page_size: usize) -> impl Iterator<Item = usize> {
     (CHAINS_AT..page_size - 7).step_by(8)
 }
 
-/// The offset in the root of the directory chain for `name`.
+/// The offset in page 0 of the pointer to the chain of directory pages in which `name` belongs.
 fn chain_of(name: &str, page_size: usize) -> usize {
     // FNV-1a.
     let hash = name.bytes().fold(0xcbf2_9ce4_8422_2325u64, |h, b| (h ^ u64::from(b)).wrapping_mul(0x100_0000_01b3));
     CHAINS_AT + (hash % chains(page_size).count() as u64) as usize * 8
 }
 
-/// A directory page: the next one of its chain, and its entries.
+/// A decoded directory page of the old file layout: the id of the next directory page, and the files that this one
+/// lists.
 type DirectoryPage = (Option<PageId>, Vec<(String, OldFile)>);
 
 fn directory(pages: &impl ReadPages, page: PageId) -> Result<DirectoryPage, StoreError> {
@@ -153,7 +155,8 @@ pub(crate) fn list(pages: &impl ReadPages, lost: OnLoss<'_>) -> Result<BTreeMap<
     Ok(files)
 }
 
-/// For an unmigrated state, returns the directory pages, and parts that cover all other pages except page 0.
+/// Lists all pages except page 0 of a state that still has the old file layout. Returns the directory pages, and
+/// `Part`s that cover the rest.
 pub(crate) fn all_pages(pages: &impl ReadPages) -> Result<(Vec<PageId>, Vec<Part>), StoreError> {
     let mut directories = Vec::new();
     let mut chains = Vec::new();
@@ -216,16 +219,17 @@ impl OldFile {
 pub(crate) enum OldPart {
     /// A copy of the old root page, made after all files were migrated.
     Root,
-    /// A chain of directory pages, with the index pages of their files.
+    /// In the old file layout: a chain of directory pages, together with the index pages of the files that they list.
     Directories,
-    /// A chain of index pages.
+    /// In the old file layout: a chain of the index pages that list a file's content pages, without the content pages.
     Index,
-    /// A chain of index pages, with the pages of contents that they name.
+    /// In the old file layout: a chain of a file's index pages, together with the content pages that they list.
     Contents,
 }
 
 impl OldPart {
-    /// Reads one level of the part. Returns its own page and the pages that it lists, and then its child parts.
+    /// Reads the top page of this part of the old file layout. Returns the pages that can be freed now (the top page
+    /// and any that it merely lists), and the parts below it.
     pub fn expand(self, pages: &impl ReadPages, page: PageId) -> Result<(Vec<PageId>, Vec<Part>), StoreError> {
         let part = |old| move |page| Part::Old(old, page);
         Ok(match self {
@@ -253,7 +257,8 @@ impl OldPart {
     }
 }
 
-/// Frees the pages that an interrupted command or migration has left on one of the root's chains.
+/// Frees the pages that an interrupted command or migration has left behind. `chain` is the offset in page 0 of the
+/// pointer to their list.
 fn free_chain(volume: &Volume, chain: usize) -> Result<(), StoreError> {
     loop {
         let mut edit = Edit::new(volume, volume.begin());
@@ -277,7 +282,8 @@ struct PendingPages<'v> {
 }
 
 impl PendingPages<'_> {
-    /// Commits what was changed. The new pages belong to the root's `pending` chain from then on.
+    /// Commits the migration's changes so far. The new pages are listed in page 0's `pending` chain, so that they can
+    /// be freed if the migration is interrupted.
     fn write(&mut self) -> Result<(), StoreError> {
         let edit = &mut self.edit;
         let volume = self.volume;
@@ -294,7 +300,7 @@ impl PendingPages<'_> {
             set_number(edit.edit(PageId::ROOT)?, PENDING_AT, page.0);
         }
         let edit = std::mem::replace(edit, Edit::new(volume, volume.begin()));
-        // No need to wait: the MTR that uses the pages comes later in the log.
+        // No need to wait until these pages are durable: the MTR that uses them comes later in the log.
         drop(edit.finish().commit().map_err(of_commit)?);
         Ok(())
     }

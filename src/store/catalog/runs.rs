@@ -21,7 +21,7 @@ pub(crate) struct SortedRunId {
     pub level: u8,
 }
 
-/// Changes that have left their journals, and are not in their table's tree yet.
+/// A sorted run: changes that have left their journals, and are not in their table's tree yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SortedRun {
     pub table: u32,
@@ -32,8 +32,8 @@ pub(crate) struct SortedRun {
     pub removed: Option<Tree>,
     /// The Bloom filters of all the run's keys, each stored under the last key that it covers.
     pub filters: Tree,
-    /// The number of changes written to the run, and their bytes. Deleting keys does not lower these figures, and
-    /// [long values](Self::charged) raise them.
+    /// The number of changes written to the sorted run, and their bytes. Deleting keys from the run does not lower
+    /// these figures, and [writing long values to its table](Self::charged) raises them.
     pub entries: u64,
     pub bytes: u64,
 }
@@ -48,9 +48,9 @@ impl SortedRun {
         self.key_trees().chain([self.filters])
     }
 
-    /// Adds `bytes` of long values that were written to the run's table to the run's size. They bring the merge into
-    /// the tree forward as entries do, because a short entry of a later run may replace any of them, and only that
-    /// merge frees the value.
+    /// Returns this sorted run with its size raised by `bytes`, for long values that were written to its table. This
+    /// makes the merge into the tree start sooner: a short entry in a later run may replace such a value, and only that
+    /// merge frees it.
     pub fn charged(self, bytes: u64) -> SortedRun {
         let entry_len = (self.bytes / self.entries.max(1)).max(1);
         let entries = self.entries.saturating_add(bytes / entry_len);
@@ -119,8 +119,8 @@ impl Catalog {
         Ok(SortedRun { table, id, tree: new_tree()?, removed: None, filters: new_tree()?, entries: 0, bytes: 0 })
     }
 
-    /// Writes a run's entry and marks page 0. Earlier releases refuse a store with a run, because they would miss its
-    /// entries.
+    /// Writes a sorted run's catalog entry, and changes the magic string in page 0. That makes earlier releases refuse
+    /// the store, because they would miss the run's entries.
     pub fn set_run(&self, pages: &mut impl PagesMut, run: &SortedRun) -> Result<(), StoreError> {
         let mark = if run.removed.is_some() { REMOVALS_MARK } else { RUNS_MARK };
         let is_marked =

@@ -9,15 +9,18 @@ use crate::store::tree::merge::TreeEffects;
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::types::{decode_value, internal_key, internal_value};
 
-/// The initial count of a format 2 tree. A count of at least half this value shows only how much the tree has grown.
+/// The value at which the entry count starts for a tree from format 2, which stored no counts. A count of at least half
+/// this value is not a real count: it only tracks how much the tree has grown.
 const UNCOUNTED: u64 = 1 << 63;
 
-/// The tree and entry count of a table. A table has no such entry until a format 3 commit changes it.
+/// The catalog entry with a table's tree and entry count. A table from format 2 has none until a commit in format 3
+/// changes the table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TreeEntry {
     pub tree: Tree,
-    /// The number of entries in the tree, plus those in subtrees of removed ranges that have this `series` and are not
-    /// freed yet. Removing a range does not read its leaves, so their entries are subtracted only when they are freed.
+    /// The number of entries in the tree, plus those in ranges that were removed since the count was last reset (in the
+    /// same `series`) and are not freed yet. Removing a range does not read its leaves, so their entries are subtracted
+    /// only when they are freed.
     count: u64,
     /// The generation of `count`, incremented whenever the count is reset.
     pub series: u32,
@@ -33,7 +36,7 @@ impl TreeEntry {
         Ok(TreeEntry { tree: Tree { root: PageId(root) }, count, series })
     }
 
-    /// Restarts the count, for a `tree` with exactly `entries` entries.
+    /// Resets the table's entry count, for a `tree` that has exactly `entries` entries.
     pub fn recounted(self, tree: Tree, entries: u64) -> TreeEntry {
         TreeEntry { tree, count: entries, series: self.series.wrapping_add(1) }
     }

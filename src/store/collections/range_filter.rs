@@ -7,9 +7,11 @@ type KeyNumber = u128;
 pub(super) struct RangeFilter {
     /// The common prefix of the start keys of all ranges.
     prefix: Vec<u8>,
-    /// The first and the last `KeyNumber` of each span of keys that passes the filter, in order. No two spans overlap.
+    /// The spans of keys that may lie in one of the ranges, each as its first and last `KeyNumber`. They are in order
+    /// and do not overlap.
     spans: Vec<(KeyNumber, KeyNumber)>,
-    /// The index in `spans` of the last search. The keys of a commit ascend, so the next result is often nearby.
+    /// The index in `spans` at which the last search ended. A commit's keys are looked up in ascending order, so the
+    /// next search often ends nearby.
     last_index: usize,
 }
 
@@ -43,7 +45,7 @@ impl RangeFilter {
         (first, to.map_or(KeyNumber::MAX, |to| self.number(to).max(first)))
     }
 
-    /// The last number of the span that contains `number`, if there is one.
+    /// If `number` lies in one of the filter's spans of keys, returns the end of that span.
     fn end_of_span(&mut self, number: KeyNumber) -> Option<KeyNumber> {
         let is_below = |at: usize| self.spans.get(at).is_some_and(|span| span.1 < number);
         let last_index =
@@ -56,7 +58,7 @@ impl RangeFilter {
         self.end_of_span(self.number(key)).is_some()
     }
 
-    /// Whether the filter lets every key of a range pass.
+    /// Whether the filter already reports a possible match for every key of a range.
     pub fn covers(&mut self, from: &[u8], to: Option<&[u8]>) -> bool {
         let (first, last) = self.span(from, to);
         self.end_of_span(first).is_some_and(|end| last <= end)

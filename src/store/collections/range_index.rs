@@ -8,7 +8,7 @@ use crate::store::collections::ranges::ByteRange;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-/// One search of the tree costs about as much as adding this many ranges to a filter.
+/// One search of the interval tree costs about as much as adding this many ranges to a `RangeFilter`.
 const RANGES_PER_SEARCH: usize = 8;
 
 /// The exclusive end of a range.
@@ -53,7 +53,7 @@ impl IntervalNode {
         foldhash::quality::FixedState::default().hash_one(self.number)
     }
 
-    /// Recomputes the node's `reach` after its children have changed.
+    /// Recomputes `reach`, the highest range end in the node's subtree, after the node's children have changed.
     fn updated(mut self: Box<IntervalNode>) -> IntervalLink {
         let below = self.left.iter().chain(&self.right).map(|child| &child.reach);
         self.reach = below.fold(&self.to, Ord::max).clone();
@@ -105,7 +105,8 @@ pub(crate) struct RangeIndex {
     len: usize,
     /// A filter that covers all ranges, and perhaps some that were removed.
     filter: Option<RangeFilter>,
-    /// Tree searches that found nothing since the last filter was built. Enough of them justify building a new one.
+    /// How many searches of the interval tree found nothing since `filter` was last built. Enough of them justify
+    /// building it again.
     misses: usize,
 }
 

@@ -27,7 +27,8 @@ enum MapNode<V> {
     Branch(Vec<MapEntry<Arc<MapNode<V>>>>),
 }
 
-/// The index of the child in which the predicate `low` turns from true to false.
+/// The index of the child node that contains the boundary between the keys for which `low` is true and the higher keys
+/// for which it is false.
 fn child_at<C>(children: &[MapEntry<C>], low: impl Fn(&[u8]) -> bool) -> usize {
     children[1..].partition_point(|(first, _)| low(first))
 }
@@ -37,7 +38,8 @@ fn search<V>(entries: &[MapEntry<V>], key: &[u8]) -> Result<usize, usize> {
 }
 
 impl<V> MapNode<V> {
-    /// The first entry for which `low` is false, and the entries after it in its leaf.
+    /// Finds the first entry whose key does not satisfy the predicate `low`. Returns it and the entries after it in its
+    /// leaf.
     fn above(&self, low: &impl Fn(&[u8]) -> bool) -> Option<&[MapEntry<V>]> {
         match self {
             MapNode::Leaf(entries) => {
@@ -49,7 +51,7 @@ impl<V> MapNode<V> {
         }
     }
 
-    /// The last entry for which `low` is true, and the entries before it in its leaf.
+    /// Finds the last entry whose key satisfies the predicate `low`. Returns it and the entries before it in its leaf.
     fn below(&self, low: &impl Fn(&[u8]) -> bool) -> Option<&[MapEntry<V>]> {
         match self {
             MapNode::Leaf(entries) => {

@@ -36,7 +36,7 @@ impl WrittenKeys {
         &self.ranges
     }
 
-    /// The table of each key and range.
+    /// The table number of each written key and range.
     pub fn tables(&self) -> impl Iterator<Item = u32> {
         self.keys.iter().map(|key| key.0).chain(self.ranges.iter().map(|range| range.0))
     }

@@ -85,15 +85,15 @@ fn remove_from_runs(catalog: &Catalog, pages: &mut Edit, table: u32, changes: &T
     }
 }
 
-/// Sets the exact count if the tree is a single leaf.
+/// Sets the table's entry count to the exact number if its tree is a single leaf.
 fn counted_if_small(pages: &impl ReadPages, entry: TreeEntry) -> Result<TreeEntry, StoreError> {
     let bytes = pages.read(entry.tree.root)?;
     let root = Node::open(&bytes).map_err(|damage| damage.at(entry.tree.root))?;
     Ok(if root.is_leaf() { entry.recounted(entry.tree, root.len() as u64) } else { entry })
 }
 
-/// Applies the changes, and returns the tree's net gain in entries. The result ignores the entries in subtrees of
-/// removed ranges, which are detached as `part`.
+/// Applies a table's changes to its tree, and returns the net number of entries added. Whole subtrees of removed ranges
+/// are not subtracted: they are left for later freeing, as the `Part`s that `part` creates.
 fn change(
     catalog: &Catalog,
     pages: &mut Edit,

@@ -84,7 +84,8 @@ impl StoreCommitter {
         if !set.changed_tables().all(|(name, ..)| state.can_be_buffered(name)) {
             return Ok(CommitStep::NeedsTrees);
         }
-        // The check has recomputed the sums, so the entries must be encoded again.
+        // The conflict check has recomputed the counters that the commit adds to, so the journal entries must be
+        // encoded again.
         let summed;
         let batch = if set.has_sums() {
             summed = set.as_entries(self.volume.page_size(), self.commit_max());
@@ -165,7 +166,8 @@ impl StoreCommitter {
             }
         };
         match appended {
-            // On a full volume, try the trees, where a removal may free space.
+            // The volume is too full for a journal, so try a direct commit to the trees, where removing keys may free
+            // space.
             Err(e) if e.is_full() => Ok(CommitStep::NeedsTrees),
             step => step,
         }

@@ -19,9 +19,9 @@ pub(crate) struct Conflicts(Mutex<CommitHistory>);
 
 #[derive(Default)]
 struct CommitHistory {
-    /// The end of the last commit.
+    /// The LSN at which the last commit ended.
     last: Lsn,
-    /// The number of open transactions by the commit that they began after, and their total.
+    /// How many open transactions began after each commit, keyed by that commit's LSN, and how many are open in total.
     open: BTreeMap<Lsn, usize>,
     open_count: usize,
     commits: VecDeque<(Lsn, WrittenKeys)>,
@@ -97,7 +97,8 @@ impl OpenTxn {
 
 impl Drop for OpenTxn {
     fn drop(&mut self) {
-        // In a forked child the lock may be held forever.
+        // Do not take the lock in a forked child process: a thread of the parent may have held it, and would never
+        // release it there.
         if !self.owning_process.is_here() {
             return;
         }

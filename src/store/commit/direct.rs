@@ -102,7 +102,8 @@ impl StoreCommitter {
         let mut made = BTreeMap::new();
         let append = |mut mtr: Mtr| {
             if set.is_removal() {
-                // A small removal should go to a journal instead, where it takes less of the reserve.
+                // Let this direct commit use the reserve only if it frees much space. A small removal should go to a
+                // journal instead, where it takes less of the reserve.
                 mtr.uses_reserve(ReserveUse::IfFreeingMuch);
             }
             let state = locked.get_or_insert_with(|| self.locks.lock_newest());
@@ -137,7 +138,8 @@ impl StoreCommitter {
         });
         drop((state, trees));
         if !set.staged.is_empty() {
-            // Resize the reserve for removals: a load's pages were allocated before its keys could be counted.
+            // Resize the reserve for removals, which depends on the number of keys. The keys of a bulk load could not
+            // be counted yet when its pages were allocated.
             self.freeing.reserve.resize();
         }
         Ok(CommitStep::Done(commit))

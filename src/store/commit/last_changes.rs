@@ -10,7 +10,7 @@ const TABLES_MAX: usize = 1 << 16;
 #[derive(Default)]
 pub(crate) struct LastChanges {
     last: BTreeMap<u32, Lsn>,
-    /// Changes up to this LSN may have been forgotten.
+    /// Tables whose last change was at or before this LSN may have been dropped from the map to save memory.
     forgotten: Lsn,
 }
 

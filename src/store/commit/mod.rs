@@ -60,7 +60,8 @@ const HIDING_MAX: u32 = if cfg!(test) { 16 << 10 } else { 1 << 20 };
 const MERGES_MAX: usize = 4;
 /// How long a direct commit keeps other commits from its tables during each merge that it waits for.
 const MERGE_RESERVATION: Duration = Duration::from_secs(60);
-/// The maximum number of retries of a commit on a full volume that is no emptier than at an earlier try.
+/// How many times a commit on a full volume may be retried without the volume having become emptier than at any earlier
+/// try.
 const RETRIES_WITHOUT_GAIN_MAX: usize = 8;
 
 /// Makes the commits of transactions and of files.
@@ -81,9 +82,9 @@ pub(crate) struct StoreCommitter {
 /// The result of one attempt to commit.
 enum CommitStep {
     Done(Commit),
-    /// The commit has waited, so everything must be checked again.
+    /// The commit has released its locks to wait, so it must repeat all its checks.
     Retry,
-    /// Another transaction has reserved a table.
+    /// Another transaction has reserved one of the commit's tables, so the commit must queue behind it.
     NeedsTurn,
     /// The commit cannot go to a journal.
     NeedsTrees,
@@ -100,7 +101,8 @@ struct SpaceRetries {
 }
 
 impl SpaceRetries {
-    /// Returns whether to retry. `fill` is the current [`Shrinker::fill`].
+    /// Returns whether to retry a commit that found the volume full. `fill` says how full the volume is now: see
+    /// [`Shrinker::fill`].
     fn should_retry(&mut self, fill: i64) -> bool {
         if self.lowest_fill.is_none_or(|lowest| fill < lowest) {
             self.lowest_fill = Some(fill);
@@ -135,7 +137,7 @@ impl StoreCommitter {
         }
     }
 
-    /// Commits a transaction. `turn` is the reservation of tables with which it began, if any.
+    /// Commits a transaction. `turn` is the reservation of tables that the transaction has held since it began, if any.
     pub fn commit(&self, set: &mut WriteSet, mut turn: Option<HeldTurn>) -> Result<Commit, StoreError> {
         // No more user code runs, so prolonging the reservation of the tables cannot cause a deadlock.
         if let Some(turn) = &turn {
@@ -153,8 +155,9 @@ impl StoreCommitter {
                 None => self.try_trees(set, own),
             };
             let step = match step {
-                // Merge here, so that the removal can fall back on the reserve if the merge finds the volume full. The
-                // merge may need the very space that the removal frees.
+                // This commit removes keys, and needs the journals merged first. Merge them here, so that the commit
+                // can fall back on the reserve if the merge finds the volume full. The merge may need the very space
+                // that the commit frees.
                 Ok(CommitStep::NeedsMerge) if merges == 0 && set.is_removal() => {
                     self.merger.merge_all(MergeDepth::OutOfJournals).map(|()| CommitStep::NeedsMerge)
                 }
@@ -179,8 +182,8 @@ impl StoreCommitter {
                     return Err(StoreError::TooLarge { most: HIDING_MAX.into() });
                 }
                 Ok(CommitStep::NeedsMerge) => {
-                    // After the first merge, reserve the tables: other commits have written the same keys again
-                    // meanwhile.
+                    // If one merge of the journals was not enough, other commits have buffered the same keys again
+                    // meanwhile. Reserve the tables to keep those commits out during the next merge.
                     if let Some(own) = own.filter(|own| own.reserves(&set.written_tables())) {
                         own.extend(MERGE_RESERVATION);
                     } else if merges > 0 {
@@ -196,7 +199,8 @@ impl StoreCommitter {
                         && self.merger.try_gain_space(steps)
                         && retries.should_retry(self.shrinker.fill()) => {}
                 Err(e) if e.is_full() && set.is_removal() => {
-                    // The last resort: once the buffered removals are applied, their journals can be freed.
+                    // As a last resort, apply the buffered removals to the leaves. The journals that hold those
+                    // removals can then be freed.
                     if !self.shrinker.apply_removals()? {
                         return Err(removal::refuse_removal(&self.volume));
                     }

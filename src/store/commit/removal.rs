@@ -38,7 +38,8 @@ impl StoreCommitter {
             return Ok(CommitStep::NeedsTurn);
         }
         self.check(&mut state, set)?;
-        // The file pages that were read stay valid after this check, because files change only under the tree lock.
+        // Check that the file pages that the transaction read are unchanged. They cannot change after this check,
+        // because files change only under the tree lock, which is held here.
         check_versions(&set.mtr, &set.seen)?;
         let Some(batch) = key_by_key(&self.volume, set)? else { return Err(full) };
         let mut mtr = set.mtr.again();
@@ -56,15 +57,15 @@ impl StoreCommitter {
         Ok(CommitStep::Done(commit))
     }
 
-    /// Merges the buffered inserts for which space is reserved. Journals are freed in order, so a later journal of
-    /// removals could not be freed before them.
+    /// Merges the journals of inserts for whose merge space is reserved. Journals are freed oldest first, so these
+    /// would keep a later journal of removals from being freed.
     fn merge_reserved(&self, mtr: &Mtr) -> Result<(), StoreError> {
         let trees = self.locks.lock_trees()?;
         let has_reserved = self.locks.lock_commits(mtr)?.journals(&self.volume)?.close_reserved();
         drop(trees);
         if has_reserved {
-            // Each step changes at least one page. An error becomes the `MergeStuck` condition, and the removal
-            // proceeds anyway.
+            // The number of pages is enough as a limit on the merge steps, since each step changes at least one page. A
+            // merge error becomes the `MergeStuck` condition, and the removal proceeds anyway.
             drop(self.merger.pay(self.volume.cleaner().pages_at_most(), 0));
         }
         Ok(())
@@ -94,7 +95,8 @@ fn add_tree_entries(volume: &Volume, state: &mut CommitState, set: &WriteSet, mt
         let mut edit = Edit::new(volume, mtr.again());
         if !state.can_be_buffered(name) && set.catalog.tree_entry(&edit, table.number)?.is_none() {
             set.catalog.set_tree_entry(&mut edit, table.number, TreeEntry::uncounted(table.tree()))?;
-            // No need to wait: the removal comes later in the log.
+            // No need to wait until this catalog change is durable: the commit that removes the keys comes later in the
+            // log.
             drop(edit.finish().append().map_err(of_commit)?);
             state.forget_table(name);
         }
@@ -102,7 +104,7 @@ fn add_tree_entries(volume: &Volume, state: &mut CommitState, set: &WriteSet, mt
     Ok(())
 }
 
-/// The error of a removal for which no space can be gained.
+/// Builds the error for a commit that removes keys from a full volume, when no space can be freed for it.
 pub(super) fn refuse_removal(volume: &Volume) -> StoreError {
     let why = match volume.cleaner().holder() {
         Some(LogHolder::Fork) => "a fork keeps the removed data: remove the fork with `quorate fork --remove`",

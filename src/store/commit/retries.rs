@@ -3,19 +3,23 @@
 use crate::store::locks::turns::TableScope;
 use std::time::Duration;
 
-/// After this many conflicts, a closure reserves the tables that it has used, so that other commits to them wait.
+/// After this many conflicts, a transaction closure reserves the tables that it has used, so that other commits to them
+/// wait.
 const CONFLICTS_BEFORE_RESERVATION: usize = 3;
-/// A closure that runs this long reserves its tables after the first conflict.
+/// A transaction closure that runs at least this long reserves its tables after its first conflict, so that other
+/// commits to them wait.
 const SLOW_RUN: Duration = Duration::from_millis(20);
-/// After this many conflicts, a closure reserves all tables, since it evidently uses different ones each time.
+/// After this many conflicts, a transaction closure reserves all tables, since it evidently uses different ones each
+/// time.
 const CONFLICTS_FOR_ALL: usize = 10;
-/// Beyond this many conflicts, a closure fails. Only commits from its own thread, and from other closures with
-/// reservations, get past a reservation.
+/// A transaction closure fails after more than this many conflicts. Once it has reserved its tables, conflicts can come
+/// only from commits on its own thread, or from other closures that have reserved tables.
 const CONFLICTS_MAX: usize = 20;
-/// A reservation lasts four times as long as the longest run without one, and at least this long.
+/// A transaction closure reserves its tables for four times as long as its slowest attempt without a reservation took,
+/// and at least for this long.
 const RESERVED_MIN: Duration = Duration::from_secs(1);
-/// Each reservation that expires during a run doubles the next one. After this many, the closure fails: it is probably
-/// waiting for a commit that waits for it.
+/// If a transaction closure outlasts its reservation of tables, the next reservation is twice as long. After this many
+/// expired reservations the closure fails: it is probably waiting for a commit that waits for it.
 const EXPIRED_MAX: u32 = 4;
 
 #[derive(Default)]
@@ -23,13 +27,14 @@ pub(crate) struct Retries {
     conflicts: usize,
     expired: u32,
     longest: Duration,
-    /// The tables to reserve for the next run, and for how long.
+    /// The tables to reserve for the next attempt of the transaction closure, and for how long.
     pub reservation: Option<(TableScope, Duration)>,
     used: Option<TableScope>,
 }
 
 impl Retries {
-    /// Records a run that used the tables `used` and ended in a conflict. Returns whether to run the closure again.
+    /// Records that an attempt of a transaction closure used the tables `used` and ended in a conflict. Returns whether
+    /// to try the closure again.
     pub fn after_conflict(&mut self, took: Duration, used: TableScope) -> bool {
         self.conflicts += 1;
         match &self.reservation {

@@ -32,23 +32,26 @@ use std::sync::Arc;
 /// read, so they are kept rare.
 const HIDDEN_ONE_BY_ONE: usize = 64;
 
-/// The bytes of keys and values that a commit may write per removed key or range, and still count as a removal.
+/// How many bytes of keys and values a commit may write per removed key or range, and still count as a removal, which
+/// may use the reserve.
 const WRITTEN_BYTES_PER_REMOVAL: usize = 32;
-/// The total bytes of keys and values that a commit may write, and still count as a removal.
+/// How many bytes of keys and values a commit may write in total, and still count as a removal, which may use the
+/// reserve.
 const REMOVAL_WRITTEN_BYTES_MAX: usize = 1024;
 
-/// The pseudo-name under which the list of tables is reserved. No table has this name.
+/// The name that a transaction reserves, as if it were a table, to reserve the list of all tables. No real table has
+/// this name.
 const LIST_OF_TABLES: &str = "\0";
 
 /// A table name that a transaction has looked up.
 pub(crate) struct OpenedTable {
-    /// The name's catalog entry when the transaction began.
+    /// The catalog entry that this table name had when the transaction began.
     pub before: Option<TableEntry>,
     pub now: CurrentTable,
     /// The keys that were read from the table that had this name.
     pub reads: Arc<TableReads>,
-    /// Whether the transaction removed or renamed the table, or asked whether it exists. If so, the entry must stay
-    /// unchanged.
+    /// Whether the transaction removed or renamed the table, or asked whether it exists. If so, any change to the
+    /// table's catalog entry by another commit is a conflict.
     pub is_fixed: bool,
 }
 
@@ -56,7 +59,7 @@ pub(crate) struct OpenedTable {
 #[expect(clippy::large_enum_variant, reason = "nearly all are the large one")]
 pub(crate) enum CurrentTable {
     Missing,
-    /// An open handle holds the table and its changes.
+    /// The transaction has the table open, and the `WriteTable` handle holds its changes.
     Open,
     /// The table's catalog entry (None if the transaction creates it), its types, and its changes.
     Changed(Option<TableEntry>, [String; 2], TableChanges),
@@ -89,8 +92,8 @@ impl OpenedTable {
         }
     }
 
-    /// The table's number, and a range that covers all keys that loads have changed. None if nothing was loaded, or
-    /// `is_fixed` is set.
+    /// The table's number, and a range that covers all keys that the transaction's bulk loads have changed. None if
+    /// nothing was loaded, or if the table's catalog entry must stay unchanged (`is_fixed`).
     fn loaded_keys(&self) -> Option<(u32, &ByteRange)> {
         let (entry, changes) = self.stored()?;
         if self.is_fixed {
@@ -137,7 +140,7 @@ pub(crate) struct WriteSet {
     /// The list of all tables, if the transaction asked for it.
     pub listed: Option<Vec<(String, TableEntry)>>,
     pub files: BTreeMap<u64, Option<FileChanges>>,
-    /// Parts that the commit detaches for freeing.
+    /// The trees, long values and other parts that the commit leaves unreferenced, to be freed later.
     pub unused: Vec<Part>,
     /// Pages that were written ahead of the commit.
     pub staged: Vec<StagedPages>,
@@ -307,9 +310,9 @@ impl WriteSet {
         (batch.size().bytes <= limit).then_some(batch)
     }
 
-    /// Whether the commit removes ranges with a page's worth of buffered entries, or all buffered entries of a table.
-    /// The merge then needs less space, so a full volume should accept the commit. Accepting smaller removals would use
-    /// up the space that is kept for such commits.
+    /// Whether the commit's range removals cover at least a page's worth of buffered entries, or all buffered entries
+    /// of a table. Merging the write buffer then needs less space, so a full volume should accept the commit. Accepting
+    /// smaller removals would use up the space that is kept for such commits.
     pub fn reduces_merge(&self, layers: &Arc<BufferLayers>, page_size: usize) -> bool {
         let mut bytes = 0;
         let mut is_enough = |table, range: ByteRange| {

@@ -42,7 +42,7 @@ pub(crate) struct Journals {
     /// The journals that wait for the merge, oldest first.
     pub closed: Vec<BufferLayer>,
     pub open: Option<OpenJournal>,
-    /// The number of the newest journal that this writer inherited rather than created.
+    /// The number of the newest journal that this writer found in the volume, as opposed to creating it.
     last_found: u64,
     /// The fraction of the oldest journal that has been merged.
     pub merged: f64,
@@ -60,11 +60,12 @@ pub(crate) struct Journals {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Admission {
     Append,
-    /// The commit needs a new journal, or must wait for a long commit to end.
+    /// The commit must first open a new journal, or wait for a long direct commit to end.
     Open,
     /// The commit waits for the next merge step.
     Wait,
-    /// The commit changes the trees directly, because the merge is stuck or would lack space.
+    /// The commit bypasses the journal and changes the trees directly, because the merge of the journals is stuck or
+    /// would lack space.
     Direct,
 }
 
@@ -101,7 +102,8 @@ impl Journals {
         self.layers().0.iter().all(|layer| layer.buffer.journal.number > self.last_found)
     }
 
-    /// The LSN at which a journal was created. Inherited journals count as older than any LSN.
+    /// The LSN at which a journal was created. Journals that this writer found in the volume, and did not create, count
+    /// as older than any LSN.
     pub fn made_at(&self, journal: &Journal) -> Lsn {
         if journal.number > self.last_found { journal.made_at } else { Lsn::NONE }
     }
@@ -161,14 +163,15 @@ impl Journals {
         volume.reserve_for_merges(self.layers().inserts_to_reserve_for());
     }
 
-    /// Tells readers and the cleaner which journals the state at this address has.
+    /// Tells readers and the cleaner which journals the state at the LSN `at` has.
     fn announce(&self, volume: &Volume, at: Lsn) {
         let layers = self.layers();
         self.registry.keep(at, &layers);
         volume.expect_frees_from(layers.0.first().map(|oldest| oldest.buffer.journal.made_at));
     }
 
-    /// How far behind the merges are, for pacing background work. From 1 on, they run at full speed.
+    /// How far the merging of journals lags behind the commits. This sets the speed of background work: at 1 or more,
+    /// merges run at full speed.
     pub fn merge_lag(&self, volume: &Volume) -> f64 {
         match (&self.closed[..], &self.open) {
             ([closed], _) if pace::is_wasteful(closed.size(), closed.buffer.wasted.load(Ordering::Relaxed)) => 1.0,
@@ -183,7 +186,8 @@ impl Journals {
         }
     }
 
-    /// The merge's remaining work as a share of one full journal, or of the backlog if that is larger.
+    /// The work that remains to merge the closed journals, as a fraction of one full journal, or of the largest recent
+    /// backlog if that is more.
     fn unmerged(&mut self, limits: JournalSize) -> f64 {
         let all: f64 = self.closed.iter().map(|layer| weight(layer, limits)).sum();
         self.backlog = self.backlog.max(all);
@@ -191,9 +195,9 @@ impl Journals {
         (all - done) / self.backlog.max(1.0)
     }
 
-    /// Whether there is space to merge the journals and `more` further entries. A merge takes space before it frees
-    /// any, so a nearly full volume keeps no journal. Any other volume reserves that space, in case another program
-    /// fills the disk.
+    /// Whether the volume has space to merge the journals and `more` further entries. A merge takes space before it
+    /// frees any, so a nearly full volume must do without journals. If the space exists, this reserves it, in case
+    /// another program fills the disk.
     pub fn has_space_for_merge(&mut self, volume: &Volume, more: JournalSize) -> bool {
         let now = volume.appended();
         if now + u64::from(more.bytes) < self.has_space_until {
@@ -211,17 +215,20 @@ impl Journals {
         has_space
     }
 
-    /// Decides what happens to a commit of `size`, and closes the open journal if that is due.
+    /// Decides whether a commit of `size` goes to a journal, waits, or changes the trees directly. Closes the open
+    /// journal if that is due.
     pub fn admit(&mut self, volume: &Volume, size: JournalSize, limits: JournalSize) -> Admission {
         let blocked = if self.is_stuck { Admission::Direct } else { Admission::Wait };
         let had_space = !self.has_space_until.is_none();
         if !self.has_space_for_merge(volume, size) {
-            // Close the journal only when space first runs short. Otherwise each commit that writes a `Hide` entry
-            // would open another journal, using the space kept for removals.
+            // Close the open journal only when space first runs short. Otherwise every direct commit that needs a
+            // `Hide` entry (to invalidate a buffered key) would open another journal, and use up the space kept for
+            // removals.
             if had_space && self.closed.len() < CLOSED_MAX {
                 self.close();
             }
-            // The remaining space is needed to merge the closed journals.
+            // While closed journals exist, a direct commit must not use the remaining space: it is needed to merge
+            // them.
             return if self.closed.is_empty() { Admission::Direct } else { blocked };
         }
         if self.closed.len() >= CLOSED_MAX {
@@ -241,8 +248,8 @@ impl Journals {
         if is_full || is_ahead { blocked } else { Admission::Append }
     }
 
-    /// Like `admit`, while a long commit changes the trees and needs the space `needed` in the open journal. No merge
-    /// runs meanwhile.
+    /// Like `admit`, for use while a long direct commit is changing the trees. That commit will need the space `needed`
+    /// in the open journal, and no merge can run until it ends.
     pub fn admit_during_long_commit(&mut self, volume: &Volume, size: JournalSize, needed: JournalSize) -> Admission {
         let size = size.plus(needed);
         if self.has_capacity(size) && self.has_space_for_merge(volume, size) {
@@ -273,7 +280,7 @@ impl Journals {
         if is_urgent {
             mtr.detaches();
         }
-        // No need to wait: the commit that uses the journal comes later in the log.
+        // No need to wait until the new journal is durable: the commit that uses it comes later in the log.
         let made = mtr.append().map_err(of_commit)?;
         self.set_open(volume, new, made.lsn());
         Ok(())
@@ -353,7 +360,7 @@ impl Journals {
         Ok(())
     }
 
-    /// Appends an MTR with entries for which the open journal has space.
+    /// Adds the entries of `batch` to the open journal, which must have space for them, and appends the MTR to the log.
     pub fn append(&mut self, mtr: Mtr, page_size: usize, batch: &JournalBatch) -> Result<Commit, WriteError> {
         if let Some(open) = &mut self.open
             && !batch.is_empty()

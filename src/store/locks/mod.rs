@@ -55,8 +55,8 @@ impl StoreLocks {
         state
     }
 
-    /// Waits until no earlier transaction reserves these tables, and then keeps later ones from them as `kind`
-    /// specifies.
+    /// Joins the queue of table reservations, and waits until no earlier transaction has these tables reserved. `kind`
+    /// determines which later transactions must then wait for the caller.
     pub fn take_turn(&self, tables: TableScope, kind: TurnKind) -> Result<HeldTurn, StoreError> {
         self.check_here()?;
         let turn = self.turns.wait(tables.clone(), kind, self.volume.stall_max())?;

@@ -15,8 +15,8 @@ const TABLES_MAX: usize = 4096;
 
 pub(crate) struct CachedTable {
     pub entry: TableEntry,
-    /// Whether the catalog has a tree entry, by which a merge finds the table. The first commit to a format 2 table
-    /// adds it.
+    /// Whether commits to the table may go to a journal. That requires the catalog entry through which a merge finds
+    /// the table's tree. A table from format 2 gets that entry with its first commit.
     pub can_be_buffered: bool,
 }
 
@@ -24,7 +24,8 @@ pub(crate) struct CachedTable {
 pub(crate) struct LongCommit {
     /// The tables that the commit has read or written.
     pub tables: TableScope,
-    /// The space that the commit needs in the open journal.
+    /// The space that the commit needs in the open journal, for the entries that invalidate older buffered values of
+    /// its keys.
     pub hiding: JournalSize,
 }
 
@@ -43,7 +44,7 @@ pub(crate) struct CommitState {
 }
 
 impl CommitState {
-    /// Forgets the cached facts if the volume was rewound.
+    /// Forgets what is cached about the newest state if the volume was rewound since.
     pub fn follow(&mut self, timeline: u64) {
         if self.timeline != timeline {
             *self = CommitState { timeline, has_merger: self.has_merger, ..CommitState::default() };

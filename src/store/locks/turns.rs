@@ -1,5 +1,5 @@
-//! The queue of transactions that must not conflict, and of the commits that wait for them. A *turn* is one place in
-//! this queue, which is nearly always empty.
+//! The queue of table reservations. It holds the transactions that reserve tables in order to avoid conflicts, and the
+//! commits that wait for them. A *turn* is one place in this queue, which is nearly always empty.
 
 use crate::base::clock;
 use crate::base::locks::{Condvar, Mutex};
@@ -50,7 +50,8 @@ pub(crate) enum TurnKind {
     /// A place in the queue for one commit that had to wait. It blocks later reservations of tables, but no other
     /// commit.
     Commit,
-    /// A reservation for a closure on this thread, for at most this long. Conflicts are still detected.
+    /// A reservation of tables for a transaction closure that runs on this thread, for at most this long. Its commit is
+    /// still checked for conflicts.
     Reserved(Duration),
     /// A reservation of tables without a time limit.
     Exclusive,
@@ -63,7 +64,7 @@ struct QueuedTurn {
     thread: ThreadId,
     /// Whether this entry of the queue has stopped waiting, and holds its tables.
     has_begun: bool,
-    /// The end of a reservation that has begun.
+    /// When this reservation of tables expires, once it has begun.
     until: Option<Instant>,
 }
 
@@ -85,8 +86,9 @@ impl QueuedTurn {
     }
 }
 
-/// Whether the queue entry at `place` may begin. It yields to entries that have begun, and to earlier ones. However, an
-/// earlier entry that is itself waiting for a transaction's reservation blocks nobody from other tables meanwhile.
+/// Whether the entry at index `place` in the queue of table reservations may stop waiting. Entries that have begun go
+/// first, and so do earlier ones. However, an earlier entry that is itself waiting for a reservation does not go first,
+/// so that it keeps nobody from its other tables meanwhile.
 fn may_begin(queue: &[QueuedTurn], place: usize, now: Instant) -> bool {
     let own = &queue[place];
     if own.kind != TurnKind::Exclusive && queue.iter().any(|other| other.is_running_here(now)) {
@@ -104,13 +106,13 @@ fn may_begin(queue: &[QueuedTurn], place: usize, now: Instant) -> bool {
 
 #[derive(Default)]
 pub(crate) struct Turns {
-    /// The turns in order of arrival, and the last id assigned.
+    /// The reservations and waiting commits in order of arrival, and the last id given to one of them.
     queue: Mutex<(Vec<QueuedTurn>, u64)>,
     is_used: AtomicBool,
     moved: Condvar,
 }
 
-/// A turn that has begun. Dropping it removes it from the queue.
+/// A place in the queue of table reservations whose wait is over. Dropping it leaves the queue.
 pub(crate) struct HeldTurn {
     turns: Arc<Turns>,
     id: u64,
@@ -132,15 +134,16 @@ impl Turns {
             || !queue.iter().any(|turn| turn.has_begun && turn.blocks(&scope, TurnKind::Commit, now))
     }
 
-    /// Queues a turn, and waits until it may begin. Fails with `Busy` if, within `timeout`, no earlier turn ends and no
-    /// timed reservation is running.
+    /// Joins the queue of table reservations, and waits until the caller may proceed. Fails with `Busy` if for
+    /// `timeout` no earlier entry leaves the queue and no reservation with a time limit is running.
     pub fn wait(
         self: &Arc<Turns>,
         scope: TableScope,
         kind: TurnKind,
         timeout: Duration,
     ) -> Result<HeldTurn, StoreError> {
-        // Declared before the guard, because dropping the turn takes the queue's lock.
+        // Declare `turn` before locking the queue, so that it is dropped after the unlock: its drop locks the queue
+        // too.
         let mut turn = HeldTurn { turns: self.clone(), id: 0, owning_process: OwningProcess::new() };
         let mut queue = self.queue.lock();
         queue.1 += 1;
@@ -163,7 +166,8 @@ impl Turns {
                 own.has_begun = true;
                 if let TurnKind::Reserved(time) = kind {
                     own.until = Some(now + time);
-                    // Wake the waiting turns, so that they learn when this reservation expires.
+                    // Wake the threads that wait in the queue, so that they learn when this reservation of tables
+                    // expires.
                     self.moved.notify_all();
                 }
                 drop(queue);
@@ -186,7 +190,8 @@ impl HeldTurn {
     /// Extends an unexpired reservation to at least `time` from now.
     pub fn extend(&self, time: Duration) {
         let queue = &mut self.turns.queue.lock().0;
-        // Read the time under the lock, because another turn may begin as soon as this one expires.
+        // Read the clock while the queue is locked, because another transaction may take the tables as soon as this
+        // reservation expires.
         let now = clock::now();
         if let Some(turn) = queue.iter_mut().find(|turn| turn.id == self.id)
             && let Some(until) = &mut turn.until
@@ -196,7 +201,7 @@ impl HeldTurn {
         }
     }
 
-    /// Whether this turn blocks other commits from all of `tables`.
+    /// Whether this is an unexpired reservation that keeps other commits from all of `tables`.
     pub fn reserves(&self, tables: &TableScope) -> bool {
         let reserves = |turn: &QueuedTurn| turn.kind != TurnKind::Commit && !turn.has_expired(clock::now());
         self.turns.queue.lock().0.iter().any(|turn| turn.id == self.id && reserves(turn) && turn.scope.covers(tables))
@@ -205,7 +210,8 @@ impl HeldTurn {
 
 impl Drop for HeldTurn {
     fn drop(&mut self) {
-        // In a forked child the lock may be held forever.
+        // Do not take the lock in a forked child process: a thread of the parent may have held it, and would never
+        // release it there.
         if self.owning_process.is_here() {
             let queue = &mut self.turns.queue.lock().0;
             queue.retain(|turn| turn.id != self.id);

@@ -20,7 +20,7 @@ const ORPHANS: Table<'static, u64, ()> = Table::new("\0orphans");
 /// The number of a directory, and a name in it.
 pub(crate) type Name<'n> = (u64, &'n str);
 
-/// The stored facts about a file or directory.
+/// What the store records about a file or directory.
 pub(crate) struct StoredInode {
     /// None for a directory.
     pub len: Option<u64>,
@@ -122,14 +122,15 @@ impl InodeTxn<'_> {
         self.0.open(ORPHANS)?.iter().map(|entry| Ok(entry?.0.value())).collect()
     }
 
-    /// Records an orphan. Removing it frees pages later, so a full volume accepts the commit.
+    /// Records that a file or directory has lost its last name. A full volume accepts the commit, because removing the
+    /// file later frees pages.
     pub fn add_orphan(&self, number: u64) -> Result<(), StoreError> {
         self.0.open(ORPHANS)?.insert(number, ())?;
         self.0.frees_space();
         Ok(())
     }
 
-    /// Removes a file or directory if it is an orphan.
+    /// Removes a file or directory if it is recorded as having lost its last name.
     pub fn remove_orphan(&self, number: u64) -> Result<(), StoreError> {
         if self.0.open(ORPHANS)?.take(number)?.is_some() {
             self.0.open(CONTENTS)?.remove(number)?;

@@ -49,7 +49,7 @@ pub(crate) enum FileChange<'b> {
 }
 
 impl FileChange<'_> {
-    /// Returns the parts of the map that are no longer in use.
+    /// Applies the change to a file's block map. Returns the parts of the block map that are no longer in use.
     fn apply(&self, edit: &mut Edit, map: &mut Blocks) -> Result<Vec<Detached>, StoreError> {
         match self {
             FileChange::Write { offset, bytes, is_redo: false } => {
@@ -179,7 +179,7 @@ pub(crate) struct RawFile {
 }
 
 impl RawFile {
-    /// A file whose map in this state is known already.
+    /// Opens a file in the state of `view`, given its block map in that state.
     pub fn with_map(view: View, map: BlockMap) -> RawFile {
         RawFile { state: TxnSnapshot::new(view), blocks: map.0 }
     }

@@ -32,8 +32,9 @@ pub(crate) struct VersionedFile {
 pub(crate) struct FileTxn {
     base: RawFile,
     changes: FileChanges,
-    /// Reclaims space on drop if a full volume refused staged blocks. Set once blocks have been staged. It is dropped
-    /// after the view and the changes, which would keep it from reclaiming space.
+    /// A guard that reclaims space when it is dropped, if staging blocks found the volume full. Set once blocks have
+    /// been staged. Declared after the view and the changes, so that it is dropped after them: they would keep it from
+    /// reclaiming space.
     refusal_guard: Option<RefusalGuard>,
 }
 
@@ -42,7 +43,7 @@ pub(crate) struct FileTxn {
 pub(crate) struct FileVersion {
     pub lsn: Lsn,
     blocks: Blocks,
-    /// The page of the first block. Each commit gives it a new version.
+    /// The page of the file's first block. Each commit to the file gives this page a new version.
     header: Option<PageId>,
 }
 
@@ -80,7 +81,8 @@ impl FileVersion {
             return Ok((FileVersion { lsn, ..FileVersion::NONE }, is_changed));
         };
         let version = FileVersion::of(state, blocks)?;
-        // The LSN can go back if the known state had unsettled commits. That counts as a change.
+        // The current LSN can be lower than that of the version `known`, if that version had unsettled commits. Count
+        // that as a change.
         Ok((version, lsn < known.lsn || version.is_changed_since(state, known)?))
     }
 
@@ -150,7 +152,7 @@ impl FileTxn {
         FileVersion::of(&self.base.state, self.base.blocks)
     }
 
-    /// Whether the file was replaced or has had a commit after `known`.
+    /// Whether the file was replaced, or changed by a commit, after the version `known`.
     pub fn is_changed_since(&self, known: FileVersion) -> Result<bool, StoreError> {
         self.version()?.is_changed_since(&self.base.state, known)
     }
@@ -184,7 +186,7 @@ impl FileTxn {
     /// Moves the transaction to the newest durable state if the file is unchanged there. The old view would pin all log
     /// that was freed since it was taken.
     fn renew_view(&mut self, file: &VersionedFile) {
-        // After an error the transaction keeps its view.
+        // If the newest state cannot be read, the transaction keeps its old view.
         if let Ok(newest) = file.duplicate().begin()
             && let Ok(known) = self.version()
             && matches!(newest.is_changed_since(known), Ok(false))

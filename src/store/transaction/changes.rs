@@ -16,7 +16,7 @@ const OVERHEAD: usize = 64;
 /// Keys that were written, and ranges that were removed whole. A clone takes constant time.
 #[derive(Clone, Default)]
 pub(crate) struct TableChanges {
-    /// Ranges whose old entries are gone.
+    /// The key ranges that the transaction has removed. Keys in them may have been written again since.
     removed: RangeSet,
     /// The value of each key that was written. None: the key was removed.
     written: SharedMap<Option<Stored>>,
@@ -29,9 +29,11 @@ pub(crate) struct TableChanges {
     pub stager: Weak<Stager>,
     /// The number of rewinds when the values were staged.
     pub timeline: u64,
-    /// The number of entries of the tree below the changes, if the transaction has loaded it.
+    /// If the transaction has bulk-loaded the table, the number of entries in the loaded tree. These changes apply on
+    /// top of that tree.
     pub loaded: Option<u64>,
-    /// A range that covers all keys changed by the transaction's loads, and by its changes before them.
+    /// A range that covers all keys that the transaction's bulk loads have changed, and all keys that it had changed
+    /// before those loads.
     pub loaded_keys: Option<ByteRange>,
     /// Records the keys that are read from the table. None if no other transaction can change it.
     pub reads: Option<Arc<TableReads>>,
@@ -45,7 +47,7 @@ struct CachedFacts(Mutex<TableFacts>);
 #[derive(Clone, Default)]
 struct TableFacts {
     len: Option<u64>,
-    /// Ranges without entries.
+    /// Key ranges that are known to have no entries once the transaction's changes are applied.
     gaps: RangeSet,
 }
 
@@ -74,8 +76,8 @@ impl TableChanges {
         TableChanges { reads: Some(reads.clone()), ..TableChanges::default() }
     }
 
-    /// Returns the empty set of changes that remains after these changes and the range `keys` were loaded into a new
-    /// tree.
+    /// Returns the table's changes after a bulk load of the range `keys`. They are empty, because the new tree includes
+    /// the earlier changes, and only record which keys were affected.
     pub fn after_load(&self, entries: u64, keys: ByteRange) -> TableChanges {
         let written = self.written.iter().take(1).chain(self.written.iter().next_back());
         let written = written.map(|(key, _)| (key.clone(), Some(ranges::key_after(key))));
@@ -110,7 +112,8 @@ impl TableChanges {
         written.or_else(|| self.removed.containing(key).map(|_| None))
     }
 
-    /// Whether the key's value depends on the stored value.
+    /// Whether the transaction needs the key's stored value to know its current one: it has not written or removed the
+    /// key, or has only added an amount to it.
     pub fn depends_on_stored(&self, key: &[u8]) -> bool {
         self.added.get(key).is_some() || self.written.get(key).is_none() && self.removed.containing(key).is_none()
     }

@@ -23,8 +23,8 @@ const LOOKUP_COST: u64 = 8;
 const WAITING_LEAVES: usize = 32;
 const WAITING_KEYS: usize = 2048;
 
-/// Counts the entries of a table's tree. While a removed range is being freed, this reads the range or the tree,
-/// whichever is smaller.
+/// Counts the entries of a table's tree. The catalog's count still includes removed ranges that are not freed yet. If
+/// there are any, this reads either them or the tree, whichever is smaller.
 fn of_tree(pages: &TxnSnapshot, table: StoredTable) -> Result<u64, StoreError> {
     let Some(catalog) = pages.catalog()? else { return Ok(0) };
     let entry = catalog.tree_entry(pages, table.number)?;
@@ -118,7 +118,7 @@ pub(crate) fn buffered_growth(
     Ok(Some(growth - unknown.look_up(pages)?))
 }
 
-/// Keys that wait until their leaves are read together.
+/// A batch of keys to look up in a tree. They are collected so that their leaves can be read in parallel.
 #[derive(Default)]
 struct UnknownKeys {
     keys: Vec<SmallBytes>,

@@ -19,7 +19,7 @@ const GAP_MIN: u64 = 8;
 #[derive(Default)]
 pub(crate) struct TxnCursor {
     stored: StoredEntries,
-    /// The keys that were read, and those that remain. None outside a write transaction.
+    /// Tracks which part of its range the cursor has passed, for detecting conflicts. None outside a write transaction.
     span: Option<SharedSpan>,
     /// A copy of the cursor's remaining range from before it last advanced. It is a field so that its allocation is
     /// reused.
@@ -36,8 +36,8 @@ struct StoredEntries {
 }
 
 impl StoredEntries {
-    /// Returns the next stored key, even if it is removed. Skipping it could read too far, because a key that the
-    /// transaction has written may come next.
+    /// Returns the table's next stored key, even if that key is removed. Skipping removed keys here could read further
+    /// than necessary, because a key that the transaction has written may come first.
     fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot, changes: &TableChanges) -> NextKey {
         self.peeked.take_or(end, || {
             let Some((key, value)) = self.cursor.next_key(end, pages)? else { return Ok(None) };
@@ -84,7 +84,8 @@ impl TxnCursor {
         Ok(TxnCursor { stored: StoredEntries { cursor, ..Default::default() }, span, before: ranges::ALL_KEYS })
     }
 
-    /// Whether a stored entry was read ahead, and is held back behind a key of the transaction.
+    /// Whether the cursor has read a stored entry ahead, and has not returned it because a key that the transaction
+    /// wrote came first.
     pub fn has_peeked(&self) -> bool {
         !self.stored.peeked.is_empty()
     }

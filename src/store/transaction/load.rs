@@ -27,7 +27,7 @@ use std::ops::Bound;
 /// The bytes of entries that are sorted at once, capped at a sixteenth of the memory limit. The value is lower in
 /// tests, so that small loads are merged too.
 pub(crate) const SORTED_MAX: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
-/// The bytes of changed pages at which a load's MTR ends.
+/// A bulk load starts a new MTR once the current one has changed this many bytes of pages.
 const STEP_BYTES: usize = 1 << 20;
 
 /// Entries that are being loaded.
@@ -40,12 +40,12 @@ pub(crate) struct Load<'d> {
     sorted_max: usize,
     /// Whether the current batch arrived in key order.
     is_ascending: bool,
-    /// The tree of the first batches, which have come in order.
+    /// The tree that is built directly from the first batches of entries, for as long as they arrive in key order.
     ordered: Option<Builder>,
     /// The highest key in `ordered`.
     last: Option<Vec<u8>>,
     scratch: Option<LoadScratch>,
-    /// The later batches, oldest first.
+    /// The sorted batches that could not be appended to the tree in `ordered`, oldest first.
     runs: Vec<SpilledRun>,
     /// Temporary parts and replaced values, which the commit must free.
     unused: Vec<Part>,
@@ -107,8 +107,8 @@ impl<'d> Load<'d> {
             return Ok(());
         }
         self.sort();
-        // Require ascending keys to start a tree: a first batch of random keys would fit an empty tree, but the second
-        // would not.
+        // Start building a tree only if the first batch arrived in key order. Any first batch could be appended to an
+        // empty tree, but if the keys are random, the second could not.
         if (self.is_ascending || self.ordered.is_some()) && self.follows_tree() {
             self.extend_tree()
         } else {
@@ -123,7 +123,8 @@ impl<'d> Load<'d> {
         });
     }
 
-    /// Whether the sorted batch can be appended to the ordered tree.
+    /// Whether the sorted batch can be appended to the tree that is being built, because its keys come after that
+    /// tree's.
     fn follows_tree(&self) -> bool {
         let first = self.batch.iter().next().map(|(key, _)| key);
         self.runs.is_empty() && first.is_none_or(|first| self.last.as_deref() < Some(first))
@@ -165,7 +166,8 @@ impl<'d> Load<'d> {
         Ok(())
     }
 
-    /// Merges everything with the entries that the table has in `old`. `newest` gives the newest state.
+    /// Ends the bulk load: merges all loaded entries with the table's existing entries in `old`. `newest` returns the
+    /// volume's newest state.
     pub fn finish<P: ReadPages>(
         mut self,
         old: Option<(Tree, &P)>,
@@ -288,7 +290,7 @@ impl<'p, P: ReadPages> LoadSource<'p, P> {
         LoadSource::Tree(TreeCursor::new(tree, Bound::Unbounded, Bound::Unbounded), pages)
     }
 
-    /// Copies the next entry to `head`. Returns false at the end.
+    /// Copies this source's next entry to `head`. Returns false if the source has no more entries.
     fn read(&mut self, head: &mut SourceHead, scratch: Option<&mut LoadScratch>) -> Result<bool, StoreError> {
         match (self, scratch) {
             (LoadSource::Tree(entries, pages), _) => {
@@ -340,7 +342,7 @@ struct LoadMerge<'p, P> {
     /// Whether the first source is the existing table, whose keys do not count as repeated.
     has_old: bool,
     page_size: usize,
-    /// The key whose entries `advance` is consuming.
+    /// The key that was taken last. `advance` skips the older entries with this key in the other sources.
     passed: Vec<u8>,
     /// The overflow values that were replaced.
     unused: Vec<Part>,

@@ -46,7 +46,7 @@ pub(crate) struct KeysRead {
     keys: HashSet<Vec<u8>, foldhash::fast::RandomState>,
     ranges: RangeSet,
     is_all: bool,
-    /// Cursors that may still move.
+    /// The progress of the transaction's cursors that may still read more keys.
     cursors: Vec<SharedSpan>,
     /// Once this many cursors are tracked, the dropped ones are replaced by the key ranges that they read.
     cursors_max: usize,
@@ -83,7 +83,8 @@ impl TableReads {
         TableReads { keys: Mutex::default(), memory: memory.clone() }
     }
 
-    /// Accounts for `bytes` more memory. Returns false if the whole table counts as read.
+    /// Counts `bytes` more memory for the transaction's read set. Returns false if single keys are no longer recorded,
+    /// because the whole table counts as read.
     fn has_capacity(&self, read: &mut KeysRead, bytes: usize) -> bool {
         if !read.is_all && self.memory.fetch_add(OVERHEAD + bytes, Ordering::Relaxed) > READS_MAX {
             read.note_all();
@@ -103,8 +104,8 @@ impl TableReads {
         self.keys.lock().note_all();
     }
 
-    /// Creates the record of a new cursor's progress through `all`. Every key that the cursor passes counts as read in
-    /// `reads`.
+    /// Creates the record of how far a new cursor has moved through the key range `all`. Every key that the cursor
+    /// passes counts as read in the read set `reads`.
     pub fn span(reads: Option<&TableReads>, all: ByteRange) -> SharedSpan {
         let span = Arc::new(Mutex::new(CursorSpan { left: Some(all.clone()), all }));
         if let Some(reads) = reads {

@@ -18,20 +18,21 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
-/// The bytes that are written or read at once. A longer value must be an overflow value.
+/// The number of bytes that are written to or read from the scratch file at once. A longer value must be stored in
+/// pages of its own, as an overflow value.
 pub(super) const BLOCK: usize = 128 << 10;
 /// The size of a block in the file: its bytes, followed by its authentication tag or checksum.
 const STORED_BLOCK: usize = BLOCK + size_of::<Tag>();
 /// The value length that marks an overflow value, whose real length and root follow the key.
 const OVERFLOW: u32 = u32::MAX;
 
-/// The scratch file of one load.
+/// The temporary file that holds the sorted batches of one bulk load.
 pub(super) struct LoadScratch {
     file: Option<ScratchFile>,
-    /// A random key that exists only in memory, if the volume is encrypted.
+    /// The key that encrypts the scratch file, if the volume is encrypted. It is random, and exists only in memory.
     key: Option<Secret>,
     blocks: u64,
-    /// A write has failed, so later blocks go to staged pages.
+    /// Whether a write to the scratch file has failed. If so, later blocks go to staged pages instead.
     has_failed: bool,
     timeout: Duration,
 }
@@ -113,7 +114,8 @@ impl SpilledRun {
     }
 }
 
-/// Writes a run. A scratch file has one writer at a time, so that the blocks of a run are adjacent.
+/// Writes one sorted batch of a bulk load. A scratch file has one such writer at a time, so that the blocks of a batch
+/// are adjacent.
 pub(super) struct RunWriter {
     run: SpilledRun,
     unwritten: Vec<u8>,
@@ -175,14 +177,14 @@ impl RunWriter {
     }
 }
 
-/// Reads a run. It holds up to two blocks and a key.
+/// Reads one sorted batch of a bulk load back. It keeps up to two blocks and a key in memory.
 pub(super) struct RunReader {
     /// The part of the sorted batch that is not in `buffer` yet. The first `staged_read` bytes of its staged pages have
     /// been read already.
     run: SpilledRun,
     staged_read: u64,
     buffer: Vec<u8>,
-    /// The bytes of `buffer` that were taken.
+    /// How many bytes of `buffer` have been consumed.
     taken: usize,
 }
 
@@ -235,7 +237,7 @@ impl RunReader {
     }
 }
 
-/// The number in the first eight bytes.
+/// Decodes the first eight bytes as a number.
 fn number(bytes: &[u8]) -> u64 {
     u64::from_le_bytes(std::array::from_fn(|at| bytes[at]))
 }

@@ -12,7 +12,8 @@ use crate::store::tree::pages::PagesMut;
 #[cfg(feature = "sqlite")]
 use std::collections::BTreeMap;
 
-/// The blocks of a file that were written ahead. Dropping it frees them, unless they were committed.
+/// The changed blocks of a file that were written to staged pages. Dropping this frees them, unless they were
+/// committed.
 pub(crate) struct Spill {
     staged: StagedPages,
     /// The staged blocks, as block maps that overlay each other, oldest first. Staged pages cannot be freed, so a
@@ -53,7 +54,7 @@ impl Spill {
         Ok(())
     }
 
-    /// Reads part of one block. Returns false if the block was not spilled.
+    /// Reads part of one block of the file from the staged pages. Returns false if that block was not staged.
     pub fn read_part(&self, at: u64, out: &mut [u8]) -> Result<bool, StoreError> {
         let pages = self.staged.pages();
         let size = self.staged.page_size() as u64;
@@ -75,7 +76,7 @@ impl Spill {
         }
     }
 
-    /// Puts the blocks into the file. Returns the parts of maps that are not in use afterwards.
+    /// Puts the staged blocks into the file's block map. Returns the parts of block maps that are unused afterwards.
     pub fn apply(&self, pages: &mut impl PagesMut, file: &mut Blocks) -> Result<Vec<Detached>, StoreError> {
         self.staged.end(pages)?;
         let mut detached = Vec::new();

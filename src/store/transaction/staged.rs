@@ -43,7 +43,8 @@ pub(crate) struct Stager {
     freeing: Arc<Freeing>,
     merger: Arc<Merger>,
     payer: Arc<DebtPayer>,
-    /// The total number of freed pages when the cleaner last reclaimed all dead log for staging.
+    /// How many pages had been freed in total when the cleaner last reclaimed all obsolete log to make space for staged
+    /// pages.
     reclaimed_at: Mutex<Option<u64>>,
     /// The number of times that staging pages has failed because the volume was full.
     refusals: AtomicU64,
@@ -70,8 +71,9 @@ impl Stager {
         }
     }
 
-    /// If space is short, reclaims it before an unknown number of pages is staged. The transaction's view pins all log
-    /// that is freed later, so `renew_view` should replace the view. The caller holds no lock.
+    /// Reclaims space if the volume is nearly full, before an unknown number of pages is staged. `renew_view` should
+    /// move the transaction to a newer view, because its old view pins all log that was freed after it was taken. The
+    /// caller holds no lock.
     pub fn reclaim_if_short(&self, renew_view: impl FnMut()) {
         if self.volume.appended().0 >= LOG_BYTES_MIN && !self.volume.has_space_for(SPACE_WANTED) {
             self.reclaim(renew_view);
@@ -84,7 +86,7 @@ impl Stager {
         }
         // A merge error becomes the `MergeStuck` condition, and `Store::wait_freed` reports a freeing error.
         drop(self.merger.merge_all(MergeDepth::OutOfJournals));
-        // Bound the loop, because other threads may keep detaching pages.
+        // Limit how many pages this loop frees, because other threads may keep leaving more to free.
         let freed_max = self.freeing.pages() + self.volume.cleaner().pages_at_most();
         while self.freeing.pages() < freed_max && matches!(self.freeing.free_some(), Ok(true)) {}
         let freed = Some(self.volume.pages_turned_over() - self.volume.pages_allocated());
@@ -114,7 +116,7 @@ impl Stager {
     }
 
     fn view(&self, timeline: u64) -> StagedPagesView {
-        // Take the view before reading the timeline, so that a rewind in between is detected.
+        // Take the view before reading the number of rewinds, so that a rewind between the two is detected.
         let view = self.volume.newest();
         StagedPagesView { view, is_rewound: self.volume.begin().timeline() != timeline }
     }
@@ -135,7 +137,8 @@ impl Stager {
     pub fn begin_locked(self: &Arc<Self>, catalog: Catalog, mtr: Mtr) -> Result<StagedPages, StoreError> {
         let mut edit = Edit::new(&self.volume, mtr.again());
         let first = edit.alloc()?;
-        // Protect the pages before the freeing thread can see their catalog entry.
+        // Register the staged pages as in use before the freeing thread can see their catalog entry, or it would free
+        // them as abandoned.
         self.freeing.keep_staged(first);
         let staged = StagedPages { stager: self.lifetime.pin(self), catalog, mtr, first, last: first, used: IDS_AT };
         catalog.begin_staging(&mut edit, first).map_err(|e| unless_rewound(e, &staged.mtr))?;
@@ -144,15 +147,17 @@ impl Stager {
     }
 }
 
-/// Reclaims space on drop, if a full volume refused staged pages during the guard's life. The pages staged before the
-/// refusal are dead log. The next transaction's view would pin that log, so every retry would be refused too.
+/// A guard that reclaims space when it is dropped, if staging pages has failed on a full volume since it was created.
+/// The pages staged before the failure are obsolete log. Without this, the next transaction's view would pin that log,
+/// and every retry would fail too.
 pub(crate) struct RefusalGuard {
     stager: PinnedComponent<Stager>,
     refusals: u64,
 }
 
 impl RefusalGuard {
-    /// Disarms the guard. The transaction proceeds to its commit, which gains the space that it needs.
+    /// Drops the guard without reclaiming space. The transaction goes on to its commit, which frees any space that it
+    /// needs by itself.
     pub fn dismiss(mut self) {
         self.refusals = u64::MAX;
     }
@@ -170,7 +175,8 @@ impl Drop for RefusalGuard {
 pub(crate) struct StagedPages {
     stager: PinnedComponent<Stager>,
     catalog: Catalog,
-    /// The template for staging MTRs, so that they detect any rewind since staging began.
+    /// The MTR from which each MTR that stages pages is derived, so that all of them detect any rewind since staging
+    /// began.
     mtr: Mtr,
     first: PageId,
     /// The last page of the list of staged page ids, and the offset after the last id in it.
@@ -205,8 +211,8 @@ impl StagedPages {
         Ok(())
     }
 
-    /// Makes new pages, or changes those that were made before, in an MTR of its own. `make` changes at most [`BATCH_BYTES`]
-    /// bytes of pages. The caller holds no lock.
+    /// Calls `make` to create staged pages or change those staged before, and appends the result as an MTR of its own.
+    /// `make` must change at most [`BATCH_BYTES`] bytes of pages. The caller holds no lock.
     pub fn make<R>(&mut self, make: impl FnOnce(&mut Edit) -> Result<R, StoreError>) -> Result<R, StoreError> {
         self.mtr.check_timeline()?;
         let mut edit = Edit::new(&self.stager.volume, self.mtr.again());
@@ -261,7 +267,8 @@ impl StagedPages {
     /// ids are freed.
     pub fn end(&self, commit: &mut impl PagesMut) -> Result<(), StoreError> {
         if !self.catalog.end_staging(commit, self.first)? {
-            // The pages were abandoned, and their ids may have been reused.
+            // The catalog no longer lists the staged pages: they were freed as abandoned, and their ids may have been
+            // reused.
             return Err(StoreError::Conflict);
         }
         self.catalog.detach(commit, Part::List(self.first))

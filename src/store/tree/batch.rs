@@ -11,9 +11,9 @@ pub(crate) struct EntryBatch {
     spans: Vec<EntrySpan>,
 }
 
-/// The place of an entry: its key begins at `at`, and an inline value follows the key.
+/// Where an entry is in the batch's buffer: its key begins at `at`, and an inline value follows the key.
 struct EntrySpan {
-    /// The first bytes of the key. They decide most comparisons.
+    /// The first bytes of the key, as a number. Most comparisons of keys need nothing more.
     head: u64,
     at: usize,
     key_len: usize,

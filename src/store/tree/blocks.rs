@@ -27,7 +27,8 @@ pub(crate) struct Blocks {
     pub root: PageId,
 }
 
-/// A part of a map that is no longer in use: a map page, or at level 0 a block.
+/// A part of a block map that is no longer in use: a map page with everything below it, or at level 0 a single data
+/// block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Detached {
     pub level: u32,
@@ -286,7 +287,8 @@ impl Blocks {
         Ok(detached)
     }
 
-    /// Takes all blocks that `other` has. `other` gets the blocks that they replace. No block is read or copied.
+    /// Moves every block of `other` to the same position in these contents, and gives `other` the blocks that were
+    /// there. No block is read or copied.
     pub fn swap_in(&mut self, pages: &mut impl PagesMut, other: &mut Blocks) -> Result<(), StoreError> {
         self.grow(pages, other.len)?;
         other.grow(pages, self.len)?;
@@ -369,7 +371,7 @@ fn swap(pages: &mut impl PagesMut, level: u32, [mine, other]: [PageId; 2]) -> Re
 }
 
 impl Detached {
-    /// The parts directly below this one.
+    /// The map pages or data blocks to which this page of a block map points directly.
     pub fn below(self, pages: &impl ReadPages) -> Result<Vec<Detached>, StoreError> {
         if self.level == 0 {
             return Ok(Vec::new());

@@ -59,7 +59,7 @@ impl Builder {
         Ok(())
     }
 
-    /// Writes the pages that are not full yet, and the root.
+    /// Completes the tree: writes the partly filled last page of each level, and then the root.
     pub fn finish(mut self, pages: &mut impl PagesMut) -> Result<Tree, StoreError> {
         let mut level = 0;
         while level + 1 < self.levels.len() {

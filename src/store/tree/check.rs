@@ -11,7 +11,7 @@ use std::ops::Range;
 /// The pages and overflow values directly below a page, or in a detached range.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct PageChildren {
-    /// The roots of subtrees.
+    /// The child pages, each of which is the root of a subtree.
     pub pages: Vec<PageId>,
     /// The lengths and the roots of overflow values.
     pub overflow: Vec<(u64, PageId)>,

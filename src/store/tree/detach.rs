@@ -34,7 +34,7 @@ impl Tree {
     }
 }
 
-/// Removes the keys between two cuts from the subtree at `page`. Returns whether the page is then empty.
+/// Removes the keys between `from` and `to` from the subtree at `page`. Returns whether the page is then empty.
 fn detach(
     pages: &mut impl PagesMut,
     page: PageId,

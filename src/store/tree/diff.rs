@@ -57,7 +57,7 @@ pub(crate) struct Diff {
 }
 
 impl Diff {
-    /// Compares all keys.
+    /// Starts comparing two states of a tree over all keys.
     #[cfg(test)]
     pub fn new(
         tree: Tree,
@@ -131,7 +131,8 @@ impl Diff {
         old != new || self.changed.contains(&old) || self.above.contains(&old)
     }
 
-    /// Descends to the first children at or after `from` that may differ, and advances `from` to them.
+    /// Descends, in the old and the new tree, to the first child pages at or after the key `from` that may differ.
+    /// Advances `from` past the unchanged children.
     fn descend(
         &self,
         old: &mut Subtree<'_, impl ReadPages>,
@@ -224,7 +225,7 @@ pub(super) fn key_below(pages: &impl ReadPages, mut page: PageId, table: u32) ->
             Err(StoreError::Read(ReadError::NoSuchPage(_))) => return Ok(None),
             bytes => bytes?,
         };
-        // The page may hold any data, even if it starts like a tree page.
+        // Ignore a page that is not a valid tree page: it may hold arbitrary data, even if it starts like one.
         let Ok(node) = open(&bytes, page, above) else { return Ok(None) };
         let place = node.place();
         if place.table != table || node.is_blank() {
@@ -237,7 +238,7 @@ pub(super) fn key_below(pages: &impl ReadPages, mut page: PageId, table: u32) ->
     }
 }
 
-/// A subtree of one state that covers a key.
+/// A subtree, in one of the two compared states, whose range includes the key at which the comparison continues.
 struct Subtree<'a, P> {
     pages: &'a P,
     page: PageId,
@@ -256,7 +257,7 @@ impl<P: ReadPages> Subtree<'_, P> {
         open(bytes, self.page, Some(self.level + 1))
     }
 
-    /// Goes to the child that covers the key.
+    /// Descends to the child page whose range includes `key`.
     fn descend(&mut self, key: &[u8]) -> Result<(), StoreError> {
         let bytes = self.pages.read(self.page)?;
         let node = self.open(&bytes)?;
@@ -264,7 +265,7 @@ impl<P: ReadPages> Subtree<'_, P> {
         self.enter(&node, child, key)
     }
 
-    /// Goes to a child, which covers the key.
+    /// Descends to the child page at index `child`, whose range must include `key`.
     fn enter(&mut self, node: &Node<'_>, child: usize, key: &[u8]) -> Result<(), StoreError> {
         let damaged = |damage: Damage| damage.at(self.page);
         if child < node.len() {

@@ -26,11 +26,12 @@ pub(crate) struct Edit {
     changed: BTreeMap<PageId, PageChange>,
     /// Whether new pages will be staged. If so, a changed block of a file or value is written to a new page.
     is_staging: bool,
-    /// Whether the edit has detached a part that must be freed in the background.
+    /// Whether the edit has left unreferenced pages that must be freed in the background.
     pub must_free: bool,
-    /// The entries of files that were changed, for the transactions that have read them.
+    /// The keys that this edit changes in the internal tables for files, so that transactions that have read those keys
+    /// get a conflict.
     pub written: WrittenKeys,
-    /// Whether new pages are logged as images, so that they are cached.
+    /// Whether this edit belongs to a merge. If so, new pages are logged as images, so that they enter the cache.
     is_merge: bool,
 }
 
@@ -131,7 +132,7 @@ impl Edit {
         Ok(())
     }
 
-    /// Records that a database's redo log file has moved on from writing this page to the next one.
+    /// Records that a database has finished writing this page of its redo log file, and has moved on to the next page.
     #[cfg(any(feature = "mount", feature = "sqlite"))]
     pub fn leave_redo_page(&mut self, page: PageId) {
         let untouched = PageChange::Unread { offset: 0, bytes: Vec::new(), is_last: false };
@@ -268,7 +269,7 @@ impl PagesMut for Edit {
                 self.mtr.free(page);
             }
             Some(PageChange::Freed) => return Err(ReadError::NoSuchPage(page).into()),
-            // The page is not read, because its contents do not matter.
+            // There is no need to read a page that is being freed, because its contents do not matter.
             _ => (),
         }
         Ok(())

@@ -17,7 +17,7 @@ pub(crate) struct TreeEffects {
     pub growth: i64,
     /// The lengths and roots of the overflow values that were removed or replaced. The caller frees them.
     pub overflow: Vec<(u64, PageId)>,
-    /// The approximate bytes of log that the changes take.
+    /// The approximate number of bytes that the changes to the tree add to the log.
     pub logged: usize,
 }
 
@@ -113,7 +113,8 @@ impl Tree {
         let node = open(&old, leaf, None)?;
         let is_append = node.find(changes[0].0).map_err(damaged)? == Err(node.len());
         let entries = with_changes(node, changes, effects).map_err(damaged)?;
-        // If all keys are appended, the leaf stays as it is, and the new leaves are filled completely.
+        // If all new keys come after the leaf's last key, the leaf stays as it is, and the new leaves are filled
+        // completely.
         let mut from = if is_append { node.len() } else { 0 };
         for len in part_lens(&entries[from..], pages.page_size(), is_append) {
             let part = &entries[from..from + len];
@@ -139,9 +140,10 @@ impl Tree {
     }
 }
 
-/// Applies changes until an insert finds the page full, and returns their number. That insert's old entry is gone.
+/// Applies changes to a leaf until an insert does not fit, and returns how many were applied. If that insert replaces
+/// an entry, the old entry has already been removed.
 fn change_in_place(page: &mut [u8], changes: &[KeyChange<'_>], effects: &mut TreeEffects) -> Result<usize, Damage> {
-    // Estimate the log for a record header and the cell pointers that move.
+    // Add an estimate of the log bytes for a record header and for the pointers to entries that move within the page.
     effects.logged += 400;
     for (done, (key, value)) in changes.iter().enumerate() {
         let node = Node::open(page)?;
@@ -194,7 +196,8 @@ fn with_changes<'a>(
     Ok(entries)
 }
 
-/// The number of entries for each leaf. The leaves are `full`, or else about equal and at most nine tenths full.
+/// Divides `entries` among leaves, and returns how many each leaf gets. With `full`, the leaves are filled completely.
+/// Otherwise they are about equally full, and at most nine tenths.
 fn part_lens(entries: &[NodeEntry<'_>], page_size: usize, full: bool) -> Vec<usize> {
     let prefix = entries.first().zip(entries.last()).map_or(0, |(first, last)| first.common(&last.key()));
     let capacity = page_size - node::HEADER - prefix;

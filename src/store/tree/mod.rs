@@ -329,7 +329,8 @@ fn split(
         return Err(Damage("it is full, but has fewer than two entries").at(page));
     }
     let entries = node.entries(0..len).map_err(damaged)?;
-    // `at` is the right page's first entry, or in a branch the one that goes up.
+    // `at` is the index of the entry at which the page is split. In a leaf, that entry becomes the first of the right
+    // page. In a branch, it moves up to the parent.
     let up = usize::from(!node.is_leaf());
     let (at, prefix_max) = match index {
         0 => (1 - up, entries[len - 1].common(key)),
@@ -410,7 +411,8 @@ fn merge(pages: &mut impl PagesMut, step: Descent, page: PageId, node: Node<'_>)
         if is_left {
             return Ok(Some(step.child));
         }
-        // The right neighbor takes over the page's own separator.
+        // The entries have moved to the right neighbor. Put that neighbor in the emptied page's position in the parent,
+        // so that it also covers the emptied page's keys.
         node::set_child(pages.edit(step.branch)?, step.child, neighbor).map_err(|damage| damage.at(step.branch))?;
         return Ok(Some(step.child + 1));
     }

@@ -62,7 +62,7 @@ struct Cell {
     value: U16,
 }
 
-/// The rule that a page breaks.
+/// Describes what is wrong with the contents of a damaged tree page.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Damage(pub &'static str);
 
@@ -101,7 +101,7 @@ pub(crate) enum CellValue<'a> {
 }
 
 impl CellValue<'_> {
-    /// The bytes that the value takes in its cell.
+    /// The number of bytes that the value takes in its tree page.
     pub fn size(&self) -> usize {
         match self {
             CellValue::Inline(bytes) => bytes.len(),
@@ -124,7 +124,7 @@ impl CellValue<'_> {
     }
 }
 
-/// An entry. Its key is `prefix`, then `rest`.
+/// An entry of a tree page. Its key is `prefix` followed by `rest`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeEntry<'a> {
     pub prefix: &'a [u8],
@@ -151,7 +151,7 @@ impl NodeEntry<'_> {
         if self.prefix == other.prefix { self.rest.cmp(other.rest) } else { self.key_bytes().cmp(other.key_bytes()) }
     }
 
-    /// The bytes of the entry in a page whose prefix has this length.
+    /// The size of the entry in a page whose keys share a prefix of length `prefix`, which is stored only once.
     pub fn size(&self, prefix: usize) -> usize {
         SLOT + CELL + (self.prefix.len() + self.rest.len()).saturating_sub(prefix) + self.value.size()
     }
@@ -171,7 +171,8 @@ pub(crate) fn separator<'a>(below: &[u8], above: &'a [u8]) -> &'a [u8] {
     &above[..above.len().min(common(below, above) + 1)]
 }
 
-/// The first two bytes of a key after the page's prefix, as a number. If two heads differ, they order their keys.
+/// The first two bytes of a key after the page's common prefix, as a number. If these numbers differ for two keys, they
+/// give the order of the keys.
 fn head(rest: &[u8]) -> u16 {
     match rest {
         [first, second, ..] => u16::from_be_bytes([*first, *second]),
@@ -185,7 +186,7 @@ fn head(rest: &[u8]) -> u16 {
 pub(crate) struct NodePlace {
     /// The number of the table.
     pub table: u32,
-    /// 0 for leaves.
+    /// The page's height in the tree: 0 for a leaf.
     pub level: u8,
     /// The first child of a branch.
     pub first: PageId,
@@ -235,7 +236,7 @@ impl<'a> Node<'a> {
         self.header.level == 0
     }
 
-    /// The bytes with which all keys begin.
+    /// The prefix that all keys in the page share.
     pub fn prefix(&self) -> &'a [u8] {
         self.prefix
     }
@@ -286,7 +287,8 @@ impl<'a> Node<'a> {
         }
         let rest = &key[self.prefix.len()..];
         let head = head(rest);
-        // This search has no branches to mispredict. It usually leaves at most one candidate.
+        // First search only the keys' two-byte prefixes, which causes no branch mispredictions. That usually leaves at
+        // most one key to compare in full.
         let mut from = self.slots.partition_point(|slot| slot.head.get() < head);
         let has_head = |index: usize| self.slots.get(index).is_some_and(|slot| slot.head.get() == head);
         let mut to = if has_head(from + 1) { self.len() } else { from + usize::from(has_head(from)) };
@@ -313,7 +315,7 @@ impl<'a> Node<'a> {
         })
     }
 
-    /// The bytes in use.
+    /// The number of bytes of the page that are in use.
     pub fn used(&self) -> usize {
         HEADER + self.len() * SLOT + usize::from(self.header.cells.get()) - usize::from(self.header.holes.get())
     }
@@ -349,13 +351,13 @@ impl<'a> Node<'a> {
         Ok(())
     }
 
-    /// The free bytes between the slots and the cells.
+    /// The number of free bytes in the middle of the page, between the array of entry pointers and the entries.
     fn free(&self) -> usize {
         self.page.len() - HEADER - self.len() * SLOT - usize::from(self.header.cells.get())
     }
 }
 
-/// Writes a whole page. Its prefix is the common prefix of all keys, cut to `prefix_max` bytes.
+/// Writes a whole tree page. The common prefix of all keys, up to `prefix_max` bytes of it, is stored only once.
 pub(crate) fn write(
     page: &mut [u8],
     place: NodePlace,
@@ -400,7 +402,8 @@ pub(crate) fn write(
     Ok(())
 }
 
-/// Writes a cell whose key consists of two parts, and returns its slot.
+/// Writes an entry at offset `at` of a page, and returns the pointer to it. The key is given as two slices to
+/// concatenate.
 fn write_cell(page: &mut [u8], at: usize, key: [&[u8]; 2], value: CellValue<'_>) -> CellSlot {
     let key_len = key[0].len() + key[1].len();
     let (cell, bytes) = page[at..].split_at_mut(CELL);
@@ -443,7 +446,7 @@ pub(crate) fn insert(page: &mut [u8], index: usize, key: &[u8], value: CellValue
     let mut entries = node.entries(0..len)?;
     entries.insert(index, NodeEntry { prefix: &[], rest: key, value });
     let prefix = common(entries[0].key_bytes(), entries[len].key_bytes());
-    // A rewritten page must keep a sixteenth free. Otherwise each of the next inserts might rewrite it again.
+    // Rewrite the page only if a sixteenth of it stays free. Otherwise each of the next inserts might rewrite it again.
     let size = HEADER + prefix + entries.iter().map(|entry| entry.size(prefix)).sum::<usize>();
     if size > page.len() - page.len() / 16 {
         return Ok(false);
@@ -471,7 +474,7 @@ pub(crate) fn replace(page: &mut [u8], index: usize, value: CellValue<'_>) -> Re
     Ok(true)
 }
 
-/// Removes entries. Their cells become holes.
+/// Removes entries from a page. Their bytes stay in place as unused space.
 pub(crate) fn remove(page: &mut [u8], range: Range<usize>) -> Result<(), Damage> {
     let node = Node::open(page)?;
     let len = node.len();
@@ -512,7 +515,8 @@ pub(crate) fn set_first(page: &mut [u8], child: PageId) -> Result<(), Damage> {
     Ok(())
 }
 
-/// Removes children of a branch, and as many separators. If none is left the first child is 0.
+/// Removes children from a branch page, and as many separator keys. If no child is left, the page id of the first child
+/// is set to 0.
 pub(crate) fn remove_children(page: &mut [u8], range: Range<usize>) -> Result<(), Damage> {
     let node = Node::open(page)?;
     if range.start > 0 || range.is_empty() {

@@ -67,7 +67,7 @@ pub(crate) trait PagesMut: ReadPages {
         false
     }
 
-    /// Notes that the catalog has gained a part that must be freed in the background.
+    /// Records that the catalog now lists more unreferenced pages, which must be freed in the background.
     fn must_free(&mut self) {}
 
     fn free(&mut self, page: PageId) -> Result<(), StoreError>;

@@ -56,8 +56,8 @@ struct Leaf {
     bytes: Bytes,
     from: usize,
     to: usize,
-    /// The index in this leaf of the cursor's bound, on the side that is being read. The bound is moved past the
-    /// returned entries only when it is needed.
+    /// The index in this leaf at which the cursor's bound lies, on the side that is being read. The bound is updated
+    /// lazily, so it may lag behind the entries that were returned.
     boundary: usize,
     /// Whether the leaf was loaded for reading forward rather than backward.
     forward: bool,
@@ -229,8 +229,8 @@ impl Leaf {
     #[inline]
     fn prefetch(&mut self) {
         if std::mem::take(&mut self.is_next) {
-            // Cells are unordered, so each would be a cache miss. Touching the page in address order lets the CPU read
-            // ahead.
+            // A leaf's entries are not laid out in key order, so a scan would miss the CPU cache at each one. Touching
+            // the page in address order first lets the CPU read ahead.
             std::hint::black_box(self.bytes.iter().step_by(64).fold(0, |all, byte| all ^ byte));
         }
     }
@@ -261,7 +261,8 @@ impl Tree {
         Ok(self.leaf_of(pages, |node| Ok(node.len()))?.0)
     }
 
-    /// The first leaf that may have keys after `from`, or the last one that may have keys before `to`.
+    /// Finds the leaf at which a scan starts: going forward, the first that may have keys after `from`, and going
+    /// backward, the last that may have keys before `to`.
     fn leaf(
         &self,
         pages: &impl ReadPages,

@@ -18,7 +18,8 @@ impl Tree {
         new: BTreeSet<PageId>,
     ) -> Result<(), StoreError> {
         let table = open(&pages.read(self.root)?, self.root, None)?.place().table;
-        // Old and new ids of all pages that need not be moved any more.
+        // The pages that need no moving: the new ones, the root, and those already moved, under both their old and new
+        // ids.
         let mut moved = new;
         moved.insert(self.root);
         for changed in changed {
@@ -29,7 +30,8 @@ impl Tree {
             let Some(key) = key_below(pages, *changed, table)? else { continue };
             let LeafPath { steps: path, leaf, .. } = self.path_to(pages, &key)?;
             let below = path.iter().skip(1).map(|step| step.branch).chain([leaf]);
-            // The page may belong to another tree of the same table.
+            // Skip the page if it is not on this tree's path to its key: it may belong to another tree of the same
+            // table.
             if !below.clone().any(|page| page == *changed) {
                 continue;
             }

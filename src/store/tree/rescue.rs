@@ -28,7 +28,7 @@ pub(crate) fn readable_entries(
     Ok(all)
 }
 
-/// The children of a page. The entries of a leaf are added to `all`.
+/// Returns the children of a tree page. If the page is a leaf, adds its entries to `all`.
 fn below(pages: &impl ReadPages, page: PageId, all: &mut Vec<OwnedEntry>) -> Result<Vec<PageId>, StoreError> {
     let bytes = pages.read(page)?;
     all.extend(check::entries(page, &bytes)?);

@@ -22,7 +22,7 @@ pub(crate) enum UnionTree {
 /// A key, and its value unless it is removed.
 pub(crate) type UnionChange = (SmallBytes, Option<Stored>);
 
-/// A cursor over a range of several trees. Of the trees that have a key, the last one determines its value.
+/// A cursor over one key range in several trees. If several trees have a key, the last of them determines its value.
 pub(crate) enum TreeUnion {
     One(TreeCursor),
     Many(ManyTrees),
@@ -30,10 +30,10 @@ pub(crate) enum TreeUnion {
 
 pub(crate) struct ManyTrees {
     parts: Vec<UnionPart>,
-    /// The end that was read last.
+    /// The end of the range, front or back, from which the cursor read last.
     end: RangeEnd,
-    /// The trees that have a peeked entry at `end`, each as the first eight bytes of that key and its index in `parts`.
-    /// The next one to return is last.
+    /// The trees whose next entry at `end` has been read ahead. Each is given as the first eight bytes of that entry's
+    /// key, and the tree's index in `parts`. The tree with the entry to return next is last.
     queue: Vec<(u64, usize)>,
     /// The indexes of the trees that are not in `queue`, except those known to have no entries left.
     unread: Vec<usize>,
@@ -44,7 +44,7 @@ pub(crate) struct ManyTrees {
 struct UnionPart {
     entries: TreeCursor,
     removes: bool,
-    /// The entry that was read at either end.
+    /// The entries that were read ahead from this tree, at the front and at the back of the range.
     peeked: [Option<SharedEntry>; 2],
 }
 
@@ -78,7 +78,8 @@ impl ManyTrees {
         }
         let Some((key, _)) = &peeked[end as usize] else { return Ok(()) };
         let new = (ranges::first_word(key), part);
-        // Insert from the back: most entries come from the largest trees, whose turn comes again soon.
+        // Search for the tree's position in the queue from the back, which holds the next entries to return. Most
+        // entries come from the largest trees, whose next key is usually close.
         let mut at = self.queue.len();
         self.queue.push(new);
         while at > 0 && self.order(self.queue[at - 1], new).then(part.cmp(&self.queue[at - 1].1)).is_lt() {

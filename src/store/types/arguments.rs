@@ -68,13 +68,13 @@ impl<'a, T: Value, A: Borrow<T::SelfType<'a>>> AsTableType<'a, T, Exact> for A {
     }
 }
 
-/// Implemented by every type. Read `impl Argument<Type: Bound>` as `impl Bound`. This form is needed because only here
-/// may the bound contain another `impl`.
+/// A helper trait that every type implements. Read `impl Argument<Type: Bound>` as `impl Bound`. The detour is needed
+/// because Rust allows a nested `impl` within `Bound` only in this form.
 pub trait Argument {
-    /// The type itself.
+    /// The implementing type itself.
     type Type;
 
-    /// The argument itself.
+    /// Returns `argument` unchanged, as a `Self::Type`.
     #[doc(hidden)]
     fn itself(argument: &Self) -> &Self::Type;
 }
@@ -157,7 +157,7 @@ fn encode_bounds<A>(
     note = "pass bounds of the type `{K}`, or read the range with `iter_in`"
 )]
 pub trait KeyBounds<'k, K: Key, B, How> {
-    /// The bounds as bytes.
+    /// Encodes the bounds of the key range.
     #[doc(hidden)]
     fn encode_range(keys: &Self) -> Result<EncodedBounds, EncodeError>;
 }
@@ -178,7 +178,7 @@ impl<'k, K: Key, B: AsTableType<'k, K, How>, How, R: RangeBounds<B>> KeyBounds<'
     note = "for a generic `RangeBounds`, call a table's `range`, or pass `(keys.start_bound(), keys.end_bound())`"
 )]
 pub trait KeyRange<K: Key, How> {
-    /// The bounds as bytes.
+    /// Encodes the bounds of the key range.
     #[doc(hidden)]
     fn encode_range(keys: &Self) -> Result<EncodedBounds, EncodeError>;
 }
@@ -210,7 +210,7 @@ ranges!((Bound<A>, Bound<A>));
     note = "return a `String` for `&str`, and a `Vec<u8>` for `&[u8]`; open a table of tuples with `String` for `&str`"
 )]
 pub trait Updatable<New>: Value {
-    /// Writes the new value.
+    /// Encodes the value that the closure of an update has returned.
     #[doc(hidden)]
     fn encode_new(new: &New, to: Encoder<'_>);
 }

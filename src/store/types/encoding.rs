@@ -55,7 +55,7 @@ impl EncodeError {
 /// Encodes one value: see [`Value::encode`].
 pub struct Encoder<'e> {
     bytes: &'e mut Encoded,
-    /// Whether this is the last part of the key or value.
+    /// Whether the component being encoded, such as a tuple element, is the last one of the whole key or value.
     last: bool,
 }
 
@@ -63,9 +63,10 @@ struct Encoded {
     /// Whether a key is being encoded, so that the bytes must preserve its order.
     is_key: bool,
     bytes: Vec<u8>,
-    /// The unescaped copies of texts that contain a 0 or a 1, in reverse order. They are appended to the key.
+    /// The unescaped copies of the texts in a key that contain a byte 0 or 1 and were therefore escaped. They are
+    /// appended to the encoded key, in reverse order.
     originals: Vec<u8>,
-    /// The first error. If there is one, `bytes` is meaningless.
+    /// The first error that occurred while encoding. If there is one, `bytes` is meaningless.
     error: Option<EncodeError>,
 }
 
@@ -82,12 +83,12 @@ impl Encoder<'_> {
         Encoder { bytes: self.bytes, last: self.last && last }
     }
 
-    /// Writes a part whose length is fixed by its type.
+    /// Writes a component of a key or value whose length is fixed by its type.
     pub(super) fn fixed(self, bytes: &[u8]) {
         self.bytes.bytes.extend_from_slice(bytes);
     }
 
-    /// Writes a part of any length.
+    /// Writes a component of a key or value whose length can vary, such as text.
     pub(super) fn variable(self, plain: &[u8]) {
         let Encoded { is_key, bytes, originals, .. } = self.bytes;
         if self.last && originals.is_empty() {
@@ -147,14 +148,15 @@ fn escaped(plain: &[u8]) -> impl Iterator<Item = u8> {
 /// Decodes one value: see [`Value::decode`].
 pub struct Decoder<'d, 'a> {
     rest: &'d mut Undecoded<'a>,
-    /// Whether this is the last part of the key or value.
+    /// Whether the component being decoded, such as a tuple element, is the last one of the whole key or value.
     last: bool,
 }
 
 struct Undecoded<'a> {
     is_key: bool,
     bytes: &'a [u8],
-    /// Whether the unescaped copy of a text has been taken from the end of the key.
+    /// Whether decoding has consumed any of the unescaped copies of texts, which are stored at the end of an encoded
+    /// key.
     had_originals: bool,
 }
 
@@ -164,14 +166,14 @@ impl<'a> Decoder<'_, 'a> {
         Decoder { rest: self.rest, last: self.last && last }
     }
 
-    /// Reads a part of `N` bytes.
+    /// Reads a component of a key or value that always has `N` bytes.
     pub(super) fn fixed<const N: usize>(self) -> Result<[u8; N], DecodeError> {
         let (part, rest) = self.rest.bytes.split_first_chunk().ok_or(ENDS_EARLY)?;
         self.rest.bytes = rest;
         Ok(*part)
     }
 
-    /// Reads a part of any length.
+    /// Reads a component of a key or value whose length can vary, such as text.
     #[inline]
     pub(super) fn variable(self) -> Result<&'a [u8], DecodeError> {
         if self.last && !self.rest.had_originals {
@@ -180,7 +182,8 @@ impl<'a> Decoder<'_, 'a> {
         self.marked()
     }
 
-    /// Reads a part that has a length prefix (in a value) or a terminating 0 (in a key).
+    /// Reads a variable-length component whose end is marked: by a length prefix in a value, or by a terminating 0 in a
+    /// key.
     fn marked(self) -> Result<&'a [u8], DecodeError> {
         let Undecoded { is_key, bytes, had_originals } = self.rest;
         if !*is_key {
@@ -197,7 +200,8 @@ impl<'a> Decoder<'_, 'a> {
             return Ok(part);
         }
         *had_originals = true;
-        // Each 1 begins a pair that stands for one byte. The second byte of a pair may be a 1 as well.
+        // Compute the unescaped length. Each byte 1 starts a two-byte escape that stands for one byte, and the escape's
+        // second byte may be a 1 as well.
         let mut len = 0;
         let mut at = 0;
         while at < part.len() {
@@ -306,7 +310,8 @@ fn not_of_type(DecodeError(what): DecodeError, bytes: &[u8], name: &str) -> Deco
     let len = bytes.len();
     let shown = bytes[..len.min(SHOWN_MAX)].escape_ascii().to_string().replace("\\\"", "\"");
     let more = if len > SHOWN_MAX { "..." } else { "" };
-    // `Json` and `Postcard` keep their type names when the program's type changes, so they need different advice.
+    // Choose the advice in the error message. `Json` and `Postcard` need their own, because their stored type names
+    // stay the same when the program's type changes.
     let advice = if name.contains(super::JSON) || name.contains("quorate::Postcard") {
         "read them with a matching type, or rewrite the entry: see \"Changing a type\" in the manual"
     } else {
@@ -331,7 +336,7 @@ pub(crate) fn encode_prefix<P: Key>(parts: &P::SelfType<'_>) -> Result<Vec<u8>, 
     write(true, false, |to| P::encode(parts, to)).map_err(|e| not_stored(e, "key", &P::type_name()))
 }
 
-/// The bytes of the key `(A, B)`.
+/// Encodes `a` and `b` as a key of the tuple type `(A, B)`.
 #[cfg(feature = "redb")]
 pub(crate) fn encode_pair<A: Key, B: Key>(a: &A::SelfType<'_>, b: &B::SelfType<'_>) -> Result<Vec<u8>, EncodeError> {
     let pair = write(true, true, |mut to| {

@@ -167,7 +167,7 @@ pub trait KeyPrefix<K: Key> {
 /// ```
 pub struct Table<'a, K, V> {
     name: &'a str,
-    /// The names of the types, if they are not those of `K` and `V`.
+    /// The type names that are stored with the table, if they differ from the names of `K` and `V`.
     stored_types: Option<[&'a str; 2]>,
     types: PhantomData<fn() -> (K, V)>,
 }

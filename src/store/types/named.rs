@@ -16,7 +16,8 @@ use uuid::Uuid;
 /// byte. Stored JSON is passed through. All other types are strings.
 pub struct NamedType(TypeNode);
 
-/// Longer arrays count as unknown types, so that a type name cannot make the command hang.
+/// The longest array that a type name may describe. A longer one counts as an unknown type, so that a stored type name
+/// cannot make the `quorate` command hang.
 const ARRAY_MAX: usize = 1 << 20;
 
 enum TypeNode {
@@ -30,7 +31,7 @@ enum TypeNode {
     Bytes(usize),
 }
 
-/// The JSON conversions of a scalar type.
+/// The functions that convert values of one scalar type to and from JSON.
 struct Scalar {
     decode: fn(Decoder<'_, '_>) -> Result<Json, DecodeError>,
     /// Parses a text and encodes the value. Returns false if the text is not a value of the type.

@@ -26,11 +26,14 @@ use std::sync::{Arc, Weak};
 use std::task::{Poll, Wake, Waker};
 use std::time::Duration;
 
-/// The pause before the next round, if a newer state was durable and could not be read yet, as during a rewind.
+/// How long the watch thread waits before it tries again, if a newer state was durable but could not be read yet, as
+/// during a rewind.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
-/// After a round, the thread sleeps as long as the round took, up to this limit, to leave the CPU to commits.
+/// After each round of advancing the watches, the watch thread sleeps as long as the round took, up to this limit, to
+/// leave the CPU to commits.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
-/// After a round that affected no watch, the thread sleeps for this multiple of the round's duration.
+/// If the commits that it has just checked affected no watch, the watch thread sleeps this many times as long as the
+/// check took.
 const IDLE_PAUSE_FACTOR: u32 = 16;
 
 /// Lets a thread sleep until a waker wakes it.
@@ -45,7 +48,8 @@ impl Wake for ThreadWaker {
 /// The watches of one store or member.
 pub(crate) struct WatchHub {
     pub(super) feed: Feed,
-    /// Locked for a whole round, so the methods of a watch never take this lock.
+    /// The watches that have caught up and advance together. The watch thread holds this lock for a whole round of
+    /// advancing the watches, so the methods of a watch never take it.
     group: Mutex<WatchGroup<Weak<SharedWatch>>>,
     /// The state that the group of caught-up watches has reached, unless the group is empty. It advances only after the
     /// watches that the newer state affects have left the group.
@@ -64,9 +68,10 @@ pub(crate) struct WatchHub {
 struct HubState {
     /// The number of watches.
     count: usize,
-    /// The watches that have their own position.
+    /// The watches that are advanced individually, because they are not in the group of caught-up watches.
     single: BTreeMap<u64, Weak<SharedWatch>>,
-    /// The watches that were dropped since the last round, and may still be in the group.
+    /// The watches that were dropped since the watch thread's last round, and that it may still have to remove from the
+    /// group of caught-up watches.
     dropped: Vec<u64>,
     next: u64,
     has_thread: bool,
@@ -85,7 +90,8 @@ pub(super) struct SharedWatch {
     pub hub: Arc<WatchHub>,
     number: u64,
     watched: Watched,
-    /// `None` while the watch follows the group. The lock is held during disk reads, so a future never takes it.
+    /// How far the watch has advanced on its own. `None` while it is in the group of caught-up watches. This lock is
+    /// held during disk reads, so a future never takes it.
     position: Mutex<Option<WatchPosition>>,
     inbox: Mutex<Inbox>,
 }
@@ -94,7 +100,7 @@ struct Inbox {
     unread: Unread,
     /// An error to return after the unread changes.
     error: Option<StoreError>,
-    /// Set by an error. The thread retries the watch only when its user waits again.
+    /// Whether the watch has hit an error. The watch thread then retries it only when its user waits again.
     is_paused: bool,
     /// Whether the watch advances with the group of caught-up watches. If so, it has no position of its own, and
     /// `unread` has all its pending changes up to the group's state.
@@ -166,7 +172,7 @@ impl WatchHub {
         }
     }
 
-    /// Whether any watch is left. If not, the thread must end.
+    /// Whether any watch is left. If not, the watch thread must end.
     fn keeps_thread(&self) -> bool {
         let mut group = self.group.lock();
         let mut state = self.state.lock();
@@ -188,7 +194,8 @@ impl WatchHub {
 
     fn run(&self) {
         let waker = Waker::from(self.sleeper.clone());
-        // Wake up in time for a round to give the watches a new view, before the old one is revoked for its age.
+        // The watch thread must wake up in time to give the watches a new view, before their old view is revoked for
+        // its age.
         let sleep_max = (self.feed.view_time() / 4).clamp(RETRY_DELAY, NEVER);
         let mut last = None;
         let mut has_slept = true;
@@ -209,7 +216,8 @@ impl WatchHub {
         }
     }
 
-    /// Advances the group, and then each watch that has its own position.
+    /// Runs one round of the watch thread: advances the group of caught-up watches to the newest state, and then each
+    /// watch outside that group.
     fn round(&self) -> RoundEnd {
         let mut group = self.group.lock();
         *self.last_base.lock() = Weak::new();
@@ -243,7 +251,8 @@ impl WatchHub {
         RoundEnd { seen: any_can_advance.then_some(seen), was_idle: single.is_empty() }
     }
 
-    /// Advances the group to the round's state. The affected watches stay behind, and get their own positions.
+    /// Advances the group of caught-up watches to the newest state. Watches whose keys may have changed leave the
+    /// group, and are then advanced individually.
     fn move_group(&self, group: &mut WatchGroup<Weak<SharedWatch>>, round: &mut WatchRound<'_>) {
         let Some(old) = self.group_state.lock().clone() else { return };
         let mut affected = Vec::new();
@@ -260,8 +269,8 @@ impl WatchHub {
         };
         let new = panics::caught(compare).ok().and_then(Result::ok);
         if new.is_none() {
-            // Take all watches out of the group. Each then hits the error by itself, and recovers from it or reports
-            // it.
+            // Comparing the states has failed, so take all watches out of the group that advances together. Each watch
+            // then hits the error by itself, and recovers from it or reports it.
             group.take_all(&mut affected);
         }
         for watch in affected.iter().filter_map(Weak::upgrade) {
@@ -270,7 +279,8 @@ impl WatchHub {
         self.set_group_state(if group.is_empty() { None } else { new });
     }
 
-    /// The counts of individual steps and of group lookups, once all watches follow the group and it has reached `lsn`.
+    /// For tests: how often a watch was advanced individually, and how many lookups the group of caught-up watches
+    /// made. None until all watches are in that group and it has reached `lsn`.
     #[cfg(test)]
     pub(super) fn work_at(&self, lsn: Lsn) -> Option<(usize, usize)> {
         let group = self.group.lock();
@@ -287,14 +297,16 @@ impl Inbox {
 }
 
 impl SharedWatch {
-    /// Locks the inbox, after updating it with the group's progress.
+    /// Locks the watch's queue of unread changes. If the watch is in the group of caught-up watches, first records how
+    /// far that group has advanced.
     fn inbox(&self) -> MutexGuard<'_, Inbox> {
         let mut inbox = self.inbox.lock();
         self.note_group_state(&mut inbox);
         inbox
     }
 
-    /// If the watch follows the group, records the group's progress in the inbox and returns the group's state.
+    /// If the watch is in the group of caught-up watches, records in `inbox` how far that group has advanced, and
+    /// returns the state that it has reached.
     fn note_group_state(&self, inbox: &mut Inbox) -> Option<Arc<ReadTxn>> {
         if !inbox.follows_group {
             return None;
@@ -304,7 +316,8 @@ impl SharedWatch {
         Some(state)
     }
 
-    /// If the watch follows the group, gives it its own position at the group's state.
+    /// Takes the watch out of the group of caught-up watches, if it is in it. The watch continues on its own from the
+    /// state that the group has reached.
     fn leave_group(self: &Arc<Self>, position: &mut Option<WatchPosition>) {
         let mut inbox = self.inbox.lock();
         let Some(state) = self.note_group_state(&mut inbox) else { return };
@@ -321,7 +334,8 @@ impl SharedWatch {
         if state.lsn() != own.lsn() || self.inbox.lock().is_paused {
             return;
         }
-        // After an error the watch keeps its position, and its next step reports the error.
+        // If the watch cannot join the group of caught-up watches, it stays on its own, and reports the error when it
+        // is next advanced.
         if group.add(self.number, &self.watched, Arc::downgrade(self), &state).is_ok() {
             self.hub.set_group_state(Some(state));
             self.inbox.lock().follows_group = true;
@@ -344,8 +358,9 @@ impl SharedWatch {
         self.advance(&mut position, &mut round);
     }
 
-    /// Advances the watch to the newest state of this round, collecting changes while its inbox has space. May read
-    /// from disk. Returns false if the watch cannot continue until its user has taken changes or an error.
+    /// Advances the watch to the newest state that the watch thread knows, collecting changes while there is space to
+    /// queue them for the user. May read from disk. Returns false if the watch cannot continue until its user has taken
+    /// changes or an error.
     fn advance(&self, position: &mut Option<WatchPosition>, round: &mut WatchRound<'_>) -> bool {
         let Some(position) = position else { return true };
         loop {
@@ -358,7 +373,7 @@ impl SharedWatch {
             let was_within_step = position.is_within_step();
             let step = position.step(round, free_space);
             let is_caught_up = !was_within_step && !position.is_within_step();
-            // If the store has ended, deliver its last changes before the error.
+            // If the store has ended, give the watch its remaining changes first, and only then the error that says so.
             let end = round.feed_end().filter(|_| is_caught_up);
             self.deliver(|inbox| match step {
                 Ok(step) => {
@@ -375,7 +390,8 @@ impl SharedWatch {
         }
     }
 
-    /// Updates the inbox, and wakes the user if a batch or an error is ready.
+    /// Applies `change` to the watch's queue of unread changes, and wakes the watch's user if a batch or an error is
+    /// ready.
     fn deliver(&self, change: impl FnOnce(&mut Inbox)) {
         let mut inbox = self.inbox.lock();
         change(&mut inbox);
@@ -383,7 +399,7 @@ impl SharedWatch {
         let waker = if is_ready { inbox.waker.take() } else { None };
         drop(inbox);
         if let Some(waker) = waker {
-            // The waker is an executor's code. Its panic must not end the thread.
+            // The waker is code of the user's async executor. If it panics, the watch thread must not end.
             drop(catch_unwind(AssertUnwindSafe(|| waker.wake())));
         }
     }

@@ -54,7 +54,8 @@ pub struct Watch<K, V> {
     watched: Watched,
     /// A batch that could not be decoded. The next poll retries it, so that no batch is skipped.
     undecoded: Option<EncodedBatch>,
-    /// All changes up to this LSN were returned to the user. The subscription may know a later LSN.
+    /// All changes up to this LSN were returned to the watch's user. The watch thread may already have advanced the
+    /// watch further.
     reported: Lsn,
     types: PhantomData<fn() -> (K, V)>,
 }

@@ -11,7 +11,7 @@ use crate::volume::feed::{Feed, FeedEnd};
 use crate::volume::history::Point;
 use std::sync::Arc;
 
-/// How many times a step is retried if one of its views is revoked or closed while it runs.
+/// How many times a watch retries looking for changes if one of its views is revoked or closed meanwhile.
 const RETRIES: usize = 3;
 
 /// The table and the range of keys that a watch covers.
@@ -26,7 +26,7 @@ pub(super) struct Watched {
 /// watches advance between the same two states.
 pub(super) struct WatchRound<'f> {
     feed: &'f Feed,
-    /// Whether the feed could still deliver newer states, checked before `newest` is read.
+    /// Whether the writer or member could still provide newer states. This is checked before `newest` is read.
     was_live: bool,
     newest: Option<Arc<ReadTxn>>,
     compared: Vec<Comparison>,
@@ -37,7 +37,8 @@ impl<'f> WatchRound<'f> {
         WatchRound { feed, was_live: feed.check_live().is_ok(), newest: None, compared: Vec::new() }
     }
 
-    /// The error to give a watch that has caught up, if the feed of new states had ended before this round.
+    /// The error for a watch that has no changes left to report, if the writer or member had stopped providing new
+    /// states before this round of the watch thread.
     pub fn feed_end(&self) -> Option<StoreError> {
         if self.was_live { None } else { self.feed.check_live().err().map(StoreError::from) }
     }
@@ -66,7 +67,7 @@ impl<'f> WatchRound<'f> {
 
 pub(super) struct WatchPosition {
     watched: Watched,
-    /// All changes up to this state were found.
+    /// The state up to which the watch has found all changes.
     base: Arc<ReadTxn>,
     /// The unfinished advance to a newer state, if its changes did not fit into one step.
     rest: Option<RestOfStep>,
@@ -83,7 +84,8 @@ struct RestOfStep {
 /// The changes that one step of a watch has found.
 pub(super) struct WatchStep {
     pub changes: Vec<EncodedChange>,
-    /// The LSN that the watch has reached, or `None` if more changes remain before the target state.
+    /// The LSN that the watch has reached, or `None` if it has found only some of the changes up to the state that it
+    /// is advancing to.
     pub reached: Option<Lsn>,
 }
 
@@ -102,8 +104,8 @@ pub(super) fn state_at(feed: &Feed, point: &Point) -> Result<ReadTxn, StoreError
     let Point::Lsn(since) = *point else { return state };
     match state {
         Err(e) if is_gone(&e) => Err(StoreError::ChangesGone { since }),
-        // The log has lost the requested state. If the watch started from the state before it, the user would keep
-        // changes that the volume has lost.
+        // The log has lost the state from which the watch should start. Starting from the state before it would be
+        // wrong: the user would keep changes that the volume has lost.
         Ok(below) if below.snapshot().view.state().reads().pages.reader.history().is_skipped(since) => {
             Err(StoreError::ChangesGone { since })
         }
@@ -146,7 +148,7 @@ impl WatchPosition {
         self.rest.is_some()
     }
 
-    /// Finds the next changes, until they fill `free_space` bytes. An error leaves the position unchanged.
+    /// Finds the watch's next changes, up to `free_space` bytes of them. After an error the watch has not advanced.
     pub fn step(&mut self, round: &mut WatchRound<'_>, free_space: usize) -> Result<WatchStep, StoreError> {
         let mut retries = 0;
         loop {
@@ -164,7 +166,8 @@ impl WatchPosition {
             }
             retries += 1;
             *round = WatchRound::new(round.feed);
-            // Asking for the newest view updates a member that has stopped writing, which older states also require.
+            // Asking for the newest view brings a member up to date after it has stopped writing. Reopening older
+            // states needs that too.
             drop(round.feed.newest());
             self.base = renewed(round.feed, &self.base)?;
             if let Some(rest) = &mut self.rest {

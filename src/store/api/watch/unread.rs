@@ -18,17 +18,17 @@ pub(super) type ValuesByKey = BTreeMap<Vec<u8>, (Option<Bytes>, Option<Bytes>)>;
 pub(super) struct Unread {
     changes: ValuesByKey,
     bytes: usize,
-    /// All changes up to this LSN were added.
+    /// The watch has found all changes up to this LSN.
     found: Lsn,
-    /// Whether some, but not all, changes after the LSN `found` have been added too.
+    /// Whether the watch has also found some, but not all, of the changes after the LSN `found`.
     is_partial: bool,
-    /// All changes up to this LSN were taken by the user.
+    /// The watch's user has taken all changes up to this LSN.
     taken: Lsn,
     /// The last batch that was taken was partial, so another one must follow, even an empty one.
     owes_rest: bool,
 }
 
-/// Changes that were taken together.
+/// A batch of changes, still encoded, that a watch's user takes at once.
 pub(super) struct EncodedBatch {
     pub changes: ValuesByKey,
     pub lsn: Lsn,
@@ -44,7 +44,7 @@ impl Unread {
         Unread { changes: BTreeMap::new(), bytes: 0, found: lsn, is_partial: false, taken: lsn, owes_rest: false }
     }
 
-    /// The bytes that can still be added.
+    /// How many more bytes of changes the watch may collect before its user must take some.
     pub fn free_space(&self) -> usize {
         UNREAD_MAX.saturating_sub(self.bytes)
     }
@@ -89,7 +89,8 @@ impl Unread {
         }
         self.bytes = 0;
         self.owes_rest = self.is_partial;
-        // A partial batch does not advance the LSN, because the user's copy then matches no state.
+        // A batch with only part of the changes does not advance the reported LSN: after applying it, the user's copy
+        // of the table matches no state of the volume.
         if !self.is_partial {
             self.taken = self.found;
         }

@@ -11,12 +11,13 @@ use crate::store::tree::diff::KeySpan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-/// Above this many changed keys per watch of a table, it is cheaper for each watch to compare its own range.
+/// If a table has more than this many changed keys per watch on it, it is cheaper for each watch to compare its own key
+/// range than to look up the watches for every key.
 const KEYS_PER_WATCH: usize = 64;
 
 /// The watches on one table name.
 struct WatchedTable {
-    /// The number of the table that has this name in the group's state.
+    /// The number of the table that has this name, in the state that the group of caught-up watches has reached.
     number: Option<u32>,
     ranges: RangeIndex,
     watches: BTreeSet<u64>,
@@ -27,7 +28,7 @@ pub(super) struct WatchGroup<H> {
     members: BTreeMap<u64, (Watched, H)>,
     tables: BTreeMap<String, WatchedTable>,
     names: BTreeMap<u32, String>,
-    /// How many tables and keys were looked up.
+    /// For tests: how many changed tables and keys were looked up to find the watches that they affect.
     #[cfg(test)]
     pub lookups: usize,
 }
@@ -47,7 +48,8 @@ impl<H> WatchGroup<H> {
         self.members.is_empty()
     }
 
-    /// Adds a watch that has reached the group's state, unless it is already in the group.
+    /// Adds a watch to this group of caught-up watches, unless it is already in it. The watch must have reached the
+    /// same state as the group.
     pub fn add(&mut self, number: u64, watched: &Watched, handle: H, state: &ReadTxn) -> Result<(), StoreError> {
         if self.members.contains_key(&number) {
             return Ok(());
@@ -101,8 +103,8 @@ impl<H> WatchGroup<H> {
         Ok(())
     }
 
-    /// Moves the watches whose ranges contain a changed key of a table into `taken`. Returns `Break` if the table's
-    /// remaining watches must also compare their own ranges.
+    /// Moves the watches whose key ranges contain a changed key of a table into `taken`. Returns `Break` if it gave up
+    /// early, so that the table's remaining watches may be affected too.
     fn take_by_keys(
         &mut self,
         comparison: &mut Comparison,

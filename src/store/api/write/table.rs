@@ -123,8 +123,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         let written = self.txn.begin_staging().and_then(|mut staged| Ok((staged.contents(&value[..])?, staged)));
         match written {
             Ok((blocks, staged)) => self.set_staged(key, staged, blocks),
-            // The transaction's view pins all log freed since it began. Keep the value in memory for the commit, which
-            // has no view and can use that space.
+            // The volume is too full to stage the value while this transaction's view pins the log freed since it
+            // began. Keep the value in memory instead: the commit drops the view, and can then use that space.
             Err(full) if full.is_full() && self.volume().cleaner().views_hold_log() => {
                 self.set(key, Some(Stored::Inline(value))).map_err(|_| full)
             }
@@ -132,10 +132,12 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         }
     }
 
-    /// Begins to stage pages for data of unknown size that cannot be written a second time.
+    /// Begins to stage pages for data of unknown size. If space is short, reclaims it first, because the data's source
+    /// cannot be read again for a retry.
     pub(in crate::store) fn begin_staging(&mut self) -> Result<StagedPages, StoreError> {
         let txn = self.txn;
-        // After a load, renewing the view would free nothing, because the loaded tree holds its own view.
+        // Skip reclaiming if the transaction has bulk-loaded a table. The loaded tree holds a view of its own, so
+        // moving the transaction to a newer view would free nothing.
         if txn.loaded.lock().is_none() {
             txn.store.inner.stager.reclaim_if_short(|| {
                 if let Some(newest) = txn.renew_view() {
@@ -389,8 +391,9 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         };
         self.note_all_read();
         let mut staged = self.begin_staging()?;
-        // If the transaction has changed the table, or the table still has entries outside its tree, all its current
-        // entries go through the load too, and the old tree is not reused.
+        // The bulk load can merge with the table's old tree only if that tree has all of the table's entries. If the
+        // transaction has changed the table, or entries are still outside the tree, feed all current entries through
+        // the load instead.
         let is_unchanged = self.changes_mut().is_empty() && self.merge_buffered()?;
         let mut load = Load::new(self.volume().clone(), &mut staged, number);
         if !is_unchanged {
@@ -429,8 +432,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         *self.txn.loaded.lock() = Some(pages.clone());
         self.txn.keep(staged);
 
-        // The commit frees the old tree if the catalog refers to it. Otherwise, or if the tree's long values live on in
-        // the new tree, add it to the transaction's unused parts here.
+        // The commit frees the table's old tree by itself if the catalog refers to it. List the tree for freeing here
+        // if the catalog does not, or if its long values must be spared because the new tree has taken them over.
         let was_in_catalog = self.entry.as_ref().is_some_and(|entry| self.txn.was_in_catalog(entry.root));
         let replaced = match self.stored {
             Some(table) if is_unchanged => Some(Part::TreeAlone(table.tree.root)),

@@ -38,7 +38,7 @@ fn explain(error: &postcard::Error) -> String {
 }
 
 struct ReadAllowance {
-    /// How many more elements may be read.
+    /// How many more elements the deserializer may read before it fails.
     parts: Cell<u64>,
     /// The message of the limit that stopped the read. It is kept here because postcard's errors drop their text.
     exceeded: Cell<Option<&'static str>>,
@@ -180,7 +180,7 @@ impl<'de, X: SeqAccess<'de>> SeqAccess<'de> for Bounded<'_, X> {
     }
 }
 
-/// Maps give no size hint, because postcard would pass on any length that the input claims.
+/// Gives no size hint for a map, because postcard's hint is whatever length the input claims, however large.
 impl<'de, X: MapAccess<'de>> MapAccess<'de> for Bounded<'_, X> {
     type Error = X::Error;
 
