@@ -50,11 +50,11 @@ pub(crate) struct ReadOnlyVolume {
     recovered: Recovered,
     /// No later open can drop log below this address (I27: see the protocol page).
     settled: Lsn,
-    /// The newest state that is shown: `settled`, or the end of the log.
+    /// The newest state that this reader shows: `settled`, or the end of the log.
     shown: Lsn,
-    /// No later open can choose another decision.
+    /// True if no later opener can choose a different epoch history.
     decision_settled: bool,
-    /// The limit on the epochs that a manifest lists: see [`outcome`].
+    /// The maximum number of epochs that a manifest lists. Commits of older epochs may have an unknown [`outcome`].
     epochs_told: usize,
     /// The past states that the volume retains, as of the LSN `shown`.
     past: Retention,
@@ -64,8 +64,8 @@ pub(crate) struct ReadOnlyVolume {
     missing: [Gaps; SLOTS],
     /// The first address in the gaps that cannot be read.
     lost_at: OnceLock<Option<Lsn>>,
-    /// A separate page index for the end of the log, if a manifest lies between the settled state and that end.
-    /// Otherwise one index serves both states.
+    /// A separate `PageIndex` for reading at the end of the log. It is needed only if a manifest lies between the
+    /// settled state and that end.
     visible_map: Option<Arc<PageIndex>>,
 }
 
@@ -79,7 +79,7 @@ enum ReaderSlots {
     Simulated(SequentialSlots),
 }
 
-/// Slots that the calling thread reads one after the other.
+/// Simulated slots, which the calling thread reads one after the other.
 struct SequentialSlots(SlotDirs);
 
 impl Fleet for SequentialSlots {
@@ -150,7 +150,8 @@ pub(crate) fn open_with_root_keys(
             Ok(recovered) => break recovered,
             // A writer has claimed an epoch while the superblocks were read.
             Err(_) if claims != before && tries < TRIES => before = claims,
-            // A writer claimed its epoch earlier, and wrote its decision and records after the superblocks were read.
+            // Retry: a writer that had already claimed its epoch wrote its decision and records after the superblocks
+            // were read.
             Err(OpenError::UnknownEpoch { .. }) if tries < TRIES => (),
             Err(e)
                 if options.rescue
@@ -362,7 +363,7 @@ impl ReadOnlyVolume {
         find(&StateFinder { reader: &self.reads.pages.reader, history, past, durable: self.shown })
     }
 
-    /// A view of a past state that was found by [`with_state_finder`](ReadOnlyVolume::look_back).
+    /// A view of a past state that was found by [`with_state_finder`](ReadOnlyVolume::with_state_finder).
     pub(crate) fn view_of(&self, map: PageIndex, at: Lsn) -> ReadPoint {
         self.reads.view_of(Arc::new(map), at, Duration::ZERO)
     }
@@ -490,7 +491,7 @@ impl ReadOnlyVolume {
         self.recovered.survey.newest_superblock().map_or(0, |superblock| superblock.scrub.begun_us)
     }
 
-    /// Records a condition that `verify` found in the AZs, or clears it if there is no `cause`.
+    /// Records a condition that `verify` found in a side file in the AZs, or clears it if there is no `cause`.
     pub fn record_finding(&self, kind: ConditionKind, cause: Option<String>) -> Result<(), OpenError> {
         let Some((_, azs)) = self.real_slots() else { return Ok(()) };
         condition_files::set(&azs.only(self.recovered.survey.ours()), kind, cause)

@@ -1,5 +1,5 @@
 //! One simulated run: its state, and the choice of its next step. The steps are in `clients`, `openers`,
-//! `fault_injection`, `past_states` and `repair`; the end of the run, without faults, is in `liveness`.
+//! `fault_injection`, `past_states` and `repair`; the end of the run, without faults, is in `convergence`.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId, format};

@@ -45,12 +45,13 @@ pub struct Manifest {
     pub redo: Lsn,
     /// The lowest page id that was never allocated.
     pub next_page: u64,
-    /// The number of pages, without changes that only runs hold.
+    /// The number of pages in the page table's leaves. Page table changes that are not yet written to a leaf do not
+    /// count.
     pub pages: u64,
     /// The epochs, the open one last: all, or those that [`FreedRanges::listed_epochs`] chose.
     pub history: Vec<EpochEntry>,
     pub root: TableRoot,
-    /// The parts of the log that are not read again.
+    /// The ranges of the log that are freed, and thus never read again.
     pub freed: FreedRanges,
     /// When the checkpoint began, by the wall clock: microseconds since 1970.
     pub wall_us: u64,
@@ -58,8 +59,9 @@ pub struct Manifest {
     pub age_us: u64,
     /// The LSN of the past state to which this manifest rewinds the volume; 0 for an ordinary checkpoint.
     pub rewound: Lsn,
-    /// The retained states, without this checkpoint as a base. A pin whose base is this checkpoint has 0 for the base's
-    /// address, which is known only once the manifest is appended: see [`Manifest::past_at`].
+    /// The retained past states. This checkpoint is not yet among those from which they are rebuilt. A pinned state
+    /// that is rebuilt from it has 0 for its address, which is known only once the manifest is appended: see
+    /// [`Manifest::past_at`].
     pub past: Retention,
     /// The chosen form of cold log, used only as the default for a restore or a new standby. `Manifest::to_record`
     /// stores it, and `Manifest::encode` does not.
@@ -129,7 +131,7 @@ impl Manifest {
             next_page: raw.next_page.get(),
             pages: raw.pages.get(),
             history,
-            // The reader fills in the pending changes from the runs.
+            // The page table changes that no leaf has yet are loaded later, from the records listed in `runs`.
             root: TableRoot { top: lsns(top), runs: lsns(runs), ..TableRoot::default() },
             freed,
             wall_us: raw.wall_us.get(),
@@ -140,7 +142,8 @@ impl Manifest {
         })
     }
 
-    /// The retained states, with this checkpoint as the newest base. `lsn` is the address of this manifest.
+    /// The retained past states, with this checkpoint added as the newest one from which they are rebuilt. `lsn` is the
+    /// address of this manifest.
     pub fn past_at(&self, lsn: Lsn) -> Retention {
         let (lowest_stamp, highest_stamp) = NO_STAMPS;
         let redo = self.redo;

@@ -19,7 +19,7 @@ impl PageEntry {
         PageEntry(lsn.0 | u64::from(depth.min(ENTRY_DEPTH_MAX)))
     }
 
-    /// The entry as a leaf stores it.
+    /// The entry in the form in which a page table leaf stores it.
     pub fn raw(self) -> u64 {
         self.0
     }
@@ -37,7 +37,8 @@ impl PageEntry {
         Lsn(self.0 & !7)
     }
 
-    /// The number of deltas above the image: exact below [`ENTRY_DEPTH_MAX`], else a lower bound.
+    /// The number of deltas since the page's last image. It is exact below [`ENTRY_DEPTH_MAX`], and otherwise a lower
+    /// bound.
     pub fn depth(self) -> u8 {
         (self.0 & 7) as u8
     }

@@ -12,57 +12,58 @@ use zerocopy::{FromBytes, IntoBytes};
 
 pub use crate::engine::checkpoint::page_entry::{ENTRY_DEPTH_MAX, FANOUT, PageEntry};
 
-/// The maximum number of upper nodes, which is enough to cover all page ids.
+/// The maximum number of page table nodes above the leaves, which is enough to cover all page ids.
 pub const TOP_MAX: u64 = PageId::LIMIT / FANOUT / FANOUT;
-/// The level that marks a table record as part of a run. Leaves have level 0 and upper nodes level 1.
+/// The level that marks a page table record as a list of changes (part of a run) and not as a node. Leaves have level 0
+/// and upper nodes level 1.
 pub const RUN_LEVEL: u8 = 2;
 
 /// The page table of one checkpoint: the addresses of its upper nodes, and the changes that no leaf has yet.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TableRoot {
-    /// The upper nodes, by `page / FANOUT^2`.
+    /// The page table's upper nodes (those above the leaves), indexed by `page / FANOUT^2`.
     pub top: Vec<Lsn>,
-    /// The addresses of the runs' records, in the order in which they were written.
+    /// The addresses of the records that list page table changes (runs), in the order in which they were written.
     pub runs: Vec<Lsn>,
     /// The page table changes that checkpoints have logged in compact lists (runs), and not yet written to a leaf.
     pub pending: PendingChanges,
 }
 
 impl TableRoot {
-    /// The address of the upper node that covers `page`, if that node exists.
+    /// The address of the page table's upper node that covers `page`, if that node exists.
     pub fn upper(&self, page: PageId) -> Option<Lsn> {
         self.top.get((page.0 / FANOUT / FANOUT) as usize).copied().filter(|l| !l.is_none())
     }
 }
 
-/// The index of a page's leaf in its upper node.
+/// The position of the page table leaf for `page` within the node above that leaf.
 pub fn in_upper(page: PageId) -> usize {
     (page.0 / FANOUT % FANOUT) as usize
 }
 
-/// The index of a page in its leaf.
+/// The position of a page's entry within its leaf of the page table.
 pub fn in_leaf(page: PageId) -> usize {
     (page.0 % FANOUT) as usize
 }
 
-/// One entry of a node's payload. Trailing empty entries are not stored, and read as 0.
+/// One entry from the payload of a page table node. Trailing empty entries are not stored, and read as 0.
 pub fn entry(node: &[u8], index: usize) -> u64 {
     <[U64]>::ref_from_bytes(node).ok().and_then(|n| n.get(index)).map_or(0, |e| e.get())
 }
 
-/// All stored entries of a node's payload.
+/// All entries that are stored in the payload of a page table node.
 pub fn numbers(node: &[u8]) -> Vec<u64> {
     <[U64]>::ref_from_bytes(node).map(|n| n.iter().map(|e| e.get()).collect()).unwrap_or_default()
 }
 
-/// Encodes entries as a node's payload, without trailing zeros.
+/// Encodes entries as the payload of a page table node, without trailing zeros.
 pub fn payload(numbers: &[u64]) -> Bytes {
     let len = numbers.iter().rposition(|&n| n != 0).map_or(0, |i| i + 1);
     let raw: Vec<U64> = numbers[..len].iter().map(|&n| U64::new(n)).collect();
     Bytes::copy_from_slice(raw.as_bytes())
 }
 
-/// True if a payload has the length of a node: whole entries, and no more than [`FANOUT`].
+/// True if a payload has a valid length for a page table node: whole entries, and no more than [`FANOUT`].
 pub fn is_node(payload: &[u8]) -> bool {
     payload.len().is_multiple_of(8) && payload.len() as u64 <= FANOUT * 8
 }

@@ -7,48 +7,50 @@ use crate::engine::checkpoint::page_entry::{FANOUT, PageEntry};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Bytes of a full leaf.
+/// The size of a full leaf of the page table, in bytes.
 const LEAF_BYTES: u64 = FANOUT * 8;
-/// A leaf is written if that costs at most this many bytes of log per change in the leaf.
+/// A checkpoint writes a page table leaf if that costs at most this many bytes of log per change in the leaf.
 const LEAF_BYTES_PER_CHANGE: u64 = 32;
-/// Bytes of memory per leaf with pending changes, in addition to the changes themselves.
+/// The memory overhead, in bytes, of each page table leaf that has pending changes.
 const LEAF_OVERHEAD: u64 = 80;
-/// The number of low bits of a packed change that hold its entry, as a distance from the lowest entry among the leaf's
-/// changes. The high bits hold the page's index in the leaf.
+/// A page table change is packed into one word. This many low bits hold the new entry, as its distance from the lowest
+/// entry among the changes of the same leaf. The high bits hold the page's index in the leaf.
 const DISTANCE_BITS: u32 = 53;
 /// The special value that a packed page table change has, in place of its address offset, if the page was freed.
 const FREED_PAGE: u64 = (1 << DISTANCE_BITS) - 1;
-/// The number of changes per record of a run. That makes about 64 KiB, so the next commit does not wait long.
+/// The number of page table changes in one record. That makes about 64 KiB, so the next commit does not wait long.
 const PART_CHANGES: usize = 8 << 10;
-/// The maximum number of run records in a manifest. A checkpoint that would need more than half as many rewrites all
-/// pending changes as one new run.
+/// The maximum number of records with page table changes (run records) that a manifest lists. A checkpoint that would
+/// need more than half as many logs all pending changes again as one new run.
 pub const RUNS_MAX: usize = 4096;
 
-/// The pending changes by leaf. A clone is cheap, because it shares the leaves that do not change.
+/// The page table changes that are not yet written to a leaf, grouped by leaf. Cloning is cheap, because clones share
+/// the unchanged leaves.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct PendingChanges {
     leaves: BTreeMap<u64, PackedChanges>,
     changes: u64,
 }
 
-/// The changes of one leaf: first its lowest entry, then one word for each change, in order of page.
+/// The packed changes of one page table leaf: first the lowest of the new entries, then one word for each change, in
+/// order of page.
 type PackedChanges = Arc<[u64]>;
 
-/// A page and its new entry, which is empty if the page was freed.
+/// A page and its new page table entry, which is empty if the page was freed.
 pub type EntryChange = (PageId, PageEntry);
 
 impl PendingChanges {
-    /// The leaves in `[from, to)` that have pending changes.
+    /// The page table leaves in `[from, to)` that have changes not yet written to them.
     pub fn leaves(&self, from: u64, to: u64) -> impl Iterator<Item = u64> + '_ {
         self.leaves.range(from..to).map(|(leaf, _)| *leaf)
     }
 
-    /// One more than the highest leaf that has pending changes.
+    /// One more than the number of the highest page table leaf that has pending changes.
     pub fn leaves_end(&self) -> u64 {
         self.leaves.last_key_value().map_or(0, |(leaf, _)| leaf + 1)
     }
 
-    /// The pending entry of a page.
+    /// The page's new page table entry, if it has one that is not yet written to a leaf.
     pub fn get(&self, page: PageId) -> Option<PageEntry> {
         let packed = self.leaves.get(&(page.0 / FANOUT))?;
         let index = (page.0 % FANOUT) as usize;
@@ -57,13 +59,13 @@ impl PendingChanges {
         Some(unpack_change(packed, words[at]).1)
     }
 
-    /// The pending entries of a leaf, with their indexes in it.
+    /// The entries that are not yet written to a page table leaf, each with its index in that leaf.
     pub fn in_leaf(&self, leaf: u64) -> impl Iterator<Item = (usize, PageEntry)> + '_ {
         let packed = self.leaves.get(&leaf);
         packed.into_iter().flat_map(|p| p[1..].iter().map(move |word| unpack_change(p, *word)))
     }
 
-    /// All pending changes, in order of page.
+    /// All page table changes that are not yet written to a leaf, in order of page.
     pub fn all(&self) -> impl Iterator<Item = EntryChange> + '_ {
         let of_leaf = |(leaf, p): (&u64, _)| (*leaf, p);
         self.leaves.iter().map(of_leaf).flat_map(|(leaf, packed): (u64, &PackedChanges)| {
@@ -74,18 +76,18 @@ impl PendingChanges {
         })
     }
 
-    /// The number of pending changes.
+    /// The number of page table changes that are not yet written to a leaf.
     pub fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// The memory that the pending changes use, in bytes.
+    /// The bytes of memory used by the page table changes that are not yet written to a leaf.
     pub fn bytes(&self) -> u64 {
         memory(self.leaves.len() as u64, self.changes)
     }
 
-    /// Adds newer changes of one leaf. Returns false, and adds nothing, if their addresses lie too far apart to be
-    /// packed: then the leaf must be written.
+    /// Adds newer changes of one page table leaf. Returns false, and adds nothing, if their addresses lie too far apart
+    /// to be packed: then the leaf must be written.
     fn add(&mut self, leaf: u64, changes: &[EntryChange]) -> bool {
         let mut all: BTreeMap<usize, PageEntry> = self.in_leaf(leaf).collect();
         let before = all.len();
@@ -96,9 +98,9 @@ impl PendingChanges {
         true
     }
 
-    /// Adds the changes of a run's record at `at`. Records are loaded in the order in which they were written.
-    /// `leaf_at` returns the address of a leaf; changes of a leaf that was written after the record are skipped,
-    /// because the leaf has them.
+    /// Adds the page table changes that the record at `at` lists. Records are loaded in the order in which they were
+    /// written. `leaf_at` returns the address of a leaf. If a leaf was written after the record, its changes are
+    /// skipped, because the leaf contains them.
     pub fn load<E>(
         &mut self,
         at: Lsn,
@@ -115,7 +117,7 @@ impl PendingChanges {
         Ok(())
     }
 
-    /// Removes the changes of a leaf that was written with them.
+    /// Drops the pending changes of a page table leaf, because the leaf has been written and contains them.
     fn remove(&mut self, leaf: u64) {
         if let Some(packed) = self.leaves.remove(&leaf) {
             self.changes -= packed.len() as u64 - 1;
@@ -132,11 +134,11 @@ impl std::fmt::Debug for PendingChanges {
 /// The leaves of the page table that a checkpoint writes.
 #[derive(Default)]
 pub struct LeafChoice {
-    /// The leaves to write, in order, each with all its pending changes.
+    /// The page table leaves to write, in order, each with all its pending changes.
     pub leaves: Vec<u64>,
-    /// The changes that are pending afterwards.
+    /// The page table changes that are still in no leaf after this checkpoint.
     pub pending: PendingChanges,
-    /// The new changes that go into a run.
+    /// The new page table changes that this checkpoint logs as a list (a run) instead of writing their leaves.
     pub run: Vec<EntryChange>,
 }
 
@@ -152,7 +154,7 @@ pub fn leaves_to_write(
     write_all_bytes_max: u64,
     memory_bytes_max: u64,
 ) -> LeafChoice {
-    // For each leaf: its new changes, and the count of its new and pending changes.
+    // For each page table leaf: its changes since the last checkpoint, and the number of all its unwritten changes.
     let mut changed: BTreeMap<u64, (&[EntryChange], u64)> = BTreeMap::new();
     for of_leaf in changes.chunk_by(|a, b| a.0.0 / FANOUT == b.0.0 / FANOUT) {
         changed.insert(of_leaf[0].0.0 / FANOUT, (of_leaf, of_leaf.len() as u64));
@@ -193,12 +195,13 @@ pub fn leaves_to_write(
 /// until the remaining changes fit in `memory_bytes_max` bytes of memory. `counts` holds (number of changes, leaf)
 /// pairs.
 fn fullest_leaves(mut counts: Vec<(u64, u64)>, relocating: &[u64], memory_bytes_max: u64) -> Vec<u64> {
-    // All pending changes must fit into the runs that one manifest can list.
+    // All page table changes that stay pending must fit into the records that one manifest can list.
     let memory_bytes_max = memory_bytes_max.min(memory(0, (RUNS_MAX * PART_CHANGES) as u64));
     let mut leaves_left = counts.len() as u64;
     let mut changes_left = counts.iter().map(|(count, _)| count).sum::<u64>();
     counts.sort_unstable_by(|a, b| b.cmp(a));
-    // Relocated leaves come first, because they are written anyway and that frees memory.
+    // Take the leaves that are being relocated first. They are written in any case, and the memory that their changes
+    // free may make it unnecessary to write others.
     let (relocated, others): (Vec<_>, Vec<_>) =
         counts.into_iter().partition(|(_, leaf)| relocating.binary_search(leaf).is_ok());
     let always = relocated.len();
@@ -222,7 +225,7 @@ fn memory(leaves: u64, changes: u64) -> u64 {
     leaves * LEAF_OVERHEAD + changes * 8
 }
 
-/// Packs the changes of one leaf. None if their addresses lie too far apart.
+/// Packs the changes of one page table leaf into one word each. None if their addresses lie too far apart.
 fn pack_changes(changes: &BTreeMap<usize, PageEntry>) -> Option<PackedChanges> {
     let lowest = changes.values().filter(|e| !e.is_empty()).map(|e| e.raw()).min().unwrap_or(0);
     let word = |(index, entry): (&usize, &PageEntry)| {
@@ -233,7 +236,7 @@ fn pack_changes(changes: &BTreeMap<usize, PageEntry>) -> Option<PackedChanges> {
     std::iter::once(Some(lowest)).chain(changes.iter().map(word)).collect()
 }
 
-/// Unpacks one word of `packed` into the page's index in the leaf and its entry.
+/// Unpacks one page table change of `packed` into the page's index in the leaf and its new entry.
 fn unpack_change(packed: &PackedChanges, word: u64) -> (usize, PageEntry) {
     let distance = word & FREED_PAGE;
     let entry = if distance == FREED_PAGE { PageEntry::default() } else { PageEntry::from_raw(packed[0] + distance) };
@@ -242,13 +245,13 @@ fn unpack_change(packed: &PackedChanges, word: u64) -> (usize, PageEntry) {
 
 /// Splits a run (a list of page table changes) into parts that each fit into one record.
 pub fn parts(run: &[EntryChange]) -> std::slice::Chunks<'_, EntryChange> {
-    // A change takes about 7 bytes, and 15 at most.
+    // An encoded page table change takes about 7 bytes, and 15 at most.
     run.chunks(PART_CHANGES)
 }
 
-/// Encodes changes as the payload of a run's record: the count, the lowest entry, and two numbers per change. The first
-/// is the distance from the previous page. The second is the distance from the lowest entry plus 1, or 0 for a freed
-/// page.
+/// Encodes page table changes as the payload of a record: their count, the lowest new entry, and two numbers per
+/// change. The first number is the distance from the previous page id. The second is 1 plus the entry's distance from
+/// the lowest entry, or 0 for a freed page.
 pub fn encode(changes: &[EntryChange]) -> Vec<u8> {
     let lowest = changes.iter().filter(|c| !c.1.is_empty()).map(|c| c.1.raw()).min().unwrap_or(0);
     let mut out = Vec::with_capacity(changes.len() * 7);
@@ -263,7 +266,7 @@ pub fn encode(changes: &[EntryChange]) -> Vec<u8> {
     out
 }
 
-/// Decodes the payload of a run's record. None if it is not valid.
+/// Decodes the payload of a record that lists page table changes. None if it is not valid.
 pub fn decode(mut bytes: &[u8]) -> Option<Vec<EntryChange>> {
     let count = take_number(&mut bytes)?;
     let lowest = take_number(&mut bytes)?;

@@ -37,7 +37,7 @@ impl CheckpointRecord {
     /// A manifest, with the keyring of an encrypted volume.
     pub fn manifest(manifest: &Manifest, keyring: Option<&[u8]>) -> Result<CheckpointRecord, Undecodable> {
         let (fields, payload) = manifest.to_record(keyring);
-        // Pending changes are stored in the runs, not in the manifest.
+        // Page table changes that no leaf has yet are stored in their own records, not in the manifest.
         let mut expected = manifest.clone();
         expected.root.pending = PendingChanges::default();
         let is_same = Manifest::of_record(&fields, &payload) == Some(expected);

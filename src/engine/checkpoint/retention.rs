@@ -15,22 +15,24 @@ use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::quorum::epochs::EpochEntry;
 use std::time::Duration;
 
-/// The maximum number of bases. Beyond that, the older half is thinned out: its states remain, but take longer to
-/// reconstruct.
+/// The maximum number of checkpoints that are kept for rebuilding past states. Beyond that, some of the older half are
+/// dropped. All states remain, but some take longer to rebuild.
 pub const BASES_MAX: usize = 1024;
-/// The maximum number of pins: snapshots, states before rewinds, and forks.
+/// The maximum number of pinned states: snapshots, states kept for undoing a rewind, and states that forks started
+/// from.
 pub const PINS_MAX: usize = 256;
 /// The maximum length of a snapshot's name, in bytes.
 pub const NAME_MAX: usize = 255;
-/// The maximum number of retained ranges. At the limit, cleaning stops.
+/// The maximum number of cleaned ranges of log that are retained for past states. At the limit, cleaning stops.
 pub const RETAINED_MAX: usize = 2048;
 /// How long a rewind can be undone, regardless of the history window.
 pub const UNDO_TIME: Duration = Duration::from_secs(24 * 3600);
-/// Downtime between writers ages the history window by at most half its length or this time, whichever is longer.
+/// Time without a writer counts toward the history window only up to a limit: half the window or this duration,
+/// whichever is longer.
 const DOWNTIME_COUNTED: Duration = Duration::from_secs(60);
 /// The maximum number of rewinds that can be undone.
 const UNDO_MAX: usize = 16;
-/// The (lowest, highest) commit timestamps of a range that has no commits.
+/// The value of (lowest, highest) commit timestamp for a range of log that has no commits.
 pub const NO_STAMPS: (u64, u64) = (u64::MAX, 0);
 
 /// The states that can be restored, and the log that is retained for them.
@@ -40,11 +42,11 @@ pub struct Retention {
     pub window: Window,
     /// True if the byte limit has made the history window shorter than its configured duration.
     pub cut_short: bool,
-    /// The checkpoints of the window, oldest first.
+    /// The checkpoints from which the states in the history window are rebuilt, oldest first.
     pub bases: Vec<RestoreBase>,
     /// Snapshots, states before rewinds, and the states that forks started from.
     pub pins: Vec<Pin>,
-    /// Cleaned ranges that may be needed by a state.
+    /// Cleaned ranges of log that are not freed yet, because a past state may need them.
     pub retained: Vec<RetainedRange>,
 }
 
@@ -61,23 +63,25 @@ pub struct RestoreBase {
     pub wall_us: u64,
     /// When the checkpoint began, by the volume's monotonic clock.
     pub age_us: u64,
-    /// The lowest timestamp of the commits between this base's redo point and the next base's.
+    /// The lowest timestamp of the commits between this checkpoint's redo point and that of the next retained
+    /// checkpoint.
     pub lowest_stamp: u64,
-    /// The highest timestamp of the commits between this base's redo point and the next base's.
+    /// The highest timestamp of the commits between this checkpoint's redo point and that of the next retained
+    /// checkpoint.
     pub highest_stamp: u64,
 }
 
 /// A state that is kept regardless of the history window: a snapshot, the state before a rewind, or a fork's origin.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Pin {
-    /// The snapshot's name; empty for a state before a rewind.
+    /// The snapshot's name; empty for a state that is kept for undoing a rewind.
     pub name: String,
     pub lsn: Lsn,
     pub wall_us: u64,
     pub age_us: u64,
-    /// The address of the manifest of the pin's base.
+    /// The manifest address of the checkpoint from which the pinned state is rebuilt.
     pub base: Lsn,
-    /// The redo point of the pin's base.
+    /// The redo point of the checkpoint from which the pinned state is rebuilt.
     pub redo: Lsn,
 }
 
@@ -91,25 +95,25 @@ pub struct RetainedRange {
 /// Bytes of log that are kept for past states only, counted in one copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RetainedBytes {
-    /// Bytes that the history window needs, and no pin does.
+    /// The bytes of log that the history window needs, and no pinned state (such as a snapshot) does.
     pub window: u64,
-    /// Bytes that pins need.
+    /// The bytes of log that pinned states, such as snapshots, need.
     pub pins: u64,
 }
 
 impl Retention {
-    /// The redo point of the newest listed rewind, or 0.
+    /// The redo point of the newest retained checkpoint that rewound the volume, or 0 if there is none.
     pub fn last_rewind(&self) -> Lsn {
         self.bases.iter().rfind(|base| !base.rewound.is_none()).map_or(Lsn::NONE, |base| base.redo)
     }
 
-    /// The base of the state at `at`; none if the window does not reach back so far.
+    /// The checkpoint from which the state at `at` is rebuilt; none if the history window does not reach back so far.
     pub fn base(&self, at: Lsn) -> Option<RestoreBase> {
         let count = self.bases.partition_point(|b| b.redo <= at);
         self.bases[..count].last().copied()
     }
 
-    /// The base of a pin, even if that base has left the history window.
+    /// The checkpoint from which a pinned state is rebuilt, even if that checkpoint has left the history window.
     pub fn base_of(&self, pin: &Pin) -> RestoreBase {
         let lowest_stamp = 0;
         let highest_stamp = u64::MAX;
@@ -124,7 +128,7 @@ impl Retention {
         self.bases.iter().find(|b| b.redo == pin.redo).copied().unwrap_or(own)
     }
 
-    /// True if the state at `at` can be reconstructed from the base with the redo point `redo`.
+    /// True if the state at `at` can be rebuilt from the checkpoint with the redo point `redo`.
     pub fn can_restore(&self, redo: Lsn, at: Lsn) -> bool {
         let by_pin = |p: &Pin| p.redo == redo && at <= p.lsn;
         self.bases.iter().any(|b| b.redo == redo) || self.pins.iter().any(by_pin)
@@ -134,19 +138,21 @@ impl Retention {
         self.pins.iter().find(|p| p.name == name && p.is_snapshot())
     }
 
-    /// The address at which the states of `base` end and those of the next base begin; `Lsn::MAX` for the newest base.
+    /// The address from which states are rebuilt from the next retained checkpoint instead of from `base`; `Lsn::MAX`
+    /// if `base` is the newest.
     pub fn end_of(&self, base: &RestoreBase) -> Lsn {
         let next = self.bases.partition_point(|b| b.redo <= base.redo);
         self.bases.get(next).map_or(Lsn::MAX, |next| if next.rewound.is_none() { next.redo } else { next.lsn })
     }
 
-    /// The bases that may have a commit stamped at or before `wall_us`, newest first.
+    /// The retained checkpoints that may be followed by a commit made at or before the time `wall_us`, newest first.
     pub fn bases_at(&self, wall_us: u64) -> impl Iterator<Item = RestoreBase> + '_ {
         self.bases.iter().rev().filter(move |b| b.lowest_stamp <= wall_us || b.redo == self.newest_redo()).copied()
     }
 
-    /// Adds a new checkpoint as the newest base. `stamps` are the lowest and highest commit timestamps since the
-    /// previous checkpoint. `cleaned` are ranges that the new page table does not reference.
+    /// Adds a new checkpoint to those from which past states are rebuilt. `stamps` are the lowest and highest commit
+    /// timestamps since the previous checkpoint. `cleaned` are ranges of log that the new page table does not
+    /// reference.
     pub fn checkpoint(&mut self, base: RestoreBase, stamps: (u64, u64), cleaned: &[LogRange]) {
         if let Some(last) = self.bases.last_mut() {
             last.lowest_stamp = last.lowest_stamp.min(stamps.0);
@@ -159,8 +165,9 @@ impl Retention {
         self.drop_expired(base.age_us);
     }
 
-    /// Adds the newest base, replacing a previous base with the same redo point, which has no states of its own. That
-    /// happens when a fork's log begins with a checkpoint (I98).
+    /// Appends a checkpoint to the retained ones. It replaces the previous one if both have the same redo point,
+    /// because no state is then rebuilt from the previous one. That happens when a fork's log begins with a checkpoint
+    /// (I98).
     pub(super) fn add_base(&mut self, base: RestoreBase) {
         seeded_bug!(BaseTwice: return self.bases.push(base));
         self.bases.pop_if(|last| last.redo == base.redo);
@@ -168,9 +175,9 @@ impl Retention {
     }
 
     /// Returns the volume's monotonic time for a writer that opens at the wall-clock time `wall_us`. Only the wall
-    /// clock tells how long the volume was closed, and it may be wrong. So the downtime ages the bases by at most half
-    /// the window or `DOWNTIME_COUNTED`, whichever is longer, and the states before rewinds by at most half of
-    /// [`UNDO_TIME`].
+    /// clock tells how long the volume was closed, and it may be wrong. So the downtime ages the retained checkpoints
+    /// by at most half the history window or `DOWNTIME_COUNTED`, whichever is longer. It ages the states kept for
+    /// undoing a rewind by at most half of [`UNDO_TIME`].
     pub fn resume(&mut self, wall_us: u64) -> u64 {
         let Some(newest) = self.bases.last().copied().filter(|base| !base.lsn.is_none()) else { return 0 };
         // The last writer's wall clock may have been slow, so measure the downtime from the latest checkpoint time that
@@ -192,16 +199,16 @@ impl Retention {
         newest.age_us.saturating_add(step)
     }
 
-    /// Records a rewind to a state of the older base with the redo point `redo`. That state may need the ranges that
-    /// were cleaned after the base, so they become ordinary log again.
+    /// Records a rewind to a state that is rebuilt from the older checkpoint with the redo point `redo`. That state may
+    /// need the ranges that were cleaned after this checkpoint, so they become ordinary log again.
     pub fn record_rewind(&mut self, redo: Lsn) {
         seeded_bug!(DeadByLsn: return);
         seeded_bug!(RewindDropsForks: self.pins.retain(|p| !p.is_fork() || p.redo <= redo));
         self.retained.retain(|r| r.since <= redo);
     }
 
-    /// Moves the ranges that the newest checkpoint's manifest frees to the retained ranges. After a crash, possibly no
-    /// superblock references that manifest, so the ranges are not free yet (I40). No state needs them, and the next
+    /// Treats the ranges that the newest manifest frees as still retained. After a crash, there may be no superblock
+    /// that references this manifest, so the ranges are not free yet (I40). No state needs them, and the next
     /// checkpoint frees them again. `kept` is the epoch history minus the ranges that a referenced manifest has freed.
     pub fn retain_unreferenced(&mut self, freed: &FreedRanges, kept: &[EpochEntry]) {
         let since = self.newest_redo();
@@ -221,7 +228,7 @@ impl Retention {
         self.retained.truncate(RETAINED_MAX);
     }
 
-    /// Drops all past states but those of the newest base, and sets the window.
+    /// Drops all past states except those that are rebuilt from the newest checkpoint, and sets the history window.
     pub fn drop_all_but_newest(&mut self, window: Window) {
         self.bases.drain(..self.bases.len().saturating_sub(1));
         self.pins.clear();
@@ -248,7 +255,7 @@ impl Retention {
         self.retained.iter().any(|r| r.range.from < range.to && range.from < r.range.to)
     }
 
-    /// The bytes that the window and the pins retain.
+    /// The bytes of log that are retained for the history window and for pinned states, such as snapshots.
     pub fn retained_bytes(&self) -> RetainedBytes {
         let mut held = RetainedBytes::default();
         for r in &self.retained {
@@ -275,7 +282,7 @@ impl Retention {
     }
 
     pub fn window_needs(&self, r: &RetainedRange) -> bool {
-        // A base's states need the log at least up to and including the base's manifest.
+        // The states that are rebuilt from a checkpoint need the log at least up to and including its manifest.
         self.bases.iter().any(|b| needs(b.redo, self.end_of(b).max(b.lsn + 1), r))
     }
 
@@ -285,7 +292,8 @@ impl Retention {
         self.pins.iter().any(|p| p.needs(r))
     }
 
-    /// Drops states before rewinds that are too old or too many, then bases that exceed the window's time or bytes.
+    /// Drops the states kept for undoing a rewind that are too old or too many. Then drops the checkpoints that exceed
+    /// the history window's limit on time or bytes.
     fn drop_expired(&mut self, now_us: u64) {
         let is_old = |p: &Pin| now_us.saturating_sub(p.age_us) >= UNDO_TIME.as_micros() as u64;
         self.pins.retain(|p| !p.is_undo() || !is_old(p));
@@ -300,7 +308,7 @@ impl Retention {
         while self.bases.len() > 1 && (self.bases[1].age_us <= from || self.window.time_us == 0) {
             self.bases.remove(0);
         }
-        // `cut_short` stays set until the oldest base is as old as the window's configured duration.
+        // The history window counts as cut short until its oldest checkpoint is as old as the configured duration.
         self.cut_short &= self.window.time_us > 0 && self.bases.first().is_some_and(|b| b.age_us > from);
         while self.bases.len() > 1 && self.retained_bytes().window > self.window.bytes {
             self.bases.remove(0);
@@ -308,8 +316,8 @@ impl Retention {
         }
     }
 
-    /// If there are too many bases, drops every second base in the older half. The states of a dropped base are then
-    /// reconstructed from the previous one.
+    /// If too many checkpoints are retained, drops every second one in the older half. The states that were rebuilt
+    /// from a dropped checkpoint are then rebuilt from the previous one.
     fn thin_out(&mut self) {
         if self.bases.len() <= BASES_MAX {
             return;
@@ -328,7 +336,7 @@ impl Retention {
             }
         }
         self.bases = kept;
-        // If nearly all bases belong to rewinds, thinning out removes too few, so the oldest half is dropped.
+        // If nearly all retained checkpoints are rewinds, the loop above drops too few, so drop the entire older half.
         if self.bases.len() > BASES_MAX {
             self.bases.drain(..half);
         }
@@ -346,12 +354,13 @@ impl Pin {
     }
 
     pub fn needs(&self, r: &RetainedRange) -> bool {
-        // A pin needs the log up to its own state or its base's manifest, whichever is later.
+        // A pinned state needs the log up to its own address, or up to the manifest from which it is rebuilt if that is
+        // later.
         needs(self.redo, self.lsn.max(self.base + 1), r)
     }
 }
 
-/// True if the range may be needed to reconstruct states below `end` from the base with the redo point `redo`.
+/// True if the range may be needed to rebuild states below `end` from the checkpoint with the redo point `redo`.
 fn needs(redo: Lsn, end: Lsn, r: &RetainedRange) -> bool {
     redo < r.since && r.range.from < end
 }

@@ -3,10 +3,10 @@
 
 use crate::engine::quorum::mounts::{SlotMount, SlotMounts};
 
-/// The maximum extra dead log per live byte. With [`KEPT_PER_LIVE`](super::choice::KEPT_PER_LIVE), the log may reach
-/// twice the live data.
+/// The maximum extra dead log per live byte. Together with [`KEPT_PER_LIVE`](super::choice::KEPT_PER_LIVE), it lets the
+/// log reach twice the live data.
 const ALLOWANCE_PER_LIVE: (u64, u64) = (4, 5);
-/// The free space of each disk that is never used for extra dead log.
+/// This much of each disk's free space is never used for letting dead log accumulate.
 const FREE_MIN: u64 = 512 << 20;
 
 /// The extra dead log per slot that the disks can spare: the smallest share of free space that any slot has. `free`

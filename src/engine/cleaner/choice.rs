@@ -10,18 +10,19 @@ use std::collections::BTreeSet;
 pub const KEPT_PER_LIVE: (u64, u64) = (6, 5);
 /// An extent is cleaned only if at least 1/`LEAST_DEAD` of it is dead.
 pub const LEAST_DEAD: u64 = 8;
-/// When space is requested and the disks are nearly full, a range is cleaned only if at least 1/n of it is dead, with
-/// this n. Cleaning a frame must gain more space than the checkpoint that frees it takes.
+/// When a caller requests space and the disks are nearly full, a range is cleaned only if at least
+/// 1/`LEAST_DEAD_LOW_SPACE` of it is dead. Cleaning a frame must gain more space than is used by the checkpoint that
+/// frees it.
 pub const LEAST_DEAD_LOW_SPACE: u64 = 6;
 
 /// The facts that determine how urgently space must be reclaimed.
 pub struct SpacePressure {
-    /// The kept and live bytes of all extents that may be cleaned.
+    /// The bytes that are not freed, and the live bytes, in all extents that may be cleaned.
     pub sum: LivenessSum,
     /// The number of bytes that are cleaned at once.
     pub unit: u64,
     pub largest_unit: u64,
-    /// The extra dead log that is allowed while commits are running: see [`allowance`](super::room::room).
+    /// The extra dead log that is allowed while commits are running: see [`allowance`](super::allowance::allowance).
     pub allowance: u64,
     /// `Some(n)` if a caller is waiting for the cleaning of all extents that are at least 1/n dead.
     pub requested: Option<u64>,
@@ -33,7 +34,7 @@ pub struct SpacePressure {
 }
 
 impl SpacePressure {
-    /// True if cleaning is due, but the excess is small enough to wait for a pause between commits.
+    /// True if cleaning is due, but there is so little excess dead log that it can wait for a pause between commits.
     pub fn may_defer(&self) -> bool {
         self.is_due() && !self.is_over(self.largest_unit + self.allowance) && !self.is_urgent && !self.low_space
     }
@@ -72,13 +73,14 @@ pub struct CleanerFacts<'a> {
     /// The first addresses of extents that could not be read.
     pub unreadable: &'a BTreeSet<Lsn>,
     pub freed: &'a FreedRanges,
-    /// A caller's request covers only extents below this address.
+    /// A caller's request to reclaim space covers only extents below this address.
     pub requested_below: Lsn,
     /// Many pages above this address are about to be freed, so that log is not cleaned.
     pub spared: Lsn,
     /// The backup needs the log from this address on.
     pub held_from: Lsn,
-    /// Log below this address is erasure coded, but pages relocated from it would remain full copies.
+    /// Cleaning below this address gains less: the log there is erasure coded, but pages relocated from it would stay
+    /// stored as full copies.
     pub costly_below: Lsn,
     /// The next range that is encrypted with an old key.
     pub old: Option<LogRange>,
@@ -90,7 +92,7 @@ pub struct CleanerFacts<'a> {
     /// The list of ranges retained for past states is full.
     pub retention_is_full: bool,
     pub samples_are_due: bool,
-    /// A caller's request needs another checkpoint to advance the redo point.
+    /// A caller's request to reclaim space needs another checkpoint, because only log below the redo point is cleaned.
     pub redo_lags: bool,
 }
 
@@ -104,7 +106,7 @@ pub enum CleanerJob {
         run: LogRange,
         dead: u64,
     },
-    /// Take more samples.
+    /// Sample more extents to estimate how much of them is live.
     Sample,
     /// Take a checkpoint, so that more log lies below the redo point.
     AdvanceRedo,
@@ -131,7 +133,8 @@ pub fn choose(facts: &CleanerFacts<'_>) -> CleanerJob {
     }
     let wanted = pressure.is_urgent || pressure.is_due() && !facts.is_deferred;
     let below = if requested { facts.requested_below } else { Lsn::MAX };
-    // Copies take up to three times the space of fragments, so an erasure-coded extent must be over 2/3 dead.
+    // Full copies take up to three times the space of fragments. So relocating the live pages of an erasure-coded
+    // extent gains space only if over 2/3 of it is dead.
     let gains =
         |extent: &ExtentUsage| extent.run.from >= facts.costly_below || 3 * facts.liveness.dead_share(extent) > 2 * 256;
     let is_eligible = |extent: &ExtentUsage| {

@@ -5,7 +5,7 @@ use crate::base::lsn::Lsn;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// A member that is silent for this long after a checkpoint loses its hold on the log that the checkpoint freed.
+/// Log that a checkpoint has freed is no longer kept for a member that is silent for this long after the checkpoint.
 pub const HOLD_TIME: Duration = Duration::from_secs(10);
 
 /// A member's latest report of the log that it still needs.
@@ -18,13 +18,14 @@ pub struct Hold {
 
 /// A checkpoint that has freed log.
 struct FreeingCheckpoint {
-    /// The generation of the checkpoint's page index. 0 stands for all checkpoints of earlier writers.
+    /// The generation of the checkpoint's page table, a number that each checkpoint increments. 0 stands for all
+    /// checkpoints of earlier writers.
     generation: u64,
     redo: Lsn,
     at: Duration,
 }
 
-/// The checkpoints whose freed log may be held, oldest first.
+/// The checkpoints that have freed log which members may still be reading, oldest first.
 #[derive(Default)]
 pub struct HeldCheckpoints(VecDeque<FreeingCheckpoint>);
 
@@ -33,12 +34,13 @@ impl HeldCheckpoints {
         self.0.push_back(FreeingCheckpoint { generation, redo, at: now });
     }
 
-    /// The generation of the oldest checkpoint whose freed log is still held. No hold lasts longer than `timeout`.
+    /// The generation of the oldest checkpoint whose freed log must not be punched yet, because a member may still read
+    /// it. Members can delay punching by at most `timeout`.
     pub fn oldest(&mut self, holds: &[Hold], now: Duration, timeout: Duration) -> Option<u64> {
         while let Some(first) = self.0.front() {
             let is_held =
                 holds.iter().any(|hold| hold.redo < first.redo && now < hold.reported_at.max(first.at) + HOLD_TIME);
-            // After a fail-over the members need time to connect.
+            // After a failover, members need time to connect to the new writer and report which log they still read.
             let is_awaited = first.generation == 0 && now < first.at + HOLD_TIME;
             seeded_bug!(HoldsUnasked: is_held = false);
             seeded_bug!(OldFreesPunched: is_awaited = false);
@@ -50,7 +52,7 @@ impl HeldCheckpoints {
         None
     }
 
-    /// Ends all holds, and returns the redo point of the newest checkpoint that was held.
+    /// Stops keeping freed log for members. Returns the redo point of the newest checkpoint whose freed log was kept.
     pub fn end(&mut self) -> Option<Lsn> {
         self.0.drain(..).next_back().map(|last| last.redo)
     }

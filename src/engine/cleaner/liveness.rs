@@ -9,7 +9,8 @@ use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::quorum::epochs::EpochEntry;
 use std::collections::BTreeMap;
 
-/// The maximum number of sampled extents. Higher extents count as live until lower ones are freed.
+/// The maximum number of extents that the cleaner samples. Extents at higher addresses count as live until lower ones
+/// are freed.
 const SAMPLES_MAX: usize = 64 << 10;
 /// The minimum unit of cleaning, unless the configured maximum is smaller.
 const UNIT_MIN: u64 = 8 << 20;
@@ -34,7 +35,7 @@ struct LivenessSample {
     died: u64,
     /// Bytes of the extent that are known to have died before the sample was taken.
     died_before: u64,
-    /// The mean length of a sampled image, which may be compressed, together with its deltas.
+    /// The mean bytes of log per page image in the sample, including the image's deltas. Images may be compressed.
     image_len: Option<u64>,
 }
 
@@ -46,7 +47,7 @@ pub struct ExtentUsage {
     pub bytes: u64,
 }
 
-/// The kept and live bytes of a set of extents.
+/// How many bytes of a set of extents are not freed, and how many are live.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LivenessSum {
     /// Bytes that are not freed.
@@ -62,8 +63,9 @@ impl Liveness {
         self.samples.insert(extent, sample);
     }
 
-    /// Records a sample of a small part of an extent, which may be its only live part. Bytes known to be dead therefore
-    /// still count as dead: a full volume makes no progress, so no later sample would correct the estimate.
+    /// Records a sample of a small part of an extent. That part may be the only live one, so bytes already known to be
+    /// dead still count as dead. Otherwise the estimate could stay too high forever, because a full volume appends
+    /// nothing and thus triggers no new sample.
     pub fn record_part(&mut self, extent: Lsn, read: u64, live: u64, progress: u64) {
         let died = self.samples.get(&extent).map_or(0, |sample| sample.died_before + sample.died);
         self.record(extent, read, live, progress);
@@ -75,7 +77,7 @@ impl Liveness {
         self.samples.entry(extent).and_modify(|sample| sample.image_len = (len > 0).then_some(len));
     }
 
-    /// Notes that an image of at most `bytes` in the extent at `extent` has died.
+    /// Notes that a page image of at most `bytes` in the extent at `extent` is no longer live.
     pub fn died(&mut self, extent: Lsn, bytes: u64) {
         if let Some(sample) = self.samples.get_mut(&extent) {
             sample.died += sample.image_len.map_or(bytes, |len| len.min(bytes));
@@ -90,19 +92,20 @@ impl Liveness {
     /// The extent to sample next; none if all samples are new enough. `live` is the number of live bytes in all
     /// extents, and `progress` counts what can make records dead: bytes appended and pages freed.
     ///
-    /// An extent without a sample is always due, and its address counts as its last sample's time. If such extents
-    /// always came first, a log that grows faster than samples are taken would be sampled at its end only, where
-    /// nothing is dead yet.
+    /// The extent with the oldest sample comes first. An extent without a sample is always due, and is ranked as if it
+    /// had been sampled when `progress` equaled its address. If such extents always came first, a log that grows faster
+    /// than samples are taken would be sampled at its end only, where nothing is dead yet.
     pub fn due(&self, extents: &[ExtentUsage], live: u64, progress: u64) -> Option<ExtentUsage> {
         let taken_at = |e: &ExtentUsage| self.samples.get(&e.run.from).map(|sample| sample.taken_at);
-        // An extent is sampled again once progress equals the live data, all of which may have died by then. The size
-        // of the log would be too long an interval, because the log keeps growing until something is freed.
+        // Sample an extent again once as many bytes were appended or freed as the volume has live data, because all of
+        // that data may be dead by then. The size of the log would be too long an interval, because the log keeps
+        // growing until something is freed.
         let interval = |e: &ExtentUsage| live.max(e.run.to - e.run.from);
         let is_due = |e: &&ExtentUsage| taken_at(e).is_none_or(|at| progress.saturating_sub(at) >= interval(e));
         extents.iter().filter(is_due).min_by_key(|e| taken_at(e).unwrap_or(e.run.from.0)).copied()
     }
 
-    /// The dead part of an extent, in 1/256.
+    /// The dead share of an extent, in units of 1/256.
     pub fn dead_share(&self, extent: &ExtentUsage) -> u64 {
         extent.bytes.saturating_sub(self.live_in(extent)) * 256 / extent.bytes.max(1)
     }
@@ -115,9 +118,9 @@ impl Liveness {
         extents.iter().fold(LivenessSum::default(), add)
     }
 
-    /// The extent that frees most for its cost: its dead bytes, compared with the live bytes to relocate and the bytes
-    /// to read. Only extents that are sampled, that `may` allows, and of which at least one part in `least_dead` is
-    /// dead are considered.
+    /// The extent whose cleaning frees the most dead bytes for its cost, which is the live bytes to relocate plus the
+    /// bytes to read. An extent is considered only if it has a sample, `may` allows it, and at least 1/`least_dead` of
+    /// it is dead.
     pub fn victim(
         &self,
         extents: &[ExtentUsage],

@@ -1,41 +1,43 @@
 //! Decides how urgently the cleaner works, and how much commits may append until it has caught up.
 //!
-//! The log has a *bound*: 1.3 times the live data, plus a reserve, plus the log that past states and the backup need.
-//! The nearer the log comes to its bound, the more of the pacer's budget the cleaner gets. At the bound, appends are
-//! throttled.
+//! The log's size has a *bound*: 1.3 times the live data, plus some extra dead log (`LogSizes::reserve`), plus the log
+//! that past states and the backup need. The nearer the log comes to its bound, the more the cleaner gets of the budget
+//! that the *pacer* divides among all background work. At the bound, appends are throttled.
 
 use crate::base::lsn::format;
 use crate::engine::cleaner::liveness::LivenessSum;
 
 /// Appends are slowed down when the log exceeds the live data times this ratio, plus the reserve.
 const BOUND_PER_LIVE: (u64, u64) = (13, 10);
-/// A credit so large that the write throttle never delays an append.
+/// A number of bytes that commits may append, so large that the cleaner never delays them.
 pub const UNLIMITED: i64 = i64::MAX / 2;
 /// The maximum number of cleaned extents that wait for a checkpoint to free them. They are also limited to about an
 /// eighth of the live data.
 pub const CLEANED_MAX: u64 = 8;
-/// Replaces [`CLEANED_MAX`] in a small volume, where the unit of cleaning is smaller than an extent.
+/// The maximum number of cleaned ranges that wait for a checkpoint in a small volume, which is cleaned in units smaller
+/// than an extent. Other volumes use [`CLEANED_MAX`].
 const CLEANED_MAX_SMALL: u64 = 4;
-/// The lowest lag that the cleaner reports to the pacer.
+/// The lowest urgency (lag, from 0 to 1) that the cleaner reports to the pacer of background work.
 const LAG_MIN: f64 = 0.25;
-/// Replaces [`LAG_MIN`] while a caller waits for the cleaner.
+/// The lowest urgency that the cleaner reports while a caller waits for it. Otherwise [`LAG_MIN`] applies.
 const LAG_MIN_AWAITED: f64 = 0.9;
 
-/// The sizes from which the log's bound is computed, in bytes.
+/// The sizes, in bytes, that determine how large the log may grow before appends are throttled.
 #[derive(Clone, Copy)]
 pub struct LogSizes {
-    /// The last estimate of the kept and the live bytes below the redo point. Both are 0 before the first one.
+    /// The last estimate of how many bytes below the redo point are not freed, and how many are live. Both are 0 before
+    /// the first estimate.
     pub estimate: LivenessSum,
     /// The number of bytes that are cleaned at once.
     pub unit: u64,
     /// The extra dead log that is allowed while commits are running: see [`allowance`](super::allowance::allowance).
     pub allowance: u64,
-    /// The log between two checkpoints.
+    /// The bytes of log that are appended between two checkpoints.
     pub checkpoint_bytes: u64,
 }
 
 impl LogSizes {
-    /// The maximum number of cleaned units that may wait for a checkpoint to free them.
+    /// The maximum number of cleaned ranges that may wait for a checkpoint to free them.
     pub fn cleaned_max(&self) -> u64 {
         if self.unit < format::EXTENT {
             CLEANED_MAX_SMALL
@@ -55,7 +57,7 @@ impl LogSizes {
 pub struct LogUsage {
     /// The bytes of log that no manifest has freed. Freed log that only views still need does not count.
     pub bytes: u64,
-    /// The bytes of log that past states or the backup need. Appends do not wait for them.
+    /// The bytes of log that past states or the backup need. These bytes never cause appends to be throttled.
     pub needed_bytes: u64,
 }
 
@@ -63,7 +65,7 @@ pub struct LogUsage {
 pub struct PaceFacts {
     pub sizes: LogSizes,
     pub usage: LogUsage,
-    /// A unit is being cleaned or waits for a checkpoint, or sampling lags.
+    /// A range is being cleaned, a cleaned range waits for a checkpoint, or the sampling of extents has fallen behind.
     pub is_under_way: bool,
     /// A caller waits for space or for re-encryption, or damaged log is being freed.
     pub is_awaited: bool,
@@ -73,15 +75,18 @@ pub struct PaceFacts {
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct CleaningPace {
-    /// The bytes that may be appended until the log reaches its bound. [`UNLIMITED`] if no cleaning is under way.
+    /// The bytes that may be appended before appends are throttled. [`UNLIMITED`] if no cleaning is under way.
     pub credit: i64,
-    /// The cleaner's lag, for the pacer. From 1 on, the cleaner runs at full speed.
+    /// How urgent cleaning is, for the pacer of background work. At 1 or more, the cleaner runs at full speed.
     pub lag: f64,
-    /// Cleaning may be deferred, because a full queue of cleaned units fits below the bound.
+    /// Cleaning may be deferred: before appends are throttled, the log can still grow by more than all the cleaned
+    /// ranges that may wait for a checkpoint.
     pub may_defer: bool,
-    /// Log whose pages are about to be freed may be left alone, because more than a unit fits below the bound.
+    /// The cleaner may skip log whose pages are about to be freed, because the log can still grow by more than one unit
+    /// of cleaning before appends are throttled.
     pub may_spare: bool,
-    /// The lag of the work that frees those pages. It reaches 1 shortly before the cleaner must relocate them.
+    /// How urgent it is to free the pages that the cleaner skips because they are about to be freed. The value reaches
+    /// 1 shortly before the cleaner must relocate them.
     pub spared_lag: f64,
 }
 
@@ -109,8 +114,8 @@ pub fn decide(facts: &PaceFacts) -> CleaningPace {
     }
 }
 
-/// Converts a shrinking margin into a lag for the pacer: 0 while all of the `initial` margin is left, and 1 when a
-/// quarter of it is left.
+/// Converts `margin`, the bytes by which the log may still grow, into an urgency for the pacer of background work: 0
+/// while all of the `initial` margin is left, and 1 when a quarter of it is left.
 fn lag_at(margin: f64, initial: u64) -> f64 {
     (1.0 - margin / initial as f64) / 0.75
 }

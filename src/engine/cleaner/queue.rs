@@ -6,7 +6,7 @@ use crate::engine::checkpoint::freed::LogRange;
 
 #[derive(Default)]
 pub struct CleanedQueue {
-    /// Ranges that no manifest has freed yet.
+    /// Cleaned ranges that no manifest has freed yet.
     cleaned: Vec<CleanedRange>,
     /// Freed ranges that an open view may still read.
     held: Vec<HeldByViews>,
@@ -18,7 +18,8 @@ struct CleanedRange {
     since: Lsn,
 }
 
-/// A range that was freed by the manifest of the page index `generation`. Views with an older index may read it.
+/// A range of log that was freed by the checkpoint numbered `generation`. Views with an older page table may still read
+/// it.
 struct HeldByViews {
     range: LogRange,
     generation: u64,
@@ -30,7 +31,7 @@ impl CleanedQueue {
         self.cleaned.push(CleanedRange { range, since });
     }
 
-    /// The ranges that no manifest has freed yet.
+    /// The cleaned ranges that no manifest has freed yet.
     pub fn waiting(&self) -> impl Iterator<Item = LogRange> + '_ {
         self.cleaned.iter().map(|c| c.range)
     }
@@ -46,17 +47,18 @@ impl CleanedQueue {
         self.cleaned.retain(|c| !ranges.contains(&c.range));
     }
 
-    /// Drops the cleaned ranges, because the restored state may need them.
+    /// Forgets the cleaned ranges after a rewind, because the restored state may need them.
     pub fn reset_after_rewind(&mut self) {
         self.cleaned.clear();
     }
 
-    /// True if a range that still waits for views was freed by a page index newer than `generation`.
+    /// True if a range that is not punched yet because of open views was freed by a checkpoint newer than `generation`.
     pub fn held_since(&self, generation: u64) -> bool {
         self.held.iter().any(|h| h.generation > generation)
     }
 
-    /// Adds ranges freed by a manifest that the superblocks reference. `generation` identifies its page index.
+    /// Adds ranges freed by a manifest that the superblocks reference. `generation` identifies the page table of its
+    /// checkpoint.
     pub fn mark_freed(&mut self, ranges: &[LogRange], generation: u64) {
         self.held.extend(ranges.iter().map(|range| HeldByViews { range: *range, generation }));
     }
@@ -66,8 +68,8 @@ impl CleanedQueue {
         self.held.iter().map(|h| h.range.to - h.range.from).sum()
     }
 
-    /// Removes and returns the freed ranges that no view can read. `oldest` is the oldest page index in use; none if no
-    /// view is open.
+    /// Removes and returns the freed ranges that no view can read. `oldest` is the generation of the oldest page table
+    /// that a view uses; none if no view is open.
     pub fn take_punchable(&mut self, oldest: Option<u64>) -> Vec<LogRange> {
         let unread = |h: &HeldByViews| oldest.is_none_or(|oldest| h.generation <= oldest);
         let ranges = self.held.iter().filter(|h| unread(h)).map(|h| h.range).collect();

@@ -3,11 +3,11 @@
 use crate::base::lsn::format::{EXTENT, FRAME};
 use crate::engine::format::stripe::STRIPE;
 
-/// The space that a slot needs for fillers up to the end of a frame, a checkpoint, and preallocation.
+/// The space that a slot needs for padding the log to the end of a frame, for a checkpoint, and for preallocation.
 const OVERHEAD: u64 = 3 * FRAME;
-/// The cleaner frees log before it has rewritten this many bytes.
+/// During re-encryption, the cleaner frees old log before it has rewritten this many bytes.
 const UNFREED_MAX: u64 = 16 * EXTENT;
-/// The margin per slot that an out-of-space error adds to the space that one step needs.
+/// The margin per slot that an out-of-space error adds to the space needed for one step of re-encryption.
 const MARGIN: u64 = 8 * FRAME;
 
 /// The remaining re-encryption work, in bytes per slot.
@@ -15,7 +15,8 @@ const MARGIN: u64 = 8 * FRAME;
 pub struct ResealWork {
     /// Old log that is not cleaned yet.
     pub left: u64,
-    /// The maximum permanent growth of the slot, because past states keep the old log or fragments become copies.
+    /// The most by which re-encryption can permanently grow the slot. It grows if past states keep the old log, or if
+    /// fragments become full copies.
     pub growth: u64,
     pub has_fragments: bool,
 }
@@ -24,7 +25,8 @@ pub struct ResealWork {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ResealPace {
     Stop,
-    /// Each step rewrites, frees and erasure codes this many bytes of log before the next step begins.
+    /// Re-encryption proceeds in steps. Each step rewrites, frees and erasure codes this many bytes of log before the
+    /// next begins.
     Steps(u64),
     AtOnce,
 }
@@ -50,8 +52,8 @@ impl ResealWork {
         self.space_for(self.unit()) + self.unit() + MARGIN + self.left / 32
     }
 
-    /// The space that a step of `step` bytes needs. Encryption overhead and block padding make rewritten records
-    /// longer.
+    /// The space that is needed to re-encrypt `step` bytes of log. Encryption overhead and block padding make rewritten
+    /// records longer.
     fn space_for(&self, step: u64) -> u64 {
         let written = self.left.min(step) + self.growth;
         written + written / 8 + OVERHEAD

@@ -28,8 +28,8 @@ impl GroupSource {
         GroupSource { geometry, dirs, slot: 0, ahead: Default::default() }
     }
 
-    /// The group of `epoch` at `at`. The log below `exists` is known to exist; above it, one slot without the group is
-    /// taken as the end of the log.
+    /// Finds the group of `epoch` at `at`. The log below `exists` is known to exist. Above that address, the log is
+    /// assumed to end if the one slot that is asked lacks the group.
     pub fn find(&mut self, pages: &Pages, at: Lsn, epoch: u64, exists: Lsn) -> Result<Option<ScannedGroup>, ReadError> {
         let seed = self.geometry.seed();
         let block = self.geometry.block();

@@ -59,7 +59,7 @@ pub(crate) struct Shown {
 }
 
 impl Follower {
-    /// A follower that shows the settled state.
+    /// Creates a follower whose visible state is the newest one that no later opener can drop.
     pub fn new(fleet: &impl VolumeAccess, recovered: &Recovered, options: &Options) -> Result<Follower, FollowError> {
         let survey = &recovered.survey;
         let first = recovered.history.entries()[0];
@@ -90,8 +90,8 @@ impl Follower {
         self.take_recovered(fleet, &crate::engine::recovery::open::recover(fleet)?)
     }
 
-    /// Advances the follower from freshly read superblocks, which supply newer epochs and keys. Skips log that may be
-    /// freed.
+    /// Advances the follower using freshly read superblocks, which supply newer epochs and keys. If the follower is
+    /// behind the checkpoint that they reference, it skips the log before that checkpoint, which may have been freed.
     pub fn take_recovered(&self, fleet: &impl VolumeAccess, recovered: &Recovered) -> Result<(), FollowError> {
         if recovered.survey.geometry.volume != self.reads.pages.reader.volume() {
             return Err(ReadError::OtherVolume.into());
@@ -102,8 +102,8 @@ impl Follower {
         let (settled, is_decided) =
             if self.options.sees_unshipped { on_slots } else { acknowledged(fleet, recovered, on_slots) };
         seeded_bug!(FollowsUndecided: is_decided = true);
-        // While the epoch history may still change, do not use `settled`: it may be a join point, whose epoch is not
-        // known.
+        // While the epoch history may still change, do not advance to `settled`. That address may come from a slot's
+        // join point, and the epoch to which it belongs is not known.
         let settled = if is_decided { settled } else { recovered.named_end.max(recovered.closed_vdl) };
         let history = if is_decided { recovered.history.clone() } else { recovered.history.up_to(settled) };
         let mut replay = self.replay.lock();
@@ -204,7 +204,7 @@ impl Follower {
 
     pub fn view(&self, now: Duration) -> ReadPoint {
         if !self.reads.is_here() {
-            // In a forked child, reads of this view fail with `Forked`.
+            // In a child process created by `fork()`, reads of this view fail with `Forked`.
             return self.reads.view_at(Lsn::NONE, now);
         }
         seeded_bug!(ViewInTwoSteps: {
@@ -225,7 +225,7 @@ impl Follower {
         (views.iter().filter_map(|view| view.map()).map(|index| index.redo).fold(newest, Lsn::min), newest)
     }
 
-    /// Revokes views that are too old, and the oldest ones while their layers take too much memory.
+    /// Revokes views that are too old, and the oldest views while the overlays that they keep take too much memory.
     pub fn limit_views(&self, now: Duration) {
         let views = self.reads.views.lock().oldest();
         let mut last = None;
@@ -274,7 +274,7 @@ impl Follower {
         let mut replay = self.replay.lock();
         let acknowledged = self.board_vdl()?;
         let epoch = self.history().last().epoch;
-        // After an error the opener reads the log itself, and reports what is missing.
+        // Ignore an error here: the opener then reads the log itself, and reports what is missing.
         let read = match replay.advance(self, acknowledged, false) {
             Ok(()) => Some(replay.known_log()),
             Err(_) => None,

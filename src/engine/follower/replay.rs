@@ -1,5 +1,5 @@
-//! Turns the groups of the log into states. Each manifest begins a new page index: its table, and one layer with the
-//! changes since its redo point.
+//! Replays the groups of the log to produce states that can be read. Each manifest begins a new `PageIndex`, which
+//! consists of the manifest's page table and an overlay with the changes since its redo point.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId, format};
@@ -40,7 +40,7 @@ pub(super) struct Replay {
     /// The lowest and highest commit time since each of the last three manifests, oldest manifest first.
     stamps: [(u64, u64); 3],
     state: Shown,
-    /// Cached versions that the last changes have replaced, each with its successor.
+    /// Cached page versions that the last applied changes have replaced, as pairs of the old and the new address.
     replaced: Vec<(Lsn, Lsn)>,
     /// True if log was skipped, so that `state` is wrong until the next manifest.
     has_skipped: bool,
@@ -134,14 +134,15 @@ impl Replay {
         }
     }
 
-    /// Applies the MTRs that are read and acknowledged, and shows the state.
+    /// Applies the MTRs that have been read and are acknowledged, and makes the resulting state visible.
     fn apply(&mut self, follower: &Follower) -> Result<(), ReadError> {
         let end = self.complete.min(self.acknowledged);
         let seen = follower.seen();
         // Only existing views need old page versions, because any new view reads at `seen`.
         let pages = &follower.reads.pages;
         let pins = follower.reads.views.lock().pins();
-        // An old version stays cached until its successor has been built from it, and while a view reads it.
+        // An old page version stays cached until the next version has been built from it, and as long as a view reads
+        // it.
         let is_obsolete =
             |(old, new): &(Lsn, Lsn)| pages.is_cached(*new) && !pins.iter().any(|pin| old < pin && pin <= new);
         for (old, _) in self.replaced.drain(..).filter(is_obsolete) {
@@ -165,7 +166,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Begins a new page index from the manifest that `change` locates.
+    /// Switches to the page table of the manifest whose address is in `change`.
     fn apply_manifest(&mut self, pages: &Pages, change: LoggedChange) -> Result<(), ReadError> {
         let mut manifest = decode_manifest(change.lsn, &pages.record(PageId::ROOT, change.lsn, 4096)?)?;
         if manifest.redo < self.from {

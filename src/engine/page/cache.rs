@@ -42,20 +42,20 @@ pub struct Pages {
     map: ArcSwap<PageIndex>,
 }
 
-/// Where the newest record of each page is found: two layers of changes, and the page table below them.
+/// Finds the newest record of each page. It consists of up to two layers of the overlay, and the page table below them.
 #[derive(Clone)]
 pub struct PageIndex {
     pub current: Arc<Layer>,
-    /// The layer that a running checkpoint is writing.
+    /// The overlay layer whose changes a running checkpoint is writing to the page table.
     pub frozen: Option<Arc<Layer>>,
     pub root: Arc<TableRoot>,
-    /// The redo point of the root's checkpoint. The page table holds all changes below this address.
+    /// The redo point of the checkpoint that wrote the page table. The table holds all changes below this address.
     pub redo: Lsn,
-    /// Number of pages in the table, without pending changes.
+    /// The number of pages in the page table's leaves. Changes that are not yet written to a leaf do not count.
     pub pages: u64,
     /// Incremented by each checkpoint. A `PageHead` found in an older index may have been superseded.
     pub generation: u64,
-    /// Entries that were recently looked up in `root`.
+    /// Page table entries that were recently looked up.
     pub entry_cache: Arc<EntryCache>,
 }
 
@@ -65,9 +65,10 @@ pub struct PageHead {
     pub lsn: Lsn,
     /// The address of the chain's image; `Lsn::NONE` if unknown.
     pub base: Lsn,
-    /// Number of deltas above the image.
+    /// The number of deltas in the page's chain, up to and including its newest record.
     pub depth: u8,
-    /// `depth` is a lower bound, because the table counts up to [`page_table::ENTRY_DEPTH_MAX`] only.
+    /// True if `depth` is only a lower bound, because a page table entry counts deltas only up to
+    /// [`page_table::ENTRY_DEPTH_MAX`].
     pub deeper: bool,
 }
 
@@ -106,12 +107,12 @@ pub(crate) const PREFETCH_MAX: usize = 16;
 /// A read fails if a chain has more deltas than this. Writers limit chains to 32.
 pub(crate) const CHAIN_MAX: usize = 64;
 
-/// How many writes log a cumulative delta after a page was read from disk. A page that is written more often than that
-/// stays in its program's memory, and gets shorter deltas in a longer chain.
+/// After a page was read from disk, this many writes of it log all changes since its image in one delta. A page that is
+/// written more often stays in the memory of the program that writes it, and gets shorter deltas in a longer chain.
 #[cfg(feature = "mount")]
 const FOLDS_AFTER_READ: u8 = 3;
 
-/// Summaries take memory from the page cache in steps of 1/`CACHE_STEPS` of the total.
+/// Page summaries (see `summaries`) take memory from the page cache in steps of 1/`CACHE_STEPS` of the total.
 const CACHE_STEPS: u64 = 64;
 
 /// The bytes of the smallest cache, for pages of this size.
@@ -276,7 +277,8 @@ impl Pages {
         head
     }
 
-    /// Drops up to `limit` cached versions whose successors are durable, except those that are `needed` by a view.
+    /// Drops up to `limit` cached page versions that a durable newer version has replaced, except those that are
+    /// `needed` by a view.
     pub fn drop_stale(&self, vdl: Lsn, limit: usize, needed: impl Fn(&SupersededVersion) -> bool) {
         for replaced in self.superseded.take(vdl, limit).iter().filter(|r| !needed(r)) {
             self.cache.remove(&replaced.old);
@@ -550,7 +552,8 @@ impl Pages {
             }
             deltas.push((at, patch));
             if ahead.is_empty() {
-                // Prefetch the rest of the chain only if it has several records. The next iteration reads a single one.
+                // Prefetch the rest of the chain only if it has several records. A single record is simply read by the
+                // next iteration.
                 let below = self.below(&fields);
                 if below.len() > 1 {
                     *ahead = self.reader.records(&below);

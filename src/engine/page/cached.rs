@@ -7,7 +7,8 @@ use crate::engine::format::record::{RecordFields, RecordKind};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Patches stay unapplied while they take at most 1/`UNAPPLIED_SHARE` of the page size.
+/// A cached page's deltas are kept as unapplied patches as long as they take at most 1/`UNAPPLIED_SHARE` of the page
+/// size.
 const UNAPPLIED_SHARE: usize = 4;
 /// The memory that an unapplied patch uses in addition to its payload.
 const PATCH_OVERHEAD: usize = 96;
@@ -22,9 +23,10 @@ pub struct CachedPage<C = PageContents> {
     pub original_lsn: Lsn,
     /// The address of the chain's image, if known.
     pub base: Lsn,
-    /// Number of deltas above the image.
+    /// The number of deltas in the page's chain, up to and including this version.
     pub depth: u8,
-    /// The steps down to the image, if they are known.
+    /// The distances between the records of the page's chain, from this version down to the image. Empty if they are
+    /// unknown.
     pub steps: ChainSteps,
     /// The parts of the page in which this version may differ from its image.
     pub changed: ChangedParts,
@@ -38,11 +40,11 @@ impl CachedPage {
     }
 }
 
-/// The chain of a version, without its bytes.
+/// What is known about the chain of a page version, without the page's contents.
 pub type KnownChain = CachedPage<()>;
 
 impl<C> CachedPage<C> {
-    /// Copies this version's chain information, and attaches other contents.
+    /// A copy of this page version with the same information about its chain, but with other contents.
     pub fn with<D>(&self, contents: D) -> CachedPage<D> {
         let CachedPage { original_lsn, base, depth, steps, changed, .. } = *self;
         CachedPage { contents, original_lsn, base, depth, steps, changed }
@@ -70,7 +72,7 @@ pub struct PageContents {
 struct Unapplied {
     patch: Patch,
     before: Option<Arc<Unapplied>>,
-    /// The memory of this patch and of those before it.
+    /// The bytes of memory used by this patch and by the page's earlier unapplied patches.
     memory: usize,
 }
 
@@ -90,7 +92,7 @@ impl From<Bytes> for PageContents {
 }
 
 impl PageContents {
-    /// The contents after one more patch.
+    /// The page's contents after one more patch.
     pub fn patched(self, patch: Patch) -> PageContents {
         let memory = self.memory() - self.bytes.len() + patch.payload.len() + PATCH_OVERHEAD;
         let unapplied = Some(Arc::new(Unapplied { patch, before: self.unapplied, memory }));
@@ -110,7 +112,7 @@ impl PageContents {
         page.into()
     }
 
-    /// The memory that the contents use, counting shared bytes in full.
+    /// The bytes of memory that the page's contents use. Bytes shared with other versions count in full.
     pub fn memory(&self) -> usize {
         self.bytes.len() + self.unapplied.as_ref().map_or(0, |patches| patches.memory)
     }
@@ -131,12 +133,12 @@ impl ChangedParts {
         });
     }
 
-    /// The total size of the changed parts, in bytes.
+    /// The total size of the page's changed parts, in bytes.
     pub fn bytes(&self, page_size: usize) -> usize {
         self.0.iter().map(|bits| bits.count_ones() as usize).sum::<usize>() * (page_size / PARTS)
     }
 
-    /// One patch that turns the image into `page`.
+    /// A single patch that turns the image at the start of the page's chain into `page`.
     pub fn patch(&self, page: &[u8]) -> Option<Patch> {
         let size = page.len() / PARTS;
         let mut ranges = Vec::<(u32, &[u8])>::new();

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-/// The number of bytes that each hash covers.
+/// The number of bytes of a page that each hash in its digest covers.
 const PIECE: usize = 128;
 const WORDS: usize = PIECE / size_of::<u32>();
 const HASH_BYTES: usize = 9;

@@ -2,12 +2,14 @@
 //! no reference count: a lookup writes to no shared memory.
 //!
 //! It is a small table of sequence locks (Boehm, *Can Seqlocks Get Along With Programming Language Memory Models?*,
-//! MSPC 2012). Entries of one root never change, so an entry that was read whole stays right as long as the root does.
+//! MSPC 2012). One checkpoint's page table never changes, so a cached entry that was read consistently stays right as
+//! long as that page table is used.
 
 use crate::base::lsn::PageId;
 use crate::base::sync::atomic::{AtomicU64, Ordering, fence};
 
-/// Number of entries, of 24 bytes each. Under cargo-fuzz, filling a large table would take longer than an input.
+/// The number of cache entries, of 24 bytes each. It is small under cargo-fuzz, where initializing a large cache would
+/// take longer than running one input.
 const SLOTS: usize = if cfg!(quorate_loom) {
     1
 } else if cfg!(fuzzing) {
@@ -23,7 +25,7 @@ const NO_PAGE: u64 = u64::MAX;
 pub struct EntryCache(Box<[CacheSlot]>);
 
 struct CacheSlot {
-    /// Odd while a thread writes the two fields below.
+    /// A sequence number that is odd while a thread writes `page` and `entry`.
     sequence: AtomicU64,
     page: AtomicU64,
     entry: AtomicU64,
@@ -48,13 +50,15 @@ impl EntryCache {
         let sequence = slot.sequence.load(Ordering::Acquire);
         let cached_page = slot.page.load(Ordering::Relaxed);
         let entry = slot.entry.load(Ordering::Relaxed);
-        // The two values belong together if no thread has begun to write since the first load of `sequence`.
+        // The page id and the entry just read belong together if no thread has begun to write since the first load of
+        // `sequence`.
         fence(Ordering::Acquire);
         let is_consistent = sequence.is_multiple_of(2) && slot.sequence.load(Ordering::Relaxed) == sequence;
         (is_consistent && cached_page == page.0).then_some(entry)
     }
 
-    /// Caches a page's entry in place of another page's. Does nothing while another thread is writing there.
+    /// Caches a page's page table entry, replacing whatever was cached at the same position. Does nothing while another
+    /// thread is writing to that position.
     pub fn keep(&self, page: PageId, entry: u64) {
         let slot = self.slot(page);
         let sequence = slot.sequence.load(Ordering::Relaxed);

@@ -69,8 +69,8 @@ impl ForkBase {
         Ok(Page::new(page, INHERITED, self.state.read(page).map_err(of_parent)?.into_bytes()))
     }
 
-    /// The inherited pages that the fork has freed in only one of two states. It compares only the page `marks`, which
-    /// has a "freed" byte for each page of one range of ids.
+    /// The inherited pages that the fork has freed in one of two states but not in the other. Only the page `marks` is
+    /// compared, which has a "freed" byte for each page in one range of ids.
     pub fn differing(&self, marks: PageId, one: &ReadPoint, other: &ReadPoint) -> Result<Vec<PageId>, ReadError> {
         let pages = [found(one.read(marks))?, found(other.read(marks))?];
         let differs = |at: &u64| {
@@ -125,7 +125,8 @@ impl Reads {
         }
     }
 
-    /// For a volume without a base: fails with `Closed` if it is a fork, because closing a fork drops its base.
+    /// Called when the volume has no parent state to read from. Fails with `Closed` if it is a fork, because a fork
+    /// drops its parent state when it is closed.
     fn check_not_detached(&self) -> Result<(), ReadError> {
         if self.pages.reader.geometry().is_fork { Err(ReadError::Closed) } else { Ok(()) }
     }

@@ -161,7 +161,7 @@ impl LogReader {
         let lookup = self.source.lookup();
         let range = |lsn: Lsn, len: usize| (lsn, len.max(record::HEADER).min(rest_of_frame(lsn)));
         let mut left: Vec<(Lsn, usize)> = wanted.iter().map(|(lsn, hint)| range(*lsn, *hint)).collect();
-        // Records that are longer than the hint are read again in full.
+        // A record that is longer than its estimated length is read again in full.
         for _ in 0..2 {
             let mut longer = Vec::new();
             lookup.read_expected(&left, &mut |i, bytes| {
@@ -219,7 +219,7 @@ impl LogReader {
         });
         match in_bucket {
             Some(Ok(Some(record))) => {
-                // A restore fills the slots' gaps anyway, so missing copies are not reported.
+                // Do not report missing copies during a restore, because the restore fills the slots' gaps anyway.
                 faults.retain(|(_, fault)| !self.is_restoring() || !matches!(fault, SlotFault::NoCopy));
                 self.source.report_bad_copies(lsn, &faults);
                 return Ok(record);
@@ -259,7 +259,7 @@ impl LogReader {
         if let ReadError::Lost { slots, .. } = &error
             && error.kind() == ErrorKind::Damaged
         {
-            // Repair confirms the loss, and raises a condition.
+            // Report the record to repair, which confirms the loss and raises a condition.
             self.source.report_bad_copies(lsn, &slots.0);
         }
         error
@@ -392,7 +392,7 @@ impl LogReader {
             .in_tail_files(|at, group| if at == from { accept(self.valid_groups(group, from, to)?) } else { None })
     }
 
-    /// Reads the valid groups at `from` from one place. Fails only if the disk hangs.
+    /// Reads the valid groups at `from` from one segment or one set of fragments. Fails only if the disk hangs.
     fn groups_in(&self, place: &LogPlace<'_>, from: Lsn, to: Lsn) -> io::Result<Option<Vec<u8>>> {
         let mut len = ((to.ceil(self.geometry.block()) - from) as usize).min(rest_of_frame(from));
         let mut found = None;
@@ -436,7 +436,7 @@ impl LogReader {
         groups.and_then(accept).ok_or(faults)
     }
 
-    /// The page table's pending changes, read from the runs that a manifest names.
+    /// Reads the page table changes that no leaf has yet from the records that a manifest lists.
     pub fn pending(&self, root: &TableRoot) -> Result<PendingChanges, ReadError> {
         let mut uppers: HashMap<u64, Vec<u64>> = HashMap::new();
         let table = |lsn: Lsn, hint| {
@@ -468,7 +468,7 @@ impl LogReader {
         Ok(pending)
     }
 
-    /// The record at `lsn` from one place.
+    /// Reads the record at `lsn` from one segment or one set of fragments.
     fn record_in(&self, place: &LogPlace<'_>, lsn: Lsn, hint: usize) -> Result<OwnedRecord, SlotFault> {
         let frame_rest = rest_of_frame(lsn);
         if frame_rest < record::HEADER {

@@ -38,21 +38,21 @@ pub struct LogSource {
     last: AtomicU8,
     /// For each slot, the address from which its log writes may still be outstanding.
     unwritten: [AtomicU64; SLOTS],
-    /// Number of reads so far.
+    /// The number of log reads so far.
     reads: AtomicU64,
-    /// A slot on which a read timed out is asked last until `reads` reaches this number.
+    /// For each slot on which a read timed out: the slot is asked last until the counter `reads` reaches this value.
     hung_until: [AtomicU64; SLOTS],
     /// The number of bad copies that reads have skipped.
     pub bad_copies: AtomicU64,
     /// Addresses of records that have a bad copy on a slot that should have a good one, until repair takes them.
     unreported: Mutex<Vec<Lsn>>,
-    /// Called when an address was added to `unreported`.
+    /// Called when a read has found a bad copy and added its address to `unreported`.
     on_bad_copy: OnceLock<Box<dyn Fn() + Send + Sync>>,
     /// See [`LogSource::follow_new_disks`].
     follows_new_disks: AtomicBool,
 }
 
-/// A place that may have the bytes at an address. The caller verifies them.
+/// A segment or a set of fragments that may hold the log at an address. The caller verifies the bytes.
 pub enum LogPlace<'a> {
     Segment { dir: &'a dyn SlotDir, name: FileName, offset: u64 },
     Fragments(&'a dyn Fn(usize) -> io::Result<Vec<u8>>),
@@ -118,7 +118,7 @@ impl LogSource {
     }
 
     /// Lets a read that finds no good copy retry in directories that have replaced the slots' original ones. Use this
-    /// only for a state that the volume retains: only for such a state must the new directories hold the same log.
+    /// only for a state that the volume retains, because the new directories may lack the log of other states.
     pub fn follow_new_disks(&self) {
         self.follows_new_disks.store(true, Ordering::Relaxed);
     }
@@ -190,8 +190,8 @@ impl LogSource {
         LogLookup { source: self, slots }
     }
 
-    /// The first group in a tail file that `accept` takes. The end of an earlier epoch may still exist only in tail
-    /// files.
+    /// The first group in a tail file for which `accept` returns a value. The end of an earlier epoch may still exist
+    /// only in tail files.
     pub fn in_tail_files<T>(&self, accept: impl Fn(Lsn, &[u8]) -> Option<T>) -> Option<T> {
         for dir in self.dirs.iter().flatten() {
             for name in dir.list().unwrap_or_default().into_iter().filter(|n| matches!(n, FileName::Tail(_))) {
@@ -224,8 +224,8 @@ impl Drop for LogLookup<'_> {
 impl LogLookup<'_> {
     /// The first successful result of `attempt` for the log at `at`, and the bad copies that were found before it.
     ///
-    /// It fails only after it has asked for copies, then for fragments, and then for copies again, because slots may swap
-    /// in either direction meanwhile (K8).
+    /// It fails only after it has tried full copies, then fragments, and then full copies again, because slots may
+    /// convert the stripe in either direction meanwhile (K8).
     pub fn find<T>(&self, at: Lsn, attempt: PlaceAttempt<'_, T>) -> Result<(T, ReadFaults), ReadFaults> {
         let found = self.in_any_form(at, attempt);
         if found.is_ok() || !self.source.follows_new_disks.load(Ordering::Relaxed) {
@@ -310,7 +310,7 @@ impl LogLookup<'_> {
         let mut faults = ReadFaults::new();
         let mut behind = SlotSet::NONE;
         for slot in self.slots.order.into_iter().filter(|slot| self.source.dirs[slot.index()].is_some()) {
-            // The slot may catch up during the read.
+            // Check before the read whether the slot is lagging, because it may catch up during the read.
             if at.0 >= self.source.unwritten[slot.index()].load(Ordering::Relaxed) {
                 behind.insert(slot);
             }

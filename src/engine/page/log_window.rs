@@ -6,9 +6,9 @@ use crate::engine::remote::fallback::BucketFallback;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The maximum number of frames in a `LogWindow`.
+/// The maximum number of log frames that a `LogWindow` caches.
 const FRAMES_MAX: usize = 4;
-/// A frame is read whole once two records lie this close together.
+/// An entire frame is read and cached once two successively requested records lie at most this many bytes apart.
 const CLOSE: u64 = 64 << 10;
 
 #[derive(Default)]

@@ -19,9 +19,9 @@ pub struct Layer {
 pub struct PageVersion {
     /// The address of the version's record.
     pub lsn: Lsn,
-    /// The image below the record; none where it is not known.
+    /// The address of the image that begins this version's chain; `Lsn::NONE` if it is not known.
     pub base: Lsn,
-    /// Number of deltas above the image.
+    /// The number of deltas in the page's chain, up to and including this version.
     pub depth: u8,
     /// The record frees the page.
     pub free: bool,
@@ -41,8 +41,8 @@ const ENTRY_BYTES: usize = 80;
 #[repr(align(64))]
 struct Shard {
     map: RwLock<ShardMap>,
-    /// True if the shard has any pages. Lookups skip the lock of an empty shard, because most reads are of pages in no
-    /// layer.
+    /// True if the shard has any pages. Lookups skip the lock of an empty shard, because most reads are of pages that
+    /// are not in the overlay.
     any: AtomicBool,
 }
 
@@ -58,11 +58,11 @@ impl Layer {
     }
 
     fn shard(&self, page: PageId) -> &Shard {
-        // The factor spreads pages whose ids have a common stride.
+        // The multiplication spreads pages over the shards even if their ids are evenly spaced.
         &self.shards[(page.0.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 58) as usize % SHARDS]
     }
 
-    /// The newest version, published or not.
+    /// The page's newest version, even if its MTR is not yet visible to readers.
     pub fn newest(&self, page: PageId) -> Option<PageVersion> {
         self.find(page, |v| v.last().copied())
     }
@@ -78,16 +78,16 @@ impl Layer {
 
     fn find(&self, page: PageId, which: impl FnOnce(&Versions) -> Option<PageVersion>) -> Option<PageVersion> {
         let shard = self.shard(page);
-        // Skipping the lock misses no version: a reader that may need one has seen its MTR published or holds the
-        // append lock, and `push` happens before both.
+        // Skipping an empty shard's lock misses no page version. A reader that may need a version has seen its MTR
+        // published or holds the append lock, and `push` adds the version before either happens.
         if !shard.any.load(Ordering::Acquire) {
             return None;
         }
         shard.map.read().get(&page).and_then(which)
     }
 
-    /// Adds the newest version, and drops those that no read can ask for. The newest one below `vdl` stays, and the
-    /// newest one below each of `pins`, the read points of open views in ascending order.
+    /// Adds a page's newest version, and drops the older versions that no read can ask for. It keeps the newest version
+    /// below `vdl`, and the newest below each of `pins`, which are the LSNs of open views in ascending order.
     pub fn push(&self, page: PageId, version: PageVersion, vdl: Lsn, pins: &[Lsn]) {
         let shard = self.shard(page);
         if !shard.any.load(Ordering::Relaxed) {
@@ -129,18 +129,18 @@ impl Layer {
         all
     }
 
-    /// Number of pages in the layer.
+    /// The number of pages in this layer of the overlay.
     pub fn pages(&self) -> usize {
         self.pages.load(Ordering::Relaxed)
     }
 
-    /// Approximate bytes of memory.
+    /// The approximate bytes of memory that this layer of the overlay uses.
     pub fn bytes(&self) -> u64 {
         (self.pages() * ENTRY_BYTES + self.versions.load(Ordering::Relaxed) * size_of::<PageVersion>()) as u64
     }
 }
 
-/// Drops a version if a newer one is below VDL and no pin lies between the two.
+/// Drops each page version that has a newer version below VDL, unless a view reads at an LSN between the two.
 fn prune(versions: &mut Versions, vdl: Lsn, pins: &[Lsn]) {
     let mut keep = 0;
     for i in 0..versions.len() {

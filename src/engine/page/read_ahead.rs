@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// The maximum number of read batches that are queued for the prefetch thread.
 const WAITING_MAX: usize = 64;
-/// The thread ends after this time without a batch.
+/// The prefetch thread ends after this time without work.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
 
 type ReadBatch = Box<dyn FnOnce() + Send>;

@@ -38,8 +38,8 @@ struct RecentStripes {
 pub enum ExpectedForm {
     Copies,
     Fragments(StripeHeader),
-    /// Fragments whose header has not been read. Most stripes are flat like their neighbors, so their layout can be
-    /// guessed.
+    /// The stripe is expected to be in fragments, but their header has not been read. Most stripes are coded with all
+    /// their zeros, like their neighbors, so the layout can be guessed.
     Unseen(Option<StripeHeader>),
 }
 

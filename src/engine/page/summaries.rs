@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The memory that the two maps and the allocator take for an entry.
+/// The memory overhead of one page summary, for its entries in the two maps and for the allocator.
 const ENTRY_OVERHEAD: usize = 96;
 
 /// What is remembered of a page's contents, so that an overwrite can log only its changes after the page has left the
@@ -21,8 +21,8 @@ const ENTRY_OVERHEAD: usize = 96;
 pub enum PageSummary {
     Digest {
         digest: Digest,
-        /// How many more writes of the page log all its changes since its image in one delta. It is set when the page
-        /// is read from disk.
+        /// The number of further writes of the page that each log one delta with all changes since the page's image. It
+        /// is set when the page is read from disk.
         folds_left: u8,
     },
     /// The first bytes of a page that is being overwritten from front to back.
@@ -31,7 +31,8 @@ pub enum PageSummary {
 
 type SummaryEntry = CachedPage<PageSummary>;
 
-/// The most recently created page summaries.
+/// The most recently created page summaries, which let an overwrite log only its changes after the page has left the
+/// cache.
 #[derive(Default)]
 pub struct Summaries {
     entries: Mutex<SummaryIndex>,

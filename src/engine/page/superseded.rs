@@ -28,7 +28,7 @@ impl SupersededVersions {
         all.drain(..excess);
     }
 
-    /// Removes and returns up to `limit` entries whose successors lie below `vdl`.
+    /// Removes and returns up to `limit` replaced page versions whose newer versions lie below `vdl`.
     pub fn take(&self, vdl: Lsn, limit: usize) -> Vec<SupersededVersion> {
         let mut all = self.0.lock();
         let durable = all.iter().take(limit).take_while(|r| r.new < vdl).count();

@@ -30,7 +30,7 @@ pub(crate) struct ViewState {
     lsn: Lsn,
     /// When the view was taken, by the volume's clock.
     since: Duration,
-    /// None once the view is revoked.
+    /// The overlay and page table through which the view reads; none once the view is revoked.
     map: Mutex<Option<Arc<PageIndex>>>,
     /// True if the view is registered in [`OpenViews`].
     is_listed: bool,
@@ -48,7 +48,7 @@ pub(crate) trait SharedStructure: std::any::Any + Send + Sync {
     /// Brings the derived data up to date with `state`, so that later uses need not load it. Returns false on failure.
     fn follow(&self, state: ReadPoint) -> bool;
 
-    /// The debt that the commits of the layer above have left in `state`. `None` if it cannot be read.
+    /// The debt that the layer above the volume, such as a store, has in `state`. `None` if it cannot be read.
     fn debt(&self, state: ReadPoint) -> Option<crate::health::Debt>;
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct Reads {
     pub pages: Pages,
     pub views: Mutex<OpenViews>,
     pub closed: AtomicBool,
-    /// The error that views without a page index return while this member is stuck.
+    /// Set while this member cannot follow the log. It is the error that reads return if their view has no page table.
     pub stuck: Mutex<Option<Stuck>>,
     pub structure: Mutex<Option<Arc<dyn SharedStructure>>>,
     /// In a fork: the parent state that the fork started from.
@@ -131,7 +131,8 @@ impl Reads {
         };
         for _ in 0..RETRIES {
             match read() {
-                // The record may have been relocated and its old address freed meanwhile. Retry with the newest index.
+                // The record may have been relocated and its old address freed meanwhile. Retry with the newest overlay
+                // and page table.
                 Err(ReadError::Lost { .. } | ReadError::Corrupt { .. } | ReadError::ReadPointGone(_)) => (),
                 other => return other,
             }
@@ -151,7 +152,7 @@ impl Reads {
         ReadPoint(Arc::new(ViewState { reads: self.clone(), lsn, since: Duration::ZERO, map, is_listed: false }))
     }
 
-    /// Pins the state below `lsn`. `since` is the time now by the volume's clock.
+    /// Opens a view of the state below `lsn`. `since` is the current time by the volume's clock.
     pub fn view_at(self: &Arc<Self>, lsn: Lsn, since: Duration) -> ReadPoint {
         self.view_of(self.pages.map(), lsn, since)
     }
@@ -167,7 +168,7 @@ impl Reads {
         ReadPoint(pinned)
     }
 
-    /// A view whose reads fail, because the member is stuck.
+    /// A view whose reads all fail, because the member cannot follow the log.
     pub fn refusing_view(self: &Arc<Self>, stuck: Stuck) -> ReadPoint {
         let pinned = ViewState {
             reads: self.clone(),
@@ -454,7 +455,7 @@ impl ReadPoint {
         Ok(())
     }
 
-    /// The index that the view reads; none once it is revoked.
+    /// The overlay and page table through which the view reads; none once the view is revoked.
     pub fn layers(&self) -> Option<Arc<PageIndex>> {
         self.0.map()
     }
@@ -478,7 +479,7 @@ impl ReadPoint {
         self.check_not_revoked().map_err(|_| self.0.reads.revoked_error(self.0.lsn))
     }
 
-    /// The index that the view reads, or the reason why it cannot be read.
+    /// The overlay and page table through which the view reads, or the reason why the view cannot be read.
     pub fn map(&self) -> Result<Arc<PageIndex>, ReadError> {
         self.0.reads.check_open()?;
         self.0.reads.pages.reader.key_store.check_key()?;

@@ -18,7 +18,8 @@ pub struct SlotEvidence {
     pub number: u64,
     /// The epoch history in the slot's newest decision.
     pub history: EpochHistory,
-    /// The index in `history` of the newest epoch that the slot attests to. The slot holds nothing from later epochs.
+    /// The index in `history` of the newest epoch for which the slot provides evidence. The slot holds nothing from
+    /// later epochs.
     newest: usize,
     /// How far the epoch at `newest` was known to be durable. None if that epoch wrote nothing.
     used: Option<Lsn>,
@@ -31,7 +32,8 @@ pub struct SlotEvidence {
 pub enum Containment {
     Contains,
     Lacks,
-    /// All epochs that the slot attests to precede the history's first epoch. The manifest may list such older epochs.
+    /// All epochs for which the slot provides evidence are older than the history's first epoch. The manifest may list
+    /// such older epochs.
     Older,
 }
 
@@ -98,7 +100,7 @@ impl SlotEvidence {
     }
 }
 
-/// A branch that may be the active one, and the slots whose evidence it covers.
+/// A branch that may be the active one, and the slots whose durable log it contains.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PossibleHistory {
     /// The number of the branch's newest decision.
@@ -136,7 +138,8 @@ pub fn choose_history(
     if let Some(undisputed) = undisputed {
         return ChosenHistory { all: vec![undisputed.clone()], chosen: Some(undisputed) };
     }
-    // Keep a branch unless another one covers its slots and more. Of branches with the same slots, keep the highest.
+    // Drop a branch if another one is consistent with all of its slots and with further slots. Among branches with the
+    // same slots, keep the one with the highest decision.
     let exceeds = |a: &PossibleHistory, b: &PossibleHistory| {
         b.slots.minus(a.slots) == SlotSet::NONE && (a.slots != b.slots || a.number > b.number)
     };

@@ -147,7 +147,7 @@ impl QuorumState {
         self.slots[slot.index()].write
     }
 
-    // Closed groups, VCL and VDL.
+    // Methods for closed groups, VCL and VDL.
 
     /// Adds the next closed group, which may then be written to the slots.
     pub fn close_group(&mut self, group: ClosedGroup) {
@@ -203,7 +203,7 @@ impl QuorumState {
         self.closed.front().map_or(self.closed_end, |g| g.begin)
     }
 
-    /// The fourth highest value of the live slots; none if fewer than four are live.
+    /// The fourth highest result of `value` among the live slots; none if fewer than four are live.
     fn fourth_highest(&self, value: impl Fn(&SlotState) -> Lsn) -> Option<Lsn> {
         // Use an array and not a `Vec`, because this runs at each step of writing the log and must not allocate.
         let mut all = [Lsn::NONE; SLOTS];
@@ -217,7 +217,7 @@ impl QuorumState {
         all[..live].get(WRITE_QUORUM - 1).copied()
     }
 
-    // Log writes.
+    // Methods for writing the log to the slots.
 
     /// The next write to a slot: whole groups of one frame. The caller submits it, and reports it to
     /// [`QuorumState::submitted`].
@@ -270,7 +270,7 @@ impl QuorumState {
             })
     }
 
-    // Allocating and zeroing space ahead of the log.
+    // Methods for allocating and zeroing space ahead of the log.
 
     /// Records that space on the slot is allocated up to `to`.
     pub fn allocated(&mut self, slot: Slot, to: Lsn) {
@@ -343,7 +343,7 @@ impl QuorumState {
         self.slots[slot.index()].zeroed.1
     }
 
-    // Slots that become unavailable and rejoin.
+    // Methods for slots that become unavailable and rejoin.
 
     /// Makes the slot unavailable: it gets no log writes, and its cursor is ignored. An earlier reason is kept.
     pub fn mark_unavailable(&mut self, slot: Slot, why: Away) {
@@ -399,7 +399,7 @@ impl QuorumState {
         true
     }
 
-    // Gaps.
+    // Methods for the slots' gaps.
 
     /// The ranges that the slot may lack, including the current gap of an unavailable slot.
     pub fn gaps(&self, slot: Slot) -> Vec<Gap> {
@@ -416,7 +416,8 @@ impl QuorumState {
     pub fn gaps_below(&self, slot: Slot, redo: Lsn) -> Vec<Gap> {
         let Some(cursor) = self.cursor(slot) else { return self.gaps(slot) };
         let mut gaps = self.slots[slot.index()].gaps.clone();
-        // This range is empty if the cursor is past the redo point.
+        // The log below the redo point that the slot has not received yet. It is empty if the slot's cursor is past the
+        // redo point.
         let unwritten = Gap { from: cursor, to: redo };
         seeded_bug!(LagForgotten: unwritten = Gap::NONE);
         gaps.add(unwritten);
@@ -439,8 +440,8 @@ impl QuorumState {
     }
 }
 
-/// Hashes for the state explorer. Each slot is hashed separately, so that states which differ only in the order of
-/// their slots can be treated as one.
+/// Hashes for the test that explores all states of the protocol. Each slot is hashed separately, so that states which
+/// differ only in the order of their slots can be treated as one.
 #[cfg(any(test, feature = "sim"))]
 impl QuorumState {
     pub fn hash_slot(&self, slot: Slot, hasher: &mut impl std::hash::Hasher) {

@@ -17,7 +17,7 @@ pub struct EpochHistory(Arc<[EpochEntry]>);
 pub struct EpochEntry {
     pub epoch: u64,
     pub begin: Lsn,
-    /// `Lsn::MAX` while the entry is open.
+    /// The address at which the epoch ends; `Lsn::MAX` as long as it has not ended.
     pub end: Lsn,
 }
 
@@ -27,7 +27,7 @@ pub struct EpochEntry {
 pub struct InvalidHistory;
 
 impl EpochHistory {
-    /// The history of a new volume: one open entry.
+    /// The epoch history of a new volume: one epoch, which has no end yet.
     pub fn first(begin: Lsn) -> EpochHistory {
         EpochHistory([EpochEntry { epoch: 1, begin, end: Lsn::MAX }].into())
     }
@@ -35,7 +35,8 @@ impl EpochHistory {
     /// Checks entries that were read from a disk.
     pub fn from_entries(entries: Vec<EpochEntry>) -> Result<EpochHistory, InvalidHistory> {
         let limit = format::NUMBER_LIMIT;
-        // Only the last entry can be open, because an entry after an open one would begin above the limit.
+        // This also checks that only the last epoch can lack an end: an epoch after one without an end would begin
+        // above `limit`.
         let ordered = entries.windows(2).all(|w| w[0].epoch < w[1].epoch && w[0].end <= w[1].begin);
         let numbers = |e: &EpochEntry| e.epoch > 0 && e.epoch < limit && !e.begin.is_none() && e.begin.0 < limit;
         let are_valid = entries.iter().all(|e| e.begin <= e.end && numbers(e));
@@ -45,7 +46,7 @@ impl EpochHistory {
         }
     }
 
-    /// Whether the entries are in order and do not overlap. A manifest's entries need no open one.
+    /// Whether the epochs are in order and do not overlap. In a manifest, the last epoch may also have an end.
     pub fn are_ordered(entries: &[EpochEntry]) -> bool {
         let are_disjoint = entries.windows(2).all(|w| w[0].epoch < w[1].epoch && w[0].end <= w[1].begin);
         are_disjoint && entries.iter().all(|e| e.epoch > 0 && !e.begin.is_none() && e.begin <= e.end)
@@ -60,7 +61,7 @@ impl EpochHistory {
         self.entries().windows(2).map(|pair| pair[1].begin.0.saturating_sub(pair[0].end.0)).sum()
     }
 
-    /// The open entry.
+    /// The entry of the newest epoch, which has no end yet.
     pub fn last(&self) -> EpochEntry {
         match self.0.last() {
             Some(last) => *last,
@@ -82,7 +83,7 @@ impl EpochHistory {
         epoch < self.0[first_kept].epoch && !self.contains_epoch(epoch)
     }
 
-    /// The entry whose addresses hold `lsn`.
+    /// The epoch whose range of addresses contains `lsn`.
     pub fn at(&self, lsn: Lsn) -> Option<EpochEntry> {
         let i = self.0.partition_point(|e| e.begin <= lsn);
         self.0[..i].last().filter(|e| lsn < e.end).copied()
@@ -104,7 +105,7 @@ impl EpochHistory {
         self.0.iter().any(|e| e.epoch == epoch && e.begin <= end && end <= e.end)
     }
 
-    /// Closes the open entry at `end` and opens `epoch` at `begin`.
+    /// Ends the newest epoch at `end`, and adds `epoch`, which starts at `begin`.
     pub fn succeed(&self, end: Lsn, epoch: u64, begin: Lsn) -> EpochHistory {
         let mut entries = self.0.to_vec();
         if let Some(last) = entries.last_mut() {
@@ -116,13 +117,13 @@ impl EpochHistory {
         EpochHistory(entries.into())
     }
 
-    /// The entry that holds `from`, and all later ones. A superblock keeps these, with `from` as its redo point.
+    /// The epoch that contains `from`, and all later epochs. A superblock lists these, with its redo point as `from`.
     pub fn since(&self, from: Lsn) -> &[EpochEntry] {
         let first = self.0.partition_point(|e| e.end <= from).min(self.0.len() - 1);
         &self.0[first..]
     }
 
-    /// The history as it was when the log ended at `end`. The first entry is always kept.
+    /// The epoch history as it was when the log ended at `end`. The first epoch is always kept.
     pub fn up_to(&self, end: Lsn) -> EpochHistory {
         let last = self.0.partition_point(|e| e.begin < end).saturating_sub(1);
         EpochHistory(self.0[..last].iter().copied().chain([EpochEntry { end: Lsn::MAX, ..self.0[last] }]).collect())
@@ -157,7 +158,7 @@ pub fn extent_count(kept: &[EpochEntry], to: Lsn) -> u64 {
 /// that are not freed, and the log grows at the end of the last one.
 pub fn log_limit(kept: &[EpochEntry], extents_max: u64) -> Lsn {
     let Some((open, closed)) = kept.split_last() else { return Lsn::NONE };
-    // The extent in which the last range begins is counted for that range, and not for the earlier ones.
+    // The extent in which the last range begins may also hold earlier ranges. Count it only once, for the last range.
     let base = open.begin.floor(format::EXTENT);
     let left = extents_max.saturating_sub(extent_count(closed, base));
     Lsn(base.0.saturating_add(left.saturating_mul(format::EXTENT)).min(format::LOG_END))

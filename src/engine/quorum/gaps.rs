@@ -23,7 +23,7 @@ impl Gaps {
         self.0.is_empty()
     }
 
-    /// Adds a range that may be missing.
+    /// Adds a range of log that the slot may lack.
     pub fn add(&mut self, mut gap: Gap) {
         if gap.is_empty() {
             return;
@@ -44,7 +44,7 @@ impl Gaps {
         }
     }
 
-    /// Removes a range that is present.
+    /// Removes a range from the gaps, because the slot has that log.
     pub fn remove(&mut self, present: Gap) {
         if present.is_empty() {
             return;

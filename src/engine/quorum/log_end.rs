@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 pub struct LogEnd {
     /// The highest VDL that anything proves: a record of the epoch, a join point, or the manifest's end.
     pub vdl_floor: Lsn,
-    /// The VCL of the union: each group below it is complete on some slot.
+    /// The VCL of all reachable slots taken together: each group below it is complete on at least one slot.
     pub vcl: Lsn,
-    /// The end of the open epoch: the highest CPL at or below `vcl`.
+    /// The end of the last writer's epoch: the highest CPL at or below `vcl`.
     pub end: Lsn,
     /// The entire groups between `vdl_floor` and `end`. Each must be on four slots before the decision is written.
     pub tail: Vec<(Lsn, Lsn)>,
@@ -40,8 +40,8 @@ pub struct GroupCopies {
     pub vdl: Lsn,
 }
 
-/// The error when no reachable slot has a good copy of a group below the VDL floor. The log is damaged at that group,
-/// and does not end there.
+/// The error when no reachable slot has a good copy of a group below the highest proven VDL. The log is damaged at that
+/// group, and does not end there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("no reachable slot has a good copy of LSN {at}, although the log continues to {vdl_floor}")]
 pub struct Lost {
@@ -98,7 +98,8 @@ pub fn settled(
     flushed: SlotSet,
     unclaimed: impl FnOnce() -> bool,
 ) -> (Lsn, bool) {
-    // A writer writes groups only after its decision was on four slots.
+    // A writer writes groups only after its decision is on four slots, so any group of the epoch proves that the
+    // decision is final.
     let has_groups = log_end.vcl > open.begin;
     let decided = holders.and(flushed).len() >= WRITE_QUORUM || has_groups;
     seeded_bug!(SettledByMinority: decided = true);
@@ -106,7 +107,8 @@ pub fn settled(
     if decided {
         settled = settled.max(open.begin.min(log_end.end));
         let on_four = |begin: &Lsn| found.get(begin).filter(|g| g.complete.and(flushed).len() >= WRITE_QUORUM);
-        // Use only contiguous groups: after a gap, four copies prove nothing.
+        // Stop at the first group that is not on four slots. A later opener may end the log there, even if later groups
+        // have four copies.
         let end = log_end.tail.iter().map_while(|(begin, _)| on_four(begin)).filter_map(|group| group.cpl).max();
         seeded_bug!(SettledAcrossGap: end = log_end.tail.iter().filter_map(|(begin, _)| on_four(begin)?.cpl).max());
         if let Some(end) = end

@@ -46,7 +46,8 @@ pub fn judge_blank(slot: Slot, known: &SlotMounts, now: Option<SlotMount>, exist
     }
 }
 
-/// Whether the slot's path is now on a mount higher up than its former one, as happens when its disk is unmounted.
+/// Whether the slot's path now belongs to a mount that is nearer to `/` than its former mount, as happens when its disk
+/// is unmounted.
 fn is_above(now: SlotMount, was: SlotMount) -> bool {
     let is_same = now.file_system == was.file_system && now.file_system != 0;
     !now.own || now.depth > was.depth && !is_same

@@ -83,7 +83,7 @@ pub type Votes = [Option<SlotVote>; SLOTS];
 /// The contents of one slot's superblocks and claims, as far as they decide an open.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SlotVote {
-    /// The highest claim on the slot, decisions included.
+    /// The highest epoch that is claimed on the slot. A decision on the slot also counts as a claim.
     pub claim: u64,
     /// The highest decision on the slot that verifies.
     pub decision: Option<Decision>,
@@ -102,7 +102,7 @@ pub struct Decision {
 /// The point from which a slot has a vote.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Join {
-    /// A full member: the slot's vote counts for all records.
+    /// The slot counts toward a read quorum for all records.
     Full,
     /// The slot is formatted, but no decision has admitted it yet. It has no vote.
     Unset,

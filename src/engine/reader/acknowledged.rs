@@ -27,8 +27,8 @@ pub(crate) fn acknowledged(
     }
     seeded_bug!(ReaderAheadOfBucket: return (settled, is_decided));
     let begin = r.history.last().begin;
-    // Ignore a VDL equal to the epoch's start: the epoch's first records carry it even before the bucket has the log up
-    // to there.
+    // Ignore records whose VDL equals the epoch's start. The epoch's first records carry that VDL even before the
+    // bucket has the log up to there, so it proves no acknowledgment.
     let by_records = r.seen.values().map(|group| group.vdl).filter(|vdl| *vdl > begin);
     let by_note = fleet.az_paths().and_then(|azs| backup_files::read_note(&azs)).map(|note| note.acknowledged);
     let proven = by_records.chain(by_note).fold(r.named_end, Lsn::max);

@@ -88,7 +88,8 @@ impl ReadOnlyVolume {
         Rescue { slots: survey.ours().iter().collect(), acknowledged }
     }
 
-    /// The health of the backup, from its fence or else its note. `None` if the volume has neither.
+    /// The health of the backup, from the side file `fenced`, or else from the backup's note. `None` if the volume has
+    /// neither.
     fn backup_health(&self) -> Option<BackupHealth> {
         let (_, azs) = self.real_slots()?;
         let note = azs.backup.fence.as_ref().or(azs.backup.note.as_ref())?;

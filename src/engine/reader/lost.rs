@@ -8,8 +8,8 @@ use crate::engine::repair::scheduler::part_at;
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::{Gap, SlotHealth};
 
-/// The number of frames read at the start of a suspect range, in addition to its last frame. They span a stripe,
-/// because a surviving fragment can still supply its own part of the stripe.
+/// The number of frames that are read at the start of a range that may be lost, in addition to its last frame. They
+/// cover an entire stripe, because part of a lost stripe may still be readable from a surviving fragment.
 const FIRST_FRAMES: usize = 10;
 /// The maximum total number of frames that one search for unreadable log reads.
 const FRAMES_MAX: usize = 32;
@@ -24,7 +24,8 @@ impl ReadOnlyVolume {
 
     fn first_lost(&self, slots: &[SlotHealth]) -> Option<Lsn> {
         if self.recovered.survey.upstream().is_some() {
-            // The bucket may have the missing log. A restore reports that through its own conditions.
+            // The log that the slots lack may be in the bucket, so it is not reported as lost. A restore raises its own
+            // conditions.
             return None;
         }
         let usable: Vec<&[Gap]> = slots.iter().filter(|slot| slot.fault.is_none()).map(|slot| &slot.gaps[..]).collect();

@@ -39,7 +39,7 @@ pub(crate) fn base_of(
         || refuse("it is not in its parent's directories; move it back, and open it through the parent".into());
     let parent = fork_places::parent_of(&azs.paths).ok_or_else(elsewhere)?;
     let present = std::array::from_fn(|az| azs.probes[az].as_ref().map(|_| &parent[az]));
-    // The lock `opening_lock` keeps the fork from being removed while this marks it as in use. If the fork was removed
+    // `opening_lock` keeps the fork from being removed while this open marks it as in use. If the fork was removed
     // earlier, this open finds no state pinned for it. A later removal finds the fork in use.
     let opening_lock = DirectoryLocks::of_opening(present)?;
     let locks = DirectoryLocks::of_fork(present, geometry.log)?;
@@ -57,8 +57,9 @@ pub(crate) fn base_of(
     if let Some(list) = volume.key_store().list()
         && key_store.ring().is_none()
     {
-        // The parent is encrypted but the fork is not, so a key change has yet to reach the fork. A fork that was
-        // created after that change can never have been plain, and is refused.
+        // The parent is encrypted but the fork is not. That is valid only if the fork was created before the parent was
+        // encrypted, and the key change has yet to reach it. A fork created later can never have been unencrypted, and
+        // is refused.
         let was_plain = |lsn| list.older.iter().any(|(number, until)| *number == PLAIN && lsn < *until);
         if volume.key_store().is_locked() {
             key_store.lock_as(list);
@@ -128,7 +129,7 @@ impl ReadOnlyVolume {
         Some(self.base_at(|finder| finder.below(finder.past.base_of(pin), pin.lsn), locks))
     }
 
-    /// Makes the state that `find` returns the base of a fork.
+    /// Returns the state that `find` selects as the parent state from which a fork reads.
     pub fn base_at(
         &self,
         find: impl FnOnce(&StateFinder<'_>) -> Result<FoundState, HistoryError>,

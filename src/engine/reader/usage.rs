@@ -44,7 +44,7 @@ impl LogLayout {
         bytes_in(&self.kept, Lsn::NONE, self.end)
     }
 
-    /// The range of blocks that sample `number` reads.
+    /// The range of log blocks that is read for the sample with this `number`.
     fn sample(&self, number: u64) -> Option<LogRange> {
         let mut offset = spread(number, self.bytes());
         for entry in &self.kept {
@@ -68,7 +68,7 @@ impl LogLayout {
         let reserve_bytes = SLOTS as u64 * (reserve::full_size(self.bytes()) + for_fragments);
         let codable = if is_coded { bytes_in(&self.codable, Lsn::NONE, self.end) } else { 0 };
         let codable_samples = samples.iter().filter(|(range, _)| bytes_in(&self.codable, range.from, range.to) > 0);
-        // A stripe with less than a sixteenth of padding is coded flat, which means with its padding.
+        // A stripe's padding is left out of its fragments only if it is at least a sixteenth of the stripe.
         let left_out =
             Some(padding_in(codable, codable_samples)).filter(|padding| *padding >= codable / 16).unwrap_or(0);
         let fragments = (codable - left_out) * form.cost();
@@ -77,7 +77,8 @@ impl LogLayout {
     }
 }
 
-/// The offset of a sample below `end`. Golden-ratio steps spread any number of samples evenly, without a period.
+/// The position of the sample with this `number`, between 0 and `end`. Steps of the golden ratio spread any number of
+/// samples evenly, without a repeating pattern.
 fn spread(number: u64, end: u64) -> u64 {
     let fraction = (number + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     ((u128::from(fraction) * u128::from(end)) >> 64) as u64

@@ -28,7 +28,7 @@ pub fn each_with_reserve<F: Fleet>(
     let is_full = |slot: &Slot| matches!(&answers[slot.index()], Some(Err(e)) if reserve::is_out_of_space(e));
     let (done, full): (SlotSet, SlotSet) = (succeeded(&answers), slots.iter().filter(is_full).collect());
     if done.len() < WRITE_QUORUM && done.len() + full.len() >= WRITE_QUORUM {
-        // Ignore errors: a reserve that cannot be removed makes the retry fail.
+        // Ignore errors: if a slot cannot give up its reserve, the retried call fails and reports that.
         fleet.each(done.union(full), |_, dir| reserve::give_up(dir));
         let mut retried = fleet.each(full, call);
         for slot in full.iter() {

@@ -69,7 +69,7 @@ impl<'a> Evidence<'a> {
         self.listed(&choose(&self.slot_evidence(fleet, &decisions), &decisions))
     }
 
-    /// The evidence of each slot.
+    /// For each slot, which epochs it knows to have written log, and how far that log was durable.
     fn slot_evidence<F: Fleet>(
         &self,
         fleet: &F,
@@ -89,7 +89,7 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    /// The history of each decision.
+    /// The epoch history of each decision, by the decision's number.
     fn decisions(&self) -> BTreeMap<u64, EpochHistory> {
         let mut decisions = BTreeMap::new();
         for superblock in &self.superblocks {
@@ -123,7 +123,7 @@ impl<'a> Evidence<'a> {
         all
     }
 
-    /// The history of a decision with the epochs that its manifest lists.
+    /// The epoch history of the decision `number`, extended by the older epochs that its manifest lists.
     fn full(&self, number: u64) -> EpochHistory {
         let Some(superblock) = self.superblocks.iter().find(|s| s.number == number) else {
             unreachable!("a possible history has a superblock")
@@ -154,8 +154,8 @@ impl<'a> Evidence<'a> {
     }
 }
 
-/// An upper bound for a slot's evidence, from its superblock alone: it assumes that the slot has log of every epoch
-/// listed there.
+/// An upper bound on the log that a slot knows to be durable, from its superblock alone. It assumes that the slot has
+/// log of every epoch listed there.
 fn by_superblock(newest: &Superblock) -> SlotEvidence {
     SlotEvidence::new(newest.number, newest.history.clone(), EPOCHS_LISTED, |entry| Some(entry.begin))
 }

@@ -84,7 +84,7 @@ pub fn withdraw_claims<F: Fleet>(fleet: &F, claimed: SlotSet, number: u64) {
 /// Formats a blank slot with the highest known claim and a copy of the newest superblock.
 fn format_slot(dir: &dyn SlotDir, slot: Slot, newest: &Superblock, highest_claim: u64) -> io::Result<()> {
     let superblock = Superblock { slot, join: Join::Unset, version: 0, incarnation: 1, clean: None, ..newest.clone() };
-    // The claim is needed only if it is above the superblock's epoch, which counts as claimed anyway.
+    // Copy the highest claim to the slot only if it is above the superblock's epoch, which counts as claimed anyway.
     let has_claim = highest_claim > newest.number;
     seeded_bug!(FormatWithoutClaim: has_claim = false);
     seeded_bug!(SuperblockBeforeClaim: return superblock_before_claim(dir, &superblock, has_claim, highest_claim));

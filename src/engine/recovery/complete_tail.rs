@@ -34,7 +34,8 @@ pub fn complete_tail<F: Fleet>(
         let lacking = log_end::lacking(log_end, &recovered.seen, slot);
         let mut groups = Vec::with_capacity(lacking.len());
         for (begin, _) in lacking {
-            // The bytes that were read for the decision are used, because the slot that had them may have failed since.
+            // Use the bytes that were read when the log's end was decided. Reading them again could fail, because the
+            // slot that had them may have failed since.
             let Some(bytes) = recovered.groups.get(&begin).cloned() else {
                 return Err(recovered.survey.quorum_error(format!("the group at LSN {begin} could not be read")));
             };
@@ -91,7 +92,7 @@ pub fn flush_what_was_read<F: Fleet>(fleet: &F, recovered: &Recovered) -> SlotSe
     succeeded(&fleet.each(recovered.survey.ours(), move |_, dir| flush_copies(dir, &files)))
 }
 
-/// The segments in which the tail lies.
+/// The segment files that hold the log's tail, the groups above the highest proven VDL.
 fn tail_segments(log_end: &LogEnd, geometry: &Geometry) -> Vec<FileName> {
     let mut segments: Vec<FileName> =
         log_end.tail.iter().map(|(at, _)| FileName::segment_of(*at, geometry.pg_size).0).collect();

@@ -52,7 +52,8 @@ fn superblocks(
     took_part: SlotSet,
     number: u64,
 ) -> Vec<Option<Superblock>> {
-    // A slot that was formatted joins at the VDL floor, or at the start of the last epoch if that is higher (I16).
+    // The join point of a newly formatted slot is the highest proven VDL, or the start of the last epoch if that is
+    // higher (I16).
     let join_point = recovered.log_end.vdl_floor.max(recovered.history.last().begin);
     let possible = possible_gaps(recovered, missing);
     let lacking: SlotSet = possible.gaps.iter().map(|(slot, _)| *slot).collect();

@@ -63,8 +63,8 @@ fn page_of(r: &Record<'_>) -> Option<PageId> {
     matches!(r.fields.kind, RecordKind::Image | RecordKind::Delta | RecordKind::Free).then_some(PageId(r.fields.page))
 }
 
-/// The page that more than half of the damaged records at `lsn` name. A record counts if the address and the epoch in
-/// its header are right.
+/// The page id found in more than half of the damaged copies of the record at `lsn`. A copy counts only if the address
+/// and the epoch in its header are right.
 fn claimed_page(copies: &[(Slot, &[u8])], at: Lsn, lsn: Lsn, epoch: u64) -> Option<PageId> {
     let frame_rest = (format::FRAME - lsn.0 % format::FRAME) as usize;
     let claim =

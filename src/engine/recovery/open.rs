@@ -130,7 +130,7 @@ fn open_any<F: VolumeAccess>(
     let covering = before.covering;
     let recovered =
         Survey::take(fleet).and_then(|survey| recover_any(fleet, survey, followed().as_ref())).map_err(|e| match e {
-            // Another opener claimed a higher epoch, and decided after the superblocks were read.
+            // Another opener claimed a higher epoch, and wrote its decision after the superblocks were read.
             OpenError::UnknownEpoch { epoch, .. } if epoch > number => OpenError::Outbid { epoch },
             other => other,
         });
@@ -154,7 +154,8 @@ fn was_left_complete(recovered: &Recovered) -> bool {
     recovered.clean && !survey.has_tails() && Slot::ALL.into_iter().all(is_complete)
 }
 
-/// Completes the log's tail and decides, so that epoch `number` begins. `claimed` are the slots that have its claim.
+/// Makes the log's tail durable on four slots and writes the decision, so that epoch `number` begins. `claimed` are the
+/// slots that have its claim.
 fn begin_epoch<F: Fleet>(fleet: &F, recovered: Recovered, claimed: SlotSet, number: u64) -> Result<Opened, OpenError> {
     let took_part: SlotSet = claimed.iter().filter(|s| recovered.survey.files(*s).is_some()).collect();
     seeded_bug!(DecisionBeforeTail: return decision_before_tail(fleet, recovered, took_part, number));
@@ -171,16 +172,17 @@ fn begin_epoch<F: Fleet>(fleet: &F, recovered: Recovered, claimed: SlotSet, numb
     Ok(opened)
 }
 
-/// Removes obsolete epochs right away from slots where killed openers have left some. A writer would remove them only
-/// after replaying the log, so each process killed before that would use up more of a full disk's reserve.
+/// Removes the claims and superblocks of obsolete epochs right away from slots where killed openers have left some. A
+/// writer would remove them only after replaying the log, so each process killed before that would use up more of a
+/// full disk's reserve.
 fn remove_leftover_epochs<F: Fleet>(fleet: &F, opened: &Opened) {
     let has_many =
         |slot: &Slot| opened.recovered.survey.files(*slot).is_some_and(|f| f.superblocks.len() > EPOCHS_KEPT);
     let slots = opened.took_part.iter().filter(has_many).collect::<SlotSet>();
     let below = opened.obsolete_below();
     if slots != SlotSet::NONE {
-        // Ask all slots, because a failover candidate stops waiting for a slot only after four answers. If the removal
-        // fails, the writer tries again later.
+        // Call all slots, even those with nothing to remove: a failover candidate stops waiting for a hung slot only
+        // once four others have answered. If the removal fails, the writer tries again later.
         fleet.each(opened.took_part, move |slot, dir| {
             if slots.contains(slot) { superblock_io::remove_old_epochs(dir, below) } else { Ok(()) }
         });
@@ -203,12 +205,13 @@ fn raise_format<F: Fleet>(fleet: &F, opened: Opened) -> Result<Opened, OpenError
     if took_part.len() < WRITE_QUORUM {
         return Err(too_few("four slots could not be upgraded to the current format", answers, Some(survey)));
     }
-    // Slots on which the removal failed start unavailable. Their old superblocks are removed when they rejoin.
+    // Slots whose old-format superblocks could not be removed start as unavailable. Those superblocks are removed when
+    // the slots rejoin.
     Ok(Opened { took_part, ..opened })
 }
 
-/// Checks that no higher epoch is claimed and that another epoch fits, and then makes the log's tail durable on four
-/// slots.
+/// Checks that no higher epoch is claimed and that the limits allow one more epoch. Then makes the log's tail durable
+/// on four slots.
 fn prepare<F: Fleet>(fleet: &F, recovered: &Recovered, took_part: SlotSet, number: u64) -> Result<(), OpenError> {
     if recovered.survey.claim() > number {
         return Err(OpenError::Outbid { epoch: recovered.survey.claim() });

@@ -25,7 +25,8 @@ pub fn list_at(at: &Placement) -> Result<Option<KeyList>, OpenError> {
     Ok(unlock(at, None, survey(at, None)?)?.list())
 }
 
-/// The keys of the root of the fork in these AZs. Without `keys` only their list is read.
+/// The keys of the root of the fork in these AZs. The root is the nearest ancestor that is not a fork. Without `keys`,
+/// the root's keys are listed but not unlocked.
 pub fn of_root(fork: &[PathBuf; 3], keys: Option<&Keys>) -> Result<Arc<KeyStore>, OpenError> {
     for parent in std::iter::successors(parent_of(fork), parent_of).map(Placement::from) {
         let found = survey(&parent, keys)?;
@@ -44,7 +45,7 @@ pub fn check_root(azs: &Azs, options: &Options) -> Result<(), OpenError> {
     match of_root(&azs.paths, options.keys.as_ref()) {
         Ok(root) => Ok(root.check_key()?),
         Err(e @ OpenError::Key(_)) => Err(e),
-        // Either the volume is not a fork, or the open of its parent will report the error.
+        // Ignore other errors. Either the volume is not a fork, or opening its parent will report the error.
         Err(_) => Ok(()),
     }
 }

@@ -29,7 +29,7 @@ pub struct Recovered {
     pub history: EpochHistory,
     /// The address of the manifest that superblocks name, and its redo point. Both are 0 before the first checkpoint.
     pub named: (Lsn, Lsn),
-    /// The end of the record of the manifest in `named`.
+    /// The address at which the manifest that superblocks reference ends.
     pub named_end: Lsn,
     /// The highest VDL that a scanned record of a closed epoch reports within that epoch, or 0. The history up to this
     /// address is final, even if a later opener replaces the chosen decision.
@@ -40,7 +40,7 @@ pub struct Recovered {
     /// The states of the referenced manifest and of all newer manifests in the log, in order. Each manifest supersedes
     /// the previous one, whether or not superblocks reference it.
     pub states: Vec<RecoveredState>,
-    /// Page changes from the named manifest's redo point to the log's end.
+    /// The page changes from the redo point of the manifest that superblocks reference to the end of the log.
     pub changes: Vec<LoggedChange>,
     pub log_end: LogEnd,
     /// The groups of the open epoch that were found, and the slots that have them.
@@ -55,7 +55,8 @@ pub struct Recovered {
     pub stamps: (u64, u64),
 }
 
-/// A manifest in the log. The states from there up to the next manifest are made from it and later page changes.
+/// A manifest in the log. Each state between it and the next manifest is rebuilt from its page table and the later page
+/// changes.
 pub struct RecoveredState {
     pub manifest: Manifest,
     /// The address of the manifest; 0 before the first checkpoint.
@@ -93,12 +94,12 @@ impl Recovered {
         }
     }
 
-    /// The manifest from which the state at the log's end is made.
+    /// The manifest from which the state at the end of the log is rebuilt.
     pub fn newest(&self) -> &RecoveredState {
         self.at(Lsn::MAX).0
     }
 
-    /// The manifest from which the state below `at` is made, and the page changes that its page table lacks.
+    /// The manifest from which the state below `at` is rebuilt, and the page changes that its page table lacks.
     pub fn at(&self, at: Lsn) -> (&RecoveredState, &[LoggedChange]) {
         let next = self.states.partition_point(|s| s.since <= at).max(1);
         let state = &self.states[next - 1];
@@ -107,7 +108,7 @@ impl Recovered {
         (state, &self.changes[index(state.redo)..index(until)])
     }
 
-    /// The history without the freed ranges.
+    /// The address ranges of all epochs, without the freed ranges.
     pub fn kept(&self) -> Vec<EpochEntry> {
         self.freed.kept(&self.history)
     }
@@ -123,7 +124,7 @@ impl RecoveredState {
 /// What a process that has followed a writer knows of that writer's epoch.
 pub struct FollowedEpoch {
     pub epoch: u64,
-    /// The log does not end below this address, although no record may say so.
+    /// The follower knows that the log is acknowledged up to this address, even if no record proves it.
     pub acknowledged: Lsn,
     pub read: Option<KnownLog>,
 }
@@ -254,8 +255,8 @@ pub(super) fn no_manifest(history: EpochHistory) -> NamedManifest {
 }
 
 /// The manifests that superblocks reference, starting with the newest manifest of the newest epoch. Both the manifest
-/// and the referencing epoch must be in the chosen history. The epoch decides the order, because a fenced writer may
-/// reference a later manifest whose keys do not open its successor's log.
+/// and the superblock's epoch must be in the chosen history. They are ordered by epoch and not by address, because a
+/// fenced writer may reference a manifest at a higher address whose keys cannot decrypt its successor's log.
 pub(super) fn named_manifests(survey: &Survey, history: &EpochHistory) -> Vec<Lsn> {
     newest_first(survey.manifests(), history)
 }
@@ -288,7 +289,7 @@ pub(super) fn read_manifest(
         sort_few_by_key(&mut faults, |(slot, _)| *slot);
         lost(lsn, faults)
     })?;
-    // Use the keyring of this manifest, whichever manifest was tried before.
+    // Use this manifest's keyring, replacing that of any manifest that was tried before.
     match preamble::keyring(&record.fields, &record.payload) {
         Some(keyring) => survey.key_store.unlock(survey.geometry.log, keyring)?,
         None => survey.key_store.set_ring(None),
@@ -314,7 +315,7 @@ pub(super) struct ScannedLog {
 }
 
 impl ScannedLog {
-    /// Removes the manifests from the changes, and returns those above `named`.
+    /// Removes the manifests from the scanned changes, and returns those that lie above the address `named`.
     fn take_manifests(&mut self, named: Lsn) -> Vec<LoggedChange> {
         let newer = |c: &&LoggedChange| c.kind == RecordKind::Manifest && c.lsn > named;
         let manifests = self.changes.iter().filter(newer).copied().collect();
@@ -332,8 +333,8 @@ fn closed_log<F: Fleet>(
 ) -> Result<ScannedLog, OpenError> {
     let log_end =
         LogEnd { vdl_floor: end, vcl: end, end, tail: Vec::new(), next_begin: end.ceil(survey.geometry.block()) };
-    // Look for a later epoch whose decision is lost. It would begin right after the clean mark, or higher up if its
-    // opener did not see the mark.
+    // Look for a later epoch whose decision is lost. It would begin right after the LSN of the clean close, or at a
+    // higher address if its opener did not see the clean mark.
     let begins = [log_end.next_begin, reach(end), reach(end) + format::EXTENT];
     Scanner::new(fleet, survey).check_no_successor(choice.decision.history.last().epoch, begins)?;
     Ok(ScannedLog {

@@ -45,11 +45,12 @@ pub struct Scanner<'a, F> {
     pub bytes_read: u64,
     /// The lowest and highest timestamps of the commits that were found.
     pub stamps: (u64, u64),
-    /// True if the VDL floor comes from the last writer's shared log tail, so no record can prove a higher one.
+    /// True if the highest proven VDL comes from the last writer's shared log tail, so no record can prove a higher
+    /// one.
     pub has_followed_vdl: bool,
 }
 
-/// A change of a page, which redo puts into the overlay; or a manifest.
+/// A record that a scan has found: either a manifest, or a page change that the replay puts into the overlay.
 #[derive(Clone, Copy, Debug)]
 pub struct LoggedChange {
     pub lsn: Lsn,
@@ -66,7 +67,7 @@ pub type Groups = BTreeMap<Lsn, Bytes>;
 
 /// The bytes of a frame on one slot; shorter at the file's end.
 type FrameBytes = Arc<Vec<u8>>;
-/// The frames of one slot that were read last: address, and bytes or the error.
+/// The most recently read frames of one slot: each frame's address, and its bytes or the read error.
 type CachedFrames = Vec<(Lsn, Result<FrameBytes, Arc<SlotFault>>)>;
 
 /// Number of frames that are cached for each slot.
@@ -120,7 +121,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
             at = at + sum.header.len;
             vdl = vdl.max(sum.vdl);
         }
-        // The epoch may end within its last group.
+        // Drop the changes beyond the epoch's end, which may lie within its last group.
         changes.retain(|c| c.lsn < entry.begin || c.end <= entry.end);
         Ok((entry.begin < vdl && vdl <= entry.end).then_some(vdl))
     }
@@ -137,13 +138,13 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         let open = history.last();
         let mut seen = FoundGroups::new();
         let end = self.scan_run(from.max(open.begin), open.epoch, &mut seen, changes);
-        // The writer had nothing in flight more than a LAL beyond `end`. Records in that range may prove that an
-        // earlier record was durable.
+        // The writer had nothing in flight more than a LAL beyond `end`. Scan that far, because records there may prove
+        // that an earlier record was durable.
         self.scan_beyond(history, end, &mut seen)?;
         let mut first = log_end::decide_log_end(open, from, &seen, vdl_floor);
         if let Err(lost) = first {
-            // A running writer may have appended log between the reads of two frames. A group is lost only if it is
-            // still missing after the record that proves it durable was read.
+            // A running writer may have appended the missing group after its frame was read. So read it again: the
+            // group is lost only if it is still missing after the record that proves it durable was read.
             self.frames.clear();
             self.scan_run(lost.at, open.epoch, &mut seen, changes);
             first = log_end::decide_log_end(open, from, &seen, vdl_floor);

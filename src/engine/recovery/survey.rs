@@ -47,7 +47,7 @@ pub enum SlotStatus {
     Ours(SlotFiles),
     /// The slot can be formatted: its directory is empty, or holds only the files of an interrupted formatting.
     Blank,
-    /// The slot cannot take part.
+    /// The slot cannot take part in the open.
     Fault(SlotFault),
 }
 
@@ -253,7 +253,7 @@ impl Survey {
         newest.max_by_key(|s| (s.number, s.cold.changes)).map(|s| s.cold).unwrap_or_default()
     }
 
-    /// The newest commit mode.
+    /// The newest commit mode in the slots' superblocks.
     pub fn commit(&self) -> CommitSetting {
         let newest = Slot::ALL.into_iter().filter_map(|s| self.files(s)?.newest());
         newest.max_by_key(|s| (s.number, s.commit.changes)).map(|s| s.commit).unwrap_or_default()
@@ -264,7 +264,8 @@ impl Survey {
         self.commit().lease
     }
 
-    /// Like `lease`, but none on a standby. A synchronous primary's slots may hold log that never reaches the bucket.
+    /// The length of the lease, if the volume is a primary that uses synchronous commit; none on a standby. The slots
+    /// of such a primary may hold log that never reaches the bucket.
     pub fn primary_lease(&self) -> Option<std::time::Duration> {
         let is_standby = self.upstream().is_some_and(|upstream| upstream.follows);
         if is_standby { None } else { self.lease() }
@@ -282,15 +283,15 @@ impl Survey {
         all.peek().is_some() && all.all(|s| s.unfinished)
     }
 
-    /// Whether a slot has a superblock that older releases can read. A superblock that disagrees with the newest one on
-    /// whether there are fragments also counts as such.
+    /// Whether a slot has a superblock in an older format, which older releases can read. A superblock also counts as
+    /// older if it disagrees with the newest one on whether the log has fragments.
     pub fn has_older_format(&self) -> bool {
         let mut all = Slot::ALL.into_iter().filter_map(|s| self.files(s)).flat_map(|f| &f.superblocks);
         let is_coded = self.cold().is_on();
         all.any(|s| s.format < format::VERSION || s.cold.is_on() != is_coded)
     }
 
-    /// The superblocks as votes.
+    /// Each slot's claim, newest decision and join point, from which an open chooses the decision.
     pub fn votes(&self) -> Votes {
         Slot::ALL.map(|slot| {
             let files = self.files(slot)?;

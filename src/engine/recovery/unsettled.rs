@@ -10,9 +10,9 @@ use crate::engine::recovery::recover::Recovered;
 /// The addresses of the last page changes or manifests in the log. Padding does not count, because it changes no state.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct LastChangeLsns {
-    /// The address just past the last change. A state below it lacks that change.
+    /// The address just past the log's last page change or manifest. A state below this address lacks that change.
     any: Lsn,
-    /// The address just past the last change that four slots may have had.
+    /// The address just past the last page change or manifest that may have reached four slots.
     with_quorum: Lsn,
     /// The end of the log.
     end: Lsn,
@@ -52,8 +52,8 @@ impl LastChangeLsns {
         })
     }
 
-    /// Like `above`, but `None` if none of these changes can have reached four slots, or if the volume uses synchronous
-    /// commit. Both are normal for a running writer's newest commits.
+    /// The unsettled changes above `shown`, but `None` if none of them can have reached four slots, or if the volume
+    /// uses synchronous commit. In both cases it is normal that a running writer's newest commits are unsettled.
     pub fn with_quorum_above(&self, shown: Lsn) -> Option<Unsettled> {
         if shown < self.with_quorum && !self.is_synchronous { self.above(shown) } else { None }
     }

@@ -40,8 +40,8 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
         }
     }
     let slots = recovered.survey.ours();
-    // Unfinished writes are excused only if a writer has not closed the volume. A standby or a restore writes its slots
-    // differently.
+    // Bad copies may count as unfinished writes, and not as damage, only if a writer has not closed the volume. That
+    // does not apply to a standby or a restore, which write their slots differently.
     let is_unclosed = !recovered.clean && recovered.survey.upstream().is_none();
     verify_superblocks(fleet, slots, recovered.choice.decision.number, is_unclosed, &mut found);
     let mut walk = Walk::new(fleet, recovered);
@@ -80,7 +80,7 @@ fn is_part_of(found: &[u8], expected: &[u8]) -> bool {
     sectors.all(|(found, right)| right.starts_with(found) || found.iter().all(|byte| *byte == 0))
 }
 
-/// A difference that concerns a whole file, or the whole slot if `file` is empty.
+/// A finding of `verify` that concerns a whole file, or the whole slot if `file` is empty.
 fn file_difference(slot: Slot, file: String, kind: DifferenceKind, what: String) -> Difference {
     Difference { slot, file, lsn: Lsn::NONE, end: Lsn::NONE, kind, page: None, what, unfinished: false }
 }
@@ -126,7 +126,8 @@ fn superblock_faults(slot: Slot, dir: &dyn SlotDir, number: u64, is_unclosed: bo
         unfinished,
         ..file_difference(slot, name.to_string(), DifferenceKind::Missing, what)
     };
-    // An opener claims before it writes its superblock. A slot without the claim has not taken part.
+    // An opener writes its claim before its superblock. So a missing superblock can be an unfinished write only on a
+    // slot that has the claim.
     let has_claim = names.contains(&claim);
     if !has_claim {
         wrong.push(missing(claim, "the slot has no claim for the newest epoch".into(), false));
@@ -161,7 +162,7 @@ struct GroupComparison<'w, 'a, F> {
     seed: u32,
     block: u64,
     pg_size: u64,
-    /// The comparison may still wait once for a running writer to finish writing the last groups.
+    /// True until the verification has waited once for a running writer to finish writing the last groups.
     may_wait: bool,
     /// No slot had the previous group, even on a second read.
     is_in_hole: bool,
@@ -171,7 +172,7 @@ struct GroupComparison<'w, 'a, F> {
     last_writes: Gap,
     /// The slots whose latest bad groups in this epoch were classified as unfinished writes, and not as damage.
     lagging: SlotSet,
-    /// The unfinished writes that reached their slot in part.
+    /// The unfinished writes of which only a part reached the slot.
     torn: Vec<(Slot, Lsn)>,
 }
 
@@ -188,8 +189,8 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
         // copy writes the entire copy first.
         let is_known = self.walk.fragments(at).is_some()
             && self.reread.replace((at.floor(format::FRAME), bad)) == Some((at.floor(format::FRAME), bad));
-        // Do not reread within a hole. It is crossed block by block, and each reread would fetch a frame from every
-        // slot.
+        // Do not reread within a range that no slot has. Such a range is searched block by block, and each reread would
+        // fetch a frame from every slot.
         if bad.len() > 0 && !is_known && !(self.is_in_hole && bad == self.slots) {
             // A running writer may just be writing the last groups, so the slot is read again.
             if self.may_wait && entry.end == Lsn::MAX {
@@ -277,8 +278,8 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
     }
 }
 
-/// Marks a difference as not being an unfinished write, because valid log follows it on its slot. A write that looked
-/// torn is then damaged.
+/// Marks a bad copy as not being an unfinished write, because valid log follows it on its slot. If it looked like a
+/// torn write, it is now reported as damaged.
 fn mark_finished(difference: &mut Difference, looked_torn: bool) {
     difference.unfinished = false;
     if looked_torn {
@@ -362,7 +363,7 @@ fn any_copy<F: Fleet>(walk: &mut Walk<'_, F>, slots: SlotSet, at: Lsn, epoch: u6
     decoded(walk).ok_or(faults)
 }
 
-/// Removes the differences, or the parts of them, that lie in ranges which a writer has freed meanwhile.
+/// Removes the findings of a verification, or the parts of them, that lie in ranges which a writer has freed meanwhile.
 pub(crate) fn drop_freed(found: &mut Verification, freed: &FreedRanges) {
     found.differences.retain_mut(|d| {
         let left = freed.trimmed(d.lsn, d.end);

@@ -55,7 +55,7 @@ type TailGroups = BTreeMap<(Lsn, u64), TailPosition>;
 pub struct BadCopy {
     /// True if other bytes are in the group's place, false if nothing is.
     pub damaged: bool,
-    /// Where the fault lies.
+    /// The log address at which the copy is bad.
     pub at: Lsn,
     pub what: String,
     /// The group's length, if at least its header verifies.
@@ -109,8 +109,9 @@ impl<'a, F: Fleet> Walk<'a, F> {
         }
     }
 
-    /// Reads the stripe's fragments because the `bad` slots have no good copy at `at`. Rereads them for each new bad
-    /// slot, which may have swapped its copy for a fragment since. Returns the number of bytes read.
+    /// Reads the stripe's fragments because the `bad` slots have no good copy at `at`. Rereads them whenever another
+    /// slot turns out bad, because that slot may have replaced its copy with a fragment since. Returns the number of
+    /// bytes read.
     pub fn load_fragments(&mut self, bad: SlotSet, at: Lsn) -> u64 {
         let at = at.floor(STRIPE);
         let known = if self.stripe.0 == at { self.stripe.1 } else { SlotSet::NONE };

@@ -13,13 +13,14 @@ use crate::health::Gap;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The maximum number of stripes that one survey covers.
+/// The maximum number of stripes that are checked at once for whether they are stored as full copies or as fragments.
 const SURVEY_MAX: u64 = 1024;
-/// The delay before skipped stripes are retried. It doubles until a swap succeeds.
+/// The delay before skipped stripes are retried. It doubles until a stripe is converted successfully.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));
-/// Log is coded once it has been cold for one to two times this duration. Much of it is obsolete by then.
+/// Log is erasure coded once it has been cold for one to two times this duration. Much of it is obsolete by then.
 const CODING_AGE: Duration = Duration::from_secs(60);
-/// Log younger than `CODING_AGE` is coded too, as far as it exceeds both this size and a sixteenth of the entire log.
+/// At most this many bytes of cold log, or a sixteenth of the entire log if that is more, wait for `CODING_AGE`. The
+/// excess is erasure coded at once.
 const YOUNG_MAX: u64 = 256 << 20;
 
 /// What a slot has of a stripe, in its segment and in its fragment file. The data may be damaged or incomplete.
@@ -32,7 +33,7 @@ pub struct StripePlace {
 /// The advice in messages about a stripe that cannot be converted because of damage or a gap.
 const REPAIR_ADVICE: &str = "`quorate repair` fixes it, or reports why it cannot";
 
-/// Why a stripe cannot change its form now.
+/// Why a stripe cannot be converted between full copies and fragments now.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CodingError {
     #[error("slot {0} is unavailable, and all six are needed; `quorate info --check` shows what to do")]
@@ -51,7 +52,7 @@ pub enum CodingError {
     Paused,
 }
 
-/// The state of the volume from which the next job is chosen.
+/// The state of the volume from which the next step of erasure coding is chosen.
 pub struct CodingFacts<'a> {
     pub now: Duration,
     pub setting: ColdSetting,
@@ -61,22 +62,24 @@ pub struct CodingFacts<'a> {
     pub freed: &'a FreedRanges,
     /// The freed ranges that no view reads.
     pub punchable: &'a FreedRanges,
-    /// Stripes below this address are due for conversion. The address is at or below the redo point.
+    /// Stripes below this address are due for conversion between full copies and fragments. The address is at or below
+    /// the redo point.
     pub due: Lsn,
-    /// The slots that take jobs.
+    /// The slots that are available for converting stripes.
     pub usable: SlotSet,
     /// Whether a slot may lack any log in a range.
     pub lacks: &'a dyn Fn(Slot, Gap) -> bool,
-    /// Repair is filling gaps, so a stripe with a gap is waited for instead of skipped.
+    /// Repair is filling gaps, so erasure coding waits for a stripe with a gap instead of skipping it.
     pub is_repair_running: bool,
     /// No earlier writer is alive, and none of their writes can land (K6).
     pub is_quiet: bool,
-    /// Coding should yield to running commits, because it is not urgent.
+    /// Erasure coding should yield to running commits, because it is not urgent.
     pub yields_to_commits: bool,
 }
 
 impl CodingFacts<'_> {
-    /// Why a range cannot be swapped, if a slot is unavailable or has a gap in it (K4).
+    /// Why a range cannot be converted between full copies and fragments, if a slot is unavailable or has a gap in it
+    /// (K4).
     fn obstacle(&self, range: Gap) -> Option<CodingError> {
         let away = SlotSet::ALL.minus(self.usable).iter().next().map(CodingError::Away);
         seeded_bug!(SwapBesideGap: return away);
@@ -100,10 +103,10 @@ pub enum PassStep {
     Swap(Lsn),
     /// All six slots hold only copies, so the erasure code may change (K13).
     Reverted,
-    /// The pass must wait for repair to fill a gap, or for earlier writers to end.
+    /// Converting stripes must wait for repair to fill a gap, or for earlier writers to end.
     Wait,
     Stuck(CodingError),
-    /// All stripes that are due have the wanted form.
+    /// All stripes that are due for conversion are stored as the cold log setting demands.
     Done,
 }
 
@@ -116,7 +119,7 @@ pub struct CodingPass {
     queue: VecDeque<Lsn>,
     skipped: Option<SkippedStripes>,
     backoff: Backoff,
-    /// After a slot's failure, no step starts before this time.
+    /// After a slot's failure, no stripe is checked or converted before this time.
     paused_until: Duration,
     /// The end of the highest stripe that was seen with a fragment.
     pub coded_below: Lsn,
@@ -153,7 +156,8 @@ impl CodingPass {
         *self = CodingPass { coded_below: self.coded_below, ..CodingPass::default() };
     }
 
-    /// The pass's next step. The same step is returned until its end is reported, or the facts change.
+    /// The next step of this pass over the cold log. The same step is returned until its end is reported, or `facts`
+    /// changes.
     pub fn next(&mut self, facts: &CodingFacts<'_>) -> PassStep {
         if self.begun_with != (facts.usable, facts.setting) {
             self.begin_again();
@@ -200,7 +204,8 @@ impl CodingPass {
         }
     }
 
-    /// Applies the result of a survey, and queues the stripes that have the wrong form. Returns newly found gaps (K9).
+    /// Takes what each slot stores of the stripes from `from` on, and queues those that must be converted between full
+    /// copies and fragments. Returns newly found gaps (K9).
     pub fn surveyed(
         &mut self,
         from: Lsn,
@@ -235,7 +240,7 @@ impl CodingPass {
         gaps
     }
 
-    /// Records that the stripe at `at` has been swapped.
+    /// Records that the stripe at `at` has been converted between full copies and fragments.
     pub fn swapped(&mut self, at: Lsn) {
         self.queue.pop_front_if(|first| *first == at);
         self.coded_below = self.coded_below.max(at + STRIPE);
@@ -244,10 +249,10 @@ impl CodingPass {
         }
     }
 
-    /// Postpones the stripe at `at`, or the survey that begins with it.
+    /// Postpones the conversion of the stripe at `at`, or the check of the stripes that begins there.
     pub fn skip(&mut self, at: Lsn, why: CodingError, now: Duration) {
         self.queue.pop_front_if(|first| *first == at);
-        // After a slot's failure the whole pass pauses, because the next stripe would fail as well.
+        // After a slot's failure, no stripe is converted for a while, because the next one would fail as well.
         let is_of_slot = matches!(why, CodingError::Full(_) | CodingError::Failed(..));
         if self.skipped.is_none() || is_of_slot {
             self.backoff.advance();
@@ -261,7 +266,7 @@ impl CodingPass {
         skipped.count += 1;
     }
 
-    /// Makes the pass survey a stripe again, because repair has changed it.
+    /// Makes this pass over the cold log check again how a stripe is stored, because repair has changed it.
     pub fn resurvey(&mut self, at: Lsn) {
         if at < self.at && !self.queue.contains(&at) {
             self.at = at;
@@ -269,7 +274,8 @@ impl CodingPass {
         }
     }
 
-    /// Retries stripes that a full disk or a view held up, because freed log was punched.
+    /// Called when freed log was punched. Retries the stripes that could not be converted because of a full disk or an
+    /// open view.
     pub fn has_space_again(&mut self) {
         if let Some(skipped) = &self.skipped
             && matches!(skipped.why, CodingError::Full(_) | CodingError::Held(_))
@@ -287,7 +293,8 @@ impl CodingPass {
         }
     }
 
-    /// When skipped stripes are retried. None if they wait for an unavailable slot, whose return starts a new pass.
+    /// The time at which skipped stripes are retried. None if they wait for an unavailable slot, whose return starts a
+    /// new pass over the cold log.
     pub fn retry_at(&self, now: Duration) -> Option<Duration> {
         let skipped = self.skipped.as_ref().filter(|skipped| !matches!(skipped.why, CodingError::Away(_)))?;
         Some(if now < self.paused_until { self.paused_until } else { skipped.retry_at })
@@ -299,7 +306,7 @@ impl CodingPass {
         left.fold(self.at, Lsn::min) >= to
     }
 
-    /// The bytes of log below `to` that may have the wrong form.
+    /// The bytes of log below `to` that may still need converting between full copies and fragments.
     pub fn bytes_left(&self, kept: &[EpochEntry], to: Lsn) -> u64 {
         let queued = self.queue.iter().filter(|at| **at < to).count() as u64;
         let skipped = self.skipped.as_ref().filter(|skipped| skipped.first < to);
@@ -322,7 +329,7 @@ impl SkippedStripes {
 #[derive(Debug)]
 pub struct LogAge {
     old_below: Lsn,
-    /// An address, and the time from which the log below it counts as old.
+    /// An address, and the time at which the log below it will be old enough to be erasure coded.
     aging: Option<(Lsn, Duration)>,
     settled: Lsn,
 }
@@ -338,7 +345,7 @@ impl LogAge {
         self.old_below = self.old_below.max(to);
     }
 
-    /// The address below which stripes are due.
+    /// The address below which stripes are old enough to be erasure coded.
     pub fn due(&mut self, settled: Lsn, kept: &[EpochEntry], now: Duration) -> Lsn {
         if std::mem::replace(&mut self.settled, settled) != settled {
             let young_max = YOUNG_MAX.max(bytes_in(kept, Lsn::NONE, settled) / 16);

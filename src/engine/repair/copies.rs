@@ -1,5 +1,5 @@
-//! Plain data for repair: a part of the log, a slot's valid groups in that part, and the runs of groups to write to a
-//! slot.
+//! Plain data for repair: a part of the log, a slot's valid groups in that part, and the sequences of adjacent groups
+//! to write to a slot.
 
 use crate::base::lsn::Lsn;
 use crate::engine::quorum::epochs::EpochEntry;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub struct LogPart {
     pub from: Lsn,
     pub to: Lsn,
-    /// The epoch entries that overlap the part.
+    /// The epochs that overlap this part of the log.
     pub entries: Arc<[EpochEntry]>,
 }
 

@@ -16,11 +16,12 @@ const ANSWERS_NEEDED: usize = 3;
 pub struct KnownDamage {
     /// The ranges of log of which no reachable slot has a good copy.
     pub no_copy: Vec<Gap>,
-    /// The first bytes of groups with copies that verify and differ.
+    /// The first byte of each group that has copies which verify but differ from each other.
     pub differing: Vec<Gap>,
     /// This process has scrubbed the entire log, so its findings replace those of earlier processes.
     pub is_complete: bool,
-    /// The current scrub has skipped a part of the log, or an earlier process scrubbed that part.
+    /// This process has not checked all log that the current scrub has passed: it skipped a part, or an earlier process
+    /// began the scrub.
     scrub_has_holes: bool,
 }
 
@@ -30,7 +31,7 @@ impl KnownDamage {
         KnownDamage { scrub_has_holes: is_mid_scrub, ..KnownDamage::default() }
     }
 
-    /// Records the verdict on a range that was compared on `answers` slots.
+    /// Records the result of comparing a range of log on `answers` slots.
     pub fn compared(&mut self, range: Gap, verdict: &Verdict, answers: usize, is_scrub: bool) {
         if answers >= ANSWERS_NEEDED || verdict.nowhere.is_empty() {
             forget(&mut self.no_copy, range);
@@ -40,7 +41,8 @@ impl KnownDamage {
         } else {
             self.scrub_has_holes |= is_scrub;
         }
-        // A scrub need not reach all slots: a slot that it misses gets a gap, and is compared when it returns.
+        // A scrub's result counts even if it did not reach all slots: a slot that it misses gets a gap, and is compared
+        // when it returns.
         if answers == SLOTS || is_scrub && answers >= ANSWERS_NEEDED {
             forget(&mut self.differing, range);
         }

@@ -9,8 +9,8 @@ use crate::engine::repair::copies::{GroupCopy, LogPart, RepairPiece, SlotCopy};
 use crate::health::Gap;
 use bytes::Bytes;
 
-/// Compares the slots' copies of a part of the log. Each slot should have the groups that begin below its limit. A slot
-/// whose entry in `copies` is none was not read, and is neither a source nor a target.
+/// Compares the slots' copies of a part of the log. Each slot should have the groups that begin below its entry in
+/// `limits`. A slot whose entry in `copies` is none was not read, so no group is copied from it or to it.
 pub fn judge(part: &LogPart, copies: &[Option<SlotCopy>; SLOTS], limits: &[Lsn; SLOTS]) -> Verdict {
     let mut verdict = Verdict::default();
     for entry in part.entries.iter() {
@@ -59,14 +59,14 @@ pub fn judge(part: &LogPart, copies: &[Option<SlotCopy>; SLOTS], limits: &[Lsn; 
 /// The result of comparing a part of the log: what to copy, and what cannot be repaired.
 #[derive(Debug, Default)]
 pub struct Verdict {
-    /// The runs of groups to write to each slot.
+    /// For each slot, the sequences of adjacent groups that repair must write to it.
     pub repairs: [Vec<RepairPiece>; SLOTS],
     /// Groups that verify on two slots and differ.
     pub differs: Vec<Differs>,
     /// The ranges that are missing on all slots that were read.
     pub nowhere: Vec<Gap>,
-    /// True if a slot lacks a group that another one has, but nobody kept the group's bytes: the part must be read
-    /// again with them.
+    /// True if a slot lacks a group that another slot has, but the read returned only the group's hash. This part of
+    /// the log must be read again to get the bytes.
     needs_bytes: bool,
 }
 
@@ -83,12 +83,12 @@ impl Verdict {
         Slot::ALL.into_iter().filter(|s| !self.repairs[s.index()].is_empty()).collect()
     }
 
-    /// Whether `repairs` fixes everything that is wrong in the part.
+    /// Whether writing `repairs` fixes everything that is wrong in the compared part of the log.
     pub fn suffices(&self) -> bool {
         self.is_complete() && !self.needs_bytes
     }
 
-    /// True if there is exactly one valid version of every group of the part.
+    /// True if every compared group has a valid copy, and no two valid copies of a group differ.
     pub fn is_complete(&self) -> bool {
         self.differs.is_empty() && self.nowhere.is_empty()
     }

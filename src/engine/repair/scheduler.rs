@@ -3,9 +3,9 @@
 //!
 //! The priorities are: frames in which a read met a bad copy, ranges that are unchecked since a writer died, gaps, and
 //! the scrub. While commits are running, a job has one frame, and pauses between jobs limit repair to its share of the
-//! time. Otherwise a job has several frames. The first read of a part is a *survey*, which keeps the bytes of at most
-//! one source. If a survey finds something that it cannot repair, its frames are reread one by one, keeping the bytes
-//! of all slots.
+//! time. Otherwise a job has several frames. The first read of a part is a *survey*, in which at most one slot returns
+//! bytes and the others return only hashes. If a survey finds something that it cannot repair, its frames are reread
+//! one by one, and all slots return their bytes.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
@@ -23,11 +23,11 @@ use std::time::Duration;
 const BAD_COPIES_MAX: usize = 1024;
 /// The maximum number of frames that are remembered as unrepairable.
 const UNREPAIRABLE_MAX: usize = 4096;
-/// Repair limits itself for this time after a commit.
+/// For this long after a commit, repair limits itself to its share of the time.
 const ACTIVE_AFTER_COMMIT: Duration = Duration::from_millis(100);
-/// The longest pause between two jobs.
+/// The longest pause between two repair jobs.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// The number of frames in a job while no commits are running.
+/// The number of frames that one repair job compares while no commits are running.
 pub const IDLE_FRAMES: u64 = 8;
 /// The bytes that a scrub reads in one burst, between the pauses that pace it.
 const BURST: u64 = format::EXTENT;
@@ -38,8 +38,8 @@ pub struct RepairScheduler {
     bad_copies: VecDeque<Lsn>,
     /// Frames that could not be repaired, with the slots that were read for them.
     unrepairable: BTreeMap<Lsn, SlotSet>,
-    /// The range that comparing hashes could not repair. Its frames are reread one by one, keeping the bytes of all
-    /// slots.
+    /// The range of log that could not be repaired by comparing only hashes. Its frames are reread one by one, and all
+    /// slots return their bytes.
     in_full: Gap,
     scrub: Option<ScrubRound>,
     /// How far the scrub has come, as superblocks store it.
@@ -48,9 +48,9 @@ pub struct RepairScheduler {
     pub paused: bool,
     /// The percentage of the time that repair may take while commits are running.
     share: u32,
-    /// The earliest time at which the next job may start.
+    /// The earliest time at which the next repair job may start.
     ready_at: Duration,
-    /// When the log's tail was last seen to move.
+    /// When the end of the log was last seen to advance, which shows that commits are running.
     active_at: Option<Duration>,
     tail: Lsn,
     /// The number of scrubs that were requested.
@@ -65,20 +65,20 @@ struct ScrubRound {
     to: Lsn,
     /// A requested scrub is urgent, and is not paced.
     urgent: bool,
-    /// The end of the current burst, where the scrub pauses until the next burst is due.
+    /// The address at which the scrub pauses until its next burst of reading is due.
     burst: Lsn,
 }
 
-/// Why a part is compared.
+/// Why repair compares a part of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RepairReason {
-    /// A read met a bad copy in the part.
+    /// A read met a bad copy in this part of the log.
     BadCopy,
     /// A writer died, and its last writes may have reached some slots only.
     Check,
-    /// A slot has a gap in the part.
+    /// A slot has a gap in this part of the log.
     Gap,
-    /// The scrub has reached the part.
+    /// The scrub has reached this part of the log.
     Scrub,
 }
 
@@ -86,8 +86,8 @@ pub enum RepairReason {
 #[derive(Clone, Debug)]
 pub struct RepairJob {
     pub why: RepairReason,
-    /// The range of addresses that counts as compared after this job. It may begin before `part`, at addresses that
-    /// hold no log.
+    /// The range of addresses that counts as compared after this repair job. It may begin before `part`, at addresses
+    /// that hold no log.
     pub stretch: Gap,
     pub part: LogPart,
     /// The slots that this job checks and repairs.
@@ -96,28 +96,29 @@ pub struct RepairJob {
     pub read: SlotSet,
     /// The slots that return the bytes of their groups. The others return only hashes.
     pub keep: SlotSet,
-    /// For each slot, the address below which it should have every group.
+    /// For each slot, the address below which that slot should have every group.
     pub limits: [Lsn; SLOTS],
     pub begun: Duration,
-    /// The number of scrubs that were requested before the job began.
+    /// The number of scrubs that were requested before this repair job began.
     scrubs_requested: u64,
 }
 
 impl RepairJob {
-    /// Whether the job is a *survey*: a first read, in which some or all slots return only hashes of their groups.
+    /// Whether this repair job is a *survey*: a first read, in which some or all slots return only hashes of their
+    /// groups.
     pub fn is_survey(&self) -> bool {
         self.keep != SlotSet::ALL
     }
 
-    /// Whether this job may close a gap of the slot. The log that it finds on the slot must then be flushed.
+    /// Whether this repair job may close a gap of the slot. The log that it finds on the slot must then be flushed.
     pub fn counts(&self, slot: Slot) -> bool {
         matches!(self.why, RepairReason::Check | RepairReason::Gap) && self.targets.contains(slot)
     }
 }
 
-/// The state of the volume from which a job is chosen.
+/// The state of the volume from which the next repair job is chosen.
 pub struct RepairInputs<'a> {
-    /// The history without freed ranges.
+    /// The address ranges of all epochs, without the freed ranges.
     pub history: &'a [EpochEntry],
     pub writer: &'a QuorumState,
     /// The range that a crashed writer may have written to only some slots, and that has not been compared since.
@@ -128,14 +129,14 @@ pub struct RepairInputs<'a> {
     pub with_space: SlotSet,
     /// The volume has a bucket, which may have groups that no slot has.
     pub has_bucket: bool,
-    /// The job that is being written while the next job is read. Its part must not be chosen again.
+    /// The previous repair job, if its repairs are still being written. Its part of the log must not be chosen again.
     pub being_written: Option<&'a RepairJob>,
     pub now: Duration,
 }
 
 impl RepairInputs<'_> {
-    /// Where to continue a range that begins at `from`: after the job being written, if that job has the same reason
-    /// and covers `from`.
+    /// Where repair continues in a range that begins at `from`. If the job whose repairs are still being written has
+    /// the same reason and covers `from`, it continues after that job.
     fn resume_at(&self, why: RepairReason, from: Lsn) -> Lsn {
         match self.being_written {
             Some(job) if job.why == why && job.stretch.from <= from && from < job.stretch.to => job.stretch.to,
@@ -144,7 +145,7 @@ impl RepairInputs<'_> {
     }
 }
 
-/// A choice of what to compare, from which a [`RepairJob`] is made.
+/// The part of the log and the slots that repair compares next. A [`RepairJob`] is made from it.
 struct JobChoice {
     why: RepairReason,
     stretch: Gap,
@@ -172,7 +173,8 @@ impl RepairScheduler {
         }
     }
 
-    /// The next job; none if nothing is to be done now. Gaps of a slot that hold no log are added to `without_log`.
+    /// The next repair job; none if nothing is to be done now. Gaps that cover only addresses without log are added to
+    /// `without_log`.
     pub fn next(&mut self, inputs: &RepairInputs<'_>, without_log: &mut Vec<(Slot, Gap)>) -> Option<RepairJob> {
         if inputs.now < self.ready_at || inputs.able.len() == 0 {
             return None;
@@ -192,7 +194,7 @@ impl RepairScheduler {
         Some(RepairJob { why, stretch, part, targets, read, keep, limits, begun, scrubs_requested })
     }
 
-    /// The first frame with a reported bad copy that still has log.
+    /// The first frame for which a read has reported a bad copy. Frames that no longer hold any log are skipped.
     fn next_bad_copy(&mut self, inputs: &RepairInputs<'_>, to: Lsn) -> Option<JobChoice> {
         while let Some(base) = self.bad_copies.pop_front() {
             let Some(part) = part_at(inputs.history, base, (base + format::FRAME).min(to), 1) else { continue };
@@ -205,7 +207,8 @@ impl RepairScheduler {
         None
     }
 
-    /// The next part of the unchecked range. If no log is left in it, the part is empty and no slot is read.
+    /// The next part of the range that a crashed writer may have written to only some slots. If that range holds no
+    /// more log, the part is empty and no slot is read.
     fn next_unchecked(&self, inputs: &RepairInputs<'_>, to: Lsn) -> JobChoice {
         let why = RepairReason::Check;
         let end = inputs.unchecked.to;
@@ -254,7 +257,7 @@ impl RepairScheduler {
         let (stretch, part, survey) = lowest?;
         let lacks = |slot: &Slot| inputs.writer.past_gaps(*slot).touches(part.from, part.to);
         let targets: SlotSet = inputs.with_space.iter().filter(lacks).collect();
-        // Slots without a gap take turns as the source, to spread the reads.
+        // Rotate among the slots without a gap when choosing the one to copy from, to spread the reads.
         let turn = (part.from.0 / (IDLE_FRAMES * format::FRAME)) as usize;
         let (read, keep) = match sources.get(turn % sources.len().max(1)) {
             Some(source) => (targets.with(*source), SlotSet::NONE.with(*source)),
@@ -266,7 +269,8 @@ impl RepairScheduler {
     /// Chooses the next range of log for the scrub to compare. Ends the scrub if it has read everything.
     fn next_scrub(&mut self, inputs: &RepairInputs<'_>, to: Lsn) -> Option<JobChoice> {
         let why = RepairReason::Scrub;
-        // A job of an earlier scrub must end first, because its part is read again.
+        // If a new scrub was requested, wait until the previous scrub's last job has been written, because the new
+        // scrub reads that part of the log again.
         let of_earlier = |job: &RepairJob| job.why == why && job.scrubs_requested != self.scrubs_requested;
         let round = self.scrub?;
         if inputs.being_written.is_some_and(of_earlier) {
@@ -281,7 +285,7 @@ impl RepairScheduler {
             let keep = kept_of_all(survey);
             return Some(JobChoice { why, stretch: Gap { from, to: part.to }, part, targets, read, keep });
         }
-        // Advance the scrub to `end` only once the repairs of its previous job have been written.
+        // Advance the scrub's position to `end` only once the repairs that it found earlier have been written.
         if from <= self.mark.at {
             self.mark.at = self.mark.at.max(end);
             if end >= round.to {
@@ -294,17 +298,19 @@ impl RepairScheduler {
         None
     }
 
-    /// The number of frames to read from `from` on, and whether hashes are enough instead of the bytes of all slots.
+    /// The number of frames that a repair job reads from `from` on, and whether hashes are enough instead of the bytes
+    /// of all slots.
     fn width(&self, from: Lsn, now: Duration) -> (u64, bool) {
         let in_full = self.in_full.from <= from && from < self.in_full.to;
         let wide = !in_full && self.unrepairable.is_empty() && !self.yields_to_commits(now);
         (if wide { IDLE_FRAMES } else { 1 }, !in_full)
     }
 
-    /// Notes that a job has ended, and sets the pause before the next one.
+    /// Notes that a repair job has ended, and sets the pause before the next one.
     pub fn ended(&mut self, job: &RepairJob, now: Duration) {
         self.ready_at = now + self.pause_after(now.saturating_sub(job.begun), now);
-        // A scrub that was requested during the job reads the part again.
+        // If a new scrub was requested during this job, do not advance the scrub's position: the new scrub must read
+        // this part of the log again.
         let is_current = job.scrubs_requested == self.scrubs_requested;
         seeded_bug!(ScrubbedBefore: is_current = true);
         if job.why == RepairReason::Scrub && is_current {
@@ -312,7 +318,8 @@ impl RepairScheduler {
         }
     }
 
-    /// The pause that keeps work to its share of the time while commits are made.
+    /// The pause after repair work that took `took`. It limits repair to its share of the time while commits are
+    /// running.
     pub fn pause_after(&self, took: Duration, now: Duration) -> Duration {
         if self.yields_to_commits(now) {
             (took * (100 - self.share) / self.share).min(PAUSE_MAX)
@@ -321,12 +328,12 @@ impl RepairScheduler {
         }
     }
 
-    /// When the next job may begin; none if it may begin now.
+    /// When the next repair job may begin; none if it may begin now.
     pub fn due(&self, now: Duration) -> Option<Duration> {
         (self.ready_at > now).then_some(self.ready_at)
     }
 
-    /// Takes note of the log's tail. If it has moved, commits are being made.
+    /// Notes the current end of the log. If it has advanced, commits are running.
     pub fn saw_tail(&mut self, tail: Lsn, now: Duration) {
         if tail > self.tail {
             if !self.tail.is_none() {
@@ -354,7 +361,8 @@ impl RepairScheduler {
         !self.bad_copies.is_empty()
     }
 
-    /// Schedules a survey's frames to be reread one by one, keeping all bytes.
+    /// Schedules the frames of a job that compared only hashes to be reread one by one, with all slots returning their
+    /// bytes.
     pub fn reread_in_full(&mut self, job: &RepairJob) {
         self.in_full = Gap { from: job.stretch.from.min(job.part.from), to: job.part.to };
     }
@@ -403,12 +411,12 @@ impl RepairScheduler {
         }
         let total = bytes_in(history, Lsn::NONE, to);
         if self.mark.begun_us == 0 || self.mark.begun_us > wall_us {
-            // This is the first scrub, or the clock went back: the period starts now.
+            // This is the first scrub, or the clock went back: the scrub period starts now.
             self.mark.begun_us = wall_us.max(1);
         }
         let passed = Duration::from_micros(wall_us.saturating_sub(self.mark.begun_us));
         let done = bytes_in(history, Lsn::NONE, self.mark.at.min(to));
-        // The time by which the next burst should have been read.
+        // The time by which the scrub should have read its next burst of log.
         let next = (done + BURST).min(total.max(1));
         let due = period.mul_f64(next as f64 / total.max(1) as f64);
         if passed < due {
@@ -420,7 +428,8 @@ impl RepairScheduler {
     }
 }
 
-/// The slots that return their bytes in a job that reads all slots: none in a survey, and otherwise all.
+/// The slots that return their bytes in a repair job that reads all slots: none if `survey` says that hashes are
+/// enough, and otherwise all.
 fn kept_of_all(survey: bool) -> SlotSet {
     if survey { SlotSet::NONE } else { SlotSet::ALL }
 }
@@ -433,7 +442,7 @@ pub fn part_at(entries: &[EpochEntry], from: Lsn, to: Lsn, frames: u64) -> Optio
     if from.max(entry.begin) >= to {
         return None;
     }
-    // The part starts where a group does: at the start of a frame or an entry.
+    // The part must start where a group starts, so go back to the start of the frame or of the epoch.
     let from = from.floor(format::FRAME).max(entry.begin);
     let to = to.min(from.floor(format::FRAME) + frames * format::FRAME);
     let within = entries[first..].iter().take_while(|e| e.begin < to).filter(|e| from < e.end);

@@ -4,9 +4,9 @@
 //!
 //! | files | |
 //! |---|---|
-//! | `placement`, `new_place`, `left_over`, `locks`, `lock_holder`, `az_files`, `replace`, `reflink` | directories: finding, clearing, locking, replacing and cloning them |
+//! | `placement`, `new_place`, `left_over`, `lock_files`, `lock_holder`, `az_files`, `replace`, `reflink` | directories: finding, clearing, locking, replacing and cloning them |
 //! | `writer_disk`, `real`, `uring`, `submit_queue`, `shared_flush`, `workers`, `in_memory` | log writes and jobs |
-//! | `job` | the jobs; `rejoin`, `merge`, `punch` and `frames` (repair) do the longer ones |
+//! | `job` | the jobs; `rejoin`, `tail_merge`, `punch` and `frames` (repair) do the longer ones |
 //! | `cold` | fragments in place of copies: the jobs for a stripe, and their order |
 //! | `side` | small files beside the log: settings, the notes of a backup, conditions, breaks and secrets |
 //! | `forks` | the directories of named forks: creating, resetting and removing them |

@@ -4,7 +4,7 @@
 //! Each 8 MiB stripe is coded separately into six fragments, one per slot. Any k of them restore the stripe, where k is
 //! 2 or 3. Every good slot holds either a full copy of a stripe or its own fragment, so any three slots can supply the
 //! stripe, even halfway through a swap. No list of coded stripes is needed: the holes in a slot's files show which form
-//! it has (`places`). Addresses do not change, so neither do the page table and past states.
+//! it has (`stripe_forms`). Addresses do not change, so neither do the page table and past states.
 //!
 //! `coder` takes one stripe at a time through a swap. The stripe must lie below the redo point (K5), no slot may have a
 //! gap in it (K4), and no earlier writer may be alive (K6).

@@ -29,8 +29,8 @@
 //!
 //! | file | |
 //! |---|---|
-//! | `changes` | the steps of a creation, a reset and a removal, and what they need from the parent |
-//! | `tree`, `identity` | finds and makes the directories; reads which volume a directory holds |
+//! | `procedures` | the steps of a creation, a reset and a removal, and what they need from the parent |
+//! | `directories`, `identity` | finds and makes the directories; reads which volume a directory holds |
 //! | `swap`, `removal`, `links` | the renames of a reset; deleting; slots on other disks |
 //! | `files` | the calls to the file system. The simulator implements them, and runs all of the above |
 //! | `places`, `backup` | locks and listings that tolerate a hung disk; what a fork inherits of its parent's backup |

@@ -1,8 +1,8 @@
 //! The command `torture`: real processes on real disks, a seeded schedule of faults and operations, and three laws.
 //!
 //! `plan` draws a round from a seed. `round` plays it: `processes` keeps its processes running, `faults` harms them and
-//! their `directories`, and `operations` runs the operator's commands. `clients` call the `node`s and keep the `ledger`. `audit`
-//! and `history` check the first law, and `settle` the other two. With `--cluster` the processes and the clients are those
+//! their `directories`, and `operations` runs the operator's commands. `clients` call the `node`s and keep the `ledger`. `read_lists`
+//! and `linearizability` check the first law, and `settle` the other two. With `--cluster` the processes and the clients are those
 //! of `cluster`. `family` keeps named forks beside the volume.
 
 mod chart;
