@@ -8,9 +8,9 @@ use crate::engine::writer::wake::SOON;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a waiting checkpoint is polled.
+/// How often the background thread tries to continue a checkpoint that is waiting.
 const CHECKPOINT_POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// A volume is idle if nothing is due for this long.
+/// A volume counts as idle if its background thread has no work due for this long.
 const IDLE_MIN: Duration = Duration::from_secs(5);
 
 /// The background thread's main loop. It runs until the volume is closed.

@@ -250,7 +250,7 @@ impl Writer {
     }
 }
 
-/// The interface for the public types, the simulator and the tests.
+/// The writer's methods that the public API, the simulator and the tests call.
 impl Writer {
     pub fn replicator(&self) -> ReplicatorGuard<'_> {
         self.replication.lock()

@@ -27,11 +27,11 @@ pub(crate) struct BlockingPool {
 
 #[derive(Default)]
 struct BlockingPoolState {
-    /// The jobs that have not started, by job number.
+    /// The queued work that no thread of the pool has started, by sequence number.
     queue: BTreeMap<u64, PoolJob>,
     next: u64,
     threads: usize,
-    /// Threads that run a job.
+    /// The number of the pool's threads that are busy.
     busy: usize,
 }
 
@@ -60,7 +60,7 @@ impl BlockingPool {
             match start_thread(self.name, STACK, Duration::ZERO, move || pool.serve()) {
                 Ok(_) => state.threads += 1,
                 Err(none) if state.threads == 0 => return Err(none.into()),
-                // No new thread could be started, but an existing one will run the job.
+                // The pool could not start a new thread, but one of its existing threads will run the queued work.
                 Err(_) => (),
             }
         }
@@ -71,7 +71,7 @@ impl BlockingPool {
         Ok(number)
     }
 
-    /// Removes a job from the queue, unless it has started.
+    /// Removes the work with this number from the pool's queue, unless a thread has started it.
     pub fn withdraw(&self, number: u64) -> Option<PoolJob> {
         self.state.lock().queue.remove(&number)
     }

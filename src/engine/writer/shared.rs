@@ -29,7 +29,7 @@ pub(crate) struct WriterCore {
     pub clock: Arc<dyn VolumeClock>,
     /// The log in memory.
     pub log_buffer: Arc<LogBuffer>,
-    /// The reading side: pages and views.
+    /// The state that is needed to read pages and to open views.
     pub reads: Arc<Reads>,
     /// Commits that wait for VDL.
     pub tickets: Arc<CommitTickets>,
@@ -141,7 +141,8 @@ impl WriterCore {
         // The overlay can use four times its configured size: once for each of its two layers, once for old page
         // versions that views need, and once for page table changes that are not yet in a leaf.
         let overlay = 4 * self.options.overlay_bytes;
-        // One write buffer each for the newest state, the past state that was read last, and all other states together.
+        // Count three write buffers: one for the newest state, one for the past state that was read last, and one for
+        // all other states together.
         let write_buffers = 3 * self.options.write_buffer();
         // The Bloom filters of leaves and of sorted runs.
         let key_filters = self.options.write_buffer() / 2 + cache / 4;

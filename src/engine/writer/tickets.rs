@@ -24,8 +24,8 @@ pub struct CommitTickets {
     check_clear: AtomicU64,
     /// The highest fence check number that a commit has waited for.
     check_wanted: AtomicU64,
-    /// The number of the last fence check that needs no further confirmation by the bucket. The next field is the
-    /// highest check number whose confirmation a commit waits for.
+    /// The number of the last fence check after which commits need no further confirmation from the bucket that this is
+    /// still the primary. The next field is the highest check number for which a commit awaits that confirmation.
     confirmed: AtomicU64,
     confirmation_wanted: AtomicU64,
     thread_waits: AtomicU64,
@@ -163,8 +163,8 @@ impl CommitTickets {
         self.check_begun.load(Ordering::SeqCst)
     }
 
-    /// Records that the bucket has confirmed the fence checks up to this number. Later checks still need its
-    /// confirmation.
+    /// Records that the bucket has confirmed that this is still the primary, after the fence check with this number.
+    /// Commits that wait for a later check need another confirmation.
     pub fn confirm(&self, check: u64) {
         self.confirmed.store(check, Ordering::SeqCst);
         self.wake_after_check();

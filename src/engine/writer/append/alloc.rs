@@ -94,7 +94,7 @@ impl Alloc {
         self.timeline += 1;
     }
 
-    /// One more than the highest page id that was ever given out.
+    /// One more than the highest page id that was ever allocated.
     pub fn next(&self) -> u64 {
         self.next
     }

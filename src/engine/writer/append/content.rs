@@ -86,8 +86,8 @@ pub(crate) enum ReserveUse {
     Merge,
     /// The MTR lists removed keys. It must leave the space that rewriting and freeing pages need.
     Removal,
-    /// The MTR rewrites pages to empty a range of the log, so that the range can be freed. It leaves `for_cleaner`
-    /// bytes for the cleaner to relocate the range's other pages.
+    /// The MTR rewrites pages to empty a range of the log, so that the range can be freed. The MTR must leave
+    /// `for_cleaner` bytes of space, with which the cleaner relocates the range's other pages.
     Rewrite { for_cleaner: u32 },
 }
 
@@ -96,8 +96,8 @@ pub(crate) enum ReserveUse {
 pub(crate) struct MtrContent {
     pub changes: Vec<MtrChange>,
     pub expected: Vec<(PageId, Lsn)>,
-    /// Pages with a single change that was made without reading them: see [`overwrite`](super::overwrite). The value is
-    /// true if a database's redo log has moved on to its next page.
+    /// The pages that the MTR changes once, without having read them: see [`overwrite`](super::overwrite). The value is
+    /// true if the page holds a database's own redo log, and the database has moved on to the next page.
     pub unread: BTreeMap<PageId, bool>,
     /// Pages that the cleaner relocates without a change. Empty for users' MTRs.
     pub moved: HashMap<PageId, RelocatedPage>,
@@ -128,7 +128,8 @@ pub(crate) struct MtrContent {
 pub(crate) struct RelocatedPage {
     /// The page's version (an LSN) before the relocation, which the relocated records keep.
     pub original_lsn: Lsn,
-    /// The image that stays where it is, if the MTR contains all deltas above it. None if the MTR contains a new image.
+    /// If the MTR relocates only the page's deltas, the address of the page's image, which stays where it is. None if
+    /// the MTR contains a new image.
     pub base: Option<Lsn>,
 }
 
@@ -246,8 +247,9 @@ impl MtrContent {
         now.freeze()
     }
 
-    /// Panics if a read of a page would refuse one of the changes. Relocated deltas are copies of what was read, so a
-    /// damaged one stays an error of its page.
+    /// Panics if one of the MTR's changes does not fit its page, because reading the page would then fail. Relocated
+    /// deltas are not checked: they are copies of existing records, and a damaged one should fail only the reads of its
+    /// page.
     #[inline]
     pub fn assert_fits(&self, page_size: usize) {
         for change in &self.changes {

@@ -61,7 +61,7 @@ pub enum FoldedRecord {
         base: Lsn,
         patch: Patch,
     },
-    /// A delta above the page's newest record.
+    /// An ordinary delta, which applies on top of the page's newest record.
     Delta(Patch),
     /// The page needs no record.
     Unchanged,

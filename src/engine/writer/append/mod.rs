@@ -202,7 +202,7 @@ impl Appender {
     }
 }
 
-/// Page ids, and the counts of pages.
+/// Methods that allocate page ids and count pages.
 impl Appender {
     /// See [`Alloc::take`].
     pub fn take_page(&self) -> Result<PageId, WriteError> {
@@ -219,7 +219,7 @@ impl Appender {
         self.alloc.lock().is_used(page);
     }
 
-    /// One more than the highest page id that was ever given out.
+    /// One more than the highest page id that was ever allocated.
     pub fn next_page(&self) -> u64 {
         self.alloc.lock().next()
     }

@@ -67,9 +67,9 @@ fn delta(chain: &mut KnownChain, new: &[u8], ranges: &[(usize, usize)], must_fol
     Some(FoldedRecord::Merged { base: chain.base, patch: chain.changed.patch(new)? })
 }
 
-/// Chooses the record for a write of one range to a page of a database's redo log. The last write to the page is logged
-/// as an image, so that the redo log's next cycle starts with a short chain. None if the page is not written
-/// sequentially, or must be read after all.
+/// Chooses the record for a write of one byte range to a page that holds a database's own redo log. The write that
+/// completes the page is logged as an image, so that the page's chain is short when the database next reuses it. None
+/// if the page is not written sequentially, or if choosing would require reading it.
 pub fn of_redo(
     write: &Patch,
     is_last: bool,
@@ -99,7 +99,8 @@ pub fn of_redo(
     let record = match head.depth {
         depth if depth + 1 < DEPTH_MAX => FoldedRecord::Delta(patch_of(&new, &ranges)?),
         _ if chain.base.is_none() => return None,
-        // One delta with the bytes of `new` covers everything that has changed since the page's image.
+        // The first bytes of the page (`new`) include everything that has changed since the page's image, so log them
+        // as one cumulative delta.
         _ => FoldedRecord::Merged { base: chain.base, patch: Patch::one(0, &new) },
     };
     chain.changed.add(write, page_size);

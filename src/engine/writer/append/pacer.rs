@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// Background work runs at full speed once this time has passed since the last commit, and that commit is durable.
 const QUIET: Duration = Duration::from_millis(5);
-/// Work that has used up the budget asks again after this time.
+/// Background work that has used up its budget asks the pacer again after this time.
 pub(crate) const PAUSE: Duration = Duration::from_millis(1);
 /// The urgency (lag) of background work that no commit waits for: freeing pages, and merging sorted runs or a journal
 /// while commits bypass the write buffer. If the store's debt exceeds its bound at this pace, commits do the rest
@@ -62,7 +62,7 @@ pub(crate) enum Pace {
 }
 
 impl Pace {
-    /// The bytes that background work may append in its next step. `usual` is the size of a step at full speed.
+    /// The bytes that background work may append at once now. `usual` is the amount that it appends at full speed.
     pub fn limit(self, usual: usize) -> usize {
         match self {
             Pace::FullSpeed => usual,

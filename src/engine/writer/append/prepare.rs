@@ -78,7 +78,8 @@ impl PlannedRecord {
             FoldedRecord::Delta(patch) => PlannedRecord { steps, ..of(RecordKind::Delta, patch.clone()) },
             FoldedRecord::Unchanged => return None,
         };
-        // The cache can share the page's buffer, because the engine built it or the caller keeps it anyway.
+        // The cache can share the page's buffer instead of copying it, because the buffer is the engine's own, or the
+        // caller keeps it in memory anyway.
         Some(PlannedRecord { after: folded.page.clone(), summary: folded.summary.clone(), ..record })
     }
 
@@ -194,7 +195,8 @@ impl Appender {
             let conflict = WriteError::Conflict(*page);
             let Some(head) = heads.get(page).copied().flatten() else { return Err(conflict.into()) };
             if head.lsn != *seen {
-                // The record is reserved and not encoded yet, so nothing is known about it.
+                // Another thread has reserved the page's newest record but not encoded it yet, so the record cannot be
+                // read.
                 if head.lsn >= self.core.log_buffer.published() {
                     return Err(AppendError::Again);
                 }
@@ -207,8 +209,8 @@ impl Appender {
         Ok(good)
     }
 
-    /// The newest version of a page, under the append lock. It comes from the overlay, or else from `in_table`, the
-    /// result of the earlier lookup.
+    /// The newest version of a page. The caller holds the append lock. If the overlay has no version, this returns
+    /// `in_table`, which the caller looked up before taking the lock.
     fn newest(map: &PageIndex, page: PageId, in_table: Option<PageHead>) -> Option<PageHead> {
         let layers = [Some(&map.current), map.frozen.as_ref()];
         match layers.into_iter().flatten().find_map(|l| l.newest(page)) {
@@ -289,8 +291,8 @@ impl Appender {
             }
         }
         let planned = plan_records(content, &heads, &steps, &folds, &freed, packed)?;
-        // A full volume must still free pages, reclaim space and close, so each kind of MTR leaves space to the more
-        // urgent ones.
+        // A full volume must still be able to free pages, reclaim space and close. So each kind of MTR must leave some
+        // space unused for the more urgent kinds.
         let frees_space = !content.moved.is_empty() || content.frees_space(self.core.geometry.page_size as usize);
         let tail = append.tail();
         let exhausted = self.exhausted.load(Ordering::Relaxed);
@@ -525,7 +527,8 @@ fn after_record(before: CachedPage, record: &PlannedRecord, lsn: Lsn, page_size:
     CachedPage { contents, original_lsn: Lsn::NONE, base, depth, steps, changed }
 }
 
-/// The chain addresses of the pages to which the MTR adds deltas, as far as the cache knows them.
+/// For each page to which the MTR adds deltas, the addresses of the earlier records in its chain, as far as the cache
+/// knows them.
 fn known_steps(
     core: &WriterCore,
     content: &MtrContent,
@@ -563,8 +566,8 @@ fn plan_records(
     packed: &[Option<Bytes>],
 ) -> Result<Vec<PlannedRecord>, AppendError> {
     let mut planned = Vec::with_capacity(content.changes.len());
-    // For each page: the depth of its newest record in this MTR, and the number of known chain addresses. None if the
-    // MTR has freed the page.
+    // For each page: the number of deltas in its chain after the records planned so far, and how many of the chain's
+    // addresses are known. None if the MTR has freed the page.
     let mut made: ByPage<Option<(u8, usize)>> = ByPage::default();
     for (i, change) in content.changes.iter().enumerate() {
         let before = heads.get(&change.page).copied().flatten();

@@ -72,11 +72,11 @@ pub(crate) struct Checkpointer {
     /// The open continued from a manifest, such as a rewind's, that no superblock references. The next checkpoint
     /// clears this.
     is_unreferenced: AtomicBool,
-    /// Steps that failed because a node of the page table could not be read.
+    /// The number of checkpoint steps that failed because a node of the page table could not be read.
     errors: AtomicU64,
     /// Until this time, in microseconds, a caller waits for a checkpoint.
     awaited_until_us: AtomicU64,
-    /// The keys in the referenced manifest.
+    /// The keys listed in the manifest that the superblocks reference.
     referenced_keys: Mutex<Option<KeyList>>,
 }
 
@@ -117,7 +117,7 @@ impl Checkpointer {
         self.pages.load(Ordering::Relaxed)
     }
 
-    /// Whether the referenced manifest has these keys.
+    /// Whether the manifest that the superblocks reference lists these keys.
     pub fn has_referenced(&self, keys: &KeyList) -> bool {
         self.referenced_keys.lock().as_ref() == Some(keys)
     }

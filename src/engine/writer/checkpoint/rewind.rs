@@ -28,10 +28,10 @@ pub(crate) struct Rewind {
 enum RewindPhase {
     /// Waits until everything that was appended is durable.
     Drain,
-    /// A checkpoint is pinning the current state, so that the rewind can be undone. It has ended once the page index
-    /// has a higher generation than this value.
+    /// A checkpoint is pinning the current state, so that the rewind can be undone. That checkpoint has ended once the
+    /// page index has a higher generation than this value.
     Undo(Option<u64>),
-    /// Writes the checkpoint of the older state.
+    /// The rewind is writing a checkpoint of the older state that it restores.
     Rewind(Lsn, Option<u64>),
 }
 
@@ -80,8 +80,8 @@ impl Rewind {
                     let map = self.view.layers().ok_or(ReadError::ReadPointGone(self.lsn))?;
                     // While this closure runs, no other checkpoint can end and free log.
                     let begin = || {
-                        // The log of a retained state is never freed. For any other state, part of the log may be gone
-                        // by now.
+                        // The log of a state that a snapshot, a pin or the history window retains is never freed. If
+                        // the rewind restores any other state, part of its log may be gone by now.
                         let kept = owner.timeline.retention().can_restore(map.redo, self.lsn);
                         if !kept && owner.cleaner_state.lock().freed_since(map.generation) {
                             return Err(HistoryError::GivenBack(self.lsn));
@@ -109,8 +109,8 @@ impl Rewind {
         if owner.timeline.end() > self.before {
             return false;
         }
-        // Drop only this rewind's checkpoint. An earlier rewind's manifest may be in the log, and must still be
-        // referenced.
+        // Drop the running checkpoint only if this rewind began it. If it belongs to an earlier rewind, its manifest
+        // may be in the log, and the superblocks must still be made to reference it.
         let began = matches!(self.phase, RewindPhase::Rewind(_, Some(_)));
         seeded_bug!(GiveUpForgets: began = true);
         if began && running.as_ref().is_some_and(Checkpoint::rewinds) {

@@ -1,4 +1,5 @@
-//! The steps of one checkpoint, in the order of [`CheckpointPhase`]. Each appends at most one MTR, and none waits.
+//! The steps of one checkpoint, in the order of [`CheckpointPhase`]. Each step appends at most one MTR, and never
+//! blocks.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::format;
@@ -25,7 +26,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// The number of leaves that one step appends. A commit that follows them waits for at most these 64 KiB.
+/// The number of page table leaves that a checkpoint appends at once. A commit that follows them in the log waits for
+/// at most these 64 KiB to be written.
 const LEAVES_PER_STEP: usize = 4;
 
 /// A checkpoint under way.
@@ -38,11 +40,13 @@ pub struct Checkpoint {
     changes: Vec<EntryChange>,
     /// Which page table changes this checkpoint writes into leaves, and which it only logs as a sorted list (a *run*).
     choice: LeafChoice,
-    /// How many page table leaves were appended so far, or in the next phase, how many records of `parts`.
+    /// The number of page table leaves appended so far. Once all leaves are written, this counts the appended records
+    /// of `parts` instead.
     done: usize,
     /// Ranges that the cleaner emptied of pages. Table nodes that lie there are relocated by this checkpoint.
     cleaned: Vec<LogRange>,
-    /// The ranges that this checkpoint frees: all emptied ranges, new or earlier, that no past state needs.
+    /// The ranges of the log that this checkpoint frees: all that the cleaner has emptied, recently or earlier, and
+    /// that no past state needs.
     gives_back: Vec<LogRange>,
     freed: FreedRanges,
     /// The past states that are retained after this checkpoint, as its manifest will list them.
@@ -73,7 +77,8 @@ pub struct Checkpoint {
 }
 
 enum CheckpointPhase {
-    /// Searches for page table nodes in emptied ranges. The value counts the upper nodes that were searched.
+    /// The checkpoint is searching for page table nodes in the ranges that the cleaner has emptied. The value counts
+    /// the upper nodes that it has searched.
     Cleaned(usize),
     Leaves,
     Uppers,
@@ -119,8 +124,8 @@ impl Checkpoint {
         let wall_us = owner.core.clock.wall_us();
         let age_us = owner.timeline.age_us(&owner.core);
         let mut past = owner.timeline.retention().clone();
-        // Change a copy of the retained states, so that a refused change has no effect. A new pin's redo point is
-        // filled in below.
+        // Apply the change to a copy of the list of retained states, so that a refused change has no effect. If the
+        // change pins a state, that state's redo point is filled in below.
         let mut undo = false;
         if let Some(change) = change.into() {
             undo = matches!(change, RetentionChange::Undo);
@@ -130,7 +135,7 @@ impl Checkpoint {
                 return Err(HistoryError::Busy);
             }
             if let RetentionChange::HoldFork { data_key: Some(number), .. } = change {
-                // Refuse the fork's pin if a key change has begun since the fork was created.
+                // Refuse to pin a state for the fork if a key change has begun since the fork was created.
                 let is_former = owner.core.key_store().newest_number() != number;
                 seeded_bug!(PinUnderFormerKey: is_former = false);
                 if is_former {
@@ -226,8 +231,9 @@ impl Checkpoint {
         !self.rewound.is_none()
     }
 
-    /// Does a bounded part of the work. A record that cannot be decoded is not appended, and ends the volume (I83). The
-    /// last manifest and the log after it still have every acknowledged commit.
+    /// Does the next step of the checkpoint. If the step builds a record that cannot be decoded, it ends the volume
+    /// instead of appending the record (I83). The last manifest and the log after it still have every acknowledged
+    /// commit.
     pub fn step(&mut self, owner: &Checkpointer) -> Result<CheckpointStep, WriteError> {
         let step = self.next_step(owner);
         if let Err(WriteError::Undecodable(error)) = step {
@@ -327,16 +333,16 @@ impl Checkpoint {
     /// Decides which page table leaves are rewritten, and which changes are only logged in a list (a *run*) instead.
     fn choose(&mut self, owner: &Checkpointer) -> Result<(), WriteError> {
         assert!(self.changes.is_sorted_by(|a, b| a.0 < b.0), "each page has one change, and leaves can search them");
-        // An open replays the log from the redo point on top of this page table, so the table may hold only older
-        // changes.
+        // An open replays the log from the redo point on top of this page table, so the page table must hold only
+        // changes from below the redo point.
         assert!(self.changes.iter().all(|(_, entry)| entry.lsn() < self.redo), "entries lie below the redo point");
         let options = &owner.core.options;
         let root = &self.root;
         let cheap = options.checkpoint_bytes / options.leaves_share;
         let pending_max = options.overlay_bytes;
         let mut choice = pending::leaves_to_write(&root.pending, &self.changes, &self.moving, cheap, pending_max);
-        // If a logged list of page table changes (a *run*) lies in a range that the cleaner has emptied, replace all
-        // runs, because one record does not show which leaves still need it.
+        // A *run* is a logged list of page table changes. If one lies in a range that the cleaner has emptied, rewrite
+        // all runs, because a run's record does not show which leaves still need it.
         let within = |lsn: &Lsn| self.cleaned.iter().any(|r| r.from <= *lsn && *lsn < r.to);
         let in_cleaned = root.runs.iter().any(within);
         seeded_bug!(NodesStay: in_cleaned = false);
@@ -455,8 +461,8 @@ impl Checkpoint {
         // gap in those slots.
         owner.replication.hurry();
         let history = owner.replication.lock().copies().history().clone();
-        // An epoch may be dropped from the history only if earlier manifests have freed its log. The ranges that this
-        // manifest frees do not count until four superblocks reference it.
+        // An epoch may be dropped from the epoch history only if earlier manifests have freed its log. The ranges that
+        // the new manifest frees do not count until four superblocks reference that manifest.
         let history = owner.replication.freed().listed_epochs(&history, self.redo, owner.core.options.epochs_told);
         let mut past = self.past.clone();
         past.bases.pop();
@@ -566,13 +572,15 @@ fn sorted(layers: &[&Arc<Layer>], at: Lsn) -> Vec<EntryChange> {
     layers.iter().flat_map(of).collect::<BTreeMap<PageId, PageEntry>>().into_iter().collect()
 }
 
-/// Appends records as an MTR of their own. None if the ring or the space is not ready.
+/// Appends a checkpoint's records as an MTR of their own. None if the caller must try again later, for example because
+/// the ring or the disks are full.
 fn append(owner: &Checkpointer, records: Vec<CheckpointRecord>) -> Result<Option<(Vec<Lsn>, Lsn)>, WriteError> {
     let count = records.len();
     match owner.appender.prepare_table(records.into_iter().map(CheckpointRecord::into_parts).collect()) {
         Ok(prepared) => {
             let lsns = (0..count).map(|i| prepared.lsn(i)).collect();
-            // Do not start the write yet, so that the nodes of a small page table and the manifest share one group.
+            // Do not send these records to the slots yet, so that the nodes of a small page table and the manifest
+            // share one group.
             Ok(Some((lsns, owner.appender.finish(prepared))))
         }
         // Page table records are allowed to exceed the log's size limit, so treat `Full` like a full ring, and try

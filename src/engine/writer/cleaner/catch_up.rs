@@ -69,7 +69,8 @@ impl Cleaner {
         let begun = self.core.clock.now();
         let quiet = self.replication.space_facts().is_quiet;
         let settled = quiet || self.tail_merge.settles_in(begun).is_none();
-        // A process that closes soon after its open may be one of many short-lived ones, whose dead log would add up.
+        // If this process closes soon after its open, it may be one of many short-lived processes. The dead log that
+        // they leave would add up, so tolerate less of it.
         let is_short = begun < self.core.opened_at + self.core.options.merge_after;
         let is_strict = is_short || self.state.lock().pace.has_waited();
         let keeps_excess = || is_strict && settled && self.keeps_dead_log() || self.keeps_too_much(1);

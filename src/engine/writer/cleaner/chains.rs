@@ -1,4 +1,5 @@
-//! Finds the records of a page that matter for an extent, with as few reads as possible.
+//! Finds the records of a page that the cleaner needs in order to relocate it out of an extent, with as few reads as
+//! possible.
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::freed::LogRange;
@@ -10,7 +11,7 @@ use crate::engine::page::log_reader::{OwnedRecord, ReadPart};
 use crate::engine::writer::shared::WriterCore;
 use crate::error::ReadError;
 
-/// The live records of a page, as far as they matter for an extent.
+/// The live records of a page that the cleaner needs to know in order to relocate it out of an extent.
 pub(super) struct LiveChain {
     pub(super) head: PageHead,
     /// The page's version (an LSN), which its records keep when they are relocated.
@@ -50,7 +51,7 @@ pub(super) fn chain(
         return Ok(Some(found));
     }
     let within = |lsn: Lsn| extent.from <= lsn && lsn < extent.to;
-    // If the image lies in the extent a new image is written, so the deltas do not matter.
+    // If the page's image lies in the extent, the cleaner writes a new image and does not need the page's deltas.
     if let Some(cached) = pages.known_chain(head.lsn).filter(|cached| within(cached.base)) {
         found.chain.image = cached.base;
         found.original_lsn = if cached.original_lsn.is_none() { head.lsn } else { cached.original_lsn };
@@ -86,8 +87,8 @@ pub(super) fn chain(
         if !fields.base.is_none() {
             base = fields.base;
         }
-        // Stop early if the rest of the chain lies above the extent, or if no record so far lies in it and the rest
-        // lies below.
+        // Stop following the page's chain if its remaining records all lie above the extent. Also stop if they all lie
+        // below the extent, and none of the records read so far lies in it.
         let over = !base.is_none() && base >= extent.to;
         let under = !any && fields.prev < extent.from && !base.is_none() && base < extent.from;
         // If the image lies in the extent, the whole page is relocated, so its deltas need not be found.
@@ -104,7 +105,7 @@ pub(super) fn chain(
     }
 }
 
-/// Whether the page's index entry (`head`) and the cache prove that none of its live records lies in the extent.
+/// Whether the page's index entry (`head`) and the cache prove that none of the page's live records lies in the extent.
 fn lies_outside(pages: &Pages, head: PageHead, extent: LogRange) -> bool {
     let outside = |lsn: Lsn| lsn < extent.from || extent.to <= lsn;
     let all_steps = || pages.known_chain(head.lsn).filter(|chain| chain.steps.len() == usize::from(head.depth));

@@ -10,7 +10,7 @@ use std::time::Duration;
 /// A `compact` call resumes the work of a call that timed out at most this long ago.
 const RESUMED_WITHIN: Duration = Duration::from_secs(2);
 
-/// The work that a timed-out `compact` call has left.
+/// The progress of a `compact` call that timed out, from which the next call resumes.
 pub(super) struct Unfinished {
     /// The end of the log when the first of the timed-out `compact` calls began.
     begun: Lsn,
@@ -27,8 +27,9 @@ enum CompactStage {
     Cleaning,
 }
 
-/// A callback that frees some pages that the volume's store no longer uses, and returns whether it has freed any. It is
-/// given the end of the log from before its first call, so that later commits cannot keep it busy forever.
+/// A callback that frees some pages that the volume's store no longer uses, and returns whether it has freed any. Each
+/// call gets the address at which the log ended before the first call, so that later commits cannot keep the callback
+/// busy forever.
 pub(crate) type UnusedPagesStep = Arc<dyn Fn(Lsn, FreeingFor) -> bool + Send + Sync>;
 
 /// The occasion on which a store is asked to free its unused pages.
@@ -97,7 +98,7 @@ impl Cleaner {
             if let CompactStage::Checkpoint(_) = stage {
                 self.checkpointer.begin();
             } else {
-                // Freed ranges are handed to the slots, unless a view needs them.
+                // Ask the slots to punch the freed ranges that no view needs.
                 self.puncher.punch(&mut self.state.lock(), self.core.clock.now());
                 if !self.is_requested() && !self.replication.space_facts().has_ranges_to_punch {
                     let is_coded = self.replication.cold().is_on();

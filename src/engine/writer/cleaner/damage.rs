@@ -1,7 +1,8 @@
-//! Frees log in which repair has found no good copy, once no page needs it.
+//! Frees a damaged range of the log, for which repair has found no good copy, once no page needs the range.
 //!
-//! Such a range is cleaned like any other, however much of it is live, so past states and views keep it as they keep
-//! any other. Its pages are found in the page table. If one of them cannot be read, nothing is relocated or freed.
+//! The cleaner relocates the range's live pages, however many there are. As with any other range, past states and views
+//! can keep it from being freed. The cleaner finds the pages by searching the page table. If it cannot read one of
+//! them, it relocates and frees nothing.
 
 use super::chains::has_left;
 use super::extent::ExtentCleaner;

@@ -1,4 +1,4 @@
-//! Cleans one extent: reads it part by part, and relocates the pages that are live in it.
+//! Cleans one extent: reads its log a frame at a time, and relocates the pages that are live in it.
 
 use super::sampling::{in_parallel, is_of_page};
 use super::throttle::APPEND_SHARE;
@@ -71,8 +71,8 @@ enum CleaningPurpose {
     Space,
     /// The extent is cleaned even if that takes more space than it frees.
     Damage,
-    /// A dry run for an extent that reaches above the redo point: its pages are only read, to find out whether any
-    /// needs the damaged log.
+    /// A dry run for a damaged extent that reaches above the redo point. The cleaner only reads the extent's pages, to
+    /// find out whether any of them needs the damaged log.
     Trial,
 }
 
@@ -144,7 +144,7 @@ struct PlannedPage {
     head: PageHead,
     /// The page's version (an LSN) before the relocation, which the relocated records keep.
     original_lsn: Lsn,
-    /// The image that stays where it is, if only deltas are relocated.
+    /// If only the page's deltas are relocated, the address of its image, which stays where it is.
     base: Option<Lsn>,
     changes: Vec<ChangeKind>,
     bytes: usize,
@@ -186,7 +186,8 @@ impl Relocator {
         Some(ExtentCleaner { leaves, purpose, ..ExtentCleaner::new(run, 0, &[], self.core.geometry.block(), true) })
     }
 
-    /// Does the next part of cleaning the extent: appends an MTR, looks up pages, or reads the next part.
+    /// Continues cleaning the extent by doing one of three things: appending an MTR of relocated pages, looking up
+    /// pages, or reading more of the extent's log.
     pub(super) fn clean(
         &self,
         state: &mut CleanerState,
@@ -246,7 +247,8 @@ impl Relocator {
                 state.relocated_bytes += self.core.log_buffer.tail().0.saturating_sub(tail.0);
                 CleanerStep::More
             }
-            // A page changed meanwhile: it is looked up again, and the others are appended without it.
+            // A page changed after the cleaner looked it up. Look it up again later, and append the other relocated
+            // pages without it.
             Err(AppendError::Wrong(WriteError::Conflict(page) | WriteError::NoSuchPage(page))) => {
                 let content = &mut extent.batch.content;
                 content.changes.retain(|c| c.page != page);
@@ -312,11 +314,12 @@ impl Relocator {
         Ok(CleanerStep::More)
     }
 
-    /// Reads the next part, and notes its pages. After the last part the extent counts as cleaned.
+    /// Reads the next range of the extent's log, and notes the pages that have records there. When nothing is left to
+    /// read, the extent counts as cleaned.
     fn read_part(&self, state: &mut CleanerState, throttle: &WriteThrottle, mut extent: ExtentCleaner) -> CleanerStep {
         if let Some(leaf) = extent.leaves.pop() {
             extent.pages = self.pages_of_leaf(leaf, extent.run);
-            // Skip the pages whose relocation was already planned when a readable part of the log was scanned.
+            // Skip the pages that the cleaner has already found in the extent's readable log and planned to relocate.
             let planned: HashSet<PageId> = extent.planned.iter().map(|(page, _)| *page).collect();
             extent.pages.retain(|page| !planned.contains(page));
             state.extent = Some(extent);
@@ -379,8 +382,8 @@ impl Relocator {
                 state.unreadable.insert(extent.run.from);
                 return Fits::Worthless;
             }
-            // The slots' reserve is large enough to relocate a stripe. Request that space one MTR at a time, because
-            // commits would use up any space that was allocated in advance.
+            // The slots' reserve is large enough to relocate a stripe. The cleaner requests that space one MTR at a
+            // time, because commits would use up any space that was allocated in advance.
             return Fits::Yes;
         }
         let log_buffer = self.core.log_buffer.lock();
@@ -406,8 +409,8 @@ impl Relocator {
             // would not make punching faster.
             return if needs_checkpoint { CleanerStep::Checkpoint } else { CleanerStep::Wait };
         }
-        // Give up this range, without undoing its relocations. Next, try a single frame, which needs less space. If
-        // this range was already that small, skip it and try another.
+        // Stop cleaning this range, but keep the pages that were already relocated. Next, try a single frame, which
+        // needs less space. If this range was already that small, skip it and try another.
         if extent.low_space {
             state.unreadable.insert(extent.run.from);
         }
@@ -472,8 +475,8 @@ impl Relocator {
     }
 }
 
-/// The parts of an extent that are read one by one: each lies in one frame, and in one epoch or in several that follow
-/// each other without a gap.
+/// Splits an extent into the address ranges that the cleaner reads one by one. Each range lies within one frame, and
+/// covers only one epoch or several adjacent ones.
 pub(super) fn ranges_to_read(kept: &[EpochEntry], run: LogRange, block: u64) -> Vec<(Lsn, Lsn)> {
     let mut parts: Vec<(Lsn, Lsn)> = Vec::new();
     let first = kept.partition_point(|entry| entry.end <= run.from);

@@ -54,7 +54,8 @@ mod step;
 mod table_search;
 pub(super) mod throttle;
 
-/// The value that is used instead of [`LEAST_DEAD`] when a caller has asked for all space that can be reclaimed.
+/// Replaces [`LEAST_DEAD`] when a caller has asked for all space that can be reclaimed. The cleaner then cleans each
+/// extent of which at least one byte in this many is dead.
 const LEAST_DEAD_ASKED: u64 = 32;
 /// While the cleaner waits for something, it rests this many times as long as it last ran.
 const REST_FACTOR: u32 = 3;
@@ -97,7 +98,7 @@ enum CleanerStep {
     Wait,
     /// Writes of an earlier process may still land, or tail files are being merged. The wait ends within seconds.
     Settling,
-    /// The cleaner's next step has to wait for something that may take long.
+    /// The cleaner cannot continue now, and the wait may be long.
     Later,
     /// A checkpoint must free what was cleaned.
     Checkpoint,
@@ -286,7 +287,8 @@ impl Cleaner {
         })
     }
 
-    /// Decides whether the cleaner still skips the log whose pages `spare_from` has announced as soon to be freed.
+    /// `spare_from` asks the cleaner to skip log whose pages are about to be freed. This decides whether the cleaner
+    /// still does so.
     fn update_spared(
         &self,
         state: &mut CleanerState,
@@ -401,7 +403,7 @@ impl Cleaner {
         kept.len() > self.core.options.epochs_told
     }
 
-    /// Shows the state to the checks of the simulator.
+    /// Gives the simulator's checks access to the cleaner's state.
     #[cfg(feature = "sim")]
     pub fn state(&self) -> impl std::ops::Deref<Target = CleanerState> {
         self.state.lock()

@@ -54,8 +54,8 @@ impl Puncher {
         if !replicator.punching().is_busy() {
             return (state.queue.held() > 0).then_some(RETRY_DELAY);
         }
-        // Freed ranges are normally punched again, in case an earlier process missed some. After a clean close this is
-        // put off, so that a short-lived process is spared the work.
+        // A new writer normally punches all freed ranges again, in case an earlier process missed some. After a clean
+        // close it puts this off, so that a short-lived process is spared the work.
         let from = self.core.opened_at + self.core.options.merge_after;
         if now < from && !state.request.for_space && !state.request.is_resealing {
             let facts = replicator.space_facts();

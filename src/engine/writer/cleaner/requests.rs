@@ -1,4 +1,5 @@
-//! Takes requests for space: from commits that have none, and from callers that want all of it.
+//! Handles requests to the cleaner for space. They come from commits that have run out of space, and from callers that
+//! want all dead log reclaimed.
 
 use super::LEAST_DEAD_ASKED;
 use crate::base::lsn::{Lsn, format};
@@ -12,7 +13,8 @@ const REQUEST_PROGRESS_MIN: u64 = 256 << 10;
 /// How many times the cleaner runs while a writer without space waits for a checkpoint. Only a checkpoint frees log
 /// above the redo point, or log that has left the history window.
 const CHECKPOINT_TURNS: u32 = 200;
-/// A writer without space waits for a checkpoint only if this much log lies above the redo point.
+/// A writer that has run out of space waits for a checkpoint to free some only if at least this much log lies above the
+/// redo point.
 const CHECKPOINT_LOG_MIN: u64 = format::EXTENT;
 /// On full disks, a writer without space waits for a checkpoint only if this much log lies above the redo point. Such
 /// disks are cleaned frame by frame, and may hold less than an extent.
@@ -31,7 +33,7 @@ impl Cleaner {
         let mut state = self.state.lock();
         state.request.below = Lsn::MAX;
         if state.pace.stuck_at.is_some_and(|at| progress > at) {
-            // Pages were freed since the cleaner began to rest, so it may try again at once.
+            // Pages were freed since the cleaner paused, so end its pause now.
             state.pace.wake();
         }
         if !state.request.for_space

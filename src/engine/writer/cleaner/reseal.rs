@@ -14,8 +14,8 @@ use std::time::Duration;
 /// The size of each filler that pads the log to the end of a frame.
 const PADDING: usize = 60 << 10;
 
-/// The lowest range of frames below `below` that holds log and overlaps none of the ranges in `done`. It does not cross
-/// a multiple of `unit`.
+/// Returns the lowest range of whole frames that lies below `below`, holds log, and overlaps no range in `done`. The
+/// returned range does not cross a multiple of `unit`.
 fn first_left(kept: &[EpochEntry], mut done: Vec<LogRange>, below: Lsn, unit: u64) -> Option<LogRange> {
     done.sort_by_key(|range| range.from);
     let mut from = Lsn::NONE;

@@ -1,5 +1,6 @@
-//! Lets the store in a full volume gain space that only it can see: the store rewrites the pages of one unit of the log
-//! with fewer bytes, and the cleaner then frees that unit.
+//! Lets the store in a full volume regain the space of removed keys, which the cleaner cannot reclaim because it lies
+//! inside live pages. The store rewrites the pages of one range of the log in fewer bytes, and the cleaner then frees
+//! that range.
 
 use super::LOW_SPACE_FOR;
 use super::low_space_unit;
@@ -20,10 +21,10 @@ use std::time::Duration;
 pub(crate) const RECORD_OVERHEAD_ESTIMATE: u64 = 100;
 /// A view that has been open for this time is not expected to end soon.
 const VIEW_AGE_OLD: Duration = Duration::from_secs(1);
-/// The time within which a caller that watches for changes is expected to replace its view with a newer one.
+/// How soon a caller that watches for changes is expected to replace its view with a newer one.
 const VIEW_RENEWAL_TIME: Duration = Duration::from_millis(100);
 
-/// The live records in a unit of the log.
+/// The live records in a range of the log that the cleaner would empty and free as a whole.
 pub(crate) struct UnitContents {
     pub run: LogRange,
     /// The space gained by freeing this range of the log, measured in bytes of new log that would fit there.
@@ -45,8 +46,8 @@ pub(crate) enum LogHolder {
 }
 
 impl Cleaner {
-    /// The ranges of the log that may be freed, oldest first, each one unit of cleaning. The unit is larger if the log
-    /// is at its size limit than if the disks are full.
+    /// The ranges of the log that could be freed, oldest first. Each has the size that the cleaner empties at once,
+    /// which is larger if the log is at its size limit than if the disks are full.
     pub fn units(&self, is_at_limit: bool) -> Vec<LogRange> {
         let facts = self.replication.space_facts();
         let unit = if is_at_limit { self.unit(&self.state.lock()) } else { low_space_unit(&facts) };
@@ -151,8 +152,8 @@ impl Cleaner {
         has_ended && !is_kept
     }
 
-    /// Waits until the cleaner needs no space for its own work. Returns false if it still does, or if an old view would
-    /// keep newly freed log from being punched.
+    /// Waits until the cleaner has finished reclaiming, and so needs no space for itself. Returns false if it does not
+    /// finish in time, or if an old view would keep newly freed log from being punched.
     pub fn is_ready_for_rewrite(&self) -> bool {
         self.wait_until(self.step_timeout(), || !self.may_reclaim())
             && self.wait_until(VIEW_RENEWAL_TIME, || !self.has_old_view())
@@ -178,7 +179,8 @@ impl Cleaner {
         holds_log || views.iter().any(|view| view.lsn() < durable && view.since() + VIEW_AGE_OLD < now)
     }
 
-    /// Has all freed log punched that no view needs, and returns whether any is left.
+    /// Asks the slots to punch all freed log that no view needs. Returns whether views still keep any freed log from
+    /// being punched.
     pub fn views_hold_log(&self) -> bool {
         self.views.drop_shared();
         let mut state = self.state.lock();

@@ -49,8 +49,8 @@ pub(super) fn is_of_page(record: &RecordBrief) -> bool {
     matches!(record.fields.kind, RecordKind::Image | RecordKind::Delta)
 }
 
-/// Samples a frame of the extent. Returns its bytes, how many of them are live, and the mean length of its images
-/// with their deltas.
+/// Samples one frame of the extent. Returns the frame's size in bytes, the estimated number of live bytes, and the mean
+/// length of a page image with its deltas.
 pub(super) fn sample(core: &WriterCore, kept: &[EpochEntry], extent: ExtentUsage, draw: u64) -> Option<[u64; 3]> {
     let parts = ranges_to_read(kept, extent.run, core.geometry.group_alignment());
     let (from, to) = *parts.get((draw % parts.len().max(1) as u64) as usize)?;

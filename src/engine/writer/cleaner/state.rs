@@ -32,12 +32,12 @@ pub struct CleanerState {
     /// Cleaned ranges that wait for a checkpoint to free them, and freed ranges that cannot be punched until older
     /// views close.
     pub(super) queue: CleanedQueue,
-    /// Extents that are skipped, because they could not be read, or could not be relocated with the space available.
+    /// The extents that the cleaner skips, because it could not read them or had no space to relocate their pages.
     pub(super) unreadable: BTreeSet<Lsn>,
     pub(super) damage: DamageWork,
-    /// Log that relocated pages took since the volume was opened.
+    /// The bytes of log that the cleaner has written to relocate pages since the volume was opened.
     pub(super) relocated_bytes: u64,
-    /// Log that was freed since the volume was opened.
+    /// The bytes of log that were freed since the volume was opened.
     pub(super) freed_bytes: u64,
 }
 
@@ -46,7 +46,7 @@ pub struct CleanerState {
 pub(super) struct CleanerRequest {
     /// A caller waits for space.
     pub for_space: bool,
-    /// The request for space covers the extents of which at least 1/`least_dead` is dead.
+    /// While a request for space is pending, the cleaner cleans each extent of which at least 1/`least_dead` is dead.
     pub least_dead: u64,
     /// The request for space covers only extents below this address. Relocated pages lie above it, and their padding
     /// counts as dead log, so without this limit they could be relocated again and again.
@@ -149,7 +149,8 @@ pub(super) struct LiveEstimate {
 }
 
 impl CleanerState {
-    /// Whether a unit is being cleaned or waits for a checkpoint, or sampling lags.
+    /// Whether the cleaner is busy: it is cleaning a range, a cleaned range waits for a checkpoint, or the log grows
+    /// faster than the cleaner can sample it.
     pub fn is_under_way(&self) -> bool {
         self.estimate.sampling_lags || self.extent.is_some() || self.queue.waiting().next().is_some()
     }
@@ -191,7 +192,7 @@ impl CleanerState {
         self.queue.confirm_cleaned(runs);
     }
 
-    /// Log was freed that a page index of this generation may need.
+    /// Whether a checkpoint has freed log that a page index of this generation may need.
     pub fn freed_since(&self, generation: u64) -> bool {
         self.queue.held_since(generation)
     }
@@ -208,14 +209,15 @@ impl CleanerState {
         self.request.found_nothing_at = None;
     }
 
-    /// Records ranges that a referenced manifest has freed. Page indexes from `generation` on do not need them.
+    /// Records the ranges of the log that a checkpoint has freed, once the superblocks reference its manifest. Page
+    /// indexes from `generation` on do not need these ranges.
     pub fn mark_freed(&mut self, runs: &[LogRange], freed: &FreedRanges, generation: u64) {
         self.freed_bytes += runs.iter().map(|run| run.to - run.from).sum::<u64>();
         self.queue.mark_freed(runs, generation);
         self.estimate.liveness.forget(freed);
     }
 
-    /// Log that was freed since the volume was opened.
+    /// The bytes of log that were freed since the volume was opened.
     #[cfg(feature = "sim")]
     pub fn freed_bytes(&self) -> u64 {
         self.freed_bytes

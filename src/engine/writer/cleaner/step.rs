@@ -1,5 +1,5 @@
-//! One step of the cleaner. Unless a range of the log is already being cleaned, the step gathers the facts for
-//! [`choice::choose`].
+//! One step of the cleaner's work. The cleaner continues with the range of the log that it is cleaning. If there is
+//! none, it gathers the facts from which [`choice::choose`] decides what to do next.
 
 use super::extent::ExtentCleaner;
 use super::state::CleanerState;
@@ -23,7 +23,7 @@ const IDLE_CHECKS_PER_UNIT: u64 = 16;
 /// The ranges of the log (extents or smaller units) that may be cleaned now.
 struct Candidates {
     extents: Vec<ExtentUsage>,
-    /// The size of each of these ranges of the log, in bytes.
+    /// The size of each range of the log that the cleaner can choose to clean, in bytes.
     unit: u64,
     /// The bytes below the redo point that the cleaner never samples for dead log, and therefore counts as live.
     unsampled: u64,
@@ -40,11 +40,11 @@ struct Sampled {
 }
 
 impl Cleaner {
-    /// Does a bounded part of the work: counts dead images, and then cleans a part of the current extent, takes a
-    /// sample, or chooses the next extent.
+    /// Does a small amount of the cleaner's work. It counts the page images that commits have replaced or freed. Then
+    /// it continues cleaning the current extent, takes a sample of live data, or chooses the next extent.
     pub(super) fn step(&self, state: &mut CleanerState, facts: &SpaceFacts) -> Result<CleanerStep, WriteError> {
-        // Read the progress counter before counting dead images. If the step then finds nothing to do, it has seen
-        // every image that died up to that counter value.
+        // Read the progress counter first. If the cleaner then finds nothing to do, it has taken into account every
+        // page image that was replaced or freed up to that counter value.
         let progress = self.appender.progress();
         self.count_recently_dead(state, low_space_unit(facts));
         if let Some(extent) = state.extent.take()
@@ -53,7 +53,8 @@ impl Cleaner {
             return self.relocator.clean(state, facts, &self.throttle, extent);
         }
         let low_space = self.core.clock.now() < state.pace.low_space_until || facts.is_short_of_space;
-        // Relocated pages are stored as full copies, so first wait for the space that erasure coding frees.
+        // When space is low, let erasure coding free space before relocating pages, because relocated pages are stored
+        // as six full copies.
         if low_space && facts.coding.frees_space() {
             return Ok(CleanerStep::Wait);
         }
@@ -81,7 +82,7 @@ impl Cleaner {
         Ok(self.begin_job(state, facts, job, progress, low_space))
     }
 
-    /// Counts images that commits replaced or freed since the last step.
+    /// Updates the cleaner's estimates with the page images that commits have replaced or freed since the last call.
     fn count_recently_dead(&self, state: &mut CleanerState, low_space_unit: u64) {
         let page_size = u64::from(self.core.geometry.page_size);
         for image in self.appender.take_dead_images() {
@@ -149,8 +150,8 @@ impl Cleaner {
         let more_are_due = estimate.liveness.due(extents, live, progress).is_some();
         let sum = estimate.liveness.sum(extents);
         let total = with_unsampled(sum);
-        // If the log is over twice as large as its live data can be, and more samples are still due, then it grows
-        // faster than it is sampled.
+        // If the log is over twice the upper bound on its live data, and the cleaner still needs more samples, then the
+        // log grows faster than the cleaner can sample it.
         estimate.sampling_lags = more_are_due && total.kept > 2 * live_max + unit + state.pace.allowance;
         // Usually take more samples before choosing an extent, to find a better one. But if the log grows faster than
         // it is sampled, sampling never finishes, so choose after each sample.
@@ -178,7 +179,7 @@ impl Cleaner {
         better != unit
     }
 
-    /// Decides whether cleaning is deferred, and chooses the next job.
+    /// Decides whether cleaning is deferred, and chooses what the cleaner does next.
     fn choose_job(
         &self,
         state: &mut CleanerState,

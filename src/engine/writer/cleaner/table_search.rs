@@ -1,4 +1,4 @@
-//! Finds the pages of a range by the page table, because the log there cannot be read.
+//! Searches the page table for the pages that have records in an unreadable range of the log.
 
 use super::chains::has_left;
 use super::extent::Relocator;
@@ -10,9 +10,10 @@ use crate::error::ReadError;
 use std::collections::BTreeSet;
 
 impl Relocator {
-    /// The numbers of all leaves that have a page now. A page that is made later has no record in older log.
+    /// The numbers of all page table leaves that list a page now. Pages that are allocated later do not matter, because
+    /// they have no record in the range being cleaned.
     ///
-    /// Fails if a page table node in the range is lost, because the checkpoint that frees the range must relocate that
+    /// Fails if a page table node in that range is lost, because the checkpoint that frees the range must relocate the
     /// node.
     pub(super) fn all_leaves(&self, run: LogRange) -> Result<Vec<u64>, ReadError> {
         let pages = &self.core.reads.pages;
@@ -39,7 +40,8 @@ impl Relocator {
         Ok(leaves.into_iter().collect())
     }
 
-    /// The pages of a leaf that may have a record in the range, including pages whose lookup fails.
+    /// The pages of a page table leaf that may have a record in the given range of the log. A page whose lookup fails
+    /// is included.
     pub(super) fn pages_of_leaf(&self, leaf: u64, run: LogRange) -> Vec<PageId> {
         let is_older = |page| {
             self.core

@@ -13,7 +13,7 @@ use crate::error::WriteError;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// What an append does next.
+/// Whether an append proceeds, waits or is refused.
 pub(super) enum AppendVerdict {
     Go,
     Wait(AppendWait),
@@ -67,7 +67,7 @@ pub(super) trait SpaceSupply {
     fn has_full_disk(&self) -> bool;
     /// Asks the cleaner for space.
     fn request_free_space(&self);
-    /// Whether requested space may still be reclaimed.
+    /// Whether the cleaner, punching or erasure coding can still yield space for an append that has asked for some.
     fn may_reclaim(&self) -> bool;
     /// Records that the cleaner can reclaim nothing more. Returns whether that was already recorded.
     fn mark_exhausted(&self) -> bool;
@@ -75,7 +75,7 @@ pub(super) trait SpaceSupply {
     fn volume_full(&self) -> WriteError;
 }
 
-/// The admission of one MTR, over all its attempts.
+/// Decides whether one MTR may be appended, and keeps its state across repeated attempts.
 pub(super) struct AppendAdmission<'a> {
     core: &'a WriterCore,
     content: &'a MtrContent,
@@ -190,7 +190,8 @@ impl<'a> AppendAdmission<'a> {
             }
         }
         supply.commit_waits();
-        // Report at least one missing byte, because other threads may have appended past `end` meanwhile.
+        // Report a shortage of at least one byte. The computed shortage can be zero, because other threads may have
+        // appended past `end` meanwhile.
         self.without_space(self.missing(end).max(1), supply)
     }
 
@@ -205,8 +206,8 @@ impl<'a> AppendAdmission<'a> {
         if self.log_is_full {
             return AppendVerdict::Refuse(supply.volume_full());
         }
-        // Missing or hung disks also fail to allocate, so report `OutOfSpace` only if a disk is known to be full or
-        // this append had to ask the cleaner for space.
+        // Missing or hung disks also fail to allocate space. So report `OutOfSpace` only if a disk is known to be full,
+        // or if this append had to ask the cleaner for space.
         if needed > 0 && (self.requested_space || supply.has_full_disk()) {
             return AppendVerdict::Refuse(WriteError::OutOfSpace { needed });
         }
@@ -227,7 +228,8 @@ impl<'a> AppendAdmission<'a> {
         self.core.clock.now() >= self.deadline
     }
 
-    /// A refusal whose message ends with the time that the append has waited.
+    /// Builds the error that refuses an append after a timeout. Its message is `why`, followed by the time that the
+    /// append has waited.
     fn stalled(&self, why: &str) -> AppendVerdict {
         AppendVerdict::Refuse(WriteError::ReadOnly(format!("{why} {}", readable(self.core.options.stall_max))))
     }

@@ -174,7 +174,8 @@ impl Committer {
             _ => self.core.wait_for_progress(turn, reason.longest()),
         }
         match reason {
-            // In these two cases `AppendAdmission` has already checked that the volume is writable.
+            // For an append that waits for the ring or for space, `AppendAdmission` has already checked that the volume
+            // is writable.
             AppendWait::Ring | AppendWait::Space => Ok(()),
             _ => self.core.check_open(),
         }

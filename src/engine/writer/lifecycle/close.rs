@@ -74,7 +74,8 @@ enum ClosePhase {
     Marking(Duration),
 }
 
-/// The result of a step that waits for something: `None` to keep waiting, or the error once the wait has timed out.
+/// The result of a phase of the close that is still waiting: `None` to keep waiting, or an error once the wait has
+/// timed out.
 fn wait_or_fail(is_late: bool, why: &str) -> Option<Result<(), CloseError>> {
     if is_late { Some(Err(CloseError::NotClean(why.into()))) } else { None }
 }
@@ -83,8 +84,8 @@ impl Closing {
     /// Starts a close. From here on, new commits are refused.
     pub fn begin(core: &WriterCore, timeout: Duration) -> Closing {
         core.reads.closed.store(true, Ordering::SeqCst);
-        // A commit that has already passed the check of `closed` holds the append lock. Once the lock is free, the last
-        // MTR has its addresses.
+        // A commit that started before the close and is still being appended holds the append lock. Wait for that lock,
+        // so that the end of the log includes the last MTR.
         drop(core.log_buffer.lock());
         Closing {
             deadline: core.clock.now().saturating_add(timeout),
@@ -225,8 +226,8 @@ impl Closing {
     /// Advances the last checkpoint. Returns `Continue` if the checkpoint has ended, and otherwise `Break` with the
     /// result for `step`.
     fn drive_checkpoint(&mut self, writer: &Writer, now: Duration) -> ControlFlow<Option<Result<(), CloseError>>> {
-        // Detect a checkpoint that cannot finish: the step appends nothing, and both before and after it the disks are
-        // full with no work in progress that could free space.
+        // Detect a checkpoint that cannot finish: an attempt to advance it appends nothing, and both before and after
+        // the attempt the disks are full with no work in progress that could free space.
         let starved = writer.is_starved();
         let before = writer.appender.appended();
         writer.checkpointer.begin();
@@ -279,9 +280,9 @@ impl Writer {
             if let Some(result) = closing.step(self) {
                 return result;
             }
-            // Each step of the close advances the progress counter, so a wait on its earlier value returns at once.
-            // After the first few steps, reread the counter, or this loop would keep a core busy while a bucket or a
-            // slow disk responds.
+            // Each attempt to advance the close changes the progress counter, so a wait on the counter's earlier value
+            // returns at once. After the first few attempts, reread the counter, or this loop would keep a core busy
+            // while a bucket or a slow disk responds.
             steps += 1;
             if steps > QUICK_STEPS || self.backup.mode().lease().is_some() {
                 turn = self.progress.turn();

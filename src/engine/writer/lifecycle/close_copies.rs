@@ -12,7 +12,7 @@ const NO_PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The state of a close's wait for complete copies.
 pub(super) struct CopiesWait {
     until: Duration,
-    /// The bytes that the slots were missing when that number last changed, and the time of the change.
+    /// The number of bytes that the slots are missing, and the time at which that number last changed.
     last: (u64, Duration),
 }
 
@@ -24,7 +24,8 @@ impl CopiesWait {
         CopiesWait { until: now + timeout, last: (u64::MAX, now) }
     }
 
-    /// Lets repair continue. Returns true once every writable slot is complete, or cannot become complete in time.
+    /// Keeps repair running during a close. Returns true once every writable slot is complete, or cannot become
+    /// complete in time.
     pub fn is_over(&mut self, core: &WriterCore, replication: &Replication) -> bool {
         seeded_bug!(CloseForgets: return true);
         let now = core.clock.now();

@@ -106,9 +106,9 @@ fn alone() {
     // Turn reclaiming off. This test only pretends to have a huge log, with no pages in it, so the cleaner would free
     // that log.
     let options = Options { reclaim: false, ..Options::default() }.stall_max(Duration::from_secs(20));
-    // Measure with a reader, because a writer would notice the missing log and repair it at once. To open the volume,
-    // both read only the superblocks, the end of the log, the frame with the newest checkpoint, and two blocks of each
-    // segment that might be another volume's.
+    // Measure the bytes read with a `Reader`, because a writer would notice the missing log and repair it at once. An
+    // open of either kind reads only the superblocks, the end of the log, the frame with the newest checkpoint, and two
+    // blocks of each segment that might belong to another volume.
     let reader = Volume::open_read_only(at, &options).unwrap();
     let read = read_of_a_slot(&reader.health());
     drop(reader);
@@ -126,7 +126,7 @@ fn alone() {
     let volume = Volume::open(at, &options).unwrap();
     put(&volume, page, 2, 1).unwrap();
     let next = {
-        // The first handle is never closed, so the second open finds what a kill leaves.
+        // The first `Volume` is not closed, so the second open finds the files as a killed writer would leave them.
         let before = (resident(), descriptors());
         let next = Volume::take_over(at, &options).unwrap();
         bounded(&next, before, "after a kill", read_of_a_slot(&next.health()), 16 * MIB);

@@ -18,7 +18,7 @@ use crate::health::Holder;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// The value of `OpenMode::overrules` that ignores the locks of all writers.
+/// The value of `OpenMode::overrules` with which an open ignores the lock files of all other writers.
 pub const BY_FORCE: u64 = u64::MAX;
 
 /// The kind of an open for writing.
@@ -30,7 +30,8 @@ pub(crate) struct OpenMode<'a> {
     pub is_clone: bool,
     /// Data keys that the process already has.
     pub keys: Option<&'a crate::engine::seal::key_store::KeyStore>,
-    /// The parent's state that a fork inherits. It is passed in here if the parent cannot be opened yet.
+    /// For a fork, the state of its parent that it inherits. The caller passes it in if the parent cannot be opened
+    /// yet.
     pub base: Option<&'a Arc<ForkBase>>,
     /// The failover candidate that is opening the volume, and the volume's directories as it found them earlier.
     pub heir: Option<(&'a Follower, &'a Azs)>,
@@ -46,7 +47,7 @@ pub(crate) struct OpenMode<'a> {
 /// The backup's callbacks that run while a volume with synchronous commit is opened.
 #[derive(Clone, Copy)]
 pub(crate) struct SynchronousOpen {
-    /// Runs before the epoch is claimed, and gets the newest superblock.
+    /// The callback that runs before the open claims its epoch. It receives the newest superblock.
     pub check: fn(&Azs, &Superblock, &Options) -> Result<(), OpenError>,
     /// Runs after the open, before anything waits for a commit.
     pub start: fn(&OpenVolume) -> Result<(), OpenError>,
@@ -97,7 +98,7 @@ impl Locking<'_> {
 
     fn take(&mut self, epoch: u64, slots: SlotSet, synchronous: Option<&Superblock>) -> Result<(), OpenError> {
         let OpenMode { overrules, heir, claim_by, .. } = self.mode;
-        // A lock in an AZ of another volume does not concern this one.
+        // If one of the directories belongs to another volume, ignore the lock file there.
         self.reached = self.reached.only(slots);
         if overrules != BY_FORCE {
             match lock_files::holder_above(&self.reached, overrules) {

@@ -41,10 +41,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// An open volume: the writer, and everything that only opening, closing and replacing need.
+/// An open volume: the writer, and everything that is needed only to open or close the volume, or to replace a slot's
+/// directory.
 pub(crate) struct OpenVolume {
     pub writer: Arc<Writer>,
-    /// The parts that only a volume on real disks has. None if the disks are simulated, or the volume is temporary.
+    /// The components that an open volume has only if it is on real disks. None if the disks are simulated, or the
+    /// volume is temporary.
     real: Option<RealParts>,
     memory: Option<temporary::MemoryParts>,
     closing: AtomicBool,
@@ -70,7 +72,7 @@ pub(crate) struct OpenVolume {
 type BeforeHandOver = dyn Fn() -> Result<Box<dyn Send>, String> + Send + Sync;
 type CommitQueued = dyn Fn() -> Result<(), WriteError> + Send + Sync;
 
-/// The parts that only a volume on real disks has.
+/// The components that an open volume has only if it is on real disks.
 struct RealParts {
     azs: Azs,
     workers: Arc<Workers>,
@@ -125,8 +127,8 @@ impl OpenVolume {
             return Err(fence.fenced().into());
         }
         if let Some((_, known)) = mode.heir {
-            // An AZ that did not answer within the short timeouts of a failover may just be slow, so use what was found
-            // in it earlier.
+            // A failover uses short timeouts, so an AZ that did not answer may just be slow. For such an AZ, use what
+            // the failover candidate found in its directory earlier.
             for slot in azs.silent.iter() {
                 azs.probes[slot.az()].clone_from(&known.probes[slot.az()]);
             }
@@ -216,7 +218,8 @@ impl OpenVolume {
         Ok(())
     }
 
-    /// Adopts the erasure coding setting of the volume that this one is made from, if the file systems allow it.
+    /// Gives a new volume the erasure coding setting of the volume from which it was made. Erasure coding stays off if
+    /// the new volume's file systems cannot support it.
     pub fn inherit_cold(&self, form: Cold) -> Result<(), OpenError> {
         let wanted = if self.check_holes(form).is_ok() { form } else { Cold::Off };
         self.set_cold_of(&Options::default().cold(wanted))
@@ -409,7 +412,7 @@ pub(crate) fn new_directories(
 ) -> Result<(Azs, WriterLocks), OpenError> {
     let mut azs = Azs::create(at, options.allow_volatile, options.allow_remote, clone)?;
     azs.file_mode = options.file_mode;
-    // Another process may be making a volume there.
+    // Another process may be creating a volume in these directories.
     if let (Some(holder), _) = lock_files::holder(&azs) {
         return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
     }

@@ -31,7 +31,8 @@ use uuid::Uuid;
 /// clone.
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// How long a clone waits for the proof that this process is still the writer. After that the pages are copied instead.
+/// How long a reflink clone waits for proof that this process is still the writer. After that, the clone is made by
+/// copying pages instead.
 const FENCE_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The log and the superblocks with which a clone starts.
@@ -85,9 +86,9 @@ impl Writer {
         CloneBase { end, superblocks, held }
     }
 
-    /// Whether the clone's log has everything that the state at `at` needs. The clone's first manifest may have freed
-    /// log that only a view keeps in the origin, even if not all superblocks reference that manifest yet. It has freed
-    /// nothing that a retained past state needs.
+    /// Whether the clone's log has everything that the state at `at` needs. The clone lacks the log that its first
+    /// manifest frees, even if the original volume still keeps that log for a view, and even if not all superblocks
+    /// reference the manifest yet. The manifest frees nothing that a retained past state needs.
     pub fn is_in(&self, beginning: &CloneBase, map: &PageIndex, at: Lsn) -> bool {
         if at > beginning.end {
             return false;
@@ -124,8 +125,8 @@ impl Writer {
         self.checkpoint_with(RetentionChange::Window(window), self.history_deadline())
     }
 
-    /// Makes a state of the origin the newest and the only state of this clone. `map` is the origin's page index of
-    /// that state.
+    /// Rewinds this clone to the state at `at` of the volume that was cloned, and drops all other states. `map` is that
+    /// volume's page index for the state.
     pub fn begin_as(&self, map: &PageIndex, at: Lsn, window: Window) -> Result<(), HistoryError> {
         self.checkpointer.rewind(self.as_own(map, at), at, self.history_deadline())?;
         self.checkpointer.take_with(RetentionChange::Alone(window), self.history_deadline())
@@ -182,13 +183,15 @@ impl OpenVolume {
         let clone = OpenVolume::open_clone(to, options)?;
         drop(locks);
         match clone.writer.begin_as(&map, view.lsn(), options.window.unwrap_or_default()) {
-            // The view still has its overlay layers, so it was not revoked while the clone was made.
+            // Revoking a view drops its overlay layers. This view still has them, so it stayed valid while the clone
+            // was made.
             Ok(()) if view.layers().is_some() => {
                 clone.writer.finish_clone()?;
                 Ok(Some(clone))
             }
-            // Fall back to copying pages: the view was revoked, or the clone has freed log that the view's state needs.
-            // This is rare, because a volume frees no log in the first ten seconds after its open.
+            // Give up the reflink clone, so that the pages are copied instead: the view was revoked, or the clone has
+            // freed log that the view's state needs. This is rare, because a volume frees no log in the first ten
+            // seconds after its open.
             Ok(()) | Err(HistoryError::GivenBack(_)) => {
                 drop(clone);
                 remove()?;

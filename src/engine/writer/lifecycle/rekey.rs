@@ -28,7 +28,7 @@ use std::sync::atomic::Ordering;
 pub(crate) struct KeysAtOpen {
     /// The key that encrypts records.
     pub sealer: Option<Sealer>,
-    /// The keys in the referenced manifest.
+    /// The keys listed in the manifest that the superblocks reference.
     pub named: Option<KeyList>,
     /// The new key of an interrupted key change.
     pub next: Option<Sealer>,
@@ -92,7 +92,8 @@ impl WriterKeys {
             return Ok(false);
         }
         let present = self.core.key_store().ring();
-        // A fork may be given its root's key twice.
+        // There is nothing to change if the volume already has the new data key. That can happen to a fork, because it
+        // takes its data key from its root volume.
         if present.as_ref().is_some_and(|present| present.newest.key() == new.newest.key()) {
             return Ok(true);
         }
@@ -135,8 +136,8 @@ impl WriterKeys {
         self.core.geometry.is_fork || self.timeline.retention().named_forks().next().is_some()
     }
 
-    /// Whether this is a fork whose keys differ from those that its root volume (the topmost parent) had when the fork
-    /// was opened.
+    /// Whether this volume is a fork and needs its root volume's keys: its own keys differ from those that the root had
+    /// when the fork was opened.
     pub fn lacks_keys_of_root(&self) -> bool {
         let own = self.core.key_store().list();
         self.core.reads.root_keyring().is_some_and(|root| !ForkKey::of(own.as_ref(), Some(&root.list)).is_as_root())
@@ -166,7 +167,7 @@ impl WriterKeys {
         let deadline = self.core.history_deadline();
         self.checkpointer.wait(deadline, || Ok(self.begin(ring)?.then_some(())))?;
         let ended = self.checkpointer.wait(deadline, || Ok((!self.step()).then_some(())));
-        // `step` also says that the key change has ended if the volume was closed, so check for a close.
+        // The wait above also ends if the volume is closed before the key change is complete, so check for a close.
         let ended = ended.and_then(|()| Ok(self.core.check_open()?)).map_err(HistoryError::after_begin);
         self.replication.record(
             Action::KeyChanged,

@@ -14,7 +14,8 @@ use std::time::Duration;
 /// The longest polling interval while a writer waits for space, because nothing can be reclaimed before the tail files
 /// are merged.
 const POLL_INTERVAL_REQUESTED: Duration = Duration::from_secs(1);
-/// The first interval for polling whether earlier writes have ended. Each later interval is twice as long.
+/// How long the writer first waits before it checks again whether the writes of earlier processes have ended. Each
+/// later wait is twice as long.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 /// Cleans up after an open: merges its tail files into the segments, and punches the addresses that it skipped.
@@ -22,7 +23,8 @@ pub(crate) struct TailMerge {
     core: Arc<WriterCore>,
     replication: Arc<Replication>,
     cleaner_state: Arc<Mutex<CleanerState>>,
-    /// Addresses between the log's end and the new epoch's start, to be punched; none once all is merged.
+    /// The unused addresses between the log's old end and the new epoch's start, which must be punched. None once all
+    /// tail files are merged.
     range: Mutex<Option<(Lsn, Lsn)>>,
     earlier: Box<dyn EarlierWriters>,
     late: Mutex<LateWrites>,

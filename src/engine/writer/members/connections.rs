@@ -68,8 +68,8 @@ pub(crate) struct MemberReports {
     reads_fragments: Option<bool>,
     /// The member's last answer during a handover.
     pub answer: Option<MemberMessage>,
-    /// The longest allowed pause between two messages of a failover candidate. None once it has announced that it
-    /// leaves.
+    /// The longest time for which a failover candidate may send no message. None once the candidate has announced that
+    /// it is leaving.
     pause_max: Option<Duration>,
     /// When the member's last message arrived.
     at: Duration,

@@ -67,7 +67,7 @@ impl Members {
         }
     }
 
-    /// The generation of the oldest checkpoint whose freed log is kept for members.
+    /// The generation of the oldest checkpoint that has freed log which members still keep from being punched.
     pub fn oldest_held(&self, core: &WriterCore, now: Duration) -> Option<u64> {
         let holds: Vec<Hold> = self.holds.lock().values().copied().collect();
         self.held.lock().oldest(&holds, now, core.options.view_time)

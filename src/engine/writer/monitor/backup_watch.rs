@@ -39,7 +39,7 @@ pub(crate) struct BackupWatch {
     gate: AtomicBool,
     /// The signal that fires when the backup's note is updated, and when a caller needs the shipper.
     bell: Progress,
-    /// A caller waits until the log up to here is shipped.
+    /// The address up to which a caller waits for the log to be uploaded to the bucket.
     wanted: AtomicU64,
     /// The volume is being closed, so the shipper is to finish.
     is_closing: AtomicBool,
@@ -53,7 +53,8 @@ struct WatchState {
     hold: Option<(Lsn, u64)>,
     lag: Lag,
     is_late: bool,
-    /// The backup position for which `BackupHoldEnded` was last reported.
+    /// The backup's position when the writer last reported that it no longer keeps log for the backup
+    /// (`BackupHoldEnded`).
     unheld: Option<Lsn>,
     /// None unless the shipper runs in this process. The inner value is the shipper's result, once it has ended.
     shipper: Option<Option<Result<(), RemoteError>>>,
@@ -62,7 +63,7 @@ struct WatchState {
     shipper_number: u64,
 }
 
-/// The times at which the log that is not shipped became durable.
+/// Records when each range of log that is not yet in the bucket became durable.
 #[derive(Default)]
 struct Lag {
     /// Each entry has the end of a range of log, the range's age when it was first seen, and the time when it was seen.
@@ -90,9 +91,9 @@ impl Lag {
     }
 }
 
-/// The lowest address at or above `position` from which the log is unbroken by freed ranges. Freed log above the
-/// position in the backup's note does not prove a gap in the backup, because a power cut may have brought an older note
-/// back.
+/// The lowest address at or above `position` from which no log has been freed. Freed log above `position` does not
+/// prove that the backup has a gap: `position` comes from the backup's note, and a power cut may have brought back an
+/// older note.
 fn unbroken_from(history: &[EpochEntry], kept: &[EpochEntry], position: Lsn, tail: Lsn) -> Lsn {
     let is_broken = |from: Lsn| bytes_in(kept, from, tail) < bytes_in(history, from, tail);
     if !is_broken(position) {
@@ -203,7 +204,8 @@ impl BackupWatch {
         RemoteError::Late { bucket: note.bucket, shipped: note.shipped, why }
     }
 
-    /// The address from which the cleaner must leave the log alone. `kept` is the history without the freed ranges.
+    /// The address from which the cleaner must keep the log for the backup. `kept` has the address ranges of all
+    /// epochs, minus the freed ranges.
     pub fn held_from(&self, kept: &[EpochEntry], is_full: bool) -> Lsn {
         let Some((position, bytes_max)) = self.state.lock().hold else { return Lsn::MAX };
         let history = self.core.reads.pages.reader.history();
@@ -242,8 +244,8 @@ impl BackupWatch {
         })
     }
 
-    /// Has this process's shipper ship the remaining log and end. If it has lost the bucket to another shipper, that
-    /// one must have shipped everything.
+    /// Tells the shipper in this process to upload the remaining log and end. If another shipper has taken over the
+    /// bucket, this succeeds only if that one has uploaded everything.
     pub fn finish(&self, timeout: Duration) -> Result<(), RemoteError> {
         self.is_closing.store(true, Ordering::SeqCst);
         self.bell.moved();

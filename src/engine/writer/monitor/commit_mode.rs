@@ -26,7 +26,7 @@ pub(crate) struct CommitMode {
 /// The lease and retention settings (the *plan*) that the writer wants its lineage in the bucket to have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct LineagePlan {
-    /// The version number of these settings, which rises with each change.
+    /// The version number of the lease and retention settings, which rises with each change.
     pub number: u64,
     pub lease: Option<Duration>,
     pub keep: Option<Duration>,
@@ -45,15 +45,18 @@ struct ModeState {
     term: Option<u64>,
     /// When the lease ends, on the clock of [`lease_time`]. None before the first renewal.
     expiry: Option<Duration>,
-    /// The end of the lease before its first renewal, if this writer has enabled synchronous commit. It is safe because
-    /// standbys start timing the lease only when they see the lineage, which is written later.
+    /// When the lease ends if it is never renewed. Set only if this writer has enabled synchronous commit. Relying on
+    /// this time is safe, because standbys start timing the lease only when they see the new lineage in the bucket, and
+    /// that is written later.
     first_expiry: Option<Duration>,
-    /// A lease renewal has found a claim in the bucket that the shipper may not have seen yet.
+    /// A lease renewal has found a claim in the bucket, so this primary may be fenced. The shipper may not have seen
+    /// that claim yet.
     is_in_doubt: bool,
     /// When this primary last offered to let a standby replace it. Lease renewals that began earlier are ignored.
     offered: Duration,
     succession: Succession,
-    /// The callers that were waiting at the last acknowledgement, and its time.
+    /// The number of callers that were waiting when commits were last acknowledged, and the time of that
+    /// acknowledgement.
     last_group: (usize, Duration),
 }
 
@@ -209,7 +212,7 @@ impl CommitMode {
         self.lease().is_some() && self.state.lock().is_in_doubt
     }
 
-    /// Returns and clears the flag that a lease renewal has found a claim in the bucket. If it was set, the caller must
+    /// Returns whether a lease renewal has found a claim in the bucket since the last call. If so, the caller must
     /// check whether this primary is fenced.
     #[cfg(feature = "backup")]
     pub fn take_doubt(&self) -> bool {
@@ -258,7 +261,7 @@ impl CommitMode {
                 state.expiry = state.lease.map(|now| begun + lease.min(now));
             }
         });
-        // The background thread watches for the end of the lease, to report the condition.
+        // Wake the background thread, which reports a condition if the lease ends.
         self.core.background.wake();
     }
 
@@ -291,7 +294,8 @@ impl CommitMode {
         self.change(|state| state.is_in_doubt = true);
     }
 
-    /// The time for which no standby takes over. None without a lease, and before its first renewal.
+    /// The remaining time of the lease, during which no standby takes over. None without a lease, and before its first
+    /// renewal.
     pub fn lease_left(&self) -> Option<Duration> {
         self.state.lock().expiry.map(|expiry| expiry.saturating_sub(lease_time()))
     }

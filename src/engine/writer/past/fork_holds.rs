@@ -45,7 +45,7 @@ struct HoldsState {
     next_check: Duration,
 }
 
-/// A scratch fork in the writer's process is in use until this is dropped.
+/// Marks a scratch fork in the writer's process as in use, until this value is dropped.
 struct OwnFork {
     id: Uuid,
     holds: Weak<ForkHolds>,
@@ -131,8 +131,8 @@ impl OpenVolume {
             writer.checkpoint_with(change, writer.history_deadline())
         };
         let held = match hold() {
-            // A process was killed while it created this fork, and its delayed request has just pinned a state under
-            // the same name. Try again, to replace that pin.
+            // Another process was killed while creating this fork, and its delayed request has just pinned a state
+            // under the fork's name. Try again, to replace that pin.
             Err(HistoryError::Exists(_)) => hold(),
             held => held,
         };
@@ -167,7 +167,8 @@ impl OpenVolume {
         released
     }
 
-    /// Updates the copy of the list of named forks that checks without a key use.
+    /// Updates the side file that lists the named forks. Checks of the volume use this file when they have no
+    /// encryption key.
     pub fn copy_fork_list(&self) {
         let writer = &*self.writer;
         let Some(azs) = self.azs() else { return };

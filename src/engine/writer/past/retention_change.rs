@@ -25,7 +25,8 @@ pub(crate) enum RetentionChange {
         fork: ForkPin,
         state: Option<FoundState>,
         ended: Vec<Uuid>,
-        /// The number of the data key that the volume must still have. None for a scratch fork.
+        /// The number of the data key with which the fork was created. No state is pinned for the fork if the parent
+        /// has changed its key since. None for a scratch fork.
         data_key: Option<u32>,
     },
     ReleaseForks(Vec<Uuid>),
@@ -57,8 +58,8 @@ impl RetentionChange {
             }
             RetentionChange::ForgetRewinds => past.pins.retain(|p| !p.is_undo()),
             RetentionChange::Window(window) => {
-                // If the history window gets a higher byte limit, it no longer counts as cut short, and grows again
-                // like a new one.
+                // If the history window's byte limit is raised, clear the flag that says that the limit has cut the
+                // window short. The window then grows again like a new one.
                 past.cut_short &= window.bytes <= past.window.bytes;
                 past.window = window;
             }

@@ -16,7 +16,7 @@ pub(crate) struct Timeline {
     on: AtomicBool,
     /// Counts rewinds since the volume was opened. It reveals an MTR that began before the last rewind.
     timeline: AtomicU64,
-    /// A rewind is under way: there is only one at a time.
+    /// Whether a rewind is under way. Only one may run at a time.
     taken: AtomicBool,
     /// The end of the log when the rewind started.
     from: AtomicU64,

@@ -22,7 +22,7 @@ use std::time::Duration;
 /// The longest time for which readers share one view. If a hundredth of `view_time` is shorter, that applies instead.
 const SHARED_MAX: Duration = Duration::from_millis(100);
 
-/// The states for which readers share a view.
+/// Which state a view that readers share shows.
 #[derive(Clone, Copy)]
 pub(crate) enum SharedViewState {
     Durable,
@@ -96,7 +96,7 @@ impl WriterViews {
         look: impl FnOnce(&StateFinder<'_>, u64) -> Result<R, HistoryError>,
     ) -> Result<R, HistoryError> {
         self.core.reads.check_open()?;
-        // This view keeps log from being freed until `look` is done.
+        // This view keeps log from being freed until the closure `look` has returned.
         let held = self.view();
         let (past, generation, durable) = {
             let append = self.core.log_buffer.lock();

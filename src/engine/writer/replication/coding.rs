@@ -1,4 +1,4 @@
-//! The other parts' interface to the erasure coding of cold log: its progress, its errors, and pausing it.
+//! Lets the rest of the writer pause the erasure coding of cold log, and ask for its progress and errors.
 
 use crate::base::lsn::Lsn;
 use crate::engine::format::superblock::ColdSetting;

@@ -18,7 +18,7 @@ use std::time::Duration;
 /// not be fetched during an outage are retried.
 const REST_AFTER: Duration = Duration::from_secs(5);
 
-/// Starts the thread. It ends with the writer.
+/// Starts the thread that fetches log from the bucket for repair. The thread ends with the writer.
 pub(crate) fn start(replication: &Arc<Replication>, fallback: Arc<BucketFallback>) -> std::io::Result<()> {
     let (send, parts) = crossbeam_channel::bounded(1);
     let weak = Arc::downgrade(replication);
@@ -63,7 +63,8 @@ fn run(weak: &Weak<Replication>, fallback: &BucketFallback, geometry: &Geometry,
     }
 }
 
-/// Adds the bucket's groups of `part` to `copy`, frame by frame, up to the first error.
+/// Fetches the log range `part` from the bucket, frame by frame, and adds its groups to `copy`. Stops at the first
+/// error.
 fn fetch(
     fallback: &BucketFallback,
     part: &LogPart,

@@ -53,7 +53,7 @@ pub(crate) trait ForkUpkeep: Send + Sync {
     /// Why a scrub that is due or was requested cannot be done.
     fn failure(&self) -> Option<String>;
 
-    /// Stops repairing and scrubbing permanently, and closes the fork that is open.
+    /// Stops repairing and scrubbing the named forks for good, and closes the fork that was opened for that work.
     fn stop(&self);
 }
 
@@ -80,12 +80,12 @@ pub(crate) struct Replication {
     slow: SlowSlots,
     /// Whether the page versions above VDL have been hidden from reads, which happens when the volume ends.
     hidden: AtomicBool,
-    /// Events wait to be delivered.
+    /// Whether there are events to deliver to the user's callback.
     events_pending: AtomicBool,
     /// Held by the one thread that delivers events.
     delivering: Mutex<()>,
     fork_upkeep: OnceLock<Arc<dyn ForkUpkeep>>,
-    /// The epoch history without freed ranges.
+    /// The address ranges of all epochs, minus the freed ranges.
     kept: RwLock<Vec<EpochEntry>>,
     /// The thread pool that runs the replicator on behalf of async tasks.
     poller: Arc<BlockingPool>,
@@ -279,7 +279,8 @@ impl Replication {
         self.fork_upkeep.get_or_init(|| upkeep);
     }
 
-    /// None if the volume can have no named forks, or is open only for its parent's repair.
+    /// The object that repairs and scrubs the named forks. None if the volume can have no named forks, or is itself a
+    /// fork that is open only as part of its parent's repair.
     pub fn fork_upkeep(&self) -> Option<Arc<dyn ForkUpkeep>> {
         self.fork_upkeep.get().cloned()
     }
@@ -314,8 +315,8 @@ impl Replication {
     /// the wait of a commit it does not count as a stall.
     pub fn is_still_writer(&self, timeout: Duration) -> bool {
         let check = self.core.tickets.next_check();
-        // Wait for a minimum time: without inotify, the slots' worker threads must read the claims, which takes a
-        // moment.
+        // Wait briefly even if `timeout` is zero. Without inotify, a fence check needs the slots' worker threads to
+        // read the claims, which takes a moment.
         let deadline = self.core.clock.now().saturating_add(timeout.max(TICK_INTERVAL));
         while !self.core.tickets.is_over() && self.core.clock.now() < deadline {
             self.check_fence();
@@ -428,7 +429,7 @@ impl Replication {
         WriteError::VolumeFull { holds, most: limit }
     }
 
-    /// Has the background thread deliver an event.
+    /// Queues an event, and wakes the background thread to deliver it.
     pub fn report(&self, event: Event) {
         self.lock().report(event);
         self.core.background.wake_now();
@@ -449,8 +450,8 @@ impl Replication {
         self.poll();
     }
 
-    /// Calls `work`, which might write nothing and so pass no fence check. Its success counts only if no other writer
-    /// has taken over (I79).
+    /// Calls `work`, and returns true only if it succeeds and no other writer has taken over (I79). That needs a
+    /// separate fence check, because `work` might write nothing and so trigger none.
     pub fn done_as_writer(&self, timeout: Duration, work: impl FnOnce() -> bool) -> bool {
         let deadline = self.core.clock.now().saturating_add(timeout);
         self.core.reads.is_here() && work() && self.is_still_writer(deadline.saturating_sub(self.core.clock.now()))

@@ -11,7 +11,8 @@ pub(crate) struct Notices {
     /// Whether anyone has ever waited for a newer state. Until then, reading this flag is all that a commit has to do
     /// here.
     is_used: AtomicBool,
-    /// Those who wait for a newer state. This list has its own copy of VDL, which may lag behind the one for commits.
+    /// The threads and async tasks that wait for a newer state. This list has its own copy of VDL, which may lag behind
+    /// the VDL that commits see.
     waiting: CommitTickets,
 }
 

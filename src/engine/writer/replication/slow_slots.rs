@@ -29,8 +29,8 @@ impl SlowSlots {
         self.frame.store(lowest.floor(format::FRAME).0, Ordering::Relaxed);
     }
 
-    /// Whether an append up to `end` has to wait, because its last frame or the next one would overwrite the ring's
-    /// frame that the slowest slot is writing.
+    /// Whether an append up to `end` has to wait for the slowest slot. It must if it comes within one frame of
+    /// overwriting the frame in the ring that this slot is still writing.
     pub fn must_wait(&self, end: Lsn, now: Duration) -> bool {
         let frame = self.frame.load(Ordering::Relaxed);
         if end.0 < frame.saturating_add(ring::SPAN - format::FRAME) {

@@ -33,7 +33,7 @@ pub(super) struct Acknowledger {
 struct BucketWait {
     /// The newest state that is confirmed in the bucket, or that was acknowledged before synchronous commit began.
     shipped: Lsn,
-    /// The number of the newest local fence check after which the bucket has confirmed that this is still the primary.
+    /// The bucket has confirmed that this is still the primary after the fence check with this number.
     #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a shipper confirms"))]
     check: u64,
     stall: StallWatch,
@@ -53,7 +53,7 @@ impl Acknowledger {
         Acknowledger { bucket, board: None }
     }
 
-    /// Acknowledges the commits that are durable, and in the bucket if commits are synchronous.
+    /// Acknowledges the commits that are durable. With synchronous commit, they must also be in the bucket.
     pub fn acknowledge(&mut self, copies: &CopySet) {
         let durable = copies.quorum.vdl();
         let vdl = self.bucket.as_ref().map_or(durable, |bucket| bucket.shipped.min(durable));
@@ -146,7 +146,7 @@ impl CommitModeHandle<'_> {
         self.superblocks.update_now();
     }
 
-    /// Whether the superblocks of four live slots have the commit mode.
+    /// Whether four live slots have stored the commit mode (synchronous or local) in their superblocks.
     pub fn is_stored(&self) -> bool {
         let setting = self.copies.commit_setting();
         let has_setting = |copy: &CopyState| copy.commit_sent == setting && !copy.has_job(JobKind::WriteSuperblock);

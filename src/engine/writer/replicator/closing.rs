@@ -18,7 +18,8 @@ pub struct ClosingHandle<'a> {
 }
 
 impl ClosingHandle<'_> {
-    /// From now on no space is allocated ahead, and nothing is begun that the close would wait for.
+    /// Tells the replicator that the volume is closing. It then allocates no more space ahead of the log, and begins
+    /// nothing that the close would have to wait for.
     pub fn begin(&mut self) {
         self.copies.closing = true;
     }
@@ -66,8 +67,8 @@ impl ClosingHandle<'_> {
         self.copies.which(|copy| copy.has_job(JobKind::GiveBack)).len() > 0
     }
 
-    /// Whether this writer's slots are idle, but the next writer will have tail files to merge or log to compare or
-    /// repair.
+    /// Whether the slots have no job running, but this writer leaves work to the next one: tail files to merge, or log
+    /// to compare or repair.
     pub fn leaves_work(&self) -> bool {
         let copies = &*self.copies;
         let has_gaps = Slot::ALL.iter().any(|slot| !copies.quorum.gaps(*slot).is_empty());

@@ -77,7 +77,7 @@ impl Coding {
         self.running.as_ref().is_some_and(|running| running.unfenced.is_some())
     }
 
-    /// Sends the job that has waited for a fence check. Call this only after a clear check.
+    /// Sends the erasure coding job that has waited for a fence check to the slots. Call this only after a clear check.
     pub fn write(&mut self, copies: &mut CopySet) {
         if let Some(running) = &mut self.running
             && let Some((slots, job)) = running.unfenced.take()
@@ -342,7 +342,7 @@ impl CodingHandle<'_> {
     }
 }
 
-/// The interface to the rest of the writer.
+/// The erasure coding methods that the rest of the writer calls.
 impl CodingHandle<'_> {
     /// Changes the erasure coding setting, and starts writing it to the superblocks.
     pub fn set(&mut self, wanted: Cold) {

@@ -97,7 +97,7 @@ pub struct CopySet {
     /// This writer's epoch.
     pub(super) epoch: u64,
     pub(super) history: EpochHistory,
-    /// The ranges of the log that the newest referenced manifest has freed.
+    /// The ranges of the log that are freed, according to the newest manifest that the superblocks reference.
     pub(super) freed: Arc<FreedRanges>,
     /// The address ranges of all epochs, minus the freed ranges.
     pub(super) kept: Arc<[EpochEntry]>,
@@ -179,7 +179,7 @@ impl CopySet {
         self.quorum.gaps(slot).iter().map(|gap| freed::bytes_in(&self.kept, gap.from, gap.to)).sum()
     }
 
-    /// The slots that have lost their directory, or a file with log that is still needed.
+    /// The slots that have lost their directory, or have lost a file that holds log that is still needed.
     pub(super) fn lost(&mut self) -> SlotSet {
         let kept = &self.kept;
         let pg_size = self.geometry.pg_size;
@@ -207,8 +207,8 @@ impl CopySet {
         }
     }
 
-    /// Has the disk layer process its pending notifications, and queues an event for each system limit that the process
-    /// has run into.
+    /// Lets the disk layer process its pending notifications. Then queues an event for each system limit that the
+    /// process has run into.
     pub(super) fn read_disk_events(&mut self) {
         self.disk.read_events();
         if let Some(limits) = self.disk.limits() {
@@ -225,12 +225,12 @@ impl CopySet {
         &self.history
     }
 
-    /// The ranges that the newest referenced manifest has freed.
+    /// The ranges of the log that are freed, according to the newest manifest that the superblocks reference.
     pub fn freed(&self) -> &FreedRanges {
         &self.freed
     }
 
-    /// The history without the freed ranges.
+    /// The address ranges of all epochs, minus the freed ranges.
     pub fn kept(&self) -> &[EpochEntry] {
         &self.kept
     }
@@ -240,7 +240,7 @@ impl CopySet {
         (self.slots[0].superblock.manifest, self.redo())
     }
 
-    /// The erasure coding setting.
+    /// Whether cold log is to be erasure coded.
     pub fn cold(&self) -> ColdSetting {
         self.slots[0].superblock.cold
     }

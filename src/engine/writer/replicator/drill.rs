@@ -12,7 +12,7 @@ const DRILL_MAX: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Default)]
 pub struct Drill {
-    /// The slots that are taken out, and the time at which the drill ends.
+    /// The slots that the running drill (fault injection) has taken out of the quorum, and the time at which it ends.
     running: Option<(SlotSet, Duration)>,
 }
 

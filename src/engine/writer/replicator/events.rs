@@ -1,5 +1,5 @@
-//! Routes events to the parts that they concern: the completions of log writes, jobs and fence checks, and slots that
-//! become unavailable or rejoin.
+//! Passes events to the components of the replicator that handle them. An event is the end of a log write, a job or a
+//! fence check, or a slot that becomes unavailable or rejoins.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot};

@@ -1,4 +1,5 @@
-//! Plain values that describe the replicator at one moment. A caller takes one under the lock, and decides without it.
+//! Plain values that describe the replicator at one moment. A caller copies them under the replicator's lock, and can
+//! then make decisions without holding the lock.
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::base::sync::Arc;
@@ -16,7 +17,7 @@ use std::time::Duration;
 pub struct SpaceFacts {
     /// The address ranges of all epochs, minus the freed ranges.
     pub kept: Arc<[EpochEntry]>,
-    /// The ranges that the newest referenced manifest has freed.
+    /// The ranges of the log that are freed, according to the newest manifest that the superblocks reference.
     pub freed: Arc<FreedRanges>,
     /// The redo point of the manifest that the superblocks reference, or are about to reference.
     pub redo: Lsn,
@@ -29,7 +30,7 @@ pub struct SpaceFacts {
     pub spare_bytes: u64,
     /// A live slot has ranges to punch, or is punching.
     pub has_ranges_to_punch: bool,
-    /// A live slot has ranges to punch that this process's manifests freed.
+    /// Whether a live slot has yet to punch log that this process's checkpoints have freed.
     pub has_new_ranges_to_punch: bool,
     /// The ranges of log of which no reachable slot has a good copy.
     pub no_copy: Vec<Gap>,
@@ -46,7 +47,8 @@ pub struct CodingStatus {
     pub is_active: bool,
     /// Whether newly written log can be erasure coded, because all six slots receive it.
     pub codes_new_log: bool,
-    /// Whether a stripe is being erasure coded, or one could be without first waiting for work that itself needs space.
+    /// Whether a stripe is being erasure coded, or is ready to be. A stripe is not ready if it must first wait for
+    /// other work that needs space.
     pub has_stripe_to_code: bool,
     /// Space is short, and a checkpoint would let one more stripe be coded.
     pub needs_checkpoint: bool,

@@ -9,7 +9,8 @@ use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::rejoin::RETRY_DELAY_MIN;
 use std::time::Duration;
 
-/// Actions that wait for a fence check that begins after they were requested.
+/// Operations on the slots that only the newest writer may do. Each waits for a fence check that begins after the
+/// operation was requested.
 #[derive(Default)]
 pub struct FencedActions {
     /// The slots to rejoin. Without a fence check first, a replaced writer could format a slot that its successor has
@@ -17,15 +18,15 @@ pub struct FencedActions {
     pub rejoin: SlotSet,
     /// Merge the tail files, and punch this unused range of addresses.
     pub merge: Option<(Lsn, Lsn)>,
-    /// Write missing data to slots.
+    /// Whether repair is to write missing log to the slots after the fence check.
     pub repair: bool,
     /// Convert a stripe between full copy and fragment on the slots of one AZ.
     pub coding: bool,
-    /// The slots whose join points are removed.
+    /// The slots whose join points are to be removed after the fence check.
     pub end_join: SlotSet,
-    /// Punch freed ranges.
+    /// Whether the slots are to punch freed log after the fence check.
     pub punch: bool,
-    /// Run a fence check without any action.
+    /// Whether a fence check is wanted only for its result, with nothing to be done after it.
     pub check: bool,
 }
 
@@ -47,9 +48,9 @@ pub type CheckResult = (Lsn, FenceCheck);
 /// The state of fence checks. At most one check runs at a time.
 #[derive(Default)]
 pub struct FenceChecks {
-    /// The actions that wait for the next fence check.
+    /// The operations on the slots, such as punching, that wait for the next fence check.
     pub waiting: FencedActions,
-    /// The actions that wait for the running fence check.
+    /// The operations on the slots, such as punching, that wait for the running fence check.
     in_check: FencedActions,
     /// Whether the disk layer is running a fence check, whose result it will report as a completion.
     on_disk: bool,
@@ -73,7 +74,7 @@ impl FenceChecks {
         self.on_disk || self.query.is_some()
     }
 
-    /// Whether an action or an empty commit waits for a fence check.
+    /// Whether an empty commit, or an operation on the slots such as punching, waits for a fence check.
     fn is_wanted(&self, copies: &CopySet) -> bool {
         self.waiting.any() || copies.tickets.wants_check_after().is_some()
     }
@@ -114,8 +115,8 @@ impl FenceChecks {
         self.on_disk = false;
     }
 
-    /// Removes and returns the actions that have waited for the running fence check. Call this only if the check was
-    /// clear.
+    /// Removes and returns the operations on the slots that have waited for the running fence check. Call this only if
+    /// the check was clear.
     pub fn take_checked(&mut self) -> FencedActions {
         std::mem::take(&mut self.in_check)
     }
@@ -130,8 +131,8 @@ impl FenceChecks {
         }
     }
 
-    /// Keeps the running fence check from authorizing the next conversion of a stripe, because the check began too
-    /// early for that.
+    /// Makes the next erasure coding job wait for a new fence check, because the running check began before that job
+    /// was requested.
     pub fn forget_coding(&mut self) {
         self.in_check.coding = false;
     }
@@ -144,7 +145,8 @@ impl FenceChecks {
         }
     }
 
-    /// Records the highest claim that a slot's worker has read, or 0 for none. Returns the result once it is certain.
+    /// Records the highest claim that a slot's worker has read, or 0 for none. Returns the result of the fence check
+    /// once that is certain.
     pub fn claim_read(&mut self, slot: Slot, claim: u64, copies: &mut CopySet) -> Option<CheckResult> {
         let query = self.query.as_mut()?;
         let is_old = !query.asked.contains(slot);

@@ -31,14 +31,14 @@ const BACKGROUND_WAIT: Duration = Duration::from_millis(2);
 
 #[derive(Default)]
 pub struct Gathering {
-    /// When the group in flight was sent.
+    /// When the group that is being written was sent to the slots.
     sent: Option<Duration>,
     /// The mean time from sending a group until four slots have it.
     trip: Duration,
     /// The total number of MTRs at the times when the last two groups were sent.
     counts: [u64; 2],
     until: Duration,
-    /// The counters of waits for commits, as of when the last group was sent.
+    /// How often threads and async tasks had waited for a commit when the last group was sent.
     waits: WaitCounts,
     /// The number of threads that waited for the last group.
     threads: u64,

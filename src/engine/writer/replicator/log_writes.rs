@@ -25,7 +25,7 @@ pub struct LogWriter {
     pacer: Arc<Pacer>,
 }
 
-/// The decisions for one pass in which the slots' next log writes are started.
+/// The decisions that are made once for all slots before their next log writes are started.
 pub(super) struct WritePlan {
     pub has_closed_group: bool,
     /// The slots whose next write waits for more groups.
@@ -154,10 +154,10 @@ impl WritePlan {
     }
 }
 
-/// Checks whether a slot that is not being written can still follow the log. It cannot once the ring has dropped log
-/// that it needs. A full slot also fails this check at a close, so that the close can be clean without it. It also
-/// fails once log above its cursor is freed, because it could neither punch before writing that log, nor write before
-/// punching.
+/// Checks whether an idle slot can still catch up with the log. It cannot once the ring has dropped log that it needs.
+/// A slot whose disk is full fails the check in two more cases. One is a close, which can then be clean without that
+/// slot. The other is when log above the slot's cursor is freed: the slot must write that log before it punches, but
+/// has no space to write until it has punched.
 #[inline]
 fn check_lag(slot: Slot, copies: &CopySet, punching: &Punching) -> Result<(), FellBehind> {
     let vcl = copies.quorum.vcl();

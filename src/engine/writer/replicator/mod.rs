@@ -132,7 +132,7 @@ pub struct ReplicatorParts {
     /// The newest superblock of each slot.
     pub superblocks: [Superblock; SLOTS],
     pub history: EpochHistory,
-    /// The ranges of the log that the referenced manifest has freed.
+    /// The ranges of the log that are freed, according to the manifest that the superblocks reference.
     pub freed: FreedRanges,
     /// The epoch of this writer.
     pub epoch: u64,
@@ -290,7 +290,8 @@ impl Replicator {
         plan.has_closed_group
     }
 
-    /// A fence check has ended. If it is clear, the actions that waited for it are carried out, and VCL and VDL move.
+    /// Handles the end of a fence check. If the check was clear, this starts the operations that waited for it, and
+    /// advances VCL and VDL.
     fn fence_checked(&mut self, (next_vcl, result): CheckResult) {
         let copies = &mut self.copies;
         if result == FenceCheck::Clear {

@@ -27,8 +27,8 @@ pub struct Punching {
 struct SlotPunching {
     /// Ranges that this process's manifests freed, and that the slot has not punched yet.
     pending: Vec<LogRange>,
-    /// The slot may not have punched ranges that were freed earlier, because a process died while punching or the slot
-    /// was unavailable. All freed ranges are then punched again.
+    /// Whether the slot may have missed punching some freed ranges, because a process died while punching or the slot
+    /// was unavailable. If so, the slot punches all freed ranges again.
     may_have_missed: bool,
     /// The ranges that the slot's worker is punching.
     in_work: Vec<LogRange>,
@@ -82,7 +82,7 @@ impl Punching {
         copies.quorum.live().iter().any(|slot| self.has_work(slot) || copies[slot].has_job(JobKind::Punch))
     }
 
-    /// A live slot has ranges to punch that this process's manifests freed.
+    /// Whether a live slot has yet to punch log that this process's checkpoints have freed.
     pub fn has_new_ranges(&self, copies: &CopySet) -> bool {
         copies.quorum.live().iter().any(|slot| !self.slots[slot.index()].pending.is_empty())
     }
@@ -131,7 +131,7 @@ impl Punching {
     }
 }
 
-/// Takes freed ranges from the cleaner.
+/// The interface through which the cleaner passes freed ranges to the slots for punching.
 pub struct PunchingHandle<'a> {
     pub(super) punching: &'a mut Punching,
     pub(super) copies: &'a CopySet,

@@ -28,7 +28,7 @@ const RETRY_DELAY_ABSENT_MAX: Duration = Duration::from_secs(2);
 /// A slot that has stayed live for this many times its retry delay gets the shortest delay again.
 const STEADY_DELAYS: u32 = 10;
 
-/// The failures and retries of the slots.
+/// For each slot, its recent failures and when it is retried next.
 pub struct Rejoining {
     slots: [SlotRetries; SLOTS],
 }

@@ -65,7 +65,7 @@ pub struct Repair {
 /// The state of a repair job's request to the bucket.
 enum Fetching {
     Unasked,
-    /// The part of the log that starts at this address was requested.
+    /// Repair has asked the bucket for the range of the log that starts at this address.
     Asked(Lsn),
     Answered(SlotCopy),
 }
@@ -163,8 +163,8 @@ impl Repair {
         let inputs = RepairInputs {
             history: copies.kept(),
             writer: &copies.quorum,
-            // The log that was not compared between the slots since a crash is left alone while an earlier process's
-            // write can still land there.
+            // After a crash, some log has not been compared between the slots yet. Repair leaves that log alone while a
+            // write of an earlier process can still land there.
             unchecked: if copies.is_quiet() { copies.unchecked } else { Gap::NONE },
             able,
             with_space: able.iter().filter(has_space).collect(),
@@ -211,7 +211,8 @@ impl Repair {
         true
     }
 
-    /// Records a slot's copy of the part that starts at `from`. `copy` is `None` if the read failed.
+    /// Records what a slot has read for the range being repaired, which starts at `from`. `copy` is `None` if the read
+    /// failed.
     pub fn part_read(&mut self, slot: Slot, from: Lsn, copy: Option<SlotCopy>, now: Duration) {
         if copy.is_none() {
             self.slots[slot.index()].unreadable_until = now + UNREADABLE_PAUSE;
@@ -312,7 +313,7 @@ impl Repair {
         self.slots[slot.index()].is_full = true;
     }
 
-    /// Records the results of the job in `writing`, which has ended.
+    /// Records the results of a repair once its writes to the slots have ended.
     fn finish(&mut self, copies: &mut CopySet, superblocks: &mut Superblocks) {
         let Some(running) = self.writing.take() else { return };
         let job = &running.job;
@@ -360,7 +361,7 @@ impl Repair {
         }
     }
 
-    /// Stops waiting for slots that are unavailable or do not answer in time.
+    /// Makes the running repairs stop waiting for slots that are unavailable or do not answer in time.
     fn give_up_waiting(&mut self, copies: &CopySet) -> bool {
         let mut moved = false;
         for running in self.running_mut() {
@@ -377,7 +378,8 @@ impl Repair {
         moved
     }
 
-    /// Retries the parts that had no reachable good copy, because a slot has rejoined or space was freed.
+    /// Retries the ranges of the log for which repair found no good copy. Call this when a slot has rejoined or space
+    /// was freed.
     pub fn try_all_again(&mut self) {
         self.scheduler.retry_unrepairable();
     }
@@ -426,8 +428,8 @@ impl RunningJob {
         }
     }
 
-    /// Records that the slot has all of the job's range, or may have a gap there. `is_complete` means that every group
-    /// has a good copy.
+    /// Records either that the slot now has the whole range that was repaired, or that it may have a gap there.
+    /// `is_complete` means that repair has found a good copy of every group in the range.
     fn record(&self, slot: Slot, is_complete: bool, copies: &mut CopySet, superblocks: &mut Superblocks) {
         let job = &self.job;
         let has_failed = self.failed.contains(slot);

@@ -22,7 +22,8 @@ const FULL_SLOT_STEP: u64 = format::BLOCK_MAX;
 const FIRST_COMMITS_BYTES: u64 = 64 << 10;
 /// The most space that a slot is asked to allocate at once.
 const ALLOCATION_MAX: u64 = format::EXTENT;
-/// A new writer allocates at once at most as many bytes as it has written so far, or this many if that is more.
+/// A single allocation is at most as large as the log that this writer has written so far, but this limit is never
+/// lower than this many bytes.
 const NEW_WRITER_STEP: u64 = 4 << 20;
 /// Space that is not strictly needed is not allocated on a disk with fewer free bytes than this.
 #[cfg(feature = "mount")]
@@ -47,7 +48,7 @@ pub struct SpaceAhead {
     removing: Lsn,
     /// The address up to which a store's merges need space: see [`SpaceNeed::Merge`].
     merging: Lsn,
-    /// The size that the reserve's part for removals should have, once a store has set it.
+    /// The intended size of the part of the reserve that is kept for removing keys. None until a store has set it.
     for_removals: Option<u64>,
     /// The size that the reserve's part for merges should have. It is allocated only once `for_removals` is set.
     for_merges: u64,
@@ -88,16 +89,17 @@ impl SpaceAhead {
         }
     }
 
-    /// Keeps space allocated ahead of the log. When the log's end nears the address up to which the slots should have
-    /// space, this raises that address, and asks the slots that are below it to allocate.
+    /// Keeps space allocated ahead of the log. When the end of the log nears `target`, the address up to which the
+    /// slots should have space, this raises `target` and asks the slots to allocate up to it.
     pub fn extend(&mut self, copies: &mut CopySet, now: Duration) {
         if copies.tickets.is_over() {
             return;
         }
-        // Allocate beyond the log's end by the space that ordinary commits must leave for appends that free space.
+        // Ordinary commits must leave some space unused for appends that free space, so allocate that much extra beyond
+        // the end of the log.
         let tail = copies.log.tail() + reserved_space(&copies.log, copies.log.tail());
-        // Allocate only below the address at which a successor's epoch could begin, because a clean close releases no
-        // space above it.
+        // Allocate only below the address at which the next writer's epoch could begin, because a clean close releases
+        // no space above that address.
         let limit = reach(copies.log.tail());
         if copies.log.tail() <= copies.quorum.begin() {
             // Nothing is appended yet. Ask only for as much space as the last close left allocated, so that a writer
@@ -108,8 +110,8 @@ impl SpaceAhead {
                 self.step = (self.step * 2).min(self.step_max);
             }
             self.moved_at = now;
-            // Allocate no further ahead than this writer has written so far, so that a killed process leaves little
-            // space unused.
+            // Allocate at most as many bytes ahead of the log as this writer has written so far, so that a killed
+            // process leaves little space unused.
             let written = copies.log.tail() - copies.quorum.begin();
             self.step = self.step.min(written.max(NEW_WRITER_STEP));
             self.target = (tail + self.step).ceil(ALLOCATION_MIN).min(limit);
@@ -256,8 +258,8 @@ impl SpaceHandle<'_> {
         self.space.want(end, need, self.copies, now)
     }
 
-    /// Like `want`, for relocated pages and checkpoints, which may use the reserve only if they are urgent. An
-    /// erasure-coded volume keeps part of its reserve for them.
+    /// Like `want`, but requests space for relocated pages or a checkpoint. These may use the reserve only if
+    /// `is_urgent` is set. An erasure-coded volume keeps part of its reserve for them.
     pub fn want_to_reclaim(&mut self, end: Lsn, is_urgent: bool, now: Duration) -> bool {
         let need = if !is_urgent {
             SpaceNeed::Commit
@@ -314,7 +316,7 @@ impl SpaceHandle<'_> {
         }
     }
 
-    /// Whether the reserve has a part for removals.
+    /// Whether part of the reserve is kept for removing keys from a store's tables.
     pub fn reserves_for_removals(&self) -> bool {
         self.space.for_removals.is_some_and(|size| size > 0)
     }

@@ -19,8 +19,8 @@ pub struct StallWatch {
 }
 
 struct Stall {
-    /// Where progress has stopped: VCL, and the number of the last clear fence check if commits wait only for the next
-    /// one.
+    /// The values that have stopped advancing during the stall: VCL and, if commits wait only for a fence check, the
+    /// number of the last clear check.
     at: (Lsn, Option<u64>),
     /// How long the stall has lasted. A period in which the process was suspended counts only as a fraction of the
     /// timeout, because the process may have missed the end of the stall.

@@ -26,7 +26,7 @@ pub struct Superblocks {
     /// The slots whose obsolete claims and superblocks could not be removed. Removal is retried after the slot's next
     /// superblock is written.
     with_old_epochs: SlotSet,
-    /// Gaps, or the scrub's progress, are not in the superblocks yet.
+    /// Whether the slots' gaps or the scrub's progress have changed since the superblocks were last written.
     outdated: bool,
     /// The slots for which the last superblocks list a gap only because their writes were slow or deferred. The
     /// superblocks are updated once these slots catch up. Otherwise other processes would consider the copies
@@ -35,7 +35,7 @@ pub struct Superblocks {
     updated_at: Duration,
     /// Slots that get a new superblock as soon as possible, because erasure coding waits for it.
     urgent: SlotSet,
-    /// Bytes that were repaired since the last update.
+    /// The bytes of log that were repaired since the superblocks were last updated.
     repaired: u64,
     /// Slots whose superblocks the scrub has not checked yet.
     to_check: SlotSet,

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-/// Space is always zeroed while the mean group is smaller than this.
+/// Disk space is always zeroed ahead of the log while the mean size of a group is below this many bytes.
 const SMALL_GROUP: u64 = 8 << 10;
 /// The number of groups that are written before the first test of whether zeroing ahead speeds up writes.
 const FIRST_INTERVAL: u32 = 1024;
@@ -72,8 +72,8 @@ impl Trips {
 
 pub struct ZeroGain {
     stage: TrialStage,
-    /// The number of groups until the next test of whether zeroing ahead pays. In a test with zeroing, the number until
-    /// timing begins.
+    /// The number of groups to write before the writer next measures whether zeroing speeds up log writes. Once it has
+    /// switched zeroing on for a measurement, the number of groups until it starts timing them.
     left: u32,
     interval: u32,
     mean_group: u64,
@@ -101,8 +101,8 @@ impl ZeroGain {
         matches!(self.stage, TrialStage::With | TrialStage::TryingWith)
     }
 
-    /// Counts a group of `bytes` that is being sent. Returns whether the time that its write takes must be
-    /// [reported](Self::record).
+    /// Counts a group of `bytes` that is being sent to the slots. Returns whether the caller must time the group's
+    /// write and [report](Self::record) the result.
     #[inline]
     pub fn counts_group(&mut self, bytes: u64) -> bool {
         self.mean_group = (31 * self.mean_group + bytes) / 32;

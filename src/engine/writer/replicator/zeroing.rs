@@ -39,10 +39,10 @@ use crate::engine::writer::replicator::zero_gain::{GroupSpace, ZeroGain};
 use std::io;
 use std::time::Duration;
 
-/// A log that keeps growing faster than this, in bytes per second, is a bulk load.
+/// If the log keeps growing faster than this, in bytes per second, the workload counts as a bulk load.
 const GROWTH_MAX: u64 = 48 << 20;
-/// A log whose groups are longer than this on average is a bulk load. Zeroing would take longer than the file system's
-/// journal.
+/// If groups are longer than this on average, the workload counts as a bulk load. Zeroing would then cost more time
+/// than it saves by avoiding the file system's journal.
 const GROUP_MAX: u64 = 96 << 10;
 /// The bytes by which a burst may exceed `GROWTH_MAX` and `GROUP_MAX` without counting as a bulk load.
 const BURST: u64 = 8 << 20;
@@ -93,8 +93,8 @@ struct SlotZeroing {
 impl SlotZeroing {
     fn begin(&mut self, from: Lsn, to: Lsn, flushes: bool, now: Duration) {
         self.begun = now;
-        // The range may start below `durable_to`: zeroing starts over when a slot rejoins, because it may be on another
-        // disk.
+        // The range to be zeroed can start below `durable_to`, because zeroing starts over when a slot rejoins. The
+        // slot may then be on another disk.
         self.durable_to = self.durable_to.min(from);
         self.flushing_to = if flushes { to } else { self.durable_to };
     }
@@ -128,8 +128,8 @@ impl ZeroTarget {
         self.ask_at = now + PAUSE;
         self.address = self.address.max(tail + lead * 7 / 8);
         let missing = (tail + lead * 9 / 8).0.saturating_sub(self.address.0);
-        // Zeroing never asks for full speed (an urgency of 1), because the address to zero up to is always kept at
-        // least 7/8 of `lead` ahead of the log anyway.
+        // Keep the urgency that zeroing reports to the pacer below 1 (full speed). The address up to which slots are
+        // zeroed always stays at least 7/8 of `lead` ahead of the log anyway.
         let lag = (4.0 * missing as f64 / lead as f64).min(0.99);
         let bytes = match pacer.pace(lag, vdl, now) {
             // Do not zero at full speed when commits seem to pause. The pause may be just one slow commit, and a burst
@@ -288,8 +288,8 @@ impl Zeroing {
         } else {
             to = to.min(wanted.ceil(self.chunk));
         }
-        // Zero the end of a segment as late as possible, because an open recognizes an outdated segment file by the
-        // hole there.
+        // Zero the end of a segment as late as possible. Until then the file has a hole there, and an open uses that
+        // hole to recognize an outdated segment file.
         if to.0.is_multiple_of(copies.geometry.pg_size) && to > tail + (LEAD_CHUNKS.0 + 1) * self.chunk {
             to = Lsn(to.0 - self.chunk);
         }

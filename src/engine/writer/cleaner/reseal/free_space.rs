@@ -1,5 +1,5 @@
-//! Keeps re-encryption from filling the disks. It gathers the facts for [`ResealWork`], and lets the cleaner rewrite
-//! the log with old keys only a part at a time.
+//! Keeps re-encryption from filling the disks. This module gathers the facts for [`ResealWork`], and limits how much of
+//! the log with old keys the cleaner rewrites at a time.
 
 use super::Cleaner;
 use crate::base::lsn::{Lsn, Slot, format};
@@ -18,7 +18,7 @@ struct SlotsFileSystem {
     device: u64,
     slots: Vec<Slot>,
     free: u64,
-    /// The smallest preallocated space among the file system's slots.
+    /// The bytes preallocated ahead of the log by the slot that has the fewest on this file system.
     ahead: u64,
 }
 
@@ -85,8 +85,8 @@ impl Cleaner {
         ResealWork { left, growth, has_fragments: cold.is_on() }
     }
 
-    /// Lists the file systems of the slots. With `is_blocked`, preallocated space does not count, because the cleaner
-    /// re-encrypts nothing on full slots.
+    /// Lists the file systems that hold the slots. If `is_blocked` is set, their preallocated space is counted as zero,
+    /// because the cleaner re-encrypts nothing while slots are full.
     fn disks(&self, azs: &Azs, is_blocked: bool) -> Vec<SlotsFileSystem> {
         let mut disks: Vec<SlotsFileSystem> = Vec::new();
         for slot in Slot::ALL {

@@ -1,4 +1,4 @@
-//! Connects an opened volume to real disks, and starts its threads.
+//! Connects an opened volume to real disks, and starts the volume's threads.
 
 use crate::base::locks::Mutex;
 use crate::config::options::Options;
@@ -47,7 +47,8 @@ impl OpenVolume {
         };
         // Setting the callback cannot fail: it is set only here, and the worker threads belong to this volume alone.
         let _ = workers.limits().bell.set(Box::new(ring.clone()));
-        // From here on inotify reports every claim. Reading the claims once more finds those made before.
+        // From here on, inotify reports every new claim. Read the claims once more to find any that were made before
+        // now.
         let watch = DirectoryWatch::begin(opened.number, |slot| azs.slot(slot), workers.limits().clone(), ring);
         let listener = watch.listener.clone();
         let claims = workers.each(opened.recovered.survey.claimable(), |_, dir| superblock_io::highest_claim(dir));

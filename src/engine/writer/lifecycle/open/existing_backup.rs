@@ -59,7 +59,7 @@ impl OpenVolume {
         if writer.options.backup.is_none() || had_backup {
             return Ok(());
         }
-        // An unreadable page 0 does not prove that the volume has data.
+        // Treat an unreadable page 0 as empty, because the read error does not prove that the volume has data.
         let has_root = || writer.read_newest(PageId::ROOT).is_ok_and(|root| root.iter().any(|byte| *byte != 0));
         let is_empty = writer.appender.next_page() <= 1 && !has_root();
         if is_empty { check_none(writer.options.backup.as_ref(), Some(writer.geometry.log)) } else { Ok(()) }

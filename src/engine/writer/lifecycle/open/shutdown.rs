@@ -84,7 +84,8 @@ impl OpenVolume {
     }
 
     fn close_control_socket(&self) {
-        // Drop the server outside the lock, because a running request may close the volume too.
+        // Drop the control socket's server after releasing its mutex, because a request that the server is handling may
+        // be closing the volume too.
         let server = self.real.as_ref().and_then(|real| real.az_files.server.lock().take());
         drop(server);
     }

@@ -26,7 +26,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// The parts that only a temporary volume has.
+/// The components that only a temporary volume has.
 pub(super) struct MemoryParts {
     pub slots: Arc<MemorySlots>,
     /// Signals the end of the background thread.

@@ -12,7 +12,7 @@ use crate::health::RepairHealth;
 use crate::health::event::Event;
 use std::time::Duration;
 
-/// Starts repairs and scrubs, and tells their outcome.
+/// Lets the rest of the writer start repairs and scrubs, and ask for their outcome.
 pub struct RepairHandle<'a> {
     pub(in super::super) repair: &'a mut Repair,
     pub(in super::super) copies: &'a mut CopySet,
@@ -61,7 +61,8 @@ impl RepairHandle<'_> {
         self.repair.fetcher = Some(fetcher);
     }
 
-    /// Records the groups that the bucket has for the part that starts at `from`.
+    /// Records the groups that were fetched from the bucket for the range being repaired, if that range starts at
+    /// `from`.
     pub fn fetched(&mut self, from: Lsn, copy: SlotCopy) {
         if let Some(running) = &mut self.repair.reading
             && matches!(running.fetching, Fetching::Asked(at) if at == from)
@@ -70,7 +71,7 @@ impl RepairHandle<'_> {
         }
     }
 
-    /// Retries the parts that had no reachable good copy.
+    /// Retries the ranges of the log for which repair found no good copy.
     pub fn try_all_again(&mut self) {
         self.repair.try_all_again();
     }
@@ -105,7 +106,7 @@ impl RepairHandle<'_> {
         is_stuck.then_some(false)
     }
 
-    /// Why there is something left to be repaired.
+    /// Describes the repair work that is left, for the simulator's diagnostics.
     #[cfg(feature = "sim")]
     pub fn report(&self) -> String {
         let RepairHandle { repair, copies, superblocks } = self;

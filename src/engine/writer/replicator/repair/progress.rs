@@ -18,7 +18,7 @@ impl Repair {
         self.scheduler.mark
     }
 
-    /// Sets whether erasure coding is running, so that no repair job may start.
+    /// Tells repair whether erasure coding is running. While it is, no repair job may start.
     pub fn set_waits_for_coding(&mut self, waits: bool) {
         self.waits_for_coding = waits;
     }
@@ -82,7 +82,7 @@ impl Repair {
         [answers, next_job, pause].into_iter().flatten().min()
     }
 
-    /// Bytes that are still to be compared, counted on each slot.
+    /// The bytes of log that repair and the scrub still have to compare, summed over the live slots.
     pub(super) fn bytes_left(&self, copies: &CopySet) -> u64 {
         let live = copies.quorum.live();
         let gaps: u64 = live.iter().map(|slot| copies.bytes_lacking(slot)).sum();

@@ -31,7 +31,7 @@ pub(super) fn search_for(job: &mut RepairJob, copies: &CopySet) -> Option<Box<St
 
 impl Repair {
     /// Continues the search for a stripe's fragments, once all slots have answered the last request. Returns false if
-    /// it must wait for the previous repair.
+    /// the repair of this stripe must wait for the previous repair to end.
     pub(super) fn continue_search(&mut self, copies: &mut CopySet) -> bool {
         let Some(running) = &mut self.reading else { return false };
         let Some(search) = &mut running.search else { return false };
@@ -74,8 +74,8 @@ impl Repair {
         }
         running.job.part.to = stripe.spec.end();
         running.job.stretch.to = stripe.spec.end();
-        // If the stripe could not be decoded completely, the search for its fragments has already read all slots, so
-        // record them all as asked.
+        // If the stripe could not be decoded completely, repair has already searched all slots for its fragments.
+        // Record that, so that repair does not ask them again.
         running.asked = if stripe.is_complete() { running.job.targets } else { able };
         running.copies = Slot::ALL.map(|slot| running.asked.and(able).contains(slot).then(SlotCopy::new));
         running.verdict.nowhere.clone_from(&stripe.nowhere);
@@ -91,8 +91,8 @@ impl Repair {
         let waits = |running: &&mut RunningJob| running.waiting.contains(slot);
         match answer {
             StripeAnswer::Repaired { bytes, has_copy } => {
-                // If the current repair is not waiting for this slot, the answer is about an earlier stripe, whose
-                // address is no longer known.
+                // If the current repair is not waiting for this slot, the slot's answer concerns an earlier stripe.
+                // That stripe's address is no longer known, so use 0.
                 let at = self.writing.as_mut().filter(waits).map(|running| running.job.part.from).unwrap_or_default();
                 if has_copy || copies.cold().is_reverting() {
                     self.unswapped = self.unswapped.into_iter().chain([at.floor(STRIPE)]).min();
