@@ -87,8 +87,8 @@ impl StorageStack {
             && self.devices.iter().all(|device| device.physical_sector == SMALL)
     }
 
-    /// The largest write unit of any of the drives, or 0. A size that no log block can have is ignored, because such a
-    /// size is the chunk size of a RAID controller.
+    /// The largest write unit that any of the drives reports, or 0. A size that no log block can have is ignored,
+    /// because it is then a RAID controller's chunk size.
     pub fn write_unit(&self) -> u32 {
         let drives = self.devices.iter().filter(|device| device.kind != DeviceKind::Layer);
         let sizes = drives.flat_map(|device| [device.physical_sector, device.minimum_io]);

@@ -32,7 +32,8 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 const REMOVAL_TIMEOUT: Duration = Duration::from_millis(500);
 const STACK: usize = 512 << 10;
 
-/// The prefix of a request whose connection carries a SQLite transaction. The writer's name follows.
+/// The prefix of a control socket request that starts a SQLite transaction on its connection. The writer's name follows
+/// the prefix.
 pub const TRANSACTION: &str = "transaction\n";
 /// The handler for SQLite transactions, in a process that commits them. It receives the writer's name and the
 /// connection.
@@ -45,7 +46,7 @@ pub struct Listener {
     name: String,
     /// The identity of the socket's file, which a later socket with the same name may replace.
     file: Stat,
-    /// The user who, besides root, may send requests.
+    /// The user who, besides root, is allowed to send requests to the control socket.
     owner: u32,
 }
 
@@ -140,8 +141,8 @@ impl ControlServer {
 impl Drop for ControlServer {
     fn drop(&mut self) {
         drop(self.wake.take());
-        // A request may hold the volume's last handle and close the volume on the server's thread, which must not wait
-        // for itself.
+        // Do not wait for the server's thread if this is that thread. That happens when a request drops the volume's
+        // last handle, and so closes the volume.
         if self.thread != std::thread::current().id() {
             let _ = self.closed.recv_timeout(REMOVAL_TIMEOUT);
         }

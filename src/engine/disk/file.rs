@@ -88,8 +88,8 @@ pub struct IoMeter {
     pub bytes_read: AtomicU64,
     /// The number of punches that the file system refused.
     pub punches_refused: AtomicU64,
-    /// The free bytes of the file system after the last allocation, and at least 1. The value 0 means that nothing was
-    /// allocated yet.
+    /// The free bytes of the file system after the slot's last allocation. A full disk is stored as 1, because 0 means
+    /// that nothing was allocated yet.
     pub disk_free: AtomicU64,
 }
 
@@ -185,7 +185,7 @@ impl FileDir {
     /// too.
     fn len_to_write(&self, name: FileName, fd: &OwnedFd, offset: u64, bytes: &[u8]) -> usize {
         let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| (last + 1).next_multiple_of(self.block));
-        // Other file systems are not known to make an allocation durable with the next write.
+        // Only ext4 and xfs are known to make newly allocated space durable together with the next write.
         let is_known = || os::file_system::gains_from_zeroing(fd).is_ok_and(|is_known| is_known);
         if used == 0 || used >= bytes.len() || self.cached.load(Ordering::Relaxed) || !is_known() {
             return bytes.len();
@@ -392,8 +392,8 @@ impl SlotDir for FileDir {
     }
 
     fn has_holes(&self) -> io::Result<bool> {
-        // Try the punch past the end of the reserve file, where it needs no disk space. That file has no data that a
-        // delayed truncation could cut off.
+        // Test hole punching past the end of the reserve file, where the test needs no disk space. That file holds no
+        // data, so it does no harm if the truncation after the test is delayed.
         let fd = self.open(FileName::Reserve, true)?;
         let len = rustix::fs::fstat(&fd)?.st_size as u64;
         let at = len.next_multiple_of(4 * format::FRAME);

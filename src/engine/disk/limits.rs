@@ -12,12 +12,12 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread::Thread;
 use std::time::Duration;
 
-/// The limits that one open volume has hit.
+/// The resource limits, such as on threads or file descriptors, that one open volume has hit.
 #[derive(Default)]
 pub(crate) struct ProcessLimits {
-    /// One bit for each limit that currently applies.
+    /// One bit for each resource limit that currently hinders the volume.
     now: AtomicU8,
-    /// The events about limits that were reached or lifted, which have not been delivered yet.
+    /// The undelivered events that report that a resource limit was reached or lifted.
     events: Mutex<Vec<Event>>,
     /// Wakes the thread that delivers events. Set once the volume is open.
     pub bell: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -33,23 +33,23 @@ impl ProcessLimits {
         }
     }
 
-    /// Records that `limit` has stopped being an obstacle.
+    /// Records that the resource limit `limit` no longer hinders the volume.
     pub fn over(&self, limit: Limit) {
         let bit = 1 << limit as u8;
-        // Read the limit's bit before clearing it. It is nearly always clear already, and then no shared memory is
-        // written.
+        // Read this resource limit's flag before clearing it. The flag is nearly always clear already, so this avoids a
+        // write to memory that threads share.
         if self.now.load(Ordering::Relaxed) & bit != 0 && self.now.fetch_and(!bit, Ordering::Relaxed) & bit != 0 {
             self.report(Event::LimitOver { limit });
         }
     }
 
-    /// The limits that currently apply.
+    /// The resource limits, such as on threads or file descriptors, that currently hinder the volume.
     pub fn now(&self) -> Vec<Limit> {
         let now = self.now.load(Ordering::Relaxed);
         ALL.into_iter().filter(|limit| now & 1 << *limit as u8 != 0).collect()
     }
 
-    /// Takes the limit events that were recorded since the last call.
+    /// Takes the events about resource limits that were recorded since the last call.
     pub fn take_events(&self) -> Vec<Event> {
         std::mem::take(&mut *self.events.lock())
     }
@@ -73,7 +73,7 @@ pub(crate) const PAUSE: Duration = Duration::from_millis(10);
 /// How long an open waits for a thread, or for a file descriptor.
 pub(crate) const RESOURCE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A thread that was not started, with the work that it should have done.
+/// The error when a thread could not be started. It hands back the closure that the thread should have run.
 pub(crate) struct NoThread<F> {
     pub work: F,
     source: io::Error,
@@ -90,7 +90,8 @@ pub(crate) fn start_thread<F>(name: &str, stack: usize, timeout: Duration, work:
 where
     F: FnOnce() + Send + 'static,
 {
-    // A failed spawn drops its closure, so the work is kept in a shared cell for the next attempt.
+    // If a thread cannot be spawned, its closure is dropped. So keep `work` outside the closure, where the next attempt
+    // can still get it.
     let cell = std::sync::Arc::new(Mutex::new(Some(work)));
     let begun = clock::now();
     loop {

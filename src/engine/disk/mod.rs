@@ -68,7 +68,8 @@ pub(crate) trait SlotDir: Send + Sync {
     /// The slot's files. Files with other names are left out.
     fn list(&self) -> io::Result<Vec<FileName>>;
 
-    /// The slot's location. If its directory is missing and the next call creates it, it is created at this location.
+    /// Finds the location of the slot's directory. If the directory is missing and the next operation creates it, it is
+    /// created at the location that is returned here.
     fn site(&self) -> io::Result<SlotSite> {
         Ok(SlotSite::default())
     }
@@ -95,7 +96,8 @@ pub(crate) trait SlotDir: Send + Sync {
         }
     }
 
-    /// How many epochs a manifest lists before it leaves out old ones; fewer in simulated volumes.
+    /// The maximum number of epochs that a manifest lists before it leaves out old ones. Simulated volumes use a
+    /// smaller number.
     fn epochs_listed(&self) -> usize {
         EPOCHS_LISTED
     }
@@ -243,7 +245,7 @@ pub(crate) trait TemporaryDir: SlotDir {
     /// Removes all files.
     fn clear(&self);
 
-    /// A directory of the file system that has the files. None if they are in memory.
+    /// A directory on the file system that stores the slot's files. `None` if the files are in memory.
     fn directory(&self) -> Option<&std::path::Path> {
         None
     }
@@ -271,8 +273,8 @@ pub(crate) trait Fleet {
         [None; SLOTS]
     }
 
-    /// The number of a new epoch, above `highest`. On real disks it is partly random (I8). Tests of single steps
-    /// increment by one, as the first release does.
+    /// Chooses the number of a new epoch, above `highest`. On real disks it is partly random (I8). This default is for
+    /// tests, and adds one, as the first release of quorate does.
     fn next_epoch(&self, highest: u64) -> io::Result<u64> {
         Ok(highest + 1)
     }
@@ -285,7 +287,7 @@ pub const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// of the free space, because another slot may lie on the same disk.
 pub(crate) const ALLOCATION_STEP_MIN: u64 = 256 << 10;
 
-/// The fault that an error of a slot's call stands for.
+/// Converts the I/O error of an operation on a slot to a `SlotFault`.
 pub fn fault_of(e: io::Error) -> SlotFault {
     match e.kind() {
         io::ErrorKind::NotFound => SlotFault::Missing,

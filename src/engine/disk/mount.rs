@@ -24,7 +24,7 @@ pub(crate) fn mount_of(dir: impl AsFd, depth: u8) -> io::Result<Option<SlotMount
     for depth in depth..DEPTH_MAX {
         path += "/..";
         let above = match os::file_system::place(dir, &path) {
-            // This process may lack permission to enter an ancestor directory.
+            // Report the mount as unknown if this process has no permission to enter an ancestor directory.
             Err(Errno::ACCESS) => return Ok(None),
             above => above?,
         };

@@ -75,8 +75,8 @@ fn unescape(mut field: &[u8]) -> PathBuf {
     OsString::from_vec(bytes).into()
 }
 
-/// The mount point in a systemd unit. A tmpfs is skipped: container images enable one for `/tmp`, but run without
-/// systemd.
+/// Extracts the mount point from the text of a systemd mount unit. A tmpfs is skipped, because container images enable
+/// such a unit for `/tmp` although they run without systemd.
 fn in_unit(text: &[u8]) -> Option<PathBuf> {
     let text = String::from_utf8_lossy(text);
     let value = |key: &str| {

@@ -30,7 +30,8 @@ const WORLD_WRITES: u32 = 0o002;
 pub(crate) struct Owner {
     user: u32,
     group: u32,
-    /// The permissions of the volume's directories. With 0, new directories follow the umask.
+    /// The permission bits of the volume's directories. If this is 0, new directories get their permissions from the
+    /// umask.
     directory_mode: u32,
 }
 
@@ -216,7 +217,8 @@ impl Owner {
         if (stat.st_uid, stat.st_gid, own_mode) == (user, self.group, mode) {
             return Ok(());
         }
-        // In a container, root may lack the right to change owners, or the owner's ID may not be mapped.
+        // Changing the file's owner can fail in a container, where root may lack that right, or the owner's user ID may
+        // not be mapped.
         let is_given = is_permitted(os::file::set_owner(&file, Uid::from_raw(user), Gid::from_raw(self.group)))?;
         let is_open_to_all = !is_root() && self.directory_mode & WORLD_WRITES != 0;
         if mode != own_mode && (is_given || is_open_to_all) {
@@ -225,7 +227,8 @@ impl Owner {
         os::file::sync_all(&file)
     }
 
-    /// The group and world permission bits for a new entry, granted to whoever may write the owner's directories.
+    /// The group and world permission bits for a new file or directory. They give access to whoever is allowed to write
+    /// the volume's directories.
     fn shared_permissions(self, is_directory: bool) -> u32 {
         let writers = self.directory_mode & (GROUP_WRITES | WORLD_WRITES);
         let readers = writers << 1;

@@ -37,7 +37,7 @@ pub struct ReadRings {
     stuck: Mutex<Vec<ReadRing>>,
     /// The number of io_uring instances in `stuck`, readable without locking that list.
     stuck_count: AtomicUsize,
-    /// True only in a test where an empty pipe stands for a disk that hangs.
+    /// Whether a read may block in the kernel. True only in a test that simulates a hung disk with an empty pipe.
     may_wait: bool,
 }
 
@@ -175,7 +175,7 @@ impl ReadRings {
 
 impl Drop for ReadRings {
     fn drop(&mut self) {
-        // The memory of reads that are still stuck is leaked, because the kernel may write to it at any time.
+        // Leak the buffers of reads that still hang, because the kernel could write to them at any time.
         for mut ring in self.stuck.get_mut().drain(..) {
             if !ring.has_ended() {
                 std::mem::forget(ring);

@@ -50,7 +50,7 @@ impl AnswerDeadline {
         AnswerDeadline { at: asked + ANSWER_MAX, asked, missing: enough, grace: ANSWER_MAX }
     }
 
-    /// A longer deadline, for flushes on disks that may be busy.
+    /// A longer deadline than `new` gives, for flushes on disks that may be busy.
     pub fn long(enough: usize) -> AnswerDeadline {
         let usual = AnswerDeadline::new(enough);
         let timeout = if enough == 0 {

@@ -48,7 +48,8 @@ pub struct ReadPool {
 }
 
 impl ReadPool {
-    /// Uses io_uring if `io_uring` asks for it and the kernel has it.
+    /// Creates the resources that a volume's slots share for page reads. The reads use io_uring if `io_uring` is true
+    /// and the kernel supports it.
     pub fn new(io_uring: bool) -> ReadPool {
         let limits = Arc::<ProcessLimits>::default();
         let rings = if io_uring { IdleRings::new(&limits).map(Arc::new) } else { None };

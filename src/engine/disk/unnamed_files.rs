@@ -81,8 +81,8 @@ impl TemporaryDir for UnnamedFiles {
 impl SlotDir for UnnamedFiles {
     fn list(&self) -> io::Result<Vec<FileName>> {
         let others = self.others.list()?;
-        // The first segment is created in advance, but stays hidden because a slot without a superblock must look
-        // blank.
+        // List no segments while the slot has no other files. The first segment is created in advance, but a slot
+        // without a superblock must look blank.
         let mut segments: Vec<FileName> = self.segments.read().keys().copied().collect();
         if others.is_empty() {
             segments.clear();

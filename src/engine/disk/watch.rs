@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Watches for claims above an epoch, and for lost slots.
+/// Watches the slots' directories to detect a newer writer's claim, and slots whose directory or segments disappear.
 pub struct DirectoryWatch {
     plan: Arc<WatchPlan>,
     /// The active watcher; `None` until one could be created, and after its queue has overflowed.
@@ -50,7 +50,7 @@ pub struct DirectoryWatch {
 /// Whether the directory watch can be trusted to have seen every claim.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum WatchTrust {
-    /// The directory watch has missed no claim.
+    /// The watcher of the slots' directories has seen every claim that was made.
     Trusted,
     /// A claim may have been missed, so the claims must be read from disk.
     Untrusted,
@@ -62,8 +62,8 @@ enum WatchTrust {
 struct WatchPlan {
     directories: [PathBuf; SLOTS],
     limits: Arc<ProcessLimits>,
-    /// Called when there are directory events. An idle volume makes no fence checks, and would otherwise not notice
-    /// them.
+    /// Wakes the volume when a slot's directory has changed. An idle volume makes no fence checks, so it would
+    /// otherwise not notice the change.
     wake: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -74,7 +74,7 @@ struct WatchInstance {
     listener: Option<WatchSubscription>,
 }
 
-/// The state of the slots as far as events have reported it.
+/// What file system events have reported so far about the slots' directories.
 struct ObservedSlots {
     slots: [SlotWatch; SLOTS],
     epoch: u64,
@@ -105,7 +105,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const REMOVED_MAX: usize = 4096;
 
 impl DirectoryWatch {
-    /// Begins to watch. An opener must read the claims once more after this, so that it misses none.
+    /// Begins to watch the slots' directories for claims above `epoch`. Afterwards an opener must read the claims from
+    /// disk once more, because earlier claims cause no event.
     pub fn begin(
         epoch: u64,
         directory: impl Fn(Slot) -> PathBuf,
@@ -150,7 +151,8 @@ impl DirectoryWatch {
             return FenceCheck::Claimed(claimed);
         }
         if std::mem::take(&mut self.seen.overflowed) {
-            // The lost events may include the removal of a watched directory, so start a new watcher.
+            // The kernel has dropped directory events, and one of them may have reported that a watched directory was
+            // removed. So start a new watcher.
             self.events = None;
             self.trust = WatchTrust::Untrusted;
             self.plan.limits.met(Limit::Inotify);

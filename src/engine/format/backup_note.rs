@@ -12,11 +12,11 @@ const ERROR_CHARS_MAX: usize = 500;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct BackupNote {
     pub bucket: String,
-    /// The newest term in which this volume owned the backup.
+    /// The newest term in which this volume owned the bucket.
     pub term: u64,
-    /// The end of the last log object.
+    /// The LSN at which the last uploaded log object ends.
     pub position: Lsn,
-    /// The newest state that can be restored.
+    /// The newest state that can be restored from the bucket.
     pub shipped: Lsn,
     /// The end of the acknowledged commits, if the bucket's lineage uses synchronous commit. Otherwise 0.
     pub acknowledged: Lsn,

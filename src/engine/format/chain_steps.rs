@@ -10,7 +10,8 @@ use zerocopy::{FromBytes, IntoBytes};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ChainSteps {
     count: u8,
-    /// The distances in units of 8 bytes, because an LSN is a multiple of 8. Unused elements are 0.
+    /// The distances between the chain's records, in units of 8 bytes, because an LSN is a multiple of 8. Unused
+    /// elements are 0.
     steps: [u32; ChainSteps::MAX],
 }
 

@@ -61,7 +61,7 @@ impl ErasureCode {
     }
 }
 
-/// The number of words that are summed at a time, chosen to fit into the vector registers.
+/// The number of 8-byte words that erasure coding sums at a time, chosen to fit into the CPU's vector registers.
 const WORDS: usize = 32;
 const LANE: usize = 8 * WORDS;
 

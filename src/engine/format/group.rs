@@ -77,13 +77,13 @@ pub fn decode_header(bytes: &[u8], at: Lsn, seed: u32) -> Result<GroupHeader, Re
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GroupSummary {
     pub header: GroupHeader,
-    /// The end of the last record that ends an MTR.
+    /// The end of the group's last record that ends an MTR.
     pub cpl_end: Option<Lsn>,
     /// The highest VDL that a record of the group carries.
     pub vdl: Lsn,
 }
 
-/// A group that does not verify. Its valid records still prove a VDL.
+/// Describes a group that does not verify. The VDLs stored in its undamaged records can still be trusted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GroupFault {
     pub fault: RecordFault,

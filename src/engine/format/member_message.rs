@@ -55,13 +55,14 @@ pub enum MemberMessage {
     Ping,
     Pong,
     /// A failover candidate promises to send [`Leaves`](Self::Leaves) before it exits, and to send some message within
-    /// this many microseconds. Older writers treat both messages as a ping.
+    /// this many microseconds. Writers of older releases treat `Stays` and `Leaves` as a ping.
     Stays(u64),
     Leaves,
     /// The member can read fragments. This is its second message, from release 0.3.0 on. Older writers treat it as a
     /// ping.
     ReadsFragments,
-    /// The failover candidate may claim the volume until this wall clock time, in microseconds.
+    /// Tells a failover candidate to take over as the writer. It is allowed to claim the volume until this wall clock
+    /// time, in microseconds.
     Take(u64),
     /// The failover candidate has opened this epoch.
     Took(u64),

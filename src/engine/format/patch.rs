@@ -11,9 +11,9 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 /// A change of some bytes of a page, as a delta holds it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Patch {
-    /// The offset in the page of a single range, else 0.
+    /// If the patch changes just one byte range, the offset of that range in the page. Otherwise 0.
     pub offset: u32,
-    /// The number of ranges, or 0 for a single one.
+    /// The number of byte ranges that the patch changes in its page, or 0 if it changes just one range.
     pub ranges: u32,
     /// The new bytes, preceded by the table of ranges if there are several.
     pub payload: Bytes,

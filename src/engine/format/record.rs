@@ -40,10 +40,10 @@ pub struct RecordFields {
     pub depth: u8,
     /// The offset in the page at which a delta of one range begins.
     pub offset: u32,
-    /// The number of ranges that a delta changes; 0 for a single one.
+    /// The number of byte ranges that a delta changes in its page, or 0 if it changes just one range.
     pub ranges: u32,
-    /// The page id. A page table record stores the number of its node here, or of its part of a list of pending
-    /// changes.
+    /// The page ID. A record of the page table uses this field for the number of the tree node that it holds, or else
+    /// for its part number in a list of pending page table changes.
     pub page: u64,
     /// The LSN of the page's previous record, or `Lsn::NONE`.
     pub prev: Lsn,
@@ -106,7 +106,7 @@ pub enum RecordKind {
     Filler = 4,
     /// A node of the page table, or part of a *run*: a list of page table changes that no leaf has yet.
     Table = 5,
-    /// The result of a checkpoint.
+    /// The record that describes a checkpoint.
     Manifest = 6,
     /// An encrypted record of any other kind: see [`sealed`].
     Sealed = 7,
@@ -326,7 +326,7 @@ pub fn decode_checked(record: &[u8]) -> Result<Record<'_>, RecordFault> {
     }
     let payload = body.get(..raw.payload_len.get() as usize).ok_or(RecordFault::Length)?;
     let ranges = raw.ranges.get();
-    // The ranges of a compressed delta are checked when it is decompressed.
+    // Do not check the byte ranges of a compressed delta here. They are checked when the delta is decompressed.
     let is_patch =
         || kind == RecordKind::Delta && raw.offset.get() == 0 && (packed || patch::is_valid(ranges, payload));
     if ranges != 0 && !is_patch() {
@@ -409,7 +409,7 @@ struct RawHeader {
     kind: u8,
     flags: u8,
     depth: u8,
-    /// Always 0: the checksum is seeded from the log's own identity.
+    /// Always 0. This field is unrelated to a bucket's lineages: the checksum's seed identifies the log.
     lineage: u8,
     offset: U32,
     page: U64,

@@ -29,8 +29,8 @@ pub const PAYLOAD: usize = CELL - 4;
 /// A block's trailing zeros are not stored. They are omitted in units of this many bytes.
 const UNIT: usize = 32;
 const ZEROS: CellBytes = [0; CELL];
-/// The slot of each fragment of stripe 0, with the data fragments in different AZs. Each later stripe rotates by one
-/// slot.
+/// The slot that stores each fragment of stripe 0. The order puts the data fragments in different AZs. Each later
+/// stripe shifts all fragments by one more slot.
 const SLOT_ORDER: [u64; SLOTS] = [0, 2, 4, 1, 3, 5];
 
 const MAGIC: &[u8; 8] = b"QUORCOLD";
@@ -85,7 +85,7 @@ impl CellRun {
 /// The damage found while decoding cells.
 #[derive(Default, Debug)]
 pub struct CellFaults {
-    /// Columns with too few cells that verify.
+    /// The columns that cannot be decoded, because too few of their cells verify.
     pub lost: Vec<usize>,
     /// The slots on which a needed cell failed verification.
     pub bad: SlotSet,
@@ -311,7 +311,7 @@ impl<const BLOCKS: usize> SizedHeader<BLOCKS> {
     }
 }
 
-/// The slot that keeps a fragment of the stripe at `at`.
+/// The slot that stores fragment number `fragment` of the stripe at `at`.
 pub fn slot_of(at: Lsn, fragment: usize) -> Slot {
     Slot(((at.0 / STRIPE + SLOT_ORDER[fragment]) % SLOTS as u64) as u8)
 }

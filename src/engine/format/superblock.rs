@@ -24,7 +24,7 @@ use zerocopy::{FromBytes, FromZeros, Immutable, IntoBytes, KnownLayout, Unaligne
 /// One version of an epoch's superblock on one slot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Superblock {
-    /// The format version of the file, and of the log up to its epoch.
+    /// The format version of this superblock, and of the log up to and including its epoch.
     pub format: u32,
     pub geometry: Geometry,
     pub slot: Slot,
@@ -51,10 +51,10 @@ pub struct Superblock {
     /// The range in which the slots' copies have not been compared since a writer died.
     pub unchecked: Gap,
     pub scrub: ScrubMark,
-    /// Where each slot's directory was mounted. A blank directory elsewhere may be a mount point without its disk
-    /// (I50).
+    /// The mount on which each slot's directory was last seen. If a slot is blank and lies on another mount, its disk
+    /// may merely be unmounted (I50).
     pub mounts: SlotMounts,
-    /// The bucket that has log which the slots lack.
+    /// The bucket from which the volume gets the log that its slots do not have.
     pub upstream: Option<Upstream>,
     pub cold: ColdSetting,
     pub commit: CommitSetting,
@@ -159,7 +159,7 @@ impl Superblock {
         if raw.magic != MAGIC || raw.crc.get() != checksum(place) {
             return Err(SuperFault::Damaged);
         }
-        // The checksum is right, so an unknown format version does not mean damage, and gets its own error.
+        // The checksum is correct, so an unknown format version is not damage. Report it with a separate error.
         if !(1..=format::VERSION).contains(&raw.format.get()) {
             return Err(SuperFault::Version(raw.format.get()));
         }
@@ -317,7 +317,8 @@ pub enum Durability {
 /// Whether cold log is stored as full copies or as fragments, and with which erasure code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ColdSetting {
-    /// The erasure code of the fragments that slots may have. It changes only while no slot has fragments (K13).
+    /// The erasure code of any fragments that are stored on the slots now. It changes only while no slot has fragments
+    /// (K13).
     pub present: Cold,
     pub wanted: Cold,
     /// How often the cold log setting was changed in this epoch. The superblock with the highest count has the newest
@@ -516,7 +517,7 @@ fn decode_mount(raw: u64) -> Option<SlotMount> {
 
 const FILE_SYSTEM: u64 = (1 << 56) - 1;
 
-/// An epoch, in a superblock and in a manifest.
+/// The on-disk form of an epoch's number and log range, as superblocks and manifests store it.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 pub struct RawEpoch {

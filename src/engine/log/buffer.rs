@@ -22,7 +22,7 @@ pub struct LogBuffer {
     seed: u32,
     epoch: u64,
     block: u64,
-    /// The number of addresses below this epoch that hold no log.
+    /// The number of addresses before this epoch's start that were skipped, and so hold no log.
     pub skipped: u64,
     pub ring: Ring,
     state: Mutex<BufferState>,
@@ -48,12 +48,13 @@ pub struct BufferState {
     closed: VecDeque<ClosedGroup>,
     /// Four slots have allocated the space below this address.
     space: Lsn,
-    /// The address beyond which the log must not grow by appends that are [`Headroom::limited`].
+    /// The volume's size limit, as a log address. An append that is [`Headroom::limited`] must not go beyond it.
     limit: Lsn,
-    /// The bytes of allocated space (below both `space` and `limit`) that only appends with
-    /// [`Headroom::uses_set_aside`] may use.
+    /// The bytes of allocated log space that are set aside for a mounted file system's queued writes. They lie below
+    /// both `space` and `limit`, and only appends with [`Headroom::uses_set_aside`] may use them.
     set_aside: u64,
-    /// The end of the allocated space (`space`) has moved back since bytes were last set aside for queued writes.
+    /// True if the allocated log space (`space`) has shrunk since bytes were last set aside for a mounted file system's
+    /// queued writes.
     has_shrunk: bool,
     /// The log below this address is durable. The ring keeps everything above it.
     vdl: Lsn,
@@ -102,26 +103,28 @@ impl ReservedFrames {
     }
 }
 
-/// The space that an append must leave for appends that free space.
+/// How much allocated log space an append must leave unused, so that later appends whose purpose is to free space still
+/// fit.
 #[derive(Clone, Copy, Debug)]
 pub struct Headroom {
-    /// Bytes of allocated space that must remain after the MTR.
+    /// The bytes of allocated log space that must remain unused after the MTR is appended.
     pub bytes: u64,
     /// Whether the volume's size limit applies to the MTR.
     pub limited: bool,
-    /// The MTR may use the log space that was set aside for queued writes.
+    /// The MTR is allowed to use the log space that was set aside for a mounted file system's queued writes.
     pub uses_set_aside: bool,
 }
 
 impl Headroom {
-    /// No headroom: the append may use all allocated space, except for the bytes set aside for queued writes.
+    /// Lets an append use all allocated log space, except for the bytes set aside for a mounted file system's queued
+    /// writes.
     pub const NONE: Headroom = Headroom { bytes: 0, limited: false, uses_set_aside: false };
 }
 
 /// Why addresses for an MTR could not be reserved in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReserveError {
-    /// The ring is full. There is space again once VDL has moved.
+    /// The ring is full. It has space again once the VDL advances.
     Ring,
     /// Four slots must first allocate space up to this address.
     Space(Lsn),
@@ -383,18 +386,19 @@ impl AppendGuard<'_> {
         self.state.space
     }
 
-    /// The log space set aside for queued writes, which an append must leave unused. If a slot's failure has reduced
-    /// the allocated space so that it no longer covers those bytes, the result is 0 for appends that free space,
-    /// because only they can regain it.
+    /// How many bytes an append must leave unused because they are set aside for a mounted file system's queued writes.
+    /// A slot's failure can shrink the allocated space until it no longer covers those bytes. The result is then 0 for
+    /// appends that free space, because only such appends can win the lost space back.
     pub fn kept_from(&self, is_limited: bool) -> u64 {
-        // Check `has_shrunk` too, because `tail + set_aside` can exceed the space even if none was lost: it counts a
-        // queued commit twice until that commit releases its set-aside bytes.
+        // Check `has_shrunk` too, because `tail + set_aside` can exceed the allocated space even if that space has not
+        // shrunk. The sum counts a queued write twice from its commit until its set-aside bytes are released.
         let are_lost = self.state.has_shrunk && self.state.tail + self.state.set_aside > self.state.space;
         if are_lost && !is_limited { 0 } else { self.state.set_aside }
     }
 
-    /// Sets more log space aside for queued writes, if it fits within the size limit and leaves `headroom` bytes of the
-    /// allocated space. The error is the total that would have been set aside.
+    /// Sets `bytes` more log space aside for a mounted file system's queued writes. Fails if that would exceed the
+    /// volume's size limit, or leave less than `headroom` bytes of allocated space. The error is the total that would
+    /// have been set aside.
     #[cfg(any(test, feature = "mount"))]
     pub fn set_aside(&mut self, bytes: u64, headroom: u64) -> Result<(), u64> {
         let all = self.state.set_aside + bytes;
@@ -436,12 +440,13 @@ impl AppendGuard<'_> {
         }
     }
 
-    /// Refuses all later reservations. A clean mark is true only if nothing can follow it.
+    /// Makes the log buffer refuse all further MTRs. A clean mark states where the log ends, so nothing may be appended
+    /// after it.
     pub fn shut(&mut self) {
         self.state.shut = true;
     }
 
-    /// [`AppendGuard::reserve_below`] without headroom.
+    /// Reserves log addresses for an MTR as [`AppendGuard::reserve_below`] does, with `Headroom::NONE`.
     #[cfg(any(test, feature = "fuzzing"))]
     pub fn reserve(&mut self, lengths: &[u64]) -> Result<Reservation, ReserveError> {
         self.reserve_below(lengths, Headroom::NONE)

@@ -184,7 +184,8 @@ mod memory {
     }
 }
 
-/// Memory maps that one simulated process leaves to the next, because new memory costs a page fault per page.
+/// In the simulator, keeps the memory maps of a simulated process for reuse by the next one, because new memory costs a
+/// page fault per page.
 #[cfg(all(feature = "sim", not(quorate_loom)))]
 pub mod kept {
     use memmap2::MmapRaw;
@@ -239,7 +240,7 @@ mod memory {
 
     // SAFETY: loom's cells check each access.
     unsafe impl Sync for Memory {}
-    // SAFETY: as above.
+    // SAFETY: loom's cells check each access, from whichever thread.
     unsafe impl Send for Memory {}
 
     impl Memory {
@@ -281,7 +282,7 @@ impl FrameTable {
             return None;
         }
         let frame = self.held.swap_remove(0);
-        // SAFETY: none. This is the seeded bug: a holder of the frame sees it change.
+        // SAFETY: none. This bug is injected on purpose for a test: the frame changes while another thread holds it.
         unsafe { (*Arc::as_ptr(&frame).cast_mut()).base = base };
         Some(frame)
     }

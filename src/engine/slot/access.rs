@@ -6,10 +6,10 @@ use crate::engine::seal::key_store::KeyStore;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The slots together with a process's keys, bucket and branch. The first examination of a volume during an open needs
-/// all of these, and later steps need only a [`Fleet`].
+/// The six slots, together with this process's encryption keys, bucket and chosen branch. An open needs all of these
+/// when it first examines the volume. After that it needs only the slots, a [`Fleet`].
 pub(crate) trait VolumeAccess: Fleet {
-    /// The keys of the process. None in tests that know only plain volumes.
+    /// The encryption keys of this process. `None` in tests that use only unencrypted volumes.
     fn key_store(&self) -> Option<Arc<KeyStore>> {
         None
     }
@@ -24,7 +24,8 @@ pub(crate) trait VolumeAccess: Fleet {
         None
     }
 
-    /// The epoch whose branch a reader wants; none for the active branch.
+    /// The branch of the volume's history that a reader has asked for, identified by an epoch. `None` selects the
+    /// active branch.
     fn branch(&self) -> Option<u64> {
         None
     }

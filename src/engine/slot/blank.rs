@@ -1,4 +1,4 @@
-//! Checks where a blank slot lies, immediately before it is formatted.
+//! Checks, just before a blank slot is formatted, that it is not blank merely because its disk is not mounted.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Slot;
@@ -7,8 +7,8 @@ use crate::engine::quorum::mounts::{BlankSlot, SlotMount, SlotMounts, judge_blan
 use crate::error::SlotFault;
 use std::io;
 
-/// Returns a slot's mount, and whether that mount hides the slot's former directory. `is_blank` says that the slot will
-/// be formatted, and `known` has the recorded mounts.
+/// Returns the mount on which a slot lies, and whether that mount hides the slot's former directory. `is_blank` says
+/// that the slot will be formatted, and `known` lists the mounts that the superblock records.
 ///
 /// # Errors
 /// [`SlotFault::NotMounted`], if the slot is blank because its disk is not mounted.
@@ -27,12 +27,12 @@ pub fn check_site(
     }
 }
 
-/// The error of a slot that cannot take part. [`is_not_mounted`] finds the fault in it.
+/// Wraps `fault`, the reason why a slot cannot be used, in an I/O error that [`is_not_mounted`] can inspect.
 pub fn refused(fault: SlotFault) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, fault)
 }
 
-/// Whether the slot's disk is not mounted.
+/// Whether the error says that the slot's disk is not mounted.
 pub fn is_not_mounted(e: &io::Error) -> bool {
     e.get_ref().and_then(|e| e.downcast_ref()).is_some_and(|fault| matches!(fault, SlotFault::NotMounted(_)))
 }

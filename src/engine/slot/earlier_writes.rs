@@ -47,7 +47,7 @@ enum LockEvidence {
 /// one that had the volume open.
 fn lock_evidence(azs: &Azs, previous: u64, own: u64) -> LockEvidence {
     let (answers, _) = each_az(azs.present(), move |az| in_az(az, previous, own));
-    // All AZs have the locks of the same processes, so one answer is enough.
+    // One AZ's answer is enough, because each writer has a lock file in every AZ.
     answers.into_iter().flatten().max().unwrap_or(LockEvidence::Unknown)
 }
 
@@ -85,8 +85,8 @@ fn in_az(az: &Path, previous: u64, own: u64) -> LockEvidence {
     others.map(evidence_of).max().unwrap_or(LockEvidence::Unknown)
 }
 
-/// Whether a writer before epoch `own` has a job running on a slot, or may have, because an AZ does not answer. Its lock
-/// files may be missing: they cannot be created on a full disk, and a user may delete them.
+/// Whether a writer of an epoch before `own` has a job running on a slot. Also true if an AZ does not answer. That
+/// writer's lock files cannot be relied on for this: they cannot be created on a full disk, and a user can delete them.
 fn has_earlier_job(azs: &Azs, own: u64) -> bool {
     let in_az =
         move |az: &Path| Slot::ALL.iter().any(|slot| EpochLock::is_held_below(&az.join(format!("slot-{slot}")), own));

@@ -24,8 +24,9 @@ pub fn ends<'a>(histories: impl IntoIterator<Item = &'a EpochHistory>) -> EpochE
     ends
 }
 
-/// Reads what a slot shows about the volume's history. `newest` is its newest superblock. Also searches the log beyond
-/// the epoch ends in `ends` for groups that were durable nevertheless.
+/// Reads what a slot's files show about the volume's history. `newest` is the slot's newest superblock. `ends` gives
+/// the LSN at which each epoch is recorded to end, and the log beyond each is searched for groups that were durable
+/// nevertheless.
 pub fn read(dir: &dyn SlotDir, newest: &Superblock, ends: &EpochEnds) -> SlotEvidence {
     let geometry = newest.geometry;
     let has_group = |entry: &EpochEntry, at: Lsn| {
@@ -44,7 +45,8 @@ pub fn read(dir: &dyn SlotDir, newest: &Superblock, ends: &EpochEnds) -> SlotEvi
     SlotEvidence::new(newest.number, newest.history.clone(), dir.epochs_listed(), |entry| {
         let known = match newest.clean {
             Some(end) if entry.end == Lsn::MAX => Some(end).filter(|end| *end > entry.begin),
-            // A superblock references a manifest only after the VDL has passed it, so the log up to there was durable.
+            // A superblock refers to a manifest only once that manifest is below the VDL. So the log up to the manifest
+            // was durable.
             _ if newest.manifest >= entry.begin => Some(newest.manifest),
             _ => wrote_something(entry).then_some(entry.begin),
         };

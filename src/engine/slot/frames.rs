@@ -172,7 +172,7 @@ fn find_in_tail_files(
                 continue;
             }
             let found = verified_group(group, 0, at, entry.epoch, geometry.seed());
-            // The group is copied, because a reference would keep the whole file in memory.
+            // Copy the group's bytes, because a reference to them would keep the whole tail file in memory.
             let bytes = || keep.then(|| Bytes::copy_from_slice(group));
             copy.extend(found.map(|f| GroupCopy { in_tail: true, bytes: bytes(), ..f }));
         }
@@ -205,7 +205,8 @@ pub fn write(
         let (name, offset) = FileName::segment_of(piece.at, geometry.pg_size);
         let compare = |existing: &[u8]| bad_runs(existing, bytes, piece.at, geometry.seed());
         let mut bad = None;
-        // Blocks that cannot be read are written again, which repairs a bad sector.
+        // If the existing log cannot be read in one call, read it block by block. Unreadable blocks are then rewritten,
+        // which repairs a bad sector.
         if dir.scan(name, offset, bytes.len(), &mut |existing| bad = Some(compare(existing))).is_err() {
             bad = Some(compare(&read_around::read_or_empty(dir, name, offset, bytes.len()).unwrap_or_default()));
         }

@@ -47,7 +47,7 @@ pub enum Job {
     /// `possible_gaps`.
     Merge { geometry: Geometry, history: EpochHistory, unused: (Lsn, Lsn), possible_gaps: Vec<Gap> },
     /// Allocates the first part of the reserve, which an open uses on a full disk. If `for_store` is set, instead
-    /// resizes the parts that are kept for removing keys and for merging them into trees.
+    /// resizes the reserve's parts for removing keys and for merges.
     Reserve { for_store: Option<u64> },
     /// Removes claims and superblocks of epochs below `below`, which a newer decision made obsolete.
     RemoveOldEpochs { below: u64 },
@@ -121,7 +121,7 @@ pub enum JobOutput {
     GivenBack,
     Zeroed,
     SuperblockWritten,
-    /// The highest claim.
+    /// The highest epoch that has been claimed on the slot.
     Claims(u64),
     Rejoined(Box<Rejoined>),
     Merged,
@@ -289,7 +289,7 @@ fn zero(dir: &dyn SlotDir, from: Lsn, to: Lsn, pg_size: u64, epoch: u64, mode: W
     let _lock = EpochLock::take(dir, epoch)?;
     let (name, offset) = FileName::segment_of(from, pg_size);
     let names = dir.list()?;
-    // If the slot's directory was replaced, it holds no space that this epoch allocated.
+    // Fail if the slot's directory was replaced, because the new directory lacks the space that this epoch allocated.
     if !names.contains(&FileName::Epoch(epoch)) || !names.contains(&name) {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its segment or superblock"));
     }

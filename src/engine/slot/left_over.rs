@@ -59,13 +59,13 @@ pub(crate) fn examine(slots: &[PathBuf; SLOTS]) -> Option<LeftOver> {
             }
         }
     }
-    // A creation makes all six directories first. If one is missing, the rest of a volume may be on a disk that is
-    // away.
+    // Creating a volume makes all six slot directories first. So if one is missing, these files may belong to a real
+    // volume whose other slots are on an unavailable disk.
     let is_interrupted = found == LeftOver::Formatting && slots.iter().all(|slot| slot.is_dir());
     if first_superblocks >= if is_interrupted { READ_QUORUM } else { 1 } {
         return None;
     }
-    // Log without a superblock may be a damaged volume.
+    // Log files without a superblock could be a damaged volume, so they count as leftovers only in an unfinished clone.
     (found == LeftOver::Clone || !has_log).then_some(found)
 }
 

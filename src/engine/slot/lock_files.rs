@@ -39,9 +39,10 @@ pub(crate) struct WriterLocks {
 struct HeldLock {
     path: PathBuf,
     file: File,
-    /// The lock file, opened a second time, with a record lock. That lock lasts until this process's last write has
-    /// ended, because its threads and its io_uring refer to the descriptor. `file` cannot serve this purpose: a process
-    /// killed while a disk hangs would then lock out its successor. None where record locks are unavailable.
+    /// A second descriptor of the lock file, which holds a record lock (`fcntl`). This process's threads and io_uring
+    /// refer to the descriptor, so the record lock lasts until the process's last write has ended. If they referred to
+    /// `file` instead, a process that is killed while a disk hangs would lock out the next writer. `None` where record
+    /// locks are unavailable.
     writes: Option<File>,
 }
 
@@ -121,8 +122,9 @@ impl WriterLocks {
         let (epoch, text, held) = {
             let locks = locks.lock();
             let held = locks.held.iter().find(|held| held.path.parent() == Some(az));
-            // The new lock file must not say `quiet` (all earlier writes have ended). The io_uring does not keep this
-            // file open, so its lock could be released before this process's writes end.
+            // The new lock file must not contain the word `quiet`, which lets the next writer conclude from a free lock
+            // that all writes have ended. The io_uring does not keep this file open, so its lock could be released
+            // before this process's writes end.
             let mut text = locks.text.clone();
             text.quiet = false;
             (locks.epoch, text.encode(locks.epoch), held.and_then(|held| held.file.try_clone().ok()))
@@ -301,7 +303,8 @@ fn holder_in(az: &Path, is_relevant: impl Fn(u64) -> bool) -> Option<Holder> {
                 && is_higher
             {
                 let holder = lock_holder::parse_holder(epoch, &text, &lock);
-                // The process may have ended or closed the volume while it was looked up.
+                // If the lock seems to be held only by a child process that inherited it, check that it is still held.
+                // The writer could have ended or closed the volume during the lookup of its PID.
                 if !holder.inherited || file.try_lock_shared().is_err() {
                     highest = Some(holder);
                 }
@@ -313,8 +316,8 @@ fn holder_in(az: &Path, is_relevant: impl Fn(u64) -> bool) -> Option<Holder> {
 
 /// Removes the lock files of the epochs that `is_old` accepts, unless a process holds them or has a write in flight.
 fn remove_unused(az: &Path, is_old: impl Fn(u64) -> bool) {
-    // Use a shared lock to test whether the lock file is free. A concurrent check would mistake an exclusive lock for
-    // an earlier writer, and a full volume waits for space only if there is no earlier writer.
+    // Test whether the lock file is free by taking a shared lock. Another thread or process could mistake an exclusive
+    // lock for that of an earlier writer, and a full volume then would not wait for space.
     let is_free = |file: File| file.try_lock_shared().is_ok() && os::lock::is_free(&file).unwrap_or(true);
     for (number, path) in lock_files(az) {
         if is_old(number) && File::open(&path).is_ok_and(is_free) {

@@ -111,7 +111,8 @@ pub(crate) fn parse_holder(epoch: u64, text: &str, lock: &Metadata) -> Holder {
     let name = format!("lock-{epoch}");
     match process::has_open(text.pid, &name, lock) {
         Some(true) => Holder { pid: text.pid, ..unnamed },
-        // Trust the PID if the process's open files cannot be listed, as for another user's process.
+        // Trust the PID in the lock file if that process's open files cannot be listed, for example because it belongs
+        // to another user.
         None if origin == HolderOrigin::Here => Holder { pid: text.pid, ..unnamed },
         Some(false) if origin == HolderOrigin::Here => match process::holder_of(&name, lock) {
             None if process::is_exiting(text.pid) => Holder { pid: text.pid, ..unnamed },

@@ -89,7 +89,8 @@ fn missing_copies(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &G
             lacks.add(gap);
         }
     }
-    // An older copy of the newest segment may end in zeros that were written ahead of the log.
+    // Verify the last frame of the log. An outdated copy of the newest segment can have zeros there, which a writer
+    // wrote ahead of its log.
     if let Some(last) = parts.last() {
         lacks.add(unverified(dir, Gap { from: Lsn(last.end.0 - 1), to: last.end }, last, geometry));
     }
@@ -204,7 +205,8 @@ fn unverified(dir: &dyn SlotDir, within: Gap, part: &EpochEntry, geometry: &Geom
     if verified_end(dir, from, to, geometry, part.epoch) >= to { Gap::NONE } else { widened(Gap { from, to }, part) }
 }
 
-/// The end of the slot's groups of `epoch` from `from` on that verify without a break, up to the one that holds `to`.
+/// Verifies the slot's consecutive groups of `epoch`, starting at `from`, and returns the end of the last valid one.
+/// Stops at the first invalid group, or after the group that holds `to`.
 pub fn verified_end(dir: &dyn SlotDir, from: Lsn, to: Lsn, geometry: &Geometry, epoch: u64) -> Lsn {
     let mut at = from;
     let mut len = READ_BYTES;

@@ -26,7 +26,7 @@ use std::time::Duration;
 pub(crate) enum SlotContents {
     /// The slots' directories hold no files, or only those of an interrupted creation.
     Nothing,
-    /// No volume, but a lock file or a reserve shows that there was one.
+    /// The directories hold no volume, but a lock file or a reserve shows that they once did.
     Emptied,
     /// The slots' directories hold something else: a volume or a part of one, a clone or restore, a link, or files that
     /// cannot be read.
@@ -36,7 +36,8 @@ pub(crate) enum SlotContents {
 /// Whether a volume may be created at a location where none could be opened.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum PlaceVerdict {
-    /// Creating a volume may be tried. The creation still refuses directories that are missing or hold other files.
+    /// The caller may try to create a volume here. The creation still fails if directories are missing or hold other
+    /// files.
     Create,
     /// The location is not empty, so a volume may only be opened there, and not created.
     Open,
@@ -139,7 +140,7 @@ pub(crate) fn sync_name(directory: &Path) -> io::Result<()> {
         return Ok(());
     }
     match sync_dir(&directory.join("..")) {
-        // This process may lack permission to open the parent directory.
+        // If this process has no permission to open the parent directory, sync the whole file system instead.
         Err(e) if e.kind() == io::ErrorKind::PermissionDenied => os::file::sync_name(opened),
         synced => synced,
     }

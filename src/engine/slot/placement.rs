@@ -42,7 +42,7 @@ pub(crate) struct Azs {
     pub allow_remote: bool,
     /// The mode of new files: users who may read the superblocks may read them, too.
     pub file_mode: u32,
-    /// The owner of most slots.
+    /// The user account that owns most of the slots' directories.
     pub owner: Owner,
     /// The backup note and the fence file, as they were when the volume was opened.
     pub backup: BackupFiles,
@@ -118,7 +118,8 @@ impl Azs {
         Azs::open(placement, allow_volatile, allow_remote)
     }
 
-    /// Treats one AZ in which no file can be made as missing. A full disk does not count, because files can be deleted there.
+    /// If two AZs are writable and no file can be created in the third, treats the third as missing. A full disk counts
+    /// as writable, because files can be deleted there.
     #[cfg(feature = "backup")]
     pub fn without_unwritable(mut self) -> Azs {
         let is_refused = |az: &Path| {
@@ -222,7 +223,8 @@ impl Azs {
             return Ok(());
         }
         for az in &self.paths {
-            // An earlier creation that was killed may have left its lock, and its control socket.
+            // If an earlier process was killed while it created a volume here, its lock file and control socket can
+            // still exist. Remove them.
             let left =
                 fs::read_dir(az).map_err(|e| (az.clone(), e))?.flatten().filter(|entry| is_left_over(entry, &[]));
             for entry in left {
@@ -233,7 +235,7 @@ impl Azs {
         Ok(())
     }
 
-    /// A clone of this value in which each AZ without any of `slots` counts as missing.
+    /// Returns a copy of these AZs in which an AZ counts as missing unless it holds one of `slots`.
     pub fn only(&self, slots: SlotSet) -> Azs {
         let mut azs = self.clone();
         for (az, probe) in azs.probes.iter_mut().enumerate() {
@@ -325,8 +327,8 @@ pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Re
             "write-through, exclusive creation and locks are not known to work there; allow it with `allow_remote`",
         );
     }
-    // Probing the file system fails where no file can be created, as on read-only media. That is harmless, since
-    // nothing is written there.
+    // The test for direct I/O fails where no file can be created, as on read-only media. Ignore that failure, because
+    // nothing will be written there.
     let direct_io = direct_io_below(path).unwrap_or(DirectIo::Unknown);
     let block = if let DirectIo::Aligned(block) = direct_io { block } else { format::BLOCK_MIN as u32 };
     let disks = os::file_system::disks(&dir).map_err(sys)?;
@@ -426,7 +428,8 @@ fn make_dir(path: &Path, owner: Owner) -> Result<(), OpenError> {
     }
     must_be_directory(path)?;
     let stat = rustix::fs::stat(path).map_err(|e| io_at(path)(e.into()))?;
-    // Do not change the owner of a directory behind a link. The slot refuses that directory later.
+    // Do not change the owner of a directory that is reached through a symbolic link. Such a directory is refused
+    // later, when the slot is first written.
     if owner::is_root() && !owner.can_write(&stat) && !path.is_symlink() {
         owner.take_directory(path).map_err(io_at(path))?;
     }

@@ -21,7 +21,7 @@ pub struct PossibleGaps {
     pub scrub: ScrubMark,
 }
 
-/// The facts from which an opener derives the gaps, once it has decided where the log ends.
+/// The facts from which an opener derives each slot's gaps, once it has decided where the log ends.
 pub(crate) struct GapEvidence<'a> {
     /// Each slot's newest superblock; none for a slot that is blank or was not read.
     pub newest: [Option<&'a Superblock>; SLOTS],
@@ -46,9 +46,9 @@ impl GapEvidence<'_> {
         let decided = || self.newest.iter().flatten().filter(|s| s.number == self.number);
         let mut unchecked = decided().map(|s| s.unchecked).fold(Gap::NONE, Gap::hull);
         if !self.clean {
-            // Writes in flight when the writer died may have reached only some slots, or only in part. Add only the log
-            // above the redo point to the range that repair must compare: the last checkpoint's superblocks already
-            // list what may be missing below it.
+            // Writes that were in flight when the writer died may have reached only some slots, or only in part, so
+            // repair must compare the slots' copies. Add only the log above the redo point, because the last
+            // checkpoint's superblocks already list what may be missing below it.
             let last_writes = Gap { from: self.redo.max(self.history.last().begin), to: self.end };
             seeded_bug!(UncheckedForgotten: last_writes = Gap::NONE);
             unchecked = unchecked.hull(last_writes);
@@ -67,8 +67,8 @@ impl GapEvidence<'_> {
                     }
                 }
                 (None, true) => lacks.add(Gap { from: self.history.entries()[0].begin, to: self.end }),
-                // An unreadable slot takes no part when the slots' copies of the range `unchecked` are compared, so
-                // that range is listed as a gap of this slot.
+                // This slot is unreadable, so repair cannot compare its copy of the range `unchecked` with the other
+                // slots' copies. List that range as a gap of this slot instead.
                 (None, false) => lacks.add(unchecked),
             }
             gaps.extend(lacks.as_slice().iter().map(|gap| (slot, *gap)));
@@ -100,8 +100,8 @@ pub fn of_slot(own: Option<&Superblock>, slot: Slot, history: &EpochHistory, to:
     let mut lacks = Gaps::from(listed);
     seeded_bug!(OldImageTrusted: stale = false);
     if stale || own.number < history.last().epoch {
-        // The slot had everything below its redo point, except for writes that were in flight when that checkpoint
-        // began. Starting the gap one extent earlier covers those writes.
+        // The slot had all log below its superblock's redo point, except for writes that were in flight when that
+        // checkpoint began. To include those writes, start the gap one extent before the redo point.
         let from = own.redo.0.saturating_sub(format::EXTENT);
         lacks.add(Gap { from: Lsn(from).max(everything.from), to });
     }

@@ -23,7 +23,8 @@ const PUNCH_PART: u64 = 32;
 /// `all`, the ranges freed so far.
 pub fn free(dir: &dyn SlotDir, runs: &[LogRange], all: &[LogRange], geometry: &Geometry, epoch: u64) -> io::Result<()> {
     let names = dir.list()?;
-    // Another volume's directory may be in the slot's place by now, and its files must stay as they are.
+    // Check that the slot's directory still belongs to this volume. Another volume's directory could have replaced it,
+    // and that volume's files must not be punched.
     let own = Superblock::newest_of(read_super(dir, FileName::Epoch(epoch))?);
     if !own.is_ok_and(|own| own.geometry.volume == geometry.volume) {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"));
@@ -39,8 +40,8 @@ pub fn free(dir: &dyn SlotDir, runs: &[LogRange], all: &[LogRange], geometry: &G
         for run in within {
             let run = if let FileName::Cold(_) = name { whole_stripes(*run, all) } else { *run };
             let [from, to] = [run.from, run.to].map(|at| at.clamp(begin, end));
-            // A segment that will be removed is punched as well, because a reader that has it open would keep its
-            // space.
+            // Punch the segment even if it is about to be removed. Otherwise its space would stay allocated as long as
+            // a reader has it open.
             punch(dir, name, from - begin, to - begin, piece)?;
         }
         if is_entirely_freed {

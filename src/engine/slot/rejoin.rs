@@ -42,8 +42,8 @@ pub struct Rejoined {
 /// none has one of this volume's groups, the slot is refused unless it is blank.
 pub const PROBES: usize = 256;
 
-/// The maximum number of segments that a slot without a superblock may have and still count as blank. A young slot has
-/// few.
+/// A slot without a superblock does not count as blank if it has more segments than this. A recently created slot has
+/// only a few.
 const BLANK_SEGMENTS_MAX: usize = 4;
 
 /// Prepares the slot to rejoin. `superblock` is the newest one, with the join point that a blank slot would get. A
@@ -74,7 +74,8 @@ pub fn rejoin(
     let (mount, covers) = check_site(dir, superblock.slot, own.is_none(), &superblock.mounts)?;
     superblock.mounts[superblock.slot.index()] = mount;
     let mut lacks = possible_gaps::of_slot(own.as_ref(), superblock.slot, &superblock.history, read.from, stale);
-    // Files may have vanished while this writer did not write to the slot.
+    // Look for missing log in the slot's files, because files could have vanished while this writer was not writing to
+    // the slot.
     if stale || own.as_ref().is_some_and(|own| own.number < number) {
         let coded = own.as_ref().filter(|own| superblock.cold.trusts(own.cold)).map(|own| own.slot);
         lacks.extend(missing::missing(dir, kept, read.from, &geometry, coded)?);
@@ -82,8 +83,7 @@ pub fn rejoin(
     match own {
         Some(own) => {
             superblock.incarnation = own.incarnation;
-            // The slot keeps its own join point if the epoch history includes the opener's decision that set that
-            // point.
+            // Keep the slot's existing join point if the epoch in which it was set is part of the epoch history.
             if !own.join.needs_one(&superblock.history) {
                 superblock.join = own.join;
             }
@@ -186,8 +186,8 @@ fn is_zero(block: Option<Arc<Vec<u8>>>) -> bool {
     block.is_some_and(|bytes| bytes.iter().all(|b| *b == 0))
 }
 
-/// The addresses at which a group must begin, with their epochs, from `end` backward: the start of each epoch, and of
-/// each frame in it.
+/// The addresses at which a group is certain to begin, each with its epoch, from `end` backward. These are the starts
+/// of epochs and of frames.
 pub fn frames_back(history: &EpochHistory, end: Lsn) -> impl Iterator<Item = (Lsn, u64)> {
     history.entries().iter().rev().flat_map(move |e| {
         let first = e.begin.0 / format::FRAME;

@@ -114,7 +114,8 @@ impl Azs {
         Ok((!is_there).then_some(Replacement { place, target, volume, file_mode: self.file_mode, owner }))
     }
 
-    /// The volume's owner. The AZ's current owner takes precedence, because ownership may have changed since the open.
+    /// The volume's owner. Prefers the account that owns the directory `az` now, unless that is root, because ownership
+    /// can have changed since the volume was opened.
     fn owner_at(&self, az: &Path) -> Owner {
         Owner::at(az).ok().filter(|owner| !owner.is_root()).unwrap_or(self.owner)
     }

@@ -55,27 +55,28 @@ const REMOVALS_AT: u64 = 32 << 20;
 const REMOVALS_MAX: u64 = 512 << 20;
 /// The number of bytes by which the reserve's part for key removals grows at a time.
 const REMOVALS_STEP: u64 = 2 << 20;
-/// The disk space that must stay free when the reserve's part for key removals is allocated, and therefore before each
-/// commit. A slot refuses to allocate more than an eighth of the free space at once. So no slot takes the space that
+/// How much disk space must be free to allocate the reserve's part for key removals, which must be allocated before
+/// each commit. A slot never allocates more than an eighth of the free space at once, so it cannot take the space that
 /// another slot needs to reclaim a frame.
 pub const REMOVALS_FREE_SPACE_MIN: u64 = 8 * REMOVALS_STEP;
 
 /// The maximum size of the reserve's part for merges.
 const MERGES_MAX: u64 = 512 << 20;
-/// The bytes of log that a merge of sorted runs writes before the space freed by its earlier steps can be reused.
+/// How many bytes of log a merge of sorted runs writes before it can reuse the space that it has freed so far.
 const RUN_STEPS_SPACE: u64 = 16 << 20;
 
 /// The target sizes of the reserve's parts for erasure coding, for key removals and for merges.
 #[derive(Clone, Copy)]
 pub struct ReserveParts {
-    /// The bytes of log that the volume has ever written. They determine the size of the reserve's basic part.
+    /// The bytes of log that the volume has ever written. They determine the size of the reserve, apart from its parts
+    /// for erasure coding, key removals and merges.
     pub written: u64,
     pub fragments: u64,
     pub removals: u64,
     pub merges: u64,
 }
 
-/// The purpose for which space is needed. Later variants get more of the reserve.
+/// The purpose for which disk space is needed. The later a variant is listed, the more of the reserve it may use.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SpaceNeed {
     Commit,
@@ -127,7 +128,8 @@ pub fn refill_after_swap(dir: &dyn SlotDir, log_bytes: u64) -> io::Result<()> {
     refill_for_swaps(dir)
 }
 
-/// Allocates as much as the disk allows of the reserve's part for replacing a stripe's copy by its fragment.
+/// Allocates, as far as the disk allows, the reserve space that is needed to replace a stripe's full copy by a
+/// fragment.
 pub fn refill_for_swaps(dir: &dyn SlotDir) -> io::Result<()> {
     unless_full(allocate_in_steps(dir, FileName::Reserve, COLD_AT..COLD_AT + FOR_SWAPS))
 }
@@ -148,9 +150,9 @@ pub fn removals_size(all_keys: u64, log_bytes: u64) -> u64 {
     wanted.min(REMOVALS_MAX) / REMOVALS_STEP * REMOVALS_STEP
 }
 
-/// The size of the reserve's part for merges, given the bytes of inserts in the largest journal, and of entries in
-/// sorted runs. In a tree, entries take 1.5 times as much space. A journal is freed only at the end of its merge, and a
-/// sorted run step by step.
+/// The size of the reserve's part for merges. `inserted` is the bytes of inserts in the largest journal, and `in_runs`
+/// the bytes of entries in sorted runs. Entries take 1.5 times as much space once they are in a tree. A merge frees a
+/// journal only when it ends, but frees a sorted run gradually.
 pub fn merges_size(inserted: u64, in_runs: u64) -> u64 {
     let for_runs = (in_runs / 2 + in_runs.min(RUN_STEPS_SPACE)).min(MERGES_MAX);
     (inserted + inserted / 2 + for_runs).next_multiple_of(REMOVALS_STEP).min(MERGES_MAX)
@@ -252,7 +254,7 @@ fn give_up_in_steps<T>(
         match dir.punch(FileName::Reserve, end, step) {
             Ok(()) => result = call(),
             Err(e) if e.kind() == io::ErrorKind::NotFound => break,
-            // Some file systems need space to punch a hole.
+            // Some file systems need free space to punch a hole. Go on and try to punch the next piece of the reserve.
             Err(e) if is_out_of_space(&e) => (),
             Err(e) => return Err(e),
         }
@@ -286,8 +288,9 @@ pub fn allocate_log(
     call()
 }
 
-/// Like `allocate_log`, in a volume whose reserve should have `cold_size` bytes for erasure coding. The parts of the
-/// reserve that `need` may not use are allocated first, so that freed space goes to them.
+/// Allocates space for the log as `allocate_log` does, in a volume whose reserve should have `cold_size` bytes for
+/// erasure coding. First refills the parts of the reserve that are off limits for the purpose `need`, so that they get
+/// any freed space before the log does.
 pub fn allocate_log_with_fragments(
     dir: &dyn SlotDir,
     written: u64,

@@ -8,9 +8,10 @@ use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
-/// A flush that several slots share waits for another slot's write only until that write has taken this long.
+/// Slots on one disk delay their shared flush until all their log writes have ended, but stop waiting for a write once
+/// it has taken this long.
 const WRITE_TIMEOUT: Duration = Duration::from_millis(1);
-/// A slot waits this long for another slot's flush. Then it flushes its own file.
+/// How long a slot waits for another slot to flush their common disk. After that it flushes its own file.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The device number of a file system on which a flush can be shared.
@@ -25,7 +26,8 @@ enum FlushStage {
     Written,
     /// The slot's file is being flushed.
     Flushing,
-    /// The write has ended, and a flush that the slot `by` began afterward will make it durable.
+    /// The slot's log write has ended. Afterward the slot `by` began to flush the same disk, which will make this write
+    /// durable too.
     Covered { by: Slot, until: Instant },
 }
 
@@ -34,16 +36,16 @@ enum FlushStage {
 pub struct SharedFlushes([Option<(FlushDevice, FlushStage)>; SLOTS]);
 
 impl SharedFlushes {
-    /// Records that writes begin on the slots that have an entry in `devices`. Even a single write is flushed
-    /// separately instead of using `RWF_DSYNC`. That flag would also commit the file system's journal, because another
-    /// part of the file is being zeroed meanwhile.
+    /// Records that log writes begin on the slots that have an entry in `devices`. Even if only one slot writes, a
+    /// separate flush follows instead of `RWF_DSYNC`. That flag would also commit the file system's journal, because
+    /// another part of the segment is being zeroed meanwhile.
     pub fn begin(&mut self, devices: [Option<FlushDevice>; SLOTS], now: Instant) {
         for (i, device) in devices.iter().enumerate().filter_map(|(i, device)| Some((i, (*device)?))) {
             self.0[i] = Some((device, FlushStage::Writing { until: now + WRITE_TIMEOUT }));
         }
     }
 
-    /// Whether the slot's write is to be sent without `RWF_DSYNC`.
+    /// Whether the slot's log write shares a flush with other slots, and is therefore sent without `RWF_DSYNC`.
     pub fn shares(&self, slot: Slot) -> bool {
         self.0[slot.index()].is_some()
     }

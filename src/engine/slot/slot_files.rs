@@ -16,7 +16,7 @@ pub struct SlotFiles {
     pub claim: u64,
     /// Epochs of the tail files.
     pub tails: Vec<u64>,
-    /// Protection groups of the segments, and of the files of fragments.
+    /// The numbers of the protection groups for which the slot has a segment or a file of fragments.
     pub segments: Vec<u64>,
     /// Why a superblock was rejected.
     pub fault: Option<SuperFault>,

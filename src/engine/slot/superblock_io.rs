@@ -45,8 +45,8 @@ pub fn next_version(dir: &dyn SlotDir, superblock: Superblock, is_complete: bool
     let superblock = Superblock { join, incarnation: own.incarnation, ..superblock };
     write_super(dir, &superblock)?;
     if own.commit.lease.is_none() && superblock.commit.lease.is_some() {
-        // Synchronous commit was just turned on. Remove the older superblocks, which earlier releases would otherwise
-        // use (I65).
+        // Synchronous commit was just turned on. Remove the superblocks of older epochs, because an earlier release of
+        // quorate would otherwise open the volume from them (I65).
         reserve::with_reserve(dir, || erase_old_epochs(dir, superblock.number))?;
     }
     if own.cold.present != superblock.cold.present { after_change_of_code(dir, &superblock) } else { Ok(()) }
@@ -93,7 +93,7 @@ pub fn check_superblock(dir: &dyn SlotDir, superblock: Superblock) -> io::Result
     Ok(repaired)
 }
 
-/// The highest epoch that was claimed or decided on the slot; 0 on a blank one.
+/// The highest epoch for which the slot has a claim or a superblock file; 0 if the slot is blank.
 pub fn highest_claim(dir: &dyn SlotDir) -> io::Result<u64> {
     let number = |name: FileName| match name {
         FileName::Claim(n) | FileName::Epoch(n) => n,

@@ -41,8 +41,9 @@ pub fn merge_tail_files(
         }
         Ok(())
     };
-    // Punch first, because on a full disk that space is needed to copy the tail files into the segments. If a punch
-    // itself needs space, the next attempt can use the space of the removed tail files.
+    // Punch the unused addresses first, because a full disk needs their space for copying the tail files into the
+    // segments. If a punch itself fails for lack of space, the next attempt can use the space of the tail files, which
+    // are removed by then.
     let mut punched = Ok(());
     let older = unused_before(history, unused.0);
     seeded_bug!(OlderSpaceStays: older = Vec::new());

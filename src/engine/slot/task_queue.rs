@@ -181,7 +181,7 @@ impl SlotPool {
                 self.has_work.wait(&mut state);
             } else {
                 let is_idle = self.has_work.wait_for(&mut state, IDLE_TIMEOUT).timed_out() && state.ready.is_empty();
-                // Keep one idle thread in the pool in addition to the busy ones, which may hang.
+                // End this idle thread only if the pool keeps another idle one, because the busy threads may hang.
                 if is_idle && state.threads > state.busy + 1 {
                     break;
                 }

@@ -234,11 +234,13 @@ impl RingState {
             if shared.closed.load(Ordering::SeqCst)
                 && let Some(successor) = shared.successor.lock().take()
             {
-                // Wake the thread that was parked to take over the io_uring. It finds none, and ends.
+                // Wake the spare thread that was parked to take over the io_uring. It finds no io_uring to take over,
+                // and ends.
                 successor.unpark();
             }
         };
-        // The thread is never joined, because the kernel keeps it alive as long as one of its writes hangs.
+        // Nothing ever joins the io_uring's thread, because the kernel keeps that thread alive as long as one of its
+        // writes hangs.
         let thread = start_thread("quorate-io", 512 << 10, Duration::ZERO, run)?;
         *self.successor.lock() = Some(thread);
         Ok(())
@@ -316,8 +318,8 @@ impl RingThread {
             self.write_cancelled();
             if !done.is_empty() {
                 self.shared.workers.limits().over(Limit::Threads);
-                // Suppress wake-ups: the engine is about to run on this thread, which takes the newly submitted writes
-                // right afterwards.
+                // Keep submitters from waking this thread. It is about to run the writer's engine, and afterwards it
+                // collects any new log writes anyway.
                 self.shared.queue.must_wake();
                 self.shared.workers.completions.push_all(done);
             } else if busy == 0 && self.ring.reads_eventfd {
@@ -365,7 +367,8 @@ impl RingThread {
             for write in self.shared.queue.take() {
                 self.shared.hand_to_worker(write);
             }
-            // Writes that the kernel has already accepted still complete, and reaping them needs no system call.
+            // The writes that the kernel has already accepted will still complete, and collecting their results needs
+            // no system call.
             let (done, to_resubmit) = self.ring.reap();
             for i in to_resubmit {
                 if let Some(write) = self.ring.take(i) {
@@ -412,7 +415,7 @@ impl RingThread {
             Some(due) => Some(due - now),
             None => has_limit.then_some(timeout),
         };
-        // Entries that the kernel did not take stay queued, and go with the next call.
+        // The io_uring entries that the kernel did not accept stay queued, and the next system call submits them.
         let submitted = self.ring.submit(needed, timeout);
         if submitted.is_err() {
             clock::sleep(Duration::from_millis(1));
@@ -420,9 +423,9 @@ impl RingThread {
         submitted
     }
 
-    /// The number of writes in flight whose log is already on four other slots. They will probably end before the
-    /// writes that VCL needs, so they are not worth a wake-up of their own. Writes older than [`TRAILING_MAX`] are not
-    /// counted, and none are if VCL needs only one completion.
+    /// The number of log writes in flight whose bytes are already on four other slots. Such writes will probably end
+    /// before those that advance the VCL, so the io_uring's thread need not wake up for them. Writes older than
+    /// [`TRAILING_MAX`] are not counted. The result is 0 if a single completion would advance the VCL.
     fn trailing(&self) -> usize {
         if self.shared.needed.load(Ordering::Relaxed) < 2 {
             return 0;
@@ -549,7 +552,8 @@ impl WriteRing {
                     continue;
                 }
                 _ if was_flush => self.flushes.flushed(slot),
-                // `chattr +j` sends the writes of an open file to the page cache, which only its own flush empties.
+                // After `chattr +j`, writes to an open file go to the page cache. Another slot's flush would not make
+                // them durable, so this slot must flush its own file.
                 1.. if self.flushes.shares(slot) && os::file_system::direct_io(&f.fd) == os::DirectIo::Cached => {
                     f.device = None;
                     self.flushes.leave(slot);

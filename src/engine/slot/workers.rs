@@ -59,7 +59,8 @@ pub struct Workers {
 struct Worker {
     dir: Arc<FileDir>,
     tasks: TaskQueue,
-    /// A call timed out, and no call has ended since. The slot is not asked while this is set.
+    /// True if a call on the slot has timed out, and none has ended since. Meanwhile no further calls are sent to the
+    /// slot.
     hangs: Arc<AtomicBool>,
     /// True if the slot has timed out during this open. It is then not asked again, so that an open waits for a hung
     /// slot only once.
@@ -114,8 +115,8 @@ impl Workers {
         }
     }
 
-    /// Lets the slots wait indefinitely for a free file descriptor. Only a writer may do so: it reports the limit in an
-    /// event, and failing the slot instead would cost the volume one of its copies.
+    /// Lets the slots wait indefinitely for a free file descriptor. Only a writer is allowed to call this, because it
+    /// reports the shortage in an event. Failing the slot instead would cost the volume one of its copies.
     pub fn wait_for_descriptors(&self) {
         for slot in &self.slots {
             slot.dir.waits_for_descriptors.store(true, Ordering::Relaxed);
@@ -199,7 +200,7 @@ impl Workers {
     /// The non-generic part of [`Fleet::each`].
     fn ask(&self, set: SlotSet, call: SlotCall) -> [SlotAnswer; SLOTS] {
         if !self.owning_process.is_here() {
-            // A forked child has none of the workers' threads.
+            // Fail in a forked child process, because it does not inherit the slots' worker threads.
             return Slot::ALL.map(|slot| set.contains(slot).then(|| Err(io::Error::other(ReadError::Forked))));
         }
         let (send, answers) = channel::<(Slot, io::Result<BoxedAnswer>)>(SLOTS);
@@ -233,8 +234,8 @@ impl Workers {
             let timed_out = |a: &SlotAnswer| matches!(a, Some(Err(e)) if e.kind() == io::ErrorKind::TimedOut);
             for (worker, _) in self.slots.iter().zip(&out).filter(|(_, a)| timed_out(a)) {
                 worker.silent.store(true, Ordering::SeqCst);
-                // The call that timed out may have ended just now. So queue an empty task, which clears `hangs` again
-                // in that case.
+                // Mark the slot as hanging, and queue an empty task. The call that timed out could have ended just now,
+                // and then the empty task clears the mark again.
                 if !worker.hangs.swap(true, Ordering::SeqCst) {
                     worker.send(Box::new(|_| ()));
                 }
@@ -259,7 +260,7 @@ impl Drop for Workers {
         let mut closing = Vec::new();
         for Worker { dir, tasks, hangs, .. } in self.slots.drain(..) {
             let (guard, end) = WorkEnd::new();
-            // Closing a file may hang, too.
+            // Close the slot's files on its worker thread, because closing a file can hang with the disk.
             let is_sent = tasks.push(Box::new(move || guard.run(|| drop(dir))));
             if is_sent && !hangs.load(Ordering::SeqCst) && !tasks.is_own() {
                 closing.push(end);

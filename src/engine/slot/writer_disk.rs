@@ -24,8 +24,8 @@ pub(crate) trait WriterDisk: Send {
     fn job(&mut self, slot: Slot, job: job::Job);
     /// Collects the results of the writes, jobs and fence checks that have ended.
     fn reap(&mut self, done: &mut Vec<Completion>);
-    /// Hints that VCL advances once `completions` more writes beyond `vcl` have ended. Until then, completions need not
-    /// be reported one by one.
+    /// Hints that the VCL will advance only after `completions` more log writes beyond `vcl` have ended. Until then,
+    /// the disk need not report each write as it ends.
     fn completions_needed(&mut self, _completions: usize, _vcl: Lsn) {}
     /// Reads the slots' claims now, or returns none and reports [`Completion::FenceChecked`] later.
     fn fence_check(&mut self, quorum: Lsn) -> Option<FenceCheck>;
@@ -52,7 +52,8 @@ pub(crate) trait WriterDisk: Send {
     fn has_small_sectors(&self, _slot: Slot) -> bool {
         false
     }
-    /// Whether writes over the slot's zeroed space become durable by a flush of the disk, and not of their own file.
+    /// Whether the slot's log writes over zeroed space can become durable through one flush of the disk's cache that
+    /// several slots share.
     fn shares_flushes(&self, _slot: Slot) -> bool {
         false
     }

@@ -81,8 +81,8 @@ impl FileDir {
         }
     }
 
-    /// Opens the AZ that contains `forks`, if the fork's parent has this slot there. Otherwise the AZ's disk may not be
-    /// mounted.
+    /// Opens the parent volume's AZ directory, which contains the directory `forks`. Returns `None` unless the parent's
+    /// slot of the same number is there, because the AZ's disk may then not be mounted.
     fn open_parent_az(&self, forks: &Path) -> Option<OwnedFd> {
         if !forks.ends_with(FORKS) {
             return None;
@@ -161,7 +161,8 @@ impl FileDir {
         self.path.ancestors().take(2).filter_map(move |path| {
             let owner = owner?;
             let stat = rustix::fs::stat(path).ok()?;
-            // The whole volume may have been given to a third account while it was open.
+            // Take over only a directory that belongs to root, or whose slot is blank. Any other directory could
+            // rightly belong to another account, to which an administrator gave the whole volume while it was open.
             let is_foreign = !owner.can_write(&stat) && (stat.st_uid == 0 || self.is_blank());
             is_foreign.then_some((path, owner))
         })
@@ -198,7 +199,7 @@ impl FileDir {
     pub(super) fn check_slot_may_be_made(&self) -> io::Result<()> {
         let Some(az) = self.path.parent() else { return Err(io::ErrorKind::NotFound.into()) };
         if self.path.is_symlink() {
-            // The disk that the link points to is not mounted. The slot is missing, and not blank.
+            // The slot is a symbolic link to a disk that is not mounted. Report the slot as missing rather than blank.
             return Err(io::ErrorKind::NotFound.into());
         }
         // The slot's number in a directory's name. A replaced directory, `slot-<s>.replaced-<n>`, has one, too.

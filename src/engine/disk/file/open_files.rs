@@ -28,7 +28,7 @@ pub(super) struct OpenFiles {
     open: HashMap<FileName, OpenFile, foldhash::fast::FixedState>,
     /// A counter that is incremented with each use of a file, for LRU order.
     clock: u64,
-    /// How often open files were dropped because their names may refer to different files.
+    /// How many times the cache of open files was cleared because a name could refer to a different file by then.
     forgotten: u64,
 }
 
@@ -123,8 +123,8 @@ impl FileDir {
         let fd = Arc::new(self.with_descriptor(timeout, || self.open_file(name, create))?);
         let mut files = self.files.lock();
         if files.forgotten != forgotten {
-            // The cache of open files was cleared during this open, so the name may refer to another file by now. Do
-            // not cache this descriptor.
+            // Another thread cleared the cache of open files while this one opened the file, so the name may refer to
+            // another file by now. Do not cache this descriptor.
             return Ok(fd);
         }
         if let Some(fd) = files.get(name) {
@@ -213,7 +213,7 @@ impl FileDir {
                 Err(e) if e.kind() == io::ErrorKind::AlreadyExists => open(flags)?,
                 created => created?,
             },
-            // A directory on read-only media can still be read.
+            // The file cannot be opened for writing, as on read-only media, so open it for reading only.
             Err(Errno::ROFS | Errno::ACCESS) if !create => {
                 let flags = (flags - OFlags::RDWR) | OFlags::RDONLY;
                 open(flags)?

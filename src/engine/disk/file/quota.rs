@@ -7,19 +7,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const COMMIT_MARGIN: u64 = 16 << 20;
 /// The bytes of the disk quota that must stay unused even by log writes whose purpose is to free space.
 const FREEING_MARGIN: u64 = 8 << 20;
-/// If fewer bytes of the disk quota are left, something other than the log has used up the safety margin.
+/// If less disk quota than this is left, something other than the log has used up the quota's safety margin.
 const INTACT_MIN: u64 = 7 << 20;
 
-/// The amount of unused disk quota at which `len` bytes can certainly be allocated, even if the disk's other slot
-/// allocates as much.
+/// How much disk quota must be unused so that a slot can certainly allocate `len` bytes, even if the other slot on its
+/// disk allocates as much.
 pub fn enough_for(len: u64) -> u64 {
     2 * len + COMMIT_MARGIN
 }
 
 #[derive(Default)]
 pub struct QuotaMargin {
-    /// True while the quota's safety margin is intact. Once the margin is gone, log writes that free space may use all
-    /// remaining quota, because otherwise nothing could be deleted.
+    /// True while the disk quota still has the safety margin that log writes must leave unused. Once the margin is
+    /// gone, log writes that free space may use all remaining quota, because otherwise nothing could be deleted.
     is_intact: AtomicBool,
 }
 

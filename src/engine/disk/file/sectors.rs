@@ -48,8 +48,8 @@ impl FileDir {
         self.sectors.are_small.store(is_allowed, Ordering::Relaxed);
     }
 
-    /// Whether 512-byte blocks are known to be allowed at the end of the log. This function makes no call that could
-    /// hang.
+    /// Whether the disk that holds the end of the log is known to allow 512-byte blocks. This function makes no call
+    /// that could hang.
     pub fn appends_small_blocks(&self) -> bool {
         self.sectors.are_small.load(Ordering::Relaxed)
     }
@@ -98,8 +98,8 @@ impl FileDir {
         if takes_small { SMALL_BLOCK as usize } else { self.block }
     }
 
-    /// Writes whole sectors, preserving their bytes outside the range. `on_error` handles a failure to read those
-    /// bytes.
+    /// Writes `bytes` at `offset` by rewriting the whole sectors that they touch. The other bytes of those sectors are
+    /// read first and preserved. `on_error` handles a failure of that read.
     fn write_sectors(
         &self,
         fd: &OwnedFd,
@@ -129,8 +129,8 @@ impl FileDir {
         Ok(())
     }
 
-    /// Reads only the 512-byte sectors that cover a range, because a power cut may have torn the next sector on all
-    /// slots.
+    /// Reads only the 512-byte sectors that cover the byte range. A larger read could fail on all slots, because a
+    /// power cut can tear the following sector on all of them.
     pub(super) fn read_sectors(
         &self,
         name: FileName,

@@ -26,7 +26,7 @@ pub struct StripeSpec {
     pub at: Lsn,
     /// The parts of the stripe's log that are not freed.
     entries: Arc<[EpochEntry]>,
-    /// The bytes of unfreed log in the volume up to the stripe's end.
+    /// How many bytes of the volume's log lie below the stripe's end and are not freed yet.
     pub log_bytes: u64,
     pub geometry: Geometry,
     /// The epoch of the process that works on the stripe.
@@ -106,7 +106,7 @@ pub struct StripeAssembly {
     differs: Vec<Differs>,
 }
 
-/// A stripe, as far as it could be put together.
+/// A stripe's log, as far as it could be reconstructed from fragments and copies.
 pub struct SolvedStripe {
     pub spec: StripeSpec,
     pub input: Bytes,
@@ -147,7 +147,8 @@ impl CodedStripe {
         number == 0 || number <= self.header.columns && self.lost.binary_search(&(number - 1)).is_err()
     }
 
-    /// Encodes the cells `numbers` again, and compares them with those that were read of a slot.
+    /// Encodes the cells `numbers` of a slot's fragment again, and compares them with the cells that were read from
+    /// that slot.
     pub fn compare(&self, slot: Slot, numbers: Range<usize>, read: &[u8], wrong: &mut WrongCells) {
         let mut expected = [0; CELL];
         for (i, number) in numbers.enumerate().filter(|(_, number)| self.can_make(*number)) {
@@ -183,7 +184,8 @@ impl SolvedStripe {
         runs.map(piece).collect()
     }
 
-    /// A score for choosing between attempts at decoding. Lower is better: fewer missing bytes, then a usable encoding.
+    /// Ranks an attempt at decoding the stripe. Lower is better: the attempt with fewer missing bytes wins, and in a
+    /// tie the one from which fragments can be built.
     fn rank(&self) -> (u64, bool) {
         (self.nowhere.iter().map(|gap| gap.to - gap.from).sum(), self.coded.is_none())
     }
@@ -250,7 +252,8 @@ impl StripeAssembly {
     pub fn solve(&mut self, may_encode: bool) -> io::Result<SolvedStripe> {
         let mut best: Option<SolvedStripe> = None;
         for header in self.headers() {
-            // A cell may verify and still be wrong. So leave out each fragment in turn, until the digest matches.
+            // A cell can have a valid checksum and still be wrong. So decode the stripe again without each fragment in
+            // turn, until the result matches the stripe's checksum.
             let read = Slot::ALL.into_iter().filter(|slot| self.fragment(*slot).is_some());
             let has_spare = read.clone().count() > header.code.data();
             let omissible = if has_spare { read.collect() } else { SlotSet::NONE };
@@ -298,7 +301,8 @@ impl StripeAssembly {
         seeded_bug!(EncodedOtherwise: input[STRIPE as usize - 1] = 1;);
         seeded_bug!(EncodedOtherwise: header = StripeHeader::of(header.at, header.code, self.spec.geometry.seed(), &input));
         let mut solved = self.solved(input);
-        // If only some columns are lost, the remaining columns are still worth repairing.
+        // If only some columns of the stripe are lost, still prepare its fragments, so that repair can rewrite the
+        // cells of the other columns.
         let is_partial = left_out.is_none() && (1..header.columns).contains(&lost.len()) && !solved.nowhere.is_empty();
         if Some(header.code) == self.spec.code && (is_complete || is_partial) {
             let lost = if is_complete { Vec::new() } else { lost };
@@ -315,7 +319,8 @@ impl StripeAssembly {
         }
     }
 
-    /// Assembles the stripe from copies alone. A first fragment is built only from groups that match in two AZs (K1).
+    /// Assembles the stripe from full copies, without fragments. A stripe is erasure coded for the first time only if
+    /// each of its groups is identical in two AZs (K1).
     fn of_copies(&mut self, may_encode: bool) -> io::Result<SolvedStripe> {
         let in_two_azs = |slots: SlotSet| slots.iter().map(Slot::az).min() < slots.iter().map(Slot::az).max();
         let is_agreed = self.groups.values().all(|(_, holders)| in_two_azs(*holders));

@@ -40,11 +40,12 @@ pub enum TaskStep {
     /// Run the job on these slots. A job that [writes](StripeJob::writes) may start only after a fence check has found
     /// no other writer.
     Run(SlotSet, StripeJob),
-    /// The task has ended, and the stripe is converted between full copies and fragments.
+    /// The erasure coding task has ended, and has converted the stripe from full copies to fragments, or back.
     Swapped,
-    /// The task has ended without converting a stripe, and has found these gaps.
+    /// The erasure coding task has ended without converting a stripe, and has found these gaps.
     Ended(Vec<(Slot, Gap)>),
-    /// The task has ended, because this slot's superblock is too old to allow converting the stripe.
+    /// The erasure coding task has ended without converting the stripe, because this slot's superblock is too old to
+    /// allow that.
     OldSuperblock(Slot),
 }
 

@@ -269,7 +269,8 @@ fn repair(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe, flush: bool) -> 
             return Ok(StripeAnswer::Differs);
         }
         if wrong.bad.is_empty() {
-            // Punch stray data after the fragment, or every open would report the stripe as a gap.
+            // Punch any stray data that follows the fragment in its file. Otherwise every open would report the stripe
+            // as a gap.
             punch_after_fragment(dir, spec, coded)?;
             if flush {
                 dir.flush(FileName::fragment_of(spec.at, pg_size).0)?;

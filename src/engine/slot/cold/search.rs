@@ -25,7 +25,7 @@ pub enum SearchPurpose {
 pub enum SearchStep {
     /// Run the job on these slots, and ask for the next step once they have answered.
     Run(SlotSet, StripeJob),
-    /// No slot that has answered has a fragment, so there are only copies to repair.
+    /// None of the slots that answered has a fragment of the stripe, so only full copies need repair.
     NoFragments,
     /// The stripe, as far as the slots can supply it; none if no slot answers.
     Found(Option<Arc<SolvedStripe>>),
@@ -113,7 +113,8 @@ impl StripeSearch {
         )
     }
 
-    /// Orders slots for reading. Data fragments come first, because they lie in different AZs and need no decoding.
+    /// The order in which to read a stripe from the slots. Slots whose fragment holds data rather than parity come
+    /// first, because they lie in different AZs and need no decoding.
     fn in_order(&self, slots: SlotSet) -> impl Iterator<Item = Slot> + use<> {
         let mut all: [Slot; SLOTS] = std::array::from_fn(|fragment| slot_of(self.spec.at, fragment));
         if let SearchPurpose::Repair { lacking } = self.purpose {

@@ -20,7 +20,7 @@ const OPEN_FRAGMENTS_MAX: usize = 4 << 10;
 /// The maximum number of fragment files from which an open reads a header.
 const OPEN_FILES_MAX: usize = 16;
 
-/// The data of one file in one stripe, in bytes.
+/// How many bytes of data, as opposed to holes, one file has within one stripe.
 #[derive(Clone, Copy)]
 struct StripeData {
     all: u64,
@@ -104,7 +104,7 @@ pub fn coded_ranges(dir: &dyn SlotDir, slot: Slot, end: Lsn, geometry: &Geometry
     Ok(coded)
 }
 
-/// Removes the files that have no fragment any more.
+/// Removes the slot's fragment files that have become empty.
 pub fn remove_empty_files(dir: &dyn SlotDir, pg_size: u64) -> io::Result<()> {
     for name in dir.list()?.into_iter().filter(|name| matches!(name, FileName::Cold(_))) {
         if dir.holes(name, 0..pg_size, 1)?.contains(&(0..pg_size)) {

@@ -11,8 +11,8 @@ use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
 use std::sync::Arc;
 
-/// If the parent's backup has not reached the fork yet, gives the fork a backup note that says nothing is shipped. The
-/// fork's writer then retains its log, and its lag is reported.
+/// If the parent has a backup that does not include this fork yet, gives the fork a backup note that says that none of
+/// its log is uploaded. The fork's writer then retains its log, and the backup's lag is reported.
 pub(crate) fn inherit_note(azs: &mut Azs, geometry: &Geometry) {
     let id = geometry.log;
     if !geometry.is_fork || is_left_out(id) {

@@ -126,7 +126,8 @@ impl<'a> ForkTree<'a> {
 
     /// Whether too few slots of the fork `name` are left to read it, although all disks are there.
     pub fn is_lost(self, name: &str) -> Result<bool, OpenError> {
-        // Count a slot that is a link as present, because it may lead to a disk that is not mounted.
+        // Count a slot that is a symbolic link as present, because its files could be on a disk that is merely not
+        // mounted.
         let may_be_left =
             |slot: &PathBuf| self.files.is_link(slot) || !matches!(identity::of_slot(self.files, slot), Ok(None));
         let left = self.existing(name)?.iter().flat_map(|az| slots_in(az)).filter(may_be_left).count();
@@ -151,8 +152,8 @@ impl<'a> ForkTree<'a> {
         Ok(self.existing(name)?.into_iter().partition(|own| marks.iter().any(|mark| mark.parent() == own.parent())))
     }
 
-    /// Finds the directory of an earlier fork of this name, in an AZ that was unavailable both when that fork was
-    /// removed and when the fork `id` was created.
+    /// Finds a leftover directory of an earlier fork named `name`. Such a directory remains in an AZ that was
+    /// unavailable both when the earlier fork was removed and when the fork `id` was created under the same name.
     pub fn superseded_by(self, name: &str, id: Uuid) -> Result<Option<PathBuf>, OpenError> {
         let (marked, unmarked) = self.by_mark(name)?;
         let [missed] = &unmarked[..] else { return Ok(None) };
@@ -250,8 +251,9 @@ pub(super) fn forks_among(listings: &[BTreeSet<String>]) -> BTreeSet<String> {
     let is_removed = |name: &String| {
         let mark = format!("{REMOVED}{name}");
         let marked: Vec<_> = listings.iter().filter(|entries| entries.contains(&mark)).collect();
-        // Trust a `.removed-` file only if the fork's directory is in a single AZ, because only one AZ can miss a
-        // removal. Earlier releases may leave such files behind when they create a new fork of that name.
+        // Believe a `.removed-` file, which marks a fork as removed, only if the fork's directory remains in just one
+        // AZ, because only one AZ can miss a removal. Earlier releases can leave the file behind when they create a new
+        // fork of the same name.
         let is_in_one_az = listings.iter().filter(|entries| entries.contains(name)).count() == 1;
         seeded_bug!(MarkTrusted: is_in_one_az = true);
         is_in_one_az && !marked.is_empty() && marked.iter().all(|entries| !entries.contains(name))

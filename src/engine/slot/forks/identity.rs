@@ -64,7 +64,8 @@ pub(super) fn has_only_other_forks(files: &dyn ForkFiles, az: &Path, id: Uuid) -
     Ok(!found.is_empty() && found.iter().all(|other| other.is_fork && other.log != id))
 }
 
-/// Whether an AZ of a fork may have an entry with this name. Desktops leave hidden files anywhere.
+/// Whether this name is expected in a fork's AZ directory. All hidden files are accepted, because desktop environments
+/// create them anywhere.
 fn may_be_in_az(name: &str) -> bool {
     name.starts_with("slot-")
         || name.starts_with('.')
@@ -74,8 +75,8 @@ fn may_be_in_az(name: &str) -> bool {
 }
 
 impl ForkTree<'_> {
-    /// Fails unless the directories `name` may be deleted: they must hold a fork that is not among `others`, or the
-    /// remains of one.
+    /// Checks that the directories of the fork `name` are safe to delete. They must hold a fork or the remains of one,
+    /// and its ID must not be in `others`.
     pub(super) fn check_owner(self, name: &str, others: &[Uuid]) -> Result<(), OpenError> {
         seeded_bug!(OwnerUnchecked: return Ok(()));
         let refuse = |path: &Path, what: &str| {
@@ -90,12 +91,13 @@ impl ForkTree<'_> {
             }
         }
         for slot in directories.iter().flat_map(|own| slots_in(own)) {
-            // A slot that cannot be read is taken to belong to the same fork as the others.
+            // Assume that an unreadable slot belongs to the same fork as the other slots.
             let Ok(Some(found)) = of_slot(self.files, &slot) else { continue };
             if others.contains(&found.log) {
                 return refuse(&slot, "belongs to a fork with another name");
             }
-            // A slot that is a symbolic link may belong to another volume, because only the link will be deleted.
+            // Refuse to delete a slot of a volume that is not a fork. A symbolic link to such a slot is harmless,
+            // because only the link will be deleted.
             if !found.is_fork && !self.files.is_link(&slot) {
                 return refuse(&slot, "belongs to a volume that is not a fork");
             }

@@ -60,7 +60,7 @@ fn free_place(files: &dyn ForkFiles, forks: &Path, name: &str) -> Result<PathBuf
 /// up into the old slot's directory. It may be repeated after a crash.
 pub(super) fn move_up(files: &dyn ForkFiles, az: &Path) -> Result<(), OpenError> {
     for link in slots_in(az) {
-        // Skip a slot whose disk is away. Its link remains valid.
+        // Skip a slot whose disk is unavailable. The symbolic link to that slot remains valid.
         let Some(inner) = files.read_link(&link).ok().filter(|to| to.ends_with(INNER) && files.is_dir(to)) else {
             continue;
         };

@@ -51,7 +51,7 @@ impl DirectoryLocks {
         DirectoryLocks { directories: Vec::new(), uses: Vec::new(), process: std::process::id() }
     }
 
-    /// Marks a fork as in use.
+    /// Takes locks in the parent's AZs that show other processes that the fork `id` is in use.
     pub fn of_fork(parent: [Option<&PathBuf>; 3], id: Uuid) -> Result<DirectoryLocks, OpenError> {
         let lock = move |az: &Path| NumberLock::take(az, number_of(id)).map_err(io_at(az));
         let mut locks = DirectoryLocks::none();
@@ -62,7 +62,8 @@ impl DirectoryLocks {
                 Err(e) => failure = Some(e),
             }
         }
-        // A lock in a single AZ is enough, because a rescue may read just one AZ. No writer can run in that case.
+        // Accept a lock in just one AZ, because a rescue must work with a single AZ. With only one AZ available, no
+        // writer can run.
         if locks.uses.is_empty() {
             let first = parent.into_iter().flatten().next().cloned().unwrap_or_default();
             return Err(failure.unwrap_or(OpenError::Missing(first)));
@@ -76,7 +77,8 @@ impl DirectoryLocks {
         DirectoryLocks::lock_each(parent.present(), File::try_lock, LOCK_TIMEOUT)
     }
 
-    /// Like `of_change`, but fails instead of waiting.
+    /// Takes the exclusive lock for changing the volume's named forks, and fails at once if another process holds a
+    /// conflicting lock.
     pub fn of_change_at_once(parent: &Azs) -> Result<DirectoryLocks, OpenError> {
         DirectoryLocks::lock_each(parent.present(), File::try_lock, Duration::ZERO)
     }
@@ -159,7 +161,8 @@ pub(crate) fn unused(parent: &Azs, ids: Vec<Uuid>) -> Vec<Uuid> {
     ids.into_iter().enumerate().filter(|(i, _)| is_free(*i)).map(|(_, id)| id).collect()
 }
 
-/// Whether a process writes the fork. Unlike a lock on the parent's AZs, the writer's lock moves along to new disks.
+/// Whether a process has the fork open for writing. This checks the writer's own lock files, which it recreates when a
+/// disk is replaced. Its locks on the parent's AZs are not recreated.
 pub(crate) fn has_writer(parent: &Azs, name: &str) -> bool {
     lock_files::holder(&Azs { paths: ForkTree::of(parent).paths(name), ..parent.clone() }).0.is_some()
 }
@@ -181,7 +184,8 @@ pub(crate) fn make_missing(fork: &Placement) {
     let Some(parent) = parent_of(&own) else { return };
     let (exists, _) = each_az(own.each_ref().map(Some), Path::is_dir);
     let Some(az) = exists.iter().position(|exists| *exists == Some(false)) else { return };
-    // An AZ without the parent's slots may be a mount point whose disk is not mounted.
+    // Create the fork's directory only in an AZ that has a slot of the parent. Any other AZ could be a mount point
+    // whose disk is not mounted.
     let has_slots = Slot::ALL.iter().any(|slot| slot.az() == az && slot_path(&parent, *slot).is_dir());
     if has_slots && exists.iter().filter(|exists| **exists == Some(true)).count() == AZS_NEEDED {
         // Ignore a failure to create the fork's directory in this AZ. The fork then reports the AZ's two slots as
@@ -213,8 +217,8 @@ fn entries(az: &Path) -> io::Result<BTreeSet<String>> {
 
 /// Whether each fork in the AZ `old`, at any level, has its two slots reachable at the same relative path below `new`.
 pub(crate) fn are_moved(old: &Path, new: &Path, az: usize) -> bool {
-    // Ignore errors, so that a failed disk can be replaced. Forks that cannot be listed there have already lost these
-    // copies.
+    // Ignore errors, so that a failed disk can be replaced. If the old disk cannot list a fork, that fork's copies on
+    // it are already lost.
     forks_among(&[entries(old).unwrap_or_default()]).iter().all(|name| {
         let [old, new] = [old, new].map(|above| above.join(FORKS).join(name));
         let is_moved = |slot: Slot| {

@@ -107,7 +107,7 @@ impl<'a> ForkChange<'a> {
         made
     }
 
-    /// Makes the fork's directories and volume, and then has the parent pin its state.
+    /// Creates the fork's directories and volume. Then makes the parent pin the state on which the fork is based.
     fn build_and_pin(self, new: &mut dyn NewFork) -> Result<(), ForkError> {
         self.tree.make(self.name, self.name)?;
         let id = new.build(&self.tree.paths(self.name))?;
@@ -159,8 +159,8 @@ impl<'a> ForkChange<'a> {
         let ForkChange { parent, tree, name } = self;
         let pins = self.pins()?;
         self.check_unused(pins.own)?;
-        // A fork with too few slots left may be removed even if it has forks of its own, because removing those would
-        // require opening it.
+        // Refuse to remove a fork that has forks of its own, unless it has too few slots left to be opened. In that
+        // case the user could not remove its forks first.
         if pins.own.is_some() && tree.has_forks_below(name)? && !tree.is_lost(name)? {
             return Err(ForkError::HasForks(name.into()));
         }
@@ -213,8 +213,8 @@ impl<'a> ForkChange<'a> {
         if tree.has_forks_below(name)? {
             return Err(ForkError::HasForks(name.into()));
         }
-        // Of all checks, do the one for a process that has the fork open last. A user who stops that process and
-        // retries is then not refused for another reason.
+        // Check last of all whether a process has the fork open. A user who stops that process and retries will then
+        // not be refused for another reason.
         self.check_unused(Some(old))?;
         swap.delete_old()?;
         tree.unmark(name)?;
@@ -261,8 +261,8 @@ impl<'a> ForkChange<'a> {
         if pinned.is_none() || pinned != swap.new_identity()? {
             return Ok(swap.delete_new()?);
         }
-        // Check that the old fork has no writer before replacing it, because a process without a key can open it for
-        // repairs.
+        // Check that the old fork has no writer before the reset replaces it. Even now, a process without an encryption
+        // key could have opened it to repair it.
         self.check_unused(None)?;
         Ok(swap.finish()?)
     }

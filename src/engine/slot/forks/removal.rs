@@ -135,7 +135,7 @@ pub(super) fn delete_directories(files: &dyn ForkFiles, directories: &[PathBuf])
 fn delete_moved_slots(files: &dyn ForkFiles, own: &Path, fork: Option<Geometry>) -> Result<(), OpenError> {
     let names = unless_missing(files.names(own)).map_err(io_at(own))?.unwrap_or_default();
     for link in names.iter().filter(|name| name.starts_with("slot-")).map(|name| own.join(name)) {
-        // A link without a target leads to a disk that is lost, or not mounted.
+        // Skip a symbolic link whose target does not exist, because its disk is lost or not mounted.
         let Some(target) = files.link_target(&link) else { continue };
         let is_own = match identity::of_slot(files, &target) {
             Ok(Some(found)) => Some(found) == fork,

@@ -93,8 +93,8 @@ impl ForkSwap<'_> {
             let new = own.with_file_name(self.entry(NEW));
             let make = || files.make_dir(&new, &own).map_err(io_at(&new));
             let mut made = make();
-            // On a full disk, give up the fork's reserves first, and then those of its parent, whose AZ is two levels
-            // up.
+            // On a full disk, make space by emptying the reserves of the fork's slots, and then those of its parent.
+            // The parent's AZ directory is two levels up.
             for az in own.ancestors().step_by(2).take(2) {
                 if matches!(made, Err(OpenError::OutOfSpace(_))) {
                     made = give_up_reserves(files, az);
@@ -173,13 +173,15 @@ impl ForkSwap<'_> {
         }
     }
 
-    /// Gives the new fork the settings and the secrets of the old one. Only for real disks.
+    /// During a reset, copies the settings and the secrets of the old fork to the new one. Works only on real disks,
+    /// not on simulated ones.
     pub fn copy_side_files(self, new: Uuid) -> Result<(), OpenError> {
         let old = self.volume_in(CURRENT)?.map(|old| old.volume);
         let slots = |prefix| SideDirs::of_slots(Slot::ALL.map(|slot| slot_path(&self.all(prefix), slot))).in_turn();
         let file = SettingsFile { volume: None };
         let copies = file.copies(&slots(CURRENT));
-        // Accept a single copy of the settings, because a reset also restores a fork that has lost most of its slots.
+        // Accept even a single copy of the settings, because a reset must also work for a fork that has lost most of
+        // its slots.
         let own = copies.iter().filter_map(SideCopy::good).filter(|record| old.is_none_or(|old| old == record.volume));
         if let Some(record) = own.max_by_key(|record| record.version) {
             file.write(&slots(NEW), SettingsRecord { volume: new, ..record.clone() })?;
@@ -208,8 +210,8 @@ impl ForkSwap<'_> {
         let [new, current, old] = [NEW, CURRENT, OLD].map(|prefix| az.join(FORKS).join(self.entry(prefix)));
         let volume_in = |own: &PathBuf| identity::of_fork(files, std::slice::from_ref(own));
         let has_old = self.tree.has(az, &self.entry(OLD))?;
-        // The fork's directory may already hold the new fork: a writer that could not reach this AZ when it opened the
-        // fork may have recreated the directory later, and committed to it.
+        // The fork's usual directory may already hold the new fork that the reset has built. That happens if a writer
+        // opened the fork while this AZ was unreachable, later recreated the directory, and committed to it.
         let found = volume_in(&current)?;
         let is_rebuilt = found.is_some() && (has_old || found == volume_in(&new)?);
         seeded_bug!(RebuiltReplaced: is_rebuilt = false);

@@ -36,8 +36,8 @@ impl BreakFiles {
         Ok(self.prefixes().map(|prefix| names.iter().filter_map(|name| name.strip_prefix(&prefix)?.parse().ok()).max()))
     }
 
-    /// Records a break in the history, such as a rewind, replacing the last one of its kind. Its number is at least
-    /// `number_min`.
+    /// Records a break in the volume's history, such as a rewind, replacing the last break of that kind. Breaks are
+    /// numbered, and the new one gets at least `number_min`.
     pub fn add(self, dirs: &SideDirs, kind: HistoryBreak, number_min: u64) -> Result<(), SideError> {
         let earlier = with_short_timeout(|| self.read(dirs)).into_iter().flatten().flatten().max();
         let number = earlier.unwrap_or(0).saturating_add(1).max(number_min);

@@ -62,7 +62,8 @@ impl ConditionFile {
         format!("{CONDITION}{}", self.kind.name())
     }
 
-    /// Writes the condition's file in advance, and returns it locked by this process.
+    /// Writes a condition's file before the condition occurs, and returns the file locked. The condition takes effect
+    /// when this process loses the lock.
     #[cfg(feature = "backup")]
     fn arm(self, dir: &dyn SideDir, cause: &str) -> io::Result<File> {
         let dir = DiskDir::open(dir.path())?;
@@ -195,8 +196,8 @@ pub(crate) fn clear(azs: &Azs) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// A condition that is written in advance, and takes effect when this value is dropped or its process dies. It does not
-/// if another process has meanwhile prepared the same kind of condition.
+/// A condition whose files are written before it occurs. It takes effect when this value is dropped or this process
+/// dies, unless another process has meanwhile prepared the same kind of condition.
 #[cfg(feature = "backup")]
 pub(crate) struct Armed {
     kind: ConditionKind,

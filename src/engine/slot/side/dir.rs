@@ -25,7 +25,7 @@ pub(crate) struct SideContents {
 pub(crate) enum SideAccess {
     /// The file gets these permission bits.
     Mode(u32),
-    /// Only the owner has access.
+    /// Only the side file's owner has access to it.
     Private,
 }
 
@@ -35,8 +35,8 @@ pub(crate) enum SideWriteMode {
     New,
     /// Overwrites the file, so a crash may leave a mix of old and new bytes.
     InPlace,
-    /// Like `InPlace`, but the file is flushed only when it is first written, and a delayed write by a replaced writer
-    /// cannot reach it.
+    /// Overwrites the file as `InPlace` does, but flushes it only when it is first written. Also makes sure that a
+    /// replaced writer's delayed write cannot overwrite the new contents.
     Unflushed,
 }
 
@@ -118,8 +118,8 @@ impl DiskDir {
     /// locked puts a new file in its place, so the old writer's delayed write goes to a deleted file.
     fn overwrite_or_replace(&self, name: &str, bytes: &[u8], access: SideAccess) -> io::Result<()> {
         let (file, _) = self.open_to_write(name, access, SideWriteMode::Unflushed)?;
-        // On a file system without locks, only the check for a newer writer keeps a replaced writer from overwriting
-        // the file.
+        // Lock the file to detect a replaced writer that is about to overwrite it. If the file system has no locks, the
+        // only protection is that each writer first checks whether it has been replaced.
         let is_shared = os::lock::share(&file).is_ok() && matches!(os::lock::is_only_sharer(&file), Ok(false));
         self.check_no_successor()?;
         if !is_shared {
@@ -185,7 +185,8 @@ impl DiskDir {
             created => File::from(created?),
         };
         let made = file.metadata()?;
-        // The umask of this process must not shut out the volume's readers. Some file systems have no modes.
+        // Add any permission bits that this process's umask has removed, so that the volume's readers can read the
+        // file. Ignore a file system that has no permission bits.
         if made.mode() & bits != bits {
             match rustix::fs::fchmod(&file, os::mode(made.mode() & 0o777 | bits)) {
                 Err(Errno::PERM | Errno::OPNOTSUPP) => (),

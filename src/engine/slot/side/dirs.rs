@@ -1,5 +1,5 @@
-//! The directories that hold the copies of a side file. A call runs in all of them in parallel, so a hung disk costs
-//! only its own answer.
+//! The directories that hold the copies of a side file. Each read or write runs in all directories in parallel, so a
+//! hung disk does not hold up the others.
 
 use super::dir::{DiskDir, SideDir};
 use super::successor::SuccessorCheck;
@@ -26,7 +26,7 @@ impl From<SideError> for OpenError {
 
 #[derive(Clone)]
 enum SideLocation {
-    /// The path of a directory that is opened anew for each call.
+    /// The path of a directory with side files. The directory is opened again for each operation.
     Path(PathBuf),
     Open(Arc<dyn SideDir>),
 }
@@ -34,7 +34,7 @@ enum SideLocation {
 /// How a call on side files waits for the directories to answer.
 #[derive(Clone, Copy)]
 enum Waiting {
-    /// Uses the same timeout as the calls of an open.
+    /// Waits for each directory as long as an open of the volume waits for a disk.
     Usual,
     /// Uses a long timeout, for changes that a user makes while the disks may be busy.
     Long,

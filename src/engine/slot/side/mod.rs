@@ -32,10 +32,10 @@ use std::io;
 /// The copy of a side file in one directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum SideCopy<T> {
-    /// The directory is missing, or does not answer.
+    /// The directory that should hold the side file is missing, or does not answer.
     Away,
     Absent,
-    /// The file cannot be read, or decoded.
+    /// The side file cannot be read, or cannot be decoded.
     Damaged,
     Good(T),
 }
@@ -106,7 +106,8 @@ pub(crate) trait SideFile: Clone + Send + Sync + 'static {
         dirs.change(move |dir| file.store(&**dir, &value)).map(drop)
     }
 
-    /// Reads the value in effect from the directories of `from`, and writes it to those of `to` that lack it.
+    /// Reads the side file's current value from the directories in `from`, and writes it to the directories in `to`
+    /// that lack it.
     fn fill(&self, from: &SideDirs, to: &SideDirs) -> Result<(), SideError> {
         let Some(value) = self.read(from) else { return Ok(()) };
         let file = self.clone();

@@ -40,8 +40,8 @@ pub(crate) fn fill(
     let conditions = with_short_timeout(|| condition_files::fill(&from, &to, mode));
     let lacks = |newest| own.iter().any(|slot| settings.is_lacking(&copies[slot.index()], &newest));
     if settings.choose(&copies).is_some_and(lacks) {
-        // Write the settings after the TLS keys. After a crash in between, the settings are then still missing, which
-        // causes the keys to be copied again.
+        // Copy the TLS keys before the settings. If a crash comes in between, the missing settings cause the next
+        // attempt to copy both.
         let keys = SecretFile(TLS_KEYS).fill(&from, &to);
         settings.fill_slots(&slots, own)?;
         keys?;

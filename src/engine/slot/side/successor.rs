@@ -49,8 +49,9 @@ impl SuccessorCheck {
                 }
             }
         }
-        // If a newer writer has dropped this writer's epoch from its history, its slot looks like one that has diverged
-        // (I64). So a higher claim on one slot is ignored only if this writer still owns the AZ's other slot.
+        // A slot that a newer writer has claimed looks diverged if that writer has dropped our epoch from its history
+        // (I64). So ignore a diverged slot's higher claim only if the AZ's other slot still has our own claim as its
+        // highest.
         if has_successor || has_higher_claim && !has_own_claim {
             return Err(io::Error::other("another writer has taken over the volume"));
         }
