@@ -27,7 +27,7 @@ pub enum AnyWriter<'a, E> {
     },
 }
 
-/// Calls a method that both kinds of writer have.
+/// Calls a method on the volume's writer, whether that writer is in this process or in another one.
 macro_rules! on_either {
     ($self:ident.$method:ident($($argument:expr),*)) => {
         match $self {

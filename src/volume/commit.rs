@@ -111,8 +111,9 @@ impl Commit {
         }
     }
 
-    /// Stores this commit, which is one MTR of background work, in `in_flight`. If the work runs at full speed, also
-    /// starts writing the MTR and waits for the previous one. Otherwise the MTR is written with the next commit.
+    /// Paces background work, of which this commit is the latest MTR, and stores the commit in `in_flight`. If `pace`
+    /// is full speed, this starts writing the MTR and waits for the previous one. Otherwise the MTR is written with the
+    /// next commit.
     pub(crate) fn follow(self, in_flight: &mut Option<Commit>, pace: Pace) -> Result<(), WriteError> {
         if pace != Pace::FullSpeed {
             *in_flight = Some(self);

@@ -32,7 +32,7 @@ const CHECK_WAIT_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Relative {
-    /// How this volume is related to the one whose parents and forks were listed.
+    /// How this volume is related to the volume for which the family was listed.
     pub relation: Relation,
     /// The volume's directories.
     pub placement: Placement,
@@ -96,7 +96,8 @@ impl FamilyAccess {
             return Ok(volume);
         }
         match open_without_parent(at, &self.options.clone().keys(self.user_keys.clone())) {
-            // Ignore a fork that has other user keys here, because the condition `fork_keys_differ` reports it.
+            // Ignore the error if the given user keys do not open this fork, because the condition `fork_keys_differ`
+            // reports that.
             Err(OpenError::Key(KeyError::Wrong { .. })) => Ok(volume),
             unlocked => unlocked,
         }
@@ -129,8 +130,9 @@ impl Volume {
         walk(at.into(), &access, None)
     }
 
-    /// Fails if `at` is a fork whose open would wait for a process that is changing the forks of one of its parents. With
-    /// `waits`, that process gets as much time as in a health check.
+    /// Fails if `at` is a fork and opening it would block, because another process is creating, resetting or removing a
+    /// fork of one of its ancestors. If `waits` is set, this first waits for that process as long as a health check
+    /// would.
     #[doc(hidden)]
     pub fn check_parents_unlocked(at: &Placement, waits: bool) -> Result<(), OpenError> {
         let timeout = if waits { CHECK_WAIT_MAX } else { Duration::ZERO };
@@ -322,7 +324,8 @@ impl Relative {
         let unreadable = |e: &OpenError| Condition::new(ConditionKind::VolumeUnreadable, e);
         let own = match &self.relation {
             Relation::Itself => Ok(Vec::new()),
-            // Open a parent without a key, because its settings and its other forks do not matter here.
+            // Open a parent without a key, because the parent's settings and its other forks do not affect the health
+            // of the volume being checked.
             Relation::Parent(_) => open_without_parent(&self.placement, &access.options)
                 .map(|inner| Reader { inner }.health_of_log().conditions),
             _ => access.open(&self.placement).map(|inner| Reader { inner }.own_health().conditions),

@@ -1,4 +1,4 @@
-//! The durable states of a volume, one after the other, for a thread that follows them.
+//! Lets a thread follow a volume by receiving its durable states one after the other.
 
 use crate::base::lsn::Lsn;
 use crate::engine::member::Membership;
@@ -47,7 +47,7 @@ impl Feed {
         }
     }
 
-    /// The age at which a view is revoked.
+    /// How long a view may stay open before it is revoked.
     pub fn view_time(&self) -> Duration {
         match self {
             Feed::Writer(writer) => writer.options.view_time,

@@ -116,7 +116,7 @@ impl Volume {
     pub fn snapshot(&self, name: &str) -> Result<Snapshot, HistoryError> {
         let writer = &self.handle.writer;
         self.handle.commit_queued()?;
-        // The checkpoint contains everything that was appended before it.
+        // A snapshot is taken by a checkpoint, so it contains everything that was appended before this call.
         let taken = writer.checkpoint_with(RetentionChange::Snapshot(name.into()), writer.history_deadline());
         writer.record(Action::Snapshot, name, taken.as_ref().err().map(ToString::to_string));
         taken?;

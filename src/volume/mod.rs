@@ -230,8 +230,8 @@ impl Volume {
         let lsn_min = writer.appended();
         seeded_bug!(NewestStateStale: lsn_min = writer.log_buffer.vdl());
         let view = || {
-            // An idle writer makes no fence checks, so make one here. The cached view expires regularly, so this
-            // periodically detects a writer that has taken over.
+            // An idle writer makes no fence checks, so make one whenever the cached view must be replaced. That view
+            // expires regularly, so a handle that only reads still notices when another writer has taken over.
             if writer.views.shared(SharedViewState::Newest).is_none()
                 && writer.reads.is_here()
                 && self.may_be_replaced()
@@ -365,7 +365,8 @@ impl Volume {
             return if writer.tickets.vdl() >= commit.lsn { Ok(true) } else { Err(ReadError::NotKnownYet(commit.lsn)) };
         }
         if commit.epoch > writer.epoch {
-            // The commit of a writer that took over from this handle, which cannot know its outcome.
+            // The commit comes from a later writer, which has taken over from this handle. This handle cannot know the
+            // commit's outcome.
             return Err(ReadError::NotKnownYet(commit.lsn));
         }
         let history = writer.reads.pages.reader.history();

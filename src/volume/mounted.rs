@@ -20,7 +20,8 @@ impl super::Volume {
         false
     }
 
-    /// Makes bytes that were set aside available to all appends again.
+    /// Gives back `bytes` of the log space that `set_aside` has reserved for a mount's queued writes, so that any MTR
+    /// can use it.
     pub(crate) fn release_set_aside(&self, bytes: u64) {
         if self.is_here() {
             self.handle.writer.log_buffer.release_set_aside(bytes);
@@ -30,7 +31,8 @@ impl super::Volume {
     /// Whether a mount may queue writes. False while a backup holds back commits, during a handover, once a close has
     /// begun, and once the volume accepts no more writes.
     pub(crate) fn may_queue(&self) -> bool {
-        // Read the counter `leaving` first, because a handover stops the volume before it decrements that counter.
+        // Check for a handover in progress (`leaving`) before checking that the volume accepts writes, because a
+        // handover stops the volume before it decrements that counter.
         let stays = self.handle.leaving.load(Ordering::SeqCst) == 0;
         stays && self.takes_writes() && !self.handle.writer.backup.holds_commits()
     }

@@ -45,8 +45,9 @@ pub struct Mtr {
 }
 
 impl super::Volume {
-    /// Registers `step`, which `compact` and `close` call until it returns false. Each call commits an MTR that frees
-    /// unused pages. The first argument of `step` is where the log ended before the first call.
+    /// Registers the callback `step`, which commits one MTR that frees unused pages. `compact` and `close` call it
+    /// until it returns false. Its first argument is the address at which the log ended before the first of these
+    /// calls.
     pub(crate) fn free_unused_with(&self, step: impl Fn(Lsn, FreeingFor) -> bool + Send + Sync + 'static) {
         self.handle.writer.cleaner.set_free_step(Some(Arc::new(step)));
     }
@@ -70,7 +71,7 @@ impl super::Volume {
         held + bytes <= limit && with_space >= WRITE_QUORUM.min(live.len())
     }
 
-    /// Sizes the slots' reserve for a store whose keys would take `bytes` of log to remove.
+    /// Makes the slots' reserve large enough for a store to remove all its keys, which would take `bytes` of log.
     pub(crate) fn reserve_for_removals(&self, bytes: u64) {
         let w = &self.handle.writer;
         w.replicator().space().reserve_for_removals(bytes, w.clock.now());
@@ -307,8 +308,8 @@ impl Mtr {
         self
     }
 
-    /// Begins a new, empty MTR. It may use the same reserved space as this one, and it fails if the volume has been
-    /// rewound since this one began.
+    /// Begins a new, empty MTR, which may use the same reserved space as this one. Committing the new MTR fails if the
+    /// volume has been rewound since this one began.
     pub(crate) fn again(&self) -> Mtr {
         let MtrContent { timeline, uses_set_aside, reserve, .. } = self.content;
         let content = MtrContent { timeline, uses_set_aside, reserve, ..MtrContent::default() };
@@ -335,8 +336,9 @@ impl Mtr {
         self.content.reserve
     }
 
-    /// Overwrites a page without reading it: the whole page, or the next part of a redo log. The MTR must make no other
-    /// change to the page. `is_last` means that the redo log has moved on to its next page.
+    /// Overwrites a page without reading it. `bytes` is either the whole page, or the next bytes that a database
+    /// appends to its redo log. The MTR must make no other change to the page. `is_last` means that the database's redo
+    /// log has moved on to its next page.
     pub(crate) fn overwrite(&mut self, page: PageId, offset: usize, bytes: Vec<u8>, is_last: bool) {
         self.content.unread.insert(page, is_last);
         if bytes.len() == self.writer.geometry.page_size as usize {
@@ -346,7 +348,8 @@ impl Mtr {
         }
     }
 
-    /// Keeps the writer from combining the deltas of this MTR's pages unless it must: see [`MtrContent::never_folds`].
+    /// Tells the writer to shorten the chains of deltas of this MTR's pages only when it must: see
+    /// [`MtrContent::never_folds`].
     pub(crate) fn never_folds(&mut self) {
         self.content.never_folds = true;
     }
@@ -356,7 +359,8 @@ impl Mtr {
         self.content.hands_over_images = true;
     }
 
-    /// Lets this MTR use the space that was set aside: see [`MtrContent::uses_set_aside`].
+    /// Lets this MTR use the log space that was set aside for a mount's queued writes: see
+    /// [`MtrContent::uses_set_aside`].
     #[cfg(any(feature = "mount", feature = "sqlite"))]
     pub(crate) fn uses_set_aside(&mut self) {
         self.content.uses_set_aside = true;
@@ -473,7 +477,8 @@ impl Mtr {
 
 impl Drop for Mtr {
     fn drop(&mut self) {
-        // Return the allocated page ids. After a rewind they may be in use again, so the allocator then ignores them.
+        // Give the page IDs that this MTR has allocated back to the allocator. The allocator ignores them if the volume
+        // was rewound meanwhile, because they may then be in use again.
         if !self.allocated.is_empty() && self.writer.reads.is_here() {
             let ids = std::mem::take(&mut self.allocated).into_keys();
             self.writer.appender.give_back(ids, self.content.timeline);

@@ -66,8 +66,8 @@ impl Volume {
             {
                 crate::engine::shipping::commit_mode::set(&volume, backup)?;
             }
-            // Ignore a failed close: the new volume has no commits to lose, and a failover candidate may have taken it
-            // over already. The join reports any damage.
+            // Ignore a failure to close the volume that was just created: it has no commits to lose, and a failover
+            // candidate may have taken it over already. This process joins the volume next, and finds any damage then.
             drop(volume.close(options.stall_max));
             Ok(None)
         };

@@ -55,7 +55,8 @@ impl Reader {
         self.inner.unsettled()
     }
 
-    /// From now on [`view`](Reader::view), past states and snapshots reach up to [`visible`](Reader::visible).
+    /// Makes this reader include the unsettled commits: from now on [`view`](Reader::view), past states and snapshots
+    /// reach up to [`visible`](Reader::visible).
     pub fn show_visible(&mut self) {
         self.inner.show_visible();
     }
@@ -93,7 +94,8 @@ impl Reader {
     #[doc(hidden)]
     pub fn record_finding(&self, kind: ConditionKind, cause: Option<String>) -> Result<(), OpenError> {
         self.inner.record_finding(kind, cause)?;
-        // Ask a running writer for its conditions, because that makes it read the newly recorded one.
+        // Request the health of a running writer, because that makes the writer read the condition that was just
+        // recorded.
         self.own_health();
         Ok(())
     }
@@ -171,7 +173,8 @@ impl Reader {
         health
     }
 
-    /// Like `own_health`, but without the conditions of settings and of forks without files.
+    /// Like `own_health`, but omits the conditions that concern the volume's settings, and those that concern forks
+    /// whose files are missing.
     pub(super) fn health_of_log(&self) -> Health {
         let mut health = self.inner.health();
         #[cfg(feature = "backup")]

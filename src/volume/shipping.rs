@@ -42,8 +42,8 @@ impl Volume {
         }
     }
 
-    /// While `keeps_role` is set, the condition `server_down` does not make a primary offer its role to a standby. Set
-    /// it when another site could not serve any sooner.
+    /// While `keeps_role` is set, a primary does not offer its role to a standby just because its database server is
+    /// down (the condition `server_down`). Set it when no other site could start a server any sooner.
     #[doc(hidden)]
     #[cfg(feature = "backup")]
     pub fn keep_role_while_server_is_down(&self, keeps_role: bool) {
@@ -87,8 +87,8 @@ impl Volume {
         self.handle
     }
 
-    /// Appends an empty record and waits until it is in the bucket. This detects, before any commit, whether a clone of
-    /// this volume was promoted too.
+    /// Appends an empty record and waits until it is in the bucket. If a copy of this volume on another machine was
+    /// promoted too, this detects the conflict before any commit is made.
     #[cfg(feature = "backup")]
     pub(crate) fn prove_ownership(&self) -> Result<(), crate::engine::shipping::error::BackupError> {
         let w = &self.handle.writer;
@@ -105,8 +105,8 @@ impl Reader {
     }
 }
 
-/// Applies to a volume that is about to get its first backup and in which `is_empty` finds no data. Fails if the bucket
-/// may already hold a backup, just as creating a volume does.
+/// Keeps an empty volume from starting its first backup in a bucket that may already hold one, as the creation of a
+/// volume does too. `is_empty` decides whether the volume is empty.
 pub(crate) fn check_first_backup(
     at: &Placement,
     options: &Options,
@@ -120,11 +120,12 @@ pub(crate) fn check_first_backup(
     let open = || Volume::open_read_only(at.clone(), &quiet);
     let reader = match open() {
         Ok(reader) => reader,
-        // Creating a volume checks the bucket by itself. If the bucket has no backup, there is nothing to protect.
+        // There is nothing to check if the volume does not exist yet, because its creation checks the bucket, or if the
+        // bucket holds no backup that could be harmed.
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(()),
         Err(_) if existing_backup::check_none(Some(backup), None).is_ok() => return Ok(()),
-        // Open the volume again: another process may have been creating it, and may have started this backup in the
-        // meantime.
+        // The bucket may hold a backup, so try once more to open the volume. Another process may just have created the
+        // volume, and started that very backup.
         Err(_) => open()?,
     };
     let is_standby = reader.own_health().upstream.is_some();
@@ -185,7 +186,8 @@ pub(super) fn begin(volume: &OpenVolume) {
     } else if let Some(backup) = w.options.backup.clone() {
         return own_writer::start(volume, backup);
     }
-    // Without a control socket, the writer would never learn of the backup's progress.
+    // Track a backup that another process runs only if this writer has a control socket. Without one, the writer would
+    // never learn of that backup's progress.
     if let Some(note) = azs.backup.note.as_deref().cloned()
         && w.options.door
     {

@@ -117,7 +117,8 @@ pub fn fill(reader: &Reader) -> Result<(), OpenError> {
 pub(super) fn fill_live_slots(volume: &OpenVolume) {
     let Some(azs) = volume.azs() else { return };
     let live = volume.writer.replicator().quorum().live();
-    // After a failure, a condition reports the missing settings, and a scrub or the next open tries again.
+    // Ignore a failure to copy the side files: a condition reports the missing settings, and a scrub or the next open
+    // tries again.
     drop(new_disks::fill(&azs.slots(), live, live, volume.writer.geometry.volume, azs.file_mode));
     volume.copy_fork_list_if_needed();
 }
@@ -136,8 +137,8 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(
     let mut forks = forks.unwrap_or_default();
     let file = SettingsFile { volume: Some(health.volume) };
     let own = own_slots(health);
-    // Reading the slots' directories in this thread is safe from hung disks, because the thread has just read their
-    // sizes.
+    // Reading the slots' directories directly is safe from hung disks, because this same thread has just succeeded in
+    // reading their sizes.
     let copies = file.copies(&SideDirs::of_slots(azs.slots()).only_slots(own).in_turn());
     let mut facts = SideFacts::default();
     match file.newest(&copies) {
@@ -152,7 +153,8 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(
                 facts.served_for = since.map(|since| age(micros_of(since)).min(age(newest.version)));
             }
         }
-        // Another condition reports unavailable slots.
+        // Do not report the settings as lost if slots are merely unavailable, because another condition reports those
+        // slots.
         Ok(None) | Err(SettingsError::Away) => (),
         Err(e) => facts.settings_lost = Some(e.to_string()),
     }

@@ -60,8 +60,9 @@ pub(super) fn add_to(health: &mut Health) {
     let azs: Vec<&Path> = (0..health.azs.len()).filter(has_slot).map(|az| &*health.azs[az].path).collect();
     let mut own = std::mem::take(&mut health.conditions);
     let mut answer = ask(holder, &azs);
-    // After a failed promotion a standby holds the locks of a new epoch, so ask it again under that epoch. Only the
-    // standby's process knows about the condition `no_primary`.
+    // If the standby has not answered, ask it again under the newest epoch, because after a failed promotion it holds
+    // that epoch's locks. Its answer matters, because only the standby's process knows about the condition
+    // `no_primary`.
     if is_standby && matches!(answer, Ok(None)) {
         answer = match azs.iter().filter_map(|az| Some(lock_files::highest_in(az)?.0)).max() {
             Some(epoch) => ask(Holder { epoch, ..holder }, &azs),
@@ -73,8 +74,8 @@ pub(super) fn add_to(health: &mut Health) {
     }
     let told = match answer {
         Ok(Some(mut status)) => {
-            // Trust the files on disk, not the writer, on whether a switchover has finished, because the writer may not
-            // have noticed.
+            // If the volume's files show that it is fenced or that a switchover is unfinished, ignore what the writer
+            // says about either, because the writer's knowledge may be outdated.
             let is_fence =
                 |c: &Condition| matches!(c.kind(), Some(ConditionKind::VolumeFenced | ConditionKind::SwitchUnfinished));
             if own.iter().any(is_fence) {

@@ -111,7 +111,7 @@ impl View {
         diff::changed_pages(&self.state, &other.state)
     }
 
-    /// A view of a state that was pinned.
+    /// A view of `state`, whose log is already pinned.
     pub(crate) fn new(state: ReadPoint) -> View {
         View { state, origin: None }
     }

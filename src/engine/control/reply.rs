@@ -10,7 +10,7 @@ use crate::health::members::MemberInfo;
 use crate::health::{Away, ColdHealth, Health, SlotHealth};
 use std::time::{Duration, SystemTime};
 
-/// A value that the writer returns.
+/// A value that the writer sends in reply to a request on its control socket.
 pub(crate) trait Reply: Sized {
     fn encode(&self) -> String;
 
@@ -161,7 +161,8 @@ impl Reply for ColdProgress {
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct UpkeepProgress {
     pub is_done: bool,
-    /// The elements of `repair`, `disks` and `space` are in the order that [`UpkeepProgress::of`] gives them.
+    /// The arrays `repair`, `disks` and `space` hold the writer's statistics, in the order in which
+    /// [`UpkeepProgress::of`] stores them.
     repair: [u64; 9],
     disks: [u64; 3],
     space: [u64; 7],

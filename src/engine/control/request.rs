@@ -59,7 +59,8 @@ pub(crate) enum Request {
     /// Changes the keys. `message` is the new keyring, encrypted with the current one.
     Rekey {
         message: Vec<u8>,
-        /// The sender also applies the key change to all forks. Release 0.3.0 neither sends nor accepts such a request.
+        /// Whether the process that sends this request also applies the key change to all forks. Release 0.3.0 neither
+        /// sends nor accepts a request with this flag.
         walks_family: bool,
     },
     /// Re-encrypts old log. Reply: a `bool` for whether it has finished.
@@ -115,7 +116,7 @@ pub(crate) enum Request {
         lease: Option<Duration>,
         keep: Option<Duration>,
     },
-    /// Switches synchronous commit off without reaching the bucket.
+    /// Switches synchronous commit off by force, without contacting the bucket.
     ForceAsynchronous,
     /// Makes an empty commit. Reply: a `bool` for whether it was acknowledged in time.
     Confirm {
@@ -125,7 +126,7 @@ pub(crate) enum Request {
     StopFollowing,
 }
 
-/// A past state, as another process can name it.
+/// Identifies a past state in a request to another process.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum StateName {
     Lsn(Lsn),

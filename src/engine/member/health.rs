@@ -8,7 +8,8 @@ use crate::health::members::{MemberHealth, Via};
 use crate::health::panics;
 
 impl Membership {
-    /// The member's own conditions.
+    /// The conditions of the member itself, as opposed to those of the volume: that it is stuck, or that a thread has
+    /// panicked.
     pub(super) fn conditions(&self) -> Vec<Condition> {
         let members_stuck = self.stuck().map(|stuck| (std::process::id(), stuck)).into_iter().collect();
         let found = Facts { members_stuck, ..Facts::default() }.conditions(std::time::SystemTime::now());

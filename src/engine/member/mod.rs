@@ -49,7 +49,8 @@ use std::time::{Duration, Instant};
 const APPLY_TIMEOUT: Duration = Duration::from_millis(100);
 /// Within this time after a commit, the log usually gets a later record that proves the commit durable.
 const PROOF_MAX: Duration = Duration::from_millis(500);
-/// The number of attempts to read the volume when joining. A writer that opens or frees log can make one fail.
+/// How many times a joining member tries to read the volume. A try can fail while a writer is opening the volume or
+/// freeing log.
 const TRIES: usize = 4;
 
 pub(crate) struct Membership {
@@ -67,8 +68,8 @@ pub(crate) struct Membership {
     alarm: Arc<Alarm>,
     /// True while `status` has a failure. The log cannot be followed until the superblocks are read again.
     is_failing: AtomicBool,
-    /// True if the last writer that was found gives the first block of a SQLite file a new version in every commit.
-    /// Writers of old releases do not.
+    /// True if the most recently found writer rewrites the first block of a SQLite file in every SQLite commit. Writers
+    /// of old releases do not.
     pub writer_marks: AtomicBool,
     /// Signals changes of the role, and those changes of the state that the shared log tail's futex does not signal.
     progress: Progress,
@@ -126,7 +127,8 @@ impl Membership {
         root: &KeyStore,
     ) -> Result<Arc<Membership>, OpenError> {
         match Membership::join_as(at.clone(), options, PromotionSteps::PLAIN, false, None) {
-            // Retry with the root's keys: after another process's key change, a writer has only the new data key.
+            // Retry with the root volume's data keys. If another process has changed the keys, the root's writer has
+            // received the new data key, but not the new user keys.
             Err(OpenError::Key(_)) => Membership::join_as(at, options, PromotionSteps::PLAIN, false, Some(root)),
             joined => joined,
         }
@@ -238,7 +240,7 @@ impl Membership {
         self.progress.moved();
     }
 
-    /// If following the log has failed, records the error and wakes the member's thread to retry. Returns true if
+    /// If `result` is an error in following the log, records it and wakes the member's thread to retry. Returns true if
     /// `result` is `Ok`.
     fn note(&self, result: Result<(), FollowError>) -> bool {
         let Err(e) = result else { return true };
@@ -307,8 +309,8 @@ impl Membership {
         let seen = self.follower.seen();
         let known = self.follower.history().last();
         let recovered = recover(&*self.workers).map_err(|e| match e {
-            // The volume was not marked as unfinished when the member joined, so a standby must have marked it since,
-            // not a clone.
+            // Both an incomplete clone and a standby that is catching up mark a volume as unfinished. This volume had
+            // no such mark when the member joined, so the mark must be a standby's.
             OpenError::UnfinishedClone(_) => OpenError::of_kind(
                 ErrorKind::Retry,
                 "the volume cannot be read until its standby has fetched the bucket's newest state",

@@ -14,7 +14,8 @@ pub(super) struct Silence {
     usual: Duration,
     /// The longer timeout that applies after a failover from a writer that stopped answering.
     doubled: Duration,
-    /// The time at which the timeout reverts from `doubled` to `usual`.
+    /// The time at which the timeout for the writer's answers goes back from its doubled value (`doubled`) to its
+    /// normal one (`usual`).
     doubled_until: Duration,
     pub next_turn: Duration,
     unanswered: u32,

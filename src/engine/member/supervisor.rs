@@ -68,10 +68,12 @@ pub(super) struct Supervisor {
     vdl: Lsn,
     /// The writers up to this epoch are ignored, because they are dead or timed out. They may still hold their locks.
     gone: u64,
-    /// The highest claim and the writer's epoch at the last check. `refreshed` has both as of the last superblock read.
+    /// The highest claim and the writer's epoch when the member last checked the directories. `refreshed` has the same
+    /// two values from when the member last read the superblocks.
     found: (u64, Option<u64>),
     refreshed: Option<(u64, Option<u64>)>,
-    /// The last time that `found` changed or the writer showed a sign of life.
+    /// The last time that the highest claim or the writer's epoch (`found`) changed, or the writer showed a sign of
+    /// life.
     found_at: Duration,
     /// The LSN that the member had reached when it last failed to get the writer's shared log tail.
     seen: Lsn,
@@ -194,7 +196,8 @@ impl Supervisor {
         }
         self.gone = w.epoch;
         self.lose_writer(m);
-        // As the former writer, let all other failover candidates try first.
+        // This member has just stopped being the writer, so it lets all other failover candidates try to take over
+        // first.
         self.attempt = m.options.tier.map(|_| attempt_of(m, TIER_MAX + 1));
         Duration::ZERO
     }
@@ -209,7 +212,8 @@ impl Supervisor {
             is_claimed = self.directories.check(m).0 > link.epoch;
             self.check.at = m.now() + self.idle_interval();
         }
-        // A member that has stopped being stuck reconnects to get the shared log tail.
+        // A member that was stuck and has recovered also drops its connection, so that it reconnects and gets the
+        // shared log tail.
         if link.is_writer_gone() || is_claimed || !is_connected || !link.is_attached() && !m.is_failing() {
             if link.is_writer_gone() {
                 self.gone = link.epoch;

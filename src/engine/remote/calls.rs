@@ -10,10 +10,10 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::time::Duration;
 
-/// A failed call is not retried once its tries and pauses add up to this time.
+/// A failed request to the bucket is not retried once its tries and the pauses between them add up to this time.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(10);
-/// One try of a call counts toward `RETRY_TIME_MAX` with at most this time, so that a call that times out gets three
-/// tries.
+/// One try of a request to the bucket uses up at most this much of the time allowed for retries (`RETRY_TIME_MAX`), so
+/// that a request that times out still gets three tries.
 const TRY_MAX: Duration = Duration::from_secs(4);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(2));
 /// The number of names that every object store can list or remove in one call.
@@ -76,7 +76,8 @@ impl Calls {
             if store.create(name, bytes)? {
                 return Ok(true);
             }
-            // S3 also answers "exists" during another upload of the same name, which may still fail.
+            // Read the existing object to confirm it. S3 also answers that a name exists while another upload under
+            // that name is in progress, and that upload may still fail.
             match store.read(name, 0..bytes.len() as u64 + 1)? {
                 Some(existing) => Ok(existing == bytes),
                 None => Err(io::Error::other("it exists but cannot be read")),
@@ -156,7 +157,7 @@ impl Calls {
     }
 }
 
-/// The failed tries of one call.
+/// The retry state of one request to the bucket: the time spent on failed tries, and the backoff.
 struct Tries {
     spent: Duration,
     backoff: Backoff,

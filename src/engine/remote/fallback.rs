@@ -14,7 +14,8 @@ use crate::health::Upstream;
 use std::sync::{Arc, OnceLock};
 use uuid::Uuid;
 
-/// The indexes of `BucketFallback::logs`.
+/// The positions in `BucketFallback::logs` of the bucket from which the volume is restored, and of the volume's own
+/// backup.
 const UPSTREAM: usize = 0;
 const BACKUP: usize = 1;
 
@@ -56,7 +57,7 @@ impl BucketFallback {
     /// volume's log.
     pub fn moved_to(&self, upstream: &Upstream) -> Option<String> {
         let url = self.given.lock().as_ref()?.own_url();
-        // An error is ignored here, and reported when the bucket is needed.
+        // Ignore an error in opening the bucket's log. It is reported when a read needs that bucket.
         (!url.is_empty() && url != upstream.url && matches!(self.log(UPSTREAM, Lsn::NONE), Ok(Some(_)))).then_some(url)
     }
 

@@ -20,7 +20,8 @@ pub enum ForkState {
     LeftOut,
     /// The fork's first upload may not have finished.
     Pending,
-    /// The fork's backup has reached a complete state. If the bucket has none now, it is damaged.
+    /// The fork's backup has had a restorable state. If the bucket now has no such state of the fork, the backup is
+    /// damaged.
     Stored,
     /// The fork was removed this many seconds after the backup began. Past states of its parent still include it.
     Removed(u64),
@@ -47,8 +48,8 @@ impl ListedFork {
     }
 }
 
-/// Updates the list of forks `list` for a volume that retains states for the forks in `held`. `age` and `keep` are the
-/// backup's age and retention period, in seconds.
+/// Updates `list`, a lineage's list of forks, to match the forks in `held`, for which the volume retains states. `age`
+/// is the time since the backup began, and `keep` is its retention period, both in seconds.
 #[cfg(feature = "backup")]
 pub fn updated(
     list: &[ListedFork],

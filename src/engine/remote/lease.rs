@@ -15,8 +15,8 @@ pub use series::RENEWALS;
 
 /// The prefix of the objects that [`test_races`] creates.
 const RACES: &str = "race/";
-/// The number of attempts to store a renewal, each under the next free number. A replaced primary may still take one of
-/// these numbers.
+/// How many times a primary tries to store a lease renewal, each time under the next free number. A try can fail
+/// because a replaced primary is still storing renewals.
 const TRIES: usize = 4;
 
 /// A lease renewal: an object in the bucket that shows that the owner of a term is alive. An *offer* is a renewal by

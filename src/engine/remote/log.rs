@@ -356,7 +356,8 @@ impl RemoteLog {
         }
     }
 
-    /// The range of log of the term that contains the named log object. `None` if that object is not part of this log.
+    /// The range of the bucket's log that was shipped in the same term as the log object `name`. `None` if that object
+    /// is not part of this log.
     fn span_of(&self, name: LogObjectName) -> Option<&Span> {
         let span = &self.spans[self.spans.binary_search_by_key(&name.term, |span| span.term).ok()?];
         (span.from..span.to).contains(&name.from).then_some(span)
@@ -420,7 +421,8 @@ impl RemoteLog {
         Ok(header)
     }
 
-    /// Fails if the log object ends at or below `at`, which means that the next log object is missing.
+    /// Checks that the log object found for the address `at` really reaches that address. If it ends at or below `at`,
+    /// the next log object is reported as lost.
     fn check_reaches(&self, header: &LogObjectHeader, at: Lsn) -> RemoteResult<()> {
         let next = LogObjectName { from: header.position.end, ..header.name };
         if at < next.from { Ok(()) } else { Err(self.calls.lost(&next.to_string())) }
@@ -445,7 +447,7 @@ impl RemoteLog {
         let mut listed = self.locate(at, until)?;
         let mut found = vec![(at, listed.len)];
         while found.len() < limit && listed.until < until {
-            // An error is ignored here, and reported when that log object is needed.
+            // Stop at a log object that cannot be listed. The error is reported when a caller needs that object.
             let Ok(next) = self.locate(listed.until, until) else { break };
             found.push((listed.until, next.len));
             listed = next;
@@ -496,12 +498,13 @@ impl RemoteLog {
             if next >= until.min(self.end()) || bytes >= READ_AHEAD_BYTES_MAX {
                 break;
             }
-            // An error is ignored here, and reported when that log object is needed.
+            // Stop reading ahead at a log object that cannot be listed. The error is reported when a caller needs that
+            // object.
             let Ok(listed) = self.locate(next, until) else { break };
             if let (ahead, true) = self.fetch_of(listed) {
                 let calls = self.calls.clone();
                 let read = move || drop(ahead.get_or_init(|| read_log_object(&calls, listed.name)).clone());
-                // If no thread can be started, the log object is read when it is needed.
+                // If no thread can be started to read the log object ahead, it is read when a caller needs it.
                 drop(panics::spawn("quorate-ahead", None, read));
             }
             next = listed.until;

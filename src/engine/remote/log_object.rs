@@ -34,8 +34,8 @@ pub struct Position {
     pub state: Lsn,
     /// The address of the last manifest.
     pub base: Lsn,
-    /// The log that was freed by the manifest at this address was never shipped. So only states based on that manifest
-    /// or a later one can be restored.
+    /// The address of the oldest manifest on which a restorable state can be based. Earlier states cannot be restored,
+    /// because the log that this manifest frees was never shipped.
     pub floor: Lsn,
     /// The LSN of the newest state that can be restored from the bucket.
     pub complete: Lsn,

@@ -32,8 +32,8 @@ pub const LOG_OBJECTS: &str = "log/";
 pub const RESTORE_TESTS: &str = "drill/";
 #[cfg(feature = "backup")]
 pub const CLOCK_STEPS: &str = "clock/";
-/// A reserved value for a branch's age. It marks the branch as the *stand-in*: the log that readers use until the new
-/// lineage has caught up (I80).
+/// A special value that a lineage stores in place of the time at which a branch was cut off. It marks that branch as
+/// the *stand-in*: the log that readers use until the new lineage has enough log to be restorable (I80).
 pub const STANDS_IN: u64 = format::NUMBER_LIMIT - 1;
 /// The contents of a *mark*: an object in the bucket of which only the name matters.
 pub const MARK: &[u8] = b"QUORMARK";
@@ -144,7 +144,7 @@ pub enum ClaimPurpose {
     Ship = 0,
     /// A standby is being promoted, so the previous owner must stop committing as well as uploading.
     Promote = 1,
-    /// The claim is for a backup that runs only once, so the previous owner continues afterwards.
+    /// A one-time backup has claimed the term. The bucket's previous owner resumes shipping once that backup has ended.
     ShipOnce = 2,
 }
 
@@ -223,21 +223,21 @@ pub fn end_of_term(spans: &[Span], term: u64) -> Lsn {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Lineage {
     pub term: u64,
-    /// The volume's layout. Its `volume` field identifies which volume, of the primary and its standbys, owns the
-    /// backup.
+    /// The volume's layout. Its `volume` field identifies the owner of the backup, because the primary and each standby
+    /// have different identities.
     pub geometry: Geometry,
     /// The last term in which a standby was promoted, or 0.
     pub promoted: u64,
     /// The address of the oldest manifest from which states can be restored.
     pub horizon: Lsn,
-    /// The backup's age at the last attempt to move the horizon.
+    /// When a shipper last tried to move the horizon, in seconds since the backup began.
     pub pruned: u64,
     /// When the backup began, in seconds since 1970.
     pub begun: u64,
     /// The ranges of log from earlier terms, in order. This term's log objects follow the last range.
     pub spans: Vec<Span>,
-    /// The lineages that a later one has cut short, but that are still kept. Each entry has the term, and the backup's
-    /// age when the lineage was cut.
+    /// The branches: earlier lineages whose newest log a later lineage has abandoned, but that are still kept. Each
+    /// entry has the earlier lineage's term, and when it was abandoned, in seconds since the backup began.
     pub branches: Vec<(u64, u64)>,
     /// The retention period for past states in seconds, if a user has set one.
     pub keep: Option<u64>,

@@ -24,12 +24,12 @@ use uuid::Uuid;
 
 /// The maximum number of truncated lineages that are kept as branches.
 const BRANCHES_MAX: usize = 64;
-/// The maximum number of claims before a promotion that `has_replaced` reads. The next constant limits how many lost
-/// claims are replaced by placeholders at a time.
+/// `DEAD_CLAIMS_MAX` limits how many of the claims that precede a promotion `has_replaced` reads. `LOST_CLAIMS_MAX`
+/// limits how many claims that the bucket has lost are replaced by placeholders at a time.
 const DEAD_CLAIMS_MAX: usize = 8;
 const LOST_CLAIMS_MAX: usize = 10_000;
-/// The maximum number of old lineages that one term removes. Without permission to delete, each term leaves one more
-/// behind.
+/// The maximum number of old lineages that a bucket's owner deletes in one term. Old lineages pile up, one per term,
+/// while owners lack the permission to delete.
 const OLD_LINEAGES_MAX: usize = 16;
 /// The length of an object's magic and checksum, and the number of recent objects for which an owner remembers these
 /// bytes.
@@ -39,8 +39,8 @@ const HEADS_MAX: usize = 4;
 /// The contents of a term's start object if the term's own owner has created it. A later owner that closes the term
 /// writes [`MARK`] instead.
 const STARTED: &[u8] = b"QUORTERM";
-/// A new owner of the bucket gives up after an earlier owner has been first to create this many objects, or after
-/// reading the log `READS_MAX` times.
+/// A new owner of the bucket races earlier owners for the name of the next log object. It gives up after losing this
+/// many races, or after reading the bucket's log `READS_MAX` times.
 const LOST_NAMES_MAX: usize = 10_000;
 const READS_MAX: usize = 8;
 
@@ -70,8 +70,8 @@ pub fn read_claim(calls: &Calls, term: u64) -> RemoteResult<Option<Claim>> {
         .map(|bytes| Claim::decode(&bytes).unwrap_or(Claim::unknown())))
 }
 
-/// Whether the lineage's last promotion took the backup away from `volume`. Several of the claims before it are read,
-/// because some may be from processes that died.
+/// Whether the last promotion that `lineage` records has replaced `volume` as the owner of the backup. This reads
+/// several of the claims that precede the promotion, because some may come from processes that died.
 pub fn has_replaced(calls: &Calls, lineage: &Lineage, volume: Uuid) -> RemoteResult<bool> {
     for term in (1..lineage.promoted).rev().take(DEAD_CLAIMS_MAX) {
         if read_claim(calls, term)?.is_some_and(|claim| claim.volume == volume) {
@@ -149,8 +149,8 @@ impl Claimed {
         test_store(&self.calls, self.term, &self.claim)
     }
 
-    /// Stops all earlier owners (I73). Returns false if they have written more than `log` has. The caller must then
-    /// reread the log and call this again.
+    /// Stops all earlier owners of the bucket from adding to its log (I73). Returns false if they have uploaded more
+    /// than `log` contains. The caller must then reread the bucket's log and call this again.
     pub fn close_earlier_terms(&mut self, log: Option<&RemoteLog>) -> RemoteResult<bool> {
         let calls = &self.calls;
         let unfinished = match log.and_then(|log| log.unfinished) {
@@ -201,7 +201,8 @@ impl Claimed {
             if self.calls.create(&next.to_string(), MARK)? {
                 return Ok(next.from == log.end());
             }
-            // The earlier owner has created that log object first, and may be far ahead by now, so list its log again.
+            // The bucket's earlier owner has created a log object under that name first, and may have uploaded many
+            // more by now, so list its log again.
             let listed = RemoteLog::of(&self.calls, log.lineage.clone())?.end();
             next.from = if listed > next.from { listed } else { log.header(next)?.position.end };
         }
@@ -223,7 +224,8 @@ impl Claimed {
             // A lineage that has not caught up has no restorable state of its own, so keep the earlier lineage that
             // stands in for it.
             let head = if log.stand_in().is_none() { log.head.as_ref() } else { None };
-            // A branch's retention period starts now, however long the bucket has been idle.
+            // Count the retention period of a branch that is cut off here from now, however long the bucket has been
+            // idle.
             let age = |head: Position| head.age + first.begun.saturating_sub(head.uploaded);
             if let Some(head) = head {
                 for (_, cut_at) in lineage.branches.iter_mut().filter(|(_, cut_at)| *cut_at == STANDS_IN) {
@@ -242,7 +244,8 @@ impl Claimed {
         }
     }
 
-    /// Writes the lineage and the start object, and checks the fence (I74). Fails if a later owner has closed the term.
+    /// Makes this process the bucket's owner: writes the claimed term's lineage and the object that marks the term's
+    /// start, and makes a fence check (I74). Fails if a later owner has closed the term.
     pub fn own(self, mut lineage: Lineage) -> RemoteResult<BucketOwner> {
         assert!(self.has_closed, "I73, F8: a lineage would be written while an earlier owner can add to the log");
         assert_eq!(
@@ -253,8 +256,8 @@ impl Claimed {
         let owner = BucketOwner::new(self.calls, lineage);
         owner.create(&numbered(LINEAGES, self.term), &owner.lineage.encode()?)?;
         owner.create(&numbered(STARTS, self.term), STARTED)?;
-        // Make a fence check, because a successor that runs an older release does not close earlier terms. If such a
-        // successor claims after this check, it finds the new lineage.
+        // Make a fence check, because a later owner that runs an older release would not close this term to stop this
+        // process. If such an owner claims its term after this check, it finds the lineage that was just written.
         owner.check_fence()?;
         Ok(owner)
     }
@@ -311,10 +314,11 @@ impl BucketOwner {
         self.check_object(&numbered(LINEAGES, self.lineage.term))
     }
 
-    /// Fails if an object is gone, unless a later owner may have deleted it.
+    /// Fails if the object `name` is missing from the bucket, unless the bucket has a later owner, which may have
+    /// deleted it.
     pub fn check_object(&self, name: &str) -> RemoteResult<()> {
-        // Compare the first bytes too: in an older copy of the bucket, another owner may have the same term and so the
-        // same names.
+        // Compare the object's first bytes as well as its name. If the bucket was replaced by an older copy, another
+        // owner may have taken the same term there, and created objects with the same names.
         let own = self.created.lock().iter().find(|(created, _)| created == name).map(|(_, head)| head.clone());
         let found = self.calls.read(name, 0..own.as_ref().map_or(1, Vec::len) as u64)?;
         let is_there =
@@ -337,8 +341,8 @@ impl BucketOwner {
     }
 }
 
-/// The last log object that satisfies `holds`. All earlier ones must satisfy it too. `None` if that object lies below
-/// the horizon, where an earlier owner may still be deleting.
+/// The last log object that satisfies `holds`, which must also be true of all earlier log objects. `None` if that
+/// object lies below the horizon, where an earlier owner of the bucket may still be deleting objects.
 pub fn last_common(
     log: &RemoteLog,
     holds: impl Fn(&LogObjectHeader) -> bool,

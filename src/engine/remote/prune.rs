@@ -45,15 +45,16 @@ impl NeededLog {
     }
 }
 
-/// Moves the horizon of `lineage`, which is not written yet, past the states that were shipped before the backup
-/// reached the age `cutoff`. `log` is the lineage's log. Returns the log that is still needed, or `None` if nothing has
-/// expired.
+/// Moves the horizon of `lineage`, which is not written yet, past the states that were shipped before `cutoff`, in
+/// seconds since the backup began. `log` is the lineage's log. Returns the log that is still needed, or `None` if
+/// nothing has expired.
 pub fn move_horizon(log: &RemoteLog, lineage: &mut Lineage, cutoff: u64) -> RemoteResult<Option<NeededLog>> {
     let end = lineage.first().from;
     let branches = lineage.branches.len();
     lineage.branches.retain(|(_, age)| *age > cutoff);
     let is_young = |object: &LogObjectHeader| object.position.age > cutoff || object.position.end > end;
-    // In a full bucket, old log objects may have been deleted before a lineage recorded that (I77).
+    // Tolerate missing log objects: when the bucket is full, a shipper deletes expired ones before it can write the
+    // lineage that records the new horizon (I77).
     let young = match &log.head {
         Some(head) => log.search_past_losses(lineage.horizon, head, is_young)?,
         None => None,
@@ -76,8 +77,8 @@ pub fn move_horizon(log: &RemoteLog, lineage: &mut Lineage, cutoff: u64) -> Remo
     Ok(Some(needed))
 }
 
-/// Deletes the unneeded log objects and end markers of terms before that of `lineage`, except those from the name
-/// `spared` on. Returns how many were deleted.
+/// Deletes the log objects and end markers that are no longer needed and belong to terms before that of `lineage`. The
+/// object named `spared` and all later ones are kept. Returns how many objects were deleted.
 pub fn delete(calls: &Calls, lineage: &Lineage, needed: &NeededLog, spared: LogObjectName) -> RemoteResult<u64> {
     assert!(spared.term <= lineage.term, "I77: log objects of a later term would be deleted");
     // The listing goes from newest to oldest, so each log object ends at or below the start of the one listed before
@@ -126,7 +127,8 @@ fn is_at_span_end(lineage: &Lineage, name: LogObjectName) -> bool {
     lineage.spans.iter().any(|span| span.to == name.from && span.term <= name.term)
 }
 
-/// Whether the bucket has any object of a fork. Checking the claims suffices: they are created first and deleted last.
+/// Whether the bucket has any object of a fork's backup. It is enough to look for that backup's claims, because they
+/// are created before its other objects and deleted after them.
 pub fn has_fork(calls: &Calls, id: Uuid) -> RemoteResult<bool> {
     Ok(log::highest(&Calls(calls.0.of_fork(id)), CLAIMS)? > 0)
 }
@@ -151,7 +153,8 @@ pub fn delete_forks(calls: &Calls, list: &[ListedFork]) -> RemoteResult<u64> {
         }
         found.push(fork);
     }
-    // Delete a lineage after the forks that it lists, so that a retry still finds what is left.
+    // Delete the deepest forks first. A fork's own forks are found through its lineage, so a retry can then still find
+    // whatever is left.
     found.iter().rev().map(delete_all).sum()
 }
 

@@ -181,8 +181,8 @@ impl Sites {
         Ok(Sites { version: newest, ..Sites::default() })
     }
 
-    /// Like `list`, for a process that has already read this table of sites. A directory whose disk is unavailable
-    /// lists nothing, and that must not be mistaken for an empty table.
+    /// Like `list`, for a process that has read the table of sites before. A bucket in a directory looks empty while
+    /// its disk is unavailable, and this does not mistake that for an empty table of sites.
     pub(crate) fn list_again(&self, calls: &Calls) -> RemoteResult<Sites> {
         let listed = Sites::list(calls)?;
         if listed.version > 0 || self.version == 0 {
@@ -215,8 +215,8 @@ impl Sites {
         } else if log::highest(calls, objects::LINEAGES)? == 0 {
             return Err(RemoteError::NoBackup { bucket: calls.name() });
         } else if log::highest(calls, SITE_TABLES)? > 1 {
-            // Later versions of the table of sites exist, so the bucket was unavailable when this process found none.
-            // Starting again at version 1 would give the sites two separate tables.
+            // This process found no table of sites, yet the bucket has later versions of one, so the bucket must have
+            // been unavailable then. Storing version 1 now would give the sites two separate tables.
             return Err(calls.lost(&numbered(SITE_TABLES, 1)));
         }
         series::add(calls, SITE_TABLES, self.version, &self.encode())

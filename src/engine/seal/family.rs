@@ -1,8 +1,8 @@
 //! Compares the keys of a named fork with those of its *root*: the ancestor that is not a fork.
 //!
 //! A fork's data key is derived from one of the root's data keys, and has the same number. So every user key of the
-//! root opens the fork. The root keeps that data key, because the pin of the fork or of its ancestor retains log from
-//! that time or before.
+//! root opens the fork. The root keeps that data key, because the state that it retains for the fork, or for the fork's
+//! ancestor, includes log that is at least as old as the key.
 
 use crate::base::lsn::Lsn;
 use crate::engine::seal::keyring::KeyList;

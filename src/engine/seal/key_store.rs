@@ -17,7 +17,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use uuid::Uuid;
 
-/// The most encryption runs (see `sealer`) whose keys are cached. Each key takes a page of memory.
+/// The maximum number of cached keys of encryption runs. A run is what one open volume writes under one data key (see
+/// `sealer`). Each key takes a page of memory.
 const RUNS_MAX: usize = 256;
 
 static HAS_UNLOCKED_VOLUME: AtomicBool = AtomicBool::new(false);
@@ -109,7 +110,8 @@ impl KeyStore {
     /// This handle's user keys, combined with `others`. None for an unencrypted volume.
     pub fn user_keys_and(&self, others: &Keys) -> Option<Keys> {
         self.list()?;
-        // Put the handle's own keys last, because an error names the last key that was tried.
+        // Put the user keys that this handle already has after `others`, because the error message names the last key
+        // that was tried.
         [others].into_iter().chain(&*self.user_keys.lock()).cloned().reduce(Keys::and)
     }
 

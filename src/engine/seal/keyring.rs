@@ -155,9 +155,9 @@ impl Keyring {
         Ok(Keyring { list, newest: Arc::new(secret), older: Vec::new() })
     }
 
-    /// The keyring for a fork of this root. Each of `keys` that opens the root also wraps the fork's data key, so that
-    /// opening the fork need not read the root's keyring. A key that fails to wrap it still opens the fork through the
-    /// root.
+    /// The keyring for a fork of this root volume. Each user key in `keys` that opens the root also wraps the fork's
+    /// data key, so that opening the fork need not read the root's keyring. If wrapping fails for a user key, that key
+    /// can still open the fork through the root's keyring.
     pub fn of_fork(&self, log: Uuid, keys: Option<&Keys>) -> Keyring {
         let secret = derive_for_fork(&self.newest, log);
         seeded_bug!(ForkKeyUnrelated: secret = derive_for_fork(&secret, log));
@@ -192,7 +192,8 @@ impl Keyring {
         self.list.older.push((number, Lsn::MAX));
         self.older.push(secret);
         if let Some(at) = self.list.older.iter().position(|(older, _)| *older == self.list.newest.number) {
-            // A fork goes back to an older data key if its root volume was restored to an older state.
+            // The new data key is one that this volume has used before. That happens to a fork whose root volume was
+            // restored to an older state.
             self.list.older.remove(at);
             if self.older.remove(at).key() != self.newest.key() {
                 return Err(KeyError::Limit("the randomly chosen key number is already in use; try again"));

@@ -99,7 +99,8 @@ impl ProcessGroup {
 
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        // These system calls fail only for processes that have ended, or have changed their user.
+        // Ignore errors: killing and waiting fail only for a process that has already ended, or now runs as another
+        // user.
         let _ = kill_process_group(Pid::from_child(&self.leader), Signal::KILL);
         for child in self.program.iter_mut().chain([&mut self.leader]) {
             // Kill the key program directly too, because it may have left the process group.

@@ -95,7 +95,8 @@ impl Claimant<'_> {
         }
         let is_replaced = match self.term {
             _ if is_mine => false,
-            // The volume's backup note is gone, or belongs to another bucket.
+            // The volume knows of no term that it has owned, because its backup note is gone or belongs to another
+            // bucket.
             0 => ownership::has_replaced(self.calls, &lineage, own.volume)?,
             term => lineage.promoted > term,
         };
@@ -150,8 +151,8 @@ impl Claimant<'_> {
         Ok((Some(log), last))
     }
 
-    /// Whether the lineage's owner was promoted over this volume in a bucket that has lost this volume's last term.
-    /// Term numbers are then used twice, so comparing them proves nothing.
+    /// Whether the standby that owns `lineage` has replaced this volume, in an older copy of the bucket that lacks this
+    /// volume's last term. Both volumes may then have used the same term numbers, so comparing those proves nothing.
     fn is_replaced_in_older_copy(&self, lineage: &Lineage) -> BackupResult<bool> {
         let own = self.own.geometry().volume;
         let claimant = |term| ownership::read_claim(self.calls, term).map(|claim| claim.map(|claim| claim.volume));
@@ -161,8 +162,8 @@ impl Claimant<'_> {
             && ownership::has_replaced(self.calls, lineage, own)?)
     }
 
-    /// Fails unless this volume may finish a lineage that has not caught up. Finishing it replaces the earlier lineage
-    /// that readers use meanwhile.
+    /// Fails unless this volume may ship the log that the newest lineage still needs to become restorable. Once that
+    /// log is shipped, the newest lineage replaces the earlier one, which readers use until then.
     fn check_stand_in(&self, term: u64, is_mine: bool) -> BackupResult<()> {
         if is_mine && !self.goal.is_none() {
             return Ok(());
@@ -228,7 +229,8 @@ impl Claimant<'_> {
         }
     }
 
-    /// Builds the lineage of the claimed term. `now` is the backup's age. See [`Claimed::lineage`].
+    /// Builds the lineage of the claimed term. `now` is the time in seconds since the backup began. See
+    /// [`Claimed::lineage`].
     pub fn lineage(
         &self,
         claimed: &Claimed,
@@ -257,7 +259,8 @@ impl Claimant<'_> {
             && log.stand_in().is_none()
         {
             match log.search(shared, |object| object.position.complete > shared) {
-                // If the search in the bucket finds damaged log, the branch's retention period starts now.
+                // Damaged log hides when the newer lineage replaced this branch, so count the branch's retention period
+                // from now.
                 Err(e) if e.is_damage() => (),
                 first => replaced = first?.map(|first| (term, first.position.age)),
             }

@@ -44,7 +44,8 @@ fn backup_of(options: &Options, note: Option<&BackupNote>) -> RemoteResult<Backu
     }
     let note = note.ok_or_else(|| refuse("its bucket", UNKNOWN))?;
     let bucket = Bucket::url(&note.bucket).map_err(|e| refuse(&note.bucket, format!("{UNKNOWN} ({e})")))?;
-    // Allow uploading unencrypted pages: either this bucket was already allowed to hold them, or the volume has none.
+    // Allow uploading unencrypted pages. That is safe, because either the user has already allowed them in this bucket,
+    // or the volume has none.
     Ok(Backup::to(bucket).rpo(note.rpo).hold(note.hold).late(note.late).plain(true))
 }
 
@@ -88,8 +89,8 @@ fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(),
         let lineage = lineage?.ok_or(RemoteError::Vanished { bucket: calls.name(), shipped })?;
         fence_if_replaced(azs, newest.geometry.volume, &calls, &lineage, options)?;
         if newest.history.entries().len() > ENTRIES_MAX / 4 * 3 {
-            // Refuse to add another epoch to a history that is nearly full. Only a checkpoint shortens the history, and
-            // a checkpoint needs the bucket to accept uploads.
+            // Refuse the open, because it would add another epoch to an epoch history that is nearly full. Only a
+            // checkpoint shortens that history, and a checkpoint needs the bucket to accept uploads.
             return Err(refuse(
                 &calls.name(),
                 "which has accepted nothing from hundreds of successive writers, so synchronous mode can only be \
@@ -97,7 +98,8 @@ fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(),
             )
             .into());
         }
-        // The claim already exists, so creating it changes nothing. The call fails if the object store refuses writes.
+        // Test that the object store accepts writes by creating the lineage's claim again. That changes nothing,
+        // because the claim already exists.
         Ok(calls.create(&numbered(CLAIMS, lineage.term), MARK).map(drop)?)
     };
     check().inspect_err(|e| note_failure(azs, e))
@@ -136,8 +138,9 @@ fn wait_for_plan(volume: &OpenVolume) -> Result<(), OpenError> {
     if mode.plan().lease.is_none() {
         return Ok(());
     }
-    // Append a first record, which puts this epoch into the bucket's history. Members that have seen this epoch can
-    // then follow the next primary. A volume that is full, or open without its key, continues without that record.
+    // Append a first record, so that the bucket's log includes this writer's epoch. Members that have seen this epoch
+    // can then follow the next primary, which continues the bucket's log. If the volume is full, or open without its
+    // key, the open continues without that record.
     let append = || w.checkpointer.wait(w.clock.now() + SPACE_MAX, || Ok(w.appender.append_padding(0))).ok();
     let end = if w.key_store().is_locked() { None } else { append() };
     Ok(w.backup
@@ -179,7 +182,8 @@ pub fn set(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
     if wanted.is_none() { switch_off(volume, false) } else { Ok(()) }
 }
 
-/// Like `set`, but on behalf of another process, which has already shipped most of the log.
+/// Switches the commit mode like `set`, but at the request of another process, which has already shipped most of the
+/// log.
 pub fn set_by_name(
     volume: &OpenVolume,
     bucket: &str,
@@ -203,8 +207,8 @@ fn catch_up(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
     lease::test_races(&Calls(backup.bucket.clone()))?;
     let end = w.tickets.vdl();
     let is_shipped = || w.backup.wait_shipped(end, Duration::ZERO).is_ok();
-    // Ask the shipper for lineage settings, because that makes it take a term and not give the bucket up to other
-    // backups of the volume.
+    // Request settings for the next lineage. Such a request makes the shipper take a term, and keeps it from yielding
+    // the bucket to other backup processes of the volume.
     w.backup.mode().set_plan(None, backup.keep);
     if !w.backup.has_shipper() {
         own_writer::start(volume, backup.clone());

@@ -116,7 +116,8 @@ fn epochs_of(history: &EpochHistory, from: Lsn, last: Lsn) -> EpochHistory {
     EpochHistory::from_entries(all.since(from).to_vec()).unwrap_or(all)
 }
 
-/// Adds verified groups that begin at `within.begin` to `body`. Returns whether they have unencrypted pages.
+/// Adds `groups`, which are already verified and start at the address `within.begin`, to the log object `body`. Returns
+/// whether they contain unencrypted pages.
 fn add(
     reader: &LogReader,
     mut groups: &[u8],

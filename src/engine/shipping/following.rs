@@ -119,8 +119,9 @@ impl LocalVolume {
         };
         let all = survey.ours().iter().filter_map(|slot| survey.files(slot)).flat_map(|files| &files.superblocks);
         let Some(newest) = survey.newest_superblock() else { return Ok(None) };
-        // A `fenced` file without a term means that the change from writer to standby was interrupted, so the standby's
-        // superblock applies. Otherwise such a superblock is left over from before a promotion.
+        // Choose between a standby's superblock and a writer's, if the slots have both. A `fenced` file without a term
+        // means that the change from writer to standby was interrupted, so the standby's superblock applies. Otherwise
+        // the standby's superblock is left over from before a promotion.
         let was_changing = azs.backup.fence.as_ref().is_some_and(|fence| fence.term == 0 && !fence.is_paused);
         let standby = all.filter(|s| s.is_standby() && was_changing).max_by_key(|s| s.number);
         let own = standby.unwrap_or(newest);
@@ -200,7 +201,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             azs => Some(azs?),
         };
         let read = |azs: &Azs| LocalVolume::read(azs, &*start(azs, &options)?);
-        // A disk that has become read-only may still hold an earlier fork with this name.
+        // Ignore the remains of an earlier fork with this name, which a disk may still hold if it has become read-only.
         let is_remainder = |local: &LocalVolume| {
             let is_present = |slot: Slot| found.as_ref().is_some_and(|azs| azs.probes[slot.az()].is_some());
             fork.is_some() && local.geometry.log != log.lineage.geometry.log && !local.slots.iter().any(is_present)
@@ -237,7 +238,8 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         mirror.lock_alone(local.as_ref().map_or(1, |local| local.state.history.last().epoch))?;
         mirror.spans = log.spans.clone();
         let mut following = Following::new(mirror, log);
-        // Read the volume again, because a writer may have come and gone before the locks were taken.
+        // Read the volume's slots again, because a writer may have opened and closed the volume before this process
+        // took the locks.
         let local = if local.is_some() { read(&following.mirror.azs)? } else { None };
         match local {
             Some(local) => {
@@ -283,8 +285,8 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             // A `fenced` file that is marked as paused means an interrupted switchover. The bucket may then lack the
             // volume's last commits, so they must not be discarded.
             let is_given_up = files.fence.as_ref().is_some_and(|fence| !fence.is_paused);
-            // The bucket lacks shipped commits if it is a former bucket of the volume, or an older copy of its present
-            // one.
+            // Detect a bucket that lacks commits which this volume has already shipped. That happens if the volume has
+            // since moved to another bucket, or if the bucket was replaced by an older copy.
             let is_outdated = files.fence.as_ref().is_some_and(|fence| {
                 (fence.bucket != bucket || is_bucket_behind && !is_replaced)
                     && bytes_in(own.history.entries(), common, fence.shipped.min(own.end)) > 0
@@ -333,7 +335,8 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             self.log.clear_object_cache();
         }
         if filled.is_err() {
-            // Reread the lineage, because a newer one may have replaced it and its objects.
+            // Make the next poll reread the lineage, because a newer lineage may have replaced it, and its log objects
+            // may be gone.
             self.next = None;
         }
         filled

@@ -27,8 +27,8 @@ const LAPSES_MAX: u32 = 3;
 
 #[derive(Clone, Copy, Debug)]
 enum HolderEvent {
-    /// The lease thread wakes up. `term` is `None` while commits are failing. `relief` is a standby that should take
-    /// over.
+    /// The thread that renews the lease wakes up. `term` is the writer's term, or `None` while commits are failing.
+    /// `relief` is a standby that should take over.
     Turn {
         term: Option<u64>,
         relief: Option<Uuid>,
@@ -42,7 +42,7 @@ enum HolderEvent {
 enum HolderAction {
     Renew(u64),
     Offer(Uuid),
-    /// Count the lease as valid from `begun`, and run again at `next`.
+    /// Count the lease period from the time `begun`, and wake the thread that renews the lease again at `next`.
     Hold {
         begun: Duration,
         next: Duration,
@@ -108,8 +108,8 @@ pub struct LeaseHolder {
 }
 
 impl LeaseHolder {
-    /// Calls `turn`, which renews the lease, whenever that is due or `woken` gets a message. Returns once that channel
-    /// is closed.
+    /// Renews the lease by calling `turn`, whenever a renewal is due or the channel `woken` gets a message. Returns
+    /// once that channel is closed.
     pub fn run(mut self, woken: &Receiver<()>) -> LeaseHolder {
         let mut state = HolderState { lease: self.lease, ..HolderState::default() };
         loop {

@@ -36,7 +36,7 @@ use crate::health::{Gap, Upstream};
 use std::io;
 use std::sync::Arc;
 
-/// A state in the bucket that the slots of a standby or a restore should get.
+/// A state in the bucket that is to be copied to the slots of a standby, or of a volume that is being restored.
 pub struct MirrorTarget {
     pub history: EpochHistory,
     /// The address of the state's manifest, and that manifest's redo point.
@@ -208,7 +208,8 @@ impl<F: VolumeAccess> Mirror<F> {
         let mut plans: [Option<SlotPlan>; SLOTS] = Default::default();
         for slot in away.iter() {
             let files = survey.as_ref().and_then(|survey| survey.files(slot));
-            // A crash may have left a superblock from the time before the volume became a standby.
+            // Prefer the standby's superblock, because a crash may have left behind one from before the volume became a
+            // standby.
             let own = files.and_then(|files| files.superblocks.iter().rfind(|s| s.is_standby()).or(files.newest()));
             let is_blank = survey.as_ref().is_none_or(|survey| survey.blank().contains(slot));
             if is_blank || own.is_some_and(|own| own.geometry == self.shown.geometry) {
@@ -260,12 +261,14 @@ impl<F: VolumeAccess> Mirror<F> {
             Some(_) => Lsn::MAX,
             None => self.shipped,
         };
-        // In the first epoch after a promotion, a slot holds a writer's log but still has the standby's superblock too.
+        // Consider both of a slot's superblocks: in the first epoch after a promotion, the slot holds a writer's log
+        // but still has the standby's superblock too.
         let of_writer = survey.and_then(|survey| survey.files(slot)?.newest()).filter(|newest| !newest.is_standby());
         let both = || own.into_iter().chain(of_writer);
         let cuts = both().filter(has_left).map(own_end).chain(both().map(trusted).filter(|at| *at < end));
-        // No fragment may lie above the redo point, or hold discarded log. So discard the whole stripe at that address,
-        // and fetch its valid part again (K12).
+        // An erasure-coded fragment must not lie above the redo point, or hold log that is being discarded. So if log
+        // is discarded within a coded stripe, discard that whole stripe, and fetch its valid log from the bucket again
+        // (K12).
         let coded = both().rfind(|own| own.cold.is_on());
         seeded_bug!(CutWithinStripe: coded = None);
         let cuts = cuts.chain(coded.filter(|own| own.redo > self.shown.redo).map(|_| self.shown.redo));
@@ -308,8 +311,8 @@ impl<F: VolumeAccess> Mirror<F> {
         let gaps = gaps.filter(|(_, gap)| !gap.is_empty()).collect();
         self.shown.version += 2;
         let shown = Superblock { gaps, ..self.shown.clone() };
-        // Write the new superblock only if the previous one is there. Otherwise a blank directory that has replaced a
-        // slot would appear to have the log.
+        // Write the new superblock only to a slot that still has the previous one. Otherwise a blank directory that has
+        // replaced the slot would appear to have the log.
         self.on_live(move |slot, dir| {
             check_has_superblock(dir, had)?;
             install_superblock(dir, &Superblock { slot, ..shown.clone() })
@@ -349,7 +352,8 @@ impl<F: VolumeAccess> Mirror<F> {
             }
             return Ok(false);
         };
-        // Remove gaps that contain no log, because they would prevent the erasure coding of their stripe.
+        // Forget the slots' gaps in a range of addresses that holds no log, because a recorded gap would prevent the
+        // erasure coding of its stripe.
         for gaps in &mut self.gaps {
             gaps.remove(Gap { from, to: begin });
         }
@@ -412,8 +416,8 @@ impl<F: VolumeAccess> Mirror<F> {
                 self.shown.manifest = lsn;
                 self.shown.redo = outline.manifest.redo;
                 self.publish()?;
-                // The readers of a standby or a restore cannot keep log from being freed, so punch only what the
-                // previous manifest has freed.
+                // Readers of a standby, or of a volume that is being restored, cannot pin the log that they need. So
+                // punch out only the log that the previous manifest has freed, and not yet what the newest one frees.
                 if self.freed != outline.manifest.freed {
                     self.punch()?;
                 }
@@ -473,7 +477,8 @@ impl SlotPlan {
         for file in dir.list()? {
             let (Some(cut), Some(pg)) = (self.cut, file.pg()) else { continue };
             let stays = FileName::begin_of(pg, pg_size).map_or(0, |begin| cut.0.saturating_sub(begin.0));
-            // Punch a file even if it is then removed, because a power cut may undo the removal.
+            // Punch the discarded log out of a segment file even if the file is removed next, because a power cut may
+            // undo the removal.
             if stays < pg_size {
                 punch::punch(dir, file, stays, pg_size, pg_size)?;
                 dir.flush(file)?;

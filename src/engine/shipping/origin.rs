@@ -95,7 +95,7 @@ pub struct JoinedOrigin<'a> {
     order: &'a dyn Fn() -> ShipperOrder,
     /// The volume's directories, if it is a fork. A fork's directories may be removed, or be reused by another fork.
     fork: Option<&'a VolumeDirs>,
-    /// The last backup note, and the epoch of the writer that has received it.
+    /// The last backup note that this shipper has sent, and the epoch of the writer that has received it.
     told: RefCell<Option<(BackupNote, u64)>>,
 }
 
@@ -180,8 +180,8 @@ impl<'a> JoinedOrigin<'a> {
     /// unsettled, and so were not shipped.
     pub fn ship_settled(&self, lsn_min: Lsn, ship: impl FnOnce() -> BackupResult<Lsn>) -> BackupResult<Lsn> {
         self.member.wait_until(lsn_min, SEEN_MAX)?;
-        // If the last commits are unsettled, wait: a running writer soon proves that they are durable. If it does not,
-        // they are reported below.
+        // If the last commits are unsettled, wait briefly, because a running writer soon proves that they are durable.
+        // Commits that are still unsettled after the upload cause an error.
         if let Some(unsettled) = self.member.unsettled() {
             drop(self.member.wait_until(unsettled.visible, PROVED_MAX));
         }
@@ -199,7 +199,8 @@ impl<'a> JoinedOrigin<'a> {
         Ok(Some(work()))
     }
 
-    /// Sends the last note to a new writer, which may have read the files just before that note was written.
+    /// Sends the last backup note to a new writer, which may have read the volume's files just before that note was
+    /// written to them.
     fn tell_new_writer(&self) {
         let epoch = self.member.follower.history().last().epoch;
         if let Some((note, told)) = self.told.borrow_mut().as_mut()
@@ -235,7 +236,7 @@ impl Origin for JoinedOrigin<'_> {
         let _: Result<_, FollowError> = self.member.reached(Lsn::MAX);
         self.member.await_outcome_of_error(NEVER);
         self.member.reached(Lsn::MAX).map_err(|e| match e {
-            // Return this as a read error, after which the shipper retries.
+            // The member cannot read the log. Report that as a read error, because the shipper retries after those.
             FollowError::Read(ReadError::Stuck(stuck)) if stuck.kind == StuckKind::Unreadable => {
                 BackupError::Read(ReadError::Stuck(stuck))
             }
@@ -262,7 +263,7 @@ impl Origin for JoinedOrigin<'_> {
     }
 
     fn wait_for_log(&self, above: Lsn, timeout: Duration) {
-        // An error is ignored here, and reported by the next call of `durable`.
+        // Ignore an error in waiting for new log. The next call of `durable` reports it.
         let _: Result<_, FollowError> =
             self.member.wait(timeout.min(2 * POLL_INTERVAL), || self.member.reached(above + 1));
         self.tell_new_writer();

@@ -208,13 +208,13 @@ impl OwnWriter {
         if self.writer.options.on_event.is_none() {
             drop(writeln!(std::io::stderr(), "quorate: {}", crate::base::printable::printable(&cause)));
         }
-        // Write a backup note if there is none, because readers show a backup's conditions only if the volume has one.
-        // An existing note for another bucket must stay.
+        // Write a backup note if the volume has none, because readers report a backup's conditions only if they find a
+        // note. Never overwrite an existing note, which may belong to another bucket.
         if let Some(note) = self.writer.backup.note()
             && self.azs().backup.note.is_none()
         {
-            // Even if the backup note or the condition cannot be written, the writer's health and its close still
-            // report the error.
+            // Ignore a failure to write the backup note or the condition file: the writer still reports the backup's
+            // error in its health, and when it is closed.
             drop(self.files.write(&note));
         }
         drop(condition_files::set(self.azs(), ConditionKind::BackupStopped, Some(cause)));
@@ -308,8 +308,8 @@ impl Origin for OwnWriter {
         let turn = self.writer.progress.turn();
         let mode = self.writer.backup.mode();
         let plan = mode.plan().number;
-        // A read may be waiting for proof that this volume is still the primary. Once the lease is lost, only an upload
-        // of new log gives that proof, so such a read alone does not wake the shipper.
+        // Wake the shipper if a read is waiting for proof that this volume is still the primary. Do not wake it for
+        // that once the lease is lost, because only an upload of new log can then give the proof.
         let must_confirm =
             mode.wants_confirmation() && self.writer.appender.appended() <= above && !mode.has_lost_lease();
         let has_work =

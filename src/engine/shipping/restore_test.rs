@@ -21,7 +21,8 @@ const PAGES_MAX: u64 = 1000;
 pub struct Drilled {
     /// The number of pages that were read.
     pub pages: u64,
-    /// Why the result was not recorded in the bucket: this process may not write there, or the bucket is full.
+    /// Why the result of the restore test was not recorded in the bucket: this process may not write there, or the
+    /// bucket is full.
     pub no_proof: Option<RemoteError>,
 }
 

@@ -68,7 +68,7 @@ pub struct Shipper<'a> {
     rivals: rivals::Rivals,
     promotions: promotions::PromotionWatch,
     cutter: Cutter,
-    /// The backup's age in seconds, and the instant at which it had that age.
+    /// How many seconds had passed since the backup began, and the instant at which that was measured.
     age: (u64, Instant),
     since_manifest: u64,
     /// Whether this shipper has ever attached to the bucket successfully.
@@ -152,8 +152,8 @@ impl<'a> Shipper<'a> {
         };
         self.follow_plan()?;
         let end = self.stage.position().unwrap_or(attached).end;
-        // If a caller waits for the shipper to finish, leave it to `finish` to collect the results of deletions and
-        // restore tests, so that the caller gets their errors.
+        // If a caller is waiting for the shipper to end, let `finish` collect the results of deletions and restore
+        // tests, so that the caller gets their errors.
         if order != ShipperOrder::Finish || !self.origin.is_awaited() {
             self.collect_maintenance(false)?;
         }
@@ -203,7 +203,8 @@ impl<'a> Shipper<'a> {
     fn idle(&mut self, begun: Instant, durable: Lsn) -> BackupResult<()> {
         self.check_while_idle()?;
         self.list_forks()?;
-        // The check below may be slow. Count the age of any log that arrives during it from before the check.
+        // The check for a promoted standby may be slow. Treat any log that is written during the check as unshipped
+        // since `begun`, so that its upload is not late.
         self.pace.unshipped_since = Some(begun);
         let next_check = self.watch_promotions()?;
         if self.origin.durable()? != durable {
@@ -362,14 +363,15 @@ impl<'a> Shipper<'a> {
             term.checked_object = Some(name);
             self.pace.presence_checked = begun;
         } else {
-            // An earlier log object was not found during the upload. Look for it again to get the error. If it is found
-            // this time, the next iteration uploads the new log object again.
+            // The check that ran during the upload did not find one of the earlier log objects. Look for that object
+            // again to get the error. If it is found this time, the shipper's next iteration repeats the upload.
             for object in earlier {
                 self.check_log_object(object)?;
             }
             return Ok(false);
         }
-        // The upload was slow, so the bucket may have been replaced between its retries.
+        // After a slow upload, check again that the bucket has the previous log object, because the bucket may have
+        // been replaced between the upload's retries.
         if checks_during_upload && clock::since(begun) > 2 * self.pace.upload + pace::PAUSE {
             self.check_log_object(sent_object)?;
         }
@@ -469,10 +471,10 @@ impl<'a> Shipper<'a> {
                 self.stage.drop_term();
                 return Ok(());
             }
-            // Keep rereading the bucket until its disk is back. The backup note keeps its position, so the volume
-            // retains the unshipped log.
+            // The bucket's contents have disappeared, so keep rereading the bucket until its disk is back. The backup
+            // note still records how far the log was shipped, so the volume retains the unshipped log.
             BackupError::Remote(Vanished { .. }) => self.stage = ShipperStage::Detached,
-            // The bucket is an older copy, which has less log than was shipped.
+            // The bucket was replaced by an older copy of itself, which lacks some of the log that was shipped.
             BackupError::Remote(Fenced { shipped, .. }) if *shipped < self.note.shipped => {
                 self.note.shipped = *shipped;
                 self.stage.give_up();
@@ -485,7 +487,8 @@ impl<'a> Shipper<'a> {
         // The event `BackupFailed` is meant for problems with the bucket. Omit it if the error has another cause and is
         // returned to a waiting caller.
         let caller_gets_error = !continues && self.origin.is_awaited() && !matches!(error, BackupError::Remote(_));
-        // Being fenced is not a bucket failure. The writer reports it, and a caller gets it as the error.
+        // Do not send `BackupFailed` if the volume was fenced, which is no failure of the bucket. The writer reports
+        // the fencing, and a caller that waits for the shipper gets it as an error.
         if self.note.error.replace(error.to_string()) == self.maintenance.error()
             && !caller_gets_error
             && !self.note.is_fenced

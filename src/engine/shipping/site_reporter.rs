@@ -36,7 +36,8 @@ const STOP_MAX: Duration = Duration::from_secs(2);
 
 /// The primary or standby whose record a `SiteReporter` keeps up to date in the table of sites.
 pub trait ReportedSite: Send + 'static {
-    /// The site's current record. `None` while another process or thread reports for the volume.
+    /// The record that the site should now have in the table of sites. `None` while another process or thread maintains
+    /// that record.
     fn record(&mut self) -> Option<SiteRecord>;
     fn publish(&mut self, findings: SiteFindings);
     /// The lease period. A standby returns it only while it sees the primary renew the lease.
@@ -142,9 +143,9 @@ impl ReporterThread {
         let begun = clock::now();
         let version = self.table.version;
         let reported = self.report();
-        // Estimate the time of one request, to tell whether this site could keep a lease. A renewal takes three
-        // requests, and two renewals must fit into the lease. Each new version of the table of sites has taken up to
-        // two requests.
+        // Estimate how long one request to the bucket takes, to tell whether this site could keep a lease. A renewal
+        // takes three requests, and two renewals must fit into the lease period. Updating the table of sites has just
+        // taken up to two requests for each new version.
         let requests = 1 + 2 * self.table.version.saturating_sub(version).min(4) as u32;
         if lease.is_none_or(|lease| clock::since(begun) < (lease / 6).max(TURN / 2)) {
             self.slow_turns = 0;
@@ -188,7 +189,8 @@ impl ReporterThread {
             self.listed_at = begun;
         } else {
             self.table.refresh(&self.calls)?;
-            // An empty table of sites is not expected to get new versions, so it keeps counting as current.
+            // Finding no new version counts as proof that the table of sites is current only if the table is empty,
+            // because an empty table is not expected to get new versions.
             if self.table.version == version && !self.table.records.is_empty() {
                 return Ok(());
             }
@@ -211,7 +213,8 @@ pub fn site_name(azs: &Azs) -> String {
 pub fn why_not_serving(conditions: &[Condition]) -> Option<&Condition> {
     use ConditionKind::*;
     let find = |kind| conditions.iter().find(|condition| condition.kind() == Some(kind));
-    // Lack of space is ignored if the log is near its size limit, because another site would have the same limit.
+    // A lack of space is no reason to give up the primary role if the log is near its size limit, because another site
+    // would have the same limit.
     let is_at_limit = find(LogNearLimit).is_some();
     if !is_at_limit && let Some(condition) = [OutOfSpace, MountFull].into_iter().find_map(find) {
         return Some(condition);

@@ -21,10 +21,10 @@ const PERIOD: Duration = Duration::from_secs(10);
 const START_MAX: Duration = Duration::from_secs(30);
 /// A primary asks a standby to take over after it has been unable to serve for this long.
 const FAILING_MAX: Duration = Duration::from_secs(5);
-/// Once a primary has served for this long, no site stays marked as failed.
+/// Once a primary has served for this long, the marks that say which sites have failed as the primary are cleared.
 const STEADY_AFTER: Duration = Duration::from_secs(60);
-/// Once a primary has been unable to serve for this long, no site stays marked as failed, because one of them may have
-/// recovered.
+/// Once a primary has been unable to serve for this long, the marks that say which sites have failed as the primary are
+/// cleared, because one of those sites may have recovered.
 const RETRY_FAILED_AFTER: Duration = Duration::from_secs(180);
 /// If another machine ran a copy of this volume, it would overwrite this site's record in the table of sites within
 /// this time.
@@ -33,9 +33,10 @@ const UNCONTESTED_AFTER: Duration = Duration::from_secs(3);
 /// What one site concludes from the table of sites, about itself and the others.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SiteFindings {
-    /// What is wrong with the other sites.
+    /// A description of the problems that the table of sites shows for the other sites.
     pub of_others: Option<String>,
-    /// Why this site would be unable to take over, apart from the error in its own record in the table of sites.
+    /// Why this site would be unable to take over. This leaves out the error that the site itself reports in the table
+    /// of sites.
     pub of_own: Option<String>,
     /// The site has finished starting, and has found no other machine that runs a copy of its volume.
     pub has_started: bool,
@@ -66,7 +67,7 @@ pub struct SiteWatch {
     last_step: Instant,
     /// How many times in a row another process has replaced this site's record.
     replacements: u32,
-    /// Since when no other process has replaced this process's record in the table of sites.
+    /// The time since which this site's record in the table of sites has not been overwritten by another process.
     uncontested_since: Option<Instant>,
     duplicate_of: Option<String>,
     has_started: bool,
@@ -246,8 +247,8 @@ impl SiteWatch {
     }
 }
 
-/// The standby that gets the role if the primary `own` stops. One that is still starting qualifies, because it would
-/// take over after the lease anyway.
+/// The standby to which the primary `own` offers its role when it stops. A standby that is still starting qualifies,
+/// because it would take over anyway once the lease has expired.
 pub fn successor(table: &Sites, own: Uuid) -> Option<Uuid> {
     seeded_bug!(StopKeepsLease: return None);
     let others = table.records.iter().filter(|record| record.volume != own && !table.is_paused);
@@ -258,8 +259,9 @@ pub fn successor(table: &Sites, own: Uuid) -> Option<Uuid> {
 /// Puts a site's record into the next version of the table of sites.
 fn insert(table: &mut Sites, own: SiteRecord) {
     let had_failed = table.of(own.volume).is_some_and(|old| old.has_failed);
-    // A primary that reports an error is marked as failed. A standby that reports an error is no longer marked: it will
-    // not be offered the primary role until it is ready again anyway.
+    // Mark a primary that reports an error as failed, so that it is not offered the primary role again. Clear that mark
+    // for a standby that reports an error, because the error already rules out an offer until the standby is ready
+    // again.
     let has_failed = if own.error.is_some() && !own.is_starting { own.is_primary } else { had_failed };
     seeded_bug!(RoleCircles: has_failed = has_failed && own.is_primary);
     // If a site was recreated in the same place, its record replaces the old site's record in the table of sites.

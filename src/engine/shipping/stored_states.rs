@@ -32,7 +32,7 @@ pub struct StoredState {
     /// The address of the last manifest below the state, and the parts of that manifest that can be read without a key.
     pub base: Lsn,
     pub outline: Option<ManifestOutline>,
-    /// All epochs up to the state.
+    /// The epoch history up to this state.
     pub history: EpochHistory,
     /// The log object that has the state's last record.
     pub object: Arc<LogObjectHeader>,
@@ -99,8 +99,8 @@ impl StoredState {
             Some(first) => first,
             None => log.newest_complete()?,
         };
-        // Log objects uploaded while a lineage was catching up also have states, although these were not declared
-        // complete (I80).
+        // A new lineage declares no state complete until it has enough log to be restorable (I80). The log objects that
+        // were uploaded before that point contain states too, so search them as well.
         let floor = first.position.floor;
         let has_states = |p: &Position| p.floor >= floor && p.base >= floor && p.state > horizon;
         let earlier = log.search(horizon, |object| object.name >= first.name || has_states(&object.position))?;
@@ -137,7 +137,8 @@ pub struct StoredStates {
     pub newest: Arc<StoredState>,
     /// The keys of the newest manifest. They also open older states, even if the user keys have changed since.
     pub key_store: Arc<KeyStore>,
-    /// The states of a fork's parent. Without them a fork shows only its own pages.
+    /// The parent's states in the bucket, if this is the backup of a fork. Without them only the pages that the fork
+    /// itself has written can be read.
     pub parent: Option<Arc<StoredStates>>,
     options: Options,
 }
@@ -151,8 +152,8 @@ impl StoredStates {
             key_store.copy_keys(known);
         }
         match newest.keyring() {
-            // Ignore an error here, because the user's keys may still open an older state. The keys are checked again
-            // when a state is opened.
+            // Ignore a failure to unlock the newest state's keyring, because the user's keys may still open an older
+            // state. The keys are checked again when a state is opened.
             Some(keyring) => drop(key_store.unlock(log.lineage.geometry.log, keyring)),
             None if key_store.requires_encryption && known.is_none() => return Err(KeyError::NotSealed.into()),
             None => (),
@@ -176,8 +177,8 @@ impl StoredStates {
     pub fn commits(&self, header: &LogObjectHeader) -> BackupResult<Vec<(Lsn, u64)>> {
         let object = self.log.object_at(header.name.from, Lsn::NONE)?;
         let mut commits = Vec::new();
-        // Skip manifests below the object's `floor` or the retention horizon: they may be gone, and their states are
-        // never requested.
+        // Skip the manifests below the horizon, or below the oldest restorable address that the log object records
+        // (`floor`). The bucket may no longer have them, and no caller asks for their states.
         let oldest = header.position.floor.max(self.log.lineage.horizon);
         let mut base = header.base_before;
         let mut key_store = None;
@@ -285,7 +286,7 @@ impl OpenState {
         Ok(finder.fork_base(&finder.below(self.past.base_of(pin), pin.lsn)?, &self.reads, ())?)
     }
 
-    /// A view of this state, and not of one of the past states that it retains.
+    /// A view of the opened state itself, as opposed to one of the earlier states that its manifest retains.
     pub fn view(&self) -> BackupResult<ReadPoint> {
         let base: RestoreBase = self.past.bases.last().copied().unwrap_or_default();
         self.view_of(&FoundState { moment: Moment { lsn: self.lsn, time: time_of(0), clock: Clock::Steady }, base })

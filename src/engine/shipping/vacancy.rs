@@ -63,14 +63,15 @@ const VACANCY_MAX: Duration = Duration::from_secs(5);
 /// renewal, which costs less.
 const LIST_EVERY: Duration = Duration::from_secs(60);
 
-/// The numbers of the newest renewal, claim and lineage in a bucket. A standby may take over only if no other process
-/// has changed them by the time of its claim.
+/// The numbers of the newest renewal, claim and lineage that a standby saw when it decided to take over. It may take
+/// over only if no other process has added a newer one by the time that it claims its term.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Vacancy {
     pub renewal: u64,
     pub claim: u64,
     pub lineage: u64,
-    /// Whether the bucket has all acknowledged commits. False if the standby is finishing a manual promotion.
+    /// Whether the bucket has all acknowledged commits. False if this takeover only completes a promotion that a user
+    /// has started.
     pub has_all_commits: bool,
 }
 
@@ -142,7 +143,8 @@ pub struct LeaseWatch {
     alive_at: Instant,
     /// When the bucket was last listed. `None` after an error.
     listed: Option<Instant>,
-    /// Whether, when the listing was requested, the bucket had already shown nothing new for long enough to take over.
+    /// Whether the primary had already been silent for long enough to allow a takeover when the standby began to list
+    /// the bucket.
     was_due: bool,
 }
 

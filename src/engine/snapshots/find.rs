@@ -20,7 +20,7 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-/// Searches the states of a volume.
+/// Finds a past state of a volume by its address or its time.
 pub struct StateFinder<'a> {
     pub reader: &'a LogReader,
     /// The epoch history of the log.
@@ -69,7 +69,8 @@ impl StateFinder<'_> {
     pub fn at_time(&self, time: SystemTime) -> Result<FoundState, HistoryError> {
         let wanted = micros_of(time);
         let mut best: Option<(Stamped, RestoreBase, ClockWatch)> = None;
-        // The lowest timestamp among the commits read so far, which all follow checkpoints newer than `base`.
+        // The lowest timestamp among the commits that the loop below has read so far. All of them follow checkpoints
+        // that are newer than the loop's current one, `base`.
         let mut lowest = None;
         for base in self.past.bases_at(wanted) {
             if best.as_ref().is_some_and(|(state, ..)| !outranks(base.highest_stamp, state.1)) {
@@ -102,9 +103,9 @@ impl StateFinder<'_> {
         Some(Clock::WentBack { by: Duration::from_micros(highest - stamp), at: base.redo })
     }
 
-    /// Detects that the wall clock went back after the state that a search by time has found. Later commits may then
-    /// really have been made before that state's time. `clock` has the highest commit timestamp for the checkpoint
-    /// `base`, and the lowest one read after it.
+    /// Detects that the wall clock went back after the state that a search by time has found. Commits later in the log
+    /// may then carry timestamps before that state's time. `clock` has the highest commit timestamp for the checkpoint
+    /// `base`, and the lowest timestamp that was read after that checkpoint.
     fn step_after(&self, base: &RestoreBase, clock: &ClockWatch) -> Option<Clock> {
         let later = self.past.bases.iter().filter(|b| b.redo > base.redo).map(|b| (b.redo, b.wall_us));
         let highest = later.clone().next().map_or(0, |(_, next)| next).max(clock.highest);
@@ -134,7 +135,8 @@ impl StateFinder<'_> {
     fn map_over(&self, manifest: Manifest, found: &FoundState, generation: u64) -> Result<PageIndex, HistoryError> {
         let FoundState { base, moment } = found;
         let layer = Layer::new();
-        // Apply an MTR's records only after reading its last record, which has the commit timestamp.
+        // Apply an MTR's records only once its last record has been read, which is the one that carries the commit
+        // timestamp.
         let mut mtr: Vec<RecordBrief> = Vec::new();
         self.walk(base.redo, moment.lsn, |r| {
             match r.fields.kind {
@@ -175,8 +177,8 @@ impl StateFinder<'_> {
         Ok(manifest)
     }
 
-    /// Calls `each` with the end and the timestamp of each MTR in `[from, to)`. The manifest of a rewind is skipped,
-    /// because the states from there on are reconstructed from that new checkpoint.
+    /// Calls `each` with the end and the timestamp of each MTR in `[from, to)`. It skips the manifest that a rewind has
+    /// written, because the states after a rewind are reconstructed from the rewind's own checkpoint.
     fn each_commit(&self, from: Lsn, to: Lsn, mut each: impl FnMut(Lsn, u64)) -> Result<(), ReadError> {
         self.walk(from, to, |r| {
             if let Some(stamp) = r.stamp

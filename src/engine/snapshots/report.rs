@@ -1,4 +1,4 @@
-//! Lists the retained states as the crate's public plain data, for health reports and the history API.
+//! Describes the past states that a volume retains, in the public types that health reports and the history API return.
 
 use crate::base::lsn::{Lsn, format};
 use crate::base::states::{PastCheckpoint, Snapshot};
@@ -74,9 +74,9 @@ pub fn sealing(key_store: &KeyStore, kept: &[EpochEntry], past: &Retention, tail
     })
 }
 
-/// Clears the report that forks or past states retain log under an old key, if that log holds no page. This matters
-/// because a volume created with a key begins with a few unencrypted manifests and padding records. May read the log's
-/// first frame.
+/// `sealing` may report that forks or past states retain log that is not encrypted with the newest key. This clears
+/// that report if such log holds no page, as in a volume created with a key, which begins with a few unencrypted
+/// manifests and padding records. To find out, it may read the log's first frame.
 pub fn ignore_log_without_pages(sealing: &mut Sealing, reader: &LogReader) {
     let is_held = sealing.held_by_history || !sealing.held_by_forks.is_empty();
     let Some(end) = reader.key_store.list().map(|list| list.newest_from()) else { return };

@@ -54,7 +54,7 @@ impl TimeSearch {
         TimeSearch { wanted, highest: 0, found: None }
     }
 
-    /// Passes the next commit of the log to the search by time.
+    /// Considers the log's next commit as a candidate for the requested time.
     pub fn saw(&mut self, (end, stamp): Stamped) {
         seeded_bug!(FirstStamp: if self.found.is_some() {
             return;

@@ -63,7 +63,8 @@ impl NewFork for ForkBuilder<'_> {
                 Ok(())
             }
             Err(e @ (OpenError::Key(_) | OpenError::Io { .. })) => Err(e.into()),
-            // A reset is also the remedy for a fork that is damaged or has no files, so ignore other errors.
+            // Ignore other errors in opening the old fork, because a user must also be able to reset a fork that is
+            // damaged or has no files.
             Err(_) => Ok(()),
         }
     }
@@ -81,8 +82,8 @@ impl NewFork for ForkBuilder<'_> {
     }
 
     fn hold(&mut self, id: Uuid) -> Result<(), ForkError> {
-        // The writer refuses the request once the sender no longer holds this lock, so the request of a killed process
-        // cannot take effect late.
+        // Hold the new fork's lock while asking the parent's writer to retain its state. The writer refuses that
+        // request once the lock is released, so the request of a killed process cannot take effect late.
         let _locks = DirectoryLocks::of_fork(self.parent.azs()?.present(), id)?;
         self.parent.hold(ForkPin { id, name: Some(self.name.into()) }, self.at.clone(), Some(self.data_key))
     }

@@ -147,8 +147,8 @@ fn key_of(fork: &Placement, root: &Placement) -> Result<ForkKey, OpenError> {
 fn give_key_of_root(fork: &Placement, options: &Options) -> Result<(), ForkError> {
     let reader = Volume::open_read_only(fork.clone(), options)?;
     let root = reader.inner.view().reads().root_keyring().ok_or(OpenError::Key(KeyError::NotSealed))?;
-    // This cannot undo a later key change, because the fork's writer refuses the request if its keys have changed since
-    // `reader` was opened.
+    // Sending the root's keys as `reader` saw them cannot undo a later key change, because the fork's writer refuses
+    // the request if the fork's keys have changed since `reader` was opened.
     let given = ParentHandle::Reader(&reader, options).with_writer(|writer| match writer {
         AnyWriter::Here(volume) => {
             volume.handle.copy_fork_list();
@@ -197,8 +197,9 @@ impl Reader {
 }
 
 impl ParentHandle<'_> {
-    /// Calls `make` with this parent, after finishing any key change that has not reached it. Otherwise the parent's
-    /// next writer would change the keys that the new fork was given.
+    /// Calls `make`, which builds a new fork, with this parent. If the parent is itself a fork that has missed a key
+    /// change, that change is applied first. Otherwise the parent's next writer would apply it, and change the keys
+    /// that the new fork was given.
     pub fn with_present_keys<R>(
         self,
         make: impl FnOnce(ParentHandle<'_>) -> Result<R, ForkError>,

@@ -41,8 +41,9 @@ pub(super) enum ParentHandle<'a> {
 /// Keeps other processes from changing or opening the parent's forks.
 pub(super) struct ChangeLocks {
     locks: Option<DirectoryLocks>,
-    /// A writer that was opened for this change to the forks, if the parent uses synchronous commit and had no writer.
-    /// Closing it uploads the forks to the bucket, which needs `locks`, so those are released first.
+    /// The parent's writer, if it was opened just to create, reset or remove a fork. That is done if the parent uses
+    /// synchronous commit and had no writer. Closing this writer uploads the forks to the bucket, which needs `locks`,
+    /// so those are released first.
     writer: Option<Volume>,
 }
 
@@ -101,8 +102,8 @@ impl<'a> ParentHandle<'a> {
         let options = self.options();
         let _locks = self.begin_change()?;
         Volume::end_lingering(&place, options);
-        // Record the removal in the audit trail if it only deleted files. Otherwise the parent's writer records it when
-        // it releases the fork's state.
+        // If the removal only deleted the fork's files, record it in the audit trail here. Otherwise the parent's
+        // writer records the removal when it releases the fork's state.
         if self.change(name)?.remove()? == Removed::Files {
             options.record(Action::ForkRemoved, (0, Lsn::NONE), name, None, |event| options.deliver(event));
         }
@@ -180,8 +181,8 @@ impl<'a> ParentHandle<'a> {
         all.find(|fork| fork.name.as_deref() == Some(name)).ok_or_else(|| ForkError::Missing(name.into()))
     }
 
-    /// The states that the parent currently retains, including those for its forks. The directories of a fork without
-    /// such a state get deleted, so this fails if the handle might not know all of these states.
+    /// The past states that the parent currently retains, including those for its forks. Fails if this handle might not
+    /// know all of them, because callers delete the directories of any fork for which no state is retained.
     fn retention(self) -> Result<Retention, ForkError> {
         let azs = self.azs()?;
         let past = match self {
@@ -276,7 +277,7 @@ impl ForkParent for ParentHandle<'_> {
     }
 }
 
-/// The options of a writer that is opened for one change.
+/// The options with which a parent is briefly opened for writing, to make one change.
 fn options_of_writer(options: &Options, is_synchronous: bool) -> Options {
     let of_caller = options.clone();
     let backup = if is_synchronous { options.backup.clone() } else { None };

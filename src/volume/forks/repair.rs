@@ -41,7 +41,8 @@ const REQUEST_PAUSE_MIN: Duration = Duration::from_millis(200);
 const STUCK_MAX: Duration = Duration::from_secs(30);
 /// How often a repair checks whether it should stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The timeout for closing a fork. The parent's close waits equally long for the repair thread.
+/// The timeout for closing a fork that was opened for repair. When the parent is closed, it waits equally long for the
+/// thread that repairs its forks.
 pub(in crate::volume) const CLOSE_MAX: Duration = Duration::from_secs(4);
 const CACHE_BYTES: u64 = 1 << 20;
 
@@ -95,8 +96,8 @@ struct RepairState {
     next_check: Option<Instant>,
     /// Whether a new check of the forks was requested since the last one. A request resets the backoff.
     is_check_requested: bool,
-    /// Scrub requests are numbered. These are the numbers of the latest request, of the latest one that all forks have
-    /// passed, and of the latest one that a fork has failed.
+    /// Requests to scrub the forks are numbered. These fields hold the numbers of the latest request, of the latest
+    /// scrub that succeeded for all forks, and of the latest scrub that failed for some fork.
     requested: u64,
     passed: u64,
     failed: u64,
@@ -183,8 +184,8 @@ impl ForkRepair {
         state.check_within(within);
         if !state.is_running && !state.is_stopped {
             let own = self.clone();
-            // If the thread cannot start, a requested scrub fails, and the forks keep the conditions that advise a
-            // repair.
+            // If the thread that repairs forks cannot start, a requested scrub fails, and damaged forks keep reporting
+            // that they need a repair.
             state.is_running = panics::spawn("quorate-repair", None, move || own.run()).is_ok();
         }
         self.changed.notify_all();
@@ -269,7 +270,8 @@ impl ForkRepair {
     fn check_fork(&self, fork: &Placement, request: Option<&mut ScrubRequest>) -> Result<WorkLeft, ForkError> {
         let reader = match open_without_parent(fork, &self.options) {
             Ok(inner) => Reader { inner },
-            // The parent's conditions already report an unreadable fork.
+            // Unless a scrub was requested, just try this unreadable fork again later. The parent's conditions already
+            // report it.
             Err(_) if request.is_none() => return Ok(WorkLeft::Retry),
             Err(e) => return Err(e.into()),
         };
@@ -287,7 +289,8 @@ impl ForkRepair {
         let is_complete = if health.holder.is_none() {
             drop(reader);
             match self.repair_closed(fork, scrub) {
-                // The error can be ignored, because the parent's conditions report the copies that the fork lacks.
+                // Ignore a failed repair if no scrub is due, because the parent's conditions report the copies that the
+                // fork lacks.
                 Err(_) if scrub == Scrub::None => None,
                 result => result?,
             }
@@ -340,7 +343,7 @@ impl ForkRepair {
                 outcome = writer.replicator().repair().outcome();
             }
         }
-        // Start the fork's next scrub period now, so that closing the fork records it.
+        // Start the fork's next scrub period now, so that the start time is stored when the fork is closed.
         writer.replicator().repair().pace_scrub(writer.clock.wall_us(), self.options.scrub_period);
         let health = volume.own_health();
         let outcome =

@@ -58,8 +58,8 @@ impl Volume {
         };
         let reader = Volume::open_read_only(parent, &of_parent).map_err(ForkError::from);
         match reader.and_then(|reader| ParentHandle::Reader(&reader, &of_parent).change(&name)?.settle()) {
-            // If the volume is opened without a key, the reset can stay unfinished, because nothing can then be
-            // committed to the old fork.
+            // If the fork is being opened without a key, its interrupted reset can stay unfinished, because nothing can
+            // then be committed to the fork that the reset replaces.
             Err(ForkError::Open(OpenError::Key(_))) if options.keys.is_none() => Ok(()),
             Err(ForkError::Open(e @ OpenError::Key(_))) => Err(e),
             settled => settled.map_err(|e| OpenError::Fork {
@@ -71,7 +71,8 @@ impl Volume {
         }
     }
 
-    /// Like `settle_reset`, but through the parent's own handle, so the parent need not accept requests.
+    /// Completes or undoes an interrupted reset of `fork`, like `settle_reset`. This works directly on the parent's
+    /// open handle, so the parent need not accept requests on a control socket.
     pub(super) fn settle_reset_of(&self, fork: &Placement) -> Result<(), ForkError> {
         let Some((_, name)) = swap::pending(fork) else { return Ok(()) };
         let parent = ParentHandle::Writer(self).azs()?;

@@ -34,7 +34,8 @@ const LET_GO_MAX: Duration = Duration::from_secs(5);
 pub(crate) enum LetGo {
     /// No process has the volume open for writing, as far as is known.
     Free,
-    /// The writer keeps the volume: its process is using it, is stopped, or has left its lock to a child process.
+    /// The writer has not closed the volume: its process is using the volume, is stopped, or has left the volume's lock
+    /// to a child process.
     Stays,
     OtherProgram,
 }
@@ -93,7 +94,8 @@ pub(super) fn let_go(volume: Volume, only_if_idle: bool) -> bool {
     }
     let epoch = volume.handle.writer.epoch;
     let handler = volume.handle.writer.options.on_let_go;
-    // Drop this handle first, because it would keep the volume open.
+    // Drop this `Volume` handle before calling the handler that closes the volume, because the handle would keep the
+    // volume open.
     drop(volume);
     handler.is_some_and(|let_go| let_go(epoch, only_if_idle))
 }
@@ -179,7 +181,8 @@ impl Volume {
         self.handle.close(REQUEST_WAIT_MAX)
     }
 
-    /// Sets whether losing a slot stops the volume, instead of the slot being recreated.
+    /// Sets what the writer does when it loses a slot: it stops the volume if `ends` is true, and otherwise recreates
+    /// the slot.
     pub(crate) fn end_at_a_loss(&self, ends: bool) {
         self.handle.writer.replicator().ends_on_slot_loss = ends;
     }

@@ -277,7 +277,8 @@ impl RunningWriter {
         self.scrub_own()?;
         match self.ask(Request::ScrubForks) {
             Ok(()) => self.volume.scrubs_forks.store(true, Ordering::Relaxed),
-            // An earlier release does not know the request.
+            // Ignore a refusal if the volume has no named forks, because a writer of an earlier release does not know
+            // this request.
             Err(AskError::Refused { .. }) if !self.volume.has_named_forks => (),
             Err(e) => return Err(e),
         }
@@ -378,8 +379,8 @@ impl RunningWriter {
                     return answer.map_err(|refusal| refusal.by(pid));
                 }
             }
-            // The age of the writer's lock is measured by a clock that may jump, so also limit the duration of this
-            // call.
+            // The age of the writer's lock comes from a clock that may jump, so also limit how long this call itself
+            // has waited for the writer to finish opening.
             match opening {
                 Some(age) if age < OPENING_MAX && clock::since(begun) < OPENING_MAX.min(timeout) => {
                     clock::sleep(POLL_INTERVAL)

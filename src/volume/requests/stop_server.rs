@@ -56,12 +56,13 @@ pub(crate) fn ask(azs: &Azs, timeout: Duration) -> Result<(), String> {
     for az in answering.filter_map(|(_, path)| path) {
         match control::ask::<()>(az, holder.epoch, &Request::StopServer { hold: HOLD }, timeout) {
             Ok(Err(refusal)) if refusal.kind == ErrorKind::Retry => return Err(refusal.message),
-            // An older release does not know the request.
+            // Accept any other reply, because a writer of an older release does not know the request to stop its
+            // server.
             Ok(_) => break,
             Err(e) if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
                 return Err(format!("{holder} has not stopped its database server in time"));
             }
-            // Another AZ may have the control socket.
+            // This AZ's control socket cannot be used, so try the next AZ.
             Err(_) => (),
         }
     }

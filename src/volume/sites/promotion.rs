@@ -42,8 +42,8 @@ pub fn open(at: &Placement, options: &Options, bucket: &str, kind: HistoryBreak)
     Ok(volume)
 }
 
-/// Makes the forks of a standby writable, except for those in `skipped`. The state for a fork that never arrived stays
-/// retained, because the former writer may still have that fork.
+/// Makes the forks of a standby writable, except for those in `skipped`. If a fork never reached this standby, the
+/// volume keeps retaining the state that the fork started from, because the former primary may still have that fork.
 pub fn open_forks(
     parent: &VolumeDirs,
     options: &Options,
@@ -82,8 +82,8 @@ fn open_fork(
     skipped: &BTreeSet<Uuid>,
 ) -> Result<(), OpenError> {
     if !is_standby {
-        // The fork is not a standby: it has been on this machine since the volume was last the primary. So it is enough
-        // to remove the record that it was fenced.
+        // This fork is not a standby: it has stayed on this machine since the volume was last the primary. So to make
+        // it writable, it is enough to remove the file that marks it as fenced.
         for inner in &fork.forks()? {
             open_fork(inner, false, options, kind, skipped)?;
         }

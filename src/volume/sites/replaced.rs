@@ -61,7 +61,8 @@ impl Reader {
             return Ok(None);
         }
         if self.is_fork() {
-            // A promotion replaces a volume together with the forks in its backup.
+            // A promotion replaces a volume together with the forks in its backup, so this fork counts as replaced if
+            // its parent does.
             return Ok(health_of_parent(azs, uses_network)?.condition(ConditionKind::VolumeFenced).cloned());
         }
         let Some(note) = azs.backup.note.as_ref().filter(|note| note.term > 0) else { return Ok(None) };
@@ -98,7 +99,7 @@ fn newest_lineage(url: &str, uses_network: bool) -> Result<Option<Lineage>, Stri
     let calls = Calls(Bucket::url(url).map_err(|e| e.to_string())?);
     let (sender, answer) = crossbeam_channel::bounded(1);
     let ask = move || {
-        // Sending the result fails if the caller has stopped waiting for it.
+        // Ignore a failure to send the result, which only means that the caller has stopped waiting for it.
         drop(sender.send(log::newest_lineage(&calls).map_err(|e| e.to_string())));
         drop(counted);
     };

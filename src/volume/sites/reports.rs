@@ -1,4 +1,5 @@
-//! What a standby reports to the other sites, and the conditions that outlast its restarts and failed promotions.
+//! What a standby reports to the other sites, and those of its conditions that must persist when the standby restarts
+//! or fails to be promoted.
 
 use super::standby::StandbyHealth;
 use crate::base::clock;
@@ -63,8 +64,8 @@ impl SiteReports {
     /// A condition that keeps the health check from saying OK until the site knows whether it could take over.
     fn condition_of_start(&self) -> Option<Condition> {
         let is_known = self.findings.has_started || self.findings.of_own.is_some() || self.why_blocked().is_some();
-        // A site without a tier is normally not reported as starting. The exception is a site for which
-        // `set_rehearsing` was called, because a database server's site gets its tier only after that call.
+        // A site without a tier is normally not reported as starting. The exception is the site of a database server,
+        // which first calls `set_rehearsing` to mark itself as starting, and gets its tier only later.
         if is_known || !self.is_site || self.tier.is_none() && !self.is_rehearsing {
             return None;
         }
@@ -92,8 +93,8 @@ fn why_unfit(health: &StandbyHealth) -> Option<String> {
     if !health.conditions.iter().any(is_cause) {
         return None;
     }
-    // Do not use the condition's cause: it includes the current lag, so the site's record in the bucket would change
-    // all the time.
+    // Report a fixed text instead of the condition's cause. The cause includes the current lag, so the site's record in
+    // the bucket would change all the time.
     Some(health.trouble.clone().unwrap_or("it is behind the bucket, or has fewer than four copies".into()))
 }
 

@@ -47,7 +47,8 @@ pub(super) enum RoleEvent {
 pub(super) enum RoleAction {
     ReadRole,
     Follow,
-    /// Another process on this machine follows the bucket but has no tier. Stop it, and follow in this process instead.
+    /// Another process on this machine follows the bucket, but has no tier and so would never take over. Make it stop
+    /// following, and follow the bucket in this process instead.
     Displace,
     AskIfReplaced,
     WatchLease,

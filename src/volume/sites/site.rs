@@ -119,8 +119,8 @@ impl Site {
         let at = at.into();
         let shared =
             Arc::new(SharedSite { at, context: Arc::default(), state: Mutex::default(), changed: Condvar::new() });
-        // The caller can set a tier only after this call, so the site reports itself as starting until the call
-        // returns.
+        // The site reports itself to the other sites as starting until this function returns, because only then can the
+        // caller give it a tier.
         *shared.context.reports.lock() = SiteReports { is_site: true, is_rehearsing: true, ..SiteReports::default() };
         let options = Options { tier: None, keeps_acknowledged: true, ..options.clone() };
         let mut keeper = SiteKeeper::new(shared.clone(), bucket, options.clone());
@@ -186,7 +186,7 @@ impl Site {
         self.shared.context.reports.lock().is_rehearsing = is_rehearsing;
     }
 
-    /// Reports the current status.
+    /// The site's current status.
     pub fn health(&self) -> SiteHealth {
         // Do not take the lock in a forked child process, where it may be held forever.
         if self.process == std::process::id() { self.shared.state.lock().health() } else { SiteHealth::default() }
@@ -240,8 +240,8 @@ impl Drop for Site {
         }
         self.shared.state.lock().is_stopped = true;
         self.shared.changed.notify_all();
-        // A waker or an event handler may drop the site in a thread that the site waits for, so joining could deadlock.
-        // A panic has already been recorded as a condition.
+        // Do not wait for the site's thread from one of this crate's own threads, where a waker or an event handler may
+        // drop the site: that could deadlock. If the site's thread has panicked, a condition already records that.
         if !std::thread::current().name().is_some_and(|name| name.starts_with("quorate-")) {
             drop(thread.join());
         }

@@ -262,7 +262,7 @@ impl Standby {
         Ok(Standby { at, bucket, options: options.clone(), shared, thread: Some(thread), reporter: None })
     }
 
-    /// Reports the current status.
+    /// The standby's current status.
     pub fn health(&self) -> StandbyHealth {
         self.shared.health()
     }
@@ -325,8 +325,8 @@ impl Standby {
         let options = options.backup(backup.clone());
         Volume::check_backup(&options, !is_plain)?;
         let skipped = claim_family(&mut following, decided)?;
-        // `owned` keeps renewing the lease until the new writer does so itself, so that no other standby takes over
-        // meanwhile.
+        // Keep `owned` until the new writer renews the lease itself. Until then `owned` renews it, so that no other
+        // standby takes over.
         let owned = following.owned.take();
         let synchronous = owned.as_ref().filter(|owned| owned.lineage.lease.is_some());
         if let Some(owned) = synchronous {
@@ -441,8 +441,8 @@ fn run(mut following: Following, shared: &Arc<SharedStandby>, options: &Options)
             }
             let fills = following.fill()?;
             has_filled |= fills;
-            // Write the superblocks in the same step that fetches the last frame, because a caller may stop once
-            // `bytes_left` is 0.
+            // Write the superblocks in the same loop iteration that fetches the last missing frame of log, because a
+            // caller may stop the standby as soon as `bytes_left` is 0.
             let fills = fills && (following.mirror.bytes_left() > 0 || following.fill()?);
             if !fills && std::mem::take(&mut has_filled) {
                 following.mirror.publish()?;

@@ -169,7 +169,8 @@ impl<M: StandbyVolume> Following<M> {
     /// Reads the log after the claim of `term`. Fails if the facts on which the promotion was decided no longer hold.
     fn read_log_for(&mut self, promotion: Promotion, term: u64) -> BackupResult<()> {
         self.log = RemoteLog::open(&self.log.calls)?;
-        // Another standby that was considered dead may have written its lineage just before this standby's claim.
+        // A competing standby may have been considered dead, and yet have written its lineage just before this standby
+        // claimed its term.
         let Some(vacancy) = promotion.vacancy else { return self.check_is_first(promotion, term) };
         seeded_bug!(LateLineIgnored: return Ok(()));
         // Give up if the bucket has a newer lineage than the standby has watched, because the primary may have changed
@@ -227,8 +228,8 @@ impl<M: StandbyVolume> Following<M> {
         {
             return Ok(());
         }
-        // Catch up with the standby that was promoted first, so that the user can overrule that promotion by promoting
-        // this standby again.
+        // Another standby was promoted first. Fetch its log before failing, so that the user can overrule its promotion
+        // by promoting this standby a second time.
         self.catch_up(claimed)?;
         if self.mirror.state().term < self.log.lineage.promoted {
             // This standby cannot follow the one that was promoted first: that one has shipped nothing, and lacks some

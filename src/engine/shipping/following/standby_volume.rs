@@ -22,7 +22,7 @@ pub struct ShownState<'a> {
     pub history: EpochHistory,
     pub end: Lsn,
     pub manifest: Lsn,
-    /// The term whose log the volume has.
+    /// The bucket's term up to which the standby has followed the log.
     pub term: u64,
     pub is_unfinished: bool,
     pub options: &'a Options,

@@ -91,7 +91,8 @@ impl FollowedParent {
         let calls = self.calls(fork);
         let own = if place.exists()? { place.superblock() } else { None };
         match own {
-            // If this fails, the fork runs with fewer slots and reports the missing ones.
+            // If the fork's missing directories cannot be created, the fork runs with fewer slots and reports the
+            // missing ones.
             Some(own) if own.geometry.log == fork.id => drop(place.make_missing(fork.id, &self.options)),
             Some(_) => {
                 place.check_name(&self.options)?;
@@ -175,7 +176,8 @@ pub fn claim_family(root: &mut Following, promotion: Promotion) -> BackupResult<
 #[derive(Default)]
 struct FollowedFork {
     open: Option<Following>,
-    /// What the forks of this fork need to know about it, as of the last time that it had caught up with the bucket.
+    /// What this fork's own forks need to know about their parent, as of the last time that this fork had caught up
+    /// with the bucket.
     as_parent: Option<FollowedParent>,
     /// The name of the fork's next log object, if its last poll found nothing newer.
     next: Option<LogObjectName>,
@@ -206,7 +208,8 @@ impl FollowedFork {
         let begun = clock::now();
         if self.slots_checked.is_none_or(|at| clock::since(at) >= SLOT_CHECK_EVERY) {
             self.slots_checked = Some(begun);
-            // If this fails, the fork runs with fewer slots and reports the missing ones.
+            // If the fork's missing directories cannot be created, the fork runs with fewer slots and reports the
+            // missing ones.
             drop(place.make_missing(fork.id, &parent.options));
             following.mirror.check_slots()?;
         }

@@ -78,8 +78,8 @@ pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Opti
         let id = fork.superblock().map(|own| own.geometry.log);
         let is_safe = match log.lineage.forks.iter().find(|listed| Some(listed.id) == id) {
             Some(listed) if !listed.exists() => is_only_a_copy(&fork, options)?,
-            // Without the key, an encrypted manifest does not show for which forks it retains a state. But if the
-            // bucket has all of the log, it has all of those entries too.
+            // Without the key, the bucket's encrypted manifest does not show which forks' states it retains. But if the
+            // bucket has all of the volume's log, its manifest retains the same states as the volume's.
             listed => is_sealed && (listed.is_some() || !discards_log),
         };
         if !is_safe {

@@ -84,8 +84,8 @@ impl VolumeDirs {
         answers.into_iter().flatten().flatten().collect()
     }
 
-    /// The newest superblock of the volume that is found in the most AZs. A disk that was unavailable may hold an
-    /// earlier fork with the same name.
+    /// The newest superblock in these directories. If the AZs hold different volumes, the volume that most AZs hold
+    /// counts, because a disk that was unavailable may still hold an earlier fork with the same name.
     pub fn superblock(&self) -> Option<Superblock> {
         let found = self.ask(|az| {
             let files = files_in(az).filter(|(name, _)| matches!(name, FileName::Epoch(_)));
@@ -127,8 +127,8 @@ impl VolumeDirs {
         Ok(is_here.then_some(turn))
     }
 
-    /// Finishes a fork's reset that was interrupted after the parent had begun to retain the state for the new fork
-    /// `id`.
+    /// Finishes an interrupted reset of this fork, if the reset had got far enough that the parent retains a state for
+    /// the replacement fork `id`.
     pub fn finish_reset(&self, id: Uuid, options: &Options) -> Result<(), OpenError> {
         let Some((_, name)) = with_short_timeout(|| fork_swap::pending(&self.placement())) else { return Ok(()) };
         let parent = &self.parent_azs(options)?;
@@ -140,7 +140,7 @@ impl VolumeDirs {
         Ok(())
     }
 
-    /// Whether the fork has directories. One that a removal has missed is ignored.
+    /// Whether the fork has directories. A leftover directory of a fork that was removed does not count.
     pub fn exists(&self) -> Result<bool, OpenError> {
         Ok(fork_places::names_at(&self.parent_paths())?.contains(self.own_name()))
     }

@@ -195,7 +195,7 @@ struct RunningUpload {
 
 struct ScheduledFork {
     running: Option<Arc<RunningUpload>>,
-    /// The fork's epoch and log end as of its last upload. `None` if the fork needs another upload.
+    /// The fork's epoch and the end of its log, as of its last upload. `None` if the fork needs another upload.
     shipped: Option<ForkActivity>,
     /// When the fork's running upload started. If none is running, when the fork is next checked for changes.
     due: Instant,

@@ -138,8 +138,8 @@ impl ForkUpload {
         }
         let options = Options { door: false, ..self.options() };
         let fork = match OpenVolume::open(&self.place.placement(), &options, false) {
-            // Another process has the fork open for writing. The fork is then shipped after its first commit, or by the
-            // next backup run.
+            // Another process has the fork open for writing, so its first state cannot be appended here. The fork is
+            // shipped after its first commit, or by the next backup run.
             Err(OpenError::Locked { .. } | OpenError::Outbid { .. }) => return Ok(()),
             fork => fork?,
         };

@@ -1,5 +1,5 @@
-//! A standby or a restore erasure codes and repairs its own cold log. It uses the same steps as a writer, but runs them
-//! synchronously.
+//! Erasure codes and repairs the cold log of a standby, or of a volume that is being restored. The procedure is the
+//! same as a writer's, but it runs synchronously.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;

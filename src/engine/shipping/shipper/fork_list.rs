@@ -70,7 +70,7 @@ impl Shipper<'_> {
         let reader = self.origin.reader();
         let record = match reader.record(manifest, MANIFEST_BYTES) {
             Ok(record) => record,
-            // The writer may have freed the manifest during a long upload, so read it from the bucket.
+            // Read the manifest from the bucket, because the writer may have freed its own copy during a long upload.
             Err(faults) => {
                 let stored = RemoteLog::open(&self.calls)?.record(manifest, MANIFEST_BYTES)?.unwrap_or_default();
                 reader.check(&stored, manifest).map_err(|_| reader.lost_record(PageId::ROOT, manifest, faults))?
@@ -79,8 +79,8 @@ impl Shipper<'_> {
         Ok(decode_manifest(manifest, &record)?.past.named_forks().collect())
     }
 
-    /// The list of forks for the next lineage. No fork is added to `list` or removed from it until it is known which
-    /// forks the last manifest in the bucket has.
+    /// The list of forks to store in the next lineage. It names the same forks as `list` until the shipper knows which
+    /// forks the bucket's last manifest has.
     pub(super) fn next_list(&self, list: &[ListedFork]) -> Vec<ListedFork> {
         let is_last = |manifest: Lsn| self.stage.position().is_some_and(|position| position.base == manifest);
         let held = match &self.forks.held {

@@ -33,7 +33,8 @@ impl Shipper<'_> {
         } else {
             None
         };
-        // Delete nothing of the newest term from the horizon on, because another process may be adding to that term.
+        // Keep the newest term's log objects at and above the horizon, because another process may still be uploading
+        // in that term.
         let spared = LogObjectName { term: log.lineage.term, from: next.horizon };
         let has_space = match moved {
             // The horizon has not moved, but an earlier deletion may have been interrupted.

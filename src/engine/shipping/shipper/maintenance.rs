@@ -80,7 +80,7 @@ impl Shipper<'_> {
     /// Joins the threads in `ended`, and records their results. If `fails` is set, a thread's error is also returned.
     fn take_results(&mut self, ended: Vec<MaintenanceThread>, fails: bool) -> BackupResult<()> {
         for (tested, thread) in ended {
-            // A panic has already been recorded as a condition.
+            // Skip a thread that has panicked, because the panic has already been recorded as a condition.
             let Ok(result) = thread.join() else { continue };
             let error = result.as_ref().err().map(BackupError::to_string);
             if let Some(lsn) = tested {

@@ -8,8 +8,8 @@ use crate::engine::shipping::origin::ShipperOrder;
 use crate::error::RemoteError;
 use std::time::{Duration, Instant, SystemTime};
 
-/// If someone replaces the bucket, for example with an older copy, uploads are assumed to be interrupted for at least
-/// this long.
+/// The shipper assumes that replacing its bucket, for example with an older copy, interrupts uploads for at least this
+/// long. So after such a pause it checks that the bucket still has its earlier log.
 pub const PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -72,9 +72,10 @@ impl UploadPace {
         self.unmarked.is_none_or(|since| now - since >= time)
     }
 
-    /// The earlier log objects to look for during an upload, to detect an emptied or replaced bucket. `first` is
-    /// checked once a second. After a pause or a failure, both `first` and `last` are checked. Most commits of a busy
-    /// writer thus take one request. `None` means that the lineage is checked instead of a log object.
+    /// The earlier log objects whose presence the shipper checks during an upload, to detect an emptied or replaced
+    /// bucket. `first` is checked once a second. After a pause in the uploads or a failure, both `first` and `last` are
+    /// checked. Most commits of a busy writer thus need only one request to the bucket. An entry of `None` means that
+    /// the lineage is checked instead of a log object.
     pub fn objects_to_check(
         &self,
         now: Instant,

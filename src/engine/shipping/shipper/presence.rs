@@ -46,7 +46,8 @@ impl Shipper<'_> {
         self.synchronous().is_some_and(|mode| !mode.has_lost_lease()) && !self.is_in_directory()
     }
 
-    /// Fails unless the bucket has this log object of the term. With `None`, the term's lineage is checked instead.
+    /// Fails unless the bucket still has `object`, a log object of the shipper's term. If `object` is `None`, this
+    /// checks for the term's lineage instead.
     pub(super) fn check_log_object(&self, object: Option<LogObjectName>) -> BackupResult<()> {
         let Some(Term { owner, .. }) = self.stage.term() else { return Ok(()) };
         let lost = match object.map(|name| owner.check_object(&name.to_string())) {
@@ -61,8 +62,8 @@ impl Shipper<'_> {
         {
             return Err(fenced);
         }
-        // Check for the lineage last, so that a bucket whose disk has just disappeared is not mistaken for an older
-        // copy of the bucket.
+        // Look for the lineage after looking for the log object. If the bucket's disk has just disappeared, the lineage
+        // is then missing too, so the bucket is not mistaken for an older copy of itself.
         match owner.check_lineage() {
             Err(RemoteError::Lost { .. }) => Err(self.vanished()),
             Err(e) => Err(e.into()),

@@ -25,8 +25,8 @@ impl PromotionWatch {
 impl Shipper<'_> {
     /// Checks the fence if no upload has done so within `rpo`. Returns the time until the next check.
     pub(super) fn watch_promotions(&mut self) -> BackupResult<Duration> {
-        // No check is needed for a fork, which is fenced with its root volume, or with a lease, whose renewals each
-        // include a fence check.
+        // Skip the periodic check for a promoted standby in a fork, because a fork is fenced with its root volume. Also
+        // skip it if the writer has a lease, because each renewal includes a fence check.
         if self.note.term == 0 || self.lease().is_some() || self.origin.reader().geometry().is_fork {
             return Ok(NEVER);
         }
@@ -42,8 +42,9 @@ impl Shipper<'_> {
         Ok(self.backup.rpo.saturating_sub(clock::since(self.promotions.checked)))
     }
 
-    /// Reads the next claim in the bucket, and fails if a promotion has replaced the volume. The shipper takes a new
-    /// term only if it finds an unfinished promotion. Otherwise idle shippers would keep taking terms from each other.
+    /// Reads the next claim in the bucket, and fails if a promotion has replaced the volume. The shipper responds with
+    /// a new term of its own only if it finds an unfinished promotion. If they responded to every claim, idle shippers
+    /// would keep taking terms from each other.
     fn check_next_claim(&mut self) -> BackupResult<()> {
         let next = self.note.term.max(self.promotions.passed) + 1;
         let Some(claim) = ownership::read_claim(&self.calls, next)? else {

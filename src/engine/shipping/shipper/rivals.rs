@@ -41,7 +41,7 @@ pub enum RivalStep {
     },
 }
 
-/// A shipper's knowledge of other processes that want the backup.
+/// What a shipper knows about other processes that compete with it for ownership of the bucket.
 #[derive(Default)]
 pub struct Rivals {
     /// The last term that this process has claimed, if any. Higher terms belong to other processes.

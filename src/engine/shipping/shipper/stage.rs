@@ -28,8 +28,8 @@ pub struct Term {
     /// A log object whose upload has not succeeded. It may have been stored anyway, so no other object may take its
     /// name.
     pub pending: Option<CutLogObject>,
-    /// Identifies the reads and empty commits that were waiting for proof of ownership before the first attempt to
-    /// upload the newest log object (see `begin_check`).
+    /// Identifies the reads and empty commits that were waiting for proof that this volume is still the primary, when
+    /// the shipper first tried to upload the newest log object (see `begin_check`).
     pub check: u64,
     /// The newest uploaded log object, and the log object that is read next to check that the bucket was not replaced
     /// by an older copy.
@@ -66,7 +66,7 @@ impl ShipperStage {
             || self.lineage().is_some_and(|lineage| lineage.lease.is_some())
     }
 
-    /// The address up to which the log is known to be part of the bucket's log.
+    /// The position up to which the bucket is known to have this volume's log.
     pub fn position(&self) -> Option<Position> {
         if let ShipperStage::Attached(position) = self {
             Some(*position)
@@ -88,8 +88,9 @@ impl ShipperStage {
         }
     }
 
-    /// After a failed attempt to take a term, goes back to the position `confirmed`. Log objects found beyond it do not
-    /// count as shipped, because only the new term's lineage would have made them part of the log.
+    /// After a failed attempt to take a term, moves the shipper's position in the bucket back to `confirmed`. Log
+    /// objects that it has found beyond that position do not count as shipped, because only the new term's lineage
+    /// would have made them part of the bucket's log.
     pub fn fall_back(&mut self, confirmed: Option<Position>) {
         if matches!(self, ShipperStage::Attached(found) if confirmed.is_none_or(|confirmed| confirmed.end < found.end))
         {

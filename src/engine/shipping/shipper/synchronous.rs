@@ -58,8 +58,8 @@ impl<'a> Shipper<'a> {
             return if self.origin.options().sees_unshipped { last.lease } else { None };
         };
         seeded_bug!(LineBeforeUpload: return self.plan.lease);
-        // While the writer is opening, the backup note says how much of the recovered log was acknowledged. Only that
-        // part must be in the bucket.
+        // While the writer is opening, only the commits that were acknowledged must be in the bucket, not all of the
+        // recovered log. The backup note says where those commits end.
         let is_opening = self.plan.number == 0 && !mode.is_fulfilled() && last.lease.is_some();
         let lease = self.plan.lease?;
         let of_writer = mode.acknowledged();

@@ -42,8 +42,8 @@ pub fn first_lineage(geometry: Geometry) -> Lineage {
     }
 }
 
-/// How much of the time since the last upload counts toward the retention period `keep`. A pause of over a day is not
-/// counted in full, because it may come from a wrong clock, which must not expire all states.
+/// How many of the seconds since the last upload count toward the retention period `keep`. An interval of over a day is
+/// not counted in full, because it may come from a wrong clock, which must not make all past states expire.
 fn counted_pause(uploaded: u64, now: u64, keep: u64) -> u64 {
     let pause = now.saturating_sub(uploaded);
     if pause <= PRUNE_EVERY { pause } else { pause.min(keep.div_ceil(2)) }
@@ -61,8 +61,9 @@ impl Shipper<'_> {
         let begun = log.as_ref().map_or_else(wall_seconds, |log| log.lineage.begun);
         self.maintenance.next_test = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
         let is_own = log.as_ref().is_some_and(|log| log.lineage.geometry.volume == self.origin.reader().volume());
-        // The previous shipper may have ended before the fence check that makes its last log objects part of the log.
-        // If the next term is claimed by now, only a new lineage can make them part of it.
+        // The previous shipper may have ended before the fence check that makes its last uploads part of the bucket's
+        // log. If another process has claimed the next term by now, those uploads count only once a new lineage
+        // includes them.
         let unconfirmed = log.as_ref().filter(|log| log.end() > self.note.position);
         let is_outbid = match unconfirmed {
             Some(log) => !log::is_newest(&self.calls, log.lineage.term)?,
@@ -88,8 +89,9 @@ impl Shipper<'_> {
             self.forks.listed.clone_from(&log.lineage.forks);
             self.forks.keep = self.retention_secs(&log.lineage);
         }
-        // Reuse the term that the promotion has taken, because commits are waiting. But if that term's lineage has
-        // branches, take a new term, because only a new lineage starts their retention periods.
+        // Reuse the term that the promotion has taken instead of claiming another, because commits are waiting for the
+        // bucket. But if that term's lineage keeps branches of older log, take a new term, because only writing a new
+        // lineage starts the retention periods of those branches.
         if let Some(promoted) = self.backup.promoted.take()
             && !must_take
             && !is_outbid
@@ -125,7 +127,8 @@ impl Shipper<'_> {
             && let Some(head) = &log.head
         {
             let head = head.position;
-            // Prefer this process's own count of the backup's age, which clock jumps do not affect.
+            // Prefer this process's own measurement of how long ago the backup began to the value in the bucket,
+            // because jumps of the wall clock do not affect that measurement.
             if head.age > self.age() || self.stage.position().is_none() {
                 self.age = (
                     head.age + counted_pause(head.uploaded, wall_seconds(), self.retention_secs(&log.lineage)),
@@ -133,7 +136,7 @@ impl Shipper<'_> {
                 );
             }
         }
-        // Even a lineage without log objects gives a lower bound for the backup's age.
+        // Even a lineage without log objects records a minimum for the time since the backup began.
         if let Some(log) = log.filter(|log| log.lineage.pruned > self.age()) {
             self.age = (log.lineage.pruned, clock::now());
         }
@@ -171,8 +174,8 @@ impl Shipper<'_> {
         self.age() > keep && (is_shorter || self.age() >= lineage.pruned + (keep / 4).clamp(1, PRUNE_EVERY))
     }
 
-    /// States that were shipped before the backup reached this age have expired. Ages are whole seconds, so one extra
-    /// second is kept.
+    /// The time before which shipped states have expired, in seconds since the backup began. These times are whole
+    /// seconds, so states are kept for one extra second.
     pub(super) fn cutoff(&self, lineage: &Lineage) -> u64 {
         self.age().saturating_sub(self.retention_secs(lineage) + 1)
     }
@@ -215,7 +218,8 @@ impl Shipper<'_> {
             lineage.pruned = self.age();
             let cutoff = self.cutoff(&lineage);
             match prune::move_horizon(log, &mut lineage, cutoff) {
-                // Damage to old objects must not keep new commits out of the bucket.
+                // Report damage to old log objects as a failed deletion, but continue, because such damage must not
+                // keep new commits out of the bucket.
                 Err(e) if e.is_damage() => self.maintenance.start(None, move || Err(e.into())),
                 moved => needed = moved?,
             }
