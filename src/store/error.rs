@@ -83,7 +83,7 @@ pub enum StoreError {
     KeyTooLong {
         /// The key's length in bytes.
         len: usize,
-        /// The maximum length.
+        /// The maximum length of a key, in bytes.
         most: usize,
     },
     /// A file or value would exceed the maximum length.
@@ -91,7 +91,7 @@ pub enum StoreError {
     TooLong {
         /// The length that the file or value would have.
         len: u64,
-        /// The maximum length.
+        /// The maximum length of a file or value, in bytes.
         most: u64,
     },
     /// A value does not fit into memory.

@@ -49,7 +49,8 @@ impl<K: Key, V: Countable> WriteTable<'_, K, V> {
     fn add_encoded(&mut self, key: Vec<u8>, amount: i64) -> Result<(), StoreError> {
         let addition = Addition { amount: amount.into(), add_to: V::add_to };
         let sum = addition.sum(&self.name, &self.pages, self.get_unnoted(&key)?);
-        // An overflow error reveals something about the value, so it counts as a read of the key.
+        // If the sum overflows, the error tells the caller something about the stored value, so record a read of the
+        // key.
         if sum.is_err() {
             self.note_read(&key);
         }

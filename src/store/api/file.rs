@@ -223,7 +223,8 @@ pub struct ReadFile {
 impl ReadFile {
     /// Opens a table's value as a file. `pages` is the state that contains the value.
     pub(in crate::store) fn of_value(pages: &TxnSnapshot, value: Stored) -> ReadFile {
-        // The pages need not enter the read set: a value that changes gets new pages, and its key is in the read set.
+        // Reads of the value's pages need not be recorded for conflict checks: a changed value gets new pages, and the
+        // transaction has already recorded that it read the key.
         let state = || TxnSnapshot::new(pages.view.clone());
         let (pages, bytes) = match value {
             Stored::Inline(bytes) => (state(), FileBytes::Inline(bytes)),
@@ -512,7 +513,8 @@ pub struct WriteFile<'t> {
 impl WriteFile<'_> {
     /// Returns the state of the volume from which this file's contents must be read.
     fn pages(&self) -> TxnSnapshot {
-        // Staged contents are newer than the state that the transaction reads.
+        // If staged contents have replaced the file, read them from a newer state: the transaction's own state does not
+        // have their pages.
         if self.changes.is_new() { self.txn.staged_pages() } else { self.txn.all_pages() }
     }
 

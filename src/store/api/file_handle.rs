@@ -46,7 +46,7 @@ pub struct File {
     pub(super) store: Store,
     pub(super) number: u64,
     position: u64,
-    /// Marks this handle as the one through which redb has the file open.
+    /// Identifies this handle, so that the store can tell through which handle redb has the file open.
     #[cfg(feature = "redb")]
     pub(super) identity: std::sync::Arc<()>,
 }

@@ -68,7 +68,7 @@ pub(super) fn check(state: &ReadTxn) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// The first and the last name that refer to a file number.
+/// Returns the first and the last of the names that refer to the file `number`.
 fn two_names(state: &ReadTxn, number: u64) -> Result<Box<[String; 2]>, StoreError> {
     let mut found = Box::<[String; 2]>::default();
     let mut at = 0;

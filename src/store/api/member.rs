@@ -33,7 +33,8 @@ use std::time::Duration;
 pub struct StoreMember(pub(in crate::store) Arc<JoinedStore>);
 
 pub(crate) struct JoinedStore {
-    /// The store, while this member is the writer. It is kept between calls so that it continues to free pages.
+    /// The store, while this member is the writer. The member keeps it open between calls, so that the store continues
+    /// to free pages in the background.
     store: Mutex<Option<Store>>,
     member: Member,
     pub watches: Arc<WatchHub>,

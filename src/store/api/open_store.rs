@@ -1,4 +1,4 @@
-//! Connects the parts of an open store, and stops their threads when the store's last handle is dropped.
+//! Connects the components of an open store, and stops their threads when the store's last handle is dropped.
 
 use crate::base::clock;
 use crate::base::lsn::PageId;
@@ -28,10 +28,11 @@ use std::time::Duration;
 /// How long dropping a store waits for its background threads to finish their current step.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The parts that all handles of a store share. Each part holds only the other parts that it needs, and none can reach
-/// this struct.
+/// The components that all handles of a store share. Each component holds only the other components that it needs, and
+/// none can reach this struct.
 ///
-/// The fields are dropped in order. The volume closes when `locks` is dropped, which is the last part that holds it.
+/// The fields are dropped in order. `locks` is the last field that holds the volume, so the volume closes when `locks`
+/// is dropped.
 pub(crate) struct OpenStore {
     pub volume: Volume,
     pub committer: StoreCommitter,
@@ -136,7 +137,7 @@ impl OpenStore {
             Ok(())
         })?;
         if has_other_pages {
-            // Another program has pages here, and does not use page 0.
+            // The volume has pages but does not use page 0, so it belongs to another program.
             return Err(StoreError::NoStore);
         }
         let catalog = Catalog::make(&mut edit)?;
@@ -150,7 +151,8 @@ impl OpenStore {
     }
 }
 
-/// Shared by all handles of an open store. Dropping the last one stops the threads, so the volume closes at once.
+/// An object that all handles of an open store share. When the last handle is dropped, it stops the store's threads, so
+/// that the volume closes at once.
 pub(crate) struct Handles(Weak<OpenStore>);
 
 impl Handles {

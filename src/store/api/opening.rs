@@ -18,7 +18,7 @@ pub(super) fn open_with<V>(
     at: Placement,
     options: &Options,
 ) -> Result<V, OpenError> {
-    // An unreadable store must not be taken for an empty one. The open reports its error.
+    // If the store cannot be read, do not treat it as empty. Opening it then reports the read error.
     check_first_backup(&at, options, |view| matches!(has_data(view), Ok(false)))?;
     open(at, &options.of_store())
 }

@@ -166,8 +166,8 @@ impl<R: Send + 'static> RunFuture<R> {
                 waker.wake();
             }
         };
-        // The job may run the user's code, by waking a task or by dropping a result that nobody awaits. A panic there
-        // must not end the pool's thread.
+        // The pool's thread may run the user's code when it wakes the waiting task, or drops a result that nobody
+        // awaits. A panic in that code must not end the thread.
         let job: PoolJob = Box::new(move || drop(catch_unwind(AssertUnwindSafe(job))));
         let count = Arc::downgrade(count);
         let has_last_handle = Box::new(move || count.strong_count() == 1);

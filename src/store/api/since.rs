@@ -122,8 +122,8 @@ impl Comparison {
         Ok(entries)
     }
 
-    /// Calls `each` with the keys that may differ, until it breaks. Keys are unordered and may repeat. No long value is
-    /// read.
+    /// Calls `each` with the keys whose values may differ between the two states, until `each` returns `Break`. Keys
+    /// are unordered and may repeat. No long value is read.
     pub fn visit_keys(
         &mut self,
         tables: TablePair,
@@ -178,7 +178,8 @@ impl Comparison {
         Ok(Some((numbers, catalog.changed_names(&self.old, &self.new, pages)?)))
     }
 
-    /// The entries in which the trees or the sorted runs differ, without the buffered ones.
+    /// The entries of a table that differ between the two states in its tree or its sorted runs. The write buffer is
+    /// not compared.
     fn of_trees(&mut self, (old, new): TablePair, keys: &KeySpan) -> Result<ChangedEntries, StoreError> {
         let old = TableState::new(&self.old, old)?;
         let new = TableState::new(&self.new, new)?;

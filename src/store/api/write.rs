@@ -82,7 +82,8 @@ pub struct WriteTxn {
     pub(super) unused: Mutex<Vec<Part>>,
     /// The transaction's staged pages. Each bulk load has its own set of them, so a failed load leaves nothing behind.
     staged: Mutex<Vec<StagedPages>>,
-    /// A newer state that contains the trees that the transaction has loaded. Its earlier reads are still valid there.
+    /// A newer state that contains the trees that the transaction has bulk-loaded. What the transaction read before is
+    /// unchanged in that state.
     loaded: Mutex<Option<TxnSnapshot>>,
     /// The memory that the changes occupy.
     bytes: AtomicIsize,
@@ -137,7 +138,7 @@ impl WriteTxn {
         })
     }
 
-    /// Runs a change that calls the user's code. If that code panics, the transaction cannot commit.
+    /// Runs `change`, which calls the user's code. If that code panics, the transaction can no longer commit.
     #[inline]
     pub(super) fn guard<R>(&self, change: impl FnOnce() -> R) -> R {
         let poison = Poison(&self.is_poisoned);
@@ -162,7 +163,7 @@ impl WriteTxn {
         Ok(OpenedTable { before, now, reads, is_fixed: false })
     }
 
-    /// Calls `with` on the transaction's record of a table. Fails if a handle has the table open.
+    /// Calls `with` on the transaction's reads and changes for the table `name`. Fails if a handle has the table open.
     fn with_table<R>(
         &self,
         name: &str,
@@ -219,7 +220,8 @@ impl WriteTxn {
             Ok(match std::mem::replace(&mut opened.now, CurrentTable::Open) {
                 CurrentTable::Changed(entry, types, changes) => (entry, types, changes),
                 _ if opened.is_fixed => (None, table.types(), TableChanges::default()),
-                // Record reads of the new table, because another transaction may create it first.
+                // Record which keys are read even though the table is new, because another transaction may create the
+                // table first and write those keys.
                 _ => (None, table.types(), TableChanges::noting(&opened.reads)),
             })
         })?;
@@ -392,7 +394,7 @@ impl WriteTxn {
         self.tables.lock().values().any(|table| table.before.as_ref().is_some_and(|entry| entry.root == root))
     }
 
-    /// Begins to write pages ahead of the commit. They are freed again unless the transaction keeps them.
+    /// Starts a new set of staged pages. These pages are freed again unless the caller passes the set to `keep`.
     pub(super) fn begin_staging(&self) -> Result<StagedPages, StoreError> {
         let inner = &self.store.inner;
         self.refusal_guard.get_or_init(|| inner.stager.guard());

@@ -33,7 +33,7 @@ pub(crate) struct DebtPayer {
     locks: Arc<StoreLocks>,
     freeing: Arc<Freeing>,
     merger: Arc<Merger>,
-    /// The number of allocated pages at which the next check is due.
+    /// The debt is checked again once the total of allocated pages reaches this number.
     due_at: AtomicU64,
     /// The numbers of allocated and freed pages when the debt was last checked. A commit holds this lock while it works
     /// off debt, and takes it before the merge, freeing, tree and commit locks.
@@ -90,7 +90,8 @@ impl DebtPayer {
         }
         let journals = catalog.journals(&pages)?.len();
         if journals > 0 || pages.catalog_of_runs()?.is_some() {
-            // An earlier process may have left journals or runs, or a rewind may have brought them back.
+            // Start the merge thread if it is not running: an earlier process may have left journals or sorted runs, or
+            // a rewind may have brought them back.
             let mut state = self.locks.lock_newest();
             if !state.has_merger {
                 self.merger.merge_soon(&mut state);
@@ -99,7 +100,8 @@ impl DebtPayer {
         let debt = DebtFacts {
             page_size: self.volume.page_size() as u64,
             pages: self.volume.cleaner().pages_at_most(),
-            // Estimating the unfreed pages takes reads, so skip that if this commit need not free any pages.
+            // Estimating how many pages wait to be freed requires disk reads, so skip the estimate if this commit need
+            // not free any.
             unfreed: if turnover.pages_owed() > 0 { estimate_pages(&pages, parts)? } else { 0 },
             journals,
             has_excess_runs: has_excess_runs(&pages, catalog)?,
@@ -107,8 +109,8 @@ impl DebtPayer {
         // Drop the view first, because it would keep a full volume from freeing space.
         drop(pages);
         let payment = debt_rules::payment(debt, turnover);
-        // A merge takes space before it frees any. If space is short, leave it to the commits that find the volume
-        // full.
+        // A merge takes space before it frees any. If space is short, do not merge here: a commit that finds the volume
+        // full will do it.
         let merged = if payment.merge_steps > 0 && self.volume.has_space_for(SPACE_AFTER_SHRINKING) {
             self.merger.pay(payment.merge_steps, debt.journals_after_payment())
         } else {

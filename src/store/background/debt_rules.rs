@@ -1,26 +1,27 @@
-//! Pure rules for the bound on a store's debt, and for the work that commits do beyond it.
+//! Pure rules for how much debt a store may have, and for the work that commits must do when it has more.
 //!
 //! Within the bound, the background threads do all the work. Beyond it, commits free twice as many pages as they
 //! allocate, so debt cannot make a store grow even if those threads never run.
 
 use crate::store::catalog::runs::SortedRun;
 
-/// The bytes of unfreed pages that any store may have, and the bytes that any table may have in sorted runs.
+/// The debt that is always allowed: this many bytes of unfreed pages per store, and this many bytes of sorted runs per
+/// table.
 const ALLOWANCE: u64 = 8 << 20;
 /// Beyond the fixed `ALLOWANCE`, one page may wait to be freed for every this many other pages in the volume.
 const UNFREED_SHARE: u64 = 8;
 /// The usual number of journals: one takes commits while the other is merged.
 const JOURNALS_USUAL: usize = 2;
-/// With more journals than this a commit merges until the surplus is gone.
+/// If the store has more journals than this, a commit merges journals until only this many remain.
 const JOURNALS_MAX: usize = 5;
 /// A table's runs may hold this many times the entries of its tree. Their merge starts at half of that.
 const RUN_ENTRIES_PER_TREE_ENTRY: u64 = 2;
-/// The pages that are freed for each one that is allocated.
+/// While the debt is beyond its bound, commits free this many pages for each page that is allocated.
 const FREED_PER_ALLOCATED: u64 = 2;
-/// A commit makes one merge step per this many allocated pages.
+/// While too much is waiting to be merged, commits make one merge step each time this many pages have been allocated.
 const ALLOCATED_PER_MERGE_STEP: u64 = 32;
-/// The least work that a process's first commit does if the debt is beyond its bound, since that commit may be the
-/// process's only one.
+/// If the debt is beyond its bound, a process's first commit does at least this much freeing and merging, because the
+/// process may never commit again.
 const FIRST_PAYMENT: Payment = Payment { pages: 2048, merge_steps: 8 };
 
 /// The debt of the newest state.
@@ -53,7 +54,7 @@ pub(super) struct Payment {
 }
 
 impl DebtFacts {
-    /// A commit that merges to reduce the debt stops early once only this many journals remain.
+    /// The number of journals at which a commit that is merging to reduce the debt stops early.
     pub fn journals_after_payment(self) -> usize {
         if self.journals > JOURNALS_MAX {
             JOURNALS_MAX
@@ -67,8 +68,8 @@ impl DebtFacts {
 }
 
 impl PageTurnover {
-    /// The most pages that a commit may be required to free. However large the debt, this is 0 if the freeing thread
-    /// keeps up with the allocations.
+    /// The maximum number of pages that a commit must free to reduce the debt. However large the debt, this is 0 if the
+    /// freeing thread keeps up with the allocations.
     pub fn pages_owed(self) -> u64 {
         let owed = (self.allocated * FREED_PER_ALLOCATED).saturating_sub(self.freed);
         if self.is_first { owed.max(FIRST_PAYMENT.pages) } else { owed }

@@ -148,7 +148,7 @@ pub(crate) struct Freeing {
     /// tree lock.
     freed_in_commit_at: AtomicU64,
     is_running: AtomicBool,
-    /// In a simulated volume, whether parts wait to be freed.
+    /// In a simulated volume, whether unreferenced pages are waiting to be freed.
     is_wanted: AtomicBool,
     /// The number of commits, which schedules the freeing in a simulated volume.
     commits: AtomicU64,
@@ -176,7 +176,7 @@ impl Freeing {
         }
     }
 
-    /// A counter that grows with each step that frees space.
+    /// A counter that grows each time space is gained, by freeing pages or by rewriting leaves more compactly.
     pub fn steps(&self) -> u64 {
         self.steps.load(Ordering::SeqCst)
     }
@@ -297,7 +297,7 @@ impl Freeing {
             // step at once would cost a separate write ahead of that commit.
             clock::sleep(PAUSE);
         }
-        // Wait, so that freeing does not run ahead of the disks.
+        // Wait until this batch of pages is durably freed, so that the freeing does not run ahead of the disks.
         commit.wait()?;
         self.steps.fetch_add(1, Ordering::SeqCst);
         self.pages.fetch_add(pages, Ordering::Relaxed);
@@ -309,8 +309,8 @@ impl Freeing {
     /// the waiting commit would block freeing by holding the tree lock, and the cleaner would relocate pages that are
     /// about to be freed. The caller holds no lock.
     pub fn free_before_growing(&self) {
-        // The freeing thread does not start before this process's first commit, so until then pages that an earlier
-        // process left may be waiting to be freed.
+        // Before this process's first commit the freeing thread is not running, but an earlier process may have left
+        // pages to free. So check in that case too.
         if (self.is_running.load(Ordering::Relaxed) || !self.volume.has_committed()) && self.volume.is_here() {
             self.volume.free_unused_near_limit();
         }
@@ -356,7 +356,8 @@ impl Freeing {
     }
 }
 
-/// Makes one step of the freeing thread, if the pacer allows it. Returns whether the thread continues.
+/// Frees the next batch of pages on the freeing thread, unless background work must pause for now. Returns whether the
+/// thread should continue.
 fn step_of_thread(freeing: &Freeing) -> bool {
     let result = match freeing.volume.pace(LAG_WITHOUT_DEADLINE) {
         _ if freeing.lifetime.is_over() => Ok(false),

@@ -18,7 +18,7 @@ pub(crate) struct Lifetime {
     handles: Mutex<Option<Weak<Opaque>>>,
 }
 
-/// A reference to a component that keeps its whole store alive.
+/// A reference to one component of a store. The reference keeps the whole store alive.
 pub(crate) struct PinnedComponent<T> {
     part: Arc<T>,
     /// Keeps the whole store alive. Dropped after the reference to the component, so that the store controls the order
@@ -54,7 +54,8 @@ impl Lifetime {
         self.handles.lock().as_ref().is_none_or(|handles| handles.strong_count() == 0)
     }
 
-    /// Returns a reference that keeps the store alive. The caller must keep it alive during the call.
+    /// Returns a reference to the component `part` that keeps the whole store alive. The caller must ensure that the
+    /// store is not dropped during this call.
     pub fn pin<T>(&self, part: &Arc<T>) -> PinnedComponent<T> {
         PinnedComponent { part: part.clone(), _store: self.store.upgrade() }
     }

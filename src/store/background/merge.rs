@@ -41,7 +41,7 @@ use std::sync::Arc;
 const STEP_BYTES: usize = 128 << 10;
 /// The maximum number of leaves that one merge step changes. They are read in parallel.
 const STEP_LEAVES: usize = 64;
-/// Merging into this many uncached leaves takes a few tenths of a second.
+/// A merge into this many uncached leaves counts as slow: it takes a few tenths of a second.
 const MANY_LEAVES: usize = if cfg!(test) { 128 } else { 2048 };
 /// The maximum number of keys that one merge step takes from the journal.
 const STEP_KEYS: usize = 2048;
@@ -49,10 +49,10 @@ const STEP_KEYS: usize = 2048;
 const PREFETCHED: usize = 64;
 /// The maximum bytes of entries that are carried over to a newer journal because their leaves cannot be read.
 const CARRY_OVER_BYTES_MAX: usize = 256 << 10;
-/// The maximum bytes of entries that are moved to a newer journal because the volume is too full to merge them. The old
-/// journal must also be larger than these entries by this many bytes.
+/// When the volume is too full to merge a journal's remaining entries, at most this many bytes of them are moved to a
+/// newer journal. They are moved only if the old journal is at least this much larger than they are.
 const CARRY_OVER_BYTES_IF_FULL: usize = 64 << 10;
-/// With less free space than this, pages are freed before merging: a merge step waiting for space would block freeing.
+/// With less free space than this, free pages before merging: a merge step that waited for space would block freeing.
 const SPACE_FOR_STEP: u64 = 1 << 20;
 /// The number of entries sampled per table to estimate their typical length and the share of removals.
 const SAMPLED_ENTRIES: usize = 256;
@@ -74,10 +74,10 @@ pub(crate) struct JournalMerge {
     /// How much log this merge step may write, and how many bytes per leaf the previous step wrote.
     pace: Pace,
     logged_per_leaf: usize,
-    /// Whether the merge was started by a pause in commits or by an explicit call, rather than by further commits.
+    /// Whether this merge started because commits paused or a caller asked for it, rather than because commits went on.
     is_last: bool,
-    /// Whether space is reserved for this merge, and whether the volume was otherwise full when its last step was
-    /// planned.
+    /// Whether the reserve holds space for this merge, and whether no other space was left when the most recent merge
+    /// step was planned.
     has_reserve: bool,
     needs_reserve: bool,
     /// The table of the last merge step, and the approximate number of keys per step if that table's inserts go to a
@@ -106,13 +106,13 @@ pub(crate) enum MergeStep {
 }
 
 impl JournalMerge {
-    /// The remaining keys of the table that is merged next.
+    /// The journal's unmerged keys that belong to the next table to be merged.
     fn of_table(&self) -> &[SortedKey] {
         let rest = &self.keys[self.done..];
         &rest[..rest.partition_point(|key| key.table() == rest[0].table())]
     }
 
-    /// Decides whether a table's inserts go to a sorted run: at its first key, and again if the volume becomes full.
+    /// Chooses the tree or a sorted run for a table's inserts. Done once per table, and again if the volume fills up.
     fn choose_target(&mut self, volume: &Volume, pages: &TxnSnapshot) -> Result<(), StoreError> {
         let table = self.keys[self.done].table();
         let needs_reserve = self.has_reserve && !volume.has_space_for(SPACE_FOR_STEP);
@@ -147,7 +147,7 @@ impl JournalMerge {
         let Some(leaves_min) = self.rules.leaves_for_run(share, &own_runs) else { return Ok(()) };
         let runs = self.catalog.all_runs(pages)?;
         let unmerged = runs.iter().map(|run| run.bytes).fold(self.layer.size().bytes.into(), u64::saturating_add);
-        // Like a journal, a run needs spare space, because its merge takes space before it frees any.
+        // A sorted run requires spare space, because merging it later takes space before it frees any.
         if (needs_reserve || volume.has_space_for(4 * unmerged.min(1 << 56)))
             && self.leaves_of(pages, entry.tree, keys, leaves_min)?.1.len() >= leaves_min
         {
@@ -223,7 +223,7 @@ impl JournalMerge {
     fn apply(&self, edit: &mut Edit, layers: &BufferLayers, count: usize) -> Result<usize, StoreError> {
         let keys = &self.keys[self.done..][..count];
         let table = keys[0].table();
-        // A table without a tree entry in the catalog was removed.
+        // If the catalog lists no tree for the table, the table was removed, so skip its keys.
         let Some(entry) = self.catalog.tree_entry(edit, table)? else { return Ok(count) };
         let journal = self.layer.buffer.journal;
         let step_bytes = match self.run_step_keys {
@@ -250,8 +250,8 @@ impl JournalMerge {
                 for_run.push((entry.key, entry.written()));
                 continue;
             }
-            // It is safe to delete the key from the runs even if this step does not get to write it to the tree,
-            // because the journal still determines its value.
+            // Deleting the key from the sorted runs is safe even if this merge step ends before it writes the key to
+            // the tree, because readers still get the key's value from the journal.
             runs::remove(edit, &runs, entry.key)?;
             places.push(place);
             changes.push((entry.key, entry.written()));
@@ -295,7 +295,7 @@ impl JournalMerge {
         let mut rest = Vec::new();
         let mut kept = Vec::new();
         for keys in self.keys[self.done..].chunk_by(|a, b| a.table() == b.table()) {
-            // A table without a tree entry in the catalog was removed.
+            // If the catalog lists no tree for the table, the table was removed, so skip its keys.
             let table = self.catalog.tree_entry(pages, keys[0].table())?;
             kept.extend(table.map(|table| keys.iter().map(move |key| (table.tree, key))));
         }
@@ -321,7 +321,7 @@ impl JournalMerge {
     }
 }
 
-/// Whether an entry's key is absent from the sorted runs and the tree. Leaf shrinking may already have removed it.
+/// Whether a journal entry's key is in neither a sorted run nor the tree. A rewrite of its leaf may have dropped it.
 fn is_gone(pages: &TxnSnapshot, tree: Tree, JournalEntry { table, key, .. }: JournalEntry<'_>) -> bool {
     // If a lookup fails, assume that the key exists. Merging its journal entry then reports the error.
     match pages.get_from_runs(table, key) {
@@ -411,11 +411,11 @@ impl MergeWorker {
             return false;
         }
         let own = self.locks.lock_newest().journals.as_ref().filter(|all| all.are_all_own()).map(Journals::layers);
-        // If this check fails, merge the journals now: the merge hits the same error and reports it.
+        // If the entries cannot be examined, merge the journals now: the merge hits the same error and reports it.
         own.is_some_and(|layers| matches!(self.are_scattered_inserts(&layers), Ok(true)))
     }
 
-    /// Whether the entries remove no key and are spread over many leaves. Only branch pages are read.
+    /// Whether the buffered entries remove no key, and would go to many different leaves. Reads only branch pages.
     fn are_scattered_inserts(&self, layers: &BufferLayers) -> Result<bool, StoreError> {
         let pages = TxnSnapshot::new(self.volume.newest());
         let none = BufferLayers::default();
@@ -426,14 +426,14 @@ impl MergeWorker {
         }
         let mut leaves = BTreeSet::new();
         for entry in entries().step_by(entries().count() / (4 * MANY_LEAVES) + 1) {
-            // A table without a tree entry in the catalog was removed.
+            // If the catalog lists no tree for the table, the table was removed.
             let Some(table) = catalog.tree_entry(&pages, entry.table)? else { return Ok(false) };
             leaves.insert(table.tree.path_to(&pages, entry.key)?.leaf);
         }
         Ok(leaves.len() >= MANY_LEAVES)
     }
 
-    /// Frees space after a step found the volume full. Fails with the error `full` if nothing helps.
+    /// Frees space after a merge step found the volume full. Fails with the error `full` if nothing helps.
     fn free_space_for(&self, merge: &mut JournalMerge, steps: u64, full: StoreError) -> Result<(), StoreError> {
         let detached = self.detach_replaced_values((merge.catalog, &merge.mtr), &mut merge.checked);
         if self.freeing.try_free_space(steps) || self.shrinker.gain_space()? {
@@ -473,8 +473,8 @@ impl MergeWorker {
         Ok(())
     }
 
-    /// Applies a key's newest entry to its tree, if the tree has a long value for the key. The entry stays in its
-    /// journal.
+    /// If the table's tree holds a long value for the key, applies the key's newest journal entry to the tree, so that
+    /// the value can be freed. The entry stays in its journal.
     fn detach_replaced(
         &self,
         (catalog, mtr): (Catalog, &Mtr),
@@ -507,7 +507,7 @@ impl MergeWorker {
         let _trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_commits(edit.mtr())?;
         let Some(catalog) = state.catalog(&self.volume)? else { return Ok(()) };
-        // Another call may have read the journals meanwhile.
+        // Keep the journals if another call has meanwhile succeeded in reading them.
         if state.journals.is_some() {
             return Ok(());
         }
@@ -597,7 +597,7 @@ impl MergeWorker {
             drop(pages);
             self.append_step(merge, planned, leaves.len())
         };
-        // To make a merge step smaller, take fewer leaves, not part of a leaf: each step may log the whole leaf.
+        // To make a merge step smaller, take fewer leaves, not fewer keys per leaf: a step may log each leaf whole.
         let leaves = (merge.pace.limit(usize::MAX) / merge.logged_per_leaf).clamp(1, STEP_LEAVES);
         let merged = match merge_leaves(merge, leaves) {
             Err(e) if e.is_damage() => {

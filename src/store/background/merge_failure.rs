@@ -1,8 +1,8 @@
-//! Tracks, from step to step, why a merge cannot finish. This module is pure.
+//! Remembers why a merge cannot finish, from one merge step to the next. This module is pure: it does no I/O.
 
 use crate::base::lsn::Lsn;
 
-/// The journals of the newest state, if they can be read.
+/// A summary of the journals that remain in the newest state.
 #[derive(Clone, Copy)]
 pub(super) struct JournalsLeft {
     /// The LSN at which the oldest journal was created.
@@ -13,15 +13,15 @@ pub(super) struct JournalsLeft {
 
 #[derive(Default)]
 pub(super) struct MergeFailure {
-    /// The number of rewinds before the error occurred.
+    /// How many times the volume had been rewound when the merge error occurred.
     timeline: u64,
     /// The error of the last merge step, if it failed.
     failed: Option<String>,
-    /// Why entries could not be merged and were moved to a newer journal, and an LSN before which that journal was
-    /// created.
+    /// If entries could not be merged and were moved to a newer journal: the reason, and an LSN that is later than the
+    /// creation of that newer journal.
     carried_over: Option<(String, Lsn)>,
-    /// How many commits had removed tables or many buffered entries before the merge step that failed. Another such
-    /// commit makes a retry worthwhile.
+    /// The number of commits that had removed tables or many buffered entries when the merge failed. Once another such
+    /// commit is made, the merge is worth retrying.
     removals: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Decides when journals and sorted runs are merged, and by which thread. A store runs a merge thread while it has any.
+//! Decides when journals and sorted runs are merged, and by which thread. A store runs a merge thread as long as it has
+//! a journal or a sorted run.
 
 use crate::base::backoff::Backoff;
 use crate::base::clock;
@@ -25,7 +26,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// The first pause after a merge step that failed or carried entries over. Each such step doubles the pause.
+/// How long the merge thread first pauses after a merge step that failed, or that had to move unmerged entries to a
+/// newer journal. Each further such step doubles the pause.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 /// The longest pause after a merge step found the volume full. Such a step fails at little cost.
@@ -37,7 +39,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// their tables' trees.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MergeDepth {
-    /// The entries may stay in sorted runs.
+    /// The merge empties the journals, but their entries may stay in sorted runs.
     OutOfJournals,
     IntoTrees,
 }
@@ -99,7 +101,7 @@ pub(crate) struct Merger {
     removals: AtomicU64,
     /// Whether keys were removed from a full volume since a commit last asked for space.
     has_removed_keys: AtomicBool,
-    /// Once a close has begun: whether it leaves the journals to the next writer.
+    /// Whether closing the store leaves the journals for the next writer to merge. Decided once, when the close begins.
     leaves_journals: OnceLock<bool>,
     /// The number of commits, which schedules the merges in a simulated volume.
     commits: AtomicU64,
@@ -197,7 +199,8 @@ impl Merger {
         step
     }
 
-    /// Updates the merge's error state for the newest state, applies `change`, and reports the result as `MergeStuck`.
+    /// Drops the recorded merge errors that no longer apply to the newest state, and calls `change` on the record. Then
+    /// sets or clears the `MergeStuck` condition accordingly.
     fn report_merge(
         &self,
         state: &CommitState,
@@ -235,7 +238,7 @@ impl Merger {
         let has_removed_keys = self.has_removed_keys.swap(false, Ordering::SeqCst);
         let is_stuck = !has_removed_keys && self.failure.lock().is_unchanged(self.removals());
         let before = self.volume.appended();
-        // Merge the journals, and then the sorted runs, but those only until some pages have been freed. An error is
+        // Merge all journals. Then merge sorted runs, but stop as soon as some pages have been freed. An error is
         // reported as the `MergeStuck` condition.
         let mut should_continue = !is_stuck && self.merge_all(MergeDepth::OutOfJournals).is_ok();
         while should_continue && self.freeing.steps() == steps {
@@ -290,7 +293,8 @@ impl Merger {
         let is_close = purpose == FreeingFor::Close;
         let leaves_journals = is_close && *self.leaves_journals.get_or_init(|| self.worker.is_worth_leaving());
         if is_close && self.locks.check_here().is_ok() {
-            // Save the progress of the merges of sorted runs. If that fails, the next writer only repeats a few steps.
+            // Save how far the merges of sorted runs have come. If saving fails, the next writer only repeats a few
+            // merge steps.
             drop(self.work.lock().runs.save_progress());
         }
         let depth = if is_close { MergeDepth::OutOfJournals } else { MergeDepth::IntoTrees };
@@ -385,13 +389,13 @@ struct MergerThread {
     /// For noticing that commits have paused: the LSN at which the open journal was created, its number of entries, and
     /// when it was first seen with that number.
     seen: (Lsn, u32, Instant),
-    /// The backoff after failures, and the end of the current pause.
+    /// How long the merge thread pauses after failed merge steps, and when its current pause ends.
     backoff: Backoff,
     paused_until: Instant,
-    /// Whether the last merge step failed. If so, the thread pauses all merging. If the step only moved entries that it
-    /// could not merge to a newer journal, just the merge of that journal waits.
+    /// Whether the last merge step failed. If so, the merge thread pauses all merging. If the step instead moved
+    /// unmergeable entries to a newer journal, only the merge of that journal is delayed.
     has_failed: bool,
-    /// Whether the merge thread has already recorded its own end, by clearing `has_merger`.
+    /// Whether the merge thread has already cleared `has_merger`, which tells commits that it no longer runs.
     has_ended: bool,
 }
 

@@ -41,7 +41,8 @@ impl Recounter {
         self.ended.lock().take()
     }
 
-    /// Counts all tables that have no count, unless earlier releases can still read the store.
+    /// Counts the entries of each table that has no entry count yet. Does nothing while earlier releases can still read
+    /// the store, because storing a count would make them refuse it.
     pub fn count_all(&self, catalog: Catalog) -> Result<(), StoreError> {
         let pages = TxnSnapshot::new(self.volume.newest());
         let tables = if Catalog::has_counts(&pages)? { catalog.tables(&pages)? } else { Vec::new() };
@@ -97,7 +98,8 @@ impl Recounter {
         })
     }
 
-    /// Commits the tree entry that `change` computes from the newest state, if any.
+    /// Calls `change` on the newest state. If it returns a new catalog entry for a table's tree and entry count,
+    /// commits that entry.
     fn change_count(
         &self,
         catalog: Catalog,

@@ -13,8 +13,8 @@ use std::cmp::Reverse;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The reserve is resized when the number of pages allocated or freed since the last resize reaches the volume's page
-/// count divided by this number.
+/// Resize the reserve once the pages allocated or freed since the last resize amount to `1 / RESIZE_DIVISOR` of the
+/// volume's pages.
 const RESIZE_DIVISOR: u64 = 32;
 /// The minimum number of pages that must be allocated or freed between two resizes of the reserve.
 const RESIZE_INTERVAL_PAGES_MIN: u64 = 256;

@@ -70,8 +70,8 @@ impl ReplacedValues {
         drop(pages);
         for (done, key) in found.iter().enumerate() {
             match self.detach(catalog, &mtr, key) {
-                // The volume is full, so stop here. Freeing the long values that were already unlinked may make space
-                // to handle the others.
+                // The volume is full, so stop here. Freeing the long values that were already removed from their trees
+                // may make enough space to remove the others.
                 Err(e) if e.is_full() => return Ok(done > 0),
                 detached => detached?,
             }
@@ -92,7 +92,8 @@ impl ReplacedValues {
         let value = match &newest {
             Some(Stored::Inline(value)) => Some(&value[..]),
             None => None,
-            // A long value in a run is damage, which the merge reports.
+            // A sorted run never holds a long value unless it is damaged. Skip the key: merging the run reports the
+            // damage.
             Some(_) => return Ok(()),
         };
         let mut effects = TreeEffects::default();
@@ -136,7 +137,8 @@ fn find(
     Ok((found, None))
 }
 
-/// Turns a damage error into None, so that the page is skipped. Its readers and the merge report the damage.
+/// Turns a damage error into None, so that the caller skips the damaged page. Ordinary reads and the merge still report
+/// the damage.
 pub(super) fn unless_damaged<T>(result: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
     match result {
         Err(e) if e.is_damage() => Ok(None),

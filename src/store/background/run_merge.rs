@@ -104,8 +104,8 @@ impl RunMerge {
         let Some(table) = self.catalog.tree_entry(edit, self.table)? else { return Ok(changes.len()) };
         let mut effects = TreeEffects::default();
         let mut done = 0;
-        // Limit the changed bytes again here: since `read_ahead` chose these keys, a commit may have spread them over
-        // many more leaves.
+        // Stop once too many bytes have changed. `read_ahead` chose keys that fell into few leaves, but a commit may
+        // since have spread them over many more.
         while done < changes.len() && edit.changed_bytes() < 4 * STEP_LEAF_BYTES {
             done += table.tree.change_leaf(edit, &changes[done..], &mut effects)?;
         }
@@ -127,7 +127,7 @@ struct RunSchedule {
     awaited_below: Lsn,
     /// The highest level of any run when the merges were last planned.
     level: u8,
-    /// The number of entries that run merges must copy before journal merges continue.
+    /// How many entries the merges of sorted runs must copy before the merging of journals may continue.
     owed: usize,
     /// The commit of the previous merge step. The next step is prepared while this commit is written to the disks.
     in_flight: Option<Commit>,
@@ -157,8 +157,8 @@ impl RunMerger {
         }
     }
 
-    /// Records that `keys` keys have left a journal, which raises the number of entries that the merges of sorted runs
-    /// must copy to keep up. Each key may be copied once per level of runs, and once to the tree.
+    /// Records that `keys` keys have been merged out of a journal. To keep up, the merges of sorted runs must then copy
+    /// more entries: each key may be copied once per level of runs, and once to the tree.
     pub fn owe(&mut self, keys: usize) {
         self.schedule.owed += keys * (usize::from(self.schedule.level) + 2);
     }
@@ -286,7 +286,8 @@ impl RunMerger {
         }
     }
 
-    /// Copies the next entries. If none is left, removes the source runs and returns false.
+    /// Copies the next entries from the sorted runs being merged. If none is left, removes those runs and returns
+    /// false.
     fn copy(&mut self, merge: &mut RunMerge, mtr: &Mtr) -> Result<bool, StoreError> {
         let leaf_bytes = self.pace.limit(STEP_LEAF_BYTES);
         let end = merge.read_ahead(&TxnSnapshot::new(self.volume.newest()), leaf_bytes)?;
@@ -302,8 +303,8 @@ impl RunMerger {
         let mut entries = Vec::new();
         let mut bytes = 0;
         let usual = pace::run_step_bytes(pace::limits(self.volume.write_buffer_bytes()));
-        // A merge step that writes to the table's tree covers only the leaves that were prefetched for it. That already
-        // limits its size, so the pacer's limit is not applied as well.
+        // A merge step that writes to the table's tree is already limited to the leaves that were prefetched for it. So
+        // the rate limit for background work is not applied to it as well.
         let bytes_max = if end.is_some() { usual } else { self.pace.limit(usual) };
         while bytes < bytes_max
             && let Some((key, value)) = left.next_change(&edit)?

@@ -8,7 +8,8 @@ use std::ops::RangeInclusive;
 
 /// Once a table has this many sorted runs, merging a journal adds no further run to it.
 const RUNS_MAX: usize = 48;
-/// A table's runs are merged into its tree after this many journals that added no run to it.
+/// Once this many journals in a row have been merged without giving a table a new sorted run, the table's runs are
+/// merged into its tree.
 const JOURNALS_WITHOUT_RUN: u64 = 2;
 
 /// Bounds on the fraction of a table's journal entries that are removals. Below the minimum, the removals go straight
@@ -37,7 +38,8 @@ pub(super) struct JournalShare {
     pub removals: f64,
     /// The volume is larger than its cache.
     pub is_large: bool,
-    /// Whether the merge was started by a pause in commits or by an explicit call, rather than by further commits.
+    /// Whether the journal's merge started because commits paused or a caller asked for it, rather than because commits
+    /// went on.
     pub is_last: bool,
     /// Whether the volume is so full that the merge can use only the space reserved for it, which is little more than
     /// the size of the entries to merge.
@@ -57,7 +59,8 @@ pub(super) struct TableRuns<'r> {
     /// The extra lookups that the table's sorted runs have cost readers: see
     /// [`RunWaste`](crate::store::buffer::runs::RunWaste). A lookup costs about as much as rewriting an entry.
     pub waste: u64,
-    /// The number of the oldest journal. None means that all of the table's sorted runs should be merged into its tree.
+    /// The number of the store's oldest journal. If this is None, all of the table's sorted runs should be merged into
+    /// its tree.
     pub oldest_journal: Option<u64>,
 }
 
@@ -70,14 +73,14 @@ pub(super) struct RunPlan {
 
 impl RunRules {
     pub const USUAL: RunRules = RunRules { is_eager: false, fan_in: 8, steps_to_trim: 32 };
-    /// Rules under which even a table of a few entries gets runs.
+    /// Rules under which even a table of a few entries gets sorted runs.
     pub const EAGER: RunRules = RunRules { is_eager: true, fan_in: 2, steps_to_trim: 2 };
 
-    /// Over how many leaves a journal's entries for a table must be scattered to go to a sorted run. None if they go to
-    /// the table's tree in any case.
+    /// A journal's entries for a table go to a sorted run if they would touch at least the returned number of leaves.
+    /// None means that they always go to the table's tree.
     pub(super) fn leaves_for_run(self, share: JournalShare, runs: &[SortedRun]) -> Option<usize> {
-        // Add no sorted run if the table has too many, or already has one from this journal, which an earlier writer
-        // may have begun.
+        // Add no sorted run if the table has too many. Add none either if it already has a run from this journal, as it
+        // may if an earlier writer began to merge the journal.
         if runs.len() >= RUNS_MAX || runs.last().is_some_and(|run| run.id.journal >= share.journal) {
             return None;
         }
@@ -93,8 +96,8 @@ impl RunRules {
         (is_worth && !(share.is_last && runs.is_empty())).then_some(4 * share.pages)
     }
 
-    /// Over how many leaves a journal's removals must be scattered to go to the same sorted run as its inserts. None if
-    /// they go to the table's tree in any case.
+    /// A journal's removals for a table join its inserts in the sorted run if they would touch at least the returned
+    /// number of leaves. None means that they always go to the table's tree.
     pub(super) fn leaves_for_removals(self, share: JournalShare) -> Option<usize> {
         if share.needs_reserve {
             return None;

@@ -39,11 +39,11 @@ const READ_WITHOUT_GAIN_MAX: u64 = 128 << 20;
 const SAMPLED_KEYS: usize = 32;
 /// After a pass of leaf shrinking that freed nothing, another pass is worthwhile once the log has grown by this much.
 const LOG_GROWTH_PER_PASS: u64 = 2 << 20;
-/// The maximum bytes of log, and the maximum number of leaves, in one MTR.
+/// When leaves are rewritten to gain space, one MTR holds at most this many bytes of log, and at most this many leaves.
 const MTR_BYTES: u64 = 1 << 20;
 const MTR_LEAVES: usize = 1024;
 
-/// The bytes that must be written to free one unit, which is a range of log that is freed as a whole.
+/// The bytes that must be rewritten elsewhere before the cleaner can free one range of log.
 #[derive(Clone, Copy, Default, Debug)]
 struct UnitCost {
     /// The total size of the leaves in this range of log, once they are rewritten.
@@ -66,8 +66,9 @@ impl UnitCost {
         self.leaves + self.others <= cost_max && self.others <= frees / 4 * 3
     }
 
-    /// Whether a range of log has leaves with removed keys, and rewriting them without those keys costs at most
-    /// slightly more than the `frees` bytes that freeing the range gains. The reserve covers the difference.
+    /// Whether to delete removed keys from the leaves in a range of log, even if that gains no space. The range must
+    /// have such leaves, and rewriting it may take only slightly more than the `frees` bytes that it returns. The
+    /// reserve covers the difference.
     fn can_apply_removals(self, frees: u64) -> bool {
         self.has_removals && self.leaves + self.others <= frees + frees / 32 && self.others <= frees / 4 * 3
     }
@@ -152,7 +153,7 @@ fn trees_of(pages: &impl ReadPages, catalog: Catalog, table: u32, entry: TreeEnt
     Ok([entry.tree].into_iter().chain(catalog.runs(pages, table)?.iter().map(|run| run.tree)).collect())
 }
 
-/// One pass of leaf shrinking over the ranges of log that can be freed.
+/// The progress of one pass through the log, which rewrites leaves more compactly so that ranges of log can be freed.
 #[derive(Default)]
 struct ShrinkPass {
     left: VecDeque<LogRange>,
@@ -166,7 +167,7 @@ struct ShrinkPass {
     unappliable: usize,
 }
 
-/// Rewrites leaves, for whichever thread finds the volume full.
+/// Gains space by rewriting leaves more compactly. It runs on whichever thread finds the volume full.
 pub(crate) struct Shrinker {
     volume: Volume,
     locks: Arc<StoreLocks>,
@@ -177,7 +178,7 @@ pub(crate) struct Shrinker {
     pass: Mutex<ShrinkPass>,
     /// The number of keys removed using the reserve since leaf shrinking last freed space.
     removed: AtomicU64,
-    /// The number of leaves that shrinking has made shorter.
+    /// The number of leaves that have been rewritten in a shorter form to gain space.
     rewritten: AtomicU64,
 }
 
@@ -257,7 +258,8 @@ impl Shrinker {
             }
             let Some(unit) = cleaner.contents_of(run) else { continue };
             let Some(others) = unless_damaged(self.rewrite(&unit, UnitCost::can_apply_removals))? else { continue };
-            // Stop if this range of log was not freed: rewriting a second one would use up the remaining space.
+            // Stop if the cleaner could not free the range of log whose leaves were just rewritten. Rewriting the
+            // leaves of another range would use up the remaining space.
             if !cleaner.free_unit(&unit, others) {
                 return Ok(has_applied);
             }
@@ -326,7 +328,8 @@ impl Shrinker {
             let Some(unit) = cleaner.contents_of(run) else { continue };
             read += unit.frees;
             let Some(others) = unless_damaged(self.rewrite(&unit, UnitCost::is_worth))? else { continue };
-            // Stop if this range of log was not freed: rewriting a second one would use up the remaining space.
+            // Stop if the cleaner could not free the range of log whose leaves were just rewritten. Rewriting the
+            // leaves of another range would use up the remaining space.
             if !cleaner.free_unit(&unit, others) {
                 if pass.no_gain_at.is_some() && cleaner.holder().is_some() {
                     pass.no_gain_at = None;
@@ -398,7 +401,7 @@ impl Shrinker {
         let mut edit = Edit::of_merge(&self.volume, mtr.again());
         edit.mtr().uses_reserve(ReserveUse::Rewrite { for_cleaner });
         for page in leaves {
-            // Check the page again, because it may have been freed meanwhile.
+            // Check again that the page is a live leaf, because it may have been freed meanwhile.
             if let Some(leaf) = unless_damaged(ShrunkLeaf::of(&edit, catalog, &layers, page))? {
                 leaf.write(&mut edit, catalog, page)?;
             }

@@ -32,8 +32,9 @@ pub(super) struct FreeParts {
 pub(crate) struct LostParts {
     volume: Volume,
     locks: Arc<StoreLocks>,
-    /// The damaged parts that could not be freed even by searching for all unused pages, because data in use is damaged
-    /// too. That search reads all trees, so it is repeated only for other parts, or on request.
+    /// The removed trees, files and values that are damaged, and that even a search for all unused pages could not
+    /// free, because data in use is damaged too. That search reads all trees, so it is repeated only if other removed
+    /// data is damaged, or on request.
     failed_searches: Mutex<Vec<Part>>,
 }
 
@@ -137,8 +138,9 @@ impl Unreached {
         Ok(Unreached { pages, entries, counted })
     }
 
-    /// Removes the catalog entries of the detached parts. This must precede freeing any of their pages: if a disk
-    /// brought the lost page back, the pages would be freed twice.
+    /// Removes the catalog entries that list the removed data as waiting to be freed. Call this before freeing any of
+    /// that data's pages. Otherwise, if its lost page became readable again, those entries would free the pages a
+    /// second time.
     fn forget_parts(&self, catalog: &Catalog, edit: &mut Edit) -> Result<(), StoreError> {
         for entry in &self.entries {
             catalog.forget(edit, entry)?;

@@ -17,7 +17,7 @@ struct RunPart {
     layer: usize,
     keys: KeyRun,
     left: Range<usize>,
-    /// The number of keys in this list that the cursor has passed so far.
+    /// The number of keys in this sorted list of buffered keys that the cursor has passed so far.
     passed: usize,
 }
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 /// mappings, even if it is nearly empty.
 const OLD_BUFFERS_MAX: usize = 32;
 
-/// The buffers that a state uses, or is likely to use.
+/// The write buffers that are kept in memory for a state, because it uses them or is likely to.
 pub(crate) struct HeldBuffers {
     pub buffers: KeptBuffers,
     /// Which entries of these write buffers the state sees, once that has been determined.
@@ -47,8 +47,9 @@ impl BufferHolders {
         before
     }
 
-    /// Evicts write buffers, starting with the states that received theirs first, until the buffers other than `newest`
-    /// take at most `bytes_max` bytes. The last state that received such older buffers always keeps them.
+    /// Takes write buffers away from states until the buffers other than `newest` use at most `bytes_max` bytes of
+    /// memory. The states that received their buffers first lose them first. The last state to receive buffers other
+    /// than `newest` always keeps them.
     pub fn take_beyond(&mut self, newest: &[Arc<WriteBuffer>], bytes_max: u64) -> Vec<HeldBuffers> {
         let mut old: Vec<Arc<WriteBuffer>> = Vec::new();
         let mut taken = Vec::new();

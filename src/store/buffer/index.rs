@@ -71,7 +71,8 @@ pub(crate) struct WriteBuffer {
     /// The number of journal pages that have been read completely.
     pages_read: Mutex<usize>,
     pub(super) sorted: Mutex<SortedKeys>,
-    /// The work that a merge would have saved readers, measured in skipped entries.
+    /// The extra work that readers have done because this write buffer is not merged yet, as a number of entries
+    /// skipped.
     pub wasted: AtomicU64,
 }
 

@@ -182,8 +182,8 @@ impl JournalEnd {
     pub fn write(mut self, mtr: &mut Mtr, page_size: usize, batch: &JournalBatch) -> Result<JournalEnd, WriteError> {
         let mut left = batch.decoded(page_size)?;
         let mut new_ids = Vec::new();
-        // For removals on a full volume, allow so many deltas on the journal page that the engine logs a new image of
-        // it. The old deltas and their headers can then be reclaimed.
+        // When keys are removed from a full volume, keep adding deltas to the same journal page until the engine logs a
+        // new image of that page. The old deltas and their headers can then be reclaimed.
         let deltas_max = if mtr.reserve_use() == ReserveUse::Removal { DEPTH_MAX } else { DELTAS_MAX };
         if self.deltas < deltas_max {
             let chunk = self.take(&mut left, page_size - self.used);

@@ -8,8 +8,8 @@ use crate::store::catalog::journals::{Journal, JournalSize};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// No space is reserved for merging fewer bytes of inserts than this. The reserve for removals suffices to remove all
-/// their keys.
+/// If a journal's inserts take fewer bytes than this, no space is reserved for merging them. The reserve for removals
+/// is then large enough to remove all their keys.
 const RESERVE_BYTES_MIN: u64 = 512 << 10;
 /// The number of entries sampled to estimate a journal's share of inserts.
 const SAMPLED_ENTRIES: u32 = 16;
@@ -45,7 +45,8 @@ impl BufferLayer {
         }
         let mut sampled = 0;
         let mut inserted = 0;
-        // Sample at an odd interval, so that both inserts and removals are seen even if they alternate.
+        // Sample every n-th entry with an odd n, so that the sample has both inserts and removals even if they
+        // alternate.
         for number in (0..self.count).step_by((self.count / SAMPLED_ENTRIES) as usize | 1) {
             let entry = self.buffer.version(self.buffer.end_of(number)).entry;
             sampled += entry.len() as u64;
@@ -74,9 +75,9 @@ impl BufferLayer {
 pub(crate) struct BufferLayers(pub Vec<BufferLayer>);
 
 impl BufferLayers {
-    /// The bytes of inserts for whose merge space must be reserved: the largest [estimate of any one
-    /// journal](BufferLayer::inserts_to_reserve_for). This suffices because each journal is freed before the next is
-    /// merged.
+    /// The bytes of buffered inserts that the reserve must have space to merge. This is the largest [estimate of any
+    /// one journal](BufferLayer::inserts_to_reserve_for) rather than their sum, because each journal is freed before
+    /// the next is merged.
     pub fn inserts_to_reserve_for(&self) -> u64 {
         self.0.iter().map(BufferLayer::inserts_to_reserve_for).max().unwrap_or(0)
     }
@@ -126,7 +127,8 @@ impl BufferLayers {
         version.entry.kind != JournalKind::Hide && !is_in_range
     }
 
-    /// Records reader work that a merge would have saved, in skipped entries.
+    /// Records extra work that a reader has done because the write buffer is not merged yet, as a number of entries
+    /// skipped.
     pub fn note_waste(&self, entries: u64) {
         if let Some(newest) = self.0.last() {
             newest.buffer.wasted.fetch_add(entries, Ordering::Relaxed);

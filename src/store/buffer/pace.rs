@@ -16,10 +16,11 @@ pub(crate) const AGE_MAX: Duration = Duration::from_secs(60);
 pub(crate) const COMMIT_MAX: u32 = 4 << 20;
 /// The share of a journal that commits may fill before the merge of the previous journal has made any progress.
 const HEAD_START: f64 = 0.3;
-/// Once a full volume has started to rewrite leaves without their removed keys, it continues until this much space is
-/// free. That gains space at once, whereas a merge first costs space.
+/// Once the store has started to gain space on a full volume by rewriting leaves without their removed keys, it
+/// continues until this many bytes are free. Such rewriting gains space at once, whereas a merge first costs space.
 pub(crate) const SPACE_AFTER_SHRINKING: u64 = 16 << 20;
-/// The maximum bytes of entries that a step moves to or from sorted runs. Commits wait behind the step in the log.
+/// The maximum bytes of entries that one merge step moves to or from sorted runs. Later commits must wait until the
+/// step is written to the log.
 const RUN_STEP_BYTES: usize = 256 << 10;
 
 /// The limits of one journal, given the `memory` for the buffers of two journals.
@@ -53,13 +54,15 @@ pub(crate) fn must_wait(fill: f64, unmerged: f64) -> bool {
     unmerged > 0.0 && fill > 1.0 - (1.0 - HEAD_START) * unmerged.min(1.0)
 }
 
-/// How far a merge lags behind the commits, when it has done the fraction `merged` of its work and the next journal has
-/// used the fraction `used` of its lifetime. The result reaches 1 shortly before commits [must wait](must_wait).
+/// How far a journal's merge lags behind the commits. `merged` is the fraction of the merge that is done, and `used` is
+/// how close the next journal is to being closed, as a fraction. The result reaches 1 shortly before commits [must
+/// wait](must_wait).
 pub(crate) fn merge_lag(used: f64, merged: f64) -> f64 {
     (used - (1.0 - HEAD_START) * merged) / (0.8 * HEAD_START)
 }
 
-/// The share of its lifetime that a journal has used, by size, by the log written since its creation, or by age.
+/// How close a journal is to being closed, as a fraction: the highest of its size, the log written since its creation,
+/// and its age, each relative to its limit.
 pub(crate) fn life_used(size: JournalSize, limits: JournalSize, log: u64, age: Duration) -> f64 {
     fill(size, limits).max(log as f64 / log_max(limits) as f64).max(age.div_duration_f64(AGE_MAX))
 }

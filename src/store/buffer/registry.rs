@@ -37,7 +37,7 @@ struct RegisteredBuffers {
     /// The buffers of the newest known state, and that state's LSN.
     newest: KeptBuffers,
     newest_at: Lsn,
-    /// The buffers of the most recently read older state.
+    /// The write buffers of the past state that was read most recently.
     past: KeptBuffers,
     holders: BufferHolders,
 }
@@ -96,8 +96,8 @@ impl BufferRegistry {
         Ok(new)
     }
 
-    /// Makes a new state keep the newest write buffers in memory, because it probably needs them. Otherwise it would
-    /// have to reread the journals once they are merged.
+    /// Makes a newly opened state keep the newest write buffers in memory, because it will probably read them.
+    /// Otherwise a merge could release the buffers, and the state would have to reread its journals from disk.
     pub fn hold_newest(&self, holder: &OnceLock<Arc<BufferHolder>>) {
         let known = &mut *self.buffers.lock();
         if !known.newest.is_empty() {
@@ -106,7 +106,7 @@ impl BufferRegistry {
         }
     }
 
-    /// Keeps the buffers of a state for later readers.
+    /// Keeps the write buffers of the state at `at` in memory for later readers.
     pub fn keep(&self, at: Lsn, layers: &BufferLayers) {
         let before = self.buffers.lock().keep(at, buffers_of(layers));
         drop(before);
@@ -152,8 +152,8 @@ pub(crate) fn read_layer(pages: &TxnSnapshot, buffer: Arc<WriteBuffer>) -> Resul
     let last_page = JournalPage::open(&bytes).map_err(|damage| damage.at(last))?;
     let count = last_page.before.saturating_add(last_page.count);
     if buffer.len() < count {
-        // Taking this lock waits for the writer, which holds it from before it appends a commit until the buffer has
-        // the commit's entries.
+        // If a commit is in the log but not yet in the write buffer, this waits for it: the writer holds this lock from
+        // before it appends a commit until the buffer has the commit's entries.
         let mut filler = buffer.filler();
         if buffer.len() < last_page.before {
             let unread: Vec<PageId> = ids.iter().skip(*filler.pages_read).take_while(|id| *id != last).collect();

@@ -114,7 +114,7 @@ impl TxnSnapshot {
         Ok(pages)
     }
 
-    /// A state with the given buffered entries, regardless of its journals.
+    /// Creates a state that takes its buffered entries from `layers`, instead of reading them from its journals.
     pub fn with_layers(view: View, layers: BufferLayers) -> TxnSnapshot {
         let pages = TxnSnapshot::new(view);
         pages.layers.get_or_init(|| Some(Arc::downgrade(pages.rescued.get_or_init(|| Arc::new(layers)))));
@@ -167,7 +167,8 @@ impl TxnSnapshot {
 
     /// The entry of a key in the newest of a table's runs that has it.
     pub fn get_from_runs(&self, table: u32, key: &[u8]) -> Result<runs::RunEntry, StoreError> {
-        // In a forked child the locks of the registry may be held forever.
+        // Fail in a forked child process: a thread of the parent may have held a lock of the registry of write buffers,
+        // and would never release it there.
         self.view.state().reads().check_here()?;
         let Some(KeptRuns { runs, filters, .. }) = self.kept_runs(table) else {
             // On a state's first read, which may be its only one, do not use the in-memory copies of the sorted runs'
@@ -223,7 +224,8 @@ impl TxnSnapshot {
     }
 
     fn find_layers(&self) -> Result<Option<Arc<BufferLayers>>, StoreError> {
-        // In a forked child the holder's lock may be held forever.
+        // Fail in a forked child process: a thread of the parent may have held the lock on this state's write buffers,
+        // and would never release it there.
         self.view.state().reads().check_here()?;
         if let Some(layers) = self.holder.get().and_then(|holder| holder.layers()) {
             return Ok(Some(layers));

@@ -81,7 +81,7 @@ impl WriteBuffer {
         sorted.runs.clone()
     }
 
-    /// Like `runs`, but merged into a single run.
+    /// Like `runs`, but merges the sorted lists of keys into one.
     pub(crate) fn one_run(&self, end: u32) -> KeyRun {
         let runs = self.runs(end).into_iter().rev();
         runs.reduce(|short, long| Arc::new(self.joined(&long, &short))).unwrap_or_default()

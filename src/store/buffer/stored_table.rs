@@ -85,7 +85,8 @@ impl StoredTable {
 
     /// Records extra lookups that a reader made because the table's sorted runs are not merged yet.
     pub fn note_waste(&self, pages: &TxnSnapshot, lookups: u64) {
-        // In a forked child, the lock that guards access to the registry may be held forever.
+        // Record nothing in a forked child process: a thread of the parent may have held the lock on the registry of
+        // write buffers, and would never release it there.
         if lookups > 0 && pages.view.state().reads().check_here().is_ok() {
             BufferRegistry::of(&pages.view).run_waste.add(self.number, lookups);
         }
@@ -94,7 +95,8 @@ impl StoredTable {
     /// The buffered entries within a range, if there may be any.
     pub fn buffer_cursor(&self, pages: &TxnSnapshot, keys: &ByteRange) -> Result<Option<BufferCursor>, StoreError> {
         let Some(layers) = self.layers(pages)? else { return Ok(None) };
-        // In a forked child the lock of the sorted keys may be held forever.
+        // Fail in a forked child process: a thread of the parent may have held the lock on a write buffer's sorted
+        // keys, and would never release it there.
         pages.view.state().reads().check_here()?;
         Ok(BufferCursor::new(&layers, self.number, keys))
     }

@@ -3,7 +3,8 @@
 use crate::store::types::Table;
 use rustix::fs::FileType;
 
-/// Mode, owner, group, links and device; then the three times.
+/// A file's attributes as they are stored: its mode, owner, group, link count and device, and then its three
+/// timestamps.
 pub(crate) type AttributeFields = ([u32; 5], [i128; 3]);
 
 /// The attributes by the number of the file or directory.

@@ -13,7 +13,7 @@ struct LeafWalk {
 }
 
 impl LeafWalk {
-    /// Reads one more page. Returns the count once the walk is complete.
+    /// Reads one more page of the subtrees being counted. Returns their number of entries once no page is left.
     fn step(&mut self, pages: &impl ReadPages) -> Result<Option<u64>, StoreError> {
         let Some(page) = self.left.pop() else { return Ok(Some(self.entries)) };
         let below = check::below(page, &pages.read(page)?)?;
@@ -57,7 +57,8 @@ pub(crate) fn check_count(
     Ok(())
 }
 
-/// The count that a table's entry should have. None if `is_over` has become true before all leaves were read.
+/// Computes the entry count that the catalog should have for a table. Returns None if `is_over` becomes true before all
+/// leaves are read.
 pub(crate) fn true_count(
     pages: &impl ReadPages,
     catalog: Catalog,

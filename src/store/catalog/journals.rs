@@ -29,7 +29,7 @@ pub(crate) struct JournalSize {
 }
 
 impl JournalSize {
-    /// The limits of the largest journal.
+    /// The largest size that any journal may have.
     pub const MAX: JournalSize = JournalSize { entries: 1 << 23, bytes: 1 << 30 };
 
     pub fn plus(self, more: JournalSize) -> JournalSize {

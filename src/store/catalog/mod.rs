@@ -38,7 +38,7 @@ const MARK: &[u8; 8] = b"QSTORE01";
 const BUFFERED_MARK: &[u8; 8] = b"QSTORE02";
 /// The magic string of a store while it has sorted runs.
 const RUNS_MARK: &[u8; 8] = b"QSTORE03";
-/// The magic string in page 0 from when a sorted run first holds removals until no sorted run is left.
+/// The magic string that page 0 gets when a sorted run first holds removals. It stays until no sorted run is left.
 const REMOVALS_MARK: &[u8; 8] = b"QSTORE04";
 const ROOT_AT: usize = 8;
 const FIRST_PAGE_USED: usize = 16;
@@ -106,7 +106,8 @@ pub(crate) enum Part {
         level: u32,
         root: PageId,
     },
-    /// A chain of pages that lists page ids, together with the listed pages: staged ones, or those of a merged journal.
+    /// A chain of pages that lists page ids, together with the listed pages. Those are staged pages, or the pages of a
+    /// merged journal.
     Listed(PageId),
     /// A chain of pages that lists page ids, without the listed pages.
     List(PageId),

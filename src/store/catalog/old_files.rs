@@ -185,7 +185,8 @@ pub(crate) fn find(pages: &impl ReadPages, name: &str) -> Result<Option<OldFile>
 }
 
 impl OldFile {
-    /// The content pages from `block` to the end of the index page that lists it.
+    /// Returns the ids of the file's content pages, from block number `block` to the last one that the same index page
+    /// lists.
     fn blocks(self, pages: &impl ReadPages, block: u64) -> Result<Vec<PageId>, StoreError> {
         let mut page = self.top;
         let mut above = LEVEL_MAX + 1;
@@ -217,7 +218,7 @@ impl OldFile {
 /// Unreferenced pages of the old layout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum OldPart {
-    /// A copy of the old root page, made after all files were migrated.
+    /// A copy of page 0 of the old file layout, made after all files were migrated.
     Root,
     /// In the old file layout: a chain of directory pages, together with the index pages of the files that they list.
     Directories,
@@ -305,7 +306,7 @@ impl PendingPages<'_> {
         Ok(())
     }
 
-    /// Calls `write` once the changes have reached the size limit of an MTR.
+    /// Calls `write` if the migration's uncommitted page changes have reached the size limit of an MTR.
     fn write_if_large(&mut self) -> Result<(), StoreError> {
         if self.edit.changed_bytes() < self.batch { Ok(()) } else { self.write() }
     }

@@ -48,9 +48,9 @@ impl SortedRun {
         self.key_trees().chain([self.filters])
     }
 
-    /// Returns this sorted run with its size raised by `bytes`, for long values that were written to its table. This
-    /// makes the merge into the tree start sooner: a short entry in a later run may replace such a value, and only that
-    /// merge frees it.
+    /// Returns this sorted run with `bytes` added to its recorded size. `bytes` is the size of long values that were
+    /// written to the run's table. The larger size makes the table's runs merge into its tree sooner. That matters
+    /// because an entry in a later run may replace such a value, and only that merge frees the value's pages.
     pub fn charged(self, bytes: u64) -> SortedRun {
         let entry_len = (self.bytes / self.entries.max(1)).max(1);
         let entries = self.entries.saturating_add(bytes / entry_len);
@@ -68,7 +68,7 @@ fn key(table: u32, id: SortedRunId) -> Vec<u8> {
 }
 
 impl Catalog {
-    /// Whether any table has a run.
+    /// Whether any table has a sorted run.
     pub fn has_runs(pages: &impl ReadPages) -> Result<bool, StoreError> {
         Ok(pages.first_page()?.is_some_and(|first| marks_runs(&first)))
     }

@@ -50,8 +50,8 @@ impl TreeEntry {
         (self.count < UNCOUNTED / 2).then_some(self.count)
     }
 
-    /// Corrects the table's entry count, given that the true count was `count` when the catalog entry was `then`.
-    /// Returns None if the table was counted meanwhile.
+    /// Corrects the table's entry count. `then` is an earlier version of this catalog entry, and `count` is the true
+    /// count at that time. Returns None if the count has been corrected or reset since.
     pub fn corrected(self, then: TreeEntry, count: u64) -> Option<TreeEntry> {
         let is_same = self.entries().is_none() && self.series == then.series;
         is_same.then(|| TreeEntry { count: self.count.wrapping_sub(then.count).wrapping_add(count), ..self })
@@ -77,14 +77,14 @@ impl Catalog {
         Ok(all)
     }
 
-    /// Whether any table has ever had a tree entry.
+    /// Whether the catalog has ever held an entry with a table's tree and entry count.
     pub fn has_counts(pages: &impl ReadPages) -> Result<bool, StoreError> {
         let first = pages.read(PageId::ROOT)?;
         Ok(first.starts_with(BUFFERED_MARK) || marks_runs(&first))
     }
 
-    /// Writes a tree entry. After the first one, earlier releases refuse the store: they would miss the journals, and
-    /// leave the counts wrong.
+    /// Writes the catalog entry with a table's tree and entry count. Once the store has such an entry, earlier releases
+    /// refuse to open it, because they would ignore the journals and would not update the counts.
     pub fn set_tree_entry(&self, pages: &mut impl PagesMut, table: u32, entry: TreeEntry) -> Result<(), StoreError> {
         if !Catalog::has_counts(pages)? {
             pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(BUFFERED_MARK);
@@ -93,7 +93,8 @@ impl Catalog {
         self.put(pages, &key(table), &internal_value::<(u64, u32, u64)>(&fields))
     }
 
-    /// Counts the entries that a table's tree has gained, and detaches the long values that it has lost.
+    /// Records the `effects` of changing a table's tree in the catalog: updates the table's entry count, and lists the
+    /// removed or replaced long values for freeing.
     pub fn note_effects(
         &self,
         pages: &mut impl PagesMut,

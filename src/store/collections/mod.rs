@@ -1,4 +1,4 @@
-//! Collections of byte keys in memory. Pure.
+//! In-memory collections whose keys are byte strings. These modules are pure: they do no I/O.
 
 pub(crate) mod bloom;
 mod range_filter;

@@ -1,4 +1,4 @@
-//! A filter that quickly rules out keys that lie in none of many ranges. Pure.
+//! A filter that quickly rules out keys that lie in none of many ranges. This module is pure: it does no I/O.
 
 /// A key's first 16 bytes after the common prefix, as a number. A higher key never has a lower number.
 type KeyNumber = u128;

@@ -1,4 +1,5 @@
-//! An index of numbered, possibly overlapping key ranges, which finds a range that contains a given key. Pure.
+//! An index of numbered, possibly overlapping key ranges, which finds a range that contains a given key. This module is
+//! pure: it does no I/O.
 //!
 //! The index is an interval tree: a treap ordered by start key, in which each node stores the highest end in its
 //! subtree.

@@ -1,4 +1,4 @@
-//! Ranges of keys, and sets of them. Pure.
+//! Ranges of keys, and sets of such ranges. This module is pure: it does no I/O.
 
 use crate::store::collections::shared_map::SharedMap;
 use std::cmp::Ordering;

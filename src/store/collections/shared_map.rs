@@ -1,4 +1,4 @@
-//! An ordered map of byte keys whose clones share their nodes. Pure.
+//! An ordered map of byte keys whose clones share their nodes. This module is pure: it does no I/O.
 //!
 //! Cloning takes constant time, and a later change copies only the nodes on the path to its key. So an iterator can
 //! keep a snapshot of a transaction's changes while the transaction continues.

@@ -1,4 +1,4 @@
-//! The keys that a commit writes, in little memory. Pure.
+//! A compact list of the keys that a commit writes. This module is pure: it does no I/O.
 
 use crate::store::collections::ranges::ByteRange;
 

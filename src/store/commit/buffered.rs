@@ -20,7 +20,7 @@ use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
 use std::collections::BTreeMap;
 
-/// A commit to a journal: its entries, the page versions that it read, and its transaction.
+/// What a commit to a journal needs: its entries, the versions of the pages that it read, and its transaction.
 struct JournalCommit<'c> {
     batch: &'c JournalBatch,
     mtr: &'c Mtr,
@@ -112,7 +112,8 @@ impl StoreCommitter {
             None => journals.admit(&self.volume, batch.size(), limits),
             Some(needed) => journals.admit_during_long_commit(&self.volume, batch.size(), needed),
         };
-        // Removals do not wait on a full volume: its merge may rewrite a whole table, and they can use the reserve.
+        // On a full volume, a commit that only removes keys does not wait for the merge, which might have to rewrite a
+        // whole table. Such a commit can use the reserve instead.
         let admission = match admission {
             Admission::Wait
                 if batch.iter().all(|(entry, _)| entry.kind == JournalKind::Remove)

@@ -21,7 +21,7 @@ pub(crate) struct Conflicts(Mutex<CommitHistory>);
 struct CommitHistory {
     /// The LSN at which the last commit ended.
     last: Lsn,
-    /// How many open transactions began after each commit, keyed by that commit's LSN, and how many are open in total.
+    /// The open transactions, counted by the LSN of the last commit before they began, and their total number.
     open: BTreeMap<Lsn, usize>,
     open_count: usize,
     commits: VecDeque<(Lsn, WrittenKeys)>,

@@ -27,8 +27,8 @@ use std::sync::{Arc, Weak};
 /// The maximum number of keys whose leaves are prefetched, before the locks are taken, by a commit that changes the
 /// trees directly. With more keys it is a [`LongCommit`].
 const READ_AHEAD_KEYS_MAX: usize = 8;
-/// A direct commit of this many keys first opens a journal, if none is open, so that commits to other tables can
-/// continue.
+/// A direct commit of at least this many keys first opens a journal, if none is open. Commits to other tables can then
+/// go to that journal while the direct commit runs.
 const VERY_LONG_COMMIT_KEYS: usize = 10_000;
 
 /// The trees that a commit has changed, by their tables' numbers.
@@ -138,8 +138,8 @@ impl StoreCommitter {
         });
         drop((state, trees));
         if !set.staged.is_empty() {
-            // Resize the reserve for removals, which depends on the number of keys. The keys of a bulk load could not
-            // be counted yet when its pages were allocated.
+            // Resize the reserve for removals, because its size depends on the number of keys in the store. A bulk
+            // load's keys are counted only now, not when its pages were allocated.
             self.freeing.reserve.resize();
         }
         Ok(CommitStep::Done(commit))
@@ -148,7 +148,8 @@ impl StoreCommitter {
     /// For a commit that changes the trees directly, returns the journal entries that invalidate the older buffered
     /// values of its keys, and makes space for them in the open journal. Returns None if there are too many.
     fn prepare_journal(&self, state: &mut CommitState, set: &mut WriteSet) -> Result<Option<JournalBatch>, StoreError> {
-        // Creating a table also reads the journals, because with a lost journal the new table would be unreadable too.
+        // A commit that creates a user table must also read the journals, so that it fails if one is lost. The new
+        // table would be unreadable in that case.
         if set.changed_tables().next().is_none() && !set.creates_user_table() {
             return Ok(Some(JournalBatch::default()));
         }

@@ -58,7 +58,8 @@ use std::time::Duration;
 const HIDING_MAX: u32 = if cfg!(test) { 16 << 10 } else { 1 << 20 };
 /// The maximum number of journal merges that a direct commit waits for.
 const MERGES_MAX: usize = 4;
-/// How long a direct commit keeps other commits from its tables during each merge that it waits for.
+/// While a direct commit waits for a merge of the journals, it blocks other commits to its tables for at most this
+/// long.
 const MERGE_RESERVATION: Duration = Duration::from_secs(60);
 /// How many times a commit on a full volume may be retried without the volume having become emptier than at any earlier
 /// try.
@@ -139,7 +140,8 @@ impl StoreCommitter {
 
     /// Commits a transaction. `turn` is the reservation of tables that the transaction has held since it began, if any.
     pub fn commit(&self, set: &mut WriteSet, mut turn: Option<HeldTurn>) -> Result<Commit, StoreError> {
-        // No more user code runs, so prolonging the reservation of the tables cannot cause a deadlock.
+        // Extend the transaction's reservation of its tables. This cannot cause a deadlock, because the transaction
+        // runs no more of the user's code.
         if let Some(turn) = &turn {
             turn.extend(MERGE_RESERVATION);
         }
@@ -199,8 +201,8 @@ impl StoreCommitter {
                         && self.merger.try_gain_space(steps)
                         && retries.should_retry(self.shrinker.fill()) => {}
                 Err(e) if e.is_full() && set.is_removal() => {
-                    // As a last resort, apply the buffered removals to the leaves. The journals that hold those
-                    // removals can then be freed.
+                    // The volume is still full. As a last resort, delete the keys that the journals remove from their
+                    // leaves, so that those journals can be freed.
                     if !self.shrinker.apply_removals()? {
                         return Err(removal::refuse_removal(&self.volume));
                     }
@@ -212,7 +214,8 @@ impl StoreCommitter {
         }
     }
 
-    /// Begins the write to the disks, and pays the commit's share of the debt. The caller holds no lock.
+    /// Starts writing the commit to the disks, and then does any freeing and merging that the commit must do to limit
+    /// the debt. The caller holds no lock.
     pub fn send(&self, commit: Commit) -> Commit {
         commit.send();
         if self.payer.is_due() {

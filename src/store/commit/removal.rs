@@ -57,15 +57,15 @@ impl StoreCommitter {
         Ok(CommitStep::Done(commit))
     }
 
-    /// Merges the journals of inserts for whose merge space is reserved. Journals are freed oldest first, so these
-    /// would keep a later journal of removals from being freed.
+    /// Merges the journals of inserts for which the reserve holds merge space. Journals are freed oldest first, so a
+    /// later journal of removals cannot be freed until these are merged.
     fn merge_reserved(&self, mtr: &Mtr) -> Result<(), StoreError> {
         let trees = self.locks.lock_trees()?;
         let has_reserved = self.locks.lock_commits(mtr)?.journals(&self.volume)?.close_reserved();
         drop(trees);
         if has_reserved {
-            // The number of pages is enough as a limit on the merge steps, since each step changes at least one page. A
-            // merge error becomes the `MergeStuck` condition, and the removal proceeds anyway.
+            // Allow as many merge steps as the volume has pages. That is enough, since each step changes at least one
+            // page. A merge error becomes the `MergeStuck` condition, and the commit still tries to remove its keys.
             drop(self.merger.pay(self.volume.cleaner().pages_at_most(), 0));
         }
         Ok(())

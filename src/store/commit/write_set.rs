@@ -55,7 +55,7 @@ pub(crate) struct OpenedTable {
     pub is_fixed: bool,
 }
 
-/// A table within the transaction.
+/// What a table name currently refers to within a transaction.
 #[expect(clippy::large_enum_variant, reason = "nearly all are the large one")]
 pub(crate) enum CurrentTable {
     Missing,
@@ -84,7 +84,8 @@ impl OpenedTable {
         self.before.as_ref() != self.stored().map(|(entry, _)| entry)
     }
 
-    /// The table that currently has the name, with its changes. None if there is none, or the commit creates it.
+    /// The catalog entry of the table that now has this name, and the transaction's changes to it. None if no table has
+    /// the name, or the commit creates the table.
     fn stored(&self) -> Option<(&TableEntry, &TableChanges)> {
         match &self.now {
             CurrentTable::Changed(Some(entry), _, changes) => Some((entry, changes)),
@@ -144,7 +145,7 @@ pub(crate) struct WriteSet {
     pub unused: Vec<Part>,
     /// Pages that were written ahead of the commit.
     pub staged: Vec<StagedPages>,
-    /// Whether this commit lets a later one free pages, so that a full volume should accept it.
+    /// Whether a full volume should accept this commit, because it enables a later commit to free pages.
     pub frees_space: bool,
 }
 
@@ -311,8 +312,8 @@ impl WriteSet {
     }
 
     /// Whether the commit's range removals cover at least a page's worth of buffered entries, or all buffered entries
-    /// of a table. Merging the write buffer then needs less space, so a full volume should accept the commit. Accepting
-    /// smaller removals would use up the space that is kept for such commits.
+    /// of a table. If so, merging the write buffer needs less space afterwards, and a full volume should accept the
+    /// commit. Smaller removals do not qualify, because they would use up the space that is kept for the larger ones.
     pub fn reduces_merge(&self, layers: &Arc<BufferLayers>, page_size: usize) -> bool {
         let mut bytes = 0;
         let mut is_enough = |table, range: ByteRange| {

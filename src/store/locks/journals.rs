@@ -1,4 +1,4 @@
-//! The journals of the newest state, as their writer knows them.
+//! The writer's in-memory record of the journals in the newest state.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;
@@ -22,10 +22,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-/// While this many journals wait for the merge, no commit goes to a journal. Normally more than one waits only after
-/// kills.
+/// While this many journals are waiting to be merged, no commit goes to a journal. Normally at most one is waiting,
+/// unless earlier writers were killed.
 const CLOSED_MAX: usize = 4;
-/// The minimum write buffer size that is assumed when sizing a journal for removals from a full volume.
+/// A journal for removing keys from a full volume is sized as if the write buffer had at least this many bytes.
 const REMOVAL_MEMORY: u64 = 32 << 20;
 /// The free space for merging the journals is checked again after this many bytes of log.
 const SPACE_CHECK_INTERVAL: u64 = 256 << 10;
@@ -46,11 +46,12 @@ pub(crate) struct Journals {
     last_found: u64,
     /// The fraction of the oldest journal that has been merged.
     pub merged: f64,
-    /// The largest merge backlog since `closed` was last empty, in full journals.
+    /// The largest total size that the journals waiting to be merged have had since none was waiting. A full journal
+    /// counts as 1.
     backlog: f64,
-    /// The last step of the merge has failed.
+    /// Whether the most recent merge step failed.
     pub is_stuck: bool,
-    /// Merged journals may have left sorted runs.
+    /// Whether sorted runs may exist, because merging a journal may have written some.
     pub has_runs: bool,
     /// There was space to merge the journals at the last check. No new check is needed until the log reaches this LSN.
     has_space_until: Lsn,
@@ -121,8 +122,8 @@ impl Journals {
         }
     }
 
-    /// Closes the open journal if it slows down readers or the next open of the store too much, and no other journal
-    /// waits to be merged. Returns whether it did.
+    /// Closes the open journal if it has become too costly for readers, or for the next process that opens the store.
+    /// Does nothing while another journal waits to be merged. Returns whether it closed the journal.
     pub fn close_if_due(&mut self, volume: &Volume) -> bool {
         let Some(open) = &self.open else { return false };
         if !self.closed.is_empty() {
@@ -186,8 +187,8 @@ impl Journals {
         }
     }
 
-    /// The work that remains to merge the closed journals, as a fraction of one full journal, or of the largest recent
-    /// backlog if that is more.
+    /// How much of the closed journals remains to be merged, as a fraction. 1 stands for one full journal, or for the
+    /// largest recent backlog of journals if that is more.
     fn unmerged(&mut self, limits: JournalSize) -> f64 {
         let all: f64 = self.closed.iter().map(|layer| weight(layer, limits)).sum();
         self.backlog = self.backlog.max(all);
@@ -221,14 +222,13 @@ impl Journals {
         let blocked = if self.is_stuck { Admission::Direct } else { Admission::Wait };
         let had_space = !self.has_space_until.is_none();
         if !self.has_space_for_merge(volume, size) {
-            // Close the open journal only when space first runs short. Otherwise every direct commit that needs a
-            // `Hide` entry (to invalidate a buffered key) would open another journal, and use up the space kept for
-            // removals.
+            // Close the open journal only when space first runs short, not on each later commit. A direct commit needs
+            // an open journal to invalidate the buffered values of its keys. If each opened a new one, they would use
+            // up the space kept for removals.
             if had_space && self.closed.len() < CLOSED_MAX {
                 self.close();
             }
-            // While closed journals exist, a direct commit must not use the remaining space: it is needed to merge
-            // them.
+            // Allow no direct commit while closed journals exist, because merging them needs the remaining space.
             return if self.closed.is_empty() { Admission::Direct } else { blocked };
         }
         if self.closed.len() >= CLOSED_MAX {
@@ -308,8 +308,8 @@ impl Journals {
         self.announce(volume, at);
     }
 
-    /// Appends the entries of a removal from a full volume. None if too many journals wait for the merge. The caller
-    /// holds the tree lock, too.
+    /// Appends a commit that removes keys from a full volume to a journal. Returns None if too many journals are
+    /// waiting to be merged. The caller holds the tree lock as well as the commit lock.
     pub fn append_removal(
         &mut self,
         volume: &Volume,
@@ -330,17 +330,17 @@ impl Journals {
         if self.closed.len() >= 2 * CLOSED_MAX {
             return Ok(None);
         }
-        // Create the journal and append to it in one MTR. Otherwise a full volume could leave an empty journal behind,
-        // and freeing that would look like a reason to retry.
+        // Create the journal and add the entries in one MTR. Otherwise, on a full volume, only the creation might
+        // succeed. Freeing that empty journal would then look like a gain of space, and the commit would retry in vain.
         let (mtr, mut new) = self.make(volume, base, batch.size(), volume.write_buffer_bytes().max(REMOVAL_MEMORY))?;
         let commit = new.append(mtr, volume.page_size(), batch).map_err(of_commit)?;
         self.set_open(volume, new, commit.lsn());
         Ok(Some(commit))
     }
 
-    /// Reopens the newest closed journal, because otherwise each process would add a journal that the full volume
-    /// cannot merge. The journal gets a new `made_at`, and therefore a new buffer: the old buffer may have entries from
-    /// before a rewind.
+    /// Reopens the newest closed journal for more entries. Otherwise each process would add a journal of its own, which
+    /// cannot be merged while the volume is full. The journal gets a new creation LSN (`made_at`), and therefore a new
+    /// write buffer, because the old buffer may have entries from before a rewind.
     fn reopen_last(
         &mut self,
         volume: &Volume,
@@ -376,7 +376,8 @@ impl OpenJournal {
     #[inline]
     fn append(&mut self, mut mtr: Mtr, page_size: usize, batch: &JournalBatch) -> Result<Commit, WriteError> {
         let end = self.end.write(&mut mtr, page_size, batch)?;
-        // Lock before appending, so that a reader whose view has the commit waits until the buffer has its entries too.
+        // Lock the write buffer before appending the commit to the log. A reader whose view includes the commit then
+        // waits until the buffer has the commit's entries.
         let mut filler = self.buffer.filler();
         let commit = mtr.append()?;
         if batch.size().entries > 1 {

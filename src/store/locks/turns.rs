@@ -50,8 +50,8 @@ pub(crate) enum TurnKind {
     /// A place in the queue for one commit that had to wait. It blocks later reservations of tables, but no other
     /// commit.
     Commit,
-    /// A reservation of tables for a transaction closure that runs on this thread, for at most this long. Its commit is
-    /// still checked for conflicts.
+    /// A reservation of tables, for at most this long, for a transaction closure that runs on this thread. The
+    /// transaction's commit is still checked for conflicts.
     Reserved(Duration),
     /// A reservation of tables without a time limit.
     Exclusive,
@@ -62,7 +62,7 @@ struct QueuedTurn {
     scope: TableScope,
     kind: TurnKind,
     thread: ThreadId,
-    /// Whether this entry of the queue has stopped waiting, and holds its tables.
+    /// Whether the transaction or commit at this place in the queue has finished waiting, and now holds its tables.
     has_begun: bool,
     /// When this reservation of tables expires, once it has begun.
     until: Option<Instant>,
@@ -112,7 +112,8 @@ pub(crate) struct Turns {
     moved: Condvar,
 }
 
-/// A place in the queue of table reservations whose wait is over. Dropping it leaves the queue.
+/// A place in the queue of table reservations, held by a caller that has finished waiting. Dropping it gives up the
+/// place.
 pub(crate) struct HeldTurn {
     turns: Arc<Turns>,
     id: u64,
@@ -134,8 +135,9 @@ impl Turns {
             || !queue.iter().any(|turn| turn.has_begun && turn.blocks(&scope, TurnKind::Commit, now))
     }
 
-    /// Joins the queue of table reservations, and waits until the caller may proceed. Fails with `Busy` if for
-    /// `timeout` no earlier entry leaves the queue and no reservation with a time limit is running.
+    /// Joins the queue of table reservations, and waits until the caller may proceed. Fails with `Busy` after `timeout`
+    /// without progress. The queue makes progress when an earlier entry leaves it, and while a reservation with a time
+    /// limit is running.
     pub fn wait(
         self: &Arc<Turns>,
         scope: TableScope,

@@ -22,7 +22,7 @@ pub(crate) type Name<'n> = (u64, &'n str);
 
 /// What the store records about a file or directory.
 pub(crate) struct StoredInode {
-    /// None for a directory.
+    /// The file's length in bytes, or None for a directory.
     pub len: Option<u64>,
     /// The attributes, or None if no mount has set any.
     pub attributes: Option<Attributes>,
@@ -60,7 +60,8 @@ impl Inodes {
         Ok(self.0.open(NAMES)?.get(name)?.map(|number| number.value()))
     }
 
-    /// The names starting at `from`, with their numbers. The range continues into later directories.
+    /// Iterates over the directory entries from `from` on, as names with their file numbers. The iteration does not
+    /// stop at the end of that directory.
     pub fn names_from(&self, from: Name<'_>) -> Result<Range<'static, Name<'static>, u64>, StoreError> {
         Ok(self.0.open(NAMES)?.range((Bound::Included(from), Bound::Unbounded)))
     }

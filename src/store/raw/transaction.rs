@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 /// tests, so that small transactions stage blocks too.
 const MEMORY_MAX: isize = if cfg!(test) { 128 << 10 } else { 16 << 20 };
 
-/// A file on which transactions begin.
+/// A handle to a single file, for running transactions on that file.
 pub(crate) struct VersionedFile {
     files: RawFiles,
     number: u64,
@@ -81,12 +81,13 @@ impl FileVersion {
             return Ok((FileVersion { lsn, ..FileVersion::NONE }, is_changed));
         };
         let version = FileVersion::of(state, blocks)?;
-        // The current LSN can be lower than that of the version `known`, if that version had unsettled commits. Count
-        // that as a change.
+        // The current LSN can be lower than that of the version `known`, if that version included unsettled commits. In
+        // that case, report the file as changed.
         Ok((version, lsn < known.lsn || version.is_changed_since(state, known)?))
     }
 
-    /// Whether the file was replaced or committed to after `known`. `self` must be its version in `state`.
+    /// Whether the file was replaced, or changed by a commit, after the version `known`. `self` must be the file's
+    /// version in `state`.
     fn is_changed_since(self, state: &TxnSnapshot, known: FileVersion) -> Result<bool, StoreError> {
         if self.lsn <= known.lsn {
             return Ok(false);
@@ -105,14 +106,16 @@ impl VersionedFile {
         let files = RawFiles::open(store)?;
         let (number, commit) = files.store.update(|txn| Ok(txn.file(path)?.number))?;
         let mut file = VersionedFile { files, number, last: (Lsn::NONE, BlockMap(Blocks::EMPTY)) };
-        // Wait only if the file is new, so that a volume that has stopped accepting writes can still be read.
+        // Wait for the commit only if it has just created the file. An existing file can then still be read on a volume
+        // that has stopped accepting writes.
         if file.begin().is_err() {
             commit.wait()?;
         }
         Ok(file)
     }
 
-    /// Another handle of the file. It fails after any rewind since this handle was opened.
+    /// Returns another handle to the file. The new handle fails if the volume was rewound at any time after the
+    /// original handle was opened.
     pub fn duplicate(&self) -> VersionedFile {
         let RawFiles { store, catalog, opened } = &self.files;
         let files = RawFiles { store: store.clone(), catalog: *catalog, opened: opened.again() };

@@ -76,8 +76,9 @@ impl TableChanges {
         TableChanges { reads: Some(reads.clone()), ..TableChanges::default() }
     }
 
-    /// Returns the table's changes after a bulk load of the range `keys`. They are empty, because the new tree includes
-    /// the earlier changes, and only record which keys were affected.
+    /// Returns the transaction's changes to the table after a bulk load of the range `keys`. The result has no pending
+    /// writes, because the loaded tree includes the earlier ones. It records only the tree's number of entries, and the
+    /// range of keys that were affected.
     pub fn after_load(&self, entries: u64, keys: ByteRange) -> TableChanges {
         let written = self.written.iter().take(1).chain(self.written.iter().next_back());
         let written = written.map(|(key, _)| (key.clone(), Some(ranges::key_after(key))));

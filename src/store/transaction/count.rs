@@ -58,7 +58,8 @@ pub(crate) fn buffered_growth(
     }
     let mut of_runs = runs::union(None, &runs, keys);
     let layers = table.layers(pages)?.unwrap_or_default();
-    // In a forked child, the lock that guards access to the registry may be held forever.
+    // Fail in a forked child process: a thread of the parent may have held the lock on the registry of write buffers,
+    // and would never release it there.
     pages.view.state().reads().check_here()?;
     let registry = BufferRegistry::of(&pages.view);
     let mut growth = 0;
@@ -140,7 +141,7 @@ impl UnknownKeys {
         Ok(found)
     }
 
-    /// Empties the batch, and returns how many of its keys exist in their leaves.
+    /// Looks up the collected keys in their leaves, and forgets them. Returns how many of them exist.
     fn look_up(&mut self, pages: &TxnSnapshot) -> Result<i64, StoreError> {
         pages.prefetch(&self.leaves);
         let mut found = 0;

@@ -140,7 +140,7 @@ impl TxnCursor {
         mut each: impl FnMut(&[u8], CellValue<'_>) -> Result<bool, StoreError>,
     ) -> Result<(), StoreError> {
         let Some(span) = self.span else { return self.stored.cursor.visit(pages, each) };
-        // The whole remaining range counts as read, unless `each` ends the visit early.
+        // Count the cursor's whole remaining range as read by the transaction, unless `each` stops early.
         let Some(mut left) = span.lock().left.take() else { return Ok(()) };
         self.stored.cursor.visit(pages, |key, value| {
             let should_continue = each(key, value)?;

@@ -10,17 +10,18 @@ use std::collections::BTreeMap;
 
 /// A file as its transaction sees it.
 pub(crate) struct FileChanges {
-    /// The contents when the transaction began, of which the first `kept` bytes survive truncation.
+    /// The file's contents when the transaction began. Only their first `kept` bytes remain if the transaction has
+    /// truncated the file.
     base: Blocks,
     kept: u64,
     len: u64,
-    /// The written blocks that are in memory, each complete.
+    /// The blocks that the transaction has written and still holds in memory. Each is a whole block.
     written: BTreeMap<u64, Vec<u8>>,
     /// Blocks that were written earlier, and were moved from memory to staged pages.
     spill: Option<Spill>,
-    /// Whether `base` was staged, and replaces the old contents.
+    /// Whether the transaction has replaced the whole file. If so, `base` holds the new contents, in staged pages.
     is_new: bool,
-    /// File contents that were staged, and then replaced by later ones.
+    /// Contents that the transaction staged for this file, and then replaced again.
     unused: Vec<Blocks>,
 }
 
@@ -119,7 +120,8 @@ impl FileChanges {
         (self.written.len() * page_size) as isize
     }
 
-    /// Writes from `offset` on, all bytes or none. `take` is called with the additional memory that this needs.
+    /// Writes `bytes` at `offset`, either completely or not at all. Calls `take` with the additional memory that the
+    /// write needs.
     pub fn write_at(
         &mut self,
         pages: &impl ReadPages,

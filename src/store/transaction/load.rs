@@ -47,7 +47,7 @@ pub(crate) struct Load<'d> {
     scratch: Option<LoadScratch>,
     /// The sorted batches that could not be appended to the tree in `ordered`, oldest first.
     runs: Vec<SpilledRun>,
-    /// Temporary parts and replaced values, which the commit must free.
+    /// What the commit must free: the bulk load's temporary pages, and the long values that it has replaced.
     unused: Vec<Part>,
     /// A key that several entries have, if one was found.
     pub repeated: Option<Vec<u8>>,
@@ -339,7 +339,8 @@ impl SourceHead {
 struct LoadMerge<'p, P> {
     sources: Vec<LoadSource<'p, P>>,
     heads: BinaryHeap<SourceHead>,
-    /// Whether the first source is the existing table, whose keys do not count as repeated.
+    /// Whether the first input of the merge is the table's existing entries. A loaded key that matches one of those
+    /// does not count as a duplicate.
     has_old: bool,
     page_size: usize,
     /// The key that was taken last. `advance` skips the older entries with this key in the other sources.

@@ -46,7 +46,7 @@ pub(crate) struct KeysRead {
     keys: HashSet<Vec<u8>, foldhash::fast::RandomState>,
     ranges: RangeSet,
     is_all: bool,
-    /// The progress of the transaction's cursors that may still read more keys.
+    /// How far each of the transaction's cursors has read, for the cursors that may still read more keys.
     cursors: Vec<SharedSpan>,
     /// Once this many cursors are tracked, the dropped ones are replaced by the key ranges that they read.
     cursors_max: usize,
@@ -83,8 +83,8 @@ impl TableReads {
         TableReads { keys: Mutex::default(), memory: memory.clone() }
     }
 
-    /// Counts `bytes` more memory for the transaction's read set. Returns false if single keys are no longer recorded,
-    /// because the whole table counts as read.
+    /// Adds `bytes` to the memory used for recording the transaction's reads. Returns false if the whole table now
+    /// counts as read, so that single keys need not be recorded.
     fn has_capacity(&self, read: &mut KeysRead, bytes: usize) -> bool {
         if !read.is_all && self.memory.fetch_add(OVERHEAD + bytes, Ordering::Relaxed) > READS_MAX {
             read.note_all();

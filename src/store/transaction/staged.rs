@@ -30,9 +30,10 @@ pub(crate) const BATCH_BYTES: usize = 4 << 20;
 /// The maximum bytes of a file or value in one MTR. Longer values are staged ahead of their commit.
 pub(crate) const PART_BYTES: usize = BATCH_BYTES / 2;
 
-/// With less free space than this, dead log is reclaimed before a load or a stream.
+/// With less free space than this, obsolete log is reclaimed before a bulk load or a streamed value starts to stage
+/// pages.
 const SPACE_WANTED: u64 = 64 << 20;
-/// A log shorter than this has too little to reclaim.
+/// If the log is shorter than this, it is not worth reclaiming before pages are staged.
 const LOG_BYTES_MIN: u64 = 2 << 20;
 
 /// Creates `StagedPages`, and gives them access to the store.
@@ -110,7 +111,8 @@ impl Stager {
         appended
     }
 
-    /// A state that has all pages staged so far. `timeline` is the number of rewinds when they were staged.
+    /// Returns a state that contains all pages staged so far. `timeline` is how many times the volume had been rewound
+    /// when they were staged.
     pub fn pages(&self, timeline: u64) -> TxnSnapshot {
         TxnSnapshot::of_staged(self.view(timeline))
     }
@@ -171,7 +173,8 @@ impl Drop for RefusalGuard {
     }
 }
 
-/// New pages that are written ahead of a commit. They are freed after the drop, unless the commit has taken them over.
+/// New pages that are written ahead of a commit. Once this object is dropped, the pages are freed, unless the commit
+/// has made them part of the store.
 pub(crate) struct StagedPages {
     stager: PinnedComponent<Stager>,
     catalog: Catalog,
@@ -263,8 +266,8 @@ impl StagedPages {
         Ok(())
     }
 
-    /// Hands the staged pages over to the structures that refer to them, as part of `commit`. The pages that list their
-    /// ids are freed.
+    /// Ends the staging as part of `commit`: the staged pages then belong to the trees and files that refer to them.
+    /// The pages that list their ids are freed.
     pub fn end(&self, commit: &mut impl PagesMut) -> Result<(), StoreError> {
         if !self.catalog.end_staging(commit, self.first)? {
             // The catalog no longer lists the staged pages: they were freed as abandoned, and their ids may have been

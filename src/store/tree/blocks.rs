@@ -103,7 +103,7 @@ impl Blocks {
         (self.root != HOLE).then(|| Detached { level: levels(page_size, self.len), root: self.root })
     }
 
-    /// The page of a block. None is a hole.
+    /// Returns the page that stores a block of the file or value, or None if the block is a hole.
     pub fn page(self, pages: &impl ReadPages, block: u64) -> Result<Option<PageId>, StoreError> {
         let size = pages.page_size();
         let mut id = self.root;

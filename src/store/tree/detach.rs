@@ -62,7 +62,8 @@ fn detach(
     let level = Some(node.place().level);
     let children = (start..=end).map(|child| node.child(child)).collect::<Result<Vec<_>, _>>().map_err(damaged)?;
     drop(bytes);
-    // The children to remove: all between the two at the range's edges, and each of those two if it becomes empty.
+    // Remove every child page between the two that contain the ends of the key range. Remove each of those two as well
+    // if it becomes empty.
     let mut removed_children = start + 1..end;
     match children[..] {
         [] => return Err(node::OUT_OF_ORDER.at(page)),

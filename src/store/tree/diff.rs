@@ -175,7 +175,8 @@ fn branches_above(
         let Some(key) = key_below(pages, *page, table)? else { continue };
         let (path, leaf) = tree.descend(pages, &key)?;
         let path: Vec<_> = path.iter().map(|step| step.branch).chain([leaf]).collect();
-        // A changed page that the search for its own key does not reach has been removed from the tree.
+        // Search the tree for one of the changed page's keys. If that search does not pass through the page, the page
+        // is no longer in the tree.
         if let Some(depth) = path.iter().position(|on_path| on_path == page) {
             above.extend(&path[..depth]);
         }
@@ -216,7 +217,8 @@ fn branches_over(
     Ok(Some(branches))
 }
 
-/// A key of the page or of one below it. None if the page does not exist or does not belong to the table.
+/// Returns any key that is stored in `page` or in a page below it. None if the page does not exist or does not belong
+/// to the table.
 pub(super) fn key_below(pages: &impl ReadPages, mut page: PageId, table: u32) -> Result<Option<Vec<u8>>, StoreError> {
     let mut above = None;
     loop {

@@ -86,7 +86,8 @@ impl Edit {
         Edit { is_staging: true, ..Edit::new(volume, mtr) }
     }
 
-    /// Takes the new pages and their contents out of the edit. Changes to existing pages stay.
+    /// Removes the newly allocated pages from this set of page changes, and returns them with their contents. Changes
+    /// to existing pages stay.
     pub fn take_new(&mut self) -> Vec<(PageId, Bytes)> {
         let new = self.changed.extract_if(.., |_, changed| matches!(changed, PageChange::New(_)));
         let new = new.filter_map(|(page, changed)| match changed {
@@ -183,7 +184,8 @@ impl Edit {
     }
 }
 
-/// Logs what changed, or the whole page if that is more than half of it. `seen` is the version of `old`.
+/// Logs the bytes of a page that differ between `old` and `now`. If more than half of the page differs, logs the whole
+/// page instead. `seen` is the version of `old`.
 fn log(mtr: &mut Mtr, page: PageId, old: &[u8], seen: Option<Lsn>, now: Arc<Vec<u8>>) {
     let ranges = difference::ranges(old, &now);
     if ranges.is_empty() {

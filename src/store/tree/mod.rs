@@ -395,7 +395,8 @@ fn merge(pages: &mut impl PagesMut, step: Descent, page: PageId, node: Node<'_>)
         };
         let entries = node.entries(0..node.len()).map_err(|damage| damage.at(page))?;
         let mut entries: Vec<_> = entries.iter().map(|entry| (entry.key(), entry.value)).collect();
-        // When branches merge, the separator moves down and points to the right branch's first child.
+        // When two branch pages merge, the key that separated them in their parent becomes an entry of the merged page.
+        // That entry points to the right page's first child.
         let (left_first, right_first) = if is_left { (first, node.place().first) } else { (node.place().first, first) };
         let between = right_first.0.to_le_bytes();
         if !node.is_leaf() {

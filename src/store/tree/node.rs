@@ -1,4 +1,5 @@
-//! One page of a tree: its layout, the search in it, and the changes that affect only that page. Pure.
+//! One page of a tree: its layout, the search in it, and the changes that affect only that page. This module is pure:
+//! it does no I/O.
 //!
 //! ```text
 //! kind u8 | level u8 | entries u16 | prefix u16 | cells u16 | holes u16 | 0 u16 | table u32 | first child u64
@@ -184,7 +185,7 @@ fn head(rest: &[u8]) -> u16 {
 /// The header fields that place a page in its tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct NodePlace {
-    /// The number of the table.
+    /// The number of the table to which the page belongs.
     pub table: u32,
     /// The page's height in the tree: 0 for a leaf.
     pub level: u8,
@@ -446,7 +447,8 @@ pub(crate) fn insert(page: &mut [u8], index: usize, key: &[u8], value: CellValue
     let mut entries = node.entries(0..len)?;
     entries.insert(index, NodeEntry { prefix: &[], rest: key, value });
     let prefix = common(entries[0].key_bytes(), entries[len].key_bytes());
-    // Rewrite the page only if a sixteenth of it stays free. Otherwise each of the next inserts might rewrite it again.
+    // Rewrite the page to fit the new entry only if a sixteenth of the page is then still free. Otherwise each of the
+    // next inserts might have to rewrite it again.
     let size = HEADER + prefix + entries.iter().map(|entry| entry.size(prefix)).sum::<usize>();
     if size > page.len() - page.len() / 16 {
         return Ok(false);

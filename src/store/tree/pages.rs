@@ -46,7 +46,7 @@ pub(crate) trait ReadPages {
     }
 }
 
-/// Changes pages, all or none. Its reads show its own changes.
+/// A set of page changes that take effect together or not at all. Reads through it see those changes.
 pub(crate) trait PagesMut: ReadPages {
     /// A new page of zeros.
     fn alloc(&mut self) -> Result<PageId, StoreError>;

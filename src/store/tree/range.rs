@@ -56,8 +56,8 @@ struct Leaf {
     bytes: Bytes,
     from: usize,
     to: usize,
-    /// The index in this leaf at which the cursor's bound lies, on the side that is being read. The bound is updated
-    /// lazily, so it may lag behind the entries that were returned.
+    /// The index of the entry in this leaf at which the cursor's remaining key range begins, in the direction of
+    /// reading. That range is updated lazily, so the index may lag behind the entries already returned.
     boundary: usize,
     /// Whether the leaf was loaded for reading forward rather than backward.
     forward: bool,
@@ -274,7 +274,7 @@ impl Tree {
         let end = |node: &Node<'_>| to.map_or(Ok(node.len()), |to| node.before(&to.key, to.after));
         let (page, bytes) = self.leaf_of(pages, |node| {
             let child = if forward { node.before(&from.key, true) } else { end(&node) }?;
-            // The separator that follows the child in the direction of reading.
+            // Find the separator key between this child page and the next child in the direction of reading.
             let adjacent = if forward { Some(child).filter(|at| *at < node.len()) } else { child.checked_sub(1) };
             if let Some(adjacent) = adjacent {
                 let separator = KeyBoundary { key: node.entry(adjacent)?.key(), after: false };

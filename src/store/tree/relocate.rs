@@ -18,8 +18,8 @@ impl Tree {
         new: BTreeSet<PageId>,
     ) -> Result<(), StoreError> {
         let table = open(&pages.read(self.root)?, self.root, None)?.place().table;
-        // The pages that need no moving: the new ones, the root, and those already moved, under both their old and new
-        // ids.
+        // These pages need no new id: the new pages, the root, and the pages that were already moved. A moved page is
+        // listed under both its old and its new id.
         let mut moved = new;
         moved.insert(self.root);
         for changed in changed {

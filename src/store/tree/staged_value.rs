@@ -18,12 +18,12 @@ pub(crate) struct StagedPagesView {
     pub is_rewound: bool,
 }
 
-/// Owns the pages of a value until a tree does.
+/// Owns the staged pages of a long value until a commit puts the value into a tree.
 pub(crate) trait PageOwner: Send + Sync {
     /// A state that contains the value's pages.
     fn view(&self) -> StagedPagesView;
 
-    /// Hands the pages over to the structures that refer to them, as part of `commit`.
+    /// Ends the staging as part of `commit`: the value's pages then belong to the tree that refers to them.
     fn hand_over(&self, commit: &mut Edit) -> Result<(), StoreError>;
 }
 

@@ -71,7 +71,7 @@ impl<'a, T: Value, A: Borrow<T::SelfType<'a>>> AsTableType<'a, T, Exact> for A {
 /// A helper trait that every type implements. Read `impl Argument<Type: Bound>` as `impl Bound`. The detour is needed
 /// because Rust allows a nested `impl` within `Bound` only in this form.
 pub trait Argument {
-    /// The implementing type itself.
+    /// Always `Self`.
     type Type;
 
     /// Returns `argument` unchanged, as a `Self::Type`.

@@ -32,8 +32,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(5);
 /// After each round of advancing the watches, the watch thread sleeps as long as the round took, up to this limit, to
 /// leave the CPU to commits.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
-/// If the commits that it has just checked affected no watch, the watch thread sleeps this many times as long as the
-/// check took.
+/// After checking commits that affected no watch, the watch thread sleeps for the duration of that check times this
+/// factor.
 const IDLE_PAUSE_FACTOR: u32 = 16;
 
 /// Lets a thread sleep until a waker wakes it.
@@ -59,7 +59,7 @@ pub(crate) struct WatchHub {
     last_base: Mutex<Weak<ReadTxn>>,
     state: Mutex<HubState>,
     sleeper: Arc<ThreadWaker>,
-    /// How many times a round has advanced a watch individually.
+    /// For tests: how many times the watch thread has advanced a watch individually.
     #[cfg(test)]
     steps: Mutex<usize>,
 }
@@ -81,11 +81,11 @@ struct HubState {
 struct RoundEnd {
     /// An LSN that the watches have reached. `None` if every watch is waiting for its user to take changes or an error.
     seen: Option<Lsn>,
-    /// Whether no watch had to be advanced individually.
+    /// Whether all watches advanced together in this round of the watch thread, so that none needed work of its own.
     was_idle: bool,
 }
 
-/// The part of a watch that its user and the watch thread share. The thread ends with the last subscription.
+/// The part of a watch that its user and the watch thread share. The thread ends when the last watch is dropped.
 pub(super) struct SharedWatch {
     pub hub: Arc<WatchHub>,
     number: u64,
@@ -264,7 +264,8 @@ impl WatchHub {
             if new.lsn() > old.lsn() && !group.is_empty() {
                 group.take_affected(round.comparison(&old, &new), &mut affected)?;
             }
-            // Switch to the new view even if nothing has changed, because a view is revoked at a certain age.
+            // Switch to the new view even if nothing has changed, because the volume revokes a view that stays open too
+            // long.
             Ok::<_, StoreError>(if new.lsn() < old.lsn() { old.clone() } else { new })
         };
         let new = panics::caught(compare).ok().and_then(Result::ok);
@@ -306,7 +307,7 @@ impl SharedWatch {
     }
 
     /// If the watch is in the group of caught-up watches, records in `inbox` how far that group has advanced, and
-    /// returns the state that it has reached.
+    /// returns the group's state.
     fn note_group_state(&self, inbox: &mut Inbox) -> Option<Arc<ReadTxn>> {
         if !inbox.follows_group {
             return None;
@@ -344,7 +345,8 @@ impl SharedWatch {
         }
     }
 
-    /// Finds the changes that are durable now, in the caller's thread.
+    /// Collects the watch's changes up to the newest durable state, on the caller's thread rather than the watch
+    /// thread.
     pub fn catch_up(self: &Arc<Self>) {
         let feed = &self.hub.feed;
         let mut round = WatchRound::new(feed);
@@ -373,7 +375,8 @@ impl SharedWatch {
             let was_within_step = position.is_within_step();
             let step = position.step(round, free_space);
             let is_caught_up = !was_within_step && !position.is_within_step();
-            // If the store has ended, give the watch its remaining changes first, and only then the error that says so.
+            // If the store has stopped providing new states, give the watch its remaining changes first, and the error
+            // only after them.
             let end = round.feed_end().filter(|_| is_caught_up);
             self.deliver(|inbox| match step {
                 Ok(step) => {

@@ -63,11 +63,12 @@ pub struct Watch<K, V> {
 /// The changes that a [`Watch`] reports together. Iterate over them with a `for` loop.
 #[non_exhaustive]
 pub struct ChangeBatch<K: Value, V: Value> {
-    /// The changes, in key order. Only a batch that follows a partial one can be empty.
+    /// The changes, in key order. The list can be empty only if the previous batch was partial.
     pub changes: Vec<Change<K, V>>,
     /// All changes up to this state were reported. [`Watch::since`] continues from it.
     pub lsn: Lsn,
-    /// The changes exceeded 4 MiB, and the rest is in the next batch. A commit may be split here, and `lsn` has not moved.
+    /// Whether the changes exceeded 4 MiB, so that the rest follows in the next batch. If so, this batch may end in the
+    /// middle of a commit, and `lsn` has not advanced.
     pub is_partial: bool,
 }
 

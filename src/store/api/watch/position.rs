@@ -37,8 +37,8 @@ impl<'f> WatchRound<'f> {
         WatchRound { feed, was_live: feed.check_live().is_ok(), newest: None, compared: Vec::new() }
     }
 
-    /// The error for a watch that has no changes left to report, if the writer or member had stopped providing new
-    /// states before this round of the watch thread.
+    /// If the writer or member had already stopped providing new states when this round of the watch thread began,
+    /// returns the error that says why. A watch reports that error after its remaining changes.
     pub fn feed_end(&self) -> Option<StoreError> {
         if self.was_live { None } else { self.feed.check_live().err().map(StoreError::from) }
     }
@@ -69,7 +69,7 @@ pub(super) struct WatchPosition {
     watched: Watched,
     /// The state up to which the watch has found all changes.
     base: Arc<ReadTxn>,
-    /// The unfinished advance to a newer state, if its changes did not fit into one step.
+    /// The watch's unfinished advance to a newer state. It is set if the changes were too large to collect at once.
     rest: Option<RestOfStep>,
 }
 
@@ -104,8 +104,8 @@ pub(super) fn state_at(feed: &Feed, point: &Point) -> Result<ReadTxn, StoreError
     let Point::Lsn(since) = *point else { return state };
     match state {
         Err(e) if is_gone(&e) => Err(StoreError::ChangesGone { since }),
-        // The log has lost the state from which the watch should start. Starting from the state before it would be
-        // wrong: the user would keep changes that the volume has lost.
+        // The volume has lost the state from which the watch should start. The watch must not start from an earlier
+        // state instead, or its user would keep changes that the volume no longer has.
         Ok(below) if below.snapshot().view.state().reads().pages.reader.history().is_skipped(since) => {
             Err(StoreError::ChangesGone { since })
         }
@@ -166,8 +166,8 @@ impl WatchPosition {
             }
             retries += 1;
             *round = WatchRound::new(round.feed);
-            // Asking for the newest view brings a member up to date after it has stopped writing. Reopening older
-            // states needs that too.
+            // Ask for the newest view, although it is not used: this brings a member that has stopped being the writer
+            // up to date, which it must be before it can reopen older states.
             drop(round.feed.newest());
             self.base = renewed(round.feed, &self.base)?;
             if let Some(rest) = &mut self.rest {
@@ -182,7 +182,8 @@ impl WatchPosition {
             None => round.newest()?,
         };
         if target.lsn() <= self.base.lsn() {
-            // Switch to the new view even if nothing has changed, because a view is revoked at a certain age.
+            // Switch to the new view even if nothing has changed, because the volume revokes a view that stays open too
+            // long.
             if target.lsn() == self.base.lsn() {
                 self.base = target;
             }

@@ -1,4 +1,4 @@
-//! The changes that a watch has found but its user has not taken yet. Pure.
+//! The changes that a watch has found but its user has not taken yet. This module is pure: it does no I/O.
 
 use crate::base::lsn::Lsn;
 use crate::store::api::since::EncodedChange;
@@ -24,7 +24,8 @@ pub(super) struct Unread {
     is_partial: bool,
     /// The watch's user has taken all changes up to this LSN.
     taken: Lsn,
-    /// The last batch that was taken was partial, so another one must follow, even an empty one.
+    /// Whether the last batch that the watch's user took was partial. If so, another batch must follow, even if it is
+    /// empty.
     owes_rest: bool,
 }
 

@@ -119,7 +119,8 @@ impl<H> WatchGroup<H> {
             self.lookups += 1;
         }
         let [old, new] = comparison.table_entries(name)?;
-        // The name refers to a different table, which may have different types.
+        // If the name now refers to a different table, that table may have different types, so treat all watches on the
+        // name as affected.
         if old.as_ref().map(|entry| entry.number) != new.as_ref().map(|entry| entry.number) {
             return Ok(ControlFlow::Break(()));
         }

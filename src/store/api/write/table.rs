@@ -136,8 +136,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// cannot be read again for a retry.
     pub(in crate::store) fn begin_staging(&mut self) -> Result<StagedPages, StoreError> {
         let txn = self.txn;
-        // Skip reclaiming if the transaction has bulk-loaded a table. The loaded tree holds a view of its own, so
-        // moving the transaction to a newer view would free nothing.
+        // Do not reclaim space if the transaction has bulk-loaded a table. The loaded tree keeps its own view open, and
+        // that view would pin the log even if the transaction moved to a newer one.
         if txn.loaded.lock().is_none() {
             txn.store.inner.stager.reclaim_if_short(|| {
                 if let Some(newest) = txn.renew_view() {
@@ -432,8 +432,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         *self.txn.loaded.lock() = Some(pages.clone());
         self.txn.keep(staged);
 
-        // The commit frees the table's old tree by itself if the catalog refers to it. List the tree for freeing here
-        // if the catalog does not, or if its long values must be spared because the new tree has taken them over.
+        // Normally the commit frees the table's old tree, with its long values. Two cases must be listed for freeing
+        // here instead: a tree whose long values the new tree still uses, and a tree that is not in the catalog.
         let was_in_catalog = self.entry.as_ref().is_some_and(|entry| self.txn.was_in_catalog(entry.root));
         let replaced = match self.stored {
             Some(table) if is_unchanged => Some(Part::TreeAlone(table.tree.root)),
@@ -444,15 +444,16 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         self.txn.take_memory(-(self.changes_mut().bytes() as isize))?;
         self.entry = Some(TableEntry { number, root: tree.root, types: self.types.clone() });
         let stored = StoredTable { number, tree, is_buffered: false };
-        // Even an empty load gives the table a new tree, so it must conflict with other loads.
+        // Even a bulk load of no entries gives the table a new tree. Count it as writing all keys, so that it conflicts
+        // with other loads.
         let keys = key_bounds.map_or(ALL_KEYS, |(first, last)| (first, Some(key_after(&last))));
         let changes = self.changes_mut().after_load(entries, keys);
         self.read = ReadTable::new(pages, Some(stored), Some(changes));
         Ok(None)
     }
 
-    /// Merges the table's buffered entries, and continues in the resulting state. Returns whether the table's tree then
-    /// has all its entries.
+    /// Merges the table's buffered entries, and switches this handle to the resulting state. Returns whether the
+    /// table's tree then holds all of the table's entries.
     fn merge_buffered(&mut self) -> Result<bool, StoreError> {
         let Some(table) = self.stored else { return Ok(true) };
         if table.is_merged(&self.pages)? {
@@ -461,7 +462,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         let has_runs = !table.runs(&self.pages)?.is_empty();
         let depth = if has_runs { MergeDepth::IntoTrees } else { MergeDepth::OutOfJournals };
         match self.txn.store.inner.merger.merge_all(depth) {
-            // The damage may be in another table's run. The load itself reads this table's remaining runs.
+            // Ignore damage that the merge found, because it may be in a sorted run of another table. The bulk load
+            // reads this table's remaining runs itself.
             Err(e) if has_runs && e.is_damage() => (),
             merged => merged?,
         }

@@ -14,7 +14,8 @@ const EMPTY_PARTS_MAX: u64 = 1 << 20;
 
 /// Deserializes a value that must use up all of `bytes`.
 pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    // Each byte belongs to at most one element per nesting level, which bounds the number of non-empty elements.
+    // Limit the number of elements that the input may decode to. Each input byte belongs to at most one element per
+    // nesting level, so valid input has at most `bytes.len() * LEVELS_MAX` non-empty elements.
     let parts = Cell::new(EMPTY_PARTS_MAX + bytes.len() as u64 * u64::from(LEVELS_MAX));
     let allowance = ReadAllowance { parts, exceeded: Cell::new(None) };
     let mut from = postcard::Deserializer::from_bytes(bytes);
