@@ -62,7 +62,8 @@ pub(crate) struct ReadOnlyVolume {
     is_rescue: bool,
     /// Each slot's gaps, derived from its files, and from its superblock if that is out of date.
     missing: [Gaps; SLOTS],
-    /// The first address in the gaps that cannot be read.
+    /// The first address at which a search of the slots' gaps found log that cannot be read, if any. It is computed on
+    /// first use.
     lost_at: OnceLock<Option<Lsn>>,
     /// A separate `PageIndex` for reading at the end of the log. It is needed only if a manifest lies between the
     /// settled state and that end.
@@ -148,10 +149,10 @@ pub(crate) fn open_with_root_keys(
         tries += 1;
         match recovered {
             Ok(recovered) => break recovered,
-            // A writer has claimed an epoch while the superblocks were read.
+            // A new writer claimed an epoch during this attempt to open the volume, so retry.
             Err(_) if claims != before && tries < TRIES => before = claims,
-            // Retry: a writer that had already claimed its epoch wrote its decision and records after the superblocks
-            // were read.
+            // The log has an epoch that the superblocks did not list when this reader read them. A new writer may have
+            // written its decision and records since then, so retry.
             Err(OpenError::UnknownEpoch { .. }) if tries < TRIES => (),
             Err(e)
                 if options.rescue
@@ -164,8 +165,8 @@ pub(crate) fn open_with_root_keys(
         }
     };
     let settled = if is_rescue {
-        // A rescue flushes nothing, because the disks may be dying. It has too few slots to count copies, so it relies
-        // on `vdl_floor`, the highest VDL that was recorded.
+        // A rescue flushes nothing, because the disks may be dying. It also has too few slots to prove that a group has
+        // four copies. So it treats the log as settled only up to `vdl_floor`, the highest VDL that was recorded.
         (recovered.log_end.vdl_floor.min(recovered.log_end.end), false)
     } else {
         acknowledged::awaited(&*workers, &azs, &recovered, settled(&*workers, &recovered))
@@ -201,10 +202,11 @@ pub(crate) fn outcome(
     }
 }
 
-/// How far the log is settled, and whether the chosen decision is final (I27: see the protocol page).
+/// The address below which no later opener can drop log, and whether the chosen decision is final (I27: see the
+/// protocol page).
 ///
-/// A copy of a group or of the decision counts only if it was flushed after being read. A killed process's late write
-/// may have left it in a device's cache, where a power cut would lose it.
+/// A slot's copy of a group or of the decision counts only if this process flushed it after reading it. A killed
+/// process's late write may have left that copy in a device's cache, where a power cut would lose it.
 pub(crate) fn settled<F: Fleet>(fleet: &F, r: &Recovered) -> (Lsn, bool) {
     if r.clean {
         return (r.log_end.end, true);
@@ -228,7 +230,8 @@ impl ReadOnlyVolume {
         slots: ReaderSlots,
         options: &Options,
     ) -> Result<ReadOnlyVolume, OpenError> {
-        // Only a writer's open needs the bytes of the tail's groups.
+        // A reader does not need the bytes of the log's last groups. Only an opener does, to copy them to slots that
+        // lack them.
         recovered.groups.clear();
         // This page index serves views at `settled`, and also at `visible` if both states use the same manifest.
         let map = redo_map(&recovered, settled, settled);
@@ -293,7 +296,8 @@ impl ReadOnlyVolume {
             self.missing[slot.index()] = gaps;
         }
         if self.missing.iter().any(|gaps| !gaps.is_empty()) {
-            // A running writer may have freed something since the superblocks were read.
+            // A running writer may have freed more log since the superblocks were read, and freed log does not count as
+            // missing.
             let freed = self.reads.pages.reader.newest_freed();
             let freed = freed.ranges().iter().map(|range| Gap { from: range.from, to: range.to });
             for range in freed {
@@ -373,7 +377,7 @@ impl ReadOnlyVolume {
         self.recovered.history.entries().iter().map(|e| (e.epoch, e.begin)).collect()
     }
 
-    /// No later open can drop anything below this address.
+    /// The address up to which the log is settled: no later opener can drop anything below it.
     pub fn settled(&self) -> Lsn {
         self.settled
     }

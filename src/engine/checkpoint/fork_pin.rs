@@ -8,11 +8,12 @@ use crate::error::HistoryError;
 use uuid::{Builder, Uuid, Version};
 
 const PREFIX: char = '\u{1}';
-/// The number of pins that are reserved for snapshots and rewinds, and that forks cannot use.
+/// Of the limited number of states that a volume can pin, this many are reserved for snapshots and for undoing rewinds.
+/// Forks cannot use them.
 const PINS_RESERVED: usize = 32;
 
-/// Whether backups exclude the fork with this ID. The flag is stored as the UUID's version, so the pin and each of the
-/// fork's superblocks have it.
+/// Whether backups exclude the fork with this ID. The flag is stored in the UUID's version field, so it is present
+/// wherever the ID is: in the parent's list of pinned states, and in each of the fork's superblocks.
 pub fn is_left_out(id: Uuid) -> bool {
     id.get_version() == Some(Version::Custom)
 }
@@ -27,7 +28,7 @@ pub fn created_us(id: Uuid) -> u64 {
     (id.as_u128() >> 80) as u64 * 1000
 }
 
-/// Identifies the fork that a pin belongs to.
+/// Identifies the fork for which a parent pins (retains) a state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ForkPin {
     /// The identity of the fork's log, which its restored copies and standbys share.
@@ -41,7 +42,7 @@ impl ForkPin {
         format!("{PREFIX}{} {}", self.id, self.name.as_deref().unwrap_or_default())
     }
 
-    /// Parses a pin's name. Returns `None` if the pin is not a fork's.
+    /// Parses the name of a pinned state. Returns `None` if the state is not pinned for a fork.
     pub fn decode(text: &str) -> Option<ForkPin> {
         let (id, name) = text.strip_prefix(PREFIX)?.split_once(' ')?;
         let name = if name.is_empty() { None } else { Some(name.into()) };
@@ -60,7 +61,7 @@ impl Pin {
 }
 
 impl Retention {
-    /// The pins of forks, oldest first.
+    /// The states that are pinned because forks started from them, oldest first.
     pub fn forks(&self) -> impl Iterator<Item = (ForkPin, &Pin)> {
         self.pins.iter().filter_map(|pin| Some((ForkPin::decode(&pin.name)?, pin)))
     }
@@ -70,7 +71,8 @@ impl Retention {
         self.forks().filter_map(|(fork, _)| Some((fork.id, fork.name?)))
     }
 
-    /// Adds a fork's pin, unless it exists already. If the pin has an address, that state must still be restorable.
+    /// Pins the state from which a fork starts, unless that pin exists already. If the pin names a past state, fails
+    /// unless that state can still be restored.
     pub fn hold_fork(&mut self, pin: Pin) -> Result<(), HistoryError> {
         if self.pins.iter().any(|other| other.name == pin.name) {
             return Ok(());

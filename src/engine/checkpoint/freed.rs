@@ -4,7 +4,8 @@
 use crate::base::lsn::{Lsn, format};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 
-/// The maximum number of freed ranges in a manifest. At the limit, a range is freed only once it adjoins a listed one.
+/// The maximum number of freed ranges that a manifest lists. Once the list is full, a further range can be freed only
+/// if it adjoins a listed one.
 pub const RANGES_MAX: usize = 8 << 10;
 
 /// The freed ranges, sorted. No two are adjacent or overlap.
@@ -85,8 +86,8 @@ impl FreedRanges {
         self.0.splice(first..after, [joined]);
     }
 
-    /// Extends each range over neighbouring addresses that belong to no epoch. Nothing was ever written there, and two
-    /// ranges may become one, which saves space in the manifest.
+    /// Extends each freed range over neighbouring addresses that belong to no epoch. Nothing was ever written there,
+    /// and two ranges may merge into one, which saves space in the manifest.
     pub fn absorb(&mut self, history: &EpochHistory) {
         // Skip the epochs in which no record was written, because they cover no addresses.
         let entries: Vec<&EpochEntry> = history.entries().iter().filter(|e| e.begin < e.end).collect();

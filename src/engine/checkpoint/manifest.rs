@@ -41,14 +41,15 @@ pub const ENTRIES_MAX: usize = 24 << 10;
 /// The page table as of `redo`, and everything else that recovery needs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Manifest {
-    /// The redo point: changes at or above it are not in the table yet.
+    /// The redo point: page changes at or above it are not in the page table yet.
     pub redo: Lsn,
     /// The lowest page id that was never allocated.
     pub next_page: u64,
     /// The number of pages in the page table's leaves. Page table changes that are not yet written to a leaf do not
     /// count.
     pub pages: u64,
-    /// The epochs, the open one last: all, or those that [`FreedRanges::listed_epochs`] chose.
+    /// The epoch history, ending with the current epoch. It has either all epochs, or those that
+    /// [`FreedRanges::listed_epochs`] chose.
     pub history: Vec<EpochEntry>,
     pub root: TableRoot,
     /// The ranges of the log that are freed, and thus never read again.
@@ -59,9 +60,9 @@ pub struct Manifest {
     pub age_us: u64,
     /// The LSN of the past state to which this manifest rewinds the volume; 0 for an ordinary checkpoint.
     pub rewound: Lsn,
-    /// The retained past states. This checkpoint is not yet among those from which they are rebuilt. A pinned state
-    /// that is rebuilt from it has 0 for its address, which is known only once the manifest is appended: see
-    /// [`Manifest::past_at`].
+    /// The retained past states. They are rebuilt from a list of checkpoints, which does not include this checkpoint
+    /// yet, because the manifest's address is unknown until it is appended. A pinned state that is rebuilt from this
+    /// checkpoint therefore has 0 in place of that address: see [`Manifest::past_at`].
     pub past: Retention,
     /// The chosen form of cold log, used only as the default for a restore or a new standby. `Manifest::to_record`
     /// stores it, and `Manifest::encode` does not.

@@ -200,8 +200,8 @@ fn fullest_leaves(mut counts: Vec<(u64, u64)>, relocating: &[u64], memory_bytes_
     let mut leaves_left = counts.len() as u64;
     let mut changes_left = counts.iter().map(|(count, _)| count).sum::<u64>();
     counts.sort_unstable_by(|a, b| b.cmp(a));
-    // Take the leaves that are being relocated first. They are written in any case, and the memory that their changes
-    // free may make it unnecessary to write others.
+    // Choose first the page table leaves that the cleaner is relocating. They must be written anyway, and writing them
+    // may free enough memory that no other leaf has to be written.
     let (relocated, others): (Vec<_>, Vec<_>) =
         counts.into_iter().partition(|(_, leaf)| relocating.binary_search(leaf).is_ok());
     let always = relocated.len();

@@ -10,7 +10,8 @@ use crate::engine::format::record::{RecordFields, RecordKind};
 use crate::error::Undecodable;
 use bytes::Bytes;
 
-/// A checkpoint record whose payload has been checked to decode to the original value.
+/// A record that a checkpoint appends. Its payload has been decoded again, to check that it yields the value that was
+/// encoded.
 #[derive(Clone)]
 pub struct CheckpointRecord {
     fields: RecordFields,

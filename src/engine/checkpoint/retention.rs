@@ -27,8 +27,8 @@ pub const NAME_MAX: usize = 255;
 pub const RETAINED_MAX: usize = 2048;
 /// How long a rewind can be undone, regardless of the history window.
 pub const UNDO_TIME: Duration = Duration::from_secs(24 * 3600);
-/// Time without a writer counts toward the history window only up to a limit: half the window or this duration,
-/// whichever is longer.
+/// The time for which a volume had no writer ages its past states only up to a limit: half the history window or this
+/// duration, whichever is longer.
 const DOWNTIME_COUNTED: Duration = Duration::from_secs(60);
 /// The maximum number of rewinds that can be undone.
 const UNDO_MAX: usize = 16;
@@ -85,7 +85,8 @@ pub struct Pin {
     pub redo: Lsn,
 }
 
-/// A cleaned range. Checkpoints with a redo point at or above `since` do not need it, and older ones may.
+/// A range of log that the cleaner has cleaned. Checkpoints with a redo point at or above `since` do not need the
+/// range, but older ones might.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RetainedRange {
     pub range: LogRange,
@@ -120,8 +121,8 @@ impl Retention {
         let lsn = pin.base;
         let redo = pin.redo;
         let rewound = Lsn::NONE;
-        // The start time of a checkpoint that has left the history window is unknown, so use the pin's time. That is
-        // correct if no commit lies between the checkpoint and the pinned state.
+        // If the checkpoint has left the history window, its start time is unknown, so use the time of the pinned state
+        // instead. That is correct if no commit lies between the checkpoint and that state.
         let wall_us = pin.wall_us;
         let age_us = pin.age_us;
         let own = RestoreBase { lsn, redo, rewound, wall_us, age_us, lowest_stamp, highest_stamp };
@@ -145,7 +146,8 @@ impl Retention {
         self.bases.get(next).map_or(Lsn::MAX, |next| if next.rewound.is_none() { next.redo } else { next.lsn })
     }
 
-    /// The retained checkpoints that may be followed by a commit made at or before the time `wall_us`, newest first.
+    /// The retained checkpoints from which a search for the state at the time `wall_us` can start, newest first. They
+    /// are the newest checkpoint, and each one that may be followed by a commit made at or before that time.
     pub fn bases_at(&self, wall_us: u64) -> impl Iterator<Item = RestoreBase> + '_ {
         self.bases.iter().rev().filter(move |b| b.lowest_stamp <= wall_us || b.redo == self.newest_redo()).copied()
     }
@@ -199,8 +201,9 @@ impl Retention {
         newest.age_us.saturating_add(step)
     }
 
-    /// Records a rewind to a state that is rebuilt from the older checkpoint with the redo point `redo`. That state may
-    /// need the ranges that were cleaned after this checkpoint, so they become ordinary log again.
+    /// Records a rewind. `redo` is the redo point of the older checkpoint from which the restored state is rebuilt.
+    /// That state may need the ranges of log that were cleaned after that checkpoint, so they no longer count as
+    /// cleaned.
     pub fn record_rewind(&mut self, redo: Lsn) {
         seeded_bug!(DeadByLsn: return);
         seeded_bug!(RewindDropsForks: self.pins.retain(|p| !p.is_fork() || p.redo <= redo));
@@ -223,8 +226,8 @@ impl Retention {
             }
         }
         self.retained.extend(unreferenced.ranges().iter().map(|range| RetainedRange { range: *range, since }));
-        // Drop the retained ranges that do not fit into a manifest. They become ordinary log, which the cleaner will
-        // find dead again.
+        // If a manifest cannot list all the cleaned ranges that are retained for past states, forget the excess. Those
+        // ranges then count as not cleaned, and the cleaner will find them dead again.
         self.retained.truncate(RETAINED_MAX);
     }
 
@@ -269,7 +272,7 @@ impl Retention {
         held
     }
 
-    /// The retained bytes that are needed by the pins of forks, and by no other pin.
+    /// The bytes of retained log that are needed by the states from which forks started, and by no other pinned state.
     pub fn bytes_retained_by_forks(&self) -> u64 {
         let is_only_for_forks =
             |r: &&RetainedRange| self.pins_need(r) && self.pins.iter().all(|p| p.is_fork() || !p.needs(r));
@@ -308,7 +311,8 @@ impl Retention {
         while self.bases.len() > 1 && (self.bases[1].age_us <= from || self.window.time_us == 0) {
             self.bases.remove(0);
         }
-        // The history window counts as cut short until its oldest checkpoint is as old as the configured duration.
+        // Once the byte limit has shortened the history window, the window counts as cut short until it again reaches
+        // back for its configured duration.
         self.cut_short &= self.window.time_us > 0 && self.bases.first().is_some_and(|b| b.age_us > from);
         while self.bases.len() > 1 && self.retained_bytes().window > self.window.bytes {
             self.bases.remove(0);
@@ -348,7 +352,7 @@ impl Retention {
 }
 
 impl Pin {
-    /// True if the pin holds the state before a rewind, so that the rewind can be undone.
+    /// True if this state is kept because it preceded a rewind, so that the rewind can be undone.
     pub fn is_undo(&self) -> bool {
         self.name.is_empty()
     }

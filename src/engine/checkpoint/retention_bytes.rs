@@ -113,8 +113,8 @@ impl Retention {
             })
         };
         let mut bases: Vec<RestoreBase> = bases.iter().map(base).collect::<Option<_>>()?;
-        // Release 0.3.0 lists the empty volume among the retained checkpoints even if the first checkpoint has the same
-        // redo point. Drop that duplicate.
+        // A manifest of release 0.3.0 lists the empty volume among the retained checkpoints, even if the first real
+        // checkpoint has the same redo point. Drop that duplicate entry.
         let lists_empty = matches!(&bases[..], [empty, first, ..] if empty.lsn.is_none() && empty.redo == first.redo);
         seeded_bug!(WindowOfNewFork: lists_empty = false);
         if lists_empty {

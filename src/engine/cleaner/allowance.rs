@@ -9,8 +9,9 @@ const ALLOWANCE_PER_LIVE: (u64, u64) = (4, 5);
 /// This much of each disk's free space is never used for letting dead log accumulate.
 const FREE_MIN: u64 = 512 << 20;
 
-/// The extra dead log per slot that the disks can spare: the smallest share of free space that any slot has. `free`
-/// yields the index of each live slot, and the free bytes of its disk if they are known.
+/// How many extra bytes of dead log each slot has room for. Each disk's spare space is divided among the slots that may
+/// share it, and the smallest result counts. `free` yields the index of each live slot, and the free bytes of its disk
+/// if they are known.
 pub fn spare_bytes(free: impl Iterator<Item = (usize, Option<u64>)>, mounts: &SlotMounts) -> u64 {
     let id = |mount: &Option<SlotMount>| mount.map(|mount| mount.file_system).filter(|id| *id != 0);
     let share = |(slot, free): (usize, Option<u64>)| {

@@ -6,7 +6,7 @@ use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::cleaner::liveness::{ExtentUsage, Liveness, LivenessSum};
 use std::collections::BTreeSet;
 
-/// The cleaner works while the log exceeds the live data times this fraction, plus one unit of cleaning.
+/// The cleaner works while the log exceeds the live data times this fraction, plus the amount that is cleaned at once.
 pub const KEPT_PER_LIVE: (u64, u64) = (6, 5);
 /// An extent is cleaned only if at least 1/`LEAST_DEAD` of it is dead.
 pub const LEAST_DEAD: u64 = 8;
@@ -17,7 +17,8 @@ pub const LEAST_DEAD_LOW_SPACE: u64 = 6;
 
 /// The facts that determine how urgently space must be reclaimed.
 pub struct SpacePressure {
-    /// The bytes that are not freed, and the live bytes, in all extents that may be cleaned.
+    /// Totals over all extents that the cleaner is allowed to clean: the bytes that are not freed yet, and the bytes
+    /// that are live.
     pub sum: LivenessSum,
     /// The number of bytes that are cleaned at once.
     pub unit: u64,
@@ -26,7 +27,7 @@ pub struct SpacePressure {
     pub allowance: u64,
     /// `Some(n)` if a caller is waiting for the cleaning of all extents that are at least 1/n dead.
     pub requested: Option<u64>,
-    /// Space is so short that single frames are cleaned.
+    /// True if disk space is so short that the cleaner cleans only one frame at a time.
     pub low_space: bool,
     /// Cleaning is urgent: the log grows faster than the cleaner can sample it, or consists of too many separate
     /// ranges.
@@ -39,7 +40,8 @@ impl SpacePressure {
         self.is_due() && !self.is_over(self.largest_unit + self.allowance) && !self.is_urgent && !self.low_space
     }
 
-    /// True if the log is so large that deferring cleaning any longer needs the `allowance` of extra dead log.
+    /// True if the log is so large that the cleaner can defer its work further only by using the `allowance`, the extra
+    /// dead log that is tolerated while commits are running.
     pub fn needs_allowance(&self) -> bool {
         self.is_over(self.largest_unit)
     }
@@ -65,9 +67,9 @@ impl SpacePressure {
 /// The inputs from which the cleaner's next job is chosen.
 pub struct CleanerFacts<'a> {
     pub pressure: SpacePressure,
-    /// Cleaning waits for a pause between commits.
+    /// True if the cleaner is putting off its work until there is a pause between commits.
     pub is_deferred: bool,
-    /// The extents that are neither cleaned already nor held for the backup.
+    /// The extents that the cleaner has not cleaned yet and that the backup no longer needs.
     pub extents: &'a [ExtentUsage],
     pub liveness: &'a Liveness,
     /// The first addresses of extents that could not be read.
@@ -75,12 +77,12 @@ pub struct CleanerFacts<'a> {
     pub freed: &'a FreedRanges,
     /// A caller's request to reclaim space covers only extents below this address.
     pub requested_below: Lsn,
-    /// Many pages above this address are about to be freed, so that log is not cleaned.
+    /// The cleaner skips the log above this address, because many of its pages are about to be freed anyway.
     pub spared: Lsn,
     /// The backup needs the log from this address on.
     pub held_from: Lsn,
-    /// Cleaning below this address gains less: the log there is erasure coded, but pages relocated from it would stay
-    /// stored as full copies.
+    /// Cleaning below this address gains less space. The log there is erasure coded, but the pages that the cleaner
+    /// relocates from it would stay stored as full copies, which are larger.
     pub costly_below: Lsn,
     /// The next range that is encrypted with an old key.
     pub old: Option<LogRange>,
@@ -89,7 +91,7 @@ pub struct CleanerFacts<'a> {
     /// The number of cleaned ranges that wait for a checkpoint.
     pub waiting: u64,
     pub waiting_max: u64,
-    /// The list of ranges retained for past states is full.
+    /// True if no more cleaned ranges can be retained for past states, because their list is full.
     pub retention_is_full: bool,
     pub samples_are_due: bool,
     /// A caller's request to reclaim space needs another checkpoint, because only log below the redo point is cleaned.
@@ -101,14 +103,15 @@ pub struct CleanerFacts<'a> {
 pub enum CleanerJob {
     /// Relocate the live pages of a range that is encrypted with an old key.
     Reseal(LogRange),
-    /// Relocate the live pages of a range. `dead` estimates the range's dead share, in units of 1/256.
+    /// Relocate the live pages of a range of log. `dead` estimates the fraction of the range that is dead, in units of
+    /// 1/256.
     Clean {
         run: LogRange,
         dead: u64,
     },
     /// Sample more extents to estimate how much of them is live.
     Sample,
-    /// Take a checkpoint, so that more log lies below the redo point.
+    /// Take a checkpoint to advance the redo point, because only log below that point can be cleaned.
     AdvanceRedo,
     /// Take a checkpoint that frees what was cleaned.
     FreeCleaned,

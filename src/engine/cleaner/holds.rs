@@ -5,7 +5,8 @@ use crate::base::lsn::Lsn;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Log that a checkpoint has freed is no longer kept for a member that is silent for this long after the checkpoint.
+/// Freed log is kept for members that may still read it. It is no longer kept for a member that has not reported for
+/// this long after the checkpoint that freed the log.
 pub const HOLD_TIME: Duration = Duration::from_secs(10);
 
 /// A member's latest report of the log that it still needs.
@@ -52,7 +53,8 @@ impl HeldCheckpoints {
         None
     }
 
-    /// Stops keeping freed log for members. Returns the redo point of the newest checkpoint whose freed log was kept.
+    /// Stops delaying the punching of freed log for members that may still read it. Returns the redo point of the
+    /// newest checkpoint whose freed log was being kept for them.
     pub fn end(&mut self) -> Option<Lsn> {
         self.0.drain(..).next_back().map(|last| last.redo)
     }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// The maximum number of extents that the cleaner samples. Extents at higher addresses count as live until lower ones
 /// are freed.
 const SAMPLES_MAX: usize = 64 << 10;
-/// The minimum unit of cleaning, unless the configured maximum is smaller.
+/// The cleaner cleans at least this many bytes at once, unless the configured maximum is smaller.
 const UNIT_MIN: u64 = 8 << 20;
 
 /// The newest sample of each extent.
@@ -24,22 +24,22 @@ pub struct Liveness {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct LivenessSample {
-    /// The size of the sample, in bytes.
+    /// The number of bytes that the cleaner sampled from the extent.
     read: u64,
-    /// The live bytes in the sample.
+    /// How many of the bytes that the cleaner sampled from the extent were live.
     live: u64,
     /// The progress counter (bytes appended plus bytes of pages freed) when the sample was taken: see
     /// [`Liveness::due`].
     taken_at: u64,
-    /// Bytes of the extent that are known to have died since the sample was taken.
+    /// The bytes of the extent that are known to have become dead after the cleaner sampled the extent.
     died: u64,
-    /// Bytes of the extent that are known to have died before the sample was taken.
+    /// The bytes of the extent that were already known to be dead when the cleaner sampled the extent.
     died_before: u64,
     /// The mean bytes of log per page image in the sample, including the image's deltas. Images may be compressed.
     image_len: Option<u64>,
 }
 
-/// An extent, or a smaller unit of cleaning, that holds a part of the log.
+/// An extent of the log, or a smaller range if the cleaner cleans less than an extent at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ExtentUsage {
     pub run: LogRange,
@@ -50,7 +50,7 @@ pub struct ExtentUsage {
 /// How many bytes of a set of extents are not freed, and how many are live.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LivenessSum {
-    /// Bytes that are not freed.
+    /// The bytes in the extents that are not freed yet, whether live or dead.
     pub kept: u64,
     /// An upper bound on the live bytes in the extents.
     pub live: u64,
@@ -63,16 +63,16 @@ impl Liveness {
         self.samples.insert(extent, sample);
     }
 
-    /// Records a sample of a small part of an extent. That part may be the only live one, so bytes already known to be
-    /// dead still count as dead. Otherwise the estimate could stay too high forever, because a full volume appends
-    /// nothing and thus triggers no new sample.
+    /// Records a sample that covers only a small part of an extent. That part may happen to be the only live one, so
+    /// bytes of the extent that were already known to be dead still count as dead. Otherwise the estimate of live bytes
+    /// could stay too high forever: a full volume appends nothing, and so the extent is never sampled again.
     pub fn record_part(&mut self, extent: Lsn, read: u64, live: u64, progress: u64) {
         let died = self.samples.get(&extent).map_or(0, |sample| sample.died_before + sample.died);
         self.record(extent, read, live, progress);
         self.samples.entry(extent).and_modify(|sample| sample.died_before = died);
     }
 
-    /// Notes the mean length of the images in an extent's sample; 0 if it has none.
+    /// Records the mean length of the page images that the cleaner sampled from an extent; 0 if it found none.
     pub fn set_image_len(&mut self, extent: Lsn, len: u64) {
         self.samples.entry(extent).and_modify(|sample| sample.image_len = (len > 0).then_some(len));
     }
@@ -84,7 +84,7 @@ impl Liveness {
         }
     }
 
-    /// Drops the samples of freed extents.
+    /// Drops the cleaner's samples of extents that have been freed.
     pub fn forget(&mut self, freed: &FreedRanges) {
         self.samples.retain(|extent, _| !freed.holds(*extent));
     }
@@ -97,9 +97,9 @@ impl Liveness {
     /// than samples are taken would be sampled at its end only, where nothing is dead yet.
     pub fn due(&self, extents: &[ExtentUsage], live: u64, progress: u64) -> Option<ExtentUsage> {
         let taken_at = |e: &ExtentUsage| self.samples.get(&e.run.from).map(|sample| sample.taken_at);
-        // Sample an extent again once as many bytes were appended or freed as the volume has live data, because all of
-        // that data may be dead by then. The size of the log would be too long an interval, because the log keeps
-        // growing until something is freed.
+        // An extent is due for a new sample once the bytes appended or freed since its last one reach the size of the
+        // volume's live data, because by then all of that data may be dead. The interval is not the size of the log,
+        // because the log keeps growing until something is freed, so the wait would be too long.
         let interval = |e: &ExtentUsage| live.max(e.run.to - e.run.from);
         let is_due = |e: &&ExtentUsage| taken_at(e).is_none_or(|at| progress.saturating_sub(at) >= interval(e));
         extents.iter().filter(is_due).min_by_key(|e| taken_at(e).unwrap_or(e.run.from.0)).copied()
@@ -119,8 +119,8 @@ impl Liveness {
     }
 
     /// The extent whose cleaning frees the most dead bytes for its cost, which is the live bytes to relocate plus the
-    /// bytes to read. An extent is considered only if it has a sample, `may` allows it, and at least 1/`least_dead` of
-    /// it is dead.
+    /// bytes to read. An extent is considered only if the cleaner has sampled it, the predicate `may` accepts it, and
+    /// at least 1/`least_dead` of it is dead.
     pub fn victim(
         &self,
         extents: &[ExtentUsage],
@@ -174,9 +174,10 @@ pub fn extents(kept: &[EpochEntry], below: Lsn, unit: u64) -> Vec<ExtentUsage> {
     all
 }
 
-/// The number of bytes to clean at once, given `live` bytes of live data and the current unit `now`. The unit is about
-/// an eighth of the live data, but at least 8 MiB and at most `unit_max`, so that cleaning a small volume needs little
-/// extra space. It changes only by a factor of four or more.
+/// The number of bytes that the cleaner should clean at once, given `live` bytes of live data and the current such
+/// number, `now`. The result is about an eighth of the live data, so that cleaning a small volume needs little extra
+/// space, but at least 8 MiB and at most `unit_max`. It stays at `now` unless it would change by a factor of four or
+/// more.
 pub fn cleaning_unit(now: u64, live: u64, unit_max: u64) -> u64 {
     let wanted = (live / 8).max(1).next_power_of_two().clamp(UNIT_MIN.min(unit_max), unit_max);
     if now >= wanted * 4 || wanted >= now * 4 { wanted } else { now }

@@ -7,15 +7,16 @@
 use crate::base::lsn::format;
 use crate::engine::cleaner::liveness::LivenessSum;
 
-/// Appends are slowed down when the log exceeds the live data times this ratio, plus the reserve.
+/// Appends are throttled when the log exceeds the live data times this ratio, plus the extra dead log that
+/// `LogSizes::reserve` allows.
 const BOUND_PER_LIVE: (u64, u64) = (13, 10);
 /// A number of bytes that commits may append, so large that the cleaner never delays them.
 pub const UNLIMITED: i64 = i64::MAX / 2;
-/// The maximum number of cleaned extents that wait for a checkpoint to free them. They are also limited to about an
-/// eighth of the live data.
+/// The maximum number of cleaned extents that can wait for a checkpoint to free them. Their total size is also limited
+/// to about an eighth of the live data.
 pub const CLEANED_MAX: u64 = 8;
-/// The maximum number of cleaned ranges that wait for a checkpoint in a small volume, which is cleaned in units smaller
-/// than an extent. Other volumes use [`CLEANED_MAX`].
+/// The maximum number of cleaned ranges that wait for a checkpoint in a small volume, where the cleaner cleans less
+/// than an extent at once. Other volumes use [`CLEANED_MAX`].
 const CLEANED_MAX_SMALL: u64 = 4;
 /// The lowest urgency (lag, from 0 to 1) that the cleaner reports to the pacer of background work.
 const LAG_MIN: f64 = 0.25;
@@ -55,7 +56,8 @@ impl LogSizes {
 /// The size of the log, which is compared with its bound.
 #[derive(Clone, Copy, Default)]
 pub struct LogUsage {
-    /// The bytes of log that no manifest has freed. Freed log that only views still need does not count.
+    /// The bytes of log that no manifest has freed. This excludes log that is freed but not yet punched because views
+    /// still need it.
     pub bytes: u64,
     /// The bytes of log that past states or the backup need. These bytes never cause appends to be throttled.
     pub needed_bytes: u64,
@@ -67,7 +69,8 @@ pub struct PaceFacts {
     pub usage: LogUsage,
     /// A range is being cleaned, a cleaned range waits for a checkpoint, or the sampling of extents has fallen behind.
     pub is_under_way: bool,
-    /// A caller waits for space or for re-encryption, or damaged log is being freed.
+    /// True if a caller is waiting for the cleaner to reclaim space or to re-encrypt, or if the cleaner is freeing
+    /// damaged log.
     pub is_awaited: bool,
     /// The cleaner has recently had no space to relocate pages.
     pub is_low_on_space: bool,
@@ -79,14 +82,14 @@ pub struct CleaningPace {
     pub credit: i64,
     /// How urgent cleaning is, for the pacer of background work. At 1 or more, the cleaner runs at full speed.
     pub lag: f64,
-    /// Cleaning may be deferred: before appends are throttled, the log can still grow by more than all the cleaned
-    /// ranges that may wait for a checkpoint.
+    /// True if the cleaner can afford to put off its work. That is so if, before appends are throttled, the log can
+    /// still grow by more than the maximum amount of cleaned log that can wait for a checkpoint.
     pub may_defer: bool,
-    /// The cleaner may skip log whose pages are about to be freed, because the log can still grow by more than one unit
-    /// of cleaning before appends are throttled.
+    /// True if the cleaner can afford to skip log whose pages are about to be freed. That is so if, before appends are
+    /// throttled, the log can still grow by more than the amount that is cleaned at once.
     pub may_spare: bool,
-    /// How urgent it is to free the pages that the cleaner skips because they are about to be freed. The value reaches
-    /// 1 shortly before the cleaner must relocate them.
+    /// The cleaner skips log whose pages are about to be freed anyway. This value says how urgent it is to free those
+    /// pages. It reaches 1 shortly before the cleaner would have to relocate them.
     pub spared_lag: f64,
 }
 
@@ -96,7 +99,8 @@ pub fn decide(facts: &PaceFacts) -> CleaningPace {
     let has_estimate = sizes.estimate.kept > 0;
     let bound = live / BOUND_PER_LIVE.1 * BOUND_PER_LIVE.0 + sizes.reserve() + facts.usage.needed_bytes;
     let margin = bound.saturating_sub(facts.usage.bytes);
-    // Cleaning starts at 1.2 times the live data, which leaves about this margin.
+    // The cleaner starts when the log is 1.2 times the live data. From there, the log can grow by about this many bytes
+    // before appends are throttled.
     let initial_margin = sizes.reserve() - sizes.allowance + live / 10;
     let credit = if has_estimate && facts.is_under_way { margin as i64 } else { UNLIMITED };
     let lag_min = if facts.is_awaited { LAG_MIN_AWAITED } else { LAG_MIN };
@@ -114,8 +118,8 @@ pub fn decide(facts: &PaceFacts) -> CleaningPace {
     }
 }
 
-/// Converts `margin`, the bytes by which the log may still grow, into an urgency for the pacer of background work: 0
-/// while all of the `initial` margin is left, and 1 when a quarter of it is left.
+/// Converts `margin`, the bytes by which the log can still grow before appends are throttled, into the cleaner's
+/// urgency. The urgency is 0 while all of the `initial` margin is left, and 1 when a quarter of it is left.
 fn lag_at(margin: f64, initial: u64) -> f64 {
     (1.0 - margin / initial as f64) / 0.75
 }

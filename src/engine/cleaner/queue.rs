@@ -12,7 +12,7 @@ pub struct CleanedQueue {
     held: Vec<HeldByViews>,
 }
 
-/// A range that no page's chain references in any state at or above `since`.
+/// A cleaned range of log. No state at or above the address `since` needs any record in it.
 struct CleanedRange {
     range: LogRange,
     since: Lsn,
@@ -26,7 +26,8 @@ struct HeldByViews {
 }
 
 impl CleanedQueue {
-    /// Adds a range from which everything live was relocated. `since` is the end of the log after that.
+    /// Queues a range of log whose live records the cleaner has all relocated. `since` is the end of the log after the
+    /// relocation.
     pub fn add_cleaned(&mut self, range: LogRange, since: Lsn) {
         self.cleaned.push(CleanedRange { range, since });
     }
@@ -63,7 +64,7 @@ impl CleanedQueue {
         self.held.extend(ranges.iter().map(|range| HeldByViews { range: *range, generation }));
     }
 
-    /// Bytes of freed ranges that wait for views.
+    /// The bytes of freed log that cannot be punched yet, because open views may still read them.
     pub fn held(&self) -> u64 {
         self.held.iter().map(|h| h.range.to - h.range.from).sum()
     }

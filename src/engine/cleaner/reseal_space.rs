@@ -1,22 +1,24 @@
-//! Decides how much old log a re-encryption may rewrite before it must free some, and how much free space it asks for.
+//! Decides how much log a re-encryption is allowed to rewrite before it must free the originals, and how much free disk
+//! space the re-encryption requires.
 
 use crate::base::lsn::format::{EXTENT, FRAME};
 use crate::engine::format::stripe::STRIPE;
 
 /// The space that a slot needs for padding the log to the end of a frame, for a checkpoint, and for preallocation.
 const OVERHEAD: u64 = 3 * FRAME;
-/// During re-encryption, the cleaner frees old log before it has rewritten this many bytes.
+/// During re-encryption, the cleaner must free the originals of rewritten log before they add up to this many bytes.
 const UNFREED_MAX: u64 = 16 * EXTENT;
-/// The margin per slot that an out-of-space error adds to the space needed for one step of re-encryption.
+/// When re-encryption runs out of space, its error asks for this many bytes per slot more than it needs to rewrite the
+/// next range of log.
 const MARGIN: u64 = 8 * FRAME;
 
 /// The remaining re-encryption work, in bytes per slot.
 #[derive(Clone, Copy, Debug)]
 pub struct ResealWork {
-    /// Old log that is not cleaned yet.
+    /// The bytes of log that are encrypted with an old key and that the cleaner has not rewritten yet.
     pub left: u64,
-    /// The most by which re-encryption can permanently grow the slot. It grows if past states keep the old log, or if
-    /// fragments become full copies.
+    /// The most by which re-encryption can permanently increase a slot's size. The size increases if past states keep
+    /// the old log, or if fragments become full copies.
     pub growth: u64,
     pub has_fragments: bool,
 }
@@ -52,8 +54,8 @@ impl ResealWork {
         self.space_for(self.unit()) + self.unit() + MARGIN + self.left / 32
     }
 
-    /// The space that is needed to re-encrypt `step` bytes of log. Encryption overhead and block padding make rewritten
-    /// records longer.
+    /// The disk space that is needed to re-encrypt `step` bytes of log at once. Encryption overhead and block padding
+    /// make rewritten records longer.
     fn space_for(&self, step: u64) -> u64 {
         let written = self.left.min(step) + self.growth;
         written + written / 8 + OVERHEAD

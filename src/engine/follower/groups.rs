@@ -64,7 +64,8 @@ impl GroupSource {
                     Err(e) => (false, SlotFault::Io(e)),
                 };
                 faults.push((Slot(self.slot as u8), fault));
-                // A hole in a segment does not mean that the log ends here if the slot has the fragment.
+                // A hole in a slot's segment does not mean that the log ends here if the slot stores that stripe as a
+                // fragment instead.
                 let is_coded = || pages.reader.source.lookup().has_fragment(Slot(self.slot as u8), at);
                 if at >= exists && !has_unknown_key && !is_refused && !is_coded() {
                     self.slot = (self.slot + 1) % SLOTS;

@@ -33,7 +33,8 @@ pub(crate) struct Follower {
     pub reads: Arc<Reads>,
     /// The slots whose claims a fence check considers.
     pub claimable: SlotSet,
-    /// The newest visible state. Views are created under this lock, so their page table and versions are retained.
+    /// The newest state that the follower shows. Views are created under this lock, so that the page table and page
+    /// versions that a new view needs cannot be dropped meanwhile.
     shown: Mutex<Shown>,
     replay: Mutex<Replay>,
     /// The end of the log when the superblocks were last read.
@@ -102,8 +103,8 @@ impl Follower {
         let (settled, is_decided) =
             if self.options.sees_unshipped { on_slots } else { acknowledged(fleet, recovered, on_slots) };
         seeded_bug!(FollowsUndecided: is_decided = true);
-        // While the epoch history may still change, do not advance to `settled`. That address may come from a slot's
-        // join point, and the epoch to which it belongs is not known.
+        // While the epoch history may still change, the follower does not advance to `settled`. That address may be a
+        // slot's join point, and the follower cannot tell which epoch a join point lies in.
         let settled = if is_decided { settled } else { recovered.named_end.max(recovered.closed_vdl) };
         let history = if is_decided { recovered.history.clone() } else { recovered.history.up_to(settled) };
         let mut replay = self.replay.lock();
@@ -136,8 +137,8 @@ impl Follower {
         }
     }
 
-    /// Starts following a writer whose decision is final. Returns false if `history` does not reach back to the
-    /// follower's last epoch.
+    /// Starts following a writer whose decision is final. Returns false if that writer's epoch history, `history`,
+    /// lacks the last epoch that the follower knows.
     pub fn attach(&self, mut history: EpochHistory, board: Option<Arc<Board>>) -> Result<bool, FollowError> {
         let replay = self.replay.lock();
         let known = self.history();
@@ -252,7 +253,7 @@ impl Follower {
             .ok_or(ReadError::NotKnownYet(commit.lsn))
     }
 
-    /// Calls `find` with a finder of past states.
+    /// Calls `find` with a `StateFinder`, which searches the volume's past states.
     pub fn with_state_finder<R>(
         &self,
         find: impl FnOnce(&StateFinder<'_>) -> Result<R, HistoryError>,
@@ -269,7 +270,8 @@ impl Follower {
     }
 
     /// Returns what the follower has read of the log, so that an opener need not read it again (I71). The opener calls
-    /// this after its claim, when the shared log tail's VDL can hardly advance any more.
+    /// this after it has claimed its epoch, because by then the old writer can hardly advance the VDL in the shared log
+    /// tail any further.
     pub fn followed_epoch(&self) -> Option<FollowedEpoch> {
         let mut replay = self.replay.lock();
         let acknowledged = self.board_vdl()?;

@@ -27,8 +27,8 @@ pub(super) struct Replay {
     /// The address from which an opener can continue to scan the log: the start of the epoch, or a group that ends an
     /// MTR at or below `state.lsn`.
     resume: Lsn,
-    /// The page changes in the log between `from` and `next`. They reach back two checkpoints, because the superblocks
-    /// may not reference the newer checkpoint yet.
+    /// The page changes in the log between `from` and `next`. The list reaches back two checkpoints, because the
+    /// superblocks may still reference the older of the two.
     changes: Vec<LoggedChange>,
     from: Lsn,
     /// How many of `changes` have been applied to `state`.
@@ -42,7 +42,7 @@ pub(super) struct Replay {
     state: Shown,
     /// Cached page versions that the last applied changes have replaced, as pairs of the old and the new address.
     replaced: Vec<(Lsn, Lsn)>,
-    /// True if log was skipped, so that `state` is wrong until the next manifest.
+    /// True if the replay has skipped some log. `state` is then wrong until the replay reaches the next manifest.
     has_skipped: bool,
 }
 
@@ -96,7 +96,8 @@ impl Replay {
         self.acknowledged = self.acknowledged.max(acknowledged).max(history.last().begin);
         let until = if reads_ahead { self.acknowledged + AHEAD_MAX } else { self.acknowledged };
         loop {
-            // Discard changes that were read before the epoch's end was known, and that lie beyond it.
+            // If the epoch has ended, discard any page changes beyond its end. The follower may have read them before
+            // it knew where the epoch ends.
             if let Some(ended) = history.entries().iter().rfind(|e| e.epoch == self.epoch && e.end <= self.next) {
                 let end = ended.end;
                 seeded_bug!(DroppedTailShown: end = Lsn::MAX);

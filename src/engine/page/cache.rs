@@ -107,12 +107,14 @@ pub(crate) const PREFETCH_MAX: usize = 16;
 /// A read fails if a chain has more deltas than this. Writers limit chains to 32.
 pub(crate) const CHAIN_MAX: usize = 64;
 
-/// After a page was read from disk, this many writes of it log all changes since its image in one delta. A page that is
-/// written more often stays in the memory of the program that writes it, and gets shorter deltas in a longer chain.
+/// After a page is read from disk, each of its next writes, up to this many, logs one delta with all changes since the
+/// page's image. Later writes log shorter deltas in a longer chain, because a page that is written so often stays in
+/// the memory of the program that writes it.
 #[cfg(feature = "mount")]
 const FOLDS_AFTER_READ: u8 = 3;
 
-/// Page summaries (see `summaries`) take memory from the page cache in steps of 1/`CACHE_STEPS` of the total.
+/// Page summaries (see `summaries`) share one memory limit with the page cache. Their share changes in steps of
+/// 1/`CACHE_STEPS` of that limit.
 const CACHE_STEPS: u64 = 64;
 
 /// The bytes of the smallest cache, for pages of this size.
@@ -300,8 +302,8 @@ impl Pages {
         self.head(&self.map.load(), page, at)
     }
 
-    /// The page's newest record below `at`; none if the page does not exist there. `at` is a function because a read
-    /// point that no view pins may advance meanwhile: see [`Layer::below`].
+    /// The page's newest record below the LSN that `at` returns; none if the page does not exist at that LSN. `at` is a
+    /// function because the LSN to read at may advance meanwhile, unless a view pins it: see [`Layer::below`].
     pub fn head(&self, map: &PageIndex, page: PageId, at: impl Fn() -> Lsn) -> Result<Option<PageHead>, ReadError> {
         self.reader.key_store.check_key()?;
         let layers = [Some(&map.current), map.frozen.as_ref()];
@@ -391,7 +393,8 @@ impl Pages {
         self.reader.record(lsn, hint).map_err(|faults| self.reader.lost_record(page, lsn, faults))
     }
 
-    /// The bytes that a record with `depth` deltas above the image probably takes.
+    /// Estimates the size in bytes of a page's record from its `depth` in the chain: 0 is the image, 1 the first delta,
+    /// and so on.
     pub fn probable_len(&self, depth: usize) -> usize {
         match depth {
             0 => self.image_len.load(Ordering::Relaxed) as usize,
@@ -400,8 +403,8 @@ impl Pages {
         }
     }
 
-    /// Updates the size estimate for images after one of `len` bytes was read. The estimate falls slowly, because a
-    /// second read costs more than a longer one.
+    /// Updates the estimated size of a page image after one of `len` bytes was read. The estimate falls only slowly,
+    /// because reading too little requires a second read, which costs more than reading too much.
     fn note_image(&self, len: u64) {
         let guess = self.probable_len(0) as u64;
         let len_max = u64::from(self.reader.page_size()) + IMAGE_OVERHEAD;

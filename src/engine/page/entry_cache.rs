@@ -68,7 +68,8 @@ impl EntryCache {
         {
             return;
         }
-        // A reader that sees one of the following stores also sees the odd sequence number.
+        // This fence ensures that a thread which sees the new `page` or `entry` also sees the odd sequence number,
+        // which marks a write in progress.
         fence(Ordering::Release);
         slot.page.store(page.0, Ordering::Relaxed);
         slot.entry.store(entry, Ordering::Relaxed);

@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// The version number of every page that a fork inherits from its parent. It is lower than any LSN in a log.
 pub(crate) const INHERITED: Lsn = Lsn(8);
 
-/// The state that a fork began with.
+/// The state of the parent from which a fork started.
 pub(crate) struct ForkBase {
     state: ReadPoint,
     /// No page of the state has this id, or a higher one.
@@ -31,7 +31,8 @@ pub(crate) struct ForkBase {
 }
 
 impl ForkBase {
-    /// `next_page` is higher than every page id in the parent's own log in `state`.
+    /// Wraps the parent's `state` for a fork to read from. `next_page` must be higher than every page id in the
+    /// parent's own log in that state.
     pub fn new(state: ReadPoint, next_page: u64, hold: impl Any + Send + Sync) -> ForkBase {
         let end = next_page.max(state.reads().base().map_or(1, |base| base.marks().end));
         let page_size = state.reads().pages.reader.page_size().into();
@@ -52,8 +53,8 @@ impl ForkBase {
         (page.0 < self.end).then(|| (PageId(self.end + page.0 / self.page_size), (page.0 % self.page_size) as usize))
     }
 
-    /// Whether the parent's version of `page` is visible, given that the fork has no record of it. `read` reads a page
-    /// of the fork.
+    /// Whether the fork still inherits `page` from its parent, given that the fork has no record of that page. `read`
+    /// reads a page of the fork.
     pub fn shows(&self, page: PageId, read: impl FnOnce(PageId) -> Result<Page, ReadError>) -> Result<bool, ReadError> {
         let Some((marks, at)) = self.mark_of(page) else { return Ok(false) };
         Ok(found(read(marks))?.is_none_or(|marks| marks[at] == 0))
@@ -69,8 +70,8 @@ impl ForkBase {
         Ok(Page::new(page, INHERITED, self.state.read(page).map_err(of_parent)?.into_bytes()))
     }
 
-    /// The inherited pages that the fork has freed in one of two states but not in the other. Only the page `marks` is
-    /// compared, which has a "freed" byte for each page in one range of ids.
+    /// The inherited pages that the fork has freed in one of two states but not in the other. The result covers only
+    /// one range of page ids: the range for which the page `marks` stores a "freed" byte per id.
     pub fn differing(&self, marks: PageId, one: &ReadPoint, other: &ReadPoint) -> Result<Vec<PageId>, ReadError> {
         let pages = [found(one.read(marks))?, found(other.read(marks))?];
         let differs = |at: &u64| {
@@ -125,8 +126,8 @@ impl Reads {
         }
     }
 
-    /// Called when the volume has no parent state to read from. Fails with `Closed` if it is a fork, because a fork
-    /// drops its parent state when it is closed.
+    /// Checks that a volume without a parent state to read from is not a fork. A fork drops its parent state only when
+    /// it is closed, so for a fork this fails with `Closed`.
     fn check_not_detached(&self) -> Result<(), ReadError> {
         if self.pages.reader.geometry().is_fork { Err(ReadError::Closed) } else { Ok(()) }
     }

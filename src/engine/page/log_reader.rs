@@ -104,7 +104,7 @@ impl ReadPart {
     }
 }
 
-/// Approximate length of the record of a page-table node.
+/// The approximate length of a record that holds a node of the page table.
 pub const NODE: usize = page_table::FANOUT as usize * 8 + 128;
 
 impl LogReader {
@@ -178,8 +178,8 @@ impl LogReader {
         }
         for (lsn, hint) in wanted {
             if !found.iter().any(|(at, _)| at == lsn) {
-                // Keep the slot order of the first attempt, so that the slot that failed is asked first and its bad
-                // copy is reported.
+                // Retry with the same order of slots as in the first attempt. The slot that failed is then asked first
+                // again, so that its bad copy is reported to repair.
                 found.extend(self.record_by(&lookup, *lsn, *hint).ok().map(|record| (*lsn, record)));
             }
         }
@@ -227,7 +227,7 @@ impl LogReader {
             Some(Err(e)) => faults.push((Slot(0), SlotFault::Bucket(e))),
             _ => (),
         }
-        // A missing file may mean that the slot's whole directory is missing.
+        // Where a slot's file is missing, check whether its whole directory is missing, and report that instead.
         for (slot, fault) in faults.iter_mut().filter(|(_, f)| matches!(f, SlotFault::NoCopy)) {
             if let Some(Err(e)) = self.source.dirs[slot.index()].as_ref().map(|d| d.list()) {
                 *fault = disk::fault_of(e);
@@ -259,7 +259,8 @@ impl LogReader {
         if let ReadError::Lost { slots, .. } = &error
             && error.kind() == ErrorKind::Damaged
         {
-            // Report the record to repair, which confirms the loss and raises a condition.
+            // Tell the repair scheduler about the unreadable record. Repair then confirms that it is lost, and raises a
+            // condition.
             self.source.report_bad_copies(lsn, &slots.0);
         }
         error
@@ -304,7 +305,8 @@ impl LogReader {
     /// frame, and no gap between epochs lies between them.
     pub fn part(&self, from: Lsn, to: Lsn) -> Result<ReadPart, ReadFaults> {
         let attempt = |place: &LogPlace<'_>| {
-            // The last group may end after `to`, because an epoch can end within a group.
+            // Read to the end of the frame. The last group may extend past `to`, because an epoch can end within a
+            // group.
             let bytes = place.read_shared(rest_of_frame(from)).map_err(|e| match e.kind() {
                 io::ErrorKind::NotFound => SlotFault::NoCopy,
                 _ => SlotFault::Io(e),
@@ -324,7 +326,8 @@ impl LogReader {
                 .key_store
                 .verify(bytes.get(pos..).unwrap_or_default(), at, self.seed, brief)
                 .map_err(|b| SlotFault::Damaged(b.fault.to_string()))?;
-            // A gap on a slot may still hold groups from a branch that the volume has abandoned.
+            // Check the group's epoch: within one of its gaps, a slot may still hold groups from a branch that the
+            // volume has abandoned.
             if !self.history.read().holds(sum.header.epoch, at) {
                 return Err(SlotFault::Damaged(format!("epoch {} does not hold it", EpochNumber(sum.header.epoch))));
             }
@@ -488,8 +491,8 @@ impl LogReader {
             });
             match read {
                 Err(e) if e.kind() == io::ErrorKind::NotFound => return Err(SlotFault::NoCopy),
-                // The guessed length may reach into an unreadable sector after the record. Read only the header to get
-                // the true length.
+                // The read may have failed only because the guessed length of the record reached into an unreadable
+                // sector after it. Read just the record's header to get the true length.
                 Err(e) if is_guess && len > record::HEADER && e.kind() != io::ErrorKind::TimedOut => {
                     len = record::HEADER;
                     is_guess = false;
@@ -502,7 +505,8 @@ impl LogReader {
         }
     }
 
-    /// Decodes a copy, and checks that its epoch holds the address. Zeros are not a copy.
+    /// Decodes one slot's copy of the record at `lsn`, and checks that the record's epoch covers that address. A header
+    /// of zeros counts as a missing copy, not as damage.
     pub fn check(&self, bytes: &[u8], lsn: Lsn) -> Result<OwnedRecord, SlotFault> {
         let record = record::decode(bytes, lsn, self.seed).map_err(|f| match f {
             RecordFault::Length if bytes.iter().take(record::HEADER).all(|&b| b == 0) => SlotFault::NoCopy,

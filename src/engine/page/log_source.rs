@@ -26,8 +26,8 @@ const BAD_COPIES_MAX: usize = 256;
 const HUNG_READS: u64 = 10_000;
 /// A slot whose reads take more than this many times as long as those of the fastest slot is slow.
 const SLOW_FACTOR: u64 = 2;
-/// One in this many reads treats slow slots like the others, to detect when they are fast again. That is too rare to
-/// affect the 99th percentile.
+/// Reads normally avoid slow slots. One in this many reads does not, to detect when those slots are fast again. That is
+/// too rare to affect the 99th percentile of latency.
 const SLOW_RETRY: u64 = 31;
 
 pub struct LogSource {
@@ -44,7 +44,8 @@ pub struct LogSource {
     hung_until: [AtomicU64; SLOTS],
     /// The number of bad copies that reads have skipped.
     pub bad_copies: AtomicU64,
-    /// Addresses of records that have a bad copy on a slot that should have a good one, until repair takes them.
+    /// The addresses of records for which a read found a bad copy on a slot that should have a good one. They stay here
+    /// until repair collects them.
     unreported: Mutex<Vec<Lsn>>,
     /// Called when a read has found a bad copy and added its address to `unreported`.
     on_bad_copy: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -117,8 +118,9 @@ impl LogSource {
         }
     }
 
-    /// Lets a read that finds no good copy retry in directories that have replaced the slots' original ones. Use this
-    /// only for a state that the volume retains, because the new directories may lack the log of other states.
+    /// Allows a read that finds no good copy to retry in any directories that have since replaced the slots' original
+    /// ones. Use this only for a state that the volume retains, because the new directories may lack the log of other
+    /// states.
     pub fn follow_new_disks(&self) {
         self.follows_new_disks.store(true, Ordering::Relaxed);
     }
@@ -147,8 +149,8 @@ impl LogSource {
         }
     }
 
-    /// Reports the record at `lsn` for repair. `faults` lists the bad copies that the read found. A slot that is tried
-    /// last, or that timed out, does not trigger a repair.
+    /// Reports the record at `lsn` to repair. `faults` lists the bad copies that a read found. A fault does not trigger
+    /// a repair if it is a timeout, or if its slot is already known to be unavailable or to have a gap.
     pub fn report_bad_copies(&self, lsn: Lsn, faults: &ReadFaults) {
         self.bad_copies.fetch_add(faults.len() as u64, Ordering::Relaxed);
         let last = self.last.load(Ordering::Relaxed);
@@ -236,7 +238,8 @@ impl LogLookup<'_> {
                 self.slots.silent.set(self.slots.silent.get().without(slot));
             }
         }
-        // Retry even if no directory was switched just above, because another read may have switched it first.
+        // Retry even if this read did not switch any slot to a replacement directory, because another read may have
+        // done so first.
         self.in_any_form(at, attempt)
     }
 
@@ -261,7 +264,8 @@ impl LogLookup<'_> {
         if let Ok(found) = self.in_copies(at, attempt) {
             return Ok(found);
         }
-        // A fragment file that this process has open may have been deleted and recreated.
+        // Close the fragment files that this process has open, because they may have been deleted and recreated
+        // meanwhile.
         for dir in self.slots.slots().flat_map(|slot| &self.source.dirs[slot.index()]) {
             dir.forget_fragments();
         }
@@ -310,13 +314,15 @@ impl LogLookup<'_> {
         let mut faults = ReadFaults::new();
         let mut behind = SlotSet::NONE;
         for slot in self.slots.order.into_iter().filter(|slot| self.source.dirs[slot.index()].is_some()) {
-            // Check before the read whether the slot is lagging, because it may catch up during the read.
+            // A slot that is only lagging behind the writer is not reported as having a bad copy. Check for that before
+            // the read, because the slot may catch up during it.
             if at.0 >= self.source.unwritten[slot.index()].load(Ordering::Relaxed) {
                 behind.insert(slot);
             }
             match self.in_copy(slot, at, attempt) {
                 Ok(found) => {
-                    // A hole in a segment is not a bad copy if the slot has the fragment (K8).
+                    // A hole in a slot's segment is not a bad copy if the slot stores that stripe as a fragment instead
+                    // (K8).
                     faults.retain(|(slot, _)| !behind.contains(*slot) && !self.has_fragment(*slot, at));
                     return Ok((found, faults));
                 }

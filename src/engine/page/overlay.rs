@@ -67,8 +67,9 @@ impl Layer {
         self.find(page, |v| v.last().copied())
     }
 
-    /// The newest version whose record lies below `at`. `at` is called under the shard's lock, so that no version is
-    /// added or dropped in between: the version for an older read point may already be dropped, unless a view pins it.
+    /// The page's newest version whose record lies below the LSN that `at` returns. `at` is called under the shard's
+    /// lock, so that no version is added or dropped before the lookup. With an LSN obtained earlier, the matching
+    /// version might already be dropped, unless a view pins it.
     pub fn below(&self, page: PageId, at: impl FnOnce() -> Lsn) -> Option<PageVersion> {
         self.find(page, |v| {
             let at = at();
@@ -78,8 +79,9 @@ impl Layer {
 
     fn find(&self, page: PageId, which: impl FnOnce(&Versions) -> Option<PageVersion>) -> Option<PageVersion> {
         let shard = self.shard(page);
-        // Skipping an empty shard's lock misses no page version. A reader that may need a version has seen its MTR
-        // published or holds the append lock, and `push` adds the version before either happens.
+        // A lookup that skips the lock of an empty shard cannot miss a page version that it needs. A thread needs a
+        // version only if it has seen that version's MTR published, or holds the append lock. `push` adds the version
+        // before either can happen.
         if !shard.any.load(Ordering::Acquire) {
             return None;
         }
@@ -108,7 +110,8 @@ impl Layer {
         self.versions.fetch_add(versions.len().wrapping_sub(before), Ordering::Relaxed);
     }
 
-    /// Drops all versions at or above `at`, because the volume has turned read-only at VDL.
+    /// Drops all page versions at or above `at`. This is called when the volume turns read-only, and from then on shows
+    /// only the log below VDL.
     pub fn hide_from(&self, at: Lsn) {
         for shard in &self.shards {
             shard.map.write().retain(|_, versions| {

@@ -27,7 +27,8 @@ struct PrefetchQueue {
 }
 
 impl Prefetcher {
-    /// Hands a batch to the thread. False if the queue is full, or no thread can be started.
+    /// Queues a batch of reads for the prefetch thread. Returns false if the queue is full, or if the thread cannot be
+    /// started.
     pub fn add(self: &Arc<Self>, batch: impl FnOnce() + Send + 'static) -> bool {
         let mut queue = self.queue.lock();
         if !queue.has_thread {

@@ -30,7 +30,8 @@ pub struct KnownStripes {
 struct RecentStripes {
     /// Each stripe's address, and its header if it has fragments, keyed by the stripe's number modulo [`KNOWN_MAX`].
     found: BTreeMap<u64, (Lsn, Option<StripeHeader>)>,
-    /// The erasure code of the last stripe that was found, if that stripe was flat (stored with all its zeros).
+    /// The erasure code of the most recently found stripe, if that stripe's fragments include all its zero padding (it
+    /// is *flat*).
     flat: Option<ErasureCode>,
 }
 
@@ -38,8 +39,8 @@ struct RecentStripes {
 pub enum ExpectedForm {
     Copies,
     Fragments(StripeHeader),
-    /// The stripe is expected to be in fragments, but their header has not been read. Most stripes are coded with all
-    /// their zeros, like their neighbors, so the layout can be guessed.
+    /// The stripe is expected to be stored as fragments, but no fragment header has been read yet. The header can often
+    /// be guessed, because most stripes, like their neighbors, are erasure coded with all their zero padding included.
     Unseen(Option<StripeHeader>),
 }
 
@@ -98,7 +99,8 @@ fn range_of(header: &StripeHeader, at: Lsn, len: usize) -> Range<usize> {
     from..from + len
 }
 
-/// Rebuilds `len` bytes of log at `at` from `dense`, by restoring the trailing zeros that fragments omit.
+/// Rebuilds `len` bytes of log at `at` by restoring the trailing zeros that fragments omit. `dense` holds the bytes
+/// that were read from the fragments.
 pub fn expanded(header: &StripeHeader, at: Lsn, len: usize, mut dense: Vec<u8>) -> Vec<u8> {
     dense.resize(len, 0);
     header.expand(range_of(header, at, len), &mut dense);

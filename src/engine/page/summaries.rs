@@ -1,7 +1,8 @@
-//! Summaries of pages that a program may overwrite. They let a write log only its changes after the page has left the
-//! cache.
+//! A summary is a small description of a page's contents, kept for pages that a program may overwrite. With it, an
+//! overwrite can log only the bytes that changed, even after the page has left the cache.
 //!
-//! A summary is found by the address of its version's record. No address is used twice, so none is ever out of date.
+//! A summary is keyed by the address of the record of the page version that it describes. No address is used twice, so
+//! a summary is never out of date.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
@@ -21,8 +22,8 @@ const ENTRY_OVERHEAD: usize = 96;
 pub enum PageSummary {
     Digest {
         digest: Digest,
-        /// The number of further writes of the page that each log one delta with all changes since the page's image. It
-        /// is set when the page is read from disk.
+        /// How many more writes of the page will each log a single delta with all changes since the page's image. The
+        /// count starts when the page is read from disk.
         folds_left: u8,
     },
     /// The first bytes of a page that is being overwritten from front to back.

@@ -5,11 +5,12 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use std::collections::VecDeque;
 
-/// The maximum number of remembered versions. The oldest are forgotten, and the cache evicts them once they go unread.
+/// The maximum number of replaced page versions that are tracked for removal from the cache. Beyond it, the oldest are
+/// no longer tracked, and the cache evicts them in the usual way once nothing reads them.
 const VERSIONS_MAX: usize = 4096;
 
-/// Replaced versions whose successors are not known to be durable yet, oldest first. A view that is taken now still
-/// reads them.
+/// The cached page versions that have been replaced by a newer version not yet known to be durable, oldest first. A
+/// view that is opened now still reads the old version.
 #[derive(Default)]
 pub struct SupersededVersions(Mutex<VecDeque<SupersededVersion>>);
 

@@ -39,13 +39,14 @@ pub(crate) struct ViewState {
 /// In-memory data that a layer above the volume, such as a store, derives from the pages and keeps beside the page
 /// cache.
 pub(crate) trait SharedStructure: std::any::Any + Send + Sync {
-    /// The approximate memory that this derived data uses, in bytes.
+    /// The approximate bytes of memory used by the data that the higher layer has derived from the pages.
     fn memory(&self) -> u64;
 
     /// Called when the cleaner has relocated a page: the record at `to` holds the same version as the one at `from`.
     fn relocated(&self, page: PageId, from: Lsn, to: Lsn);
 
-    /// Brings the derived data up to date with `state`, so that later uses need not load it. Returns false on failure.
+    /// Updates the data that the higher layer derives from the pages to match `state`, so that later reads need not
+    /// load it. Returns false on failure.
     fn follow(&self, state: ReadPoint) -> bool;
 
     /// The debt that the layer above the volume, such as a store, has in `state`. `None` if it cannot be read.
@@ -57,7 +58,8 @@ pub(crate) struct Reads {
     pub pages: Pages,
     pub views: Mutex<OpenViews>,
     pub closed: AtomicBool,
-    /// Set while this member cannot follow the log. It is the error that reads return if their view has no page table.
+    /// The reason why this member cannot follow the log at present, if it cannot. A read returns it as the error if the
+    /// read's view has no page table.
     pub stuck: Mutex<Option<Stuck>>,
     pub structure: Mutex<Option<Arc<dyn SharedStructure>>>,
     /// In a fork: the parent state that the fork started from.
@@ -89,27 +91,29 @@ impl Reads {
         }
     }
 
-    /// The bytes of memory that the page cache and the `SharedStructure` use.
+    /// The bytes of memory used by the page cache, and by the data that a higher layer derives from the pages
+    /// (`SharedStructure`).
     pub fn memory(&self) -> u64 {
         let structure = self.structure.lock().clone();
         self.pages.cached_bytes() + structure.map_or(0, |structure| structure.memory())
     }
 
-    /// Adopts the `SharedStructure` of another reader of the same volume, unless this reader already has one.
+    /// Takes over the cached data that a higher layer derived from the pages (`SharedStructure`) from another reader of
+    /// the same volume, unless this reader has its own.
     pub fn inherit_structure(&self, other: &Reads) {
         let inherited = other.structure.lock().clone();
         let mut own = self.structure.lock();
         *own = own.take().or(inherited);
     }
 
-    /// Fails once the volume is closed, and in a forked child of the process that opened it.
+    /// Fails once the volume is closed, and in a child that `fork()` created from the process that opened the volume.
     pub fn check_open(&self) -> Result<(), ReadError> {
         self.check_here()?;
         if self.closed.load(Ordering::SeqCst) { Err(ReadError::Closed) } else { Ok(()) }
     }
 
-    /// Fails in a forked child of the process that opened the volume. Each call on a handle checks this before it takes
-    /// a lock, which a thread of the parent may have held at the fork.
+    /// Fails in a child that `fork()` created from the process that opened the volume. Each call on a handle checks
+    /// this before it takes a lock, because a thread of the parent process may have held that lock during `fork()`.
     pub fn check_here(&self) -> Result<(), ReadError> {
         if self.owning_process.is_here() { Ok(()) } else { Err(ReadError::Forked) }
     }
@@ -186,7 +190,7 @@ impl Reads {
         self.stuck.lock().clone().map_or(ReadError::ReadPointGone(lsn), |stuck| ReadError::Stuck(Box::new(stuck)))
     }
 
-    /// Ends a view: its reads fail from now on, and what it pinned can be freed.
+    /// Revokes a view: its reads fail from now on, and the log that only this view needed can be freed.
     pub fn revoke(&self, pinned: &ViewState) {
         if pinned.map.lock().take().is_some() {
             self.views.lock().remove(pinned.lsn);
@@ -197,18 +201,18 @@ impl Reads {
 /// The open views of a volume.
 #[derive(Default)]
 pub(crate) struct OpenViews {
-    /// Number of views at each read point.
+    /// The number of open views at each LSN.
     at: BTreeMap<Lsn, usize>,
     all: Vec<Weak<ViewState>>,
 }
 
 impl OpenViews {
-    /// The read points of open views, in ascending order.
+    /// The LSNs at which open views read, in ascending order.
     pub fn pins(&self) -> Vec<Lsn> {
         self.at.keys().copied().collect()
     }
 
-    /// Whether a view has a read point in `(old, new]`, so that it sees the record at `old` but not the one at `new`.
+    /// Whether a view reads at an LSN in `(old, new]`, so that it sees the record at `old` but not the one at `new`.
     pub fn any_between(&self, old: Lsn, new: Lsn) -> bool {
         old < new && self.at.range((Bound::Excluded(old), Bound::Included(new))).next().is_some()
     }

@@ -1,8 +1,9 @@
-//! Chooses the active branch when a volume's history has diverged, and finds the slots that have diverged from it.
+//! Chooses the active branch when a volume's history has diverged, and finds the slots that have diverged from that
+//! branch.
 //!
-//! Branches arise when some slots are restored from old images, work continues on them, and the other slots return. An
-//! epoch's number is unique, so a history that contains an epoch also contains everything before it. The survey reads
-//! the slots.
+//! Branches arise when some slots are restored from old disk images, a writer continues on them, and the other slots
+//! then return. An epoch's number is unique, so two histories that share an epoch also share everything before it. This
+//! module does no I/O: `recovery::survey` reads the slots.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet};
@@ -11,7 +12,8 @@ use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM};
 use std::cmp::Ordering;
 
-/// A slot's evidence: which epochs of its newest decision wrote something, and how far their log was durable.
+/// A slot's *evidence*: which epochs in the slot's newest decision are known to have written log, and how far that log
+/// was durable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SlotEvidence {
     /// The number of the slot's newest decision.
@@ -21,9 +23,10 @@ pub struct SlotEvidence {
     /// The index in `history` of the newest epoch for which the slot provides evidence. The slot holds nothing from
     /// later epochs.
     newest: usize,
-    /// How far the epoch at `newest` was known to be durable. None if that epoch wrote nothing.
+    /// How far the log of the epoch with the index `newest` was known to be durable. None if that epoch wrote nothing.
     used: Option<Lsn>,
-    /// The limit on the epochs that a manifest lists. A shorter history has dropped none.
+    /// The maximum number of epochs that a manifest lists. No epoch has been dropped from a history that is shorter
+    /// than this.
     epochs_listed: usize,
 }
 
@@ -32,8 +35,8 @@ pub struct SlotEvidence {
 pub enum Containment {
     Contains,
     Lacks,
-    /// All epochs for which the slot provides evidence are older than the history's first epoch. The manifest may list
-    /// such older epochs.
+    /// Every epoch that the slot knows to have written log is older than the first epoch of the history being checked.
+    /// The manifest may list such older epochs.
     Older,
 }
 
@@ -82,7 +85,8 @@ impl SlotEvidence {
                 (None, None) => (),
                 (Some(_), None) if own.epoch < listed_from && !is_joined => return Containment::Older,
                 (Some(_), None) if own.epoch < listed_from => (),
-                // Manifests drop an old epoch once all its log is freed.
+                // An old epoch that `history` lacks is no sign of divergence if a manifest may have dropped it.
+                // Manifests can drop an epoch once all its log is freed.
                 (Some(_), None) if history.may_have_forgotten(own.epoch, self.epochs_listed) => (),
                 (Some(_), None) => return Containment::Lacks,
             }
@@ -90,7 +94,8 @@ impl SlotEvidence {
         Containment::Contains
     }
 
-    /// Whether the slot has diverged from `history`, which must reach as far back as a manifest's list.
+    /// Whether the slot has diverged from `history`. The caller must pass a history that includes all the epochs that a
+    /// manifest lists.
     pub fn has_diverged_from(&self, history: &EpochHistory) -> bool {
         match self.is_in(history) {
             Containment::Contains => false,
@@ -119,11 +124,12 @@ pub struct ChosenHistory {
     pub chosen: Option<PossibleHistory>,
 }
 
-/// Chooses the active branch. `slot_evidence` covers the slots that belong to the volume, and `decisions` has the
-/// numbers and histories of all their superblocks.
+/// Chooses the active branch. `slot_evidence` says, for each slot of the volume, which log the slot knows to be
+/// durable. `decisions` has the epoch number and history of each of their superblocks.
 ///
-/// Unless old images were restored, the highest decision covers the evidence of every slot, and is chosen. Otherwise
-/// the branch is chosen that implies the fewest lost or restored slots (I62, see the protocol page).
+/// Normally the highest decision contains all that log, and is chosen. If some slots were restored from old disk
+/// images, it may not. Then this function chooses the branch that implies the fewest lost or restored slots (I62, see
+/// the protocol page).
 pub fn choose_history(
     slot_evidence: &[Option<SlotEvidence>; SLOTS],
     decisions: &[(u64, &EpochHistory)],
@@ -138,8 +144,8 @@ pub fn choose_history(
     if let Some(undisputed) = undisputed {
         return ChosenHistory { all: vec![undisputed.clone()], chosen: Some(undisputed) };
     }
-    // Drop a branch if another one is consistent with all of its slots and with further slots. Among branches with the
-    // same slots, keep the one with the highest decision.
+    // Discard a candidate branch if another candidate agrees with all the same slots and with more. Among candidates
+    // that agree with exactly the same slots, keep the one with the highest decision.
     let exceeds = |a: &PossibleHistory, b: &PossibleHistory| {
         b.slots.minus(a.slots) == SlotSet::NONE && (a.slots != b.slots || a.number > b.number)
     };

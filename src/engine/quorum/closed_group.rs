@@ -1,4 +1,4 @@
-//! A closed group of the log: the unit in which slots are written and cursors advance.
+//! A group of the log that takes no more records. Slots are written, and their cursors advance, in whole groups.
 
 use crate::base::lsn::Lsn;
 

@@ -22,7 +22,7 @@ pub struct QuorumState {
     vcl: Lsn,
     vdl: Lsn,
     closed_end: Lsn,
-    /// Closed groups, from the one that holds VDL on.
+    /// The groups that take no more records, starting with the group that holds VDL.
     closed: VecDeque<ClosedGroup>,
     slots: [SlotState; SLOTS],
     /// The higher epoch that a fence check found, if this writer is fenced.
@@ -45,9 +45,9 @@ struct SlotState {
     zeroed: (Lsn, Lsn),
     /// The highest end of all writes that this epoch submitted to the slot.
     submitted: Lsn,
-    /// Gaps from before the slot last became unavailable.
+    /// The slot's recorded gaps, without the gap that is still growing if the slot is unavailable now.
     gaps: Gaps,
-    /// Where the present gap begins, while the slot is unavailable.
+    /// For an unavailable slot, the address from which it may be missing log.
     missing_from: Lsn,
 }
 
@@ -78,9 +78,10 @@ impl FenceCheck {
 pub struct RejoinRead {
     /// The start of the group that holds VDL.
     pub from: Lsn,
-    /// The highest end of this epoch's writes to the slot; equal to `from` if there is nothing to read.
+    /// The end of the log to read back: the highest address that this epoch's writes to the slot reached. It equals
+    /// `from` if there is nothing to read.
     pub to: Lsn,
-    /// The end of the closed log.
+    /// The end of the last group that takes no more records.
     pub end: Lsn,
 }
 
@@ -147,21 +148,22 @@ impl QuorumState {
         self.slots[slot.index()].write
     }
 
-    // Methods for closed groups, VCL and VDL.
+    // Methods that track the groups which take no more records, and that advance VCL and VDL.
 
-    /// Adds the next closed group, which may then be written to the slots.
+    /// Adds the next group that takes no more records. From now on it can be written to the slots.
     pub fn close_group(&mut self, group: ClosedGroup) {
         assert!(group.begin == self.closed_end && group.end > group.begin, "groups tile the log");
         self.closed_end = group.end;
         self.closed.push_back(group);
     }
 
-    /// The end of the last closed group.
+    /// The end of the last closed group, that is, the last group that takes no more records.
     pub fn closed_end(&self) -> Lsn {
         self.closed_end
     }
 
-    /// Whether the open group should be closed, because four live slots are idle and have all closed groups.
+    /// Whether the writer should stop adding records to the current group so that it can be written. That is so once
+    /// four live slots are idle and have all earlier groups.
     pub fn wants_group(&self) -> bool {
         let idle = |s: &SlotState| s.unavailable.is_none() && s.write.is_none() && s.cursor == self.closed_end;
         self.slots.iter().filter(|s| idle(s)).count() >= WRITE_QUORUM
@@ -248,7 +250,7 @@ impl QuorumState {
         s.submitted = s.submitted.max(to);
     }
 
-    /// Records the end of the slot's write. A failure makes the slot unavailable.
+    /// Records that the log write in flight to the slot has finished. If it failed, the slot becomes unavailable.
     pub fn wrote(&mut self, slot: Slot, failed: Option<Away>) {
         let Some((_, to)) = self.slots[slot.index()].write.take() else { return };
         match failed {
@@ -317,7 +319,7 @@ impl QuorumState {
         s.zeroing = Some((from, to));
     }
 
-    /// Records the end of the slot's zeroing, which succeeded if `done`.
+    /// Records that the zeroing in flight on the slot has finished. `done` is true if it succeeded.
     pub fn zeroed(&mut self, slot: Slot, done: bool) {
         let s = &mut self.slots[slot.index()];
         if let Some((from, to)) = s.zeroing.take()
@@ -385,14 +387,15 @@ impl QuorumState {
         seeded_bug!(RejoinAtTail: cursor = Some(closed_end));
         seeded_bug!(RejoinRewrites: cursor = Some(group));
         let Some(cursor) = cursor else { return false };
-        // Only what was read back is known to be on the slot. Any further log that the slot once acknowledged is part
-        // of the gap, because the disk may have been swapped.
+        // The slot's disk may have been swapped while the slot was unavailable, so trust only the log that was just
+        // read back from it. Any later log counts as a gap, even if the slot once reported it as durable.
         let missing = Gap { from: s.missing_from.min(verified), to: cursor.min(group) };
         seeded_bug!(LossForgotten: missing = Gap { from: s.missing_from, ..missing });
         seeded_bug!(AbsenceForgotten: missing = Gap::NONE);
         s.gaps.add(missing);
         s.cursor = cursor;
-        // Allocate no space for the gap, whose log may have been freed. Repair allocates what it needs.
+        // Treat the slot's space as allocated up to its new cursor, so that none is allocated for the gap, whose log
+        // may have been freed. Repair allocates what it needs.
         s.allocated = s.allocated.max(cursor);
         s.zeroed = (self.begin, self.begin);
         s.unavailable = None;
@@ -411,8 +414,8 @@ impl QuorumState {
         gaps.as_slice().to_vec()
     }
 
-    /// The ranges that the slot may lack, including log below `redo` that a live slot has not received yet. That log
-    /// must be listed, because after a kill an opener looks for missing groups only from the redo point on.
+    /// The ranges of log that the slot may lack. They include any log below the redo point `redo` that a live slot has
+    /// not received yet, because after a kill the next opener looks for missing groups only from the redo point on.
     pub fn gaps_below(&self, slot: Slot, redo: Lsn) -> Vec<Gap> {
         let Some(cursor) = self.cursor(slot) else { return self.gaps(slot) };
         let mut gaps = self.slots[slot.index()].gaps.clone();
@@ -424,7 +427,7 @@ impl QuorumState {
         gaps.as_slice().to_vec()
     }
 
-    /// The gaps from before the slot last became unavailable or rejoined.
+    /// The slot's recorded gaps, without the gap that is still growing if the slot is unavailable now.
     pub fn past_gaps(&self, slot: Slot) -> &Gaps {
         &self.slots[slot.index()].gaps
     }

@@ -32,7 +32,7 @@ impl EpochHistory {
         EpochHistory([EpochEntry { epoch: 1, begin, end: Lsn::MAX }].into())
     }
 
-    /// Checks entries that were read from a disk.
+    /// Builds an epoch history from entries that were read from a disk. Fails if they are not valid.
     pub fn from_entries(entries: Vec<EpochEntry>) -> Result<EpochHistory, InvalidHistory> {
         let limit = format::NUMBER_LIMIT;
         // This also checks that only the last epoch can lack an end: an epoch after one without an end would begin
@@ -158,7 +158,8 @@ pub fn extent_count(kept: &[EpochEntry], to: Lsn) -> u64 {
 /// that are not freed, and the log grows at the end of the last one.
 pub fn log_limit(kept: &[EpochEntry], extents_max: u64) -> Lsn {
     let Some((open, closed)) = kept.split_last() else { return Lsn::NONE };
-    // The extent in which the last range begins may also hold earlier ranges. Count it only once, for the last range.
+    // The extent in which the last range begins may also hold earlier ranges. Count that extent only once, as part of
+    // the last range.
     let base = open.begin.floor(format::EXTENT);
     let left = extents_max.saturating_sub(extent_count(closed, base));
     Lsn(base.0.saturating_add(left.saturating_mul(format::EXTENT)).min(format::LOG_END))

@@ -1,7 +1,8 @@
 //! Decides where the log ends, from the groups that were found on the slots.
 //!
 //! An opener closes the last writer's epoch at this end, and begins its own epoch above it. A reader learns from
-//! [`settled`] which part of the log no later opener can drop. The scan reads the slots.
+//! [`settled`] which part of the log no later opener can drop. This module does no I/O: `recovery::scan` reads the
+//! slots.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot, SlotSet};
@@ -9,22 +10,25 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::{self, EpochEntry};
 use std::collections::BTreeMap;
 
-/// The end of the open epoch, and the values derived from it. The *union* is all valid groups on any reachable slot.
+/// Where the last writer's epoch ends, as decided from all valid groups on any reachable slot, and the values derived
+/// from that end.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LogEnd {
-    /// The highest VDL that anything proves: a record of the epoch, a join point, or the manifest's end.
+    /// The highest address that VDL is proven to have reached. The proof is a record of the epoch, a join point, or the
+    /// end of the manifest.
     pub vdl_floor: Lsn,
     /// The VCL of all reachable slots taken together: each group below it is complete on at least one slot.
     pub vcl: Lsn,
     /// The end of the last writer's epoch: the highest CPL at or below `vcl`.
     pub end: Lsn,
-    /// The entire groups between `vdl_floor` and `end`. Each must be on four slots before the decision is written.
+    /// The log's *tail*: the address ranges of the whole groups between `vdl_floor` and `end`. Each must be on four
+    /// slots before the opener writes its decision.
     pub tail: Vec<(Lsn, Lsn)>,
     /// Where the next epoch begins.
     pub next_begin: Lsn,
 }
 
-/// The groups of the open epoch that were found, by address.
+/// The groups of the last writer's epoch that a scan found, by address.
 pub type FoundGroups = BTreeMap<Lsn, GroupCopies>;
 
 /// The copies of the group at one address. At least one slot has a valid record or group header there.
@@ -79,7 +83,7 @@ pub fn decide_log_end(open: EpochEntry, from: Lsn, found: &FoundGroups, proven_v
     Ok(LogEnd { vdl_floor, vcl, end, tail, next_begin })
 }
 
-/// The groups of the log's tail that are missing or damaged on `slot`.
+/// The groups of the log's tail (above the highest proven VDL) that are missing or damaged on `slot`.
 pub fn lacking(log_end: &LogEnd, found: &FoundGroups, slot: Slot) -> Vec<(Lsn, Lsn)> {
     let missing = |begin: &Lsn| found.get(begin).is_none_or(|g| !g.complete.contains(slot));
     log_end.tail.iter().filter(|(begin, _)| missing(begin)).copied().collect()

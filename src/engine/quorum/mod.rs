@@ -30,9 +30,9 @@
 
 /// Chooses the active branch when histories have diverged.
 pub(crate) mod branches;
-/// A closed group, the unit in which cursors advance.
+/// A group that takes no more records. A slot's cursor advances by whole groups.
 pub(crate) mod closed_group;
-/// The writer's side: each slot's cursor, VCL and VDL.
+/// The writer's record of how far the log is durable: each slot's cursor, VCL and VDL.
 pub(crate) mod cursors;
 /// The epoch history: which range of log addresses belongs to each epoch.
 pub(crate) mod epochs;
@@ -40,7 +40,7 @@ pub(crate) mod epochs;
 pub(crate) mod gaps;
 /// Recovery's decision: where the log ends.
 pub(crate) mod log_end;
-/// Whether a blank slot may be formatted where it lies.
+/// Decides whether a blank slot may be formatted, or is blank only because its disk is not mounted.
 pub(crate) mod mounts;
 /// Chooses the decision among the superblocks, and finds the slots that have a vote.
 pub(crate) mod vote;

@@ -6,7 +6,7 @@ use crate::base::lsn::{SLOTS, Slot};
 /// The mount that a slot's directory lies on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SlotMount {
-    /// The mount is not the root file system `/`.
+    /// True if the slot lies on a file system other than the root file system `/`.
     pub own: bool,
     /// The number of path components from the mount's root to the slot's directory.
     pub depth: u8,
@@ -28,11 +28,13 @@ pub enum BlankSlot {
     NotMounted,
 }
 
-/// Classifies a slot without files. `known` has the recorded mounts, and `now` the slot's current mount, if known.
-/// `exists` says that the slot's directory is there, which means that the user wants the copy in it.
+/// Decides why a slot has no files. `known` has the mounts that the superblocks record, and `now` the slot's current
+/// mount, if known. `exists` says that the slot's directory exists, which is taken as a sign that the user wants the
+/// copy there.
 pub fn judge_blank(slot: Slot, known: &SlotMounts, now: Option<SlotMount>, exists: bool) -> BlankSlot {
     let Some(now) = now else { return BlankSlot::New };
-    // Older releases recorded no mounts. Without a record, expect the slot to be mounted like the other slots.
+    // Older releases did not record the slots' mounts. If this slot's mount was not recorded, expect it to be mounted
+    // like the other slots.
     let like_others = || {
         let peers =
             Slot::ALL.into_iter().filter(|s| *s != slot).filter_map(|s| Some((s.az() == slot.az(), known[s.index()]?)));

@@ -1,7 +1,8 @@
 //! Chooses the decision among the superblocks of the reachable slots, and finds the slots that have a vote.
 //!
 //! A decision is the epoch history that an opener chose and recorded on four slots. A slot has a vote if a record's
-//! absence from it is evidence that the record was not acknowledged. The survey reads the superblocks.
+//! absence from that slot is evidence that the record was not acknowledged. This module does no I/O: `recovery::survey`
+//! reads the superblocks.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
@@ -99,7 +100,7 @@ pub struct Decision {
     pub clean: Option<Lsn>,
 }
 
-/// The point from which a slot has a vote.
+/// The point in the log from which a slot counts toward the read quorum.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Join {
     /// The slot counts toward a read quorum for all records.
@@ -119,12 +120,12 @@ impl Join {
         match self {
             Join::Full => Some(Lsn::NONE),
             Join::Unset => None,
-            // A join point is void if its decision is not in the chosen history.
+            // A slot's join point is invalid if the decision that set it is not in the chosen epoch history.
             Join::At { at, by } => history.contains_epoch(by).then_some(at),
         }
     }
 
-    /// Whether the slot needs a join point from the decision that is being made.
+    /// Whether the slot has no vote under `history`, so that the opener's new decision must give it a join point.
     pub fn needs_one(self, history: &EpochHistory) -> bool {
         self.votes_from(history).is_none()
     }

@@ -1,5 +1,5 @@
-//! Keeps readers of a synchronous volume from showing log that is not in its bucket. In this mode, four local copies do
-//! not prove that a commit was acknowledged.
+//! Keeps readers of a volume that uses synchronous commit from showing log that is not in the volume's bucket. In that
+//! mode, four local copies do not prove that a commit was acknowledged.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;
@@ -27,8 +27,8 @@ pub(crate) fn acknowledged(
     }
     seeded_bug!(ReaderAheadOfBucket: return (settled, is_decided));
     let begin = r.history.last().begin;
-    // Ignore records whose VDL equals the epoch's start. The epoch's first records carry that VDL even before the
-    // bucket has the log up to there, so it proves no acknowledgment.
+    // Ignore records whose VDL equals the epoch's start. An epoch's first records carry that VDL even before the bucket
+    // has the log up to that address, so they do not prove that anything was acknowledged.
     let by_records = r.seen.values().map(|group| group.vdl).filter(|vdl| *vdl > begin);
     let by_note = fleet.az_paths().and_then(|azs| backup_files::read_note(&azs)).map(|note| note.acknowledged);
     let proven = by_records.chain(by_note).fold(r.named_end, Lsn::max);

@@ -81,8 +81,8 @@ impl ReadOnlyVolume {
     fn rescue(&self) -> Rescue {
         let survey = &self.recovered.survey;
         let log_end = &self.recovered.log_end;
-        // `vdl_floor` may come from the clean mark, which lies after the last commit's padding. So compare it with
-        // `vcl`, and not with `end`.
+        // Compare `vdl_floor` with `vcl` and not with `end`, the end of the last commit. After a clean close,
+        // `vdl_floor` may include the padding after that commit, and so exceed `end` although nothing is missing.
         let is_all_here = log_end.vdl_floor <= log_end.vcl;
         let acknowledged = if is_all_here { log_end.vdl_floor.min(log_end.end) } else { log_end.vdl_floor };
         Rescue { slots: survey.ours().iter().collect(), acknowledged }
@@ -162,7 +162,8 @@ impl ReadOnlyVolume {
         let azs = real.map(|(_, azs)| azs.only(r.survey.ours()));
         let is_fork_of_standby = geometry.is_fork && health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
         let facts = Facts {
-            // Also check for leftover lock files: a writer that was running at our open may have closed cleanly since.
+            // Also check for leftover lock files. A writer that was running when this reader opened the volume may have
+            // closed it cleanly since.
             is_unclosed: !r.clean
                 && health.holder.is_none()
                 && azs.as_ref().is_some_and(|azs| lock_files::is_left(azs, health.epoch)),

@@ -1,5 +1,5 @@
-//! Finds unreadable log without a scrub. A gap only means that a slot may lack log, so ranges in which too many slots
-//! have gaps are read to find out.
+//! Finds unreadable log without a scrub. A gap only means that a slot may lack log, so this module reads the ranges in
+//! which too many slots have gaps, to see whether they are really lost.
 
 use crate::base::lsn::{Lsn, format};
 use crate::engine::reader::ReadOnlyVolume;
@@ -8,8 +8,9 @@ use crate::engine::repair::scheduler::part_at;
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::{Gap, SlotHealth};
 
-/// The number of frames that are read at the start of a range that may be lost, in addition to its last frame. They
-/// cover an entire stripe, because part of a lost stripe may still be readable from a surviving fragment.
+/// To check whether a range of log is lost, a reader reads this many frames at its start, and also its last frame. This
+/// many frames cover an entire stripe, which matters because part of a lost stripe may still be readable from a
+/// surviving fragment.
 const FIRST_FRAMES: usize = 10;
 /// The maximum total number of frames that one search for unreadable log reads.
 const FRAMES_MAX: usize = 32;
@@ -24,8 +25,8 @@ impl ReadOnlyVolume {
 
     fn first_lost(&self, slots: &[SlotHealth]) -> Option<Lsn> {
         if self.recovered.survey.upstream().is_some() {
-            // The log that the slots lack may be in the bucket, so it is not reported as lost. A restore raises its own
-            // conditions.
+            // On a standby or a restored volume, log that the slots lack may still be in the bucket, so it is not
+            // reported as lost. A restore raises its own conditions.
             return None;
         }
         let usable: Vec<&[Gap]> = slots.iter().filter(|slot| slot.fault.is_none()).map(|slot| &slot.gaps[..]).collect();
@@ -48,7 +49,7 @@ impl ReadOnlyVolume {
         while at < to {
             match reader.own_groups(at, to) {
                 Ok(groups) => at = at + groups.len() as u64,
-                // A running writer may have freed the group since the open.
+                // The group is not lost if a running writer has freed it since this reader opened the volume.
                 Err(_) => return Some(at).filter(|at| !reader.newest_freed().holds(*at)),
             }
         }

@@ -58,8 +58,8 @@ pub(crate) fn base_of(
         && key_store.ring().is_none()
     {
         // The parent is encrypted but the fork is not. That is valid only if the fork was created before the parent was
-        // encrypted, and the key change has yet to reach it. A fork created later can never have been unencrypted, and
-        // is refused.
+        // encrypted, and the change of keys has not been applied to the fork yet. A fork that was created later was
+        // encrypted from the start, so it is refused if it appears unencrypted.
         let was_plain = |lsn| list.older.iter().any(|(number, until)| *number == PLAIN && lsn < *until);
         if volume.key_store().is_locked() {
             key_store.lock_as(list);
@@ -83,14 +83,16 @@ pub(crate) fn place_after_reset(at: &Placement, options: &Options) -> Result<Pla
     // An unreadable parent is ignored here, and reported when the fork is opened.
     let is_held =
         |id| open_holder(&parent, id, options).is_ok_and(|volume| volume.past.forks().any(|(pin, _)| pin.id == id));
-    // If a disk fails, the open continues with the other disks. The open itself refuses a fork without a pin.
+    // If a disk error prevents the choice of directories, use `at`, so that the open can continue with the other disks.
+    // That is safe, because the open refuses a fork whose starting state its parent does not retain.
     match swap.place_to_read(is_held) {
         Ok(azs) => Ok(Placement::from(azs)),
         Err(_) => Ok(at.clone()),
     }
 }
 
-/// Opens the parent. A rescue uses another branch of the parent if only that branch has the fork's pin.
+/// Opens a fork's parent. A rescue uses another branch of the parent if only that branch retains the state from which
+/// the fork started.
 fn open_holder(parent: &Placement, fork: Uuid, options: &Options) -> Result<ReadOnlyVolume, OpenError> {
     let holds = |volume: &ReadOnlyVolume| volume.past.forks().any(|(pin, _)| pin.id == fork);
     let options = Options { branch: None, ..options.clone() };

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 const SAMPLES_MAX: u64 = 256;
 const SAMPLE_BYTES: u64 = 32 << 10;
-/// The time limit for sampling, so slow disks yield fewer samples.
+/// The time limit for sampling the log to estimate its use of space. Slow disks therefore yield fewer samples.
 const SAMPLING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The log that is not freed, and the part of it that can be erasure coded.
@@ -113,7 +113,7 @@ impl ReadOnlyVolume {
         let manifest = &self.recovered.newest().manifest;
         let view = self.view();
         let begun = clock::now();
-        // Sample no pages during a restore, because the reads would wait for the bucket.
+        // During a restore, do not sample pages to estimate the live data, because the reads would wait for the bucket.
         let count = if self.reads.pages.reader.is_restoring() { 0 } else { manifest.next_page.min(SAMPLES_MAX) };
         let lengths: Vec<u64> = (0..count)
             .take_while(|_| self.reads.is_here() && clock::since(begun) < SAMPLING_TIMEOUT)
@@ -125,7 +125,8 @@ impl ReadOnlyVolume {
         sampled.unwrap_or(u64::MAX).min(self.space().live)
     }
 
-    /// The bytes of a page's records from `at` down to its image. None if a writer has freed one.
+    /// The total size of the records in a page's chain, from the record at `at` down to the image. None if a writer has
+    /// freed one of them.
     fn chain_len(&self, page: PageId, mut at: Lsn) -> Option<u64> {
         let mut len = 0;
         for _ in 0..u8::MAX {
@@ -149,8 +150,8 @@ impl ReadOnlyVolume {
         older.sum::<u64>() + bytes_in(&layout.kept, window, layout.end)
     }
 
-    /// The share of padding in a range. None if no slot has its blocks: a writer may have freed them, or a restore has
-    /// not fetched them yet.
+    /// The fraction of a range of log that is padding. None if no slot has the range, for example because a writer has
+    /// freed it, or a restore has not fetched it yet.
     fn share_of_padding(&self, range: LogRange) -> Option<f64> {
         let attempt = |place: &LogPlace<'_>| {
             let bytes = place.read_shared((range.to - range.from) as usize).map_err(SlotFault::Io)?;
@@ -160,8 +161,8 @@ impl ReadOnlyVolume {
             }
         };
         let lookup = self.reads.pages.reader.source.lookup();
-        // Try verified fragments first. `find` may guess a stripe's layout, and these bytes have no checksum that would
-        // reveal a wrong guess.
+        // Try the fragments first, with their verified headers. `find` may only guess how a stripe is laid out, and the
+        // sampled bytes have no checksum that would reveal a wrong guess.
         if self.recovered.survey.cold().is_on()
             && let Some((share, _)) = lookup.in_fragments(range.from, &attempt)
         {

@@ -17,8 +17,9 @@ pub fn succeeded<T>(answers: &Answers<T>) -> SlotSet {
     Slot::ALL.into_iter().filter(|s| matches!(answers[s.index()], Some(Ok(_)))).collect()
 }
 
-/// Makes a call that must succeed on four of `slots`. If full disks prevent that, the slots give up their reserves, and
-/// the full ones retry. Slots that succeeded give theirs up too, because two slots share a disk.
+/// Runs `call` on `slots`; it must succeed on four of them. If full disks prevent that, the slots release their
+/// reserved space, and the call is retried on the full ones. Slots that succeeded release their reserves too, because
+/// two slots share a disk.
 pub fn each_with_reserve<F: Fleet>(
     fleet: &F,
     slots: SlotSet,
@@ -38,8 +39,8 @@ pub fn each_with_reserve<F: Fleet>(
     answers
 }
 
-/// The error of a step that too few slots carried out. It names the fault of each slot that failed, and for slots that
-/// were not asked the fault that the survey found.
+/// The error for a step of opening the volume that succeeded on too few slots. It names the fault of each slot that
+/// failed. For a slot that was not asked, it names the fault found when the superblocks were read.
 pub fn too_few<T>(what: &str, answers: Answers<T>, survey: Option<&Survey>) -> OpenError {
     let mut faults = survey.map(|s| s.faults().0).unwrap_or_default();
     for (slot, answer) in Slot::ALL.into_iter().zip(answers) {

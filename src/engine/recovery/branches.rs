@@ -1,5 +1,5 @@
-//! Finds out whether some slots have diverged from the others, because old images of slots were restored. Diverged
-//! slots take no part in an open (I60 to I63, see the protocol page).
+//! Finds out whether some slots have diverged from the others, because slots were restored from old disk images. An
+//! open does not use diverged slots (I60 to I63, see the protocol page).
 
 use crate::base::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
 use crate::base::sort::sort_few_by_key;
@@ -84,7 +84,7 @@ impl<'a> Evidence<'a> {
         Slot::ALL.map(|slot| {
             let newest = self.newest[slot.index()]?;
             let answer = answers[slot.index()].take().and_then(Result::ok).flatten();
-            // If a slot has stopped answering, use the superblock that the survey read from it.
+            // If a slot has stopped answering, judge it only by the superblock that was read from it earlier.
             Some(answer.unwrap_or_else(|| by_superblock(newest)))
         })
     }
@@ -99,13 +99,15 @@ impl<'a> Evidence<'a> {
     }
 
     fn listed(&self, found: &ChosenHistory) -> Vec<Branch> {
-        // Superblocks list only the newest epochs, so two branches may seem to have none in common.
+        // Compare the branches' full epoch histories. Superblocks list only the newest epochs, so from those alone two
+        // branches may seem to share no epoch.
         let histories: Vec<(u64, EpochHistory)> = found.all.iter().map(|b| (b.number, self.full(b.number))).collect();
         let own_epochs = |number: u64| {
             let others = || histories.iter().filter(move |(other, _)| *other != number);
             let is_own = |epoch: &u64| !others().any(|(_, history)| history.contains_epoch(*epoch));
             let own = histories.iter().find(|(other, _)| *other == number);
-            // All epochs before a shared epoch are shared too, even if the other history has dropped them.
+            // Stop at the first epoch that another branch also has. The branches share all earlier epochs too, even if
+            // the other branch's history no longer lists them.
             let newest_first = own.into_iter().flat_map(|(_, own)| own.entries().iter().rev().map(|entry| entry.epoch));
             newest_first.take_while(is_own).collect()
         };

@@ -44,7 +44,7 @@ pub(crate) fn explain(e: OpenError, azs: &Azs, options: &Options) -> OpenError {
     }
 }
 
-/// When the last commit of a branch was made. Few slots may have it, so its log is read as in a rescue.
+/// The time of a branch's last commit. Only a few slots may hold the branch, so its log is read as in a rescue.
 fn last_commit(azs: &Azs, options: &Options, epoch: u64) -> Option<SystemTime> {
     let workers = start(azs, &options.clone().branch(epoch)).ok()?;
     let recovered = rescue(&*workers).ok()?;
@@ -91,7 +91,7 @@ pub(crate) fn set_other_branches_aside(
         let workers = start(&azs, &options.clone().branch(branch.epoch))?;
         let chosen = rescue(&*workers)?;
         if !fork_places::names(&azs)?.is_empty() {
-            // Without a key the manifest shows no pins.
+            // Checking the forks needs a key, because the manifest's list of pinned states is encrypted.
             chosen.survey.key_store.check_key()?;
             forks_kept::check(&azs, &chosen.newest().past(), options)?;
         }

@@ -15,7 +15,8 @@ use crate::engine::slot::{reserve, superblock_io};
 use crate::error::OpenError;
 use std::io;
 
-/// The epoch that an opener claims: above every claim and decision that the survey found.
+/// The epoch number that an opener claims. It is higher than every claim and decision that the opener found on the
+/// slots.
 pub fn next_epoch<F: Fleet>(fleet: &F, survey: &Survey) -> Result<u64, OpenError> {
     let choice = vote::choose_decision(&survey.votes());
     let choice = choice.map_err(|e| survey.quorum_error(format!("the volume cannot be opened: {e}")))?;
@@ -70,8 +71,8 @@ pub fn claim<F: Fleet>(fleet: &F, survey: &Survey, writable: SlotSet, number: u6
 pub fn withdraw_claims<F: Fleet>(fleet: &F, claimed: SlotSet, number: u64) {
     seeded_bug!(ClaimStays: return);
     fleet.each(claimed, move |_, dir| {
-        // Keep the claim if the slot has this epoch's tail file. Another opener may rely on the groups in that file, so
-        // the next opener must not reuse the number and overwrite it.
+        // Keep the claim if the slot has a tail file of this epoch. Another opener may rely on the groups in that file.
+        // Without the claim, the next opener could reuse the epoch number and overwrite the file.
         let has_tail = dir.list()?.contains(&FileName::Tail(number));
         seeded_bug!(TailUnclaimed: has_tail = false);
         if !has_tail {
@@ -84,21 +85,23 @@ pub fn withdraw_claims<F: Fleet>(fleet: &F, claimed: SlotSet, number: u64) {
 /// Formats a blank slot with the highest known claim and a copy of the newest superblock.
 fn format_slot(dir: &dyn SlotDir, slot: Slot, newest: &Superblock, highest_claim: u64) -> io::Result<()> {
     let superblock = Superblock { slot, join: Join::Unset, version: 0, incarnation: 1, clean: None, ..newest.clone() };
-    // Copy the highest claim to the slot only if it is above the superblock's epoch, which counts as claimed anyway.
+    // The slot needs a file for the highest claim only if that claim is above the superblock's epoch, because a
+    // superblock already counts as a claim of its own epoch.
     let has_claim = highest_claim > newest.number;
     seeded_bug!(FormatWithoutClaim: has_claim = false);
     seeded_bug!(SuperblockBeforeClaim: return superblock_before_claim(dir, &superblock, has_claim, highest_claim));
-    // The claim comes first: once the slot has a superblock, its answer counts in fence checks.
+    // Write the claim before the superblock, because fence checks count the slot's answer as soon as it has a
+    // superblock.
     if has_claim {
         copy_claim(dir, highest_claim)?;
     }
     superblock_io::write_super(dir, &superblock)
 }
 
-/// Creates the claim of another opener on a slot that is being formatted.
+/// Copies another opener's claim to a slot that is being formatted.
 fn copy_claim(dir: &dyn SlotDir, claim: u64) -> io::Result<()> {
     match dir.create_new(FileName::Claim(claim)) {
-        // An interrupted formatting has already created the claim.
+        // An earlier, interrupted attempt to format the slot has already created this claim file.
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         other => other,
     }

@@ -16,8 +16,8 @@ use crate::error::OpenError;
 use std::io;
 use std::sync::Arc;
 
-/// Writes the groups of the tail that a slot lacks to its tail file for epoch `number`, and flushes all files that hold
-/// groups of the tail.
+/// Completes the log's tail, the groups above the highest proven VDL, on the slots. Writes the groups that a slot lacks
+/// to its tail file for epoch `number`, and flushes all files that hold groups of the tail.
 pub fn complete_tail<F: Fleet>(
     fleet: &F,
     recovered: &Recovered,
@@ -57,7 +57,7 @@ pub fn complete_tail<F: Fleet>(
         seeded_bug!(OpenerCountsUnflushed: return Ok(()));
         flush_copies(dir, &segments)
     });
-    // Each slot that succeeded has all groups of the tail, in its segments or in its tail files.
+    // Each slot that succeeded now has all of the log's last groups, in its segments or in its tail files.
     if succeeded(&answers).len() < WRITE_QUORUM {
         let what = "the log's tail could not be completed on four slots";
         return Err(too_few(what, answers, Some(&recovered.survey)));
@@ -65,11 +65,11 @@ pub fn complete_tail<F: Fleet>(
     Ok(())
 }
 
-/// Writes a tail file. Its space is allocated first, and on a full disk the file is removed again. That is safe,
-/// because no opener can rely on a file without a header.
+/// Writes a tail file. Its space is allocated first, and if the disk is full, the file is removed again. Removing it is
+/// safe, because it has no header yet, so no opener can be relying on it.
 fn write_tail(dir: &dyn SlotDir, name: FileName, bytes: &[u8]) -> io::Result<()> {
     let len = bytes.len() as u64;
-    // Allocate in small steps, because a nearly full disk refuses large ones.
+    // Allocate the tail file's space a little at a time, because a nearly full disk refuses large allocations.
     let allocate = || {
         for at in (0..len).step_by(ALLOCATION_STEP_MIN as usize) {
             dir.allocate(name, at, ALLOCATION_STEP_MIN.min(len - at))?;
@@ -110,7 +110,8 @@ fn flush_copies(dir: &dyn SlotDir, files: &[FileName]) -> io::Result<()> {
         match dir.flush(name) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => {
                 seeded_bug!(OpenerTrustsCache: return Err(e));
-                // After a failed flush the page cache may hold data that never reached the disk.
+                // After a failed flush, the kernel's page cache may hold data that never reached the disk, so later
+                // reads must not trust it.
                 dir.read_anew();
                 return Err(e);
             }
@@ -120,7 +121,7 @@ fn flush_copies(dir: &dyn SlotDir, files: &[FileName]) -> io::Result<()> {
     Ok(())
 }
 
-/// For a bug that tests inject: overwrites the part of a group beyond the log's end with padding.
+/// Used only by a bug that tests inject on purpose: overwrites the part of a group beyond the log's end with padding.
 #[cfg(quorate_bugs)]
 fn fill_after_end(group: bytes::Bytes, at: crate::base::lsn::Lsn, recovered: &Recovered) -> bytes::Bytes {
     use crate::engine::format::record;

@@ -17,7 +17,7 @@ use crate::engine::slot::{reserve, superblock_io};
 use crate::error::OpenError;
 use crate::health::{Gap, Upstream};
 
-/// Writes the decision of epoch `number` to the slots that took part so far.
+/// Writes the decision of epoch `number` to the slots in `took_part`, on which the earlier steps of the open succeeded.
 pub fn write_decision<F: Fleet>(
     fleet: &F,
     recovered: Recovered,
@@ -44,7 +44,7 @@ pub fn write_decision<F: Fleet>(
     Ok(Opened { geometry, number, history, begin, took_part, superblocks, covering: SlotSet::NONE, recovered, sealer })
 }
 
-/// Builds the new superblock of each slot that took part. `missing` lists the log that each slot's files lack.
+/// Builds the new epoch's superblock for each slot in `took_part`. `missing` lists the log that each slot's files lack.
 fn superblocks(
     recovered: &Recovered,
     missing: &[Vec<Gap>; SLOTS],

@@ -1,4 +1,5 @@
-//! Keeps a volume from continuing with a history that lacks the pins of its named forks.
+//! Prevents a volume from continuing with a branch of its history that does not retain the states from which its named
+//! forks started.
 
 use crate::config::options::Options;
 use crate::config::placement::Placement;
@@ -10,11 +11,13 @@ use crate::engine::slot::workers::start;
 use crate::error::OpenError;
 use uuid::Uuid;
 
-/// Fails if a fork has a directory in these AZs, but no pin in `retention`, the history to continue with.
+/// Fails if these AZs contain a fork whose starting state is not pinned in `retention`. `retention` lists the past
+/// states of the branch with which the volume is to continue.
 pub(crate) fn check(azs: &Azs, retention: &Retention, options: &Options) -> Result<(), OpenError> {
     let is_held = |name: &String| {
         let pin = retention.forks().find(|(fork, _)| fork.name.as_ref() == Some(name));
-        // Compare identities, because each branch may have created a fork of this name.
+        // Compare the forks' ids and not only their names, because each branch may have created its own fork of this
+        // name.
         pin.is_some_and(|(fork, _)| identity(azs, name, options).is_none_or(|id| id == fork.id))
     };
     let lost: Vec<String> = fork_places::names(azs)?.into_iter().filter(|name| !is_held(name)).collect();

@@ -10,8 +10,8 @@ use crate::error::SlotFault;
 pub struct LostRecord {
     /// The address of the record; or of the group, if its records cannot be told apart.
     pub lsn: Lsn,
-    /// The page that the damaged copies name. None if nothing is left of the copies, if they disagree, or if the record
-    /// belongs to no page.
+    /// The page id that the lost record's damaged copies contain. None if nothing is left of the copies, if they
+    /// disagree, or if the record belongs to no page.
     pub page: Option<PageId>,
     pub faults: Vec<(Slot, SlotFault)>,
 }
@@ -23,7 +23,8 @@ pub fn find(copies: &[(Slot, &[u8])], at: Lsn, epoch: u64, seed: u32, block: u64
     let len = copies.iter().find_map(|(_, bytes)| header(bytes)).map(|h| h.len);
     let (lsn, page) = match len {
         Some(len) => lost_in_group(copies, at, epoch, seed, len),
-        // No slot has the group's header, so report the group's first record, if anything is left of it.
+        // No slot has the group's header. Report the group's first record as the lost one, if enough of it is left to
+        // identify its page.
         None => {
             let first = at + group::HEADER as u64;
             let page = match copies.iter().find_map(|(_, bytes)| valid_record(bytes, at, first, epoch, seed)) {
@@ -38,8 +39,8 @@ pub fn find(copies: &[(Slot, &[u8])], at: Lsn, epoch: u64, seed: u32, block: u64
     LostRecord { lsn, page, faults: copies.iter().filter_map(fault).collect() }
 }
 
-/// The first record that no slot has in a group of `len` bytes. If every record is on some slot, the first record that
-/// is not on all slots.
+/// Finds the first record of which no slot has a valid copy, in a group of `len` bytes. If each record is valid on some
+/// slot, returns the first record that is not valid on all slots.
 fn lost_in_group(copies: &[(Slot, &[u8])], at: Lsn, epoch: u64, seed: u32, len: u64) -> (Lsn, Option<PageId>) {
     let mut here = at + group::HEADER as u64;
     let mut not_on_all = None;

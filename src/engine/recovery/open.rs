@@ -36,11 +36,11 @@ pub struct Opened {
     pub history: EpochHistory,
     /// Where the new epoch begins.
     pub begin: Lsn,
-    /// The slots that have the decision. They start live, with their cursors at `begin`.
+    /// The slots to which the opener wrote its decision. They start as available, with their cursors at `begin`.
     pub took_part: SlotSet,
-    /// The superblock of each slot that took part. The writer writes new versions of them.
+    /// The superblock of each slot in `took_part`. The writer later writes new versions of these superblocks.
     pub superblocks: Vec<Option<Superblock>>,
-    /// The slots that this open formatted on a disk whose mount hides the slot's former directory.
+    /// The slots that this open formatted because another disk was mounted over their former directories.
     pub covering: SlotSet,
     pub recovered: Recovered,
     /// Encrypts the epoch's records. None for an unencrypted volume, or if it was opened without a key.
@@ -48,8 +48,8 @@ pub struct Opened {
 }
 
 impl Opened {
-    /// The epoch below which claims and superblocks are obsolete. The previous decision is kept, unless a superblock
-    /// has an older format.
+    /// The epoch below which claims and superblocks are obsolete. Those of the previous decision are normally kept, but
+    /// not if a superblock has an older format.
     pub fn obsolete_below(&self) -> u64 {
         let previous = self.recovered.choice.decision.number;
         if self.recovered.survey.has_older_format() { self.number } else { previous }
@@ -66,10 +66,11 @@ pub enum LockStep {
     Decide { previous: u64, is_complete: bool },
 }
 
-/// No epoch may begin at or above this address, which leaves addresses for the last epoch's checkpoints.
+/// No epoch is allowed to begin at or above this address. The addresses above it are left for the last epoch's
+/// checkpoints.
 const LAST_BEGIN: u64 = format::NUMBER_LIMIT - (1 << 40);
 
-/// The number of superblocks that a writer keeps on a slot: its own, and that of the previous decision.
+/// The number of superblocks that a writer keeps on a slot: that of its own epoch, and that of the previous decision.
 pub const EPOCHS_KEPT: usize = 2;
 
 /// Opens the volume for writing, after a clean close, after a kill, or by taking over from a living writer.
@@ -159,7 +160,8 @@ fn was_left_complete(recovered: &Recovered) -> bool {
 fn begin_epoch<F: Fleet>(fleet: &F, recovered: Recovered, claimed: SlotSet, number: u64) -> Result<Opened, OpenError> {
     let took_part: SlotSet = claimed.iter().filter(|s| recovered.survey.files(*s).is_some()).collect();
     seeded_bug!(DecisionBeforeTail: return decision_before_tail(fleet, recovered, took_part, number));
-    // Withdraw the claims only if the open fails before the decision. After that, another opener may build on it.
+    // Withdraw this opener's claims only if it fails before writing its decision. Once the decision is written, another
+    // opener may rely on it.
     if let Err(e) = prepare(fleet, &recovered, took_part, number) {
         withdraw_claims(fleet, claimed, number);
         return Err(e);
@@ -172,17 +174,18 @@ fn begin_epoch<F: Fleet>(fleet: &F, recovered: Recovered, claimed: SlotSet, numb
     Ok(opened)
 }
 
-/// Removes the claims and superblocks of obsolete epochs right away from slots where killed openers have left some. A
-/// writer would remove them only after replaying the log, so each process killed before that would use up more of a
-/// full disk's reserve.
+/// Removes the claims and superblocks of obsolete epochs from the slots on which killed openers have left extra ones.
+/// This happens during the open, because the writer would remove them only after replaying the log. On a full disk,
+/// each process killed before that point would use up more of the slot's reserve.
 fn remove_leftover_epochs<F: Fleet>(fleet: &F, opened: &Opened) {
     let has_many =
         |slot: &Slot| opened.recovered.survey.files(*slot).is_some_and(|f| f.superblocks.len() > EPOCHS_KEPT);
     let slots = opened.took_part.iter().filter(has_many).collect::<SlotSet>();
     let below = opened.obsolete_below();
     if slots != SlotSet::NONE {
-        // Call all slots, even those with nothing to remove: a failover candidate stops waiting for a hung slot only
-        // once four others have answered. If the removal fails, the writer tries again later.
+        // Call every slot, even those with nothing to remove, because a failover candidate stops waiting for a hung
+        // slot only once four others have answered the same call. If removing the obsolete files fails, the writer
+        // tries again later.
         fleet.each(opened.took_part, move |slot, dir| {
             if slots.contains(slot) { superblock_io::remove_old_epochs(dir, below) } else { Ok(()) }
         });
@@ -205,13 +208,13 @@ fn raise_format<F: Fleet>(fleet: &F, opened: Opened) -> Result<Opened, OpenError
     if took_part.len() < WRITE_QUORUM {
         return Err(too_few("four slots could not be upgraded to the current format", answers, Some(survey)));
     }
-    // Slots whose old-format superblocks could not be removed start as unavailable. Those superblocks are removed when
-    // the slots rejoin.
+    // A slot whose superblocks in an older format could not be removed starts as unavailable. Those superblocks are
+    // removed when the slot rejoins.
     Ok(Opened { took_part, ..opened })
 }
 
-/// Checks that no higher epoch is claimed and that the limits allow one more epoch. Then makes the log's tail durable
-/// on four slots.
+/// Checks that no higher epoch is claimed and that the limits allow one more epoch. Then makes the groups above the
+/// highest proven VDL durable on four slots.
 fn prepare<F: Fleet>(fleet: &F, recovered: &Recovered, took_part: SlotSet, number: u64) -> Result<(), OpenError> {
     if recovered.survey.claim() > number {
         return Err(OpenError::Outbid { epoch: recovered.survey.claim() });
@@ -220,7 +223,8 @@ fn prepare<F: Fleet>(fleet: &F, recovered: &Recovered, took_part: SlotSet, numbe
     complete_tail(fleet, recovered, took_part, number)
 }
 
-/// Refuses the open if there is no address or no entry left for another epoch.
+/// Refuses the open if another epoch cannot be added, because the log has run out of addresses or a manifest could not
+/// list one more epoch.
 fn check_limits(recovered: &Recovered) -> Result<(), OpenError> {
     let log_end = &recovered.log_end;
     if log_end.next_begin.0 >= LAST_BEGIN {

@@ -37,7 +37,8 @@ pub fn of_root(fork: &[PathBuf; 3], keys: Option<&Keys>) -> Result<Arc<KeyStore>
     Err(OpenError::Fork { path: fork[0].clone(), why: "it is not in its parent's directories".into() })
 }
 
-/// If these AZs belong to a fork, refuses keys that do not open its root. The fork itself may still accept such keys.
+/// If these AZs belong to a fork, fails unless the caller's user keys unlock the fork's root. This applies even if
+/// those keys would still unlock the fork itself.
 pub fn check_root(azs: &Azs, options: &Options) -> Result<(), OpenError> {
     if options.caretaker && options.keys.is_none() {
         return Ok(());
@@ -55,7 +56,7 @@ fn survey(at: &Placement, keys: Option<&Keys>) -> Result<(Survey, SlotDirs), Ope
     let workers =
         start(&azs, &Options { keys: keys.cloned(), caretaker: true, io_uring: false, ..Options::default() })?;
     let survey = match Survey::take(&*workers) {
-        // Accept a parent whose slots have diverged, so that a rescue can still read its fork.
+        // Read the keys even if the slots have diverged, so that a rescue can still read a fork of such a volume.
         Err(OpenError::Diverged(_)) => Survey::take_all(&*workers),
         taken => taken,
     };

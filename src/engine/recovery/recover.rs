@@ -25,7 +25,7 @@ use crate::error::{OpenError, ReadError, SlotFaults};
 pub struct Recovered {
     pub survey: Survey,
     pub choice: ChosenDecision,
-    /// All epochs. The last one is still open, as it was found.
+    /// The entire epoch history as recovery found it. The last epoch has no end yet.
     pub history: EpochHistory,
     /// The address of the manifest that superblocks name, and its redo point. Both are 0 before the first checkpoint.
     pub named: (Lsn, Lsn),
@@ -43,9 +43,9 @@ pub struct Recovered {
     /// The page changes from the redo point of the manifest that superblocks reference to the end of the log.
     pub changes: Vec<LoggedChange>,
     pub log_end: LogEnd,
-    /// The groups of the open epoch that were found, and the slots that have them.
+    /// The groups of the last writer's epoch that a scan found, and the slots that have them.
     pub seen: FoundGroups,
-    /// The bytes of the tail's groups. An opener copies them to slots that lack them.
+    /// The bytes of the groups above the highest proven VDL. An opener copies them to slots that lack them.
     pub groups: Groups,
     /// The volume was closed cleanly, so no log was scanned.
     pub clean: bool,
@@ -129,8 +129,8 @@ pub struct FollowedEpoch {
     pub read: Option<KnownLog>,
 }
 
-/// The changes between two group boundaries, which a follower has already read. The group at `to` begins an epoch or a
-/// checkpoint, or ends an acknowledged MTR.
+/// The page changes and manifests that a follower has already read between the group boundaries `from` and `to`. The
+/// group at `to` begins an epoch or a checkpoint, or ends an acknowledged MTR.
 pub struct KnownLog {
     pub from: Lsn,
     pub to: Lsn,
@@ -166,7 +166,8 @@ pub fn recover_any<F: VolumeAccess>(
             Err(error) => error,
             recovered => return recovered,
         };
-        // A running writer may have freed log that its newest manifest does not need, so retry with that manifest.
+        // A running writer may have written a newer manifest and freed log that this attempt needed. If there is a
+        // newer manifest, retry with it.
         match Survey::take(fleet) {
             Ok(newer) if newest_manifest(&newer) > before => survey = newer,
             _ => return Err(error),
@@ -303,7 +304,7 @@ pub(super) fn read_manifest(
     Ok(NamedManifest { manifest, lsn, end: lsn + record.len, history })
 }
 
-/// The log from the redo point to its end.
+/// The result of scanning the log from the redo point to the end of the log.
 pub(super) struct ScannedLog {
     pub changes: Vec<LoggedChange>,
     pub closed_vdl: Lsn,
@@ -333,8 +334,8 @@ fn closed_log<F: Fleet>(
 ) -> Result<ScannedLog, OpenError> {
     let log_end =
         LogEnd { vdl_floor: end, vcl: end, end, tail: Vec::new(), next_begin: end.ceil(survey.geometry.block()) };
-    // Look for a later epoch whose decision is lost. It would begin right after the LSN of the clean close, or at a
-    // higher address if its opener did not see the clean mark.
+    // Check that the log has no later epoch whose superblocks were lost. Such an epoch would begin right after the LSN
+    // of the clean close, or at a higher address if its opener did not see the clean mark.
     let begins = [log_end.next_begin, reach(end), reach(end) + format::EXTENT];
     Scanner::new(fleet, survey).check_no_successor(choice.decision.history.last().epoch, begins)?;
     Ok(ScannedLog {

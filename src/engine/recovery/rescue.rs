@@ -11,8 +11,8 @@ use crate::engine::recovery::survey::Survey;
 use crate::engine::slot::access::VolumeAccess;
 use crate::error::OpenError;
 
-/// Reads what the reachable slots hold. If `log_end.vdl_floor` lies above `log_end.end`, commits were acknowledged that
-/// no slot in reach has.
+/// Recovers what the reachable slots hold of the volume. If the result's `log_end.vdl_floor` lies above `log_end.end`,
+/// some acknowledged commits are on none of those slots.
 pub fn rescue<F: VolumeAccess>(fleet: &F) -> Result<Recovered, OpenError> {
     let survey = Survey::take(fleet)?;
     if survey.is_of_several_volumes() {
@@ -75,7 +75,7 @@ fn scan<F: Fleet>(fleet: &F, survey: &Survey, named: &NamedManifest, proven_by_s
     for entry in named.history.since(redo) {
         let mut found = FoundGroups::new();
         vcl = scanner.scan_run(redo.max(entry.begin), entry.epoch, &mut found, &mut changes);
-        // Ignore records beyond the end of an epoch, which the next opener discarded.
+        // Ignore records beyond the end of their epoch: the next opener discarded them.
         end = found.values().filter_map(|group| group.cpl).filter(|cpl| *cpl <= entry.end).max().unwrap_or(end);
         changes.retain(|c| c.lsn < entry.begin || c.end <= entry.end);
         seen.append(&mut found);

@@ -34,7 +34,7 @@ pub struct Scanner<'a, F> {
     source: LogSource,
     /// The last bytes that came from fragments, and their address.
     decoded: (Lsn, FrameBytes),
-    /// The slots that are not read, and why.
+    /// The slots that the scan of the log leaves out, each with its fault.
     absent: Vec<(Slot, SlotFault)>,
     frames: HashMap<Slot, CachedFrames>,
     /// The groups in each slot's tail files.
@@ -74,7 +74,7 @@ type CachedFrames = Vec<(Lsn, Result<FrameBytes, Arc<SlotFault>>)>;
 const FRAMES_CACHED: usize = 2;
 
 impl<'a, F: Fleet> Scanner<'a, F> {
-    /// A scanner over the slots that take part. Reads their tail files.
+    /// Creates a scanner of the log on the slots that belong to the volume, and reads their tail files.
     pub fn new(fleet: &'a F, survey: &Survey) -> Scanner<'a, F> {
         let geometry = survey.geometry;
         let slots = survey.ours();
@@ -126,8 +126,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         Ok((entry.begin < vdl && vdl <= entry.end).then_some(vdl))
     }
 
-    /// Scans the open epoch from `from` on, and decides where it ends. Returns which slots have which groups, the
-    /// decision, and the bytes of the tail's groups.
+    /// Scans the last writer's epoch from `from` on, and decides where it ends. Returns which slots have which groups,
+    /// the end of the log, and the bytes of the groups above the highest proven VDL.
     pub fn scan_open_epoch(
         &mut self,
         history: &EpochHistory,
@@ -138,8 +138,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         let open = history.last();
         let mut seen = FoundGroups::new();
         let end = self.scan_run(from.max(open.begin), open.epoch, &mut seen, changes);
-        // The writer had nothing in flight more than a LAL beyond `end`. Scan that far, because records there may prove
-        // that an earlier record was durable.
+        // The last writer had no write in flight more than the LAL beyond `end`. Scan that far, because a record there
+        // may carry a VDL which proves that an earlier record was durable.
         self.scan_beyond(history, end, &mut seen)?;
         let mut first = log_end::decide_log_end(open, from, &seen, vdl_floor);
         if let Err(lost) = first {
@@ -246,8 +246,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         }
     }
 
-    /// Reads the tail's groups, and notes in `seen` which slots have complete copies. The bytes are kept, because an
-    /// opener copies them to slots that lack them.
+    /// Reads the groups of the log's tail (above the highest proven VDL), and notes in `seen` which slots have complete
+    /// copies. The bytes are kept, because an opener copies them to slots that lack them.
     fn read_tail(&mut self, log_end: &LogEnd, epoch: u64, seen: &mut FoundGroups) -> Groups {
         let mut groups = Groups::new();
         for &(begin, _) in &log_end.tail {
@@ -285,8 +285,9 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         Some((slot, found.sum))
     }
 
-    /// Decodes the group of `epoch` at `at` from fragments, so that a coded stripe is not mistaken for the end of the
-    /// log. A scan can meet one if a rescue starts at an older checkpoint, or if a running writer overtakes a reader.
+    /// Decodes the group of `epoch` at `at` from fragments, so that an erasure-coded stripe is not mistaken for the end
+    /// of the log. A scan can reach such a stripe if a rescue starts at an older checkpoint, or if a running writer has
+    /// coded log that a reader has yet to scan.
     fn in_fragments(&mut self, at: Lsn, epoch: u64) -> Option<ScannedGroup> {
         let verify = |bytes: &[u8]| check(&self.key_store, bytes, at, self.seed, epoch).ok();
         let cached = at.0.checked_sub(self.decoded.0.0).and_then(|from| self.decoded.1.get(from as usize..));

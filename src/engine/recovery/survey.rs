@@ -24,7 +24,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// The result of surveying all six slots.
+/// The result of reading the superblocks and claims of all six slots.
 #[derive(Debug)]
 pub struct Survey {
     pub geometry: Geometry,
@@ -33,7 +33,7 @@ pub struct Survey {
     claims: [u64; SLOTS],
     /// The mount of each slot. For a missing slot, it is the mount that the superblocks record.
     pub mounts: SlotMounts,
-    /// Blank slots on disks that were mounted over the slots' former directories.
+    /// The slots that are blank because another disk was mounted over their former directories.
     pub covering: SlotSet,
     /// The AZs, if the volume is a named fork.
     pub fork_azs: Option<[PathBuf; 3]>,
@@ -47,7 +47,7 @@ pub enum SlotStatus {
     Ours(SlotFiles),
     /// The slot can be formatted: its directory is empty, or holds only the files of an interrupted formatting.
     Blank,
-    /// The slot cannot take part in the open.
+    /// The slot has a fault that keeps the open from using it.
     Fault(SlotFault),
 }
 
@@ -325,7 +325,7 @@ impl Survey {
         named
     }
 
-    /// Why a slot does not take part, in words.
+    /// A message that says why the open cannot use a slot. None if it can.
     pub fn fault_text(&self, slot: Slot) -> Option<String> {
         match &self.statuses[slot.index()] {
             SlotStatus::Ours(_) => None,
@@ -334,12 +334,12 @@ impl Survey {
         }
     }
 
-    /// The faults of the slots that do not take part.
+    /// The faults of the slots that the open cannot use.
     pub fn faults(&self) -> SlotFaults {
         faults(&self.statuses)
     }
 
-    /// The error of an open that is refused because of `what`. It names the faults that the survey found.
+    /// The error of an open that is refused because of `what`. It names the faults that were found on the slots.
     pub fn quorum_error(&self, what: impl Into<String>) -> OpenError {
         OpenError::Quorum { what: what.into(), slots: self.faults() }
     }

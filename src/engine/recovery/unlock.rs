@@ -41,7 +41,8 @@ pub fn by_manifest(survey: &Survey, dirs: &SlotDirs, history: &EpochHistory, lsn
     result
 }
 
-/// A fork is unlocked by a key that it lists, or else by a key of its root.
+/// Unlocks the volume with `keyring`. A fork accepts a user key that its own keyring lists, or else a user key of its
+/// root.
 fn by_keyring(survey: &Survey, keyring: &[u8]) -> Result<(), KeyError> {
     match survey.key_store.unlock(survey.geometry.log, keyring) {
         Err(wrong @ KeyError::Wrong { .. }) => {
@@ -66,7 +67,8 @@ fn root_keyring(survey: &Survey) -> Result<Option<Arc<Keyring>>, KeyError> {
     }
 }
 
-/// Tries the keys before anything is claimed. Other faults are left to the later steps of the open.
+/// Checks that the caller's user keys unlock the volume, before the opener claims an epoch. Other faults are left for
+/// the later steps of the open to report.
 pub fn before_claim<F: Fleet>(fleet: &F, survey: &Survey) -> Result<(), OpenError> {
     let Ok(choice) = vote::choose_decision(&survey.votes()) else { return Ok(()) };
     let history = &choice.decision.history;
@@ -81,7 +83,8 @@ pub fn before_claim<F: Fleet>(fleet: &F, survey: &Survey) -> Result<(), OpenErro
     if is_known { Ok(check_sealed(survey)?) } else { Ok(()) }
 }
 
-/// Fails if keys were given for an unencrypted volume. A fork may be unencrypted if its root once was.
+/// Fails if the caller gave user keys but the volume is not encrypted. An unencrypted fork is accepted if its root was
+/// once unencrypted too.
 pub fn check_sealed(survey: &Survey) -> Result<(), KeyError> {
     let key_store = &survey.key_store;
     if !key_store.requires_encryption || key_store.ring().is_some() {

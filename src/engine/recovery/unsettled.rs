@@ -1,5 +1,5 @@
-//! Finds the commits at the end of the log that a reader cannot prove settled, but that may have been acknowledged
-//! (I81: see the protocol page).
+//! Finds the unsettled commits at the end of the log: those that may have been acknowledged, although a reader cannot
+//! prove that the next writer will keep them (I81: see the protocol page).
 
 use crate::base::lsn::{Lsn, SLOTS, SlotSet};
 use crate::base::states::Unsettled;
@@ -41,8 +41,8 @@ impl LastChangeLsns {
         }
     }
 
-    /// The unsettled changes above `shown`, if any. A damaged copy looks like one that was never written, so any of
-    /// these changes may have been acknowledged.
+    /// The unsettled changes above `shown`, the LSN that the reader shows, if there are any. Any of them may have been
+    /// acknowledged, because a copy that was damaged later looks like one that was never written.
     pub fn above(&self, shown: Lsn) -> Option<Unsettled> {
         (shown < self.any).then_some(Unsettled {
             settled: shown,
@@ -52,14 +52,16 @@ impl LastChangeLsns {
         })
     }
 
-    /// The unsettled changes above `shown`, but `None` if none of them can have reached four slots, or if the volume
-    /// uses synchronous commit. In both cases it is normal that a running writer's newest commits are unsettled.
+    /// The unsettled changes above `shown`, the LSN that the reader shows. Returns `None` if none of them can have
+    /// reached four slots, or if the volume uses synchronous commit. In both cases it is normal that a running writer's
+    /// newest commits are unsettled.
     pub fn with_quorum_above(&self, shown: Lsn) -> Option<Unsettled> {
         if shown < self.with_quorum && !self.is_synchronous { self.above(shown) } else { None }
     }
 }
 
-/// The highest VDL that the epoch from `begin` on can have reached, if each slot without a vote has all of the log.
+/// The highest VDL that the epoch starting at `begin` can have reached. It assumes that each slot without a vote has
+/// all of the log.
 fn highest_vdl(begin: Lsn, log_end: &LogEnd, found: &FoundGroups, voters: SlotSet) -> Lsn {
     let may_have_quorum = |at: &Lsn| {
         found.get(at).filter(|group| group.complete.and(voters).len() + SLOTS - voters.len() >= WRITE_QUORUM)

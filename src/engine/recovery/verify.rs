@@ -40,8 +40,8 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
         }
     }
     let slots = recovered.survey.ours();
-    // Bad copies may count as unfinished writes, and not as damage, only if a writer has not closed the volume. That
-    // does not apply to a standby or a restore, which write their slots differently.
+    // A bad copy can count as an unfinished write, rather than as damage, only if the last writer has not closed the
+    // volume. On a standby or a restored volume it never does, because their slots are written differently.
     let is_unclosed = !recovered.clean && recovered.survey.upstream().is_none();
     verify_superblocks(fleet, slots, recovered.choice.decision.number, is_unclosed, &mut found);
     let mut walk = Walk::new(fleet, recovered);
@@ -118,7 +118,8 @@ fn superblock_faults(slot: Slot, dir: &dyn SlotDir, number: u64, is_unclosed: bo
     let names = dir.list()?;
     let epoch = FileName::Epoch(number);
     let claim = FileName::Claim(number);
-    // Report nothing if a newer epoch has begun meanwhile, because its writer removes the files of this epoch.
+    // If a newer epoch has begun meanwhile, missing files of epoch `number` are not a fault: the newer writer removes
+    // them.
     if names.iter().any(|n| matches!(n, FileName::Claim(n) | FileName::Epoch(n) if *n > number)) {
         return Ok(wrong);
     }
@@ -162,15 +163,18 @@ struct GroupComparison<'w, 'a, F> {
     seed: u32,
     block: u64,
     pg_size: u64,
-    /// True until the verification has waited once for a running writer to finish writing the last groups.
+    /// True until the verification has paused for a running writer to finish writing the last groups. It pauses only
+    /// once.
     may_wait: bool,
-    /// No slot had the previous group, even on a second read.
+    /// True if no slot had the group before the one being compared, even on a second read.
     is_in_hole: bool,
-    /// The last frame of a coded stripe that was read a second time, and the slots whose bad copies caused that.
+    /// The address of the last frame that verification read a second time within an erasure-coded stripe, and the slots
+    /// whose bad copies caused the second read.
     reread: Option<(Lsn, SlotSet)>,
     /// The range of log in which the last writer's writes may be unfinished.
     last_writes: Gap,
-    /// The slots whose latest bad groups in this epoch were classified as unfinished writes, and not as damage.
+    /// The slots whose most recent bad groups in this epoch are so far assumed to be unfinished writes rather than
+    /// damage.
     lagging: SlotSet,
     /// The unfinished writes of which only a part reached the slot.
     torn: Vec<(Slot, Lsn)>,
@@ -189,10 +193,10 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
         // copy writes the entire copy first.
         let is_known = self.walk.fragments(at).is_some()
             && self.reread.replace((at.floor(format::FRAME), bad)) == Some((at.floor(format::FRAME), bad));
-        // Do not reread within a range that no slot has. Such a range is searched block by block, and each reread would
-        // fetch a frame from every slot.
+        // Do not read the frame a second time within a range of log that no slot has. Verification searches such a
+        // range block by block, and would fetch a frame from every slot for each block.
         if bad.len() > 0 && !is_known && !(self.is_in_hole && bad == self.slots) {
-            // A running writer may just be writing the last groups, so the slot is read again.
+            // A running writer may still be writing the log's last groups, so read the slots with bad copies again.
             if self.may_wait && entry.end == Lsn::MAX {
                 self.may_wait = false;
                 clock::sleep(RECHECK_DELAY);
@@ -205,7 +209,7 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
         let fragments = self.walk.fragments(at);
         let copies: Vec<_> = slots.iter().map(|s| (s, self.walk.copy(s, at, entry.epoch))).collect();
         let valid: Vec<&[u8]> = copies.iter().filter_map(|(_, c)| c.as_ref().ok()).map(|w| &*w.bytes).collect();
-        // The bytes that most of the valid copies have.
+        // The version of the group's bytes that most of the valid copies agree on.
         let best = valid.iter().max_by_key(|a| valid.iter().filter(|b| *b == *a).count()).copied();
         let best = fragments.and_then(|fragments| fragments.group(at, entry.epoch)).or(best);
         let len = match best {
@@ -233,8 +237,8 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
                 found.add(fragments.difference(*slot, at, end));
                 continue;
             }
-            // A slot is written in order, so a valid group shows that earlier writes were finished. A group in a tail
-            // file does not, because an opener wrote it.
+            // A writer writes each slot's segments in order, so a valid group there proves that the slot's earlier
+            // writes had finished. A group in a tail file proves nothing of the kind, because an opener wrote it.
             if self.lagging.contains(*slot) && matches!(copy, Ok(ValidCopy { name: FileName::Segment(_), .. })) {
                 self.lagging = self.lagging.without(*slot);
                 let earlier = found.differences.iter_mut().filter(|d| d.slot == *slot && d.lsn >= entry.begin);
@@ -264,7 +268,8 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
                     (kind, FileName::segment_of(at, self.pg_size).0, (*from).min(end), what.clone())
                 }
             };
-            // Unless the copy is missing, report the difference from the record that holds the first wrong byte.
+            // If the copy is present but wrong, the reported range begins at the record that holds the first wrong
+            // byte.
             let mut lsn = from;
             let mut page = None;
             if kind != DifferenceKind::Missing
@@ -278,8 +283,8 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
     }
 }
 
-/// Marks a bad copy as not being an unfinished write, because valid log follows it on its slot. If it looked like a
-/// torn write, it is now reported as damaged.
+/// Reclassifies a bad copy that was taken for an unfinished write, because valid log follows it on its slot. If it
+/// looked like a torn write, it is now reported as damaged.
 fn mark_finished(difference: &mut Difference, looked_torn: bool) {
     difference.unfinished = false;
     if looked_torn {
@@ -363,7 +368,7 @@ fn any_copy<F: Fleet>(walk: &mut Walk<'_, F>, slots: SlotSet, at: Lsn, epoch: u6
     decoded(walk).ok_or(faults)
 }
 
-/// Removes the findings of a verification, or the parts of them, that lie in ranges which a writer has freed meanwhile.
+/// Removes from a verification's findings any ranges of log that a running writer has freed during the verification.
 pub(crate) fn drop_freed(found: &mut Verification, freed: &FreedRanges) {
     found.differences.retain_mut(|d| {
         let left = freed.trimmed(d.lsn, d.end);

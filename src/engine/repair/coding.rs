@@ -19,8 +19,8 @@ const SURVEY_MAX: u64 = 1024;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));
 /// Log is erasure coded once it has been cold for one to two times this duration. Much of it is obsolete by then.
 const CODING_AGE: Duration = Duration::from_secs(60);
-/// At most this many bytes of cold log, or a sixteenth of the entire log if that is more, wait for `CODING_AGE`. The
-/// excess is erasure coded at once.
+/// Cold log normally ages for `CODING_AGE` before it is erasure coded. At most this many bytes wait like that, or a
+/// sixteenth of the entire log if that is more. The excess is erasure coded at once.
 const YOUNG_MAX: u64 = 256 << 20;
 
 /// What a slot has of a stripe, in its segment and in its fragment file. The data may be damaged or incomplete.
@@ -69,9 +69,9 @@ pub struct CodingFacts<'a> {
     pub usable: SlotSet,
     /// Whether a slot may lack any log in a range.
     pub lacks: &'a dyn Fn(Slot, Gap) -> bool,
-    /// Repair is filling gaps, so erasure coding waits for a stripe with a gap instead of skipping it.
+    /// True while repair is filling gaps. Erasure coding then waits at a stripe that has a gap, instead of skipping it.
     pub is_repair_running: bool,
-    /// No earlier writer is alive, and none of their writes can land (K6).
+    /// True if no earlier writer is alive, and no write of an earlier writer can still reach a disk (K6).
     pub is_quiet: bool,
     /// Erasure coding should yield to running commits, because it is not urgent.
     pub yields_to_commits: bool,
@@ -101,7 +101,8 @@ pub enum PassStep {
         stripes: usize,
     },
     Swap(Lsn),
-    /// All six slots hold only copies, so the erasure code may change (K13).
+    /// All six slots hold only full copies and no fragments, so the volume can now switch to another erasure code
+    /// (K13).
     Reverted,
     /// Converting stripes must wait for repair to fill a gap, or for earlier writers to end.
     Wait,
@@ -112,9 +113,11 @@ pub enum PassStep {
 
 #[derive(Debug)]
 pub struct CodingPass {
-    /// The available slots and the cold log setting at the start of this pass over the log.
+    /// The slots that were available, and the cold log setting that applied, when the current pass of erasure coding
+    /// over the log began.
     begun_with: (SlotSet, ColdSetting),
-    /// The address up to which this pass has checked whether stripes are stored as full copies or as fragments.
+    /// The address up to which the current pass of erasure coding has checked whether stripes are stored as full copies
+    /// or as fragments.
     at: Lsn,
     queue: VecDeque<Lsn>,
     skipped: Option<SkippedStripes>,
@@ -156,8 +159,8 @@ impl CodingPass {
         *self = CodingPass { coded_below: self.coded_below, ..CodingPass::default() };
     }
 
-    /// The next step of this pass over the cold log. The same step is returned until its end is reported, or `facts`
-    /// changes.
+    /// What erasure coding should do next in its pass over the cold log. The answer stays the same until the caller
+    /// reports that work as finished, or `facts` changes.
     pub fn next(&mut self, facts: &CodingFacts<'_>) -> PassStep {
         if self.begun_with != (facts.usable, facts.setting) {
             self.begin_again();
@@ -204,8 +207,8 @@ impl CodingPass {
         }
     }
 
-    /// Takes what each slot stores of the stripes from `from` on, and queues those that must be converted between full
-    /// copies and fragments. Returns newly found gaps (K9).
+    /// Queues the stripes from `from` on that must be converted between full copies and fragments. `places` says what
+    /// each slot stores of those stripes. Returns the gaps that this reveals (K9).
     pub fn surveyed(
         &mut self,
         from: Lsn,
@@ -249,7 +252,8 @@ impl CodingPass {
         }
     }
 
-    /// Postpones the conversion of the stripe at `at`, or the check of the stripes that begins there.
+    /// Postpones the erasure coding work at `at`: either converting that stripe between full copies and fragments, or
+    /// checking how the stripes from there on are stored.
     pub fn skip(&mut self, at: Lsn, why: CodingError, now: Duration) {
         self.queue.pop_front_if(|first| *first == at);
         // After a slot's failure, no stripe is converted for a while, because the next one would fail as well.
@@ -266,7 +270,8 @@ impl CodingPass {
         skipped.count += 1;
     }
 
-    /// Makes this pass over the cold log check again how a stripe is stored, because repair has changed it.
+    /// Makes the current pass of erasure coding check again how a stripe is stored, because repair has changed that
+    /// stripe.
     pub fn resurvey(&mut self, at: Lsn) {
         if at < self.at && !self.queue.contains(&at) {
             self.at = at;
@@ -335,7 +340,8 @@ pub struct LogAge {
 }
 
 impl LogAge {
-    /// Treats the cold log of earlier processes, which ends at `settled`, as old enough to be coded.
+    /// Starts tracking the age of the cold log. The log below `settled`, which earlier processes wrote, counts as old
+    /// enough to be erasure coded.
     pub fn new(settled: Lsn) -> LogAge {
         LogAge { old_below: settled, aging: None, settled }
     }

@@ -26,14 +26,16 @@ pub struct GroupCopy {
     pub len: u64,
     /// A hash of the group's bytes, which shows whether two valid copies are equal.
     pub hash: u64,
-    /// The buffer that holds the group at `range`; none if the slot was only asked which groups it has.
+    /// The buffer that holds the group's bytes, at the offsets in `range`. None if the slot was only asked which groups
+    /// it has.
     pub bytes: Option<Bytes>,
     pub range: Range<usize>,
     /// True if the group is in a tail file or a bucket, and not in its segment.
     pub in_tail: bool,
 }
 
-/// Adds the groups from a bucket that no slot has to the first slot's copy, so that `judge` uses them as a source.
+/// Adds the groups that were fetched from a bucket, and that no slot has, to the first slot's list of groups. `judge`
+/// can then repair the slots from them.
 pub fn add_fetched(copies: &mut [Option<SlotCopy>], mut fetched: SlotCopy) {
     let has = |copy: &SlotCopy, at| copy.binary_search_by_key(&at, |group| group.at).is_ok();
     fetched.retain(|group| !copies.iter().flatten().any(|copy| has(copy, group.at)));

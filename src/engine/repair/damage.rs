@@ -9,7 +9,8 @@ use crate::health::Gap;
 /// The maximum number of ranges that are listed for each kind of damage. The last range grows to cover any further
 /// damage.
 const RANGES_MAX: usize = 256;
-/// The number of slots that must answer to prove a loss, because an acknowledged record is on four.
+/// At least this many slots must answer before a record counts as lost. An acknowledged record is on four of the six
+/// slots, so any three include one of those.
 const ANSWERS_NEEDED: usize = 3;
 
 #[derive(Clone, Debug, Default)]
@@ -18,10 +19,11 @@ pub struct KnownDamage {
     pub no_copy: Vec<Gap>,
     /// The first byte of each group that has copies which verify but differ from each other.
     pub differing: Vec<Gap>,
-    /// This process has scrubbed the entire log, so its findings replace those of earlier processes.
+    /// True once this process has scrubbed the entire log. The damage that it found then replaces the damage that
+    /// earlier processes recorded.
     pub is_complete: bool,
-    /// This process has not checked all log that the current scrub has passed: it skipped a part, or an earlier process
-    /// began the scrub.
+    /// True if this process has not checked all the log below the current scrub's position, because it skipped some, or
+    /// because an earlier process began the scrub.
     scrub_has_holes: bool,
 }
 
@@ -31,7 +33,8 @@ impl KnownDamage {
         KnownDamage { scrub_has_holes: is_mid_scrub, ..KnownDamage::default() }
     }
 
-    /// Records the result of comparing a range of log on `answers` slots.
+    /// Records the result of comparing the copies of a range of log. `answers` is the number of slots that could be
+    /// read.
     pub fn compared(&mut self, range: Gap, verdict: &Verdict, answers: usize, is_scrub: bool) {
         if answers >= ANSWERS_NEEDED || verdict.nowhere.is_empty() {
             forget(&mut self.no_copy, range);
@@ -41,8 +44,8 @@ impl KnownDamage {
         } else {
             self.scrub_has_holes |= is_scrub;
         }
-        // A scrub's result counts even if it did not reach all slots: a slot that it misses gets a gap, and is compared
-        // when it returns.
+        // A scrub can clear the listed differences even if some slots did not answer. Each such slot is given a gap, so
+        // repair compares it when it returns.
         if answers == SLOTS || is_scrub && answers >= ANSWERS_NEEDED {
             forget(&mut self.differing, range);
         }

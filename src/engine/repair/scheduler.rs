@@ -23,13 +23,14 @@ use std::time::Duration;
 const BAD_COPIES_MAX: usize = 1024;
 /// The maximum number of frames that are remembered as unrepairable.
 const UNREPAIRABLE_MAX: usize = 4096;
-/// For this long after a commit, repair limits itself to its share of the time.
+/// For this long after a commit, repair pauses between its jobs, so that it takes only its allowed percentage of the
+/// time.
 const ACTIVE_AFTER_COMMIT: Duration = Duration::from_millis(100);
 /// The longest pause between two repair jobs.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The number of frames that one repair job compares while no commits are running.
 pub const IDLE_FRAMES: u64 = 8;
-/// The bytes that a scrub reads in one burst, between the pauses that pace it.
+/// The number of bytes that a scrub reads at a time before it pauses.
 const BURST: u64 = format::EXTENT;
 
 #[derive(Debug)]
@@ -38,13 +39,13 @@ pub struct RepairScheduler {
     bad_copies: VecDeque<Lsn>,
     /// Frames that could not be repaired, with the slots that were read for them.
     unrepairable: BTreeMap<Lsn, SlotSet>,
-    /// The range of log that could not be repaired by comparing only hashes. Its frames are reread one by one, and all
-    /// slots return their bytes.
+    /// The range of log that repair could not fix by comparing only the hashes of its groups. Repair rereads it frame
+    /// by frame, and fetches the full bytes from every slot.
     in_full: Gap,
     scrub: Option<ScrubRound>,
     /// How far the scrub has come, as superblocks store it.
     pub mark: ScrubMark,
-    /// While repair is paused, only bad copies that reads report are repaired.
+    /// True if repair is paused. It then fixes only the bad copies that reads report.
     pub paused: bool,
     /// The percentage of the time that repair may take while commits are running.
     share: u32,
@@ -63,7 +64,7 @@ pub struct RepairScheduler {
 #[derive(Clone, Copy, Debug)]
 struct ScrubRound {
     to: Lsn,
-    /// A requested scrub is urgent, and is not paced.
+    /// True if a caller requested this scrub. It then runs without pauses between its bursts of reading.
     urgent: bool,
     /// The address at which the scrub pauses until its next burst of reading is due.
     burst: Lsn,
@@ -74,7 +75,7 @@ struct ScrubRound {
 pub enum RepairReason {
     /// A read met a bad copy in this part of the log.
     BadCopy,
-    /// A writer died, and its last writes may have reached some slots only.
+    /// A writer died, and its last writes to this part of the log may have reached only some slots.
     Check,
     /// A slot has a gap in this part of the log.
     Gap,
@@ -110,7 +111,8 @@ impl RepairJob {
         self.keep != SlotSet::ALL
     }
 
-    /// Whether this repair job may close a gap of the slot. The log that it finds on the slot must then be flushed.
+    /// Whether this repair job can remove a range from the slot's gaps. If so, the job must also flush the log that it
+    /// finds already on the slot.
     pub fn counts(&self, slot: Slot) -> bool {
         matches!(self.why, RepairReason::Check | RepairReason::Gap) && self.targets.contains(slot)
     }
@@ -125,7 +127,7 @@ pub struct RepairInputs<'a> {
     pub unchecked: Gap,
     /// The live slots that are not busy with a read for repair.
     pub able: SlotSet,
-    /// The slots in `able` that have disk space for what they lack.
+    /// The slots in `able` whose disks have space for the log that they are missing.
     pub with_space: SlotSet,
     /// The volume has a bucket, which may have groups that no slot has.
     pub has_bucket: bool,
@@ -135,8 +137,9 @@ pub struct RepairInputs<'a> {
 }
 
 impl RepairInputs<'_> {
-    /// Where repair continues in a range that begins at `from`. If the job whose repairs are still being written has
-    /// the same reason and covers `from`, it continues after that job.
+    /// The address at which the next repair job starts, in a range that begins at `from`. That is `from` itself, unless
+    /// an earlier job with the same reason covers `from` and is still writing its repairs. Then it is the end of that
+    /// job's range.
     fn resume_at(&self, why: RepairReason, from: Lsn) -> Lsn {
         match self.being_written {
             Some(job) if job.why == why && job.stretch.from <= from && from < job.stretch.to => job.stretch.to,
@@ -231,8 +234,8 @@ impl RepairScheduler {
                 let mut from = inputs.resume_at(why, gap.from);
                 let (part, survey) = loop {
                     let (wide, survey) = self.width(from, inputs.now);
-                    // If no other slot or bucket is known to have this log, the bytes of all slots are held in memory,
-                    // so read only one frame.
+                    // If no other slot and no bucket is known to have this log, the job must hold the bytes from all
+                    // slots in memory. Limit such a job to one frame.
                     let frames = if sources.is_empty() && !inputs.has_bucket { 1 } else { wide };
                     let Some(part) = part_at(inputs.history, from, gap.to.min(to), frames) else {
                         if from == gap.from && gap.to <= to {
@@ -269,8 +272,8 @@ impl RepairScheduler {
     /// Chooses the next range of log for the scrub to compare. Ends the scrub if it has read everything.
     fn next_scrub(&mut self, inputs: &RepairInputs<'_>, to: Lsn) -> Option<JobChoice> {
         let why = RepairReason::Scrub;
-        // If a new scrub was requested, wait until the previous scrub's last job has been written, because the new
-        // scrub reads that part of the log again.
+        // If a new scrub was requested, wait until the previous scrub's last job has written its repairs, because the
+        // new scrub reads that part of the log again.
         let of_earlier = |job: &RepairJob| job.why == why && job.scrubs_requested != self.scrubs_requested;
         let round = self.scrub?;
         if inputs.being_written.is_some_and(of_earlier) {
@@ -285,7 +288,7 @@ impl RepairScheduler {
             let keep = kept_of_all(survey);
             return Some(JobChoice { why, stretch: Gap { from, to: part.to }, part, targets, read, keep });
         }
-        // Advance the scrub's position to `end` only once the repairs that it found earlier have been written.
+        // Advance the scrub's position to `end` only if no earlier job of the scrub is still writing its repairs.
         if from <= self.mark.at {
             self.mark.at = self.mark.at.max(end);
             if end >= round.to {
@@ -318,8 +321,8 @@ impl RepairScheduler {
         }
     }
 
-    /// The pause after repair work that took `took`. It limits repair to its share of the time while commits are
-    /// running.
+    /// The pause after repair work that lasted `took`. While commits are running, the pause limits repair to its
+    /// allowed percentage of the time.
     pub fn pause_after(&self, took: Duration, now: Duration) -> Duration {
         if self.yields_to_commits(now) {
             (took * (100 - self.share) / self.share).min(PAUSE_MAX)
@@ -361,8 +364,8 @@ impl RepairScheduler {
         !self.bad_copies.is_empty()
     }
 
-    /// Schedules the frames of a job that compared only hashes to be reread one by one, with all slots returning their
-    /// bytes.
+    /// Schedules a second read of the frames for which a repair job compared only hashes. They are read one by one,
+    /// with the full bytes from every slot.
     pub fn reread_in_full(&mut self, job: &RepairJob) {
         self.in_full = Gap { from: job.stretch.from.min(job.part.from), to: job.part.to };
     }
@@ -403,8 +406,8 @@ impl RepairScheduler {
         self.scrub.map(|r| Gap { from: self.mark.at, to: r.to })
     }
 
-    /// Begins the scrub's next burst if it is due: the log up to `to` is read once in each `period`. Returns the time
-    /// until this should be called again.
+    /// Starts the scrub's next burst of reading if one is due. The bursts are timed so that the log up to `to` is read
+    /// once in each `period`. Returns the time until this should be called again.
     pub fn pace(&mut self, history: &[EpochEntry], to: Lsn, wall_us: u64, period: Duration) -> Duration {
         if self.scrub.is_some_and(|r| r.urgent || self.mark.at < r.burst) {
             return PAUSE_MAX;
@@ -416,7 +419,7 @@ impl RepairScheduler {
         }
         let passed = Duration::from_micros(wall_us.saturating_sub(self.mark.begun_us));
         let done = bytes_in(history, Lsn::NONE, self.mark.at.min(to));
-        // The time by which the scrub should have read its next burst of log.
+        // Compute when the next portion of log is due, so that the scrub is spread evenly over its period.
         let next = (done + BURST).min(total.max(1));
         let due = period.mul_f64(next as f64 / total.max(1) as f64);
         if passed < due {
@@ -428,7 +431,7 @@ impl RepairScheduler {
     }
 }
 
-/// The slots that return their bytes in a repair job that reads all slots: none if `survey` says that hashes are
+/// The slots from which a repair job that reads all slots fetches the full bytes: none if `survey` says that hashes are
 /// enough, and otherwise all.
 fn kept_of_all(survey: bool) -> SlotSet {
     if survey { SlotSet::NONE } else { SlotSet::ALL }
@@ -442,7 +445,8 @@ pub fn part_at(entries: &[EpochEntry], from: Lsn, to: Lsn, frames: u64) -> Optio
     if from.max(entry.begin) >= to {
         return None;
     }
-    // The part must start where a group starts, so go back to the start of the frame or of the epoch.
+    // The range to compare must start where a group starts, so move its start back to that of the frame or of the
+    // epoch.
     let from = from.floor(format::FRAME).max(entry.begin);
     let to = to.min(from.floor(format::FRAME) + frames * format::FRAME);
     let within = entries[first..].iter().take_while(|e| e.begin < to).filter(|e| from < e.end);
@@ -462,7 +466,7 @@ fn address_of(entries: &[EpochEntry], bytes: u64) -> Lsn {
     Lsn(format::NUMBER_LIMIT)
 }
 
-/// For a bug that tests inject: extends each epoch entry up to the start of the next one.
+/// Used only by a bug that tests inject on purpose: extends each epoch up to the start of the next one.
 #[cfg(quorate_bugs)]
 fn without_ends(entries: &[EpochEntry]) -> Vec<EpochEntry> {
     let mut entries = entries.to_vec();
