@@ -216,7 +216,7 @@ pub(crate) fn settled<F: Fleet>(fleet: &F, r: &Recovered) -> (Lsn, bool) {
     log_end::settled(r.history.last(), &r.log_end, &r.seen, r.choice.holders, flushed, unclaimed)
 }
 
-/// Runs a fence check, and returns whether no epoch above the chosen decision is claimed.
+/// Runs a fence check. Returns true if nobody has claimed an epoch newer than the epoch history that this reader chose.
 fn is_unclaimed<F: Fleet>(fleet: &F, recovered: &Recovered) -> bool {
     seeded_bug!(SettledUnderClaim: return true);
     fence_check(fleet, recovered.choice.decision.number, recovered.survey.claimable()).is_ok()
@@ -233,7 +233,8 @@ impl ReadOnlyVolume {
         // A reader does not need the bytes of the log's last groups. Only an opener does, to copy them to slots that
         // lack them.
         recovered.groups.clear();
-        // This page index serves views at `settled`, and also at `visible` if both states use the same manifest.
+        // Views of the settled state use this page index. Views of the log's end use it too, if both states have the
+        // same manifest.
         let map = redo_map(&recovered, settled, settled);
         let visible = recovered.log_end.end;
         let has_same_manifest = recovered.at(settled).0.lsn == recovered.at(visible).0.lsn;
@@ -308,8 +309,8 @@ impl ReadOnlyVolume {
         }
     }
 
-    /// For the simulator's checks: the number of the chosen decision, the epoch that is open in it, and whether it is
-    /// settled.
+    /// For the simulator's checks: the epoch number of the decision that this reader chose, the last epoch in that
+    /// decision's history, and whether every later opener must keep that history.
     #[cfg(feature = "sim")]
     pub(crate) fn chosen(&self) -> (u64, u64, bool) {
         (self.recovered.choice.decision.number, self.recovered.history.last().epoch, self.decision_settled)
@@ -387,7 +388,8 @@ impl ReadOnlyVolume {
         self.recovered.log_end.end
     }
 
-    /// Whether a commit is in the log; none if that is not settled, or if the commit's epoch is unknown.
+    /// Whether a commit is in the log. `None` if a later opener could still change the answer, or if the commit's epoch
+    /// is unknown.
     pub fn outcome(&self, lost: Unknown) -> Option<bool> {
         outcome(&self.recovered.history, self.settled, self.decision_settled, self.epochs_told, lost)
     }

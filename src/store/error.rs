@@ -272,8 +272,8 @@ impl StoreError {
         e.downcast().unwrap_or_else(|e| StoreError::Other(e.into()))
     }
 
-    /// Converts an error from reading a journal: damage becomes `JournalLost`. Other errors are kept, because a page is
-    /// not lost just because no slot can be read at all, and a retry may succeed.
+    /// Converts an error from reading a journal: damage becomes `JournalLost`. Other errors are kept. For example, if
+    /// no slot can be read at all, the page may be intact and a retry may succeed.
     pub(crate) fn of_journal(e: StoreError) -> StoreError {
         if e.kind() == ErrorKind::Damaged { StoreError::JournalLost(Box::new(e)) } else { e }
     }

@@ -138,8 +138,8 @@ impl<E: From<HistoryError> + From<AskError> + From<ColdError>> AnyWriter<'_, E> 
         }
     }
 
-    /// Waits until the cold log is converted to its chosen form. If the writer is another process, it may keep writing,
-    /// so the wait then covers only the log up to the end recorded in `health`.
+    /// Waits until the cold log is stored as its setting demands: as full copies or as fragments. A writer in another
+    /// process may keep writing. In that case, this waits only for the log up to the end that `health` reports.
     pub fn wait_cold(&self, timeout: Duration, mut health: Health) -> Result<(bool, Health), E> {
         let writer = match self {
             AnyWriter::Here(volume) => return Ok((volume.wait_cold(timeout)?, volume.own_health())),

@@ -47,7 +47,8 @@ impl Volume {
 
 impl Reader {
     /// Estimates what the log consists of, and the space that each form of cold log would take. It samples at most 8
-    /// MiB of log, and with the key 256 pages, each for about a second at most. Samples that no slot has are left out.
+    /// MiB of log. If it has the key, it also samples at most 256 pages. Each kind of sampling stops after about a
+    /// second. Samples that no slot has are left out.
     pub fn usage(&self) -> SpaceUsage {
         self.inner.usage()
     }

@@ -51,7 +51,8 @@ impl Commit {
 
     /// A `Commit` that waits for everything that was appended so far.
     pub(crate) fn of_all(writer: Arc<Writer>) -> Commit {
-        // A handle that closed the volume was its writer to the end, so its own commits need no further fence check.
+        // If this handle has closed the volume, no other writer took over before the close. So the handle's own commits
+        // need no further fence check.
         let is_closed = writer.reads.is_here() && writer.tickets.ended() == Some(EndReason::Closed);
         let mut commit = Commit::empty(writer);
         commit.is_empty = false;
@@ -63,8 +64,8 @@ impl Commit {
 
     /// A `Commit` that changes nothing in the newest state.
     pub(crate) fn empty(writer: Arc<Writer>) -> Commit {
-        // Read the number of the next fence check before reading the end of the log. That way, the fence check that
-        // acknowledges a later MTR also completes this `Commit`.
+        // Read the number of the next fence check before reading the end of the log. If a later MTR is acknowledged,
+        // its fence check then also completes this `Commit`.
         let check = writer.tickets.next_check();
         let awaited = Awaited { end: writer.appended(), check, is_confirmed: true };
         seeded_bug!(ConfirmationSkipped: awaited = Awaited { is_confirmed: false, ..awaited });
@@ -78,8 +79,8 @@ impl Commit {
         commit
     }
 
-    /// Makes the `Commit` promise only durability, like `fsync`. It then sends no request to a bucket that already has
-    /// all the writes.
+    /// Makes the `Commit` promise only durability, like `fsync`. If the bucket already has all the writes, waiting for
+    /// the commit then sends no request to the bucket.
     #[cfg(any(feature = "sqlite", feature = "mount"))]
     pub(crate) fn only_durable(mut self) -> Commit {
         self.awaited.is_confirmed = false;
@@ -111,9 +112,9 @@ impl Commit {
         }
     }
 
-    /// Paces background work, of which this commit is the latest MTR, and stores the commit in `in_flight`. If `pace`
-    /// is full speed, this starts writing the MTR and waits for the previous one. Otherwise the MTR is written with the
-    /// next commit.
+    /// Limits the speed of a background task. This commit is the task's latest MTR, and is stored in `in_flight`. If
+    /// `pace` is full speed, the call starts writing this MTR and waits for the previous one. Otherwise this MTR is
+    /// written together with the next commit.
     pub(crate) fn follow(self, in_flight: &mut Option<Commit>, pace: Pace) -> Result<(), WriteError> {
         if pace != Pace::FullSpeed {
             *in_flight = Some(self);

@@ -1,5 +1,5 @@
-//! The one function that visits all volumes of a family, used by checks and maintenance. The family consists of the
-//! volume's parents, the volume itself, and its named forks, recursively.
+//! Visits all volumes of a family, for checks and maintenance. The family consists of the volume's parents, the volume
+//! itself, and its named forks, recursively.
 
 use crate::base::states::Relation;
 use crate::config::keys::Keys;
@@ -69,16 +69,17 @@ struct FamilyAccess {
     options: Options,
     /// The data keys of the family's root. They open its forks without a call to a key provider.
     root: Option<Arc<Keyring>>,
-    /// User keys for the forks that the root volume's data keys do not open, such as those of release 0.3.0.
+    /// User keys, for forks that cannot be opened with the root volume's data keys. Forks created by release 0.3.0 are
+    /// an example.
     user_keys: Option<Keys>,
-    /// Whether this is for a health check. To answer in time, a health check leaves out forks that another process
-    /// keeps locked.
+    /// Whether the family is listed for a health check. To answer in time, a health check leaves out forks that another
+    /// process keeps locked.
     is_check: bool,
 }
 
 impl FamilyAccess {
-    /// The options and keys with which a health check opens the parents and forks of the open volume in `azs`. The
-    /// keys, if any, are that volume's.
+    /// Returns the options and keys that a health check uses to open a volume's parents and forks. The volume is the
+    /// one that is open in `azs`, and it supplies the keys, if any.
     fn for_health(azs: &Azs, reads: &Reads, is_fork: bool) -> FamilyAccess {
         let key_store = &reads.pages.reader.key_store;
         let root = if is_fork { reads.root_keyring() } else { key_store.ring() };
@@ -130,9 +131,9 @@ impl Volume {
         walk(at.into(), &access, None)
     }
 
-    /// Fails if `at` is a fork and opening it would block, because another process is creating, resetting or removing a
-    /// fork of one of its ancestors. If `waits` is set, this first waits for that process as long as a health check
-    /// would.
+    /// Fails if opening the fork at `at` would block. The open blocks while another process creates, resets or removes
+    /// a fork of any of this fork's ancestors. If `waits` is set, first waits for that process, with the time limit of
+    /// a health check.
     #[doc(hidden)]
     pub fn check_parents_unlocked(at: &Placement, waits: bool) -> Result<(), OpenError> {
         let timeout = if waits { CHECK_WAIT_MAX } else { Duration::ZERO };
@@ -142,8 +143,8 @@ impl Volume {
         Ok(())
     }
 
-    /// Creates the directory for the slots of the fork `name` in a new directory of its parent. `name` may be
-    /// `PARENT/NAME`.
+    /// Creates the directory for the slots of the fork `name`. It is created inside `parent`, a new directory of the
+    /// parent volume. `name` may be `PARENT/NAME`.
     #[doc(hidden)]
     pub fn make_fork_directory(parent: &Path, name: &str) -> Result<PathBuf, ForkError> {
         let mut parent = parent.to_path_buf();
@@ -189,7 +190,7 @@ impl Reader {
         }
     }
 
-    /// The condition, if any, that some of this volume's forks have no files, or that its list of forks is missing.
+    /// Returns a condition if some of this volume's forks have no files, or if its list of forks is missing.
     #[doc(hidden)]
     pub fn condition_of_missing_forks(&self) -> Option<Condition> {
         let azs = self.inner.azs()?;
@@ -216,8 +217,8 @@ fn name_forks(conditions: &mut [Condition], azs: &Azs, is_fork: bool) {
     }
 }
 
-/// Lists the family of the volume at `at`. `known` avoids opening that volume. Other volumes are opened only if their
-/// directories suggest that they have a relative.
+/// Lists the family of the volume at `at`. If the caller passes the facts about that volume in `known`, it is not
+/// opened. Any other volume is opened only if its directories suggest that it has a parent or a fork.
 fn walk(at: Placement, access: &FamilyAccess, known: Option<FamilyFacts>) -> Vec<Relative> {
     let mut all = Vec::new();
     let mut below = at.clone();

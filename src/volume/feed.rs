@@ -79,8 +79,8 @@ impl Feed {
         }
     }
 
-    /// Reopens a view that this member took as the writer, if it has closed the volume since. The pages have not moved,
-    /// so the member can read them as a follower.
+    /// Reopens a view that this member took while it was the writer, if the member has since closed the volume. The
+    /// pages have not moved, so the member can still read them.
     pub fn after_close(&self, view: &View) -> Option<View> {
         let Feed::Member(member) = self else { return None };
         let index = view.state().layers()?;

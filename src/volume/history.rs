@@ -33,9 +33,10 @@ use std::time::{Duration, SystemTime};
 pub enum Point {
     /// The state that ends at this LSN, or at the last MTR before it.
     Lsn(Lsn),
-    /// The state after the last MTR that was committed at or before a wall-clock time. An MTR is skipped, as having a
-    /// wrong clock, if an earlier MTR in the log is stamped more than a day later and still not after the requested
-    /// time. [`Moment::clock`] reports whether the order of the times is ambiguous.
+    /// The state after the last MTR that was committed at or before a wall-clock time. An MTR's timestamp counts as
+    /// wrong if an earlier MTR in the log is stamped more than a day later. The search skips such an MTR, unless the
+    /// earlier MTR is stamped after the requested time. [`Moment::clock`] reports whether the order of the times is
+    /// ambiguous.
     Time(SystemTime),
     /// A snapshot's state.
     Snapshot(String),
@@ -211,12 +212,13 @@ impl Volume {
             return Err(HistoryError::Mounted(at));
         }
         let deadline = writer.history_deadline();
-        // A rewind to a view's state works even if nothing but the view keeps that state.
+        // The volume can be rewound to a view's state even if only that view retains the state.
         let by_view = |view: &View| {
             if !view.is_of(writer.geometry.volume) {
                 return Err(HistoryError::OtherVolume);
             }
-            // A view of another handle, or of a reader, does not keep this handle from freeing log.
+            // Refuse a view that came from another handle or from a reader, because it does not keep this handle from
+            // freeing the log that the view needs.
             if !Arc::ptr_eq(view.state().reads(), &writer.reads) {
                 return Err(HistoryError::GivenBack(view.lsn()));
             }
@@ -254,7 +256,7 @@ impl Reader {
         report::checkpoints(self.inner.past())
     }
 
-    /// Like [`Volume::find`], for states that are final.
+    /// Like [`Volume::find`], but finds no state newer than the one that this reader shows.
     ///
     /// # Errors
     /// The errors of [`Volume::find`].
@@ -263,8 +265,9 @@ impl Reader {
         self.inner.with_state_finder(|finder| Ok(find_state(finder, &point)?.moment))
     }
 
-    /// Like [`Volume::view_at`], for states that are final. A writer in another process may free log that the view needs: its
-    /// reads then fail with [`ReadError::ReadPointGone`](crate::ReadError::ReadPointGone).
+    /// Like [`Volume::view_at`], but finds no state newer than the one that this reader shows. A writer in another
+    /// process may free log that the view needs. The view's reads then fail with
+    /// [`ReadError::ReadPointGone`](crate::ReadError::ReadPointGone).
     ///
     /// # Errors
     /// The errors of [`Volume::view_at`].

@@ -145,8 +145,8 @@ impl Member {
         }
     }
 
-    /// The last state that this member has reached, even if it is stuck. Use it to save commits that the log has lost.
-    /// Pages whose log is gone cannot be read.
+    /// The last state that this member has reached, even if it is stuck (unable to follow the log). Use it to save
+    /// commits that the log has lost. Pages whose log is gone cannot be read.
     pub fn last_view(&self) -> View {
         View::new(self.inner().last_view())
     }
@@ -207,8 +207,8 @@ impl Member {
         };
         let lsn = self.inner().wait(timeout.saturating_sub(clock::since(begun)), fresh)?;
         let view = self.view_at_least(lsn, timeout.saturating_sub(clock::since(begun)))?;
-        // Wait until the shared log tail has reached this view. Otherwise another member that asks for an up-to-date
-        // view later could get an older one.
+        // Wait until the shared log tail has reached this view's state. Otherwise another member could later ask for an
+        // up-to-date view and get an older state.
         self.inner().wait_for_board(view.lsn(), timeout.saturating_sub(clock::since(begun)))?;
         Ok(view)
     }
@@ -256,7 +256,8 @@ impl Member {
         view_at(self.inner(), &point.into())
     }
 
-    /// The snapshots: see [`Volume::snapshots`]. The list is empty if the member has left or is stuck.
+    /// The snapshots: see [`Volume::snapshots`]. The list is empty if the member has left, or if it is stuck (unable to
+    /// follow the log).
     pub fn snapshots(&self) -> Vec<Snapshot> {
         match self.inner().source() {
             _ if self.inner().stuck().is_some() => Vec::new(),
@@ -388,7 +389,7 @@ impl Member {
         self.inner().leave()
     }
 
-    /// Fails while the member is stuck.
+    /// Fails while the member is stuck: a persistent error keeps it from following the log.
     #[cfg(feature = "sqlite")]
     pub(crate) fn check_not_stuck(&self) -> Result<(), ReadError> {
         self.inner().source();
@@ -446,8 +447,8 @@ impl std::fmt::Debug for Member {
 pub struct News {
     member: Arc<Membership>,
     key: (Lsn, u64),
-    /// The writer that wakes the task waiting for this `News`, and the key of that registration. Set only while this
-    /// member is the writer.
+    /// Set only while this member is the writer. Holds the `Writer` that will wake the async task that awaits this
+    /// `News`, and the key under which the task's waker is registered.
     ticket: Option<(Arc<Writer>, (Lsn, u64))>,
 }
 
@@ -458,7 +459,8 @@ impl News {
         News { member, key, ticket: None }
     }
 
-    /// The newest LSN that is known without reading the log, if it has reached the awaited one.
+    /// The newest LSN that the member knows without reading the log. None if that is still below the LSN that this
+    /// `News` waits for.
     fn arrived(&self) -> Result<Option<Lsn>, FollowError> {
         Ok(Some(self.member.known()?).filter(|known| *known >= self.key.0))
     }

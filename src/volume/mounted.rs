@@ -1,4 +1,5 @@
-//! Methods for a mount, which queues writes and answers them before it appends them to the log.
+//! Methods for mounting a volume as a file system. A mount queues writes, and reports them as done before it appends
+//! them to the log.
 
 use crate::engine::writer::append::prepare::reserved_space;
 use crate::error::WriteError;
@@ -6,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl super::Volume {
-    /// Sets aside `bytes` more of the disk space preallocated for the log, for MTRs that call
-    /// [`Mtr::uses_set_aside`](super::mtr::Mtr::uses_set_aside). Unless four slots have preallocated that much, returns
-    /// false and asks them to allocate more. Does not wait for a disk.
+    /// Sets aside `bytes` more of the disk space that is preallocated for the log. Only MTRs that call
+    /// [`Mtr::uses_set_aside`](super::mtr::Mtr::uses_set_aside) may use that space. If fewer than four slots have
+    /// preallocated enough, returns false and asks the slots to allocate more. Does not wait for a disk.
     pub(crate) fn set_aside(&self, bytes: u64) -> bool {
         let w = &self.handle.writer;
         let mut append = w.log_buffer.lock();

@@ -119,7 +119,8 @@ impl super::Volume {
         self.pages_allocated() + self.handle.writer.appender.pages_freed()
     }
 
-    /// Frees unused pages while the log is in the last extent that its size limit allows, for `stall_max` at most.
+    /// Frees unused pages for as long as the log is in the last extent that its size limit allows. Stops after
+    /// `stall_max`.
     pub(crate) fn free_unused_near_limit(&self) {
         let w = &self.handle.writer;
         w.cleaner.free_unused_while(w.appended(), FreeingFor::Space, w.options.stall_max, || self.is_at_limit());
@@ -191,7 +192,7 @@ impl Mtr {
         let mut freed = false;
         for change in own {
             if freed {
-                // The page was changed after this MTR had freed it. `commit` reports that as well.
+                // This MTR freed the page, and then changed it. `commit` fails for the same reason.
                 return Err(ReadError::NoSuchPage(page));
             }
             let bytes = match &change.what {
@@ -413,7 +414,7 @@ impl Mtr {
         self
     }
 
-    /// The finished content, in which pages that were allocated and never changed are zeros.
+    /// Returns the MTR's final list of changes. A page that was allocated but never changed is written as zeros.
     pub(crate) fn content(&mut self) -> Result<&MtrContent, WriteError> {
         if let Some(error) = self.error.take() {
             return Err(error);
@@ -459,8 +460,8 @@ impl Mtr {
         Ok(Commit::new(self.writer.clone(), end))
     }
 
-    /// Updates the allocator once the MTR is in the log: the IDs that it allocated are in use, and those of the pages
-    /// that it freed can be allocated again.
+    /// Updates the page allocator once the MTR is in the log. The pages that the MTR allocated are now in use, and the
+    /// pages that it freed can be allocated again.
     pub(crate) fn appended(&mut self) {
         self.writer.appender.count_made(self.allocated.len());
         self.allocated.clear();

@@ -61,12 +61,12 @@ impl Reader {
         self.inner.show_visible();
     }
 
-    /// The epochs that the log knows, each with its first address.
+    /// The epochs in the log's history, each with its first address.
     pub fn epochs(&self) -> Vec<(u64, Lsn)> {
         self.inner.epochs()
     }
 
-    /// Commits below this address are final.
+    /// Commits below this address are final: no later writer will drop them.
     #[doc(alias = "durable_end")]
     pub fn settled(&self) -> Lsn {
         self.inner.settled()
@@ -94,7 +94,7 @@ impl Reader {
     #[doc(hidden)]
     pub fn record_finding(&self, kind: ConditionKind, cause: Option<String>) -> Result<(), OpenError> {
         self.inner.record_finding(kind, cause)?;
-        // Request the health of a running writer, because that makes the writer read the condition that was just
+        // If a writer is running, ask it for its health. The request makes the writer read the condition that was just
         // recorded.
         self.own_health();
         Ok(())

@@ -32,8 +32,8 @@ impl Volume {
         Ok(())
     }
 
-    /// Makes a synchronous primary, when it closes, offer its role to a site that is ready to take over. It does not if
-    /// a failover candidate waits on this machine.
+    /// Makes a primary with synchronous commit offer its role to a ready standby when it closes. Has no effect if a
+    /// failover candidate is waiting on this machine.
     #[doc(hidden)]
     #[cfg(feature = "backup")]
     pub fn offer_role_at_close(&self) {
@@ -105,8 +105,8 @@ impl Reader {
     }
 }
 
-/// Keeps an empty volume from starting its first backup in a bucket that may already hold one, as the creation of a
-/// volume does too. `is_empty` decides whether the volume is empty.
+/// Fails if an empty volume would start its first backup in a bucket that may already hold a backup. Creating a volume
+/// makes the same check. `is_empty` decides whether the volume is empty.
 pub(crate) fn check_first_backup(
     at: &Placement,
     options: &Options,
@@ -120,8 +120,8 @@ pub(crate) fn check_first_backup(
     let open = || Volume::open_read_only(at.clone(), &quiet);
     let reader = match open() {
         Ok(reader) => reader,
-        // There is nothing to check if the volume does not exist yet, because its creation checks the bucket, or if the
-        // bucket holds no backup that could be harmed.
+        // Skip the check in two cases. If the volume does not exist yet, creating it will check the bucket. If the
+        // bucket holds no backup, nothing can be harmed.
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(()),
         Err(_) if existing_backup::check_none(Some(backup), None).is_ok() => return Ok(()),
         // The bucket may hold a backup, so try once more to open the volume. Another process may just have created the

@@ -147,7 +147,8 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(
             facts.settings_lacking = own.iter().filter(lacks).count();
             facts.settings = newest.settings;
             if facts.expects_serve() {
-                // The version number of the settings is the time of their last change, unless a clock was ahead.
+                // The settings use the time of their last change as their version number. The number is later than that
+                // time only if a clock was ahead.
                 let age = |micros: u64| Duration::from_micros(micros_of(wall_now()).abs_diff(micros));
                 let since = with_short_timeout(|| lock_files::served_since(&azs.only(own)));
                 facts.served_for = since.map(|since| age(micros_of(since)).min(age(newest.version)));
@@ -160,8 +161,8 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(
     }
     let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
     if is_standby {
-        // On a standby, do not report a new fork as missing until it is older than the lag that is allowed for the log.
-        // Its creation time is from the primary's clock, which may be ahead.
+        // On a standby, a new fork takes time to arrive. So report a fork as missing only once it is older than the
+        // standby's allowed lag. The fork's creation time is from the primary's clock, which may be ahead.
         let now_us = micros_of(wall_now());
         forks.retain(|(id, _)| Duration::from_micros(now_us.abs_diff(created_us(*id))) > STANDBY_LAG_MAX);
     }

@@ -14,7 +14,8 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-/// A process that has not answered in this time counts as hung. Twice this is still below a typical scrape timeout.
+/// A process that has not answered a status request in this time counts as hung. Even twice this time is shorter than
+/// the typical timeout of a metrics scraper.
 pub(super) const SILENT_AFTER: Duration = Duration::from_secs(4);
 /// The pause between two checks for the control socket of a process that opens or closes the volume.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -60,9 +61,8 @@ pub(super) fn add_to(health: &mut Health) {
     let azs: Vec<&Path> = (0..health.azs.len()).filter(has_slot).map(|az| &*health.azs[az].path).collect();
     let mut own = std::mem::take(&mut health.conditions);
     let mut answer = ask(holder, &azs);
-    // If the standby has not answered, ask it again under the newest epoch, because after a failed promotion it holds
-    // that epoch's locks. Its answer matters, because only the standby's process knows about the condition
-    // `no_primary`.
+    // If the standby's process has not answered, ask it again using the newest epoch, because after a failed promotion
+    // it holds that epoch's locks. Its answer matters, because no other process knows about the condition `no_primary`.
     if is_standby && matches!(answer, Ok(None)) {
         answer = match azs.iter().filter_map(|az| Some(lock_files::highest_in(az)?.0)).max() {
             Some(epoch) => ask(Holder { epoch, ..holder }, &azs),

@@ -58,8 +58,8 @@ impl View {
         self.state.start_prefetch(pages)
     }
 
-    /// Whether this state's version of the page is in the cache. The page is not read, but a node of the page table may
-    /// be.
+    /// Whether this state's version of the page is in the cache. The call does not read the page, but it may read a
+    /// node of the page table.
     pub fn is_cached(&self, page: PageId) -> bool {
         self.state.is_cached(page)
     }

@@ -8,8 +8,8 @@ use crate::error::HistoryError;
 use uuid::{Builder, Uuid, Version};
 
 const PREFIX: char = '\u{1}';
-/// Of the limited number of states that a volume can pin, this many are reserved for snapshots and for undoing rewinds.
-/// Forks cannot use them.
+/// A volume can pin only a limited number of states. This many pins are reserved for snapshots and for undoing rewinds,
+/// so forks cannot use them.
 const PINS_RESERVED: usize = 32;
 
 /// Whether backups exclude the fork with this ID. The flag is stored in the UUID's version field, so it is present

@@ -60,12 +60,13 @@ pub struct Manifest {
     pub age_us: u64,
     /// The LSN of the past state to which this manifest rewinds the volume; 0 for an ordinary checkpoint.
     pub rewound: Lsn,
-    /// The retained past states. They are rebuilt from a list of checkpoints, which does not include this checkpoint
-    /// yet, because the manifest's address is unknown until it is appended. A pinned state that is rebuilt from this
-    /// checkpoint therefore has 0 in place of that address: see [`Manifest::past_at`].
+    /// The retained past states, and the list of checkpoints from which they are rebuilt. The list does not include
+    /// this checkpoint yet, because the manifest's address is unknown until the manifest is appended. For the same
+    /// reason, a pinned state that is rebuilt from this checkpoint stores 0 as the manifest's address: see
+    /// [`Manifest::past_at`].
     pub past: Retention,
-    /// The chosen form of cold log, used only as the default for a restore or a new standby. `Manifest::to_record`
-    /// stores it, and `Manifest::encode` does not.
+    /// The cold log setting: full copies or erasure coding. It is used only as the default for a restore or a new
+    /// standby. `Manifest::to_record` stores it, and `Manifest::encode` does not.
     pub cold: Cold,
 }
 
@@ -132,7 +133,8 @@ impl Manifest {
             next_page: raw.next_page.get(),
             pages: raw.pages.get(),
             history,
-            // The page table changes that no leaf has yet are loaded later, from the records listed in `runs`.
+            // Some page table changes are not yet written to the page table's leaves. They are loaded later, from the
+            // records listed in `runs`.
             root: TableRoot { top: lsns(top), runs: lsns(runs), ..TableRoot::default() },
             freed,
             wall_us: raw.wall_us.get(),
@@ -143,8 +145,8 @@ impl Manifest {
         })
     }
 
-    /// The retained past states, with this checkpoint added as the newest one from which they are rebuilt. `lsn` is the
-    /// address of this manifest.
+    /// Returns the retained past states, and adds this checkpoint to the list of checkpoints from which past states are
+    /// rebuilt. `lsn` is the address of this manifest.
     pub fn past_at(&self, lsn: Lsn) -> Retention {
         let (lowest_stamp, highest_stamp) = NO_STAMPS;
         let redo = self.redo;

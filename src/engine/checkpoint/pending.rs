@@ -1,6 +1,6 @@
-//! Pending changes: changes of the page table that no leaf has yet. A checkpoint that would have to write many leaves
-//! for a few changes in each writes a *run* of these changes instead. This file chooses between the two, and encodes
-//! runs.
+//! *Pending changes* are page table changes that are not yet written to a leaf of the page table. If many leaves have
+//! only a few changes each, a checkpoint logs a list of the changes (a *run*) instead of writing those leaves. This
+//! file chooses between writing leaves and logging a run, and encodes runs.
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::page_entry::{FANOUT, PageEntry};
@@ -11,17 +11,18 @@ use std::sync::Arc;
 const LEAF_BYTES: u64 = FANOUT * 8;
 /// A checkpoint writes a page table leaf if that costs at most this many bytes of log per change in the leaf.
 const LEAF_BYTES_PER_CHANGE: u64 = 32;
-/// The memory overhead, in bytes, of each page table leaf that has pending changes.
+/// The memory overhead, in bytes, of each page table leaf that has unwritten changes.
 const LEAF_OVERHEAD: u64 = 80;
-/// A page table change is packed into one word. This many low bits hold the new entry, as its distance from the lowest
-/// entry among the changes of the same leaf. The high bits hold the page's index in the leaf.
+/// A page table change is packed into one word. This many low bits hold the page's new entry. The entry is stored as
+/// its distance from the lowest new entry in the same leaf. The high bits hold the page's index in the leaf.
 const DISTANCE_BITS: u32 = 53;
-/// The special value that a packed page table change has, in place of its address offset, if the page was freed.
+/// Marks a freed page in a packed page table change. The value takes the place of the address offset.
 const FREED_PAGE: u64 = (1 << DISTANCE_BITS) - 1;
-/// The number of page table changes in one record. That makes about 64 KiB, so the next commit does not wait long.
+/// The number of page table changes in one record. Such a record has about 64 KiB, so the next commit does not wait
+/// long for it to be written.
 const PART_CHANGES: usize = 8 << 10;
-/// The maximum number of records with page table changes (run records) that a manifest lists. A checkpoint that would
-/// need more than half as many logs all pending changes again as one new run.
+/// The maximum number of records with page table changes that a manifest lists. If a checkpoint would need more than
+/// half this number, it starts over: it logs all changes that are not yet in a leaf as one new list (a run).
 pub const RUNS_MAX: usize = 4096;
 
 /// The page table changes that are not yet written to a leaf, grouped by leaf. Cloning is cheap, because clones share
@@ -45,7 +46,7 @@ impl PendingChanges {
         self.leaves.range(from..to).map(|(leaf, _)| *leaf)
     }
 
-    /// One more than the number of the highest page table leaf that has pending changes.
+    /// One more than the number of the highest page table leaf that has unwritten changes.
     pub fn leaves_end(&self) -> u64 {
         self.leaves.last_key_value().map_or(0, |(leaf, _)| leaf + 1)
     }
@@ -117,7 +118,7 @@ impl PendingChanges {
         Ok(())
     }
 
-    /// Drops the pending changes of a page table leaf, because the leaf has been written and contains them.
+    /// Drops the in-memory changes of a page table leaf, because the leaf has been written and contains them.
     fn remove(&mut self, leaf: u64) {
         if let Some(packed) = self.leaves.remove(&leaf) {
             self.changes -= packed.len() as u64 - 1;
@@ -134,19 +135,19 @@ impl std::fmt::Debug for PendingChanges {
 /// The leaves of the page table that a checkpoint writes.
 #[derive(Default)]
 pub struct LeafChoice {
-    /// The page table leaves to write, in order, each with all its pending changes.
+    /// The page table leaves to write, in order. Each leaf is written with all its unwritten changes.
     pub leaves: Vec<u64>,
-    /// The page table changes that are still in no leaf after this checkpoint.
+    /// The page table changes that remain unwritten to their leaves after this checkpoint.
     pub pending: PendingChanges,
     /// The new page table changes that this checkpoint logs as a list (a run) instead of writing their leaves.
     pub run: Vec<EntryChange>,
 }
 
-/// Chooses the leaves that a checkpoint writes for `changes`, which are sorted by page.
+/// Chooses the page table leaves that a checkpoint writes for `changes`, which are sorted by page.
 ///
 /// If the changed leaves total at most `write_all_bytes_max` bytes, all are written. Otherwise the leaves with enough
-/// changes are written, and then the fullest others until the remaining changes fit in `memory_bytes_max` bytes of
-/// memory. The leaves in `relocating` are always written.
+/// changes are written first. The leaves with the most changes follow, until the remaining changes fit in
+/// `memory_bytes_max` bytes of memory. The leaves in `relocating` are always written.
 pub fn leaves_to_write(
     pending: &PendingChanges,
     changes: &[EntryChange],
@@ -191,11 +192,12 @@ pub fn leaves_to_write(
     LeafChoice { leaves, pending: next, run }
 }
 
-/// Selects a sorted subset of leaves to write: those in `relocating`, those with enough changes, and the fullest others
-/// until the remaining changes fit in `memory_bytes_max` bytes of memory. `counts` holds (number of changes, leaf)
-/// pairs.
+/// Selects the page table leaves to write, and returns them sorted. It takes the leaves in `relocating` and the leaves
+/// with enough changes. It then adds the leaves with the most changes, until the remaining changes fit in
+/// `memory_bytes_max` bytes of memory. `counts` holds (number of changes, leaf) pairs.
 fn fullest_leaves(mut counts: Vec<(u64, u64)>, relocating: &[u64], memory_bytes_max: u64) -> Vec<u64> {
-    // All page table changes that stay pending must fit into the records that one manifest can list.
+    // The page table changes that are not written to a leaf are logged in records. One manifest can list only so many
+    // of those records, which limits the number of changes.
     let memory_bytes_max = memory_bytes_max.min(memory(0, (RUNS_MAX * PART_CHANGES) as u64));
     let mut leaves_left = counts.len() as u64;
     let mut changes_left = counts.iter().map(|(count, _)| count).sum::<u64>();

@@ -1,5 +1,5 @@
-//! The records that a checkpoint appends. Before a record can be appended, it is decoded just as an open would decode
-//! it (I83).
+//! The records that a checkpoint appends. As a check, each record is first decoded just as opening the volume would
+//! decode it (I83).
 
 use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::checkpoint::manifest::Manifest;
@@ -28,7 +28,7 @@ impl CheckpointRecord {
         Ok(CheckpointRecord { fields: table_fields(level, number), payload })
     }
 
-    /// The record for one part of a run, which is a list of page table changes.
+    /// The record for one part of a list of page table changes. Such a list is called a *run*.
     pub fn run(number: u64, changes: &[EntryChange]) -> Result<CheckpointRecord, Undecodable> {
         let payload = pending::encode(changes);
         Undecodable::unless(pending::decode(&payload).as_deref() == Some(changes), "a run of the page table")?;
@@ -38,7 +38,8 @@ impl CheckpointRecord {
     /// A manifest, with the keyring of an encrypted volume.
     pub fn manifest(manifest: &Manifest, keyring: Option<&[u8]>) -> Result<CheckpointRecord, Undecodable> {
         let (fields, payload) = manifest.to_record(keyring);
-        // Page table changes that no leaf has yet are stored in their own records, not in the manifest.
+        // Some page table changes are not yet written into the page table's leaves. They have their own records, and
+        // are not stored in the manifest.
         let mut expected = manifest.clone();
         expected.root.pending = PendingChanges::default();
         let is_same = Manifest::of_record(&fields, &payload) == Some(expected);

@@ -27,8 +27,8 @@ pub const NAME_MAX: usize = 255;
 pub const RETAINED_MAX: usize = 2048;
 /// How long a rewind can be undone, regardless of the history window.
 pub const UNDO_TIME: Duration = Duration::from_secs(24 * 3600);
-/// The time for which a volume had no writer ages its past states only up to a limit: half the history window or this
-/// duration, whichever is longer.
+/// Limits how much downtime (time without a writer) counts toward the expiry of past states. The limit is this duration
+/// or half the history window, whichever is longer.
 const DOWNTIME_COUNTED: Duration = Duration::from_secs(60);
 /// The maximum number of rewinds that can be undone.
 const UNDO_MAX: usize = 16;
@@ -63,11 +63,11 @@ pub struct RestoreBase {
     pub wall_us: u64,
     /// When the checkpoint began, by the volume's monotonic clock.
     pub age_us: u64,
-    /// The lowest timestamp of the commits between this checkpoint's redo point and that of the next retained
-    /// checkpoint.
+    /// The lowest commit timestamp in the log from this checkpoint's redo point to the next retained checkpoint's redo
+    /// point.
     pub lowest_stamp: u64,
-    /// The highest timestamp of the commits between this checkpoint's redo point and that of the next retained
-    /// checkpoint.
+    /// The highest commit timestamp in the log from this checkpoint's redo point to the next retained checkpoint's redo
+    /// point.
     pub highest_stamp: u64,
 }
 
@@ -121,8 +121,8 @@ impl Retention {
         let lsn = pin.base;
         let redo = pin.redo;
         let rewound = Lsn::NONE;
-        // If the checkpoint has left the history window, its start time is unknown, so use the time of the pinned state
-        // instead. That is correct if no commit lies between the checkpoint and that state.
+        // If the pinned state's checkpoint has left the history window, the time of that checkpoint is unknown. Use the
+        // time of the pinned state instead, which is correct if no commit lies between the two.
         let wall_us = pin.wall_us;
         let age_us = pin.age_us;
         let own = RestoreBase { lsn, redo, rewound, wall_us, age_us, lowest_stamp, highest_stamp };
@@ -139,15 +139,16 @@ impl Retention {
         self.pins.iter().find(|p| p.name == name && p.is_snapshot())
     }
 
-    /// The address from which states are rebuilt from the next retained checkpoint instead of from `base`; `Lsn::MAX`
-    /// if `base` is the newest.
+    /// The address at which the next retained checkpoint takes over from `base` as the starting point for rebuilding
+    /// states. `Lsn::MAX` if `base` is the newest checkpoint.
     pub fn end_of(&self, base: &RestoreBase) -> Lsn {
         let next = self.bases.partition_point(|b| b.redo <= base.redo);
         self.bases.get(next).map_or(Lsn::MAX, |next| if next.rewound.is_none() { next.redo } else { next.lsn })
     }
 
-    /// The retained checkpoints from which a search for the state at the time `wall_us` can start, newest first. They
-    /// are the newest checkpoint, and each one that may be followed by a commit made at or before that time.
+    /// The retained checkpoints from which to search for the state at the time `wall_us`, newest first. The newest
+    /// checkpoint is always included. An older checkpoint is included if a commit after it may have been made at or
+    /// before `wall_us`.
     pub fn bases_at(&self, wall_us: u64) -> impl Iterator<Item = RestoreBase> + '_ {
         self.bases.iter().rev().filter(move |b| b.lowest_stamp <= wall_us || b.redo == self.newest_redo()).copied()
     }
@@ -176,14 +177,15 @@ impl Retention {
         self.bases.push(base);
     }
 
-    /// Returns the volume's monotonic time for a writer that opens at the wall-clock time `wall_us`. Only the wall
-    /// clock tells how long the volume was closed, and it may be wrong. So the downtime ages the retained checkpoints
-    /// by at most half the history window or `DOWNTIME_COUNTED`, whichever is longer. It ages the states kept for
-    /// undoing a rewind by at most half of [`UNDO_TIME`].
+    /// Returns the time on the volume's monotonic clock for a writer that opens at the wall-clock time `wall_us`. Only
+    /// the wall clock tells how long the volume was closed, and it may be wrong. So only a limited downtime counts
+    /// toward the expiry of past states. For retained checkpoints, the limit is half the history window or
+    /// `DOWNTIME_COUNTED`, whichever is longer. For states that are kept for undoing a rewind, the limit is half of
+    /// [`UNDO_TIME`].
     pub fn resume(&mut self, wall_us: u64) -> u64 {
         let Some(newest) = self.bases.last().copied().filter(|base| !base.lsn.is_none()) else { return 0 };
-        // The last writer's wall clock may have been slow, so measure the downtime from the latest checkpoint time that
-        // is not in the future.
+        // Measure how long the volume was closed from the latest checkpoint time that is not in the future. The newest
+        // checkpoint's time could be too early, because the last writer's wall clock may have been slow.
         let latest_us = self.bases.iter().map(|base| base.wall_us).filter(|time| *time <= wall_us).max();
         let downtime = match latest_us {
             Some(latest_us) if newest.wall_us <= wall_us => wall_us - latest_us,
@@ -210,9 +212,9 @@ impl Retention {
         self.retained.retain(|r| r.since <= redo);
     }
 
-    /// Treats the ranges that the newest manifest frees as still retained. After a crash, there may be no superblock
-    /// that references this manifest, so the ranges are not free yet (I40). No state needs them, and the next
-    /// checkpoint frees them again. `kept` is the epoch history minus the ranges that a referenced manifest has freed.
+    /// Treats the ranges of log that the newest manifest frees as still retained. They are not free until a superblock
+    /// references that manifest, and a crash may have prevented that (I40). No state needs them, so the next checkpoint
+    /// frees them again. `kept` is the log of all epochs, except for the ranges that are definitely freed.
     pub fn retain_unreferenced(&mut self, freed: &FreedRanges, kept: &[EpochEntry]) {
         let since = self.newest_redo();
         // Addresses that belong to no epoch hold nothing, so they do not count as retained.
@@ -238,8 +240,8 @@ impl Retention {
         self.window = window;
     }
 
-    /// Moves the retained ranges that no state needs into `freed`, and returns them. A range stays retained if `freed`
-    /// is too full for it.
+    /// Moves the retained ranges of log that no state needs into the list `freed`, and returns them. A range stays
+    /// retained if that list has no room for it.
     pub fn release(&mut self, freed: &mut FreedRanges) -> Vec<LogRange> {
         let mut released = Vec::new();
         for r in std::mem::take(&mut self.retained) {
@@ -272,7 +274,8 @@ impl Retention {
         held
     }
 
-    /// The bytes of retained log that are needed by the states from which forks started, and by no other pinned state.
+    /// The bytes of log that are retained for forks: a fork's starting state needs them, and no other pinned state
+    /// does.
     pub fn bytes_retained_by_forks(&self) -> u64 {
         let is_only_for_forks =
             |r: &&RetainedRange| self.pins_need(r) && self.pins.iter().all(|p| p.is_fork() || !p.needs(r));
@@ -358,8 +361,8 @@ impl Pin {
     }
 
     pub fn needs(&self, r: &RetainedRange) -> bool {
-        // A pinned state needs the log up to its own address, or up to the manifest from which it is rebuilt if that is
-        // later.
+        // A pinned state needs the log up to the higher of two addresses: the state's own, and the address of the
+        // manifest from which the state is rebuilt.
         needs(self.redo, self.lsn.max(self.base + 1), r)
     }
 }

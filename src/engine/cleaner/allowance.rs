@@ -3,15 +3,15 @@
 
 use crate::engine::quorum::mounts::{SlotMount, SlotMounts};
 
-/// The maximum extra dead log per live byte. Together with [`KEPT_PER_LIVE`](super::choice::KEPT_PER_LIVE), it lets the
-/// log reach twice the live data.
+/// The maximum bytes of extra dead log per byte of live log. Together with
+/// [`KEPT_PER_LIVE`](super::choice::KEPT_PER_LIVE), this lets the log grow to twice the size of the live data.
 const ALLOWANCE_PER_LIVE: (u64, u64) = (4, 5);
 /// This much of each disk's free space is never used for letting dead log accumulate.
 const FREE_MIN: u64 = 512 << 20;
 
 /// How many extra bytes of dead log each slot has room for. Each disk's spare space is divided among the slots that may
-/// share it, and the smallest result counts. `free` yields the index of each live slot, and the free bytes of its disk
-/// if they are known.
+/// share the disk, and the smallest share is returned. `free` yields the index of each live slot, and the free bytes of
+/// its disk if they are known.
 pub fn spare_bytes(free: impl Iterator<Item = (usize, Option<u64>)>, mounts: &SlotMounts) -> u64 {
     let id = |mount: &Option<SlotMount>| mount.map(|mount| mount.file_system).filter(|id| *id != 0);
     let share = |(slot, free): (usize, Option<u64>)| {

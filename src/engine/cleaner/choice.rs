@@ -6,7 +6,8 @@ use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::cleaner::liveness::{ExtentUsage, Liveness, LivenessSum};
 use std::collections::BTreeSet;
 
-/// The cleaner works while the log exceeds the live data times this fraction, plus the amount that is cleaned at once.
+/// The cleaner works while the log is larger than `live data * this fraction + unit`, where `unit` is the amount of log
+/// that is cleaned at once.
 pub const KEPT_PER_LIVE: (u64, u64) = (6, 5);
 /// An extent is cleaned only if at least 1/`LEAST_DEAD` of it is dead.
 pub const LEAST_DEAD: u64 = 8;
@@ -40,8 +41,8 @@ impl SpacePressure {
         self.is_due() && !self.is_over(self.largest_unit + self.allowance) && !self.is_urgent && !self.low_space
     }
 
-    /// True if the log is so large that the cleaner can defer its work further only by using the `allowance`, the extra
-    /// dead log that is tolerated while commits are running.
+    /// True if the log is so large that the cleaner would have to work now, were it not for the `allowance`. The
+    /// allowance is the extra dead log that is tolerated while commits are running.
     pub fn needs_allowance(&self) -> bool {
         self.is_over(self.largest_unit)
     }

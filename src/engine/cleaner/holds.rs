@@ -5,8 +5,8 @@ use crate::base::lsn::Lsn;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Freed log is kept for members that may still read it. It is no longer kept for a member that has not reported for
-/// this long after the checkpoint that freed the log.
+/// Freed log is kept for members that may still read it. A member loses that protection if it sends no report for this
+/// long after the checkpoint that freed the log.
 pub const HOLD_TIME: Duration = Duration::from_secs(10);
 
 /// A member's latest report of the log that it still needs.
@@ -53,8 +53,8 @@ impl HeldCheckpoints {
         None
     }
 
-    /// Stops delaying the punching of freed log for members that may still read it. Returns the redo point of the
-    /// newest checkpoint whose freed log was being kept for them.
+    /// Stops keeping freed log for members, so that it can be punched. Returns the redo point of the newest checkpoint
+    /// whose freed log was still being kept.
     pub fn end(&mut self) -> Option<Lsn> {
         self.0.drain(..).next_back().map(|last| last.redo)
     }

@@ -33,7 +33,7 @@ struct LivenessSample {
     taken_at: u64,
     /// The bytes of the extent that are known to have become dead after the cleaner sampled the extent.
     died: u64,
-    /// The bytes of the extent that were already known to be dead when the cleaner sampled the extent.
+    /// The number of the extent's bytes that were already known to be dead when the cleaner sampled the extent.
     died_before: u64,
     /// The mean bytes of log per page image in the sample, including the image's deltas. Images may be compressed.
     image_len: Option<u64>,
@@ -90,16 +90,16 @@ impl Liveness {
     }
 
     /// The extent to sample next; none if all samples are new enough. `live` is the number of live bytes in all
-    /// extents, and `progress` counts what can make records dead: bytes appended and pages freed.
+    /// extents. `progress` counts the activity that can make records dead: bytes appended and pages freed.
     ///
-    /// The extent with the oldest sample comes first. An extent without a sample is always due, and is ranked as if it
-    /// had been sampled when `progress` equaled its address. If such extents always came first, a log that grows faster
-    /// than samples are taken would be sampled at its end only, where nothing is dead yet.
+    /// The extent with the oldest sample comes first. An extent without a sample is always due, but does not always
+    /// come first: it is ranked as if it had been sampled when `progress` equaled its address. Otherwise a fast-growing
+    /// log would be sampled only at its end, where nothing is dead yet.
     pub fn due(&self, extents: &[ExtentUsage], live: u64, progress: u64) -> Option<ExtentUsage> {
         let taken_at = |e: &ExtentUsage| self.samples.get(&e.run.from).map(|sample| sample.taken_at);
-        // An extent is due for a new sample once the bytes appended or freed since its last one reach the size of the
-        // volume's live data, because by then all of that data may be dead. The interval is not the size of the log,
-        // because the log keeps growing until something is freed, so the wait would be too long.
+        // An extent is due for a new sample once as many bytes have been appended or freed as the volume has live data.
+        // By then all of that data may be dead. Waiting for as many bytes as the whole log has would take too long,
+        // because the log keeps growing until something is freed.
         let interval = |e: &ExtentUsage| live.max(e.run.to - e.run.from);
         let is_due = |e: &&ExtentUsage| taken_at(e).is_none_or(|at| progress.saturating_sub(at) >= interval(e));
         extents.iter().filter(is_due).min_by_key(|e| taken_at(e).unwrap_or(e.run.from.0)).copied()
@@ -149,8 +149,8 @@ impl Liveness {
     }
 }
 
-/// The extents of `unit` bytes that lie entirely below `below` and overlap `kept`, lowest first. Returns at most
-/// `SAMPLES_MAX` extents.
+/// Divides the log below the address `below` into extents of `unit` bytes. Returns the whole extents that overlap the
+/// ranges in `kept`, lowest first, and at most `SAMPLES_MAX` of them.
 pub fn extents(kept: &[EpochEntry], below: Lsn, unit: u64) -> Vec<ExtentUsage> {
     let mut all: Vec<ExtentUsage> = Vec::new();
     let end = below.floor(unit);
@@ -174,9 +174,9 @@ pub fn extents(kept: &[EpochEntry], below: Lsn, unit: u64) -> Vec<ExtentUsage> {
     all
 }
 
-/// The number of bytes that the cleaner should clean at once, given `live` bytes of live data and the current such
-/// number, `now`. The result is about an eighth of the live data, so that cleaning a small volume needs little extra
-/// space, but at least 8 MiB and at most `unit_max`. It stays at `now` unless it would change by a factor of four or
+/// Chooses how many bytes the cleaner should clean at once. `live` is the size of the live data, and `now` is the
+/// current choice. The result is about an eighth of the live data, so that cleaning a small volume needs little extra
+/// space. It is at least 8 MiB and at most `unit_max`. It stays at `now` unless it would change by a factor of four or
 /// more.
 pub fn cleaning_unit(now: u64, live: u64, unit_max: u64) -> u64 {
     let wanted = (live / 8).max(1).next_power_of_two().clamp(UNIT_MIN.min(unit_max), unit_max);

@@ -56,8 +56,8 @@ impl LogSizes {
 /// The size of the log, which is compared with its bound.
 #[derive(Clone, Copy, Default)]
 pub struct LogUsage {
-    /// The bytes of log that no manifest has freed. This excludes log that is freed but not yet punched because views
-    /// still need it.
+    /// The bytes of log that no manifest has freed. Freed log does not count, even if it still takes disk space because
+    /// views need it.
     pub bytes: u64,
     /// The bytes of log that past states or the backup need. These bytes never cause appends to be throttled.
     pub needed_bytes: u64,
@@ -82,11 +82,11 @@ pub struct CleaningPace {
     pub credit: i64,
     /// How urgent cleaning is, for the pacer of background work. At 1 or more, the cleaner runs at full speed.
     pub lag: f64,
-    /// True if the cleaner can afford to put off its work. That is so if, before appends are throttled, the log can
-    /// still grow by more than the maximum amount of cleaned log that can wait for a checkpoint.
+    /// True if the cleaner can afford to put off its work. For that, the log's remaining room before appends are
+    /// throttled must exceed the most cleaned log that can be waiting for a checkpoint to free it.
     pub may_defer: bool,
-    /// True if the cleaner can afford to skip log whose pages are about to be freed. That is so if, before appends are
-    /// throttled, the log can still grow by more than the amount that is cleaned at once.
+    /// True if the cleaner can afford to skip log whose pages are about to be freed. For that, the log's remaining room
+    /// before appends are throttled must exceed the amount that the cleaner cleans at once.
     pub may_spare: bool,
     /// The cleaner skips log whose pages are about to be freed anyway. This value says how urgent it is to free those
     /// pages. It reaches 1 shortly before the cleaner would have to relocate them.

@@ -53,7 +53,7 @@ impl CleanedQueue {
         self.cleaned.clear();
     }
 
-    /// True if a range that is not punched yet because of open views was freed by a checkpoint newer than `generation`.
+    /// Whether open views still delay the punching of any range that a checkpoint newer than `generation` has freed.
     pub fn held_since(&self, generation: u64) -> bool {
         self.held.iter().any(|h| h.generation > generation)
     }

@@ -6,10 +6,11 @@ use crate::engine::format::stripe::STRIPE;
 
 /// The space that a slot needs for padding the log to the end of a frame, for a checkpoint, and for preallocation.
 const OVERHEAD: u64 = 3 * FRAME;
-/// During re-encryption, the cleaner must free the originals of rewritten log before they add up to this many bytes.
+/// Re-encryption rewrites log, and the old version stays on disk until it is freed. The cleaner must free the old
+/// versions before they add up to this many bytes.
 const UNFREED_MAX: u64 = 16 * EXTENT;
-/// When re-encryption runs out of space, its error asks for this many bytes per slot more than it needs to rewrite the
-/// next range of log.
+/// When re-encryption runs out of space, its error tells the user how much to free. That amount is the space needed to
+/// rewrite the next range of log, plus this margin per slot.
 const MARGIN: u64 = 8 * FRAME;
 
 /// The remaining re-encryption work, in bytes per slot.

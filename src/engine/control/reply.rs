@@ -106,8 +106,8 @@ impl Reply for Backtrack {
     }
 }
 
-/// One line per member: numbers that end with the bytes of its address, followed by `name=value` words that older
-/// releases ignore.
+/// The reply has one line per member. Each line begins with numbers, the last of which are the bytes of the member's
+/// address. Then come `name=value` words, which older releases ignore.
 impl Reply for Vec<MemberInfo> {
     fn encode(&self) -> String {
         let line = |member: &MemberInfo| {
@@ -220,7 +220,7 @@ impl UpkeepProgress {
     }
 }
 
-/// One line of numbers, and a second line with the reason why the volume has ended, if it has.
+/// The reply is one line of numbers. If the volume has ended, a second line gives the reason.
 impl Reply for UpkeepProgress {
     fn encode(&self) -> String {
         let figures = numbers([&[self.is_done.into()][..], &self.repair, &self.disks, &self.space].concat());

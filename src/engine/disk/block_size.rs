@@ -80,15 +80,15 @@ impl StorageStack {
         Ok(())
     }
 
-    /// Whether 512 bytes can be read although their neighbors are damaged.
+    /// Whether a sector of 512 bytes can still be read when the sectors next to it are damaged.
     pub fn reads_small_sectors(&self) -> bool {
         matches!(self.file_system, "ext4" | "xfs")
             && self.direct_io == DirectIo::Aligned(SMALL)
             && self.devices.iter().all(|device| device.physical_sector == SMALL)
     }
 
-    /// The largest write unit that any of the drives reports, or 0. A size that no log block can have is ignored,
-    /// because it is then a RAID controller's chunk size.
+    /// The largest write unit that any of the drives reports, or 0. If a reported size is not a possible size for a log
+    /// block, it is a RAID controller's chunk size and is ignored.
     pub fn write_unit(&self) -> u32 {
         let drives = self.devices.iter().filter(|device| device.kind != DeviceKind::Layer);
         let sizes = drives.flat_map(|device| [device.physical_sector, device.minimum_io]);

@@ -117,8 +117,8 @@ impl ControlServer {
         let taken = new.clone();
         let (open, closed) = crossbeam_channel::bounded::<()>(0);
         let serving = move || {
-            // Hold the sender of the channel `closed` until the thread ends, so that the channel disconnects only after
-            // the sockets are removed.
+            // The thread holds the sender of the channel `closed` until it ends. The channel thus disconnects only
+            // after the sockets are removed.
             let _open = open;
             let mut requests = RequestQueue { answer: Arc::new(answer), queue: None };
             serve(sockets, &taken, &woken, &mut |connection, owner| {

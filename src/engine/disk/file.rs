@@ -74,7 +74,7 @@ pub struct FileDir {
 
 /// A punch waits this long for another slot's punch to end. After that it goes ahead, because the other slot may hang.
 const PUNCH_LOCK_TIMEOUT: Duration = Duration::from_millis(20);
-/// The longest pause after a punch. Without a bound a slow disk would never catch up.
+/// The longest pause after a punch. Without this limit, punching on a slow disk would never keep up with the freed log.
 const PUNCH_PAUSE_MAX: Duration = Duration::from_millis(20);
 /// A punch that took at most this long freed little or nothing, and is not followed by a pause.
 const PUNCH_SHORT: Duration = Duration::from_micros(100);
@@ -171,7 +171,8 @@ impl FileDir {
         bytes.as_ptr().addr().is_multiple_of(self.block) && bytes.len().is_multiple_of(self.block)
     }
 
-    /// Writes `bytes` at `offset`, padded to a whole block unless they are small blocks of a segment.
+    /// Writes `bytes` at `offset`, padded to a whole block. A write to a segment is not padded if it consists of small
+    /// (512-byte) blocks.
     fn write(&self, (name, fd): (FileName, &OwnedFd), offset: u64, bytes: &[u8], mode: WriteMode) -> io::Result<()> {
         if matches!(name, FileName::Segment(_)) && self.are_small_blocks(offset, bytes.len()) {
             self.meter.count_writes(1, bytes.len() as u64);
@@ -180,9 +181,9 @@ impl FileDir {
         self.write_chunks(fd, offset, bytes, mode)
     }
 
-    /// How many bytes of a superblock must be written. Trailing blocks of zeros are skipped if the file has them
-    /// already or gets them by allocating. After any error the full length is used, so that a bad sector is rewritten
-    /// too.
+    /// How many bytes of a superblock must be written. Trailing blocks of zeros are skipped if the file already has
+    /// zeros there, or if allocating the space provides them. After any error the full length is written, so that a bad
+    /// sector is rewritten too.
     fn len_to_write(&self, name: FileName, fd: &OwnedFd, offset: u64, bytes: &[u8]) -> usize {
         let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| (last + 1).next_multiple_of(self.block));
         // Only ext4 and xfs are known to make newly allocated space durable together with the next write.
@@ -451,9 +452,9 @@ impl SlotDir for FileDir {
         if name != FileName::Reserve {
             self.find_sectors(&fd);
         }
-        // If a file system has too little space for an allocation, it allocates what it can and leaves that in the
-        // file, so another slot on the same disk would get none. Therefore large allocations are refused long before
-        // the disk is full, and no slot gets far ahead of the other.
+        // If a file system has too little space for an allocation, it gives the file all that is left. Another slot on
+        // the same disk would then get nothing. So refuse large allocations long before the disk is full, which keeps
+        // both slots at about the same size.
         let disk = rustix::fs::fstatvfs(&fd)?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
         let is_too_long = len > ALLOCATION_STEP_MIN && len > free / 8;

@@ -204,11 +204,12 @@ pub(crate) trait SlotDir: Send + Sync {
     /// Makes later reads come from the disk: after a failed flush the page cache may show data that never reached it.
     fn read_anew(&self) {}
 
-    /// Opens the directory again before its next use, because another one may be in the slot's place. Does what
-    /// [`SlotDir::read_anew`] does, too.
+    /// Opens the slot's directory again before its next use, because it may have been replaced. Also does what
+    /// [`SlotDir::read_anew`] does.
     fn reopen(&self) {}
 
-    /// Does what [`SlotDir::reopen`] does if another directory is in the slot's place, and returns whether one is.
+    /// Checks whether the slot's directory was replaced by another. If so, does what [`SlotDir::reopen`] does and
+    /// returns true.
     fn follow_replacement(&self) -> bool {
         false
     }

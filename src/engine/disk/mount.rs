@@ -14,9 +14,11 @@ use std::os::unix::ffi::OsStrExt;
 /// The maximum number of ancestor directories of a slot that are examined.
 const DEPTH_MAX: u8 = 100;
 
-/// The mount of `dir`, which is `depth` levels above a slot's directory, or is that directory (0). `None` if unknown.
+/// The mount on which `dir` lies, or `None` if it is unknown. `dir` is `depth` levels above a slot's directory, so a
+/// `depth` of 0 means the slot's directory itself.
 ///
-/// Goes up from the open directory itself, because a path may lead to another one at any time.
+/// The search goes up from the open directory and not from its path, because the path may lead to a different directory
+/// at any time.
 pub(crate) fn mount_of(dir: impl AsFd, depth: u8) -> io::Result<Option<SlotMount>> {
     let dir = dir.as_fd();
     let mut path = String::from(".");

@@ -84,8 +84,8 @@ impl Owner {
         Owner { user, group: rustix::process::getegid().as_raw(), directory_mode: 0 }
     }
 
-    /// The owner whose user id occurs most often in `owners`. In a tie the first one wins, but root loses, because root
-    /// can use anybody's files.
+    /// The owner whose user id occurs most often in `owners`. In a tie, the first owner that is not root wins, because
+    /// root can use anybody's files.
     pub fn most_common(owners: &[Owner]) -> Option<Owner> {
         let count = |owner: &Owner| owners.iter().filter(|other| other.user == owner.user).count();
         owners.iter().rev().max_by_key(|owner| (count(owner), !owner.is_root())).copied()
@@ -146,7 +146,7 @@ impl Owner {
         Ok(new)
     }
 
-    /// Creates a directory at `path` for the owner. It must not exist.
+    /// Creates a directory at `path` that belongs to the volume's owner. The directory must not exist yet.
     pub fn make_dir(self, path: &Path) -> io::Result<()> {
         Ok(self.create_directory(CWD, path.as_os_str()).map(drop)?)
     }
@@ -173,8 +173,8 @@ impl Owner {
         Ok(())
     }
 
-    /// Gives a directory that becomes part of the volume to the volume's owner, if this process is root. Fails for a
-    /// symbolic link.
+    /// If this process is root, transfers a directory to the volume's owner when the directory joins the volume. Fails
+    /// for a symbolic link.
     pub fn take_directory(self, path: &Path) -> io::Result<()> {
         if is_root() {
             self.give(rustix::fs::open(path, DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?)?;
@@ -236,7 +236,7 @@ impl Owner {
     }
 }
 
-/// Creates a file for reading and writing, for the owner of its directory. It must not exist.
+/// Creates a file for reading and writing. The file must not exist yet, and gets the same owner as its directory.
 pub(crate) fn create_file(path: &Path, mode: u32) -> io::Result<File> {
     let owner = Owner::at(path.parent().unwrap_or(path))?;
     Ok(owner.create_file(CWD, path.as_os_str(), OFlags::RDWR, mode)?.into())
@@ -247,7 +247,7 @@ pub(crate) fn make_dir(path: &Path, like: &Path) -> io::Result<()> {
     Owner::at(like)?.make_dir(path)
 }
 
-/// Makes a symbolic link for the owner of the directory `like`.
+/// Creates a symbolic link with the same owner as the directory `like`.
 pub(crate) fn make_link(target: &Path, path: &Path, like: &Path) -> io::Result<()> {
     Owner::at(like)?.make_link(target, path)
 }

@@ -1,9 +1,9 @@
-//! Tells a process that opened a volume from a child that it forked.
+//! Detects whether the current process opened a volume itself, or is a child created by `fork()`.
 //!
-//! A forked child has a copy of the volume's memory, but none of its threads, and locks that another thread held stay
-//! locked in it. So each call on a volume first checks that this is the process that opened it. Asking the kernel for
-//! the process ID would take longer than reading a cached page. Instead the ID is kept in a memory page that the kernel
-//! zeroes in a forked child.
+//! A forked child has a copy of the volume's memory, but none of its threads. If another thread held a lock during
+//! `fork()`, that lock stays locked in the child. So each call on a volume first checks that this process opened the
+//! volume. Asking the kernel for the process ID would take longer than reading a cached page. Instead the ID is kept in
+//! a memory page that the kernel zeroes in a forked child.
 
 use crate::base::bugs::seeded_bug;
 use crate::os;
@@ -36,7 +36,7 @@ impl OwningProcess {
         OwningProcess { id, page }
     }
 
-    /// Whether this is the process that opened the volume, and no child of it.
+    /// Whether the current process opened the volume. False in a child created by `fork()`.
     pub fn is_here(self) -> bool {
         seeded_bug!(ForkUnnoticed: return true);
         match self.page {

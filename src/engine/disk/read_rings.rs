@@ -84,7 +84,7 @@ impl ReadRings {
     }
 
     /// See [`TimedReads::read`](crate::engine::disk::timed_reads::TimedReads::read). Returns the reads that another
-    /// thread has to do instead. No result of those was passed to `f`.
+    /// thread has to do instead. `f` has not been called for those reads.
     pub fn read(
         &self,
         reads: &[FileRead],

@@ -6,8 +6,8 @@ use crate::engine::disk::ANSWER_MAX;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-/// Under the short timeout, once enough disks have answered, the remaining disks get as much time again as those took,
-/// but at least this long.
+/// The minimum time that slow disks get under the short timeout. Once enough disks have answered, the total wait is
+/// doubled, but extended by at least this time.
 const GRACE: Duration = Duration::from_millis(50);
 
 /// How long `AnswerDeadline::long` waits for the required number of disks. The remaining disks then get `LONG_GRACE`.

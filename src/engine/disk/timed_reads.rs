@@ -20,8 +20,8 @@ pub const READ_MAX: Duration = Duration::from_secs(1);
 /// The page reads of one slot.
 pub struct TimedReads {
     rings: Option<ReadRings>,
-    /// The io_uring instances for batches of reads that span several slots. They are kept separately, because a stuck
-    /// batch does not show that this slot is the one that hangs.
+    /// The io_uring instances for batches of reads that span several slots. They are separate from this slot's own
+    /// instances, because a stuck batch may be waiting for another slot's disk.
     shared_rings: Option<ReadRings>,
     /// The queue of the reading threads, which the first read that needs them starts.
     threads: Mutex<Option<Sender<ReadRequest>>>,

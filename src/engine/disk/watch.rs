@@ -80,7 +80,7 @@ struct ObservedSlots {
     epoch: u64,
     /// True if the kernel has dropped events, because its queue overflowed.
     overflowed: bool,
-    /// Slots whose directory has disappeared since the last [`DirectoryWatch::take_lost`].
+    /// The slots whose directories have disappeared since the last call of [`DirectoryWatch::take_lost`].
     lost: SlotSet,
     /// Log files that have disappeared since the last `take_lost`.
     removed: Vec<(Slot, FileName)>,
@@ -133,7 +133,7 @@ impl DirectoryWatch {
         watch
     }
 
-    /// Watches a slot's directory again after it was lost.
+    /// Resumes watching a slot's directory after the directory had disappeared.
     pub fn add(&mut self, slot: Slot) {
         // Without an active file system watcher there is nothing to do, because the next watcher will watch all slots.
         if let Some(events) = &self.events
@@ -179,7 +179,8 @@ impl DirectoryWatch {
         self.claimed.is_some()
     }
 
-    /// Records that the slots' claims were read from disk since the last fence check, and show no newer writer.
+    /// Records that the slots' claims were read from disk since the last fence check, and that they show no newer
+    /// writer.
     pub fn claims_read(&mut self) {
         if self.events.is_some() && self.trust == WatchTrust::ReadingClaims {
             self.trust = WatchTrust::Trusted;

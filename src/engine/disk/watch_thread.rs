@@ -55,7 +55,8 @@ pub fn subscribe(events: Arc<Watcher>, wake: impl Fn() + Send + Sync + 'static) 
 
 impl Drop for WatchSubscription {
     fn drop(&mut self) {
-        // A forked child must not unsubscribe, because it shares the wake-up pipe with its parent's watch thread.
+        // A forked child process must not unsubscribe from directory events, because it shares the wake-up pipe with
+        // its parent's watch thread.
         if self.thread.owning_process.is_here() {
             self.thread.change(|all| all.retain(|other| !Arc::ptr_eq(other, &self.own)));
         }

@@ -28,8 +28,8 @@ impl GroupSource {
         GroupSource { geometry, dirs, slot: 0, ahead: Default::default() }
     }
 
-    /// Finds the group of `epoch` at `at`. The log below `exists` is known to exist. Above that address, the log is
-    /// assumed to end if the one slot that is asked lacks the group.
+    /// Finds the group of `epoch` at `at`. The log is known to reach at least the address `exists`. Beyond that address
+    /// only one slot is asked, and if it lacks the group, the log is assumed to end there.
     pub fn find(&mut self, pages: &Pages, at: Lsn, epoch: u64, exists: Lsn) -> Result<Option<ScannedGroup>, ReadError> {
         let seed = self.geometry.seed();
         let block = self.geometry.block();

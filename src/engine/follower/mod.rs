@@ -60,7 +60,7 @@ pub(crate) struct Shown {
 }
 
 impl Follower {
-    /// Creates a follower whose visible state is the newest one that no later opener can drop.
+    /// Creates a follower. It starts at the newest state that every later opener must keep.
     pub fn new(fleet: &impl VolumeAccess, recovered: &Recovered, options: &Options) -> Result<Follower, FollowError> {
         let survey = &recovered.survey;
         let first = recovered.history.entries()[0];
@@ -129,7 +129,7 @@ impl Follower {
         self.was_standby.load(Ordering::SeqCst)
     }
 
-    /// True if the volume's commits wait for its bucket.
+    /// True if the volume uses synchronous commit: a commit is acknowledged only once it is in the bucket.
     pub fn is_synchronous(&self) -> bool {
         match &*self.reads.pages.board.load() {
             Some(board) => board.is_synchronous(),
@@ -137,8 +137,8 @@ impl Follower {
         }
     }
 
-    /// Starts following a writer whose decision is final. Returns false if that writer's epoch history, `history`,
-    /// lacks the last epoch that the follower knows.
+    /// Starts following a writer whose epoch history, `history`, is final. Returns false if `history` lacks the last
+    /// epoch that the follower knows.
     pub fn attach(&self, mut history: EpochHistory, board: Option<Arc<Board>>) -> Result<bool, FollowError> {
         let replay = self.replay.lock();
         let known = self.history();
@@ -170,7 +170,7 @@ impl Follower {
         Ok(())
     }
 
-    /// The epochs whose decisions are final.
+    /// The part of the epoch history that can no longer change.
     pub fn history(&self) -> EpochHistory {
         self.reads.pages.reader.history()
     }
@@ -270,8 +270,8 @@ impl Follower {
     }
 
     /// Returns what the follower has read of the log, so that an opener need not read it again (I71). The opener calls
-    /// this after it has claimed its epoch, because by then the old writer can hardly advance the VDL in the shared log
-    /// tail any further.
+    /// this after it has claimed its epoch. By then the old writer can make almost no further progress, so the VDL in
+    /// the shared log tail is nearly final.
     pub fn followed_epoch(&self) -> Option<FollowedEpoch> {
         let mut replay = self.replay.lock();
         let acknowledged = self.board_vdl()?;

@@ -24,8 +24,8 @@ pub(super) struct Replay {
     /// The address of the next group to read. `epoch` is the epoch of the previous group.
     next: Lsn,
     epoch: u64,
-    /// The address from which an opener can continue to scan the log: the start of the epoch, or a group that ends an
-    /// MTR at or below `state.lsn`.
+    /// The address from which an opener can continue to scan the log. It is either the start of the epoch, or the
+    /// address of a group in which an MTR ends at or below `state.lsn`.
     resume: Lsn,
     /// The page changes in the log between `from` and `next`. The list reaches back two checkpoints, because the
     /// superblocks may still reference the older of the two.
@@ -73,8 +73,8 @@ impl Replay {
         &self.state
     }
 
-    /// Moves the replay forward to `redo`, the redo point of a manifest that the superblocks reference. It does so only
-    /// if the current page table is older, because that table may have been freed.
+    /// Moves the replay forward to `redo`, but only if the replay's page table is older than that, and so may have been
+    /// freed. `redo` is the redo point of a manifest that the superblocks reference.
     pub fn skip_to(&mut self, redo: Lsn) {
         if self.state.index.redo < redo {
             self.changes.clear();
@@ -139,7 +139,7 @@ impl Replay {
     fn apply(&mut self, follower: &Follower) -> Result<(), ReadError> {
         let end = self.complete.min(self.acknowledged);
         let seen = follower.seen();
-        // Only existing views need old page versions, because any new view reads at `seen`.
+        // Only existing views need old page versions, because any new view reads the newest visible state, `seen`.
         let pages = &follower.reads.pages;
         let pins = follower.reads.views.lock().pins();
         // An old page version stays cached until the next version has been built from it, and as long as a view reads

@@ -18,12 +18,12 @@ pub struct BackupNote {
     pub position: Lsn,
     /// The newest state that can be restored from the bucket.
     pub shipped: Lsn,
-    /// The end of the acknowledged commits, if the bucket's lineage uses synchronous commit. Otherwise 0.
+    /// The LSN at which the acknowledged commits end, if the bucket's lineage uses synchronous commit. Otherwise 0.
     pub acknowledged: Lsn,
     /// True if a volume with synchronous commit could not be opened. `error` holds the error.
     pub is_away: bool,
-    /// The end of the newest gap in the backup's log, or 0 if there is none or the states before it have expired. It is
-    /// used only for reporting.
+    /// The end of the newest gap in the backup's log. It is 0 if there is no gap, or if the states before the gap have
+    /// expired. The value is used only for reporting.
     pub gap_below: Lsn,
     pub rpo: Duration,
     pub hold: u64,
@@ -33,7 +33,8 @@ pub struct BackupNote {
     pub is_paused: bool,
     /// The volume is fenced: a standby has replaced it.
     pub is_fenced: bool,
-    /// So many small log objects follow the last manifest that a restore would be slow.
+    /// True if the backup asks for a checkpoint, because a restore would be slow: too many small log objects follow the
+    /// last manifest.
     pub wants_checkpoint: bool,
     /// When the note was written, in microseconds since 1970.
     pub written_us: u64,

@@ -33,9 +33,10 @@ impl ChainSteps {
         count * STEP
     }
 
-    /// Returns the chain steps (distances between records) for a new record, written `distance` bytes after the record
-    /// that `self` belongs to. That older record is `depth` deltas above its image. Returns `NONE` if its steps are
-    /// unknown, or if the new step would exceed the maximum count or distance.
+    /// Extends the list of steps (distances between a chain's records) for a new record. `self` is the list of the
+    /// previous record, which is delta number `depth` of the chain. The new record lies `distance` bytes after it.
+    /// Returns `NONE` if the previous record's steps are unknown, or if the new step would exceed the maximum count or
+    /// distance.
     pub fn above(&self, depth: usize, distance: u64) -> ChainSteps {
         match u32::try_from(distance / 8) {
             Ok(step) if step > 0 && self.len() == depth && depth < ChainSteps::MAX => {

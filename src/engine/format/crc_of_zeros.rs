@@ -6,9 +6,9 @@
 /// The polynomial of CRC-32, without its term x^32.
 const POLYNOMIAL: u32 = 0xEDB8_8320;
 const ONE: u32 = 1 << 31;
-/// The maximum number of 8-byte words of zeros over which one multiplication extends a CRC.
+/// The longest run of zeros, in 8-byte words, that one multiplication can append to a CRC.
 const WORDS_MAX: usize = 512;
-/// The factor that extends a CRC over n zero words, indexed by n.
+/// Entry n is the factor by which a CRC is multiplied to append n zero words.
 static FACTORS: [u32; WORDS_MAX + 1] = factors();
 
 const fn times_x(value: u32) -> u32 {

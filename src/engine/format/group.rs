@@ -153,7 +153,8 @@ fn vdl_after(group: &[u8], from: usize, header: &GroupHeader, seed: u32) -> Lsn 
     vdl
 }
 
-/// The address in a group header, unchecked. Only a seeded bug needs it.
+/// Reads the address in a group header without verifying the header. Only a bug that tests inject on purpose needs
+/// this.
 #[cfg(quorate_bugs)]
 pub fn claimed_lsn(bytes: &[u8]) -> Option<Lsn> {
     Some(Lsn(RawGroupHeader::read_from_prefix(bytes).ok()?.0.lsn.get()))

@@ -50,8 +50,8 @@ pub fn without_zeros(plain: &[u8]) -> Option<Bytes> {
     Some(packed.into())
 }
 
-/// Whether `packed` is at least an eighth shorter than `plain` without its longest run of zeros, which is what
-/// [`without_zeros`] would leave.
+/// Whether full compression saves at least an eighth compared with [`without_zeros`], which only omits the longest run
+/// of zeros. `plain` is the original payload, and `packed` is its fully compressed form.
 pub fn saves_more_than_zeros(plain: &[u8], packed: &[u8]) -> bool {
     let left = plain.len() - longest_zeros(plain).len();
     packed.len() <= left - left / 8

@@ -36,22 +36,24 @@ impl Record<'_> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecordFields {
     pub kind: RecordKind,
-    /// The number of deltas above the page's image, including this record. In a page table record: the level.
+    /// The number of deltas since the page's image, including this record. In a page table record, this is the node's
+    /// level in the tree.
     pub depth: u8,
     /// The offset in the page at which a delta of one range begins.
     pub offset: u32,
     /// The number of byte ranges that a delta changes in its page, or 0 if it changes just one range.
     pub ranges: u32,
-    /// The page ID. A record of the page table uses this field for the number of the tree node that it holds, or else
-    /// for its part number in a list of pending page table changes.
+    /// The page ID. In a page table record, this is instead the number of the tree node that the record holds. If the
+    /// record holds part of a list of page table changes, this is the number of that part.
     pub page: u64,
     /// The LSN of the page's previous record, or `Lsn::NONE`.
     pub prev: Lsn,
     /// The LSN of the page image at the start of this delta's chain. If it is unknown (`Lsn::NONE`), following `prev`
     /// leads to the image.
     pub base: Lsn,
-    /// Set in the last record of a relocated page: the LSN by which users know this version of the page, because
-    /// relocating does not change the contents. Such a record has no `base`.
+    /// The LSN that this version of the page had before the cleaner relocated it. Users still see that LSN, because
+    /// relocating does not change the contents. Set only in the last record of a relocated page, and such a record has
+    /// no `base`.
     pub original_lsn: Lsn,
     /// The distances between the records of the page's chain, from `prev` back to the image, if the writer knew them.
     /// Readers verify the records that they find this way.
@@ -104,7 +106,8 @@ pub enum RecordKind {
     Free = 3,
     /// A padding record, which fills the rest of a block.
     Filler = 4,
-    /// A node of the page table, or part of a *run*: a list of page table changes that no leaf has yet.
+    /// A node of the page table, or part of a *run*. A run lists page table changes that are not yet written to the
+    /// page table's leaves.
     Table = 5,
     /// The record that describes a checkpoint.
     Manifest = 6,

@@ -1,5 +1,6 @@
-//! The layout of an encrypted (sealed) record. It has a header with all that recovery and repair need, then for a
-//! manifest an unencrypted *preamble*, and then the ciphertext of an ordinary record without its first 24 bytes.
+//! The layout of an encrypted (sealed) record. First comes a header with the fields that recovery and repair need. In a
+//! manifest, an unencrypted *preamble* follows. Last comes the ciphertext of an ordinary record, without that record's
+//! first 24 bytes.
 
 use crate::base::lsn::{Lsn, format};
 use crate::engine::format::record::{self, Cpl, HEADER, Record, RecordFault, RecordFields, RecordKind};

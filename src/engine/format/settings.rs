@@ -1,4 +1,5 @@
-//! The text of a settings file: a checksum, the volume and the version, and a line for each setting.
+//! The text format of a settings file. It has a checksum, the volume's identity, the version of the settings, and a
+//! line for each setting.
 
 use std::collections::BTreeMap;
 use uuid::Uuid;

@@ -287,8 +287,8 @@ impl Geometry {
         crc32fast::hash(self.log.as_bytes())
     }
 
-    /// The block size to which epochs, fragments and zeroed space are aligned. It suits any disk that the volume may
-    /// move to.
+    /// The block size to which epochs, fragments and zeroed space are aligned. This size suits any disk to which the
+    /// volume may be moved.
     pub fn block(&self) -> u64 {
         self.group_alignment().max(format::BLOCK_MIN)
     }

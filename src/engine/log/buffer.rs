@@ -126,7 +126,7 @@ impl Headroom {
 pub enum ReserveError {
     /// The ring is full. It has space again once the VDL advances.
     Ring,
-    /// Four slots must first allocate space up to this address.
+    /// The append must wait until four slots have allocated log space up to this address.
     Space(Lsn),
     /// The log would exceed the volume's size limit.
     Full,
@@ -391,7 +391,8 @@ impl AppendGuard<'_> {
     /// appends that free space, because only such appends can win the lost space back.
     pub fn kept_from(&self, is_limited: bool) -> u64 {
         // Check `has_shrunk` too, because `tail + set_aside` can exceed the allocated space even if that space has not
-        // shrunk. The sum counts a queued write twice from its commit until its set-aside bytes are released.
+        // shrunk. The reason is that a queued write counts twice in the sum, from the moment it commits until the bytes
+        // set aside for it are released.
         let are_lost = self.state.has_shrunk && self.state.tail + self.state.set_aside > self.state.space;
         if are_lost && !is_limited { 0 } else { self.state.set_aside }
     }

@@ -35,8 +35,8 @@ impl Ring {
         Ring { table: Mutex::new(FrameTable { frames: vec![None; FRAMES], held: Vec::new(), allocated: 0 }) }
     }
 
-    /// Puts a frame for the addresses from `base` on into the ring. It replaces the frame whose addresses are lower by
-    /// the ring's size, which must not be needed in memory any more.
+    /// Puts a frame for the addresses from `base` on into the ring. The new frame replaces the frame that is one ring
+    /// size earlier in the log. That older frame must not be needed in memory any more.
     pub fn open(&self, base: Lsn) -> Result<Arc<Frame>, NoFrame> {
         assert!(base.0.is_multiple_of(format::FRAME));
         let mut table = self.table.lock();
@@ -276,7 +276,8 @@ mod memory {
 
 #[cfg(quorate_bugs)]
 impl FrameTable {
-    /// A seeded bug: reuses a frame that has left the ring's table, even if a write or a reader still holds it.
+    /// A bug that tests inject on purpose: reuses a frame that has left the ring's table, even if a write or a reader
+    /// still holds it.
     fn reuse_held(&mut self, base: Lsn) -> Option<Arc<Frame>> {
         if self.held.is_empty() {
             return None;

@@ -39,8 +39,8 @@ impl FollowFailure {
     }
 
     pub fn add(&mut self, now: Duration, error: &FollowError) {
-        // Keep the earlier error if it is a divergence or a missing key. Once a new key was found to be missing,
-        // another thread may still fail on a record that is encrypted with it.
+        // Keep the earlier error if it reports a diverged log or a missing encryption key. After one thread has found
+        // that a new key is missing, another thread may still fail on a record that is encrypted with that key.
         if self.diverged.is_some() || self.newest.kind == StuckKind::LockedOut && is_of_unknown_key(error) {
             return;
         }

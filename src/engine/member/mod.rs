@@ -1,6 +1,7 @@
-//! One process's membership in a volume: its role, and the calls that work in every role.
+//! One process's membership in a volume: its role (writer or follower), and the calls that work in every role.
 //!
-//! The [`Supervisor`] changes the role. Callers apply the shared log tail themselves, so they wait for no other thread.
+//! The [`Supervisor`] changes the role. Each calling thread applies new commits from the shared log tail itself, so it
+//! waits for no other thread.
 
 mod directories;
 mod failure;
@@ -47,7 +48,7 @@ use std::time::{Duration, Instant};
 
 /// How long a caller waits for another thread that is applying the log.
 const APPLY_TIMEOUT: Duration = Duration::from_millis(100);
-/// Within this time after a commit, the log usually gets a later record that proves the commit durable.
+/// A later record usually follows a commit within this time, and proves that the commit is durable.
 const PROOF_MAX: Duration = Duration::from_millis(500);
 /// How many times a joining member tries to read the volume. A try can fail while a writer is opening the volume or
 /// freeing log.
@@ -71,7 +72,8 @@ pub(crate) struct Membership {
     /// True if the most recently found writer rewrites the first block of a SQLite file in every SQLite commit. Writers
     /// of old releases do not.
     pub writer_marks: AtomicBool,
-    /// Signals changes of the role, and those changes of the state that the shared log tail's futex does not signal.
+    /// Wakes waiting threads when the member's role changes. Also wakes them when the member reaches a new state,
+    /// unless the futex in the shared log tail announces that state.
     progress: Progress,
     /// The wakers of async tasks, keyed by the LSN that they wait for and a unique number.
     pub tasks: Mutex<BTreeMap<(Lsn, u64), Waker>>,
@@ -92,10 +94,11 @@ impl PromotionSteps {
 
 struct Status {
     role: MemberRole,
-    /// True if a caller that needs an up-to-date view should wait for a shared log tail, because the writer is expected
-    /// to provide one.
+    /// True if the writer is expected to provide a shared log tail. A caller that needs an up-to-date view should then
+    /// wait for that tail.
     expects_board: bool,
-    /// The last epoch for which this member has read the slots after that epoch's writer was killed.
+    /// After a writer is killed, this member reads the slots to find its last commits. This is the epoch of the last
+    /// writer for which the member has done so.
     read_after_kill: Option<u64>,
 
     /// Why the member last failed to get the shared log tail, or to become the writer.
@@ -109,7 +112,7 @@ enum MemberRole {
     /// read the log up to the volume's last state.
     Writer(Arc<OpenVolume>),
     Linked(Arc<WriterLink>),
-    /// The member follows the writer with this epoch and address by reading the slots' files.
+    /// The member follows the writer by reading the slots' files. The fields are the writer's epoch and address.
     Files(u64, String),
     Vacant(Instant),
 }
@@ -275,13 +278,14 @@ impl Membership {
         self.status.lock().failure.as_ref()?.stuck(self.now()).cloned()
     }
 
-    /// Fails while the member is stuck.
+    /// Fails while the member is stuck: a persistent error keeps it from following the log.
     pub fn check_not_stuck(&self) -> Result<(), ReadError> {
         let Some(stuck) = self.stuck() else { return Ok(()) };
         Err(ReadError::Stuck(Box::new(stuck)))
     }
 
-    /// Fails while the member cannot follow the log, with `Diverged` if it has shown a state that the log lacks.
+    /// Fails while the member cannot follow the log. The error is `Diverged` if the member has shown its readers a
+    /// state that is no longer in the log.
     fn check_following(&self) -> Result<(), FollowError> {
         let Err(stuck) = self.check_not_stuck() else { return Ok(()) };
         self.check_not_diverged()?;
@@ -302,15 +306,15 @@ impl Membership {
         }
     }
 
-    /// Reads the superblocks again. Fails if the slots lack log that the member has already shown.
+    /// Reads the superblocks again. Fails if the slots lack commits that this member has already shown to its readers.
     fn refresh(&self) -> Result<(), FollowError> {
         // Note how far the member has got before reading the slots, because the shared log tail may advance it
         // meanwhile.
         let seen = self.follower.seen();
         let known = self.follower.history().last();
         let recovered = recover(&*self.workers).map_err(|e| match e {
-            // Both an incomplete clone and a standby that is catching up mark a volume as unfinished. This volume had
-            // no such mark when the member joined, so the mark must be a standby's.
+            // A volume is marked as unfinished in two cases: it is an incomplete clone, or a standby that is still
+            // fetching log. This volume had no such mark when the member joined, so it must be a standby.
             OpenError::UnfinishedClone(_) => OpenError::of_kind(
                 ErrorKind::Retry,
                 "the volume cannot be read until its standby has fetched the bucket's newest state",
@@ -401,7 +405,8 @@ impl Membership {
         clock::since(self.joined)
     }
 
-    /// The newest state. The view of a member that is stuck refuses each read.
+    /// A view of the newest state. If a persistent error keeps the member from following the log, each read of the view
+    /// fails.
     pub fn view(&self) -> (ReadPoint, Option<Arc<OpenVolume>>) {
         let source = self.source();
         if source.is_none() && self.is_failing() && self.follower.reads.is_here() {
@@ -414,7 +419,7 @@ impl Membership {
         }
     }
 
-    /// The last state that the member has reached, even if it is stuck.
+    /// The last state that the member has reached, even if an error now keeps it from following the log.
     pub fn last_view(&self) -> ReadPoint {
         self.view_in(self.source().as_deref())
     }
@@ -474,7 +479,7 @@ impl Membership {
         Err(FollowError::Diverged { seen, end })
     }
 
-    /// Calls `check` whenever the state or the role has changed, until it has a result.
+    /// Calls `check` each time that the member reaches a new state or changes its role, until `check` returns a result.
     pub fn wait<T>(
         &self,
         timeout: Duration,
@@ -562,8 +567,9 @@ impl Membership {
         if is_behind() { self.wait(timeout, || Ok((!is_behind()).then_some(()))) } else { Ok(()) }
     }
 
-    /// Applies every commit that was acknowledged before this call, without waiting for a writer. Without the newest
-    /// shared log tail it reads the slots, which can fail during an open or a close, and is retried for `timeout`.
+    /// Applies every commit that was acknowledged before this call, without waiting for a writer. If the member lacks
+    /// the newest shared log tail, it reads the slots instead. That read can fail while a writer opens or closes the
+    /// volume, so it is retried for up to `timeout`.
     #[cfg(feature = "sqlite")]
     pub fn reach_acknowledged(&self, timeout: Duration) -> Result<(), FollowError> {
         let begun = clock::now();
@@ -584,8 +590,9 @@ impl Membership {
         }
     }
 
-    /// The commits in the files that this member does not show, and that may have been acknowledged (I81). There are
-    /// none with a shared log tail, which tells exactly what was acknowledged, even after its writer has died.
+    /// The unsettled commits: they are in the slots' files and may have been acknowledged, but this member does not
+    /// show them (I81). A member with a shared log tail has no unsettled commits, because that tail records exactly
+    /// what was acknowledged, even after its writer has died.
     pub fn unsettled(&self) -> Option<Unsettled> {
         self.check_open().ok()?;
         self.check_not_stuck().ok()?;
@@ -650,7 +657,8 @@ impl Membership {
         is_eligible && self.check_not_stuck().is_ok() && supervisor.write(self, volume.clone()).is_ok()
     }
 
-    /// Runs a thread's work. After a panic the member is permanently stuck, so that nobody waits for that work.
+    /// Runs the work of one of the member's threads. A panic marks the member as permanently failed (stuck), so that
+    /// nobody waits for that work.
     fn or_give_up(&self, work: impl FnOnce()) {
         if let Err(why) = panics::caught(work) {
             self.note(Err(OpenError::panicked(why).into()));

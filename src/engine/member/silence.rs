@@ -14,8 +14,8 @@ pub(super) struct Silence {
     usual: Duration,
     /// The longer timeout that applies after a failover from a writer that stopped answering.
     doubled: Duration,
-    /// The time at which the timeout for the writer's answers goes back from its doubled value (`doubled`) to its
-    /// normal one (`usual`).
+    /// Until this time, a member waits longer for the writer to answer: it uses the timeout `doubled` instead of
+    /// `usual`.
     doubled_until: Duration,
     pub next_turn: Duration,
     unanswered: u32,
@@ -56,8 +56,9 @@ impl Silence {
         self.unanswered > PINGS
     }
 
-    /// Records that the writer was replaced, and doubles the timeout if that writer had stopped answering. One missed
-    /// ping is enough for that, because another failover candidate may have acted first.
+    /// Records that the writer was replaced, and doubles the timeout if that writer had stopped answering. Here a
+    /// single missed ping counts as having stopped, because another failover candidate may have taken over before this
+    /// member missed more.
     pub fn replaced(&mut self, now: Duration) {
         if std::mem::take(&mut self.unanswered) > 1 {
             self.doubled = (self.limit(now) * 2).min(DOUBLED_MAX).max(self.usual);

@@ -26,15 +26,17 @@ use std::time::{Duration, SystemTime};
 const MILLISECOND: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
-/// Before it takes over, a failover candidate waits this much longer than one of the next lower tier.
+/// The delay per tier: each tier of failover candidates waits this much longer than the tier before it, and then takes
+/// over.
 const TIER_WAIT: Duration = Duration::from_millis(20);
-/// The longest pause between two reads of the files.
+/// The longest pause between two reads of the slots' files by a member.
 const POLL_MAX: Duration = Duration::from_millis(100);
 /// After a writer ends, other members delay their disk reads for this long, so that the failover candidate opens
 /// faster.
 const CANDIDATE_HEAD_START: Duration = Duration::from_millis(250);
-/// If an opener still has no control socket after both this time and `silent_after` have passed, a failover candidate
-/// tries to replace it. The timeout doubles with each try, until the member connects to a writer.
+/// How long an opener may take to create its control socket. Once both this time and `silent_after` have passed, a
+/// failover candidate tries to replace the opener. The timeout doubles with each try, until the candidate connects to a
+/// writer.
 const OPENER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The opener of a synchronous volume gets this much extra time, because it waits for the bucket.
 const BUCKET_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,12 +66,13 @@ impl Retry {
 pub(super) struct Supervisor {
     directories: Directories,
     silence: Silence,
-    /// The VDL when the last ping was due, to tell whether the writer has made progress since.
+    /// The VDL when the member was last due to ping the writer. A higher VDL shows that the writer has made progress
+    /// since.
     vdl: Lsn,
     /// The writers up to this epoch are ignored, because they are dead or timed out. They may still hold their locks.
     gone: u64,
-    /// The highest claim and the writer's epoch when the member last checked the directories. `refreshed` has the same
-    /// two values from when the member last read the superblocks.
+    /// The highest claim and the writer's epoch, as of the member's last check of the directories. `refreshed` holds
+    /// the same two values as of the member's last read of the superblocks.
     found: (u64, Option<u64>),
     refreshed: Option<(u64, Option<u64>)>,
     /// The last time that the highest claim or the writer's epoch (`found`) changed, or the writer showed a sign of
@@ -80,8 +83,8 @@ pub(super) struct Supervisor {
     /// True once a writer of this volume was seen to have a control socket. From then on, a writer without a socket is
     /// assumed to be still opening the volume.
     has_seen_control_socket: bool,
-    /// The volume that this member had open as the writer. It is kept until the member has read the log up to that
-    /// volume's last commit.
+    /// The volume handle from when this member was the writer. The handle is kept until the member has read the log up
+    /// to its own last commit.
     unreached: Option<Arc<OpenVolume>>,
     opener_timeout: Duration,
     check: Retry,
@@ -310,8 +313,8 @@ impl Supervisor {
 
     fn find_writer(&mut self, m: &Arc<Membership>) {
         let (claim, writer) = self.directories.check(m);
-        // Never ignore a process that runs a standby: no failover replaces it, and its epochs may be below those of a
-        // former primary.
+        // Never treat the process that runs a standby as dead. No failover replaces that process, and its epochs may be
+        // lower than the epochs of a former primary.
         if m.follower.is_of_standby() {
             self.gone = 0;
         }
@@ -360,8 +363,9 @@ impl Supervisor {
         if !has_no_socket && (!is_unresponsive || seen != self.seen) {
             self.found_at = m.now();
         }
-        // A writer without a control socket has finished opening once it has written log. If no writer has had a socket
-        // yet, sockets may not work here, so it is enough that the writer has recorded its epoch history.
+        // Decide whether a writer without a control socket has finished opening the volume. Normally it has finished
+        // once it has written log. But if no writer has had a socket yet, sockets may not work here. Then it is enough
+        // that the writer has recorded its epoch history.
         let has_opened = has_no_socket && last.epoch == claim && (seen > last.begin || !self.has_seen_control_socket);
         let is_overdue = |timeout| m.now() > self.found_at + timeout;
         let mut status = m.status.lock();
@@ -521,7 +525,8 @@ pub(super) fn is_on_all_slots(lsn: Lsn, vdl: Lsn) -> bool {
     lsn + 2 * format::LAL < vdl
 }
 
-/// Sets a role in which the member has a shared log tail or needs none, and clears its last error.
+/// Sets the member's role, and clears its last error. In the new role, the member must have a shared log tail or need
+/// none.
 fn settle(m: &Membership, role: MemberRole) {
     let mut status = m.status.lock();
     status.expects_board = true;

@@ -22,15 +22,16 @@ use quick_cache::{OptionsBuilder, Weighter};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The reading side of an open volume.
+/// Reads and caches the pages of an open volume.
 pub struct Pages {
     pub reader: LogReader,
     /// The writer's log buffer, which still holds the newest records.
     log_buffer: Option<Arc<LogBuffer>>,
-    /// A follower's shared log tail, which holds the newest durable records.
+    /// In a process that follows the writer: the shared log tail, which holds the newest durable records.
     pub board: ArcSwapOption<Board>,
-    /// For tests: records below this address are read from the slots even if the log buffer has them. While it is set,
-    /// the entry cache is bypassed. Otherwise simulated volumes would hardly read their disks.
+    /// For tests: records below this address are read from the slots even if the log buffer has them. Otherwise
+    /// simulated volumes would hardly read their disks. While the address is set, the cache of page table entries is
+    /// bypassed too.
     from_slots: AtomicU64,
     cache: PageCache,
     pub summaries: Summaries,
@@ -42,7 +43,8 @@ pub struct Pages {
     map: ArcSwap<PageIndex>,
 }
 
-/// Finds the newest record of each page. It consists of up to two layers of the overlay, and the page table below them.
+/// The page index, which maps each page to its newest record. The index consists of up to two layers of the overlay,
+/// and the page table below them.
 #[derive(Clone)]
 pub struct PageIndex {
     pub current: Arc<Layer>,
@@ -96,7 +98,7 @@ const DELTA: usize = 1024;
 /// The maximum size of an image record apart from its payload and padding.
 const IMAGE_OVERHEAD: u64 = 128;
 
-/// The maximum size of a cumulative delta, which replaces all deltas above an image.
+/// The maximum size of a cumulative delta, which is a single delta with all changes since the page's image.
 pub(crate) const fn merged_max(page_size: usize) -> usize {
     page_size / 8 * 3
 }
@@ -107,9 +109,9 @@ pub(crate) const PREFETCH_MAX: usize = 16;
 /// A read fails if a chain has more deltas than this. Writers limit chains to 32.
 pub(crate) const CHAIN_MAX: usize = 64;
 
-/// After a page is read from disk, each of its next writes, up to this many, logs one delta with all changes since the
-/// page's image. Later writes log shorter deltas in a longer chain, because a page that is written so often stays in
-/// the memory of the program that writes it.
+/// After a page is read from disk, this many writes of the page each log one delta with all changes since the page's
+/// image. Later writes log shorter deltas, which make the chain longer. That is acceptable, because a program that
+/// writes a page so often keeps the page in its own memory.
 #[cfg(feature = "mount")]
 const FOLDS_AFTER_READ: u8 = 3;
 
@@ -234,8 +236,7 @@ impl Pages {
         Ok(bytes)
     }
 
-    /// What is known in memory about the chain of records of the page version at `lsn`, from the cache or from a
-    /// summary.
+    /// Returns what the page cache or a page summary knows about the chain of the page version at `lsn`.
     pub fn known_chain(&self, lsn: Lsn) -> Option<KnownChain> {
         match self.cached(lsn) {
             Some(page) => Some(page.with(())),
@@ -302,8 +303,8 @@ impl Pages {
         self.head(&self.map.load(), page, at)
     }
 
-    /// The page's newest record below the LSN that `at` returns; none if the page does not exist at that LSN. `at` is a
-    /// function because the LSN to read at may advance meanwhile, unless a view pins it: see [`Layer::below`].
+    /// Returns the page's newest record below the LSN that `at` returns, or `None` if the page does not exist there.
+    /// `at` is a function because that LSN may advance during the call, unless a view pins it: see [`Layer::below`].
     pub fn head(&self, map: &PageIndex, page: PageId, at: impl Fn() -> Lsn) -> Result<Option<PageHead>, ReadError> {
         self.reader.key_store.check_key()?;
         let layers = [Some(&map.current), map.frozen.as_ref()];
@@ -411,7 +412,8 @@ impl Pages {
         self.image_len.store((len + len / 8).max(guess - guess / 512).min(len_max), Ordering::Relaxed);
     }
 
-    /// The records below a delta that must be read from the slots: down to the image or to a version that is cached.
+    /// Returns the earlier records in a delta's chain that must be read from the slots. The list stops at the page's
+    /// image, or at a cached version of the page.
     fn below(&self, delta: &RecordFields) -> Vec<(Lsn, usize)> {
         let depths = (0..usize::from(delta.depth)).rev();
         let all = std::iter::once(delta.prev).chain(delta.steps.addresses(delta.prev)).zip(depths);

@@ -19,7 +19,8 @@ const PARTS: usize = 512;
 #[derive(Clone)]
 pub struct CachedPage<C = PageContents> {
     pub contents: C,
-    /// If the record was relocated: the address of the original, by which users know this version. Otherwise 0.
+    /// If the cleaner relocated the record, this is its original address, which callers still use as the page's
+    /// version. Otherwise 0.
     pub original_lsn: Lsn,
     /// The address of the chain's image, if known.
     pub base: Lsn,
@@ -72,7 +73,7 @@ pub struct PageContents {
 struct Unapplied {
     patch: Patch,
     before: Option<Arc<Unapplied>>,
-    /// The bytes of memory used by this patch and by the page's earlier unapplied patches.
+    /// The memory, in bytes, of this patch and of the page's earlier patches that are not applied yet.
     memory: usize,
 }
 

@@ -70,8 +70,8 @@ impl ForkBase {
         Ok(Page::new(page, INHERITED, self.state.read(page).map_err(of_parent)?.into_bytes()))
     }
 
-    /// The inherited pages that the fork has freed in one of two states but not in the other. The result covers only
-    /// one range of page ids: the range for which the page `marks` stores a "freed" byte per id.
+    /// Compares two states of a fork, and returns the inherited pages that are freed in only one of them. The page
+    /// `marks` stores a "freed" byte for each page id in some range, and only that range is compared.
     pub fn differing(&self, marks: PageId, one: &ReadPoint, other: &ReadPoint) -> Result<Vec<PageId>, ReadError> {
         let pages = [found(one.read(marks))?, found(other.read(marks))?];
         let differs = |at: &u64| {
@@ -101,8 +101,8 @@ impl Reads {
         self.base.load_full()
     }
 
-    /// The keys of a fork's root, as they were when the fork was opened. `None` if the root is not encrypted, or the
-    /// volume is not a fork.
+    /// The keys that the root volume had when this fork was opened. `None` if the root is not encrypted, or this volume
+    /// is not a fork.
     pub fn root_keyring(&self) -> Option<Arc<Keyring>> {
         let root = std::iter::successors(self.base(), |base| base.state.reads().base()).last()?;
         root.state.reads().pages.reader.key_store.ring()

@@ -34,7 +34,8 @@ pub struct LogReader {
     history: RwLock<EpochHistory>,
     pub key_store: Arc<KeyStore>,
     fallback: Option<Arc<BucketFallback>>,
-    /// The form of cold log that was chosen when the volume was opened. A copy of the volume inherits this setting.
+    /// The erasure coding setting for cold log, as it was when the volume was opened. A copy of the volume inherits
+    /// this setting.
     pub cold: Cold,
 }
 
@@ -295,14 +296,14 @@ impl LogReader {
         self.fallback.as_deref()
     }
 
-    /// Whether an epoch has an address in `[from, to)`.
+    /// Whether any address in `[from, to)` belongs to an epoch, and so holds log.
     #[cfg(feature = "backup")]
     pub fn has_log(&self, from: Lsn, to: Lsn) -> bool {
         crate::engine::checkpoint::freed::bytes_in(self.history.read().entries(), from, to) > 0
     }
 
-    /// The groups from `from` to `to`, from the first slot on which all of them verify. Both addresses lie in one
-    /// frame, and no gap between epochs lies between them.
+    /// Reads the groups between the addresses `from` and `to`. Uses the first slot on which all these groups verify.
+    /// The range must lie in one frame, and must not cross a gap between epochs.
     pub fn part(&self, from: Lsn, to: Lsn) -> Result<ReadPart, ReadFaults> {
         let attempt = |place: &LogPlace<'_>| {
             // Read to the end of the frame. The last group may extend past `to`, because an epoch can end within a
@@ -355,8 +356,8 @@ impl LogReader {
         }
     }
 
-    /// The raw bytes of whole groups from `from` on: at least one, and none that begins at or above `to` or in the next
-    /// frame. No key is needed.
+    /// Returns the raw bytes of one or more whole groups, starting at `from`. Stops before any group that begins at or
+    /// above `to`, or in the next frame. No key is needed.
     #[cfg(feature = "backup")]
     pub fn groups(&self, from: Lsn, to: Lsn) -> Result<Vec<u8>, ReadFaults> {
         match self.own_groups(from, to) {
@@ -439,7 +440,8 @@ impl LogReader {
         groups.and_then(accept).ok_or(faults)
     }
 
-    /// Reads the page table changes that no leaf has yet from the records that a manifest lists.
+    /// Reads the page table changes that are not yet in the page table's leaves. A manifest lists the records that hold
+    /// them.
     pub fn pending(&self, root: &TableRoot) -> Result<PendingChanges, ReadError> {
         let mut uppers: HashMap<u64, Vec<u64>> = HashMap::new();
         let table = |lsn: Lsn, hint| {

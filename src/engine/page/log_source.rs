@@ -95,7 +95,8 @@ pub fn rest_of_frame(at: Lsn) -> usize {
     (format::FRAME - at.0 % format::FRAME) as usize
 }
 
-/// The slow slots. `paces` has the time of a read on each slot, or 0 where it is not known; such a slot is not slow.
+/// Returns the slots whose reads are slow. `paces` holds each slot's time per read, or 0 if that time is unknown. A
+/// slot with an unknown time does not count as slow.
 fn slow_slots(paces: [u64; SLOTS]) -> SlotSet {
     let fastest = paces.iter().copied().filter(|pace| *pace > 0).min().unwrap_or(0);
     Slot::ALL.into_iter().filter(|s| paces[s.index()] > SLOW_FACTOR * fastest).collect()
@@ -118,9 +119,9 @@ impl LogSource {
         }
     }
 
-    /// Allows a read that finds no good copy to retry in any directories that have since replaced the slots' original
-    /// ones. Use this only for a state that the volume retains, because the new directories may lack the log of other
-    /// states.
+    /// A slot's directory may be replaced while this reader is open. After this call, a read that finds no good copy
+    /// tries again in the new directories. Use this only for a state that the volume retains, because the new
+    /// directories may lack the log of other states.
     pub fn follow_new_disks(&self) {
         self.follows_new_disks.store(true, Ordering::Relaxed);
     }
@@ -238,8 +239,8 @@ impl LogLookup<'_> {
                 self.slots.silent.set(self.slots.silent.get().without(slot));
             }
         }
-        // Retry even if this read did not switch any slot to a replacement directory, because another read may have
-        // done so first.
+        // Retry even if the loop above found no slot whose directory was replaced. Another read may already have
+        // switched that slot to its new directory.
         self.in_any_form(at, attempt)
     }
 
@@ -368,7 +369,7 @@ impl LogLookup<'_> {
         self.slots.header(slot, at).is_some()
     }
 
-    /// The bytes that each slot takes for the stripe at `at`; none if no slot has a fragment of it.
+    /// The length of each slot's fragment of the stripe at `at`. `None` if no slot has a fragment of that stripe.
     pub fn fragment_len(&self, at: Lsn) -> Option<u64> {
         self.slots.slots().find_map(|slot| self.slots.header(slot, at)).map(|header| header.fragment_len() as u64)
     }

@@ -34,8 +34,9 @@ impl KeptFrame {
 }
 
 impl LogWindow {
-    /// The record at `lsn`, from a frame that is cached or worth reading whole. One slot is tried, and the bucket if
-    /// the record exists only there. On `None`, the caller reads the single record.
+    /// Returns the record at `lsn` if its frame is cached, or if it is worth reading the whole frame. Tries only one
+    /// slot, or the bucket if the record exists only there. If the result is `None`, the caller reads the record by
+    /// itself.
     pub fn record(&mut self, reader: &LogReader, lsn: Lsn) -> Option<OwnedRecord> {
         let at = lsn.floor(format::FRAME);
         let is_close = std::mem::replace(&mut self.last, lsn).0.abs_diff(lsn.0) <= CLOSE;

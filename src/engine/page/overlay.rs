@@ -67,8 +67,8 @@ impl Layer {
         self.find(page, |v| v.last().copied())
     }
 
-    /// The page's newest version whose record lies below the LSN that `at` returns. `at` is called under the shard's
-    /// lock, so that no version is added or dropped before the lookup. With an LSN obtained earlier, the matching
+    /// The page's newest version below the LSN that the closure `at` returns. `at` is called under the shard's lock, so
+    /// no version is added or dropped between that call and the lookup. If the LSN were obtained earlier, the matching
     /// version might already be dropped, unless a view pins it.
     pub fn below(&self, page: PageId, at: impl FnOnce() -> Lsn) -> Option<PageVersion> {
         self.find(page, |v| {
@@ -79,9 +79,9 @@ impl Layer {
 
     fn find(&self, page: PageId, which: impl FnOnce(&Versions) -> Option<PageVersion>) -> Option<PageVersion> {
         let shard = self.shard(page);
-        // A lookup that skips the lock of an empty shard cannot miss a page version that it needs. A thread needs a
-        // version only if it has seen that version's MTR published, or holds the append lock. `push` adds the version
-        // before either can happen.
+        // A lookup skips the lock of an empty shard, and still cannot miss a page version that it needs. A thread needs
+        // a version only after it has seen the version's MTR published, or while it holds the append lock. In both
+        // cases `push` has already added the version.
         if !shard.any.load(Ordering::Acquire) {
             return None;
         }

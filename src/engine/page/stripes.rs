@@ -40,7 +40,8 @@ pub enum ExpectedForm {
     Copies,
     Fragments(StripeHeader),
     /// The stripe is expected to be stored as fragments, but no fragment header has been read yet. The header can often
-    /// be guessed, because most stripes, like their neighbors, are erasure coded with all their zero padding included.
+    /// be guessed from a neighboring stripe, because most stripes are erasure coded in the same way: with all their
+    /// zero padding included.
     Unseen(Option<StripeHeader>),
 }
 

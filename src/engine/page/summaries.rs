@@ -22,8 +22,8 @@ const ENTRY_OVERHEAD: usize = 96;
 pub enum PageSummary {
     Digest {
         digest: Digest,
-        /// How many more writes of the page will each log a single delta with all changes since the page's image. The
-        /// count starts when the page is read from disk.
+        /// The number of further writes of this page that are logged as one cumulative delta, which holds all changes
+        /// since the page's image. The countdown starts when the page is read from disk.
         folds_left: u8,
     },
     /// The first bytes of a page that is being overwritten from front to back.
@@ -44,7 +44,8 @@ pub struct Summaries {
 
 #[derive(Default)]
 struct SummaryIndex {
-    /// The summaries by address, each with its key in `by_age`.
+    /// The page summaries by the address of the page version. The number stored with each summary is its key in
+    /// `by_age`.
     by_lsn: HashMap<Lsn, (u64, Box<SummaryEntry>), foldhash::fast::FixedState>,
     by_age: BTreeMap<u64, Lsn>,
 }
@@ -87,7 +88,8 @@ impl Summaries {
         }
     }
 
-    /// Moves a summary to the new address of a relocated version. The summary keeps its age.
+    /// Moves a page summary to the new address of its page, after the cleaner has relocated the page. The summary keeps
+    /// its place in the order of eviction.
     pub fn relocate(&self, from: Lsn, to: Lsn, change: impl FnOnce(SummaryEntry) -> SummaryEntry) {
         let mut entries = self.entries.lock();
         if let Some((age, entry)) = self.take(&mut entries, from) {

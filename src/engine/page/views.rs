@@ -39,27 +39,27 @@ pub(crate) struct ViewState {
 /// In-memory data that a layer above the volume, such as a store, derives from the pages and keeps beside the page
 /// cache.
 pub(crate) trait SharedStructure: std::any::Any + Send + Sync {
-    /// The approximate bytes of memory used by the data that the higher layer has derived from the pages.
+    /// The approximate memory, in bytes, of the data that a layer above the volume has derived from the pages.
     fn memory(&self) -> u64;
 
     /// Called when the cleaner has relocated a page: the record at `to` holds the same version as the one at `from`.
     fn relocated(&self, page: PageId, from: Lsn, to: Lsn);
 
-    /// Updates the data that the higher layer derives from the pages to match `state`, so that later reads need not
-    /// load it. Returns false on failure.
+    /// A layer above the volume caches data that it derives from the pages. This updates that data to match `state`, so
+    /// that later reads need not load it. Returns false on failure.
     fn follow(&self, state: ReadPoint) -> bool;
 
     /// The debt that the layer above the volume, such as a store, has in `state`. `None` if it cannot be read.
     fn debt(&self, state: ReadPoint) -> Option<crate::health::Debt>;
 }
 
-/// The reading side of an open volume, with or without a writer.
+/// Everything that an open volume needs in order to serve reads, whether or not it has a writer.
 pub(crate) struct Reads {
     pub pages: Pages,
     pub views: Mutex<OpenViews>,
     pub closed: AtomicBool,
-    /// The reason why this member cannot follow the log at present, if it cannot. A read returns it as the error if the
-    /// read's view has no page table.
+    /// Why this member cannot follow the log at present; `None` if it can. A read fails with this reason if its view
+    /// has no page table.
     pub stuck: Mutex<Option<Stuck>>,
     pub structure: Mutex<Option<Arc<dyn SharedStructure>>>,
     /// In a fork: the parent state that the fork started from.
@@ -98,22 +98,22 @@ impl Reads {
         self.pages.cached_bytes() + structure.map_or(0, |structure| structure.memory())
     }
 
-    /// Takes over the cached data that a higher layer derived from the pages (`SharedStructure`) from another reader of
-    /// the same volume, unless this reader has its own.
+    /// A layer above the volume caches data that it derives from the pages (`SharedStructure`). If this reader has no
+    /// such data, it inherits the data from `other`, a reader of the same volume.
     pub fn inherit_structure(&self, other: &Reads) {
         let inherited = other.structure.lock().clone();
         let mut own = self.structure.lock();
         *own = own.take().or(inherited);
     }
 
-    /// Fails once the volume is closed, and in a child that `fork()` created from the process that opened the volume.
+    /// Fails if the volume is closed. Also fails in a child process that `fork()` created after the volume was opened.
     pub fn check_open(&self) -> Result<(), ReadError> {
         self.check_here()?;
         if self.closed.load(Ordering::SeqCst) { Err(ReadError::Closed) } else { Ok(()) }
     }
 
-    /// Fails in a child that `fork()` created from the process that opened the volume. Each call on a handle checks
-    /// this before it takes a lock, because a thread of the parent process may have held that lock during `fork()`.
+    /// Fails in a child process that `fork()` created after the volume was opened. Each call on a handle checks this
+    /// before it takes a lock, because a thread of the parent process may have held that lock during `fork()`.
     pub fn check_here(&self) -> Result<(), ReadError> {
         if self.owning_process.is_here() { Ok(()) } else { Err(ReadError::Forked) }
     }
@@ -317,8 +317,8 @@ impl ReadPoint {
         self.prefetch_inherited(pages);
     }
 
-    /// Reads pages that a program may overwrite later, and keeps their digests, so that an overwrite can log only its
-    /// changes. Pages inherited from a fork's parent need no digest.
+    /// Reads pages that a program may overwrite later, and keeps hashes of their contents. An overwrite can then log
+    /// only the parts that it changes. Pages inherited from a fork's parent need no hashes.
     #[cfg(feature = "mount")]
     pub fn read_for_overwrite(&self, wanted: &[PageId]) -> Result<Vec<bytes::Bytes>, ReadError> {
         let pages = &self.0.reads.pages;
@@ -464,7 +464,7 @@ impl ReadPoint {
         self.0.map()
     }
 
-    /// The reading side of the volume from which the view was taken.
+    /// The shared state that serves the reads of this view's volume.
     pub fn reads(&self) -> &Arc<Reads> {
         &self.0.reads
     }

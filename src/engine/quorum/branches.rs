@@ -12,8 +12,8 @@ use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM};
 use std::cmp::Ordering;
 
-/// A slot's *evidence*: which epochs in the slot's newest decision are known to have written log, and how far that log
-/// was durable.
+/// A slot's *evidence*: which epochs in the slot's newest epoch history are known to have written log, and how far that
+/// log was durable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SlotEvidence {
     /// The number of the slot's newest decision.
@@ -35,8 +35,8 @@ pub struct SlotEvidence {
 pub enum Containment {
     Contains,
     Lacks,
-    /// Every epoch that the slot knows to have written log is older than the first epoch of the history being checked.
-    /// The manifest may list such older epochs.
+    /// The slot knows of log only in epochs that are older than the first epoch of the history being checked. The
+    /// manifest may list such older epochs.
     Older,
 }
 
@@ -44,10 +44,10 @@ impl SlotEvidence {
     /// Builds a slot's *evidence*: which epochs wrote log, and how far that log was durable. `known` returns how far
     /// the slot knows an epoch to be durable, or none if the slot holds nothing from that epoch.
     ///
-    /// The end that a decision sets for the previous epoch is evidence only once the decision's own epoch has written
-    /// something. Until then the decision is a proposal: its opener may have died without the next opener seeing it. A
-    /// decision whose number has no random part is always evidence, because two openers may have used that number for
-    /// different histories.
+    /// An opener's decision sets the end of the previous epoch. That end is evidence only once the opener's own epoch
+    /// has written something. Until then the decision is a proposal: the opener may have died, and the next opener may
+    /// not have seen the decision. But if the decision's epoch number has no random part, the decision is always
+    /// evidence, because two openers may have used that number for different histories.
     pub fn new(
         number: u64,
         history: EpochHistory,
@@ -64,8 +64,7 @@ impl SlotEvidence {
         SlotEvidence { number, history, newest, used, epochs_listed }
     }
 
-    /// Whether `history` contains each epoch that this slot knows to have written log, as far as that log was known to
-    /// be durable.
+    /// Whether `history` contains all the log that this slot knows to be durable, in each epoch that wrote log.
     pub fn is_in(&self, history: &EpochHistory) -> Containment {
         let listed_from = history.entries()[0].epoch;
         let mut is_joined = false;
@@ -108,7 +107,7 @@ impl SlotEvidence {
 /// A branch that may be the active one, and the slots whose durable log it contains.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PossibleHistory {
-    /// The number of the branch's newest decision.
+    /// The epoch number of the branch's newest decision (the epoch history that an opener chose).
     pub number: u64,
     pub slots: SlotSet,
     /// The slots that have diverged from this branch.
@@ -118,18 +117,18 @@ pub struct PossibleHistory {
 /// The branches of a volume, and the active one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChosenHistory {
-    /// All branches, highest decision first. Never empty.
+    /// All branches, ordered by their newest epoch number, highest first. Never empty.
     pub all: Vec<PossibleHistory>,
     /// The active branch. `None` if the slots' contents do not determine which branch that is.
     pub chosen: Option<PossibleHistory>,
 }
 
 /// Chooses the active branch. `slot_evidence` says, for each slot of the volume, which log the slot knows to be
-/// durable. `decisions` has the epoch number and history of each of their superblocks.
+/// durable. `decisions` has the epoch number and the epoch history from each slot's superblock.
 ///
-/// Normally the highest decision contains all that log, and is chosen. If some slots were restored from old disk
-/// images, it may not. Then this function chooses the branch that implies the fewest lost or restored slots (I62, see
-/// the protocol page).
+/// Normally the history with the highest epoch number contains all that log, and is chosen. But it may lack some log if
+/// slots were restored from old disk images. Then this function chooses the branch that implies the fewest lost or
+/// restored slots (I62, see the protocol page).
 pub fn choose_history(
     slot_evidence: &[Option<SlotEvidence>; SLOTS],
     decisions: &[(u64, &EpochHistory)],
@@ -144,15 +143,16 @@ pub fn choose_history(
     if let Some(undisputed) = undisputed {
         return ChosenHistory { all: vec![undisputed.clone()], chosen: Some(undisputed) };
     }
-    // Discard a candidate branch if another candidate agrees with all the same slots and with more. Among candidates
-    // that agree with exactly the same slots, keep the one with the highest decision.
+    // Discard a candidate branch if another candidate agrees with all the same slots and with further slots. If several
+    // candidates agree with exactly the same slots, keep the candidate with the highest epoch number.
     let exceeds = |a: &PossibleHistory, b: &PossibleHistory| {
         b.slots.minus(a.slots) == SlotSet::NONE && (a.slots != b.slots || a.number > b.number)
     };
     let all: Vec<PossibleHistory> =
         branches.iter().filter(|b| !branches.iter().any(|a| exceeds(a, b))).cloned().collect();
     let shared = all.iter().fold(SlotSet::ALL, |shared, b| shared.and(b.slots));
-    // The number of slots that must have been lost or restored if this branch is the active one.
+    // Assuming that this branch is the active branch, the number of slots that must have been lost or restored from an
+    // old disk image.
     let faults_implied = |b: &PossibleHistory| {
         let own = b.slots.minus(shared).len();
         (SLOTS - voters.len() + b.diverged.len()).max(WRITE_QUORUM.saturating_sub(own))

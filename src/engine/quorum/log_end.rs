@@ -10,12 +10,12 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::{self, EpochEntry};
 use std::collections::BTreeMap;
 
-/// Where the last writer's epoch ends, as decided from all valid groups on any reachable slot, and the values derived
-/// from that end.
+/// The end of the last writer's epoch, and the values derived from that end. The end is decided from all valid groups
+/// on the reachable slots.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LogEnd {
-    /// The highest address that VDL is proven to have reached. The proof is a record of the epoch, a join point, or the
-    /// end of the manifest.
+    /// The highest address that VDL is proven to have reached. The proof comes from one of the epoch's records, from a
+    /// join point, or from the manifest's end address.
     pub vdl_floor: Lsn,
     /// The VCL of all reachable slots taken together: each group below it is complete on at least one slot.
     pub vcl: Lsn,
@@ -38,7 +38,7 @@ pub struct GroupCopies {
     pub end: Lsn,
     /// The slots on which the entire group verifies, in the segment or in a tail file.
     pub complete: SlotSet,
-    /// The end of the last record in the group that ends an MTR.
+    /// The last CPL (end of an MTR) in the group.
     pub cpl: Option<Lsn>,
     /// The highest VDL that a valid record of the group carries, on any slot.
     pub vdl: Lsn,
@@ -102,8 +102,8 @@ pub fn settled(
     flushed: SlotSet,
     unclaimed: impl FnOnce() -> bool,
 ) -> (Lsn, bool) {
-    // A writer writes groups only after its decision is on four slots, so any group of the epoch proves that the
-    // decision is final.
+    // A writer writes groups only after its decision is on four slots. So if the epoch has any group, the decision is
+    // final.
     let has_groups = log_end.vcl > open.begin;
     let decided = holders.and(flushed).len() >= WRITE_QUORUM || has_groups;
     seeded_bug!(SettledByMinority: decided = true);

@@ -42,10 +42,11 @@ pub(crate) mod gaps;
 pub(crate) mod log_end;
 /// Decides whether a blank slot may be formatted, or is blank only because its disk is not mounted.
 pub(crate) mod mounts;
-/// Chooses the decision among the superblocks, and finds the slots that have a vote.
+/// Chooses which superblock's epoch history is valid, and finds the slots that count toward the read quorum.
 pub(crate) mod vote;
 
 /// Slots on which a commit must be durable before it is acknowledged.
 pub(crate) const WRITE_QUORUM: usize = 4;
-/// The number of slots with a vote that an open must read. Any three of six include one of any four.
+/// An open must read this many slots that have a vote. Three are enough, because any three slots overlap with any four
+/// slots that acknowledged a write.
 pub(crate) const READ_QUORUM: usize = 3;

@@ -22,7 +22,8 @@ pub type SlotMounts = [Option<SlotMount>; SLOTS];
 pub enum BlankSlot {
     /// A new or emptied directory: it is formatted.
     New,
-    /// A new directory on a disk that was mounted over the slot's former directory, which hides the older copy.
+    /// A disk was mounted over the slot's former directory, and hides the older copy. The slot is a new directory on
+    /// that disk.
     Covers,
     /// The slot's disk is not mounted, so nothing may be created at its mount point.
     NotMounted,
@@ -48,8 +49,8 @@ pub fn judge_blank(slot: Slot, known: &SlotMounts, now: Option<SlotMount>, exist
     }
 }
 
-/// Whether the slot's path now belongs to a mount that is nearer to `/` than its former mount, as happens when its disk
-/// is unmounted.
+/// Whether the slot's path now lies on a mount that is nearer to `/` than the slot's former mount. This happens when
+/// the slot's disk is unmounted.
 fn is_above(now: SlotMount, was: SlotMount) -> bool {
     let is_same = now.file_system == was.file_system && now.file_system != 0;
     !now.own || now.depth > was.depth && !is_same

@@ -9,11 +9,11 @@ use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::quorum::READ_QUORUM;
 use crate::engine::quorum::epochs::EpochHistory;
 
-/// Chooses the decision with the highest number, however few slots have it. A decision can be missing but not wrong
-/// (I13, see the protocol page).
+/// Chooses the decision with the highest epoch number, however few slots have it. A slot may lack a decision, but never
+/// holds a wrong one (I13, see the protocol page).
 ///
-/// Superblocks keep only the end of the history, so the decision that set an old join point may not be listed. Such a
-/// slot gets a vote here, and [`ChosenDecision::recount`] corrects that once the manifest's history is known.
+/// Superblocks list only the most recent epochs, so they may omit the decision that set a slot's old join point. That
+/// slot gets a vote here. [`ChosenDecision::recount`] corrects the vote later, using the manifest's epoch history.
 pub fn choose_decision(votes: &Votes) -> Result<ChosenDecision, NoDecision> {
     let known = votes.iter().flatten();
     let decisions = known.clone().filter_map(|v| v.decision.as_ref());
@@ -86,7 +86,7 @@ pub type Votes = [Option<SlotVote>; SLOTS];
 pub struct SlotVote {
     /// The highest epoch that is claimed on the slot. A decision on the slot also counts as a claim.
     pub claim: u64,
-    /// The highest decision on the slot that verifies.
+    /// The newest valid decision that the slot holds.
     pub decision: Option<Decision>,
     pub join: Join,
 }

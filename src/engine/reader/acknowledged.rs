@@ -1,5 +1,5 @@
-//! Keeps readers of a volume that uses synchronous commit from showing log that is not in the volume's bucket. In that
-//! mode, four local copies do not prove that a commit was acknowledged.
+//! With synchronous commit, readers must show only log that is in the volume's bucket, because four local copies then
+//! do not prove that a commit was acknowledged. This module enforces that limit.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;
@@ -32,8 +32,8 @@ pub(crate) fn acknowledged(
     let by_records = r.seen.values().map(|group| group.vdl).filter(|vdl| *vdl > begin);
     let by_note = fleet.az_paths().and_then(|azs| backup_files::read_note(&azs)).map(|note| note.acknowledged);
     let proven = by_records.chain(by_note).fold(r.named_end, Lsn::max);
-    // The bucket learns of an epoch only through its records. So the epoch's decision is final only once one of those
-    // records is acknowledged.
+    // The bucket learns that an epoch exists only when it receives a record of that epoch. So the epoch history that
+    // the opener chose is final only once such a record is acknowledged.
     (settled.min(proven), is_decided && proven > begin)
 }
 

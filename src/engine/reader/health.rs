@@ -63,8 +63,9 @@ impl ReadOnlyVolume {
         }
     }
 
-    /// The gaps of a slot: those found at the open, and those that the newest superblock lists. Gaps in the slot's own
-    /// superblock count too if it has the same epoch, because a slot that has just rejoined gets the new version first.
+    /// The gaps of a slot: the gaps found when the volume was opened, and the gaps that the newest superblock lists.
+    /// The slot's own superblock counts too if it has the same epoch, because a slot that has just rejoined gets the
+    /// updated superblock before the other slots.
     fn gaps_of(&self, slot: Slot) -> Vec<Gap> {
         let survey = &self.recovered.survey;
         let newest = survey.newest_superblock();
@@ -95,7 +96,8 @@ impl ReadOnlyVolume {
         let note = azs.backup.fence.as_ref().or(azs.backup.note.as_ref())?;
         let now_us = micros_of(crate::base::time::wall_now());
         let age = unshipped::age(&self.reads.pages.reader, note, self.settled, now_us);
-        // Report no lag under synchronous commit: the bucket has all settled log, even if the backup note is behind.
+        // Report no backup lag under synchronous commit. The bucket then has all log except unsettled commits, even if
+        // the backup note is out of date.
         let is_synchronous = self.recovered.survey.lease().is_some() && !note.acknowledged.is_none();
         let lag = if is_synchronous { Duration::ZERO } else { age.unwrap_or_default() };
         Some(unshipped::health(note, lag, &self.recovered.kept(), self.settled))

@@ -91,8 +91,8 @@ pub(crate) fn place_after_reset(at: &Placement, options: &Options) -> Result<Pla
     }
 }
 
-/// Opens a fork's parent. A rescue uses another branch of the parent if only that branch retains the state from which
-/// the fork started.
+/// Opens a fork's parent. If the parent's active branch does not retain the fork's starting state, a rescue uses
+/// another branch that does.
 fn open_holder(parent: &Placement, fork: Uuid, options: &Options) -> Result<ReadOnlyVolume, OpenError> {
     let holds = |volume: &ReadOnlyVolume| volume.past.forks().any(|(pin, _)| pin.id == fork);
     let options = Options { branch: None, ..options.clone() };
@@ -131,7 +131,7 @@ impl ReadOnlyVolume {
         Some(self.base_at(|finder| finder.below(finder.past.base_of(pin), pin.lsn), locks))
     }
 
-    /// Returns the state that `find` selects as the parent state from which a fork reads.
+    /// Returns the state that `find` selects, in the form in which a fork reads the pages that it inherits.
     pub fn base_at(
         &self,
         find: impl FnOnce(&StateFinder<'_>) -> Result<FoundState, HistoryError>,

@@ -161,8 +161,8 @@ impl ReadOnlyVolume {
             }
         };
         let lookup = self.reads.pages.reader.source.lookup();
-        // Try the fragments first, with their verified headers. `find` may only guess how a stripe is laid out, and the
-        // sampled bytes have no checksum that would reveal a wrong guess.
+        // Try the fragments first, because their headers are verified. `find` may have to guess how a stripe is laid
+        // out, and the sampled bytes have no checksum that would reveal a wrong guess.
         if self.recovered.survey.cold().is_on()
             && let Some((share, _)) = lookup.in_fragments(range.from, &attempt)
         {

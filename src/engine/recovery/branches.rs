@@ -24,7 +24,8 @@ pub struct Judgement {
     pub diverged: Vec<(Slot, SlotFault)>,
 }
 
-/// The newest superblock of each slot that belongs to the volume, all superblocks, and the directories to read from.
+/// What an opener uses to find diverged slots: the newest superblock of each of the volume's slots, the list of all
+/// superblocks, and the slots' directories.
 pub struct Evidence<'a> {
     newest: [Option<&'a Superblock>; SLOTS],
     superblocks: Vec<&'a Superblock>,
@@ -69,7 +70,7 @@ impl<'a> Evidence<'a> {
         self.listed(&choose(&self.slot_evidence(fleet, &decisions), &decisions))
     }
 
-    /// For each slot, which epochs it knows to have written log, and how far that log was durable.
+    /// Collects what each slot knows: which epochs have written log, and how far that log was durable.
     fn slot_evidence<F: Fleet>(
         &self,
         fleet: &F,
@@ -156,8 +157,8 @@ impl<'a> Evidence<'a> {
     }
 }
 
-/// An upper bound on the log that a slot knows to be durable, from its superblock alone. It assumes that the slot has
-/// log of every epoch listed there.
+/// Estimates from a slot's superblock alone how much log the slot knows to be durable. The estimate is an upper bound,
+/// because it assumes that the slot has log of every epoch that the superblock lists.
 fn by_superblock(newest: &Superblock) -> SlotEvidence {
     SlotEvidence::new(newest.number, newest.history.clone(), EPOCHS_LISTED, |entry| Some(entry.begin))
 }

@@ -33,8 +33,8 @@ pub fn next_epoch<F: Fleet>(fleet: &F, survey: &Survey) -> Result<u64, OpenError
     Ok(number)
 }
 
-/// Claims epoch `number` on the `writable` slots, and returns those that have the claim. Blank ones are formatted
-/// first.
+/// Claims epoch `number` on the `writable` slots, and returns the slots that now have the claim. Blank slots are
+/// formatted first.
 pub fn claim<F: Fleet>(fleet: &F, survey: &Survey, writable: SlotSet, number: u64) -> Result<SlotSet, OpenError> {
     let Some(mut newest) = survey.newest_superblock().cloned() else {
         return Err(survey.quorum_error("no superblock can be read"));
@@ -66,8 +66,9 @@ pub fn claim<F: Fleet>(fleet: &F, survey: &Survey, writable: SlotSet, number: u6
     Err(too_few("the epoch could not be claimed on four slots", answers, Some(survey)))
 }
 
-/// Withdraws the claims of epoch `number`, whose opener gives up before its decision, so that a failed open leaves no
-/// files. A claim that cannot be removed is harmless, like that of a killed opener.
+/// Withdraws the claims of epoch `number`, so that a failed open leaves no files. The opener calls this if it gives up
+/// before it has chosen an epoch history. A claim that cannot be removed does no harm: a killed opener leaves its
+/// claims behind too.
 pub fn withdraw_claims<F: Fleet>(fleet: &F, claimed: SlotSet, number: u64) {
     seeded_bug!(ClaimStays: return);
     fleet.each(claimed, move |_, dir| {

@@ -1,5 +1,5 @@
-//! Prevents a volume from continuing with a branch of its history that does not retain the states from which its named
-//! forks started.
+//! Protects named forks when a volume's history has diverged. The volume may continue with a branch only if that branch
+//! retains the starting state of each named fork.
 
 use crate::config::options::Options;
 use crate::config::placement::Placement;

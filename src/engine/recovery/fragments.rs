@@ -48,7 +48,7 @@ impl CheckedFragments {
         (header.epoch == epoch).then(|| &bytes[..header.len as usize])
     }
 
-    /// The `Difference` to report for a slot that can supply a group neither from its copy nor from its fragment.
+    /// The `Difference` to report when a group cannot be read from a slot's full copy, nor decoded with its fragment.
     pub fn difference(&self, slot: Slot, lsn: Lsn, end: Lsn) -> Difference {
         let too_few_others = || (DifferenceKind::Missing, "its fragment is valid, but too few others are".into());
         let (kind, what) = self.faults[slot.index()].clone().unwrap_or_else(too_few_others);

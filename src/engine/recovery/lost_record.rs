@@ -23,8 +23,8 @@ pub fn find(copies: &[(Slot, &[u8])], at: Lsn, epoch: u64, seed: u32, block: u64
     let len = copies.iter().find_map(|(_, bytes)| header(bytes)).map(|h| h.len);
     let (lsn, page) = match len {
         Some(len) => lost_in_group(copies, at, epoch, seed, len),
-        // No slot has the group's header. Report the group's first record as the lost one, if enough of it is left to
-        // identify its page.
+        // No slot has the group's header. Report the group's first record as lost, provided that enough of that record
+        // is left to identify its page.
         None => {
             let first = at + group::HEADER as u64;
             let page = match copies.iter().find_map(|(_, bytes)| valid_record(bytes, at, first, epoch, seed)) {

@@ -48,8 +48,8 @@ pub struct Opened {
 }
 
 impl Opened {
-    /// The epoch below which claims and superblocks are obsolete. Those of the previous decision are normally kept, but
-    /// not if a superblock has an older format.
+    /// The epoch below which claims and superblocks are obsolete. The files of the previous epoch are normally kept.
+    /// They are obsolete too if any superblock has an older format.
     pub fn obsolete_below(&self) -> u64 {
         let previous = self.recovered.choice.decision.number;
         if self.recovered.survey.has_older_format() { self.number } else { previous }
@@ -58,11 +58,11 @@ impl Opened {
 
 /// A step of an open that concerns the writer's locks.
 pub enum LockStep {
-    /// The opener is about to claim `epoch` on `slots`, so the locks must be taken. `synchronous` is the newest
-    /// superblock if the volume uses synchronous commit.
+    /// The opener is about to claim `epoch` on `slots`, so it must take the writer's locks now. If the volume uses
+    /// synchronous commit, `synchronous` is the newest superblock.
     Claim { epoch: u64, slots: SlotSet, synchronous: Option<Box<Superblock>> },
-    /// The opener is about to write its decision, and so succeed the writer of epoch `previous`. `is_complete` means that the
-    /// previous writer closed the volume cleanly, and that all six slots are complete.
+    /// The opener is about to write its chosen epoch history, and so to replace the writer of epoch `previous`.
+    /// `is_complete` means that the previous writer closed the volume cleanly, and that all six slots are complete.
     Decide { previous: u64, is_complete: bool },
 }
 
@@ -83,8 +83,8 @@ pub fn open<F: VolumeAccess>(
     open_warm(fleet, &|| None, lock)
 }
 
-/// Like `open`, for a process that has followed the last writer. `followed` is called after the claim, and returns what
-/// the process knows of that writer's epoch.
+/// Like `open`, for a process that has been following the last writer's commits. `followed` is called after the new
+/// epoch is claimed. It returns what the process knows about the last writer's epoch.
 pub fn open_warm<F: VolumeAccess>(
     fleet: &F,
     followed: &dyn Fn() -> Option<FollowedEpoch>,
@@ -174,18 +174,18 @@ fn begin_epoch<F: Fleet>(fleet: &F, recovered: Recovered, claimed: SlotSet, numb
     Ok(opened)
 }
 
-/// Removes the claims and superblocks of obsolete epochs from the slots on which killed openers have left extra ones.
-/// This happens during the open, because the writer would remove them only after replaying the log. On a full disk,
-/// each process killed before that point would use up more of the slot's reserve.
+/// Removes the claims and superblocks of obsolete epochs from slots where killed openers have left them to pile up. The
+/// open does this itself, because the writer would do it only after replaying the log. Otherwise, on a full disk, each
+/// process that is killed before the end of the replay would use up more of the slot's reserve.
 fn remove_leftover_epochs<F: Fleet>(fleet: &F, opened: &Opened) {
     let has_many =
         |slot: &Slot| opened.recovered.survey.files(*slot).is_some_and(|f| f.superblocks.len() > EPOCHS_KEPT);
     let slots = opened.took_part.iter().filter(has_many).collect::<SlotSet>();
     let below = opened.obsolete_below();
     if slots != SlotSet::NONE {
-        // Call every slot, even those with nothing to remove, because a failover candidate stops waiting for a hung
-        // slot only once four others have answered the same call. If removing the obsolete files fails, the writer
-        // tries again later.
+        // Send the call to every slot, even if a slot has nothing to remove. A failover candidate stops waiting for a
+        // hung slot only after four other slots have answered the same call. If removing the obsolete files fails, the
+        // writer tries again later.
         fleet.each(opened.took_part, move |slot, dir| {
             if slots.contains(slot) { superblock_io::remove_old_epochs(dir, below) } else { Ok(()) }
         });
@@ -230,7 +230,7 @@ fn check_limits(recovered: &Recovered) -> Result<(), OpenError> {
     if log_end.next_begin.0 >= LAST_BEGIN {
         return Err(OpenError::OutOfAddresses(log_end.vcl));
     }
-    // With one more epoch, no manifest could list all epochs, and the volume could not even be read.
+    // Refuse to add another epoch if a manifest could not list it. The volume would otherwise become unreadable.
     let epochs = recovered.history.entries().len();
     if epochs >= manifest::ENTRIES_MAX {
         let what = format!(
@@ -244,7 +244,8 @@ fn check_limits(recovered: &Recovered) -> Result<(), OpenError> {
 /// Reads the claims of `slots`. Succeeds if enough of them answer, and none has a claim above `number`.
 pub fn fence_check<F: Fleet>(fleet: &F, number: u64, slots: SlotSet) -> Result<(), OpenError> {
     let answers = fleet.each(slots, |_, dir| superblock_io::highest_claim(dir));
-    // Ignore blank slots, which answer 0. A blank slot may have replaced one that had a claim.
+    // Ignore blank slots, which report 0 as their highest claim. A blank slot may have replaced a slot that had a
+    // claim.
     let mut claims = [None; SLOTS];
     for (claim, answer) in claims.iter_mut().zip(&answers) {
         *claim = answer.as_ref().and_then(|a| a.as_ref().ok().copied()).filter(|c| *c > 0);

@@ -31,21 +31,24 @@ pub struct Recovered {
     pub named: (Lsn, Lsn),
     /// The address at which the manifest that superblocks reference ends.
     pub named_end: Lsn,
-    /// The highest VDL that a scanned record of a closed epoch reports within that epoch, or 0. The history up to this
-    /// address is final, even if a later opener replaces the chosen decision.
+    /// The highest VDL found in the scanned records of epochs that have ended, or 0. A VDL counts only if it lies
+    /// within its record's own epoch. The log up to this address is final, even if a later opener chooses another epoch
+    /// history.
     pub closed_vdl: Lsn,
     /// The ranges freed by the manifest that superblocks reference. Ranges freed only by a newer manifest are still
     /// needed, because the next opener may read the referenced one again (I40: see the protocol page).
     pub freed: FreedRanges,
-    /// The states of the referenced manifest and of all newer manifests in the log, in order. Each manifest supersedes
-    /// the previous one, whether or not superblocks reference it.
+    /// One state per manifest, in order: first the manifest that the superblocks reference, then all newer manifests in
+    /// the log. Each manifest supersedes the previous one, even if no superblock references it.
     pub states: Vec<RecoveredState>,
-    /// The page changes from the redo point of the manifest that superblocks reference to the end of the log.
+    /// The page changes up to the end of the log. They start at the redo point of the manifest that the superblocks
+    /// reference.
     pub changes: Vec<LoggedChange>,
     pub log_end: LogEnd,
     /// The groups of the last writer's epoch that a scan found, and the slots that have them.
     pub seen: FoundGroups,
-    /// The bytes of the groups above the highest proven VDL. An opener copies them to slots that lack them.
+    /// The contents of the groups that lie beyond the highest VDL that recovery could prove. An opener copies these
+    /// groups to the slots that lack them.
     pub groups: Groups,
     /// The volume was closed cleanly, so no log was scanned.
     pub clean: bool,
@@ -255,9 +258,11 @@ pub(super) fn no_manifest(history: EpochHistory) -> NamedManifest {
     NamedManifest { manifest, lsn: Lsn::NONE, end: Lsn::NONE, history }
 }
 
-/// The manifests that superblocks reference, starting with the newest manifest of the newest epoch. Both the manifest
-/// and the superblock's epoch must be in the chosen history. They are ordered by epoch and not by address, because a
-/// fenced writer may reference a manifest at a higher address whose keys cannot decrypt its successor's log.
+/// The manifests that superblocks reference, starting with the newest manifest of the newest epoch. A manifest is
+/// listed only if both it and its superblock's epoch belong to the chosen epoch history.
+///
+/// The order is by epoch and not by address. A fenced writer may have left a manifest at a higher address, and that
+/// manifest's keys may be unable to decrypt the next writer's log.
 pub(super) fn named_manifests(survey: &Survey, history: &EpochHistory) -> Vec<Lsn> {
     newest_first(survey.manifests(), history)
 }
@@ -334,8 +339,9 @@ fn closed_log<F: Fleet>(
 ) -> Result<ScannedLog, OpenError> {
     let log_end =
         LogEnd { vdl_floor: end, vcl: end, end, tail: Vec::new(), next_begin: end.ceil(survey.geometry.block()) };
-    // Check that the log has no later epoch whose superblocks were lost. Such an epoch would begin right after the LSN
-    // of the clean close, or at a higher address if its opener did not see the clean mark.
+    // Check that the log does not continue with a later epoch whose superblocks were lost. Such an epoch would begin
+    // right after the LSN of the clean close. If its opener did not see the clean mark, it would begin at a higher
+    // address.
     let begins = [log_end.next_begin, reach(end), reach(end) + format::EXTENT];
     Scanner::new(fleet, survey).check_no_successor(choice.decision.history.last().epoch, begins)?;
     Ok(ScannedLog {

@@ -10,7 +10,8 @@ use crate::engine::recovery::recover::Recovered;
 use crate::engine::recovery::scan::LoggedChange;
 use std::sync::Arc;
 
-/// The page index of the state below `at`. It also has the older page versions that reads at or above `from` may need.
+/// The page index of the state that consists of the log below `at`. The index also keeps older page versions, so that
+/// states from the LSN `from` onward can be read.
 pub(crate) fn redo_map(recovered: &Recovered, at: Lsn, from: Lsn) -> PageIndex {
     let (state, changes) = recovered.at(at);
     index_of(&state.manifest, changes, from)

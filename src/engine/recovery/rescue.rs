@@ -47,7 +47,8 @@ pub fn rescue<F: VolumeAccess>(fleet: &F) -> Result<Recovered, OpenError> {
     recover::build_recovered(survey, choice, dirs, named, log)
 }
 
-/// The decision with the highest number, even if too few slots have a vote for an open.
+/// Returns the newest decision (choice of epoch history) that any slot has stored. Unlike an open, this needs no read
+/// quorum.
 pub(super) fn newest_decision(votes: &Votes) -> Option<ChosenDecision> {
     let known = || votes.iter().flatten();
     let best = known().filter_map(|v| v.decision.as_ref()).max_by_key(|d| (d.number, d.clean))?;

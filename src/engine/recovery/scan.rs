@@ -45,8 +45,8 @@ pub struct Scanner<'a, F> {
     pub bytes_read: u64,
     /// The lowest and highest timestamps of the commits that were found.
     pub stamps: (u64, u64),
-    /// True if the highest proven VDL comes from the last writer's shared log tail, so no record can prove a higher
-    /// one.
+    /// True if the highest proven VDL was read from the log tail that the last writer shared with its members. No
+    /// record can then prove a higher VDL.
     pub has_followed_vdl: bool,
 }
 
@@ -143,8 +143,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         self.scan_beyond(history, end, &mut seen)?;
         let mut first = log_end::decide_log_end(open, from, &seen, vdl_floor);
         if let Err(lost) = first {
-            // A running writer may have appended the missing group after its frame was read. So read it again: the
-            // group is lost only if it is still missing after the record that proves it durable was read.
+            // A running writer may have appended the missing group after the scan read that part of the log. So read it
+            // again. A later record proves that the group was durable, so the group is lost if it is still missing now.
             self.frames.clear();
             self.scan_run(lost.at, open.epoch, &mut seen, changes);
             first = log_end::decide_log_end(open, from, &seen, vdl_floor);
@@ -175,8 +175,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         at
     }
 
-    /// Looks for valid or damaged groups within a LAL after `end`, because their records may carry a higher VDL. Fails
-    /// if a slot has a group of a newer epoch.
+    /// Looks for groups beyond `end`, as far as the LAL allowed the writer to go. The records of these groups may carry
+    /// a higher VDL, even if a group is damaged. Fails if a slot has a group of a newer epoch.
     fn scan_beyond(&mut self, history: &EpochHistory, end: Lsn, seen: &mut FoundGroups) -> Result<(), OpenError> {
         let open = history.last();
         if self.has_followed_vdl {
@@ -226,7 +226,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
     }
 
     /// Fails if a slot has a group of a newer epoch at one of `begins`, the addresses where that epoch would have
-    /// started. Such an epoch has lost its decision, but not its log (I18: see the protocol page).
+    /// started. The epoch history that listed that epoch is then lost, but the epoch's log still exists (I18: see the
+    /// protocol page).
     pub fn check_no_successor<const N: usize>(&self, epoch: u64, begins: [Lsn; N]) -> Result<(), OpenError> {
         let geometry = self.geometry;
         let seed = self.seed;

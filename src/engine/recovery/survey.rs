@@ -161,7 +161,7 @@ impl Survey {
         self.statuses.iter().filter(is_foreign).count() >= self.ours().len()
     }
 
-    /// Excludes diverged slots, and ignores decisions above that of the chosen branch.
+    /// Excludes diverged slots. Also ignores the superblocks of all epochs after the newest epoch of the chosen branch.
     fn exclude_diverged(&mut self, fleet: &impl VolumeAccess) -> Result<(), OpenError> {
         let Some(judgement) = self.evidence(fleet).judge(fleet, fleet.branch())? else { return Ok(()) };
         for status in &mut self.statuses {
@@ -311,12 +311,13 @@ impl Survey {
         Slot::ALL.into_iter().filter(|s| !is_foreign(s)).collect()
     }
 
-    /// The highest claim or decision on the slots that a fence check reads.
+    /// The highest epoch number in any claim or decision, on the slots that a fence check reads.
     pub fn claim(&self) -> u64 {
         self.claimable().iter().map(|s| self.claims[s.index()]).max().unwrap_or(0)
     }
 
-    /// All manifests that superblocks name, in ascending order: address, redo point, and the epoch that named it.
+    /// All manifests that the superblocks reference, in ascending order. Each item has the manifest's address, its redo
+    /// point, and the epoch of the referencing superblock.
     pub fn manifests(&self) -> Vec<(Lsn, Lsn, u64)> {
         let all = Slot::ALL.into_iter().filter_map(|s| self.files(s)).flat_map(|f| &f.superblocks);
         let mut named: Vec<_> = all.filter(|s| !s.manifest.is_none()).map(|s| (s.manifest, s.redo, s.number)).collect();

@@ -52,9 +52,9 @@ impl LastChangeLsns {
         })
     }
 
-    /// The unsettled changes above `shown`, the LSN that the reader shows. Returns `None` if none of them can have
-    /// reached four slots, or if the volume uses synchronous commit. In both cases it is normal that a running writer's
-    /// newest commits are unsettled.
+    /// The unsettled changes beyond `shown`, the LSN that the reader shows. Returns `None` if none of those changes can
+    /// have reached four slots, or if the volume uses synchronous commit. In both cases it is normal that a running
+    /// writer's newest commits are unsettled.
     pub fn with_quorum_above(&self, shown: Lsn) -> Option<Unsettled> {
         if shown < self.with_quorum && !self.is_synchronous { self.above(shown) } else { None }
     }

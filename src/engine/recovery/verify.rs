@@ -68,7 +68,8 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
     found
 }
 
-/// The range that the next writer compares on all slots if the last writer does not close the volume (I33).
+/// The range of log that the last writer may have left unfinished. Unless that writer closes the volume, the next
+/// writer compares all slots' copies of this range (I33).
 fn last_writes(recovered: &Recovered) -> Gap {
     let own = Gap { from: recovered.named.1.max(recovered.history.last().begin), to: Lsn::MAX };
     recovered.survey.newest_superblock().map_or(own, |newest| newest.unchecked.hull(own))
@@ -80,7 +81,7 @@ fn is_part_of(found: &[u8], expected: &[u8]) -> bool {
     sectors.all(|(found, right)| right.starts_with(found) || found.iter().all(|byte| *byte == 0))
 }
 
-/// A finding of `verify` that concerns a whole file, or the whole slot if `file` is empty.
+/// Describes a problem that `verify` has found with a whole file, or with the whole slot if `file` is empty.
 fn file_difference(slot: Slot, file: String, kind: DifferenceKind, what: String) -> Difference {
     Difference { slot, file, lsn: Lsn::NONE, end: Lsn::NONE, kind, page: None, what, unfinished: false }
 }
@@ -166,17 +167,17 @@ struct GroupComparison<'w, 'a, F> {
     /// True until the verification has paused for a running writer to finish writing the last groups. It pauses only
     /// once.
     may_wait: bool,
-    /// True if no slot had the group before the one being compared, even on a second read.
+    /// True if the previous group was missing from every slot, even on a second read.
     is_in_hole: bool,
-    /// The address of the last frame that verification read a second time within an erasure-coded stripe, and the slots
-    /// whose bad copies caused the second read.
+    /// The last frame of an erasure-coded stripe that was read a second time: its address, and the slots whose bad
+    /// copies caused that second read.
     reread: Option<(Lsn, SlotSet)>,
     /// The range of log in which the last writer's writes may be unfinished.
     last_writes: Gap,
-    /// The slots whose most recent bad groups in this epoch are so far assumed to be unfinished writes rather than
-    /// damage.
+    /// The slots whose latest groups in this epoch are invalid. For now, those groups count as unfinished writes rather
+    /// than as damage.
     lagging: SlotSet,
-    /// The unfinished writes of which only a part reached the slot.
+    /// The torn writes: unfinished writes that reached their slot only in part.
     torn: Vec<(Slot, Lsn)>,
 }
 
@@ -189,8 +190,8 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
         found.bytes += self.walk.load_fragments(bad, at);
         let slots = self.walk.with_copies(at);
         let bad = bad.and(slots);
-        // Reread each frame of a coded stripe only once. That is enough: a slot that replaces its fragment by a full
-        // copy writes the entire copy first.
+        // Read each frame of an erasure-coded stripe at most twice. That is enough, because a slot that replaces its
+        // fragment by a full copy writes the entire copy first.
         let is_known = self.walk.fragments(at).is_some()
             && self.reread.replace((at.floor(format::FRAME), bad)) == Some((at.floor(format::FRAME), bad));
         // Do not read the frame a second time within a range of log that no slot has. Verification searches such a
@@ -283,8 +284,8 @@ impl<F: Fleet> GroupComparison<'_, '_, F> {
     }
 }
 
-/// Reclassifies a bad copy that was taken for an unfinished write, because valid log follows it on its slot. If it
-/// looked like a torn write, it is now reported as damaged.
+/// Records that a bad copy is not an unfinished write after all. Call this when valid log follows the copy on its slot.
+/// A copy that looked like a torn write is now reported as damaged.
 fn mark_finished(difference: &mut Difference, looked_torn: bool) {
     difference.unfinished = false;
     if looked_torn {
@@ -368,7 +369,8 @@ fn any_copy<F: Fleet>(walk: &mut Walk<'_, F>, slots: SlotSet, at: Lsn, epoch: u6
     decoded(walk).ok_or(faults)
 }
 
-/// Removes from a verification's findings any ranges of log that a running writer has freed during the verification.
+/// Removes the reported differences that lie in freed log. A running writer may have freed that log during the
+/// verification.
 pub(crate) fn drop_freed(found: &mut Verification, freed: &FreedRanges) {
     found.differences.retain_mut(|d| {
         let left = freed.trimmed(d.lsn, d.end);

@@ -30,7 +30,8 @@ pub struct Walk<'a, F> {
     slots: SlotSet,
     kept: Vec<EpochEntry>,
     code: Option<ErasureCode>,
-    /// The current stripe, and the slots whose bad copies caused its fragments to be read.
+    /// The current stripe, and the slots that have a bad copy of it. Those bad copies are the reason why the stripe's
+    /// fragments were read.
     stripe: (Lsn, SlotSet),
     fragments: Option<CheckedFragments>,
 }

@@ -10,10 +10,10 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::time::Duration;
 
-/// A failed request to the bucket is not retried once its tries and the pauses between them add up to this time.
+/// The total time for retrying a failed request to the bucket. It includes the tries and the pauses between them.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(10);
-/// One try of a request to the bucket uses up at most this much of the time allowed for retries (`RETRY_TIME_MAX`), so
-/// that a request that times out still gets three tries.
+/// A request to the bucket is retried for `RETRY_TIME_MAX` in total. One try counts as at most this long, so that a
+/// request still gets three tries if each try times out.
 const TRY_MAX: Duration = Duration::from_secs(4);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(2));
 /// The number of names that every object store can list or remove in one call.
@@ -90,7 +90,8 @@ impl Calls {
         }
     }
 
-    /// Creates an existing object again with its own bytes, and returns whether the object store refused, as it should.
+    /// Tests that the object store refuses to overwrite an object: tries to create an existing object again with the
+    /// same bytes. Returns true if the object store refused.
     #[cfg(feature = "backup")]
     pub fn refuses_overwrite(&self, name: &str, bytes: &[u8]) -> RemoteResult<bool> {
         self.call_with_retries("create", name, |store| store.create(name, bytes).map(|is_new| !is_new))

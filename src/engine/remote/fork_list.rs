@@ -20,8 +20,8 @@ pub enum ForkState {
     LeftOut,
     /// The fork's first upload may not have finished.
     Pending,
-    /// The fork's backup has had a restorable state. If the bucket now has no such state of the fork, the backup is
-    /// damaged.
+    /// The fork was restorable from its backup at some time. If the bucket now has no restorable state of the fork, the
+    /// backup is damaged.
     Stored,
     /// The fork was removed this many seconds after the backup began. Past states of its parent still include it.
     Removed(u64),

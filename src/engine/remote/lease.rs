@@ -40,7 +40,8 @@ impl Renewal {
         Renewal { volume, term, lease: None, address: successor.map(|site| site.to_string()).unwrap_or_default() }
     }
 
-    /// The standby that the primary has chosen as its successor, if this is an offer of its role that names one.
+    /// The standby that the primary has chosen as its successor. `None` unless this renewal is an offer that names a
+    /// standby.
     pub fn successor(&self) -> Option<Uuid> {
         self.address.parse().ok()
     }
@@ -80,8 +81,8 @@ impl Renewal {
 /// Stores a primary's lease renewals in the bucket, each under the next free number.
 pub struct Renewer {
     pub calls: Calls,
-    /// The number of the last lease renewal that this process stored, and the [`lease_time`] before which no later
-    /// renewal can have been deleted.
+    /// The number of the last lease renewal that this process stored, and a [`lease_time`]. Until that time, no renewal
+    /// with a higher number can have been deleted from the bucket.
     last: Option<(u64, Duration)>,
 }
 

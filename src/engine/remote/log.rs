@@ -66,7 +66,8 @@ pub struct RemoteLog {
     pub spans: Vec<Span>,
     /// The header of the newest log object.
     pub head: Option<Arc<LogObjectHeader>>,
-    /// If readers use this log in place of a newer lineage that has not caught up, the term of that lineage (I80).
+    /// Set if readers use this log because a newer lineage does not yet have all the log that its volume started with.
+    /// The value is the newer lineage's term (I80).
     #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a restore reads it"))]
     pub unfinished: Option<u64>,
     listed: Mutex<BTreeMap<Lsn, ListedObject>>,
@@ -204,26 +205,27 @@ pub fn is_newest(calls: &Calls, term: u64) -> RemoteResult<bool> {
 }
 
 impl RemoteLog {
-    /// Opens the log that readers use: that of the newest lineage, or, until that lineage has caught up, that of the
-    /// earlier lineage that stands in for it (I80).
+    /// Opens the log that readers use. Normally this is the log of the newest lineage. But while that lineage still
+    /// lacks log that its volume started with, readers use an earlier lineage instead (I80).
     pub fn open(calls: &Calls) -> RemoteResult<RemoteLog> {
         let lineage = newest_lineage(calls)?.ok_or(RemoteError::NoBackup { bucket: calls.name() })?;
         RemoteLog::of(calls, lineage)?.or_stand_in(|lineage| RemoteLog::of(calls, lineage))
     }
 
-    /// If this log's lineage has not caught up, the term of the earlier lineage that readers use instead (I80).
+    /// The term of the earlier lineage that readers must use while this log's lineage still lacks log that its volume
+    /// started with (I80). `None` if readers can use this log.
     pub fn stand_in(&self) -> Option<u64> {
         let (term, shared) = self.lineage.stand_in()?;
         self.head.as_ref().is_none_or(|head| head.position.complete <= shared).then_some(term)
     }
 
-    /// Returns this log if its lineage has caught up. Otherwise uses `read` to open the earlier lineage that readers
-    /// use meanwhile.
+    /// Returns this log, unless its lineage still lacks log that its volume started with. In that case, calls `read` to
+    /// open the earlier lineage that readers use meanwhile.
     pub fn or_stand_in(self, read: impl FnOnce(Lineage) -> RemoteResult<RemoteLog>) -> RemoteResult<RemoteLog> {
         let Some(term) = self.stand_in() else { return Ok(self) };
         let lineage = read_lineage(&self.calls, term)?.ok_or_else(|| self.calls.lost(&numbered(LINEAGES, term)))?;
-        // Use the newer lineage's list of branches, because the list in the earlier lineage that stands in for it may
-        // name branches that have expired.
+        // Take the list of branches from the newer lineage, because the earlier lineage may still list branches that
+        // have expired.
         let branches = self.lineage.branches.into_iter().filter(|(branch, _)| *branch != term).collect();
         Ok(RemoteLog { unfinished: Some(self.lineage.term), ..read(Lineage { branches, ..lineage })? })
     }
@@ -374,7 +376,8 @@ impl RemoteLog {
         let span = self.spans.iter().find(|span| span.from <= at && at < span.to);
         let span = span.ok_or_else(|| self.calls.lost(&format!("with LSN {at}")))?;
         let until = until.clamp(at + 1, at + LIST_AHEAD_BYTES);
-        // One listing may cover many terms, because a backup that is run once an hour has a term for each log object.
+        // One listing of the bucket may cover many terms. For example, a backup that is run once an hour starts a new
+        // term for each log object.
         let top = self.spans[..self.spans.partition_point(|span| span.from < until)].last().unwrap_or(span);
         let prefix = if top == span { LogObjectName::prefix(span.term) } else { LOG_OBJECTS.into() };
         let mut until = until.min(top.to);
@@ -473,7 +476,8 @@ impl RemoteLog {
         bisect(from, head, |at| self.header_at(at).map(Some), is_reached)
     }
 
-    /// Like `search`, but only up to `last`. A lost log object is treated as not satisfying `is_reached`.
+    /// Like `search`, but stops at the log object `last`. The search treats a lost log object as if `is_reached` had
+    /// returned false for it.
     #[cfg(feature = "backup")]
     pub fn search_past_losses(
         &self,

@@ -34,8 +34,8 @@ pub struct Position {
     pub state: Lsn,
     /// The address of the last manifest.
     pub base: Lsn,
-    /// The address of the oldest manifest on which a restorable state can be based. Earlier states cannot be restored,
-    /// because the log that this manifest frees was never shipped.
+    /// The address of the oldest manifest from which a state can be restored. Earlier states cannot be restored: they
+    /// need log that this manifest frees, and that log was never uploaded.
     pub floor: Lsn,
     /// The LSN of the newest state that can be restored from the bucket.
     pub complete: Lsn,
@@ -64,7 +64,8 @@ pub struct LogObjectHeader {
     pub position: Position,
     /// The hash of the audit file's newest line, or zeros.
     pub audit: [u8; 32],
-    /// The epochs from that of the manifest `base_before` to that of the last group. The last epoch has no end yet.
+    /// The epoch history. It begins with the epoch that contains the manifest `base_before`, and ends with the epoch of
+    /// this object's last group. That epoch has no end yet.
     pub history: EpochHistory,
     pub groups: Vec<StoredGroup>,
 }

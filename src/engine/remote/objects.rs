@@ -22,8 +22,8 @@ pub const KEEP: u64 = 7 * 24 * 3600;
 
 #[cfg(feature = "backup")]
 pub const CLAIMS: &str = "claim/";
-/// The name prefix of start objects. Each term has one, and its owner may add to the log only if it creates that object
-/// before a later owner does.
+/// The name prefix of start objects. Each term has one start object. The term's owner may add to the log only if it
+/// creates that object before the owner of a later term creates it.
 #[cfg(feature = "backup")]
 pub const STARTS: &str = "start/";
 pub const LINEAGES: &str = "line/";
@@ -41,7 +41,7 @@ pub const MARK: &[u8] = b"QUORMARK";
 pub const OBJECT_MAX: u64 = 8 << 20;
 const VERSION: u32 = 1;
 /// The format version of a lineage that belongs to a fork, lists forks, or has small blocks. Release 0.3.0 refuses this
-/// version, and so cannot promote a volume without its forks.
+/// version. That keeps it from promoting a volume and leaving out the volume's forks.
 const WITH_FORKS: u32 = 2;
 /// The format version of a lineage that uses synchronous commit.
 const WITH_LEASE: u32 = 3;
@@ -204,7 +204,7 @@ impl Claim {
     }
 }
 
-/// The log objects of one term that belong to the log.
+/// The address range in which the bucket's log consists of the log objects of one term.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Span {
     pub term: u64,
@@ -212,14 +212,14 @@ pub struct Span {
     pub to: Lsn,
 }
 
-/// The address at which the log shipped by `term` and earlier terms ends in `spans`. Above that address, a later term
-/// may have shipped different log of the same epoch, from a cloned machine.
+/// Returns the address in `spans` up to which `term` and earlier terms shipped the log. Above that address, a later
+/// term may have shipped different log of the same epoch, if a machine was cloned.
 pub fn end_of_term(spans: &[Span], term: u64) -> Lsn {
     spans.iter().rfind(|span| span.term <= term).map_or(Lsn::NONE, |span| span.to)
 }
 
-/// A lineage: the earlier log that a term builds on. The newest lineage defines the bucket's log, once it has *caught
-/// up*: once enough log is shipped to restore a state from it.
+/// A lineage: the earlier log that a term builds on. A lineage has *caught up* once enough log is shipped to restore a
+/// state from it. From then on, the newest lineage defines the bucket's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Lineage {
     pub term: u64,
@@ -236,17 +236,19 @@ pub struct Lineage {
     pub begun: u64,
     /// The ranges of log from earlier terms, in order. This term's log objects follow the last range.
     pub spans: Vec<Span>,
-    /// The branches: earlier lineages whose newest log a later lineage has abandoned, but that are still kept. Each
-    /// entry has the earlier lineage's term, and when it was abandoned, in seconds since the backup began.
+    /// The branches that the bucket still keeps. A branch is an earlier lineage whose newest log a later lineage has
+    /// abandoned. Each entry has the branch's term, and the time at which it was abandoned, in seconds since the backup
+    /// began.
     pub branches: Vec<(u64, u64)>,
     /// The retention period for past states in seconds, if a user has set one.
     pub keep: Option<u64>,
     pub forks: Vec<ListedFork>,
-    /// The lease period of a synchronous lineage: the bucket has all acknowledged commits, and the owner acknowledges
-    /// no others.
+    /// The lease period, if the lineage uses synchronous commit. The term's owner then acknowledges a commit only once
+    /// the bucket has it.
     pub lease: Option<Duration>,
-    /// The owner of this term or of an earlier one treats its uploads as final without a fence check. Such an owner is
-    /// stopped only by the object that marks its term as closed, so these objects are never deleted (F13).
+    /// True if the owner of this term, or of an earlier term, treats its uploads as final without a fence check. The
+    /// only way to stop such an owner is to create an object that marks its term as closed. So those objects are never
+    /// deleted (F13).
     pub must_be_closed: bool,
 }
 
@@ -258,8 +260,8 @@ impl Lineage {
         LogObjectName { term: self.term, from: self.spans.last().map_or(Lsn::NONE, |span| span.to) }
     }
 
-    /// The term of the earlier lineage that readers use until this lineage has caught up (I80), and the end of the log
-    /// that the two share. `None` if there is no such earlier lineage.
+    /// Readers use an earlier lineage until this lineage has enough log to be restorable (I80). Returns the term of
+    /// that earlier lineage, and the end of the log that the two share. `None` if there is no such earlier lineage.
     pub fn stand_in(&self) -> Option<(u64, Lsn)> {
         let (term, _) = self.branches.iter().find(|(_, age)| *age == STANDS_IN)?;
         Some((*term, end_of_term(&self.spans, *term)))

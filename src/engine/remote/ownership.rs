@@ -24,20 +24,20 @@ use uuid::Uuid;
 
 /// The maximum number of truncated lineages that are kept as branches.
 const BRANCHES_MAX: usize = 64;
-/// `DEAD_CLAIMS_MAX` limits how many of the claims that precede a promotion `has_replaced` reads. `LOST_CLAIMS_MAX`
-/// limits how many claims that the bucket has lost are replaced by placeholders at a time.
+/// `has_replaced` reads at most `DEAD_CLAIMS_MAX` claims from before a promotion. If the bucket has lost claims, at
+/// most `LOST_CLAIMS_MAX` of them are replaced by placeholders at a time.
 const DEAD_CLAIMS_MAX: usize = 8;
 const LOST_CLAIMS_MAX: usize = 10_000;
 /// The maximum number of old lineages that a bucket's owner deletes in one term. Old lineages pile up, one per term,
 /// while owners lack the permission to delete.
 const OLD_LINEAGES_MAX: usize = 16;
-/// The length of an object's magic and checksum, and the number of recent objects for which an owner remembers these
-/// bytes.
+/// The bucket's owner remembers the first `HEAD_BYTES` bytes (the magic and the checksum) of the last `HEADS_MAX`
+/// objects that it created.
 const HEAD_BYTES: usize = 12;
 const HEADS_MAX: usize = 4;
 
-/// The contents of a term's start object if the term's own owner has created it. A later owner that closes the term
-/// writes [`MARK`] instead.
+/// The contents of the object that marks a term's start, if the owner of that term wrote the object. If a later owner
+/// writes it in order to close the term, it contains [`MARK`] instead.
 const STARTED: &[u8] = b"QUORTERM";
 /// A new owner of the bucket races earlier owners for the name of the next log object. It gives up after losing this
 /// many races, or after reading the bucket's log `READS_MAX` times.
@@ -70,8 +70,9 @@ pub fn read_claim(calls: &Calls, term: u64) -> RemoteResult<Option<Claim>> {
         .map(|bytes| Claim::decode(&bytes).unwrap_or(Claim::unknown())))
 }
 
-/// Whether the last promotion that `lineage` records has replaced `volume` as the owner of the backup. This reads
-/// several of the claims that precede the promotion, because some may come from processes that died.
+/// Whether a promoted standby has replaced `volume` as the owner of the backup, according to the last promotion in
+/// `lineage`. This reads several claims from before the promotion, because some claims may come from processes that
+/// died.
 pub fn has_replaced(calls: &Calls, lineage: &Lineage, volume: Uuid) -> RemoteResult<bool> {
     for term in (1..lineage.promoted).rev().take(DEAD_CLAIMS_MAX) {
         if read_claim(calls, term)?.is_some_and(|claim| claim.volume == volume) {
@@ -82,7 +83,7 @@ pub fn has_replaced(calls: &Calls, lineage: &Lineage, volume: Uuid) -> RemoteRes
 }
 
 /// Creates a placeholder object under the name of each claim that the bucket has lost, up to the term `last`. A
-/// placeholder stops an earlier owner just as the claim would.
+/// placeholder fences an earlier owner of the bucket, just as the claim would.
 pub fn replace_lost_claims(calls: &Calls, last: u64) -> RemoteResult<()> {
     let mut existing = BTreeSet::new();
     calls.list_each(CLAIMS, "", |name, _| {
@@ -182,8 +183,8 @@ impl Claimed {
         Ok(self.has_closed)
     }
 
-    /// Like `close_earlier_terms`, but ignores damaged log. It is for an owner that ships its whole volume again, and
-    /// so builds on no earlier object.
+    /// Like `close_earlier_terms`, but ignores damaged log. A new owner of the bucket uses this if it uploads its whole
+    /// volume again, and so needs no earlier object.
     pub fn close_what_is_left(&mut self, log: Option<&RemoteLog>) -> RemoteResult<()> {
         match self.close_earlier_terms(log) {
             Err(e) if !e.is_damage() => return Err(e),
@@ -221,11 +222,12 @@ impl Claimed {
             if end.is_none() {
                 lineage.horizon = Lsn::NONE;
             }
-            // A lineage that has not caught up has no restorable state of its own, so keep the earlier lineage that
-            // stands in for it.
+            // A new lineage cannot be restored until enough log has been uploaded to it, and readers use an earlier
+            // lineage meanwhile. If the previous lineage is still in that state, keep the earlier lineage that readers
+            // use.
             let head = if log.stand_in().is_none() { log.head.as_ref() } else { None };
-            // Count the retention period of a branch that is cut off here from now, however long the bucket has been
-            // idle.
+            // If the new lineage cuts off the end of the old one, that end is kept as a branch. The branch's retention
+            // period starts now, however long the bucket has been idle.
             let age = |head: Position| head.age + first.begun.saturating_sub(head.uploaded);
             if let Some(head) = head {
                 for (_, cut_at) in lineage.branches.iter_mut().filter(|(_, cut_at)| *cut_at == STANDS_IN) {
@@ -256,8 +258,9 @@ impl Claimed {
         let owner = BucketOwner::new(self.calls, lineage);
         owner.create(&numbered(LINEAGES, self.term), &owner.lineage.encode()?)?;
         owner.create(&numbered(STARTS, self.term), STARTED)?;
-        // Make a fence check, because a later owner that runs an older release would not close this term to stop this
-        // process. If such an owner claims its term after this check, it finds the lineage that was just written.
+        // Make a fence check. A later owner of the bucket normally stops this process by closing its term, but older
+        // releases do not do that. An owner that claims its term after this check will find the lineage that was just
+        // written.
         owner.check_fence()?;
         Ok(owner)
     }
@@ -341,8 +344,9 @@ impl BucketOwner {
     }
 }
 
-/// The last log object that satisfies `holds`, which must also be true of all earlier log objects. `None` if that
-/// object lies below the horizon, where an earlier owner of the bucket may still be deleting objects.
+/// The last log object for which `holds` is true. If `holds` is true for an object, it must be true for all earlier
+/// objects. Returns `None` if the result lies below the horizon, because an earlier owner of the bucket may still be
+/// deleting objects there.
 pub fn last_common(
     log: &RemoteLog,
     holds: impl Fn(&LogObjectHeader) -> bool,

@@ -20,8 +20,8 @@ use uuid::Uuid;
 pub struct NeededLog(pub Vec<EpochEntry>);
 
 impl NeededLog {
-    /// All log that the manifest at `horizon` has not freed. This includes all later log, because the last epoch in
-    /// that manifest has no end yet.
+    /// Returns all log except the ranges that the manifest at `horizon` lists as freed. The result includes all log
+    /// after that manifest, because the manifest's last epoch has no end yet.
     pub fn at(log: &RemoteLog, horizon: Lsn) -> RemoteResult<NeededLog> {
         let everything = || vec![EpochEntry { epoch: 1, begin: Lsn::NONE, end: Lsn::MAX }];
         let manifest = log.outline(horizon)?.map(|outline| outline.manifest);
@@ -45,9 +45,9 @@ impl NeededLog {
     }
 }
 
-/// Moves the horizon of `lineage`, which is not written yet, past the states that were shipped before `cutoff`, in
-/// seconds since the backup began. `log` is the lineage's log. Returns the log that is still needed, or `None` if
-/// nothing has expired.
+/// Moves the horizon of `lineage` past the states that were shipped before `cutoff`. The lineage is not in the bucket
+/// yet, and `log` is its log. `cutoff` is in seconds since the backup began. Returns the log that is still needed, or
+/// `None` if nothing has expired.
 pub fn move_horizon(log: &RemoteLog, lineage: &mut Lineage, cutoff: u64) -> RemoteResult<Option<NeededLog>> {
     let end = lineage.first().from;
     let branches = lineage.branches.len();
@@ -93,8 +93,8 @@ pub fn delete(calls: &Calls, lineage: &Lineage, needed: &NeededLog, spared: LogO
         };
         let span =
             lineage.spans.iter().find(|span| span.term == name.term && (span.from..span.to).contains(&name.from));
-        // Keep the object that marks a term as closed. Without it, a paused owner of that term could create a log
-        // object under the same name (I73).
+        // Keep the object that marks a term as closed. Without that object, a paused shipper of that term could resume
+        // and create a log object under the same name (I73).
         let stops_owner = !is_end_marker && len == MARK.len() as u64;
         seeded_bug!(ClosingMarkDeleted: stops_owner = false);
         let is_needed = match span {
@@ -153,8 +153,8 @@ pub fn delete_forks(calls: &Calls, list: &[ListedFork]) -> RemoteResult<u64> {
         }
         found.push(fork);
     }
-    // Delete the deepest forks first. A fork's own forks are found through its lineage, so a retry can then still find
-    // whatever is left.
+    // Delete the most deeply nested forks first. A fork's children are found through its lineage, so this order lets a
+    // retry find whatever is left.
     found.iter().rev().map(delete_all).sum()
 }
 

@@ -8,8 +8,8 @@ use crate::health::panics;
 
 pub const RENEWALS: &str = "lease/";
 pub const SITE_TABLES: &str = "sites/";
-/// At least this many of the newest numbered objects in a series are kept. A process that may be further behind must
-/// list the series before adding to it.
+/// A series of numbered objects in the bucket keeps at least this many of its newest objects. A process that may have
+/// missed more objects than this must list the series before it adds an object.
 pub const KEPT: u64 = 32;
 
 /// Adds an object to a series of numbered objects. Returns false if another process has taken the number. Old objects
@@ -21,8 +21,8 @@ pub fn add(calls: &Calls, prefix: &str, number: u64, bytes: &[u8]) -> RemoteResu
         // that were ever deleted.
         let old = Vec::from_iter((number - 2 * KEPT + 1..=number - KEPT).map(|old| numbered(prefix, old)));
         let calls = calls.clone();
-        // Errors are ignored: `delete_leftovers` finds what is left, and the shipper reports a store that refuses
-        // deletion.
+        // Ignore errors: `delete_leftovers` later finds the objects that remain, and the shipper reports a bucket that
+        // refuses deletion.
         drop(panics::spawn("quorate-prune", None, move || calls.remove(&old)));
     }
     Ok(is_added)

@@ -14,10 +14,11 @@ use uuid::Uuid;
 pub const SITES_MAX: usize = 64;
 /// The maximum number of characters in a site's name or error.
 const TEXT_MAX: usize = 400;
-/// How many times a site tries to change the table of sites while other sites keep storing the next version first.
+/// The maximum number of attempts to change the table of sites. An attempt fails if another site stores the next
+/// version first.
 pub const TRIES: usize = 8;
-/// A process that is more than this many versions behind on the table of sites lists the versions instead of reading
-/// each one.
+/// If a process has missed more than this many versions of the table of sites, it lists the versions instead of reading
+/// them one by one.
 const READS_MAX: u64 = 4;
 
 /// The sites that share a bucket, as they last reported there. See [the manual](crate::manual::sites).
@@ -34,7 +35,7 @@ pub struct Sites {
     pub(crate) version: u64,
 }
 
-/// The last report of one of the [`Sites`].
+/// What one of the [`Sites`] last reported about itself in the bucket.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct SiteRecord {
@@ -52,12 +53,12 @@ pub struct SiteRecord {
     pub error: Option<String>,
     /// The site is still catching up, or finding out whether it could take over.
     pub is_starting: bool,
-    /// Another site has seen this one miss three updates of its record in the table of sites.
+    /// Another site has noticed that this site missed three updates of its own record in the table of sites.
     pub is_silent: bool,
     /// The site was the primary, and has stopped shipping its log to this bucket.
     pub has_left: bool,
-    /// The site has failed to serve as the primary, and no primary has served long enough since then to clear this
-    /// flag.
+    /// The site has failed to serve as the primary. The flag is cleared once some primary has served for long enough
+    /// afterward.
     pub(crate) has_failed: bool,
     pub(crate) term: u64,
     /// The version of the table of sites in which the site last wrote this record.
@@ -182,7 +183,7 @@ impl Sites {
     }
 
     /// Like `list`, for a process that has read the table of sites before. A bucket in a directory looks empty while
-    /// its disk is unavailable, and this does not mistake that for an empty table of sites.
+    /// its disk is unavailable. This function returns an error in that case, rather than an empty table of sites.
     pub(crate) fn list_again(&self, calls: &Calls) -> RemoteResult<Sites> {
         let listed = Sites::list(calls)?;
         if listed.version > 0 || self.version == 0 {
@@ -215,15 +216,17 @@ impl Sites {
         } else if log::highest(calls, objects::LINEAGES)? == 0 {
             return Err(RemoteError::NoBackup { bucket: calls.name() });
         } else if log::highest(calls, SITE_TABLES)? > 1 {
-            // This process found no table of sites, yet the bucket has later versions of one, so the bucket must have
-            // been unavailable then. Storing version 1 now would give the sites two separate tables.
+            // This process found no table of sites earlier, but the bucket has later versions of that table. So the
+            // bucket must have been unavailable at that time. Storing version 1 now would give the sites two separate
+            // tables.
             return Err(calls.lost(&numbered(SITE_TABLES, 1)));
         }
         series::add(calls, SITE_TABLES, self.version, &self.encode())
     }
 }
 
-/// The error after other sites have been faster in all [`TRIES`] attempts to change the table of sites.
+/// The error for a site that could not change the table of sites, because another site stored the next version first in
+/// all [`TRIES`] attempts.
 pub fn overtaken(calls: &Calls) -> RemoteError {
     calls.unavailable("update", "the table of sites", &std::io::Error::other("other sites keep changing it"))
 }

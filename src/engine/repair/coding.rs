@@ -19,7 +19,7 @@ const SURVEY_MAX: u64 = 1024;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));
 /// Log is erasure coded once it has been cold for one to two times this duration. Much of it is obsolete by then.
 const CODING_AGE: Duration = Duration::from_secs(60);
-/// Cold log normally ages for `CODING_AGE` before it is erasure coded. At most this many bytes wait like that, or a
+/// Cold log normally waits for `CODING_AGE` before it is erasure coded. At most this many bytes may be waiting, or a
 /// sixteenth of the entire log if that is more. The excess is erasure coded at once.
 const YOUNG_MAX: u64 = 256 << 20;
 
@@ -330,7 +330,7 @@ impl SkippedStripes {
     }
 }
 
-/// Tracks how much of the cold log is old enough to be coded.
+/// Tracks which part of the cold log was written long enough ago to be erasure coded.
 #[derive(Debug)]
 pub struct LogAge {
     old_below: Lsn,
@@ -340,13 +340,13 @@ pub struct LogAge {
 }
 
 impl LogAge {
-    /// Starts tracking the age of the cold log. The log below `settled`, which earlier processes wrote, counts as old
-    /// enough to be erasure coded.
+    /// Starts tracking how long ago the cold log was written. Earlier processes wrote the log below `settled`, and it
+    /// counts as old enough to be erasure coded.
     pub fn new(settled: Lsn) -> LogAge {
         LogAge { old_below: settled, aging: None, settled }
     }
 
-    /// Lets the log below `to` be coded as soon as it is cold, without waiting for it to age.
+    /// Lets the log below `to` be erasure coded as soon as it is cold, without the usual delay.
     pub fn hurry(&mut self, to: Lsn) {
         self.old_below = self.old_below.max(to);
     }

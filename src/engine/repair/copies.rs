@@ -7,7 +7,8 @@ use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A part of the log to compare: the groups of `entries` that begin in `[from, to)`, in one frame or a few.
+/// A part of the log whose copies repair compares. It consists of the groups that begin in `[from, to)` and belong to
+/// the epochs in `entries`. It spans one frame or a few.
 #[derive(Clone, Debug)]
 pub struct LogPart {
     pub from: Lsn,
@@ -34,8 +35,8 @@ pub struct GroupCopy {
     pub in_tail: bool,
 }
 
-/// Adds the groups that were fetched from a bucket, and that no slot has, to the first slot's list of groups. `judge`
-/// can then repair the slots from them.
+/// Takes groups that were fetched from a bucket. If no slot has such a group, adds it to the first slot's list of
+/// groups, so that `judge` can use it to repair the slots.
 pub fn add_fetched(copies: &mut [Option<SlotCopy>], mut fetched: SlotCopy) {
     let has = |copy: &SlotCopy, at| copy.binary_search_by_key(&at, |group| group.at).is_ok();
     fetched.retain(|group| !copies.iter().flatten().any(|copy| has(copy, group.at)));
@@ -45,7 +46,7 @@ pub fn add_fetched(copies: &mut [Option<SlotCopy>], mut fetched: SlotCopy) {
     }
 }
 
-/// Adjacent groups to write to a slot at `at`: the bytes of `bytes` in `range`.
+/// Adjacent groups that repair writes to a slot at the address `at`. Their data is `bytes[range]`.
 #[derive(Clone, Debug)]
 pub struct RepairPiece {
     pub at: Lsn,

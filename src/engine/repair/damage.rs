@@ -22,8 +22,8 @@ pub struct KnownDamage {
     /// True once this process has scrubbed the entire log. The damage that it found then replaces the damage that
     /// earlier processes recorded.
     pub is_complete: bool,
-    /// True if this process has not checked all the log below the current scrub's position, because it skipped some, or
-    /// because an earlier process began the scrub.
+    /// True if this process has not checked all the log that the current scrub has passed. Either this process skipped
+    /// some log, or an earlier process began the scrub.
     scrub_has_holes: bool,
 }
 
@@ -44,8 +44,8 @@ impl KnownDamage {
         } else {
             self.scrub_has_holes |= is_scrub;
         }
-        // A scrub can clear the listed differences even if some slots did not answer. Each such slot is given a gap, so
-        // repair compares it when it returns.
+        // A scrub may clear this range from the list of differing copies even if some slots did not answer. Each such
+        // slot is given a gap, so repair compares that slot's copy when the slot returns.
         if answers == SLOTS || is_scrub && answers >= ANSWERS_NEEDED {
             forget(&mut self.differing, range);
         }

@@ -9,8 +9,9 @@ use crate::engine::repair::copies::{GroupCopy, LogPart, RepairPiece, SlotCopy};
 use crate::health::Gap;
 use bytes::Bytes;
 
-/// Compares the slots' copies of a part of the log. Each slot should have the groups that begin below its entry in
-/// `limits`. A slot whose entry in `copies` is none was not read, so no group is copied from it or to it.
+/// Compares the slots' copies of a part of the log. `limits` has an address for each slot: the slot should have every
+/// group that begins below that address. `None` in `copies` means that the slot was not read, so no group is copied
+/// from it or to it.
 pub fn judge(part: &LogPart, copies: &[Option<SlotCopy>; SLOTS], limits: &[Lsn; SLOTS]) -> Verdict {
     let mut verdict = Verdict::default();
     for entry in part.entries.iter() {

@@ -111,14 +111,14 @@ impl RepairJob {
         self.keep != SlotSet::ALL
     }
 
-    /// Whether this repair job can remove a range from the slot's gaps. If so, the job must also flush the log that it
-    /// finds already on the slot.
+    /// Whether this repair job can shrink the slot's gaps. If so, the job must also flush any log in its range that the
+    /// slot already has.
     pub fn counts(&self, slot: Slot) -> bool {
         matches!(self.why, RepairReason::Check | RepairReason::Gap) && self.targets.contains(slot)
     }
 }
 
-/// The state of the volume from which the next repair job is chosen.
+/// The facts about the volume that the repair scheduler uses to choose the next repair job.
 pub struct RepairInputs<'a> {
     /// The address ranges of all epochs, without the freed ranges.
     pub history: &'a [EpochEntry],
@@ -137,9 +137,9 @@ pub struct RepairInputs<'a> {
 }
 
 impl RepairInputs<'_> {
-    /// The address at which the next repair job starts, in a range that begins at `from`. That is `from` itself, unless
-    /// an earlier job with the same reason covers `from` and is still writing its repairs. Then it is the end of that
-    /// job's range.
+    /// Returns the address at which the next repair job starts, normally `from`. An earlier job with the same reason
+    /// may cover `from` and still be writing its repairs. In that case the next job starts where the earlier job's
+    /// range ends.
     fn resume_at(&self, why: RepairReason, from: Lsn) -> Lsn {
         match self.being_written {
             Some(job) if job.why == why && job.stretch.from <= from && from < job.stretch.to => job.stretch.to,
@@ -234,8 +234,8 @@ impl RepairScheduler {
                 let mut from = inputs.resume_at(why, gap.from);
                 let (part, survey) = loop {
                     let (wide, survey) = self.width(from, inputs.now);
-                    // If no other slot and no bucket is known to have this log, the job must hold the bytes from all
-                    // slots in memory. Limit such a job to one frame.
+                    // If no other slot and no bucket is known to have the missing log, the repair job must read all
+                    // slots and hold their bytes in memory. Limit such a job to one frame.
                     let frames = if sources.is_empty() && !inputs.has_bucket { 1 } else { wide };
                     let Some(part) = part_at(inputs.history, from, gap.to.min(to), frames) else {
                         if from == gap.from && gap.to <= to {
@@ -301,8 +301,8 @@ impl RepairScheduler {
         None
     }
 
-    /// The number of frames that a repair job reads from `from` on, and whether hashes are enough instead of the bytes
-    /// of all slots.
+    /// Returns how many frames a repair job reads, starting at `from`. Also returns true if comparing hashes is enough,
+    /// or false if the job needs the full bytes from all slots.
     fn width(&self, from: Lsn, now: Duration) -> (u64, bool) {
         let in_full = self.in_full.from <= from && from < self.in_full.to;
         let wide = !in_full && self.unrepairable.is_empty() && !self.yields_to_commits(now);
@@ -359,7 +359,7 @@ impl RepairScheduler {
         }
     }
 
-    /// True if reported bad copies wait for their repair.
+    /// True if reads have reported bad copies that are not repaired yet.
     pub fn has_bad_copies(&self) -> bool {
         !self.bad_copies.is_empty()
     }
@@ -419,7 +419,8 @@ impl RepairScheduler {
         }
         let passed = Duration::from_micros(wall_us.saturating_sub(self.mark.begun_us));
         let done = bytes_in(history, Lsn::NONE, self.mark.at.min(to));
-        // Compute when the next portion of log is due, so that the scrub is spread evenly over its period.
+        // Compute when the scrub should read its next portion of log, so that its reads are spread evenly over its
+        // period.
         let next = (done + BURST).min(total.max(1));
         let due = period.mul_f64(next as f64 / total.max(1) as f64);
         if passed < due {
@@ -431,8 +432,8 @@ impl RepairScheduler {
     }
 }
 
-/// The slots from which a repair job that reads all slots fetches the full bytes: none if `survey` says that hashes are
-/// enough, and otherwise all.
+/// Chooses the slots that return their full bytes when a repair job reads all slots. If `survey` is set, hashes are
+/// enough and no slot does. Otherwise all slots do.
 fn kept_of_all(survey: bool) -> SlotSet {
     if survey { SlotSet::NONE } else { SlotSet::ALL }
 }
@@ -453,7 +454,7 @@ pub fn part_at(entries: &[EpochEntry], from: Lsn, to: Lsn, frames: u64) -> Optio
     Some(LogPart { from, to, entries: within.copied().collect() })
 }
 
-/// The address at which the first `bytes` bytes of the log in `entries` end.
+/// Counts `bytes` bytes of log through the epochs in `entries`, and returns the address that is reached.
 fn address_of(entries: &[EpochEntry], bytes: u64) -> Lsn {
     let mut left = bytes;
     for e in entries {

@@ -1,8 +1,8 @@
-//! Compares the keys of a named fork with those of its *root*: the ancestor that is not a fork.
+//! Compares the keys of a named fork with the keys of its *root*: the ancestor that is not a fork.
 //!
 //! A fork's data key is derived from one of the root's data keys, and has the same number. So every user key of the
-//! root opens the fork. The root keeps that data key, because the state that it retains for the fork, or for the fork's
-//! ancestor, includes log that is at least as old as the key.
+//! root opens the fork. The root never drops that data key while the fork exists. It retains a state for the fork, or
+//! for the fork's ancestor, and that state includes log that is at least as old as the key.
 
 use crate::base::lsn::Lsn;
 use crate::engine::seal::keyring::KeyList;
@@ -41,7 +41,7 @@ impl ForkKey {
         ForkKey::Own { has_same_user_keys: sorted_ids(fork) == sorted_ids(root) }
     }
 
-    /// Whether exactly the user keys of the root volume can decrypt what the fork writes.
+    /// Whether the fork's new log can be decrypted with every user key of the root volume, and with no other user key.
     pub fn is_as_root(self) -> bool {
         matches!(self, ForkKey::Present | ForkKey::Own { has_same_user_keys: true })
     }

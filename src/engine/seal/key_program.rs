@@ -1,8 +1,9 @@
 //! A user key in a key service, accessed through a program that the user provides.
 //!
-//! The program wraps a random *intermediate key*, which wraps the data key as a key file would. So a wrong answer is
-//! detected whatever the service checks, and a fork can reuse the answer for its root. The stored bytes are the wrapped
-//! data key, followed by the program's output.
+//! The program wraps a random *intermediate key*. The intermediate key wraps the data key, as the key in a key file
+//! would. This detects a wrong answer from the service, even if the service itself checks nothing. It also lets a fork
+//! reuse the answer that the service gave for the root volume. The stored bytes are the wrapped data key, followed by
+//! the program's output.
 
 use crate::base::clock;
 use crate::base::locks::Mutex;
@@ -21,7 +22,8 @@ use std::time::{Duration, Instant};
 /// The bytes of a wrapped data key, with its tag.
 const DATA_KEY_BYTES: usize = 48;
 const OUTPUT_MAX: usize = WRAPPED_MAX - DATA_KEY_BYTES;
-/// The most intermediate keys that are cached for a program. Each takes a page of memory.
+/// The maximum number of intermediate keys (which wrap data keys) that are cached for one key program. Each takes a
+/// page of memory.
 const CACHED_MAX: usize = 256;
 /// A key that has failed to unwrap is not sent to the key service again within this time. Otherwise there would be many
 /// such calls, because a command opens a volume several times, and a member retries.

@@ -17,7 +17,7 @@ pub const PLAIN: u32 = 0;
 const SUITE: u16 = 1;
 const USER_KEYS_MAX: usize = 8;
 const DATA_KEYS_MAX: usize = 120;
-/// The maximum number of data keys of a fork. It must hold all keys of its root volume, and may have a few more.
+/// The maximum number of data keys of a fork. A fork must be able to hold all keys of its root volume, plus a few more.
 const FORK_DATA_KEYS_MAX: usize = DATA_KEYS_MAX + 8;
 pub const WRAPPED_MAX: usize = 1024;
 
@@ -25,8 +25,8 @@ pub const WRAPPED_MAX: usize = 1024;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyList {
     pub newest: KeyUse,
-    /// The id of each user key, and the newest data key as wrapped by it. In a fork, the bytes are empty for user keys
-    /// of the root that were not available.
+    /// For each user key: its id, and the newest data key wrapped by that user key. In a fork, the wrapped key is empty
+    /// if the root volume has that user key but it was not available for wrapping.
     pub wrapped: Vec<(String, Vec<u8>)>,
     /// The numbers of the older data keys, each with the address at which it stops being valid. That address is
     /// [`Lsn::MAX`] until a writer begins to use the newest key.
@@ -270,7 +270,8 @@ impl Keyring {
         Ok(Keyring { list, newest, older })
     }
 
-    /// Encodes a new keyring as a message to the writer. Only a process that has the `current` keyring can create it.
+    /// Encodes a new keyring as a message to the writer. Only a process that has the `current` keyring can create a
+    /// valid message.
     pub fn to_message(&self, current: Option<&Keyring>) -> Vec<u8> {
         let list = self.list.encode();
         let key = cipher::wrap(&for_messages(current), &list, Secret::new(self.newest.key()));

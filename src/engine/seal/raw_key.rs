@@ -29,7 +29,8 @@ impl RawKey {
     }
 
     pub fn parse(bytes: &[u8]) -> LoadedProvider {
-        // Accept 32 bytes as a raw key only if they are not text, which would be half a key or a password.
+        // Accept 32 bytes as a raw key only if they are not text. Text of that length would be a password, or half of a
+        // key in hexadecimal.
         if bytes.len() == 32 && !bytes.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace()) {
             return Ok(Arc::new(RawKey(Secret::copy(bytes))));
         }

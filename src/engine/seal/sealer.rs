@@ -51,7 +51,8 @@ impl Sealer {
         });
     }
 
-    /// Decrypts a record, and calls `f` with it. Unless the payload has a preamble, `f` also gets the payload's buffer.
+    /// Decrypts a record, and calls `f` with it. `f` also gets the buffer that holds the payload, unless the payload
+    /// begins with an unencrypted part (a preamble).
     pub fn open<R>(
         &self,
         outer: &Record<'_>,

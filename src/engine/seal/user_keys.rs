@@ -109,7 +109,8 @@ impl Keys {
     }
 }
 
-/// A key's name for messages. Hides the name if the user gave the key itself instead of its file or variable.
+/// A key's name as messages show it. The name is hidden if the user gave the secret key itself where the name of a file
+/// or variable was expected.
 fn without_key(name: String) -> String {
     let digits = name.trim().trim_start_matches('$');
     let is_key = digits.len() == 64 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());

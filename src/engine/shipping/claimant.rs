@@ -24,8 +24,8 @@ pub trait LocalLog {
     fn geometry(&self) -> Geometry;
     fn history(&self) -> EpochHistory;
     fn durable(&self) -> BackupResult<Lsn>;
-    /// Whether the last group of a log object is byte-identical to this volume's. It differs on a cloned machine.
-    /// `None` if the volume has freed the group.
+    /// Whether the last group of a log object has the same bytes as the group at that address in this volume. The two
+    /// differ if the machine was cloned. `None` if the volume has freed the group.
     fn has_last_group(&self, log: &RemoteLog, object: &LogObjectHeader) -> BackupResult<Option<bool>>;
 }
 
@@ -64,8 +64,7 @@ pub struct Claimant<'a> {
     pub shipped: Lsn,
     pub adopt: bool,
     pub anew: bool,
-    /// The address up to which the volume's new lineage needs log before it counts as caught up, and readers use it
-    /// (I80).
+    /// The address up to which log must be shipped before readers switch to the volume's new lineage (I80).
     pub goal: Lsn,
 }
 
@@ -151,8 +150,9 @@ impl Claimant<'_> {
         Ok((Some(log), last))
     }
 
-    /// Whether the standby that owns `lineage` has replaced this volume, in an older copy of the bucket that lacks this
-    /// volume's last term. Both volumes may then have used the same term numbers, so comparing those proves nothing.
+    /// Whether the standby that owns `lineage` has replaced this volume, and did so in an older copy of the bucket.
+    /// That copy lacks this volume's last term, so both volumes may have used the same term numbers. Comparing term
+    /// numbers then proves nothing.
     fn is_replaced_in_older_copy(&self, lineage: &Lineage) -> BackupResult<bool> {
         let own = self.own.geometry().volume;
         let claimant = |term| ownership::read_claim(self.calls, term).map(|claim| claim.map(|claim| claim.volume));
@@ -162,8 +162,8 @@ impl Claimant<'_> {
             && ownership::has_replaced(self.calls, lineage, own)?)
     }
 
-    /// Fails unless this volume may ship the log that the newest lineage still needs to become restorable. Once that
-    /// log is shipped, the newest lineage replaces the earlier one, which readers use until then.
+    /// The newest lineage needs more log to become restorable, and readers use an earlier lineage until then. Fails
+    /// unless this volume may ship that log, and so replace the earlier lineage.
     fn check_stand_in(&self, term: u64, is_mine: bool) -> BackupResult<()> {
         if is_mine && !self.goal.is_none() {
             return Ok(());
@@ -215,8 +215,8 @@ impl Claimant<'_> {
         }
     }
 
-    /// The address up to which a new lineage that continues from `position` must ship log before it counts as caught
-    /// up, and readers use it (I80).
+    /// The address up to which log must be shipped before readers switch to a new lineage (I80). That lineage continues
+    /// the log from `position`.
     pub fn next_goal(&self, log: Option<&RemoteLog>, position: &Position) -> BackupResult<Lsn> {
         let continues = log.is_some_and(|log| log.end() == position.end);
         let has_caught_up = !position.complete.is_none() && log.is_some_and(|log| log.stand_in().is_none());
@@ -246,9 +246,9 @@ impl Claimant<'_> {
         Ok(lineage)
     }
 
-    /// Records when each branch of a new lineage was cut off, which starts the branch's retention period. If the new
-    /// lineage cuts off part of the current log, readers keep using the current log (the *stand-in*) until the new
-    /// lineage has caught up.
+    /// Records when each branch of a new lineage was cut off. The branch's retention period starts at that time. If the
+    /// new lineage cuts off part of the current log, readers keep using the current log (the *stand-in*) until the new
+    /// lineage has enough log to be restorable.
     fn date_branches(&self, lineage: &mut Lineage, log: &RemoteLog, now: u64) -> BackupResult<()> {
         let has_more = next_range(&self.own.history(), lineage.first().from, self.goal).is_some();
         let has_state = log.head.as_ref().is_some_and(|head| !head.position.complete.is_none());
@@ -259,8 +259,8 @@ impl Claimant<'_> {
             && log.stand_in().is_none()
         {
             match log.search(shared, |object| object.position.complete > shared) {
-                // Damaged log hides when the newer lineage replaced this branch, so count the branch's retention period
-                // from now.
+                // The log that shows when the newer lineage replaced this branch is damaged. So count the branch's
+                // retention period from now.
                 Err(e) if e.is_damage() => (),
                 first => replaced = first?.map(|first| (term, first.position.age)),
             }

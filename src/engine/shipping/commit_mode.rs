@@ -1,6 +1,7 @@
-//! Opens a synchronous volume, and switches the commit mode. Synchronous commit is switched on in the slots before the
-//! bucket's lineage, and switched off in the lineage before the slots (F11, F12). A standby therefore never takes over
-//! automatically from a writer that acknowledges commits which the bucket lacks.
+//! Opens a volume with synchronous commit, and switches the commit mode. Both the slots and the bucket's lineage record
+//! the mode. Switching synchronous commit on changes the slots first, and switching it off changes the lineage first
+//! (F11, F12). A standby therefore never takes over automatically from a writer that acknowledges commits which the
+//! bucket lacks.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
@@ -44,12 +45,12 @@ fn backup_of(options: &Options, note: Option<&BackupNote>) -> RemoteResult<Backu
     }
     let note = note.ok_or_else(|| refuse("its bucket", UNKNOWN))?;
     let bucket = Bucket::url(&note.bucket).map_err(|e| refuse(&note.bucket, format!("{UNKNOWN} ({e})")))?;
-    // Allow uploading unencrypted pages. That is safe, because either the user has already allowed them in this bucket,
-    // or the volume has none.
+    // Allow uploading unencrypted pages. That is safe: either the user has already allowed such pages in this bucket,
+    // or the volume has no unencrypted pages.
     Ok(Backup::to(bucket).rpo(note.rpo).hold(note.hold).late(note.late).plain(true))
 }
 
-/// Fences a volume and its forks, and fails, if `lineage` shows that a standby has replaced the volume.
+/// If `lineage` shows that a standby has replaced the volume, fences the volume and its forks, and returns an error.
 pub fn fence_if_replaced(
     azs: &Azs,
     volume: Uuid,
@@ -207,8 +208,8 @@ fn catch_up(volume: &OpenVolume, backup: &Backup) -> Result<(), OpenError> {
     lease::test_races(&Calls(backup.bucket.clone()))?;
     let end = w.tickets.vdl();
     let is_shipped = || w.backup.wait_shipped(end, Duration::ZERO).is_ok();
-    // Request settings for the next lineage. Such a request makes the shipper take a term, and keeps it from yielding
-    // the bucket to other backup processes of the volume.
+    // Ask the shipper for a new lineage with these settings. The request makes the shipper take a term. It also keeps
+    // the shipper from handing the bucket over to another process that backs up this volume.
     w.backup.mode().set_plan(None, backup.keep);
     if !w.backup.has_shipper() {
         own_writer::start(volume, backup.clone());

@@ -23,7 +23,7 @@ pub struct CutLogObject {
 
 #[derive(Default)]
 pub struct Cutter {
-    /// The address of a manifest, and the ranges of log that are not shipped because that manifest frees them.
+    /// The address of a manifest, and the ranges of log that it lists as freed. Those ranges are not shipped.
     skip: (Lsn, FreedRanges),
     /// No new state is declared restorable until the log up to this address is shipped (I80).
     pub goal: Lsn,
@@ -38,15 +38,15 @@ pub struct HeaderFields {
 }
 
 impl Cutter {
-    /// Prepares to cut the log after `position` into log objects. While the bucket has no complete state to build on,
-    /// all log that has been freed so far is left out.
+    /// Prepares to cut the log after `position` into log objects. If the bucket has no restorable state yet, the log
+    /// objects leave out all log that has been freed so far.
     pub fn new(reader: &LogReader, position: &Position, goal: Lsn) -> Cutter {
         let is_seeding = position.end.is_none() || position.base < position.floor;
         Cutter { skip: if is_seeding { reader.newest_manifest() } else { Default::default() }, goal }
     }
 
-    /// Builds the log object that follows `before`, with about `bytes_max` bytes of groups that begin below `durable`.
-    /// `None` if there are no such groups.
+    /// Builds the next log object after the position `before`. The object holds about `bytes_max` bytes of groups, all
+    /// of which begin below `durable`. Returns `None` if there are no such groups.
     pub fn cut(
         &mut self,
         reader: &LogReader,
@@ -64,8 +64,8 @@ impl Cutter {
             && body.log_bytes < bytes_max
         {
             if let Some(freed) = self.skip.1.ranges().iter().find(|r| (r.from..r.to).contains(&stretch.begin)) {
-                // Skipping freed log raises the object's `floor`, below which no state can be restored. So end the
-                // object here, to keep the states before the skipped range.
+                // A log object's `floor` is the address below which no state can be restored, and skipping freed log
+                // raises it. So end the object here, to keep the states before the skipped range restorable.
                 if position.floor < self.skip.0 && body.log_bytes > 0 {
                     break;
                 }
@@ -110,7 +110,7 @@ impl Cutter {
     }
 }
 
-/// The epochs from the one that contains `from` to the one that contains `last`. The last epoch is given no end.
+/// The part of the epoch history that covers the addresses `from` to `last`. The final epoch in the result has no end.
 fn epochs_of(history: &EpochHistory, from: Lsn, last: Lsn) -> EpochHistory {
     let all = history.up_to(last + 1);
     EpochHistory::from_entries(all.since(from).to_vec()).unwrap_or(all)

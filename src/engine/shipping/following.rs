@@ -45,10 +45,10 @@ use uuid::Uuid;
 /// After this many polls that find nothing, a standby also checks for a new term, because the object that marks the old
 /// term as closed may have been deleted.
 const FENCE_CHECK_EVERY: u64 = 60;
-/// A standby whose poll is this much overdue also checks for a newer claim, because the next log object may have been
-/// created and lost meanwhile.
+/// If a standby polls the bucket this much later than planned, it also checks for a newer claim. During the delay, the
+/// next log object may have been created and then lost.
 const POLL_OVERDUE_AFTER: Duration = Duration::from_secs(1);
-/// A standby counts as behind if it has found at least three new log objects in a row, and has spent this long on
+/// A standby counts as lagging once it has found at least three new log objects in a row, and has spent this long
 /// reading them. It then lists the log objects and fetches many at once.
 const ONE_BY_ONE_MAX: Duration = Duration::from_millis(250);
 
@@ -77,7 +77,7 @@ enum CatchUp {
     Done,
     /// The bucket has no complete state yet that the standby could advance to.
     NoState,
-    /// Catching up was interrupted, because a higher term is claimed.
+    /// The standby stopped reading the bucket's log, because another process has claimed a higher term.
     Outbid,
 }
 
@@ -104,7 +104,7 @@ impl MirrorTarget {
 }
 
 impl StoredState {
-    /// The form of the cold log in the volume that shipped this state.
+    /// The erasure coding setting of the volume that shipped this state.
     pub fn cold(&self) -> Cold {
         self.outline.as_ref().map_or(Cold::Off, |outline| outline.manifest.cold)
     }
@@ -119,9 +119,9 @@ impl LocalVolume {
         };
         let all = survey.ours().iter().filter_map(|slot| survey.files(slot)).flat_map(|files| &files.superblocks);
         let Some(newest) = survey.newest_superblock() else { return Ok(None) };
-        // Choose between a standby's superblock and a writer's, if the slots have both. A `fenced` file without a term
-        // means that the change from writer to standby was interrupted, so the standby's superblock applies. Otherwise
-        // the standby's superblock is left over from before a promotion.
+        // The slots may have both a standby's superblock and a writer's superblock. If there is a `fenced` file without
+        // a term, the change from writer to standby was interrupted, so use the standby's superblock. Otherwise that
+        // superblock is left over from before a promotion.
         let was_changing = azs.backup.fence.as_ref().is_some_and(|fence| fence.term == 0 && !fence.is_paused);
         let standby = all.filter(|s| s.is_standby() && was_changing).max_by_key(|s| s.number);
         let own = standby.unwrap_or(newest);
@@ -164,7 +164,8 @@ impl Following {
         Following::start_on(at, calls, options, start)
     }
 
-    /// Like `start`, for a named fork. A new copy gets the identity `volume`.
+    /// Like `start`, but for a named fork. If this creates a new standby of the fork, that standby gets the identity
+    /// `volume`.
     pub fn start_fork(at: &Placement, calls: &Calls, options: &Options, volume: Uuid) -> BackupResult<Following> {
         Following::start_as(at, calls, options, start, Some(volume))
     }
@@ -282,8 +283,8 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             let lineage = &self.log.lineage;
             let note = files.note.as_ref().filter(|note| note.term > 0 && note.bucket == bucket);
             let is_replaced = note.is_some_and(|note| lineage.promoted > note.term);
-            // A `fenced` file that is marked as paused means an interrupted switchover. The bucket may then lack the
-            // volume's last commits, so they must not be discarded.
+            // If the `fenced` file is marked as paused, a switchover was interrupted. The bucket may then lack the
+            // volume's last commits, so those commits must not be discarded.
             let is_given_up = files.fence.as_ref().is_some_and(|fence| !fence.is_paused);
             // Detect a bucket that lacks commits which this volume has already shipped. That happens if the volume has
             // since moved to another bucket, or if the bucket was replaced by an older copy.
@@ -328,7 +329,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         self.jump(common)
     }
 
-    /// Fills one frame that a slot lacks. Returns false if there is no such frame.
+    /// Copies one missing frame of log from the bucket to a slot. Returns false if there is no such frame.
     pub fn fill(&mut self) -> BackupResult<bool> {
         let filled = self.mirror.fill(Lsn::NONE, &self.log);
         if !matches!(filled, Ok(true)) {
@@ -359,8 +360,8 @@ impl<M: StandbyVolume> Following<M> {
         }
     }
 
-    /// Returns the address up to which a volume and the bucket have the same log, and whether the bucket is behind the
-    /// volume or has no complete state.
+    /// Returns the address up to which a volume and the bucket have the same log. Also returns a flag, which is true if
+    /// the bucket's log lags behind the volume's log, or if the bucket has no complete state.
     fn compare(&self, own: LogExtent<'_>) -> BackupResult<(Lsn, bool)> {
         let Some(head) = &self.log.head else { return Ok((Lsn::NONE, true)) };
         let position = head.position;
@@ -392,8 +393,8 @@ impl<M: StandbyVolume> Following<M> {
             let is_late =
                 clock::since(asked_before) > self.mirror.state().options.poll.1.saturating_add(POLL_OVERDUE_AFTER);
             self.misses = if found.is_none() { self.misses + 1 } else { 0 };
-            // Apply a log object only after a fence check that began after it was read. The check is unnecessary if
-            // every later owner must include that object in its own log (I76, F13).
+            // After reading a log object, run a fence check before applying the object. The check is unnecessary if
+            // every later owner of the bucket must include that object in its own log (I76, F13).
             let is_due = is_late || self.misses.is_multiple_of(FENCE_CHECK_EVERY);
             let needs_fence_check = match &found {
                 Some(bytes) => bytes != MARK && (is_late || !self.log.lineage.must_be_closed),
@@ -440,9 +441,9 @@ impl<M: StandbyVolume> Following<M> {
         Ok(false)
     }
 
-    /// Whether the log really ends at the missing object `next`. That object may instead be lost, or the bucket may be
-    /// emptied or unmounted. A bucket in a directory is always checked. Requests to other object stores cost money, so
-    /// they are checked only along with a fence check.
+    /// Checks that the log object `next` is missing because the log ends there. It could also be missing because it was
+    /// lost, or because the bucket was emptied or unmounted. A bucket in a directory is always checked. Other buckets
+    /// are checked only along with a fence check, because requests to them cost money.
     fn ends_at(&self, next: LogObjectName, is_fence_check: bool) -> BackupResult<bool> {
         let calls = &self.log.calls;
         if is_fence_check && log::newest_name(calls, next.term)?.is_some_and(|newest| newest > next) {
@@ -451,8 +452,8 @@ impl<M: StandbyVolume> Following<M> {
         Ok(!is_fence_check && !calls.0.is_local() || calls.read(&numbered(LINEAGES, next.term), 0..1)?.is_some())
     }
 
-    /// Records that the standby is waiting until the claimed `term` has a lineage that has caught up. Until then no log
-    /// in the bucket can be trusted. Fails once the wait has lasted for `stall_max`.
+    /// Records that the standby is waiting for the claimed `term` to get a restorable lineage. Until then no log in the
+    /// bucket can be trusted. Fails once the wait has lasted for `stall_max`.
     fn wait_for_claim(&mut self, term: u64) -> BackupResult<()> {
         let now = clock::now();
         let since = match self.claimed {
@@ -482,7 +483,7 @@ impl<M: StandbyVolume> Following<M> {
         Ok(true)
     }
 
-    /// Brings the slots up to the end of `self.log`. `claimed` is the highest known term.
+    /// Copies the bucket's log, `self.log`, to the standby's slots up to its end. `claimed` is the highest known term.
     fn catch_up(&mut self, claimed: u64) -> BackupResult<CatchUp> {
         let end = self.mirror.state().end;
         let term = self.log.lineage.term;
@@ -499,7 +500,8 @@ impl<M: StandbyVolume> Following<M> {
             if is_bucket_behind {
                 return Ok(CatchUp::NoState);
             }
-            // Compare the end of the last MTR, because the last group may extend beyond the end of its epoch.
+            // Use the end of the last MTR as the end of this volume's log. The end of the last group would be wrong,
+            // because that group may extend beyond the end of its epoch.
             let own_end = self.last.as_ref().map_or(end, |last| last.position.state);
             let inherited = end_of_term(&self.log.spans, self.mirror.state().term);
             seeded_bug!(TwinLogKept: inherited = Lsn::MAX);

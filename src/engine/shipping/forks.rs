@@ -19,8 +19,8 @@ const OPEN_MAX: usize = 8;
 /// forks.
 pub(crate) const DEPTH_MAX: usize = 64;
 
-/// The identity of a fork's copy in a restored volume or a standby. It is derived from the parent's identity, which
-/// shows which lineages of fork and parent belong together.
+/// The identity that a fork gets in a restored volume or a standby. It is derived from the parent's identity, so that a
+/// lineage of the fork can be matched with the right lineage of the parent.
 pub(crate) fn identity_of_copy(fork: Uuid, parent: Uuid) -> Uuid {
     const RANDOM_BITS: u128 = (1 << 62) - 1;
     Uuid::from_u128(fork.as_u128() ^ parent.as_u128() & RANDOM_BITS)

@@ -15,7 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The fence check after a lease renewal skips claims that the same volume has made, but at most this many.
+/// The fence check after a lease renewal skips any claim that this volume has made itself. This is the maximum number
+/// of claims that it skips.
 const OWN_CLAIMS_MAX: u64 = 8;
 /// How long a primary waits for a standby to accept its offer of the primary role, and the minimum time between two
 /// offers.

@@ -56,7 +56,7 @@ pub struct Mirror<F = Workers> {
     pub end: Lsn,
     /// The ranges of the bucket's log, each with the term that shipped it.
     pub spans: Vec<Span>,
-    /// If the volume was a writer before, its log is known to match the bucket's at most up to this address.
+    /// If this standby was once a primary, its log may differ from the bucket's log beyond this address.
     pub shipped: Lsn,
     freed: FreedRanges,
     /// The slots that accept writes.
@@ -129,7 +129,7 @@ impl<F: VolumeAccess> Mirror<F> {
         SlotSet::ALL.minus(self.live)
     }
 
-    /// The term whose log the slots have.
+    /// The term of the bucket from which the slots got their log.
     pub fn term(&self) -> u64 {
         self.shown.upstream.as_ref().map_or(0, |upstream| upstream.term)
     }
@@ -149,7 +149,7 @@ impl<F: VolumeAccess> Mirror<F> {
         Ok(())
     }
 
-    /// Locks the volume for the standby or restore for the first time. Fails if another process holds the volume.
+    /// Takes the volume's locks when a standby or a restore starts. Fails if another process has the volume locked.
     pub fn lock_alone(&mut self, epoch: u64) -> Result<(), OpenError> {
         if let (Some(holder), _) = lock_files::holder(&self.azs) {
             return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
@@ -158,9 +158,9 @@ impl<F: VolumeAccess> Mirror<F> {
         lock_files::give_way(&self.azs, epoch, 0)
     }
 
-    /// Makes `target` the slots' current state, and fetches its log from the redo point on. The log already on the
-    /// slots is known to be correct at least up to `common`. With `is_hidden`, the volume is marked as unfinished until
-    /// [`Mirror::unhide`].
+    /// Makes the state `target` the current state of the slots, and fetches its log from the redo point on. The slots'
+    /// existing log is known to be correct at least up to `common`. With `is_hidden`, the volume is marked as
+    /// unfinished until [`Mirror::unhide`].
     pub fn show(&mut self, target: MirrorTarget, common: Lsn, is_hidden: bool, log: &RemoteLog) -> BackupResult<()> {
         let MirrorTarget { history, named: (manifest, redo), freed, end } = target;
         self.lock(history.last().epoch)?;
@@ -194,7 +194,7 @@ impl<F: VolumeAccess> Mirror<F> {
         Ok(())
     }
 
-    /// Brings the slots that are not in use up to the volume's current state, and puts them in use.
+    /// Updates the slots that are not live to the volume's current state, and makes them live.
     fn take_slots(&mut self, common: Lsn) -> BackupResult<()> {
         let away = SlotSet::ALL.minus(self.live);
         let dirs = self.workers.dirs();
@@ -218,7 +218,8 @@ impl<F: VolumeAccess> Mirror<F> {
             self.shown.version = self.shown.version.max(own.map_or(0, |own| own.version));
         }
         if self.live.len() + plans.iter().flatten().count() < WRITE_QUORUM {
-            // Without a write quorum, update no slot, because an update might mark the last good copies as unfinished.
+            // If fewer than four slots are usable, update none of them. An update might mark the last good copies as
+            // unfinished.
             plans = Default::default();
         }
         if let Some(survey) = &survey {
@@ -261,8 +262,8 @@ impl<F: VolumeAccess> Mirror<F> {
             Some(_) => Lsn::MAX,
             None => self.shipped,
         };
-        // Consider both of a slot's superblocks: in the first epoch after a promotion, the slot holds a writer's log
-        // but still has the standby's superblock too.
+        // Consider both of a slot's superblocks. In the first epoch after a promotion, the slot has the new writer's
+        // log and superblock, but the old superblock of the standby is still there too.
         let of_writer = survey.and_then(|survey| survey.files(slot)?.newest()).filter(|newest| !newest.is_standby());
         let both = || own.into_iter().chain(of_writer);
         let cuts = both().filter(has_left).map(own_end).chain(both().map(trusted).filter(|at| *at < end));
@@ -337,8 +338,8 @@ impl<F: VolumeAccess> Mirror<F> {
         self.live.iter().map(lacks).max().unwrap_or(0)
     }
 
-    /// Fills the lowest frame at or after `from` that a slot lacks, from another slot or from the bucket. Returns false
-    /// if there is no such frame.
+    /// Finds the lowest frame at or after `from` that a slot lacks, and copies it from another slot or from the bucket.
+    /// Returns false if there is no such frame.
     pub fn fill(&mut self, from: Lsn, log: &RemoteLog) -> BackupResult<bool> {
         let kept = self.kept();
         let geometry = self.shown.geometry;
@@ -352,8 +353,8 @@ impl<F: VolumeAccess> Mirror<F> {
             }
             return Ok(false);
         };
-        // Forget the slots' gaps in a range of addresses that holds no log, because a recorded gap would prevent the
-        // erasure coding of its stripe.
+        // This range of addresses holds no log, so forget any gaps that the slots have in it. A recorded gap would keep
+        // its stripe from being erasure coded.
         for gaps in &mut self.gaps {
             gaps.remove(Gap { from, to: begin });
         }
@@ -388,8 +389,8 @@ impl<F: VolumeAccess> Mirror<F> {
         Ok(true)
     }
 
-    /// Writes a log object that begins at or below `end`. The superblocks record an epoch before its groups are
-    /// written, and reference a manifest afterward (I78).
+    /// Writes a log object to the slots. The object begins at or below `end`. The superblocks are updated with a new
+    /// epoch before that epoch's groups are written, but with a new manifest only after the manifest is written (I78).
     pub fn apply(&mut self, object: &LogObject, log: &RemoteLog) -> BackupResult<()> {
         let history = &object.header.history;
         for groups in object.header.groups.chunk_by(|a, b| history.at(a.at) == history.at(b.at)) {
@@ -416,8 +417,9 @@ impl<F: VolumeAccess> Mirror<F> {
                 self.shown.manifest = lsn;
                 self.shown.redo = outline.manifest.redo;
                 self.publish()?;
-                // Readers of a standby, or of a volume that is being restored, cannot pin the log that they need. So
-                // punch out only the log that the previous manifest has freed, and not yet what the newest one frees.
+                // Readers of a standby cannot pin the log that they need, and neither can readers during a restore. So
+                // punch out only the log that the previous manifest has freed. The log that the newest manifest frees
+                // stays for now.
                 if self.freed != outline.manifest.freed {
                     self.punch()?;
                 }
@@ -459,7 +461,7 @@ fn verify_groups(
     Ok((writes, newest))
 }
 
-/// The steps that bring one slot of a standby or a restore to the volume's current state.
+/// The plan for updating one slot to the volume's current state, on a standby or during a restore.
 #[derive(Clone)]
 struct SlotPlan {
     /// The address from which the slot's log is discarded, because it may belong to another branch.

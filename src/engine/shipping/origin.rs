@@ -41,7 +41,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const SEEN_MAX: Duration = Duration::from_secs(30);
 /// The longest wait for proof that the newest commits are settled.
 const PROVED_MAX: Duration = Duration::from_secs(1);
-/// The cache size of a member that only ships.
+/// The cache size of a member that does nothing but upload the log to a bucket.
 pub const MEMBER_CACHE: u64 = 8 << 20;
 
 /// Tells a shipper whether to continue, to finish, or to end at once.
@@ -70,8 +70,8 @@ pub trait Origin {
     /// Waits for at most `timeout`, until the log grows beyond `above` or the `ShipperOrder` changes. It may return
     /// early.
     fn wait_for_log(&self, above: Lsn, timeout: Duration);
-    /// Waits for at most `timeout`, until a caller asks for log beyond `wanted` to be shipped, or the shipper is told
-    /// something other than `order`. It may return early.
+    /// Waits until a caller asks to ship log beyond `wanted`, or until the shipper's `ShipperOrder` differs from
+    /// `order`. Waits for at most `timeout`, and may return early.
     fn wait_for_request(&self, wanted: Lsn, order: ShipperOrder, timeout: Duration);
     /// Tells the writer of the backup's progress. If `is_own`, the volume owns the backup, and the note is also written
     /// to its files.
@@ -199,8 +199,8 @@ impl<'a> JoinedOrigin<'a> {
         Ok(Some(work()))
     }
 
-    /// Sends the last backup note to a new writer, which may have read the volume's files just before that note was
-    /// written to them.
+    /// Sends the last backup note to a new writer. That writer may have missed the note, if it read the volume's files
+    /// just before the note was written.
     fn tell_new_writer(&self) {
         let epoch = self.member.follower.history().last().epoch;
         if let Some((note, told)) = self.told.borrow_mut().as_mut()
@@ -231,8 +231,8 @@ impl Origin for JoinedOrigin<'_> {
             // last read it.
             self.member.read_to_end();
         }
-        // Call `reached` to apply the shared log tail. If that fails, the member may not be at the log's end yet, so
-        // wait until the error has cleared or become persistent.
+        // Call `reached` so that the member applies the shared log tail. If the call fails, the member may not be at
+        // the log's end yet. So wait until the error has cleared or has become persistent.
         let _: Result<_, FollowError> = self.member.reached(Lsn::MAX);
         self.member.await_outcome_of_error(NEVER);
         self.member.reached(Lsn::MAX).map_err(|e| match e {

@@ -48,11 +48,12 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 const OBJECTS_PER_CHECKPOINT_MAX: u64 = 256;
 /// Log objects that are uploaded in quick succession share one fence check, and wait at most this long for it.
 const FENCE_CHECK_EVERY: Duration = SECOND;
-/// How often a busy owner checks that its lineage is still in the bucket.
+/// How often a busy shipper checks that its lineage is still in the bucket.
 const LINEAGE_CHECK_EVERY: Duration = Duration::from_secs(600);
-/// How often an idle shipper checks whether the uploads of its forks require a new lineage.
+/// How often an idle shipper checks whether it must start a new lineage because of the uploads of the volume's forks.
 const FORK_CHECK_EVERY: Duration = Duration::from_millis(500);
-/// How many times at most a backup that is finishing ships up to the log's end in order to get a restorable state.
+/// When a backup finishes, the shipper repeatedly uploads the log to its end, until the bucket has a restorable state.
+/// This is the maximum number of those passes.
 const FINAL_PASSES_MAX: u32 = 8;
 
 pub struct Shipper<'a> {
@@ -68,14 +69,14 @@ pub struct Shipper<'a> {
     rivals: rivals::Rivals,
     promotions: promotions::PromotionWatch,
     cutter: Cutter,
-    /// How many seconds had passed since the backup began, and the instant at which that was measured.
+    /// The age of the backup in seconds, and the instant at which that age was measured.
     age: (u64, Instant),
     since_manifest: u64,
     /// Whether this shipper has ever attached to the bucket successfully.
     was_attached: bool,
     /// Whether a failure to write the backup note has already been reported.
     has_reported_note_error: bool,
-    /// When a search for space in the bucket last found nothing to delete.
+    /// When the shipper last tried to free space in the bucket and found nothing to delete.
     space_sought: Option<Instant>,
     plan: LineagePlan,
 }
@@ -158,8 +159,8 @@ impl<'a> Shipper<'a> {
             self.collect_maintenance(false)?;
         }
         let now = clock::now();
-        // Read the LSN that callers want shipped before reading the durable LSN. In the other order it could be above
-        // the durable LSN, and would cause an upload that cannot reach it.
+        // First read the LSN that callers want shipped, and only then the durable LSN. In the other order the wanted
+        // LSN could exceed the durable LSN, and would trigger an upload that cannot reach it.
         let wanted = self.origin.wanted();
         let durable = self.origin.durable()?;
         if order == ShipperOrder::Finish {
@@ -203,8 +204,8 @@ impl<'a> Shipper<'a> {
     fn idle(&mut self, begun: Instant, durable: Lsn) -> BackupResult<()> {
         self.check_while_idle()?;
         self.list_forks()?;
-        // The check for a promoted standby may be slow. Treat any log that is written during the check as unshipped
-        // since `begun`, so that its upload is not late.
+        // Checking the bucket for a promoted standby may be slow, and log may be written meanwhile. Count that log as
+        // unshipped since the time `begun`, so that its upload is not late.
         self.pace.unshipped_since = Some(begun);
         let next_check = self.watch_promotions()?;
         if self.origin.durable()? != durable {
@@ -234,8 +235,8 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
-    /// Ships until the bucket has a complete state at or above `durable`. That takes log beyond `durable` if a new
-    /// lineage needs more log to catch up, or if the writer frees log meanwhile.
+    /// Ships log until the bucket can restore a state at or above `durable`. The shipper may have to upload log beyond
+    /// `durable`: a new lineage may need more log before it is restorable, or the writer may free log meanwhile.
     fn ship_rest(&mut self, mut durable: Lsn) -> BackupResult<()> {
         let wanted = durable;
         for _ in 0..FINAL_PASSES_MAX {

@@ -18,18 +18,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// The time between two reads of the table of sites. An asynchronous primary reads less often, since no standby can
-/// take over automatically.
+/// The time between two reads of the table of sites. A primary without synchronous commit reads less often, because no
+/// standby can replace it automatically.
 const TURN: Duration = Duration::from_secs(1);
 const ASYNCHRONOUS_TURN: Duration = Duration::from_secs(5);
-/// A process that has found no new version of the table of sites for this long lists the versions, because the next one
-/// may already be deleted.
+/// A process normally asks only for the next version of the table of sites. If it has found none for this long, it
+/// lists all versions, because the next version may already be deleted.
 const LIST_AFTER: Duration = Duration::from_secs(40);
-/// A primary that has found no table of sites lists the versions this often. Reading only the first version is not
-/// enough: it may have been deleted while the primary could not reach the bucket.
+/// How often a primary that has found no table of sites lists the table's versions in the bucket. Asking only for
+/// version 1 is not enough: that version may have been deleted while the primary could not reach the bucket.
 const LIST_EMPTY_AFTER: Duration = Duration::from_secs(300);
-/// A standby is not ready to take over if its requests to the bucket were too slow to keep a lease in this many
-/// consecutive checks of the table of sites.
+/// Each check of the table of sites also measures whether requests to the bucket are fast enough to keep a lease. After
+/// this many slow checks in a row, a standby is not ready to take over.
 const SLOW_TURNS: u32 = 3;
 /// The longest wait for a stopping standby to store its last record in the table of sites.
 const STOP_MAX: Duration = Duration::from_secs(2);
@@ -189,8 +189,8 @@ impl ReporterThread {
             self.listed_at = begun;
         } else {
             self.table.refresh(&self.calls)?;
-            // Finding no new version counts as proof that the table of sites is current only if the table is empty,
-            // because an empty table is not expected to get new versions.
+            // No new version of the table of sites was found. If the table lists sites, new versions were expected, so
+            // this does not prove that the table is current. For an empty table it counts as proof.
             if self.table.version == version && !self.table.records.is_empty() {
                 return Ok(());
             }
@@ -213,8 +213,8 @@ pub fn site_name(azs: &Azs) -> String {
 pub fn why_not_serving(conditions: &[Condition]) -> Option<&Condition> {
     use ConditionKind::*;
     let find = |kind| conditions.iter().find(|condition| condition.kind() == Some(kind));
-    // A lack of space is no reason to give up the primary role if the log is near its size limit, because another site
-    // would have the same limit.
+    // If the log is near its size limit, keep the primary role despite a lack of space, because another site would have
+    // the same limit.
     let is_at_limit = find(LogNearLimit).is_some();
     if !is_at_limit && let Some(condition) = [OutOfSpace, MountFull].into_iter().find_map(find) {
         return Some(condition);
@@ -239,8 +239,8 @@ pub fn primary_record(azs: &Azs, volume: Uuid, note: &BackupNote, conditions: &[
     (note.term > 0 && !note.is_fenced).then_some(record)
 }
 
-/// Stores a primary's findings about other sites as a condition file, for all processes of its volume. It reads no disk
-/// while there are no findings.
+/// Stores a primary's `SiteNotReady` condition about other sites in a file, so that all processes of its volume see the
+/// condition. It reads no disk while the condition is known to be absent.
 #[derive(Default)]
 pub struct FindingsFile {
     is_absent: bool,

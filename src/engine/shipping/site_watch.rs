@@ -21,10 +21,11 @@ const PERIOD: Duration = Duration::from_secs(10);
 const START_MAX: Duration = Duration::from_secs(30);
 /// A primary asks a standby to take over after it has been unable to serve for this long.
 const FAILING_MAX: Duration = Duration::from_secs(5);
-/// Once a primary has served for this long, the marks that say which sites have failed as the primary are cleared.
+/// A site that failed as the primary is marked in the table of sites. Once the current primary has served for this
+/// long, those marks are cleared.
 const STEADY_AFTER: Duration = Duration::from_secs(60);
-/// Once a primary has been unable to serve for this long, the marks that say which sites have failed as the primary are
-/// cleared, because one of those sites may have recovered.
+/// A site that failed as the primary is marked in the table of sites. Once the current primary has been unable to serve
+/// for this long, those marks are cleared, because a marked site may have recovered.
 const RETRY_FAILED_AFTER: Duration = Duration::from_secs(180);
 /// If another machine ran a copy of this volume, it would overwrite this site's record in the table of sites within
 /// this time.
@@ -43,7 +44,7 @@ pub struct SiteFindings {
     pub is_paused: bool,
     /// Another machine runs a copy of this volume, so this site must not take over.
     pub is_duplicate: bool,
-    /// At least one other standby is running, and all that run need a manual promotion to take over.
+    /// True if other standbys are running, but none of them would take over without a manual promotion.
     pub awaits_promotion: bool,
     /// The standby to which this primary should offer its role.
     pub relief: Option<Uuid>,
@@ -67,7 +68,8 @@ pub struct SiteWatch {
     last_step: Instant,
     /// How many times in a row another process has replaced this site's record.
     replacements: u32,
-    /// The time since which this site's record in the table of sites has not been overwritten by another process.
+    /// When the current period began in which no other process has overwritten this site's record in the table of
+    /// sites.
     uncontested_since: Option<Instant>,
     duplicate_of: Option<String>,
     has_started: bool,
@@ -176,8 +178,9 @@ impl SiteWatch {
         }
         let is_uncontested = self.uncontested_since.is_some_and(|since| now - since >= UNCONTESTED_AFTER);
         self.has_started |= is_uncontested && !self.own.is_starting;
-        // Conclude that another machine runs this volume only if that machine has repeatedly overwritten this site's
-        // record in the table of sites. A single overwrite may be the last write of the process that ran here before.
+        // Conclude that another machine runs this volume only if this site's record in the table of sites was
+        // overwritten repeatedly. A single overwrite may just be the last write of the previous process on this
+        // machine.
         let other = table.of(self.own.volume).filter(|other| other.process != self.process && !other.is_silent);
         let rank = |record: &SiteRecord| (record.tier.unwrap_or(u8::MAX), record.process);
         let is_preferred = |other: &&SiteRecord| other.is_primary || rank(other) < rank(&self.own);
@@ -259,9 +262,8 @@ pub fn successor(table: &Sites, own: Uuid) -> Option<Uuid> {
 /// Puts a site's record into the next version of the table of sites.
 fn insert(table: &mut Sites, own: SiteRecord) {
     let had_failed = table.of(own.volume).is_some_and(|old| old.has_failed);
-    // Mark a primary that reports an error as failed, so that it is not offered the primary role again. Clear that mark
-    // for a standby that reports an error, because the error already rules out an offer until the standby is ready
-    // again.
+    // If a primary reports an error, mark it as failed, so that it is not offered the primary role again. If a standby
+    // reports an error, clear its mark. The error itself already rules out an offer until that standby is ready again.
     let has_failed = if own.error.is_some() && !own.is_starting { own.is_primary } else { had_failed };
     seeded_bug!(RoleCircles: has_failed = has_failed && own.is_primary);
     // If a site was recreated in the same place, its record replaces the old site's record in the table of sites.

@@ -82,7 +82,8 @@ impl StoredState {
         Ok(None)
     }
 
-    /// The log object with the oldest state that can be restored, and the address of that state's manifest.
+    /// Finds the oldest state that can be restored. Returns the log object that holds it, and the address of its
+    /// manifest.
     pub fn oldest(log: &RemoteLog) -> BackupResult<(Arc<LogObjectHeader>, Lsn)> {
         let horizon = log.lineage.horizon;
         // Try the first log object before searching: it is usually the answer, and each step of a search may cost a
@@ -99,8 +100,8 @@ impl StoredState {
             Some(first) => first,
             None => log.newest_complete()?,
         };
-        // A new lineage declares no state complete until it has enough log to be restorable (I80). The log objects that
-        // were uploaded before that point contain states too, so search them as well.
+        // A new lineage marks no state as complete until the bucket has enough of its log for a restore (I80). Log
+        // objects that were uploaded before then contain states too, so search those objects as well.
         let floor = first.position.floor;
         let has_states = |p: &Position| p.floor >= floor && p.base >= floor && p.state > horizon;
         let earlier = log.search(horizon, |object| object.name >= first.name || has_states(&object.position))?;
@@ -177,8 +178,8 @@ impl StoredStates {
     pub fn commits(&self, header: &LogObjectHeader) -> BackupResult<Vec<(Lsn, u64)>> {
         let object = self.log.object_at(header.name.from, Lsn::NONE)?;
         let mut commits = Vec::new();
-        // Skip the manifests below the horizon, or below the oldest restorable address that the log object records
-        // (`floor`). The bucket may no longer have them, and no caller asks for their states.
+        // Skip a manifest if it lies below the horizon or below `floor`, the oldest restorable address according to the
+        // log object. The bucket may no longer have such a manifest, and no caller asks for its states.
         let oldest = header.position.floor.max(self.log.lineage.horizon);
         let mut base = header.base_before;
         let mut key_store = None;
@@ -225,8 +226,8 @@ impl StoredStates {
     /// The state in the bucket that has the same pages as a volume's view. `None` if the bucket does not keep that
     /// state.
     ///
-    /// A view of the first state after a rewind has an address below the rewind's manifest. In the bucket, that address
-    /// still means the state before the rewind.
+    /// Rewinds need special handling. A view of the first state after a rewind has a lower LSN than the rewind's
+    /// manifest. In the bucket, that LSN still refers to the state before the rewind.
     pub fn of_view(&self, own: &ReadPoint) -> BackupResult<Option<StoredState>> {
         let state = StoredState::at(&self.log, own.lsn().min(self.log.end()))?;
         let redo = own.map()?.redo;

@@ -53,8 +53,8 @@ use uuid::Uuid;
 pub const DEFAULT_LEASE: Duration = Duration::from_secs(6);
 /// Before it takes over, a standby waits this much longer than a standby of the next lower tier.
 const TIER_WAIT: Duration = Duration::from_secs(1);
-/// How long a site waits after its own switchover before it takes the primary role back: `NAMED_WAIT` if it has named a
-/// successor, and otherwise `UNNAMED_WAIT`, so that standbys of every tier have time to take over.
+/// How long a former primary waits after a switchover before it takes the primary role back. It waits `NAMED_WAIT` if
+/// it named a successor. Otherwise it waits `UNNAMED_WAIT`, so that standbys of every tier have time to take over.
 const NAMED_WAIT: Duration = Duration::from_secs(10);
 const UNNAMED_WAIT: Duration = Duration::from_secs(20);
 /// Having no primary for longer than this is reported as a condition.
@@ -75,7 +75,7 @@ pub struct Vacancy {
     pub has_all_commits: bool,
 }
 
-/// How long the standby `own` must see nothing new in the bucket before it takes over. `None` if that could lose
+/// How long the bucket must stay unchanged before the standby `own` takes over. `None` if taking over could lose
 /// commits.
 fn silence_needed(own: Uuid, tier: u8, lineage: &Lineage, claim: u64, renewal: Option<&Renewal>) -> Option<Duration> {
     let lease = lineage.lease.max(renewal.and_then(|renewal| renewal.lease)).unwrap_or(DEFAULT_LEASE);
@@ -143,8 +143,8 @@ pub struct LeaseWatch {
     alive_at: Instant,
     /// When the bucket was last listed. `None` after an error.
     listed: Option<Instant>,
-    /// Whether the primary had already been silent for long enough to allow a takeover when the standby began to list
-    /// the bucket.
+    /// Whether a takeover was already allowed when the standby began to list the bucket, because the primary had been
+    /// silent for long enough.
     was_due: bool,
 }
 
@@ -201,8 +201,8 @@ impl LeaseWatch {
         let mut must_list = self.listed.is_none_or(|listed| now - listed >= LIST_EVERY);
         match event {
             WatchEvent::Turn if self.listed.is_some() => return WatchAction::ReadRenewal(self.seen.renewal + 1),
-            // After a slow request, restart the wait for the lease to expire, because the primary's renewal may have
-            // been held up by the bucket too (F7).
+            // If the standby's request was slow, the bucket may have delayed the primary's renewal too. So restart the
+            // wait for the lease to expire (F7).
             WatchEvent::NoRenewal(took) if took > lease / 3 => self.quiet_since = now,
             WatchEvent::Turn | WatchEvent::NoRenewal(_) => (),
             WatchEvent::Renewed(renewal) => {
@@ -265,8 +265,8 @@ impl LeaseWatch {
         (!is_replaced && now - *read_at < renewal.lease?).then(|| renewal.address.clone())
     }
 
-    /// Whether another volume owns the newest term, and has neither offered to give up the primary role nor been silent
-    /// for a lease period.
+    /// Whether another volume is still the primary. That volume must own the newest term, must not have offered its
+    /// role to the standbys, and must not have been silent for a whole lease period.
     pub fn is_held_by_other(&self, now: Instant) -> bool {
         let is_other = self
             .lineage
@@ -294,8 +294,8 @@ impl LeaseWatch {
         self.is_offered() && self.lineage.as_ref().is_some_and(|lineage| lineage.geometry.volume == self.own)
     }
 
-    /// Whether taking over would be a failover from another site. It is not if the primary has offered its role, or if
-    /// the newest lineage is this site's own.
+    /// Whether taking over would be a failover from another site. False if the primary has offered its role to the
+    /// standbys, or if this site wrote the newest lineage itself.
     pub fn would_fail_over(&self) -> bool {
         !self.is_offered() && self.lineage.as_ref().is_some_and(|lineage| lineage.geometry.volume != self.own)
     }

@@ -30,8 +30,8 @@ pub(crate) trait EarlierWriters: Send + Sync {
     fn remember_quiet(&self) {}
 }
 
-/// How often an open checks for writes in flight, [`CHECK_INTERVAL`] apart. After a kill, the kernel needs a moment to
-/// finish them.
+/// How many times an open checks for writes in flight. The checks are [`CHECK_INTERVAL`] apart, because the kernel
+/// needs a moment to finish the writes of a killed process.
 const CHECKS_MAX: usize = 5;
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -51,9 +51,9 @@ fn lock_evidence(azs: &Azs, previous: u64, own: u64) -> LockEvidence {
     answers.into_iter().flatten().max().unwrap_or(LockEvidence::Unknown)
 }
 
-/// Whether all writes of earlier writers have ended. For use in an open, so it waits only briefly. `was_complete` says
-/// that the last writer closed the volume with no log left to compare between the slots, and so knew of no write in
-/// flight.
+/// Whether all writes of earlier writers have ended. This is called during an open, so it waits only briefly.
+/// `was_complete` is true if the last writer closed the volume with nothing left to compare between the slots. That
+/// writer then knew of no write in flight.
 pub(crate) fn have_ended(azs: &Azs, previous: u64, own: u64, was_complete: bool) -> bool {
     for _ in 0..CHECKS_MAX {
         match lock_evidence(azs, previous, own) {
@@ -85,8 +85,9 @@ fn in_az(az: &Path, previous: u64, own: u64) -> LockEvidence {
     others.map(evidence_of).max().unwrap_or(LockEvidence::Unknown)
 }
 
-/// Whether a writer of an epoch before `own` has a job running on a slot. Also true if an AZ does not answer. That
-/// writer's lock files cannot be relied on for this: they cannot be created on a full disk, and a user can delete them.
+/// Whether a writer from an epoch before `own` still has a job running on a slot. Also true if an AZ does not answer.
+/// The writer's lock files would not show this reliably, because they cannot be created on a full disk, and a user can
+/// delete them.
 fn has_earlier_job(azs: &Azs, own: u64) -> bool {
     let in_az =
         move |az: &Path| Slot::ALL.iter().any(|slot| EpochLock::is_held_below(&az.join(format!("slot-{slot}")), own));

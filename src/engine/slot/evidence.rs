@@ -25,8 +25,8 @@ pub fn ends<'a>(histories: impl IntoIterator<Item = &'a EpochHistory>) -> EpochE
 }
 
 /// Reads what a slot's files show about the volume's history. `newest` is the slot's newest superblock. `ends` gives
-/// the LSN at which each epoch is recorded to end, and the log beyond each is searched for groups that were durable
-/// nevertheless.
+/// the recorded end LSN of each epoch. The log beyond each such end is searched too, because groups there may have been
+/// durable.
 pub fn read(dir: &dyn SlotDir, newest: &Superblock, ends: &EpochEnds) -> SlotEvidence {
     let geometry = newest.geometry;
     let has_group = |entry: &EpochEntry, at: Lsn| {
@@ -63,8 +63,9 @@ pub fn divergence(dir: &dyn SlotDir, newest: &Superblock, history: &EpochHistory
     has_diverged.then(|| SlotFault::Apart { epoch: newest.number, volume: history.last().epoch })
 }
 
-/// The highest VDL recorded in the slot's groups of `epoch` beyond `end`. The search stops after one LAL plus one MTR,
-/// because the VDL in a record is never further below that record.
+/// The highest VDL that is recorded in the slot's groups of `epoch` beyond `end`. The search covers only the LAL plus
+/// the maximum size of an MTR. That is enough, because the VDL stored in a record never trails the record's own LSN by
+/// more.
 fn known_beyond(dir: &dyn SlotDir, geometry: &Geometry, epoch: u64, end: Lsn) -> Lsn {
     let mut at = end.ceil(geometry.group_alignment());
     let mut highest = Lsn::NONE;

@@ -86,7 +86,7 @@ fn read_frame(dir: &dyn SlotDir, base: Lsn, geometry: &Geometry) -> Bytes {
     let (name, offset) = FileName::segment_of(base, geometry.pg_size);
     let len = format::FRAME as usize;
     dir.read_owned(name, offset, len).unwrap_or_else(|_| {
-        // No error is reported here: if the device is dead, the repair's write fails.
+        // Ignore a read error here. If the device is dead, the repair's write will fail and report it.
         read_around::read_or_empty(dir, name, offset, len).map(disk::owned).unwrap_or_default()
     })
 }
@@ -181,10 +181,12 @@ fn find_in_tail_files(
     Ok(())
 }
 
-/// Durably writes those groups of `pieces` that do not verify on the slot. Returns the number of bytes written.
+/// Durably writes each group in `pieces` unless the slot already has a valid copy of it. Returns the number of bytes
+/// written.
 ///
 /// The directory must have the superblock of `epoch`, because a blank directory must first be formatted by a rejoin
-/// (C59, see the protocol page). With `is_coded_later`, a full disk borrows the space from the slot's reserve.
+/// (C59, see the protocol page). If `is_coded_later` is set and the disk is full, the write borrows space from the
+/// slot's reserve.
 pub fn write(
     dir: &dyn SlotDir,
     pieces: &[RepairPiece],
@@ -238,8 +240,8 @@ pub fn write(
         let writes: Vec<(u64, &[u8])> = file.iter().map(|(_, offset, bytes)| (*offset, *bytes)).collect();
         dir.write_many(file[0].0, &writes)?;
     }
-    // Flush groups that already verify: an earlier process's late write may have left them only in the device's cache
-    // (C72). Segments that were just written are already flushed.
+    // Also flush the groups that were already valid on the slot. A late write of an earlier process may have left them
+    // only in the device's cache (C72). Segments that were just written are already flushed.
     to_flush.retain(|name| runs.iter().all(|run| run.0 != *name));
     seeded_bug!(RepairUnflushed: to_flush.clear());
     for name in to_flush {
@@ -248,8 +250,9 @@ pub fn write(
     Ok(runs.iter().map(|(_, _, bytes)| bytes.len() as u64).sum())
 }
 
-/// Returns the runs of groups in `bytes`, which belong at address `at`, that do not verify in `existing`. Groups that
-/// verify must not be rewritten (I4).
+/// Finds the ranges that repair must write. `bytes` holds good groups for the address `at`, and `existing` is what the
+/// slot has there. Returns the ranges whose groups do not verify in `existing`. Groups that verify must not be
+/// rewritten (I4).
 fn bad_runs(existing: &[u8], bytes: &[u8], at: Lsn, seed: u32) -> Vec<Range<usize>> {
     let mut runs: Vec<Range<usize>> = Vec::new();
     let mut pos = 0;

@@ -46,22 +46,22 @@ pub enum Job {
     /// this epoch's start. First waits for earlier processes' writes to those segments, and to the segments of
     /// `possible_gaps`.
     Merge { geometry: Geometry, history: EpochHistory, unused: (Lsn, Lsn), possible_gaps: Vec<Gap> },
-    /// Allocates the first part of the reserve, which an open uses on a full disk. If `for_store` is set, instead
-    /// resizes the reserve's parts for removing keys and for merges.
+    /// Allocates the slot's reserve. Without `for_store`, allocates the part that lets the volume be opened on a full
+    /// disk. With `for_store`, resizes the parts that a store uses to remove keys and to merge.
     Reserve { for_store: Option<u64> },
     /// Removes claims and superblocks of epochs below `below`, which a newer decision made obsolete.
     RemoveOldEpochs { below: u64 },
     /// Reports which groups of a log range are valid. With `keep` their bytes are returned too. With `flush` they are
     /// made durable.
     ReadPart { part: LogPart, geometry: Geometry, keep: bool, flush: bool },
-    /// Writes the groups that do not verify on the slot.
+    /// Repairs the slot: writes each of these groups unless the slot already has a valid copy.
     Repair { pieces: Vec<RepairPiece>, geometry: Geometry, epoch: u64, is_coded_later: bool },
     /// One slot's share of the work of repairing a stripe that has fragments.
     Stripe(Slot, StripeJob),
     /// One slot's share of the work of converting cold log between full copies and fragments.
     Coding(Slot, StripeJob),
-    /// Punches the newly freed ranges `runs`, and removes the segments that lie entirely within `all`, the ranges freed
-    /// so far.
+    /// Punches the newly freed ranges of log, `runs`. Also removes each segment file that is entirely freed. `all`
+    /// lists every range that has been freed so far.
     Punch { runs: Vec<LogRange>, all: Vec<LogRange>, geometry: Geometry, epoch: u64 },
     /// Checks both copies of this epoch's superblock, and the claim, and repairs them.
     CheckSuperblock(Box<Superblock>),
@@ -289,7 +289,8 @@ fn zero(dir: &dyn SlotDir, from: Lsn, to: Lsn, pg_size: u64, epoch: u64, mode: W
     let _lock = EpochLock::take(dir, epoch)?;
     let (name, offset) = FileName::segment_of(from, pg_size);
     let names = dir.list()?;
-    // Fail if the slot's directory was replaced, because the new directory lacks the space that this epoch allocated.
+    // Fail if the slot's directory was replaced, because the new directory lacks the log space that this writer has
+    // allocated.
     if !names.contains(&FileName::Epoch(epoch)) || !names.contains(&name) {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its segment or superblock"));
     }

@@ -21,7 +21,8 @@ pub(crate) enum LeftOver {
     Clone,
 }
 
-/// Whether a new volume, or a `clone`, may take the place of all that the slots' directories hold.
+/// Whether everything in the slots' directories may be deleted to make room for a new volume. `clone` is true if the
+/// new volume is a clone.
 pub(crate) fn may_be_cleared(slots: &[PathBuf; SLOTS], clone: bool) -> bool {
     examine(slots).is_some_and(|found| clone || found == LeftOver::Formatting)
 }
@@ -69,7 +70,7 @@ pub(crate) fn examine(slots: &[PathBuf; SLOTS]) -> Option<LeftOver> {
     (found == LeftOver::Clone || !has_log).then_some(found)
 }
 
-/// Whether the superblock is as a creation writes it, before there is any log.
+/// Whether this is the first superblock of a new volume, which is written before there is any log.
 fn is_first(superblock: &Superblock) -> bool {
     (superblock.number, superblock.version) == (1, 1) && superblock.upstream.is_none()
 }

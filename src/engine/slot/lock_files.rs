@@ -39,10 +39,10 @@ pub(crate) struct WriterLocks {
 struct HeldLock {
     path: PathBuf,
     file: File,
-    /// A second descriptor of the lock file, which holds a record lock (`fcntl`). This process's threads and io_uring
-    /// refer to the descriptor, so the record lock lasts until the process's last write has ended. If they referred to
-    /// `file` instead, a process that is killed while a disk hangs would lock out the next writer. `None` where record
-    /// locks are unavailable.
+    /// A second descriptor of the lock file. It holds a record lock (`fcntl`). This process's threads and io_uring keep
+    /// the descriptor open, so the record lock lasts until the process's last write has ended. They must not keep
+    /// `file` open instead: a process that is killed while a disk hangs would then lock out the next writer. `None`
+    /// where record locks are unavailable.
     writes: Option<File>,
 }
 
@@ -58,8 +58,8 @@ const GIVE_WAY_TRIES: usize = 50;
 const REMOVAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl WriterLocks {
-    /// Takes the locks of `epoch` in every AZ that is present. Their text tells whether this process `takes_requests`.
-    /// Also returns the slots of the AZs that did not answer.
+    /// Takes the locks of `epoch` in every AZ that is present. Each lock file records whether this process accepts
+    /// requests (`takes_requests`). Also returns the slots of the AZs that did not answer.
     pub fn take(
         azs: &Azs,
         epoch: u64,
@@ -103,9 +103,9 @@ impl WriterLocks {
             let mut azs = covered.filter_map(|held| held.path.parent().map(Path::to_path_buf));
             ([(); 3].map(|()| azs.next()), locks.epoch, locks.text.encode(locks.epoch))
         };
-        // Overwrite the lock file in place. Its new text only adds the word `quiet`, so no process reads half a line.
-        // If the write fails, the next writer merely has to wait, because it cannot tell that the earlier writes have
-        // ended.
+        // Overwrite the lock file in place. The new text is the old text plus the word `quiet`, so no process reads
+        // half a line. If the write fails, the next writer merely has to wait, because it cannot know that the earlier
+        // writes have ended.
         let rewrite = move |az: &Path| {
             let write = || File::options().write(true).open(lock_path(az, epoch))?.write_all(line.as_bytes());
             let Err(e) = write() else { return Ok(()) };
@@ -122,9 +122,9 @@ impl WriterLocks {
         let (epoch, text, held) = {
             let locks = locks.lock();
             let held = locks.held.iter().find(|held| held.path.parent() == Some(az));
-            // The new lock file must not contain the word `quiet`, which lets the next writer conclude from a free lock
-            // that all writes have ended. The io_uring does not keep this file open, so its lock could be released
-            // before this process's writes end.
+            // The new lock file must not contain the word `quiet`. If the next writer finds that word in an unlocked
+            // file, it concludes that all earlier writes have ended. That could be false here: the io_uring does not
+            // keep the new file open, so the file's lock could be released before this process's writes end.
             let mut text = locks.text.clone();
             text.quiet = false;
             (locks.epoch, text.encode(locks.epoch), held.and_then(|held| held.file.try_clone().ok()))
@@ -157,8 +157,8 @@ impl WriterLocks {
         self.held.iter().filter_map(|held| held.path.parent().map(Path::to_path_buf)).collect()
     }
 
-    /// Removes lock files of epochs below `epoch` that no process holds, and whose processes have no write in flight.
-    /// That of epoch `except` stays. Returns at once.
+    /// Starts removing the lock files of epochs below `epoch`, and returns at once. A lock file stays if a process
+    /// holds it, if its process has a write in flight, or if it belongs to the epoch `except`.
     pub fn remove_old(&mut self, epoch: u64, except: Option<u64>) {
         let azs = self.azs();
         let remove = move || {
@@ -176,9 +176,9 @@ impl WriterLocks {
         self.removal.clone()
     }
 
-    /// Releases the locks. Closing the files is not enough, because a child between fork and exec has a copy of the
-    /// descriptors. `keep_files` says that no write of this process is in flight, and keeps the files as proof for the
-    /// next writer.
+    /// Releases the locks. Closing the files is not enough, because a child process has a copy of the descriptors
+    /// between `fork` and `exec`. Set `keep_files` only if this process has no write in flight. The lock files then
+    /// stay, to prove that to the next writer.
     pub fn release(&mut self, keep_files: bool) {
         let held = std::mem::take(&mut self.held);
         self.is_released = true;
@@ -256,8 +256,9 @@ pub(crate) fn holder_above(azs: &Azs, overruled: u64) -> (Option<Holder>, SlotSe
     (held.into_iter().flatten().flatten().max_by_key(|holder| (holder.epoch, holder.pid)), silent)
 }
 
-/// Resolves a race with another opener that took its lock at the same time. The lower epoch gives up, and the higher
-/// one waits for that. If the lower one was first and has the volume open, the higher one fails.
+/// Resolves a race with another opener that took its lock at the same time. The opener with the lower epoch gives up,
+/// and the opener with the higher epoch waits for that. But if the lower epoch's opener already has the volume open,
+/// the higher epoch's opener fails.
 pub(crate) fn give_way(azs: &Azs, epoch: u64, overruled: u64) -> Result<(), OpenError> {
     for tries in 0.. {
         let (held, _) = each_az(azs.present(), move |az| holder_in(az, |other| other != epoch && other > overruled));
@@ -277,8 +278,8 @@ pub(crate) fn is_held_below(azs: &Azs, epoch: u64) -> bool {
     silent != SlotSet::NONE || held.contains(&Some(true))
 }
 
-/// How long ago the lock of `epoch` in an AZ was taken, if its holder said that it would have a control socket. None if
-/// nobody holds the lock, and if the clock went back since.
+/// How long ago the lock of `epoch` in an AZ was taken. None if nobody holds the lock, if the holder did not announce a
+/// control socket, or if the clock has gone back since.
 pub(crate) fn promised_socket(az: &Path, epoch: u64) -> Option<Duration> {
     let mut file = File::open(lock_path(az, epoch)).ok()?;
     if file.try_lock_shared().is_ok() {

@@ -18,8 +18,8 @@ pub(crate) struct LockText {
     namespace: String,
     /// True if the lock's holder accepts requests on its control socket as soon as it has opened the volume.
     pub takes_requests: bool,
-    /// No write of an earlier process is in flight, and this process holds a record lock on the file until its own
-    /// writes have ended.
+    /// True if no earlier process has a write in flight, and this process keeps a record lock on the lock file until
+    /// its own writes have ended.
     pub quiet: bool,
     /// True if the lock's holder rewrites the first block of a SQLite file in each SQLite commit, which earlier
     /// releases do not do.

@@ -20,8 +20,8 @@ const HOLES_MAX: usize = 4 << 10;
 /// The maximum number of frames that are read to find out whether a file hole in them is missing log, or only zeros
 /// that were not stored.
 const FRAMES_MAX: usize = 8;
-/// The maximum number of frames that are checked for zeros before gaps. A writer zeroes less than an extent plus a LAL
-/// ahead of its log.
+/// The maximum number of frames before a gap that are checked for zeros in place of log. A writer's zeroing stays less
+/// than one extent plus the LAL ahead of its log.
 const ZEROED_MAX: u64 = 2 * (format::EXTENT + format::LAL) / format::FRAME;
 /// The number of newest segments whose first group is read, to check that they belong to this volume. Each keeps a
 /// descriptor open.
@@ -32,8 +32,9 @@ const READ_BYTES: u64 = 64 << 10;
 /// full copies and fragments.
 const TRIES: usize = 8;
 
-/// The slot's gaps below `end` within `kept`, the log that is not freed. Other log may still be damaged, which the
-/// scrub will find. `coded` is the slot's number if its fragments can be trusted (K9).
+/// Returns the slot's gaps that lie below `end` and within `kept`. `kept` is the log that is not freed. Log outside the
+/// gaps may still be damaged, and the scrub finds such damage. `coded` is the slot's number if its fragments can be
+/// trusted (K9).
 pub fn missing(
     dir: &dyn SlotDir,
     kept: &[EpochEntry],
@@ -103,8 +104,8 @@ fn missing_copies(dir: &dyn SlotDir, kept: &[EpochEntry], end: Lsn, geometry: &G
     Ok(lacks.as_slice().to_vec())
 }
 
-/// Finds the frames that lie just before gaps and have invalid groups. An outdated segment file has zeros instead of a
-/// hole where its writer had zeroed space ahead of the log, so looking for holes misses those frames.
+/// Finds frames with invalid groups just before the gaps. A writer zeroes space ahead of its log, so an outdated
+/// segment file has zeros, and no hole, where the missing log begins. A search for holes misses those frames.
 fn zeroed_before(dir: &dyn SlotDir, gaps: &[Gap], parts: &[EpochEntry], geometry: &Geometry) -> Vec<Gap> {
     let mut probes = 0..ZEROED_MAX;
     let mut found = Vec::new();
@@ -175,8 +176,8 @@ fn widened(hole: Gap, part: &EpochEntry) -> Gap {
     Gap { from: from.max(part.begin), to: hole.to }
 }
 
-/// Checks that the first and the last frame of `parts`, the log ranges in one segment, start with a group of this
-/// volume. If one of the two does not, returns it as a gap. If neither does, returns all the ranges.
+/// `parts` are the log ranges in one segment. Checks that their first and their last frame each start with a group of
+/// this volume. If one frame fails the check, returns that frame as a gap. If both fail, returns all the ranges.
 fn foreign(dir: &dyn SlotDir, parts: &[EpochEntry], geometry: &Geometry) -> Vec<Gap> {
     let ([first, ..], [.., last]) = (parts, parts) else { return Vec::new() };
     let last_frame = Lsn(last.end.0 - 1).floor(format::FRAME).max(last.begin);

@@ -93,7 +93,7 @@ impl From<MountPoint> for OpenError {
     }
 }
 
-/// Whether the directories of all AZs answer in time, even if with an error.
+/// Whether the directories of all AZs respond before a timeout. An error counts as a response.
 pub(crate) fn answers(at: &Placement) -> Result<bool, OpenError> {
     let (_, silent) = each_az(az_paths(at)?.each_ref().map(Some), |az| drop(fs::read_dir(az).map(Iterator::count)));
     Ok(silent == SlotSet::NONE)

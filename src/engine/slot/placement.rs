@@ -40,7 +40,7 @@ pub(crate) struct Azs {
     /// The volume's options for file systems. They are kept to check a directory that later replaces a slot's.
     pub allow_volatile: bool,
     pub allow_remote: bool,
-    /// The mode of new files: users who may read the superblocks may read them, too.
+    /// The permission bits of new files. Any user who may read the superblocks may also read the new files.
     pub file_mode: u32,
     /// The user account that owns most of the slots' directories.
     pub owner: Owner,
@@ -400,8 +400,9 @@ fn must_be_empty(path: &Path, left_over: &[PathBuf]) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Whether a creation that was cut short left this behind: directories of AZs and slots without a slot's file, a list
-/// of forks, or a lock file. A lock file that is still held does no harm here, because taking the lock fails then.
+/// Whether this directory entry is a leftover from an interrupted creation of a volume. Leftovers are AZ and slot
+/// directories that hold no slot files, a list of forks, and lock files. A lock file counts even if a process still
+/// holds it, because the new creation then fails to take the lock.
 fn is_left_over(entry: &fs::DirEntry, left_over: &[PathBuf]) -> bool {
     let name = entry.file_name();
     let kind = entry.file_type();

@@ -1,5 +1,5 @@
-//! Gives the space of freed ranges back to the file system: punches holes into segments and files of fragments, and
-//! removes those that are freed whole.
+//! Gives the space of freed log back to the file system. Punches holes into segment files and fragment files, and
+//! removes a file once all its log is freed.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::format;
@@ -15,8 +15,8 @@ use std::io;
 /// take 20 to 30 ms on ext4.
 pub const PUNCH: u64 = 2 << 20;
 
-/// One call punches 1/32 of the bytes that are waiting to be punched, if that is more than [`PUNCH`]. Most of a call's
-/// time goes into waiting for the file, so a lagging slot catches up with fewer, larger calls.
+/// One system call punches 1/32 of the bytes that are waiting to be punched, if that is more than [`PUNCH`]. A call
+/// spends most of its time waiting for the file, so a slot with a backlog finishes sooner with fewer, larger calls.
 const PUNCH_PART: u64 = 32;
 
 /// Punches the newly freed ranges `runs` out of the segments that exist. Removes the segments that lie entirely within

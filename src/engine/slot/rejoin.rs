@@ -34,12 +34,12 @@ pub struct Rejoined {
     pub no_space: bool,
     /// The mount on which the slot lies.
     pub mount: Option<SlotMount>,
-    /// The slot was formatted on a disk whose mount hides the slot's former directory.
+    /// The slot was formatted on a disk that is mounted over the slot's former directory, and hides that directory.
     pub covers: bool,
 }
 
-/// The maximum number of frames that are read to find out whether files without a superblock belong to this volume. If
-/// none has one of this volume's groups, the slot is refused unless it is blank.
+/// The maximum number of frames that are read to find out whether a slot without a superblock belongs to this volume.
+/// If none of those frames holds a group of this volume, the slot is refused unless it is blank.
 pub const PROBES: usize = 256;
 
 /// A slot without a superblock does not count as blank if it has more segments than this. A recently created slot has
@@ -181,7 +181,7 @@ fn may_be_formatted(dir: &dyn SlotDir, names: &[FileName], superblock: &Superblo
     is_empty && begins().count() <= BLANK_SEGMENTS_MAX && places.all(|at| is_dead(at, block(at)))
 }
 
-/// Whether a block was read and holds nothing but zeros, or lies behind the file's end.
+/// Whether a block was read successfully and holds nothing but zeros. A block beyond the file's end counts as zeros.
 fn is_zero(block: Option<Arc<Vec<u8>>>) -> bool {
     block.is_some_and(|bytes| bytes.iter().all(|b| *b == 0))
 }

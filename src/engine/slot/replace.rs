@@ -120,8 +120,8 @@ impl Azs {
         Owner::at(az).ok().filter(|owner| !owner.is_root()).unwrap_or(self.owner)
     }
 
-    /// Refuses the new location `target` if the volume's owner cannot enter one of its ancestor directories, unless
-    /// that is also an ancestor of the AZ.
+    /// Fails if the volume's owner cannot enter one of the directories above the new location `target`. Directories
+    /// that also lie above the AZ are not checked.
     fn check_owner_can_reach(&self, target: &Path, az: &Path) -> Result<(), ReplaceError> {
         let owner = self.owner_at(az);
         let az = fs::canonicalize(az).map_err(io_at(az))?;
@@ -210,10 +210,11 @@ fn with_suffix(path: &Path, end: &str) -> PathBuf {
     name.into()
 }
 
-/// Renames a slot's directory, but never over an existing one. In a container, overlayfs cannot rename a directory from
-/// the image, so its files are then moved one by one.
+/// Renames a slot's directory, but never over an existing one. In a container, overlayfs cannot rename a directory that
+/// comes from the container's image, so the files are then moved one by one.
 ///
-/// Superblocks go first, because a slot without them is known to be incomplete if this is cut short.
+/// The superblocks are moved first. If the move is interrupted, their absence shows that the old directory is
+/// incomplete.
 fn move_directory(from: &Path, to: &Path) -> io::Result<()> {
     match move_to(from, to) {
         Err(e) if e.kind() == io::ErrorKind::CrossesDevices && !from.is_symlink() => (),
@@ -265,7 +266,7 @@ fn must_be_empty(path: &Path) -> Result<(), ReplaceError> {
     Ok(())
 }
 
-/// The volume that the files in a slot's directory belong to, by any superblock that verifies.
+/// The id of the volume that owns the files in a slot's directory, read from any valid superblock there.
 pub(super) fn volume_in(slot: &Path) -> Option<Uuid> {
     let epochs = fs::read_dir(slot).ok()?.flatten().filter(|e| {
         let name = e.file_name();

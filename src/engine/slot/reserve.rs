@@ -41,7 +41,8 @@ const STEP: u64 = 64 << 10;
 
 /// The offset in the reserve file of the parts that are kept for erasure coding.
 const COLD_AT: u64 = FIRST + REST_MAX;
-/// The size of the reserve's part for writing a fragment before the full copy that it replaces is freed.
+/// The size of the reserve's part for replacing a full copy by a fragment. The fragment must be written before the copy
+/// is freed.
 const FOR_SWAPS: u64 = 5 << 20;
 /// The size of the reserve's part for checkpoints and relocated pages.
 const FOR_RECLAIMING: u64 = 12 << 20;
@@ -55,9 +56,9 @@ const REMOVALS_AT: u64 = 32 << 20;
 const REMOVALS_MAX: u64 = 512 << 20;
 /// The number of bytes by which the reserve's part for key removals grows at a time.
 const REMOVALS_STEP: u64 = 2 << 20;
-/// How much disk space must be free to allocate the reserve's part for key removals, which must be allocated before
-/// each commit. A slot never allocates more than an eighth of the free space at once, so it cannot take the space that
-/// another slot needs to reclaim a frame.
+/// How much disk space must be free before a slot can allocate the reserve's part for key removals. Every commit
+/// requires that part to be allocated. A slot allocates at most an eighth of the free space at once, which leaves
+/// another slot the space that it needs to reclaim a frame.
 pub const REMOVALS_FREE_SPACE_MIN: u64 = 8 * REMOVALS_STEP;
 
 /// The maximum size of the reserve's part for merges.
@@ -80,7 +81,8 @@ pub struct ReserveParts {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SpaceNeed {
     Commit,
-    /// Space for log that merges buffered inserts or sorted runs. Nothing else may use the reserve's part for merges.
+    /// Space for the log that is written when buffered inserts or sorted runs are merged. Nothing else may use the
+    /// reserve's part for merges.
     Merge,
     /// Space for log records that list removed keys.
     Removal,
@@ -118,9 +120,9 @@ pub fn allocate_for(need: SpaceNeed, dir: &dyn SlotDir, name: FileName, offset: 
     with_cold_parts(dir, need, || allocate_in_steps(dir, name, offset..offset + len))
 }
 
-/// Allocates the reserve's parts for erasure coding, in a volume with `log_bytes` of log. If a nearly full disk refuses
-/// that, allocates only the part for replacing a stripe's copy by its fragment, because the disk's other slot needs
-/// that part too.
+/// Allocates the reserve's parts for erasure coding, in a volume with `log_bytes` of log. If the disk is too full for
+/// that, allocates only the part that is used to replace a stripe's copy by its fragment. The remaining space is left
+/// to the disk's other slot, which needs such a part too.
 pub fn refill_after_swap(dir: &dyn SlotDir, log_bytes: u64) -> io::Result<()> {
     if dir.allocate(FileName::Reserve, COLD_AT, cold_size(log_bytes).max(FOR_SWAPS)).is_ok() {
         return Ok(());
@@ -143,8 +145,8 @@ pub fn give_up_cold_parts(dir: &dyn SlotDir) -> io::Result<()> {
 }
 
 /// The size of the reserve's part for key removals. The volume has `log_bytes` of log, and logging the removal of all
-/// keys would take `all_keys` bytes. Together with the reserve's basic part, the result suffices to remove an eighth of
-/// the keys, but is at most a tenth of the log.
+/// keys would take `all_keys` bytes. This part and the reserve's basic part together are large enough to remove an
+/// eighth of the keys. Their sum is limited to a tenth of the log.
 pub fn removals_size(all_keys: u64, log_bytes: u64) -> u64 {
     let wanted = (all_keys / 8).min(log_bytes / 10).saturating_sub(REST_MAX);
     wanted.min(REMOVALS_MAX) / REMOVALS_STEP * REMOVALS_STEP
@@ -267,9 +269,9 @@ pub fn give_up(dir: &dyn SlotDir) -> io::Result<()> {
     dir.remove(FileName::Reserve)
 }
 
-/// Allocates space for the log with `call`. `urgent` means that the log to be written will free space, so on a full
-/// disk it may use all of the reserve except its first part. Other log gets space only once the reserve is fully
-/// allocated.
+/// Allocates space for the log with `call`. `urgent` means that the purpose of the log write is to free space. On a
+/// full disk, an urgent write may use all of the reserve except the part that is kept for opening the volume. Any other
+/// write gets space only once the reserve is fully allocated.
 pub fn allocate_log(
     dir: &dyn SlotDir,
     written: u64,
@@ -277,8 +279,8 @@ pub fn allocate_log(
     call: impl Fn() -> io::Result<()>,
 ) -> io::Result<()> {
     if urgent {
-        // Try to allocate the log's space even if the reserve cannot be refilled. No new space is needed if the last
-        // writer has already allocated this range.
+        // Try to allocate the log's space even if the reserve cannot be refilled. The previous writer may already have
+        // allocated this range, and then no new space is needed.
         return with_all_above(dir, FIRST, || {
             unless_full(refill_first(dir))?;
             call()
@@ -288,9 +290,9 @@ pub fn allocate_log(
     call()
 }
 
-/// Allocates space for the log as `allocate_log` does, in a volume whose reserve should have `cold_size` bytes for
-/// erasure coding. First refills the parts of the reserve that are off limits for the purpose `need`, so that they get
-/// any freed space before the log does.
+/// Like `allocate_log`, for a volume whose reserve should have `cold_size` bytes for erasure coding. A write with the
+/// purpose `need` may not use some parts of the reserve. Those parts are refilled first, so that they get any freed
+/// space before the log does.
 pub fn allocate_log_with_fragments(
     dir: &dyn SlotDir,
     written: u64,

@@ -36,9 +36,9 @@ enum FlushStage {
 pub struct SharedFlushes([Option<(FlushDevice, FlushStage)>; SLOTS]);
 
 impl SharedFlushes {
-    /// Records that log writes begin on the slots that have an entry in `devices`. Even if only one slot writes, a
-    /// separate flush follows instead of `RWF_DSYNC`. That flag would also commit the file system's journal, because
-    /// another part of the segment is being zeroed meanwhile.
+    /// Records that log writes begin on the slots that have an entry in `devices`. Even if only one slot writes, it
+    /// uses a separate flush and not `RWF_DSYNC`. Another part of the segment is being zeroed meanwhile, so `RWF_DSYNC`
+    /// would also commit the file system's journal.
     pub fn begin(&mut self, devices: [Option<FlushDevice>; SLOTS], now: Instant) {
         for (i, device) in devices.iter().enumerate().filter_map(|(i, device)| Some((i, (*device)?))) {
             self.0[i] = Some((device, FlushStage::Writing { until: now + WRITE_TIMEOUT }));
@@ -79,8 +79,8 @@ impl SharedFlushes {
         ended
     }
 
-    /// Removes a slot whose write has failed, or becomes durable in another way. Slots that waited for its flush need
-    /// another flush.
+    /// Takes a slot out of the shared flush, because its write has failed or will become durable in another way. Any
+    /// slots that were waiting for this slot's flush then need another flush.
     pub fn leave(&mut self, slot: Slot) {
         for other in self.covered_by(slot).iter() {
             self.written(other);

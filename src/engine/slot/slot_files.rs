@@ -1,4 +1,5 @@
-//! Reads what an open must know of one slot: its superblocks, and the numbers of its claims, tail files and segments.
+//! Reads what an opener needs to know about one slot: its superblocks, and the numbers in the names of its claims, tail
+//! files and segments.
 
 use crate::engine::disk::{SlotDir, SlotSite};
 use crate::engine::format::file_name::FileName;
@@ -12,7 +13,7 @@ use std::io;
 pub struct SlotFiles {
     /// The superblocks that verify, one for each epoch's file.
     pub superblocks: Vec<Superblock>,
-    /// The highest claim. Epochs whose superblock does not verify count, too.
+    /// The highest epoch that the slot has a claim for. A superblock counts as a claim, even if it fails verification.
     pub claim: u64,
     /// Epochs of the tail files.
     pub tails: Vec<u64>,

@@ -12,7 +12,8 @@ pub struct SubmitQueue<T, O> {
     queue: Mutex<Vec<T>>,
     /// True if the consuming thread has been woken, or will check the queue without being woken.
     woken: AtomicBool,
-    /// While the queue has no consuming thread, the resources that the last such thread left for the next.
+    /// The resources that the last consuming thread left for its successor. Set only while the queue has no consuming
+    /// thread.
     left: Mutex<Option<O>>,
 }
 
@@ -31,11 +32,11 @@ impl<T, O> SubmitQueue<T, O> {
         self.queue.lock().is_empty()
     }
 
-    /// Whether the caller must wake the thread that consumes the queue, or a new such thread. Only the first caller
-    /// after a [`SubmitQueue::take`] must.
+    /// Whether the caller must wake the queue's consuming thread, or a new one if there is none. This is true only for
+    /// the first caller after a [`SubmitQueue::take`].
     ///
-    /// The consuming thread calls this itself before it runs code that may submit. It will take those items anyway, and
-    /// needs no wake-up.
+    /// The consuming thread calls this itself before it runs code that may submit items. It will take those items
+    /// anyway, and needs no wake-up.
     pub fn must_wake(&self) -> bool {
         !self.woken.swap(true, Ordering::SeqCst)
     }

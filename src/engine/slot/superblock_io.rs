@@ -33,8 +33,9 @@ pub fn write_super(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()>
     dir.write_at(name, (superblock::PLACE - first) as u64, &bytes)
 }
 
-/// Writes the next version of an epoch's superblock. The slot keeps its own count of formattings (`incarnation`). It
-/// also keeps its join point, unless `is_complete` says that it has the entire log.
+/// Writes the next version of an epoch's superblock. Two fields are taken from the slot's existing superblock: how
+/// often the slot was formatted (`incarnation`), and its join point. If `is_complete` is set, the slot is instead
+/// marked as having the entire log.
 pub fn next_version(dir: &dyn SlotDir, superblock: Superblock, is_complete: bool) -> io::Result<()> {
     let copies = read_super(dir, FileName::Epoch(superblock.number))?;
     // Fail if the slot has no superblock. A blank directory in the slot's place must not pass for a complete copy, and
@@ -102,9 +103,9 @@ pub fn highest_claim(dir: &dyn SlotDir) -> io::Result<u64> {
     Ok(dir.list()?.into_iter().map(number).max().unwrap_or(0))
 }
 
-/// The slot's highest claim, for a fence check by the writer with this `history`. Returns 0 if the slot belongs to
-/// another volume, which has its own epochs. Also returns 0 if the slot has diverged, unless a successor of the writer
-/// wrote it (I64, see the protocol page).
+/// Reads the slot's highest claim for a fence check. `history` is the epoch history of the writer that makes the check.
+/// Returns 0 if the slot belongs to another volume, which has its own epochs. Also returns 0 if the slot's history has
+/// diverged, unless a successor of this writer wrote that history (I64, see the protocol page).
 pub fn claim_of(dir: &dyn SlotDir, volume: Uuid, history: &EpochHistory) -> io::Result<u64> {
     let own = history.last().epoch;
     let newest_file = |names: Vec<FileName>| names.into_iter().filter(|n| matches!(n, FileName::Epoch(_))).max();
@@ -122,10 +123,10 @@ pub fn claim_of(dir: &dyn SlotDir, volume: Uuid, history: &EpochHistory) -> io::
     Ok(highest)
 }
 
-/// Removes claims and superblocks of epochs below `below`. Tail files stay until they are merged.
+/// Removes the claims and superblocks of epochs older than `below`. Tail files stay until they are merged.
 ///
-/// Nothing is removed without a superblock of `below` or later that verifies, because the directory may be an old image
-/// of the slot by now, and only its superblocks tell which volume the files belong to (I37).
+/// Removes nothing unless the slot has a valid superblock of epoch `below` or later. The directory may have been
+/// replaced by an old copy of the slot, and only its superblocks show which volume the files belong to (I37).
 pub fn remove_old_epochs(dir: &dyn SlotDir, below: u64) -> io::Result<()> {
     let names = dir.list()?;
     if !has_newer(dir, &names, below)? {
@@ -141,7 +142,7 @@ pub fn remove_old_epochs(dir: &dyn SlotDir, below: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether the slot has a superblock of epoch `below` or later that verifies.
+/// Whether the slot has a valid superblock of epoch `below` or later.
 fn has_newer(dir: &dyn SlotDir, names: &[FileName], below: u64) -> io::Result<bool> {
     let newest = names.iter().filter_map(|n| matches!(n, FileName::Epoch(e) if *e >= below).then_some(*n)).max();
     let has_newer = match newest {

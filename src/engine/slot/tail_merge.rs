@@ -13,7 +13,8 @@ use crate::engine::slot::reserve::{is_out_of_space, with_reserve_of_tails};
 use crate::health::Gap;
 use std::io;
 
-/// The unused addresses between consecutive epochs are punched only for this many of the newest epochs.
+/// Each epoch is preceded by a range of unused addresses. These ranges are punched only for this many of the newest
+/// epochs.
 const OLDER_MAX: usize = 512;
 /// The number of bytes per call when punching the unused addresses between older epochs. Most of that range is already
 /// a hole.
@@ -22,8 +23,9 @@ const PUNCH_OLDER: u64 = 8 * PUNCH;
 /// Copies the slot's tail files into its segments. Also punches the `unused` addresses between the previous epoch's end
 /// and this epoch's start, and the unused addresses between older epochs.
 ///
-/// The caller makes sure that no earlier process is running. This function waits for such processes' writes in flight,
-/// in each segment that it changes and in the segments of `possible_gaps`, which repair will write.
+/// The caller makes sure that no earlier process is running. Such a process may still have writes in flight. This
+/// function waits for those writes in each segment that it changes. It also waits for them in the segments of
+/// `possible_gaps`, because repair will write there.
 pub fn merge_tail_files(
     dir: &dyn SlotDir,
     geometry: &Geometry,
@@ -41,9 +43,9 @@ pub fn merge_tail_files(
         }
         Ok(())
     };
-    // Punch the unused addresses first, because a full disk needs their space for copying the tail files into the
-    // segments. If a punch itself fails for lack of space, the next attempt can use the space of the tail files, which
-    // are removed by then.
+    // Punch the unused addresses first, because a full disk needs that space to copy the tail files into the segments.
+    // A punch may itself fail for lack of space. The next attempt can then use the space of the tail files, which are
+    // removed by then.
     let mut punched = Ok(());
     let older = unused_before(history, unused.0);
     seeded_bug!(OlderSpaceStays: older = Vec::new());
@@ -109,7 +111,7 @@ pub fn merge_tail_files(
 fn unused_before(history: &EpochHistory, to: Lsn) -> Vec<(Lsn, Lsn)> {
     let entries = history.entries();
     let newest = &entries[entries.len().saturating_sub(OLDER_MAX)..];
-    // The group that holds an epoch's end may extend beyond that end, but not into the next frame.
+    // The last group of an epoch may extend beyond the epoch's end, but not into the next frame.
     let gap = |pair: &[EpochEntry]| (pair[0].end.ceil(format::FRAME), pair[1].begin.min(to));
     newest.windows(2).map(gap).filter(|(from, to)| from < to).collect()
 }

@@ -52,17 +52,17 @@ const ENTRIES: u32 = 32;
 /// Marks the completion of the eventfd's read: the thread was woken.
 const WOKEN: u64 = u64::MAX;
 
-/// The bounds on how long the io_uring thread waits for several completions at once. Within them, it waits as long as
-/// the newest write has taken so far. It then reports the completions that it has, so that a hung write does not hold
-/// up the others.
+/// The minimum and maximum time that the io_uring's thread waits for several completions at once. Between these limits,
+/// the timeout equals the time that the newest write has taken so far. After the timeout the thread reports the
+/// completions that it has, so that a hung write does not hold up the others.
 const BATCH_WAIT_MIN: Duration = Duration::from_millis(1);
 const BATCH_WAIT_MAX: Duration = Duration::from_millis(100);
 /// The io_uring's thread waits this long for a write that is not needed to advance VCL. After that it reports the other
 /// completions without it.
 const TRAILING_MAX: Duration = Duration::from_millis(1);
-/// The io_uring's thread ends after this time without a write, because the kernel keeps a worker for it that wakes up
-/// every five seconds. The next write wakes a replacement thread, which is started in advance because starting one
-/// later could fail.
+/// The io_uring's thread ends after this time without a write. Otherwise the kernel would keep a worker thread alive
+/// for it, and that worker wakes up every five seconds. The next write wakes a replacement thread. The replacement is
+/// started in advance, because starting a thread later could fail.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The writer's handle for passing log writes to the io_uring's thread.
@@ -79,7 +79,7 @@ struct RingWrite {
     /// The number of bytes of this log write that are already written.
     done: usize,
     begun: Instant,
-    /// How the write shares a flush with other slots; none if it cannot.
+    /// Lets the write share one flush of the disk's cache with other slots. None if the flush cannot be shared.
     device: Option<DeviceFlush>,
 }
 
@@ -186,8 +186,8 @@ struct RingState {
     eventfd: OwnedFd,
     /// A parked thread that has submitted nothing yet. It takes over the io_uring after the current thread has ended.
     successor: Mutex<Option<Thread>>,
-    /// How many writes beyond `vcl` must complete to advance VCL. The io_uring's thread waits for that many before it
-    /// reports them, unless its wait times out.
+    /// How many writes beyond `vcl` must complete to advance VCL. The io_uring's thread reports completions only when
+    /// it has this many, or when its wait times out.
     needed: AtomicUsize,
     vcl: AtomicU64,
     closed: AtomicBool,
@@ -392,8 +392,8 @@ impl RingThread {
         self.shared.guard.lock().take();
     }
 
-    /// Submits the queued entries, and waits until as many of the `busy` writes have ended as VCL needs. A wait for a
-    /// single completion also ends when the thread is woken.
+    /// Submits the queued io_uring entries. Then waits until enough of the `busy` writes in flight have ended to
+    /// advance VCL. If the thread waits for only one completion, waking the thread also ends the wait.
     fn wait(&mut self, busy: usize) -> io::Result<()> {
         let trailing = self.trailing();
         let needed = (self.shared.needed.load(Ordering::Relaxed) + trailing).clamp(1, busy.max(1));

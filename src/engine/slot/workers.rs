@@ -123,8 +123,8 @@ impl Workers {
         }
     }
 
-    /// Tells each slot's thread to close its files permanently, after its queued jobs. Waits until `deadline` at most,
-    /// and not for a slot that is known to hang.
+    /// Tells each slot's thread to finish its queued jobs and then close its files permanently. Waits for the threads
+    /// until `deadline` at most. Does not wait for a slot that is known to hang.
     pub fn close(&self, deadline: Instant) {
         let mut closing = Vec::new();
         for worker in &self.slots {
@@ -153,12 +153,13 @@ impl Workers {
         }
     }
 
-    /// The resource limits of the process, such as on threads or file descriptors, that the volume has run into.
+    /// Records which of the process's resource limits the volume has hit, such as the limit on threads or file
+    /// descriptors.
     pub fn limits(&self) -> &Arc<ProcessLimits> {
         &self.limits
     }
 
-    /// Hands a log write, or what is left of it, to the slot's thread, which does it without io_uring.
+    /// Hands a log write, or the rest of one, to the slot's thread. That thread writes without io_uring.
     pub fn write(&self, slot: Slot, write: impl FnOnce(&FileDir) -> io::Result<()> + Send + 'static) {
         let completions = self.completions.clone();
         let task: SlotTask = Box::new(move |dir| {
@@ -234,8 +235,8 @@ impl Workers {
             let timed_out = |a: &SlotAnswer| matches!(a, Some(Err(e)) if e.kind() == io::ErrorKind::TimedOut);
             for (worker, _) in self.slots.iter().zip(&out).filter(|(_, a)| timed_out(a)) {
                 worker.silent.store(true, Ordering::SeqCst);
-                // Mark the slot as hanging, and queue an empty task. The call that timed out could have ended just now,
-                // and then the empty task clears the mark again.
+                // Mark the slot as hanging, and queue an empty task. Any task that ends clears the mark. So the empty
+                // task clears it if the call that timed out has just ended.
                 if !worker.hangs.swap(true, Ordering::SeqCst) {
                     worker.send(Box::new(|_| ()));
                 }

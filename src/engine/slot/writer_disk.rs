@@ -24,13 +24,14 @@ pub(crate) trait WriterDisk: Send {
     fn job(&mut self, slot: Slot, job: job::Job);
     /// Collects the results of the writes, jobs and fence checks that have ended.
     fn reap(&mut self, done: &mut Vec<Completion>);
-    /// Hints that the VCL will advance only after `completions` more log writes beyond `vcl` have ended. Until then,
-    /// the disk need not report each write as it ends.
+    /// A hint that the VCL cannot advance until `completions` more log writes above the address `vcl` have ended. Until
+    /// then, the disk need not report each write as it ends.
     fn completions_needed(&mut self, _completions: usize, _vcl: Lsn) {}
-    /// Reads the slots' claims now, or returns none and reports [`Completion::FenceChecked`] later.
+    /// Makes a fence check. Either returns the result now, or returns `None` and reports [`Completion::FenceChecked`]
+    /// later.
     fn fence_check(&mut self, quorum: Lsn) -> Option<FenceCheck>;
-    /// Stops starting writes and jobs. Returns a handle for waiting until the log writes in flight have ended, if
-    /// waiting for the slots' files to close is not enough.
+    /// Starts no more writes or jobs from now on. If log writes may still be in flight after the slots' files are
+    /// closed, returns a handle with which the caller can wait for those writes.
     fn close(&mut self) -> Option<WorkEnd> {
         None
     }

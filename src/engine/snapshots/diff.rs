@@ -24,7 +24,8 @@ pub fn changed_pages(one: &ReadPoint, other: &ReadPoint) -> Result<Vec<PageId>, 
     one.check_not_revoked()?;
     other.check_not_revoked()?;
     let Some(base) = one.reads().needed_base()? else { return Ok(changed) };
-    // A fork records the inherited pages that it has freed only in special *mark* pages, so compare their contents too.
+    // When a fork frees an inherited page, it records that only in special *mark* pages. So compare the contents of the
+    // mark pages too.
     let (marks, mut changed): (BTreeSet<PageId>, BTreeSet<PageId>) =
         changed.iter().partition(|page| base.marks().contains(&page.0));
     for page in marks {
@@ -33,7 +34,7 @@ pub fn changed_pages(one: &ReadPoint, other: &ReadPoint) -> Result<Vec<PageId>, 
     Ok(changed.into_iter().collect())
 }
 
-/// One of the two states being compared: the records below `at`, found through `index`.
+/// One of the two states being compared. The state consists of the records below `at`, and `index` is its page index.
 struct DiffSide<'a> {
     pages: &'a Pages,
     index: &'a PageIndex,
@@ -41,7 +42,7 @@ struct DiffSide<'a> {
 }
 
 impl DiffSide<'_> {
-    /// The pages that have changed since the checkpoint of the page table, at or above `from`.
+    /// The pages whose newest change lies in the overlay, at or above the LSN `from`.
     fn changed_since(&self, from: Lsn) -> impl Iterator<Item = PageId> + '_ {
         let layers = self.index.frozen.iter().chain([&self.index.current]);
         layers.flat_map(|l| l.sorted(self.at)).filter(move |(_, version)| version.lsn >= from).map(|(page, _)| page)
@@ -61,8 +62,8 @@ impl DiffSide<'_> {
 /// The ids of the pages whose newest record differs between the states `a` and `b`, in order.
 fn pages_with_other_records(a: &DiffSide<'_>, b: &DiffSide<'_>) -> Result<Vec<PageId>, ReadError> {
     let mut candidates: BTreeSet<PageId> = if std::ptr::eq(a.index, b.index) {
-        // With a shared page index, look only at the changes between the two states. For a caller that watches for
-        // changes, those are just a few commits.
+        // If both states use the same page index, look only at the changes between them. A caller that watches for
+        // changes typically compares states that are just a few commits apart.
         let (older, newer) = if a.at < b.at { (a, b) } else { (b, a) };
         newer.changed_since(older.at).collect()
     } else {

@@ -69,8 +69,8 @@ impl StateFinder<'_> {
     pub fn at_time(&self, time: SystemTime) -> Result<FoundState, HistoryError> {
         let wanted = micros_of(time);
         let mut best: Option<(Stamped, RestoreBase, ClockWatch)> = None;
-        // The lowest timestamp among the commits that the loop below has read so far. All of them follow checkpoints
-        // that are newer than the loop's current one, `base`.
+        // The lowest timestamp among the commits that the loop has read so far. The loop visits newer checkpoints
+        // first, so all these commits come after the commits of its current checkpoint, `base`.
         let mut lowest = None;
         for base in self.past.bases_at(wanted) {
             if best.as_ref().is_some_and(|(state, ..)| !outranks(base.highest_stamp, state.1)) {
@@ -95,17 +95,17 @@ impl StateFinder<'_> {
         Ok(FoundState { moment: Moment { lsn, time: time_of(wall_us), clock: clock.unwrap_or_default() }, base })
     }
 
-    /// Detects that the clock went back before the checkpoint `base`: an earlier checkpoint covers a commit whose
-    /// timestamp is later than `stamp`.
+    /// Detects whether the wall clock went back before the checkpoint `base`. It did if an earlier checkpoint covers a
+    /// commit with a timestamp later than `stamp`.
     fn step_before(&self, base: &RestoreBase, stamp: u64) -> Option<Clock> {
         let before = self.past.bases.iter().take_while(|b| b.redo < base.redo).map(|b| b.highest_stamp);
         let highest = before.filter(|highest| *highest < u64::MAX && *highest > stamp).max()?;
         Some(Clock::WentBack { by: Duration::from_micros(highest - stamp), at: base.redo })
     }
 
-    /// Detects that the wall clock went back after the state that a search by time has found. Commits later in the log
-    /// may then carry timestamps before that state's time. `clock` has the highest commit timestamp for the checkpoint
-    /// `base`, and the lowest timestamp that was read after that checkpoint.
+    /// A search by time has found a state. This detects whether the wall clock went back after that state, so that
+    /// later commits may carry earlier timestamps. `clock` has the highest timestamp among the commits of the
+    /// checkpoint `base`, and the lowest timestamp that the search read after those commits.
     fn step_after(&self, base: &RestoreBase, clock: &ClockWatch) -> Option<Clock> {
         let later = self.past.bases.iter().filter(|b| b.redo > base.redo).map(|b| (b.redo, b.wall_us));
         let highest = later.clone().next().map_or(0, |(_, next)| next).max(clock.highest);
@@ -117,8 +117,8 @@ impl StateFinder<'_> {
         self.map_over(self.manifest(&found.base)?, found, generation)
     }
 
-    /// Prepares a past state as the parent state of a fork. Every call for the same state gives the fork the same first
-    /// page id.
+    /// Prepares a past state so that a fork can start from it. The fork's own page ids begin at a number that depends
+    /// only on that state.
     pub fn fork_base(
         &self,
         found: &FoundState,
@@ -217,7 +217,7 @@ fn push(layer: &Layer, r: &RecordBrief) {
     layer.push(PageId(fields.page), version, Lsn::MAX, &[]);
 }
 
-/// Notices when the wall clock went back, from the commit timestamps in log order.
+/// Examines commit timestamps in log order, to detect that the wall clock went back.
 #[derive(Default)]
 struct ClockWatch {
     highest: u64,

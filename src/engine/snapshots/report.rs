@@ -74,9 +74,10 @@ pub fn sealing(key_store: &KeyStore, kept: &[EpochEntry], past: &Retention, tail
     })
 }
 
-/// `sealing` may report that forks or past states retain log that is not encrypted with the newest key. This clears
-/// that report if such log holds no page, as in a volume created with a key, which begins with a few unencrypted
-/// manifests and padding records. To find out, it may read the log's first frame.
+/// Corrects a false alarm in `sealing`, which may report that forks or past states retain log that is not encrypted
+/// with the newest key. The report is cleared if that log holds no page. For example, a volume created with a key
+/// begins with a few unencrypted manifests and padding records. This function may read the log's first frame to find
+/// out.
 pub fn ignore_log_without_pages(sealing: &mut Sealing, reader: &LogReader) {
     let is_held = sealing.held_by_history || !sealing.held_by_forks.is_empty();
     let Some(end) = reader.key_store.list().map(|list| list.newest_from()) else { return };

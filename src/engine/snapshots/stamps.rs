@@ -29,9 +29,10 @@ pub fn step_back(earlier: u64, (at, later): Stamped) -> Option<Clock> {
     (by >= STEP_MIN_US).then(|| Clock::WentBack { by: Duration::from_micros(by), at })
 }
 
-/// Detects a backward jump of the clock that makes `state` doubtful as the result of a search by time. `known` is in
-/// log order. Either an earlier commit has a later timestamp than `state`, or the next commit has a later timestamp
-/// than a commit after it.
+/// Looks for a backward jump of the clock, which would mean that a search by time may have been wrong to find `state`.
+/// `known` lists commits in log order. There are two signs of a jump. A commit before `state` may have a later
+/// timestamp than `state`. Or the timestamps may decrease somewhere after `state`, to below the timestamp of its next
+/// commit.
 #[cfg(any(test, feature = "backup"))]
 pub fn doubt(known: &[Stamped], state: Stamped) -> Clock {
     let (before, after) = known.split_at(known.partition_point(|(end, _)| *end <= state.0));

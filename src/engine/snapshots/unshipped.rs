@@ -16,8 +16,8 @@ pub fn next_range(history: &EpochHistory, from: Lsn, to: Lsn) -> Option<EpochEnt
     history.since(from).iter().map(clipped).find(|e| e.begin < e.end)
 }
 
-/// The age of the first commit after the backup note's position, by its own timestamp if that can be read. None if all
-/// log is shipped.
+/// The age of the oldest commit that is not shipped yet, according to the backup note. Uses the commit's timestamp if
+/// that can be read. None if all log is shipped.
 pub fn age(reader: &LogReader, note: &BackupNote, durable: Lsn, wall_us: u64) -> Option<Duration> {
     let first = next_range(&reader.history(), note.position, durable)?;
     let mut stamp = None;
@@ -29,8 +29,8 @@ pub fn age(reader: &LogReader, note: &BackupNote, durable: Lsn, wall_us: u64) ->
         let _ = reader.key_store.verify(&groups, first.begin, reader.geometry().seed(), first_commit);
     }
     let since = stamp.into_iter().chain([note.written_us]).find(|time| *time > 0).unwrap_or(wall_us);
-    // If the timestamp is more than the RPO in the future, the clock was ahead. Report the RPO as the age then, or
-    // unshipped commits could look recent for weeks.
+    // If the commit's timestamp is more than the RPO in the future, the clock was fast when the commit was made. Then
+    // report that the commit is as old as the RPO. Otherwise unshipped commits could look recent for weeks.
     let is_ahead = Duration::from_micros(since.saturating_sub(wall_us)) > note.rpo;
     Some(if is_ahead { note.rpo } else { Duration::from_micros(wall_us.saturating_sub(since)) })
 }

@@ -62,7 +62,8 @@ impl Writer {
         let reclaim = self.cleaner.run(now);
         let scrub = self.replication.lock().repair().pace_scrub(self.clock.wall_us(), self.options.scrub_period);
         let mut due = vec![merge, next_tick.map(|t| t.saturating_sub(now)), scrub];
-        // The background thread sends the commits that no thread waits for, so it runs often while commits are made.
+        // If no thread waits for a commit, the background thread must send that commit to the disks. So the background
+        // thread runs often while commits are being made.
         due.push(self.appender.append_idle_filler(now).map(|d| d.min(SOON)));
         due.push(reclaim);
         due.push(self.replication.coding_due_in(now));

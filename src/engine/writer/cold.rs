@@ -60,8 +60,8 @@ impl ColdForm {
         Ok(())
     }
 
-    /// Converts the log below `to` to the configured form, waiting for at most `timeout`. Returns whether it is
-    /// converted.
+    /// Converts the log below `to` to full copies or to fragments, as the cold log setting demands. Waits for at most
+    /// `timeout`, and returns whether the conversion is complete.
     pub fn wait(&self, to: Lsn, timeout: Duration) -> Result<bool, ColdError> {
         let deadline = self.core.clock.now().saturating_add(timeout);
         self.core.check_open()?;

@@ -111,7 +111,7 @@ impl std::ops::Deref for Writer {
     }
 }
 
-/// An open's result, from which [`Writer::new`] makes a writer.
+/// The result of opening a volume. [`Writer::new`] builds a writer from it.
 pub(crate) struct WriterParts {
     pub geometry: Geometry,
     pub epoch: u64,
@@ -278,7 +278,7 @@ impl Writer {
         let left = || deadline.saturating_sub(self.clock.now());
         self.replication.done_as_writer(timeout, || {
             let is_complete = self.replication.wait_repaired(timeout);
-            // Damage that no page needs disappears when the cleaner frees that log.
+            // If no page needs the damaged log, the damage disappears when the cleaner frees that log.
             self.cleaner.wait_for_damaged(left()) && (is_complete || self.replication.wait_repaired(left()))
         })
     }

@@ -141,8 +141,8 @@ impl WriterCore {
         // The overlay can use four times its configured size: once for each of its two layers, once for old page
         // versions that views need, and once for page table changes that are not yet in a leaf.
         let overlay = 4 * self.options.overlay_bytes;
-        // Count three write buffers: one for the newest state, one for the past state that was read last, and one for
-        // all other states together.
+        // Count the memory of three write buffers: one buffer for the newest state, one for the past state that was
+        // read last, and one for all other states together.
         let write_buffers = 3 * self.options.write_buffer();
         // The Bloom filters of leaves and of sorted runs.
         let key_filters = self.options.write_buffer() / 2 + cache / 4;

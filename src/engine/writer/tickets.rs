@@ -1,8 +1,9 @@
-//! Commits wait here until VDL reaches them. Threads sleep and async tasks leave a waker. Each waiter is woken once, in
-//! LSN order. An empty commit does not advance VDL, so it also waits for a later fence check (I79).
+//! Commits wait here until VDL reaches them. A thread sleeps, and an async task leaves a waker. Each waiter is woken
+//! once, in LSN order. An empty commit does not advance VDL, so it also waits for a later fence check (I79).
 //!
-//! With synchronous commit, the VDL in this module stops at the end of the bucket's log. A local fence check then takes
-//! effect only once the shipper has confirmed it by a later request to the bucket.
+//! With synchronous commit, the VDL in this module never passes the end of the log in the bucket. A fence check of the
+//! local slots then counts only after the shipper has confirmed, by a later request to the bucket, that this is still
+//! the primary.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{EpochNumber, Lsn};
@@ -24,8 +25,9 @@ pub struct CommitTickets {
     check_clear: AtomicU64,
     /// The highest fence check number that a commit has waited for.
     check_wanted: AtomicU64,
-    /// The number of the last fence check after which commits need no further confirmation from the bucket that this is
-    /// still the primary. The next field is the highest check number for which a commit awaits that confirmation.
+    /// With synchronous commit, the bucket must confirm after a fence check that this volume is still the primary. This
+    /// is the number of the last check that needs no further confirmation. The next field is the number of the last
+    /// check whose confirmation a commit waits for.
     confirmed: AtomicU64,
     confirmation_wanted: AtomicU64,
     thread_waits: AtomicU64,
@@ -39,14 +41,15 @@ pub struct WaitCounts {
     pub tasks: u64,
 }
 
-/// The condition on which a commit is acknowledged.
+/// What must happen before a commit is acknowledged.
 #[derive(Clone, Copy, Debug)]
 pub struct Awaited {
     /// The address that VDL must reach before the commit is acknowledged.
     pub end: Lsn,
-    /// The fence check with this number, or a later one, must be clear. 0 if the check that advances VDL is enough.
+    /// The commit needs a clear fence check with at least this number. 0 if the commit needs only the usual check,
+    /// which precedes every advance of VDL.
     pub check: u64,
-    /// The bucket must also confirm the fence check `check`.
+    /// Whether the bucket must also confirm, after the fence check `check`, that this volume is still the primary.
     pub is_confirmed: bool,
 }
 
@@ -102,7 +105,7 @@ impl CommitTickets {
         begun + 1
     }
 
-    /// The fence check with this number, or a later one, was clear.
+    /// Whether a fence check with at least this number has found no other writer.
     pub fn is_clear(&self, check: u64) -> bool {
         check == 0 || self.check_clear.load(Ordering::SeqCst) >= check
     }
@@ -117,8 +120,8 @@ impl CommitTickets {
         self.vdl() >= awaited.end && self.is_checked(awaited)
     }
 
-    /// Requests the fence check that a commit still needs, and returns whether it needs one. The check that advances
-    /// VDL is usually late enough, so nothing is requested before VDL has reached the commit.
+    /// Requests a fence check if the commit still needs one, and returns whether it does. Nothing is requested until
+    /// VDL has reached the commit, because the check that is made to advance VDL usually suffices.
     pub fn ask_for_check(&self, awaited: Awaited) -> bool {
         if self.is_checked(awaited) || self.vdl() < awaited.end {
             return false;
@@ -163,15 +166,15 @@ impl CommitTickets {
         self.check_begun.load(Ordering::SeqCst)
     }
 
-    /// Records that the bucket has confirmed that this is still the primary, after the fence check with this number.
-    /// Commits that wait for a later check need another confirmation.
+    /// Records that, after the fence check with this number, the bucket confirmed that this volume is still the
+    /// primary. Commits that wait for a later check need another confirmation.
     pub fn confirm(&self, check: u64) {
         self.confirmed.store(check, Ordering::SeqCst);
         self.wake_after_check();
     }
 
-    /// The number of the last fence check that the bucket has confirmed, if a commit waits for the confirmation of a
-    /// later check that has begun.
+    /// Returns `Some` if a commit waits for the bucket to confirm that this volume is still the primary, and the
+    /// commit's fence check has begun. The value is the number of the last fence check that the bucket has confirmed.
     pub fn wants_confirmation_after(&self) -> Option<u64> {
         let confirmed = self.confirmed.load(Ordering::SeqCst);
         (self.confirmation_wanted.load(Ordering::SeqCst).min(self.last_check()) > confirmed).then_some(confirmed)

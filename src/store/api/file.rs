@@ -421,7 +421,8 @@ impl WriteTxn {
         Ok(true)
     }
 
-    /// Removes the last component of a path if it has no contents or children, and then each parent that became empty.
+    /// Removes the last component of a path, unless it has contents or children. Then removes each parent directory
+    /// that became empty.
     fn remove_names(&self, mut path: &str) -> Result<(), StoreError> {
         let mut names = self.names()?;
         let contents = self.contents()?;

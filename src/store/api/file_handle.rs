@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// The maximum number of bytes that one call of [`io::Write::write`] accepts.
 const WRITE_MAX: usize = 4 << 20;
-/// How long other commits to files wait, at most, for `replace_file` to commit its staged contents.
+/// While `replace_file` commits a file's new contents, other commits to files wait. They wait at most this long.
 const RESERVATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A file, for reading and writing outside a transaction. It reads the newest state, and each write is a commit.

@@ -115,8 +115,8 @@ impl Store {
         }
         // Create the registry of write buffers now, because the volume's health report gets the store's debt from it.
         BufferRegistry::of(&inner.volume.newest());
-        // Journals that an earlier process has left are merged once this process commits, so tell the cleaner to expect
-        // their space to be freed.
+        // An earlier process may have left journals, which are merged once this process commits. Tell the cleaner to
+        // expect that their space will be freed.
         if let Ok([oldest, ..]) = catalog.journals(&TxnSnapshot::new(inner.volume.newest())).as_deref() {
             inner.volume.expect_frees_from(Some(oldest.made_at));
         }
@@ -398,8 +398,8 @@ impl Store {
         self.inner.merger.is_eager.store(true, std::sync::atomic::Ordering::Relaxed);
     }
 
-    /// Counts the entries of all tables in format 2, for `quorate compact`. A store that earlier releases can still
-    /// read is left unchanged.
+    /// Counts the entries of every table that is stored in format 2, for `quorate compact`. Does nothing if earlier
+    /// releases can still read the store.
     #[doc(hidden)]
     pub fn count_tables(&self) -> Result<(), StoreError> {
         self.inner.recounter.count_all(self.inner.catalog()?)

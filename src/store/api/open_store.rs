@@ -46,7 +46,7 @@ pub(crate) struct OpenStore {
     pub(super) watches: Arc<WatchHub>,
     /// The threads for [`Store::run`](super::Store::run).
     pub(super) pool: Arc<BlockingPool>,
-    /// The files that redb has open, by number.
+    /// The store's files that a `redb` database has open, by file number.
     #[cfg(feature = "redb")]
     pub(super) databases: crate::base::locks::Mutex<std::collections::BTreeMap<u64, Weak<()>>>,
 }
@@ -63,7 +63,7 @@ impl OpenStore {
         }
         let new = Arc::<OpenStore>::new_cyclic(|own| OpenStore::new(volume.clone(), own.clone()));
         *structure = Some(Arc::<OpenStore>::downgrade(&new));
-        // `compact` and `close` finish merging journals and freeing pages. In a simulated volume, commits trigger
+        // Let `compact` and `close` finish merging journals and freeing pages. In a simulated volume, commits trigger
         // that work instead.
         if !volume.is_driven() {
             let merger = new.lifetime.unpinned(&new.merger);

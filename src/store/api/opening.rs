@@ -12,7 +12,7 @@ use crate::volume::Volume;
 use crate::volume::shipping::check_first_backup;
 use crate::volume::view::View;
 
-/// Opens or joins the volume of a store, unless that would start an empty store beside a backup.
+/// Opens or joins the volume of a store. Fails if the store is empty and its bucket may already hold a backup.
 pub(super) fn open_with<V>(
     open: impl FnOnce(Placement, &Options) -> Result<V, OpenError>,
     at: Placement,

@@ -63,8 +63,8 @@ impl EntryCursor {
 pub struct Range<'t, K, V> {
     pages: Cow<'t, TxnSnapshot>,
     changes: Cow<'t, Option<Arc<TableChanges>>>,
-    /// A state that contains the transaction's staged long values, for an iterator that no longer borrows its table.
-    /// Once the transaction has ended, the newest state may lack those values.
+    /// A state that contains the transaction's staged long values. An iterator needs this state if it no longer borrows
+    /// its table, because after the transaction has ended, the newest state may lack those values.
     staged: Option<TxnSnapshot>,
     cursor: EntryCursor,
     types: PhantomData<fn() -> (K, V)>,

@@ -94,7 +94,7 @@ impl ReadTxn {
     pub fn unfreed_pages(&self) -> Result<(bool, Option<u64>), StoreError> {
         let Some(catalog) = self.snapshot.catalog()? else { return Ok((false, None)) };
         let oldest = catalog.journals(&self.snapshot)?.first().map(|journal| journal.number);
-        // A sorted run is also waiting to be merged, so treat the journal that it came from as still unmerged.
+        // A journal counts as unmerged as long as a sorted run that came from it is still waiting to be merged.
         let oldest = catalog.all_runs(&self.snapshot)?.iter().map(|run| run.id.journal).chain(oldest).min();
         Ok((!catalog.detached(&self.snapshot, 1)?.is_empty(), oldest))
     }

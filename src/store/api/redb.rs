@@ -12,7 +12,8 @@ fn failed(e: impl Into<io::Error>) -> BackendError {
 }
 
 impl File {
-    /// Fails if another database writes to the file, because two would corrupt it. With `writes`, also claims the file.
+    /// Fails if another redb database writes to the file, because two writers would corrupt it. If `writes` is set,
+    /// also registers this database as the file's writer.
     fn check_sole_writer(&self, writes: bool) -> Result<(), BackendError> {
         let mut writers = self.store.inner.databases.lock();
         match writers.get(&self.number).filter(|writer| writer.strong_count() > 0) {

@@ -126,7 +126,7 @@ pub struct RunFuture<R> {
     pool: Arc<BlockingPool>,
     stage: RunStage,
     outcome: Arc<Mutex<RunOutcome<R>>>,
-    /// Tells whether the closure to run holds the store's last handle, so that dropping the closure would close the
+    /// Checks whether the user's closure holds the store's last handle. If so, dropping the closure would close the
     /// store.
     has_last_handle: Box<dyn Fn() -> bool + Send + Sync>,
 }
@@ -166,8 +166,8 @@ impl<R: Send + 'static> RunFuture<R> {
                 waker.wake();
             }
         };
-        // The pool's thread may run the user's code when it wakes the waiting task, or drops a result that nobody
-        // awaits. A panic in that code must not end the thread.
+        // The pool's thread may run the user's code in two places: when it wakes the waiting task, and when it drops a
+        // result that nobody awaits. A panic in that code must not end the thread.
         let job: PoolJob = Box::new(move || drop(catch_unwind(AssertUnwindSafe(job))));
         let count = Arc::downgrade(count);
         let has_last_handle = Box::new(move || count.strong_count() == 1);

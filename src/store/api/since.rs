@@ -76,9 +76,9 @@ pub(crate) struct Comparison {
     new: TxnSnapshot,
     /// The pages that differ between the two states, computed on first use.
     pages: Option<Arc<BTreeSet<PageId>>>,
-    /// A cache of each compared table's [buffered keys](buffered_keys), keyed by the table's numbers in the two states.
-    /// It is filled, in sorted order, when a table is compared for the second time, so that comparing further ranges
-    /// need not scan the whole write buffer.
+    /// A cache of each compared table's [buffered keys](buffered_keys), sorted. The map's key is the table's number in
+    /// each of the two states. A table's keys are cached when the table is compared for the second time. Further
+    /// comparisons then need not scan the whole write buffer.
     buffered: BTreeMap<[Option<u32>; 2], Option<Vec<Vec<u8>>>>,
 }
 
@@ -170,7 +170,8 @@ impl Comparison {
         }
         for page in pages.iter() {
             match self.new.read(*page) {
-                // Skip a page that was freed. Its parent page has changed too, and tells which table was affected.
+                // Skip a page that was freed. Its parent in the tree has changed too, so the affected table is found
+                // through the parent.
                 Err(StoreError::Read(ReadError::NoSuchPage(_))) => (),
                 bytes => numbers.extend(Node::open(&bytes?).ok().map(|node| node.place().table)),
             }
@@ -269,8 +270,8 @@ fn buffered_keys<'s>(old: &'s TableState, new: &'s TableState, keys: &KeySpan) -
 pub(crate) struct ChangedEntries {
     old: TableState,
     new: TableState,
-    /// The comparisons between the older and the newer state: first of the table's own tree, then of each tree of its
-    /// sorted runs. Each is paired with the next differing key that it has found.
+    /// The comparisons between the older and the newer state. The first compares the table's own tree, and the others
+    /// compare the trees of its sorted runs. Each comparison is paired with the next differing key that it has found.
     trees: Vec<(TreeComparison, Option<diff::ChangedKey>)>,
     /// The next key whose value differs between the older and the newer state's trees, once it has been found.
     of_trees: Option<TreeChange>,

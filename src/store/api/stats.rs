@@ -72,8 +72,8 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         match buffered_growth(&self.pages, table, &ALL_KEYS, || is_over(1.0))? {
             Some(growth) => stats.entries = stats.entries.saturating_add_signed(growth),
             None => {
-                // Keep the entry count a lower bound: assume that every buffered entry removes a key, and so does every
-                // entry of a sorted run that has removals.
+                // The entry count must remain a lower bound. So assume that every entry in the write buffer removes a
+                // key. If a sorted run has any removals, assume the same of all its entries.
                 let layers = table.layers(&self.pages)?.unwrap_or_default();
                 let layers = layers.0.iter();
                 stats.entries = stats.entries.saturating_sub(layers.map(|layer| u64::from(layer.count)).sum());

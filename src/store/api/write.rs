@@ -350,8 +350,9 @@ impl WriteTxn {
         Ok(number)
     }
 
-    /// Returns the newest state, or fails if another transaction has changed what this one has read. A loaded tree
-    /// refers to the old tree's long values, whose pages may have been reused after such a change.
+    /// Returns the newest state, or fails if another transaction has changed what this transaction has read. After such
+    /// a change, a bulk-loaded tree may be invalid: it refers to the old tree's long values, and their pages may have
+    /// been reused.
     fn newest_unchanged(&self) -> Result<TxnSnapshot, StoreError> {
         let inner = &self.store.inner;
         let newest = TxnSnapshot::of_tables(inner.volume.newest())?;
@@ -370,8 +371,8 @@ impl WriteTxn {
     /// transaction has committed since this one began, so that both states have the same tables and files.
     fn renew_view(&self) -> Option<TxnSnapshot> {
         let inner = &self.store.inner;
-        // If the newest state cannot be opened, the transaction keeps its old view. A later call hits the error again
-        // and reports it.
+        // If opening the newest state fails, the transaction keeps its old view. A later call hits the error again and
+        // reports it.
         let newest = TxnSnapshot::of_tables(inner.volume.newest()).ok()?;
         let state = inner.locks.lock_commits(&self.mtr).ok()?;
         let is_same = self.open.follows_last_commit();

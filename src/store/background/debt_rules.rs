@@ -8,13 +8,15 @@ use crate::store::catalog::runs::SortedRun;
 /// The debt that is always allowed: this many bytes of unfreed pages per store, and this many bytes of sorted runs per
 /// table.
 const ALLOWANCE: u64 = 8 << 20;
-/// Beyond the fixed `ALLOWANCE`, one page may wait to be freed for every this many other pages in the volume.
+/// Limits the pages that may wait to be freed: the limit is the fixed `ALLOWANCE`, plus the volume's other pages
+/// divided by this number.
 const UNFREED_SHARE: u64 = 8;
 /// The usual number of journals: one takes commits while the other is merged.
 const JOURNALS_USUAL: usize = 2;
 /// If the store has more journals than this, a commit merges journals until only this many remain.
 const JOURNALS_MAX: usize = 5;
-/// A table's runs may hold this many times the entries of its tree. Their merge starts at half of that.
+/// A table's sorted runs may hold this many times as many entries as its tree. They start to be merged into the tree at
+/// half of that limit.
 const RUN_ENTRIES_PER_TREE_ENTRY: u64 = 2;
 /// While the debt is beyond its bound, commits free this many pages for each page that is allocated.
 const FREED_PER_ALLOCATED: u64 = 2;
@@ -54,7 +56,7 @@ pub(super) struct Payment {
 }
 
 impl DebtFacts {
-    /// The number of journals at which a commit that is merging to reduce the debt stops early.
+    /// A commit that merges journals to reduce the debt stops early once only this many journals remain.
     pub fn journals_after_payment(self) -> usize {
         if self.journals > JOURNALS_MAX {
             JOURNALS_MAX
@@ -68,8 +70,8 @@ impl DebtFacts {
 }
 
 impl PageTurnover {
-    /// The maximum number of pages that a commit must free to reduce the debt. However large the debt, this is 0 if the
-    /// freeing thread keeps up with the allocations.
+    /// The maximum number of pages that a commit must free to reduce the debt. This is 0 if the background thread frees
+    /// pages fast enough for the rate of allocation, even if the debt is large.
     pub fn pages_owed(self) -> u64 {
         let owed = (self.allocated * FREED_PER_ALLOCATED).saturating_sub(self.freed);
         if self.is_first { owed.max(FIRST_PAYMENT.pages) } else { owed }

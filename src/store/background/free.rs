@@ -41,8 +41,8 @@ struct FreeStep {
     freed: Vec<PageId>,
     /// The subtrees and other parts below the freed pages, which later steps must free.
     left: Vec<Part>,
-    /// The number of entries in the freed leaves of removed ranges, to subtract from the tables' entry counts. The key
-    /// is the table number and the `series` of its count.
+    /// How many entries to subtract from each table's entry count, because this step frees leaves of removed key
+    /// ranges. The map's key is the table number and the `series` of that table's count.
     counted: BTreeMap<(u32, u32), u64>,
 }
 
@@ -144,8 +144,8 @@ pub(crate) struct Freeing {
     pub(super) steps: AtomicU64,
     /// The number of pages that all freeing steps so far have freed.
     pages: AtomicU64,
-    /// The end LSN of the last commit that freed detached pages itself because the volume was full. Changed under the
-    /// tree lock.
+    /// On a full volume, a commit may free unreferenced pages itself. This is the end LSN of the last such commit. It
+    /// changes only under the tree lock.
     freed_in_commit_at: AtomicU64,
     is_running: AtomicBool,
     /// In a simulated volume, whether unreferenced pages are waiting to be freed.
@@ -185,7 +185,8 @@ impl Freeing {
         self.pages.load(Ordering::Relaxed)
     }
 
-    /// Records that the commit ending at `lsn` has freed detached pages itself. The caller holds the tree lock.
+    /// Records that the commit ending at `lsn` has freed unreferenced pages itself, instead of leaving them to the
+    /// freeing thread. The caller holds the tree lock.
     pub fn note_freed_in_commit(&self, lsn: Lsn) {
         self.freed_in_commit_at.store(lsn.0, Ordering::SeqCst);
     }

@@ -50,9 +50,9 @@ const PREFETCHED: usize = 64;
 /// The maximum bytes of entries that are carried over to a newer journal because their leaves cannot be read.
 const CARRY_OVER_BYTES_MAX: usize = 256 << 10;
 /// When the volume is too full to merge a journal's remaining entries, at most this many bytes of them are moved to a
-/// newer journal. They are moved only if the old journal is at least this much larger than they are.
+/// newer journal. The move happens only if the old journal exceeds the moved entries by at least this many bytes.
 const CARRY_OVER_BYTES_IF_FULL: usize = 64 << 10;
-/// With less free space than this, free pages before merging: a merge step that waited for space would block freeing.
+/// Below this much free space, free pages before merging. A merge step that waited for space would block the freeing.
 const SPACE_FOR_STEP: u64 = 1 << 20;
 /// The number of entries sampled per table to estimate their typical length and the share of removals.
 const SAMPLED_ENTRIES: usize = 256;
@@ -61,36 +61,36 @@ const STEP_RUN_BYTES: usize = 1 << 20;
 
 /// The merge of one journal, in progress.
 pub(crate) struct JournalMerge {
-    /// The MTR from which the MTR of each merge step is derived, so that the steps fail after a rewind.
+    /// An MTR from the start of the merge. Each step derives its own MTR from it, so that steps fail after a rewind.
     mtr: Mtr,
     catalog: Catalog,
     layer: BufferLayer,
     /// The LSN at which the journal was created.
     pub made_at: Lsn,
     keys: KeyRun,
-    /// The number of leading `keys` that have been merged or marked to be carried over.
+    /// How many of `keys`, from the start, have been merged or are marked to move to a newer journal.
     pub done: usize,
     rules: RunRules,
     /// How much log this merge step may write, and how many bytes per leaf the previous step wrote.
     pace: Pace,
     logged_per_leaf: usize,
-    /// Whether this merge started because commits paused or a caller asked for it, rather than because commits went on.
+    /// True if this merge started because commits paused or a caller asked. False if commits were still running.
     is_last: bool,
-    /// Whether the reserve holds space for this merge, and whether no other space was left when the most recent merge
-    /// step was planned.
+    /// `has_reserve`: the reserve holds space for this merge. `needs_reserve`: only the reserve had space left when the
+    /// most recent merge step was planned.
     has_reserve: bool,
     needs_reserve: bool,
-    /// The table of the last merge step, and the approximate number of keys per step if that table's inserts go to a
-    /// sorted run.
+    /// The table that the last merge step worked on. If that table's inserts go to a sorted run, `run_step_keys` is the
+    /// approximate number of keys per step.
     table: Option<u32>,
     run_step_keys: Option<usize>,
     /// Whether the table's removals go to the sorted run too.
     run_has_removals: bool,
-    /// The keys to carry over to a newer journal, the bytes of their entries, and the latest reason.
+    /// The keys that must move to a newer journal, their entries' size in bytes, and the latest reason for a move.
     carried_over: Vec<SortedKey>,
     carried_over_bytes: usize,
     carry_over_reason: Option<String>,
-    /// The journal entries that were already checked, on a full volume, for long values that they replace.
+    /// The journal entries that the search for replaced long values has already checked. It runs on a full volume.
     checked: BufferLayers,
     /// The commit of the previous merge step. The next step is prepared while this commit is written to the disks.
     in_flight: Option<Commit>,
@@ -268,7 +268,8 @@ impl JournalMerge {
         Ok(places.get(done).copied().unwrap_or(end))
     }
 
-    /// Marks the next `count` keys to be carried over. Fails with `reason` if the total would exceed `CARRY_OVER_BYTES_MAX`.
+    /// Marks the next `count` keys to move to a newer journal. Fails with `reason` if all marked entries together
+    /// would exceed `CARRY_OVER_BYTES_MAX`.
     fn carry_over(&mut self, count: usize, reason: StoreError) -> Result<(), StoreError> {
         let keys = &self.keys[self.done..][..count];
         let entries = keys.iter().filter_map(|key| self.layer.entry_in_cell(key.cell));
@@ -351,7 +352,7 @@ impl MergeWorker {
         MergeWorker { volume, locks, freeing, recounter, shrinker }
     }
 
-    /// Makes one step of the merge. If no journal is closed, it closes the open one if that is older than `before`.
+    /// Runs one merge step. If no journal is closed yet, first closes the open journal if it is older than `before`.
     pub(super) fn step(
         &self,
         work: &mut Option<JournalMerge>,
@@ -540,7 +541,7 @@ impl MergeWorker {
                 read => read?,
             }
         }
-        // Taking the tree lock waits for any long direct commit, during which the open journal must not be closed.
+        // The open journal must not be closed during a long direct commit. Taking the tree lock waits for one to end.
         let trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_newest();
         let mtr = self.volume.begin();
@@ -660,7 +661,7 @@ impl MergeWorker {
         Ok(commit)
     }
 
-    /// The pages written by a merge step that should get Bloom filters. None unless the merged keys are scattered and
+    /// Returns the pages of a merge step that should get Bloom filters. None unless the merged keys are scattered and
     /// the volume is larger than its cache.
     fn worth_filters(&self, edit: &Edit) -> Option<Vec<PageId>> {
         if !self.volume.outgrows_cache() {

@@ -17,11 +17,11 @@ pub(super) struct MergeFailure {
     timeline: u64,
     /// The error of the last merge step, if it failed.
     failed: Option<String>,
-    /// If entries could not be merged and were moved to a newer journal: the reason, and an LSN that is later than the
-    /// creation of that newer journal.
+    /// Set if entries could not be merged and were moved to a newer journal. It holds the reason, and an LSN at which
+    /// that newer journal already existed.
     carried_over: Option<(String, Lsn)>,
-    /// The number of commits that had removed tables or many buffered entries when the merge failed. Once another such
-    /// commit is made, the merge is worth retrying.
+    /// A counter of the commits that removed tables or many buffered entries, as it stood when the merge failed. Once
+    /// another such commit is made, the merge is worth retrying.
     removals: u64,
 }
 

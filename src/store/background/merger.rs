@@ -26,8 +26,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// How long the merge thread first pauses after a merge step that failed, or that had to move unmerged entries to a
-/// newer journal. Each further such step doubles the pause.
+/// The merge thread's first pause after an unsuccessful merge step. A step is unsuccessful if it fails, or has to move
+/// unmerged entries to a newer journal. Each further such step doubles the pause.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 /// The longest pause after a merge step found the volume full. Such a step fails at little cost.
@@ -165,8 +165,9 @@ impl Merger {
         self.ended.lock().take()
     }
 
-    /// Makes one merge step for the journals older than `before`. With `Lsn::NONE`, the step is for any closed journal
-    /// or any runs that are due. Returns whether there was work. The caller holds no lock.
+    /// Makes one merge step for the journals older than `before`. If `before` is `Lsn::NONE`, the step may merge any
+    /// journal that takes no more entries, or any sorted runs that are due. Returns whether there was work. The caller
+    /// holds no lock.
     pub fn merge_some(&self, before: Lsn) -> Result<bool, StoreError> {
         self.step_and_report(Pace::FullSpeed, before, MergeDepth::OutOfJournals)
             .map(|step| !matches!(step, MergeStep::Idle))
@@ -274,8 +275,8 @@ impl Merger {
         self.work.lock().runs.save_progress()
     }
 
-    /// Calls `write` again as long as it finds the volume full, and freeing or a merge gains space. The caller holds no
-    /// lock.
+    /// Calls `write`. While `write` fails because the volume is full, tries to gain space by freeing pages or merging,
+    /// and retries if that has helped. The caller holds no lock.
     pub fn retry_while_full<R>(&self, mut write: impl FnMut() -> Result<R, StoreError>) -> Result<R, StoreError> {
         loop {
             let steps = self.freeing.steps();
@@ -392,8 +393,8 @@ struct MergerThread {
     /// How long the merge thread pauses after failed merge steps, and when its current pause ends.
     backoff: Backoff,
     paused_until: Instant,
-    /// Whether the last merge step failed. If so, the merge thread pauses all merging. If the step instead moved
-    /// unmergeable entries to a newer journal, only the merge of that journal is delayed.
+    /// Whether the last merge step failed. After a failure, the merge thread pauses all merging. A step that only moved
+    /// unmergeable entries to a newer journal is no failure: it delays only the merge of that journal.
     has_failed: bool,
     /// Whether the merge thread has already cleared `has_merger`, which tells commits that it no longer runs.
     has_ended: bool,

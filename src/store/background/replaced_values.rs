@@ -1,7 +1,7 @@
-//! Finds the long values that entries of sorted runs replace, and detaches them on a full volume.
+//! On a full volume, finds the long values that newer entries in sorted runs have made obsolete. It removes those
+//! values from their trees, so that they can be freed.
 //!
-//! Merging the runs would detach these values too, but a merge goes in key order and needs space before it reaches
-//! them.
+//! Merging the runs would remove the values too, but a merge goes in key order and needs space before it reaches them.
 
 use crate::base::locks::Mutex;
 use crate::store::background::free::Freeing;
@@ -32,8 +32,8 @@ type TableKey = (u32, Vec<u8>);
 struct RunSearch {
     timeline: u64,
     /// The sorted runs that existed when the search for replaced long values began. The search is repeated only if the
-    /// runs change: a long value that is written later cannot be replaced by them, because its write deletes its key
-    /// from all runs.
+    /// runs change. The same runs cannot replace a long value that is written later, because writing that value deletes
+    /// its key from all runs.
     runs: Vec<SortedRun>,
     /// The key at which the search for replaced long values continues. None once it is finished.
     next: Option<TableKey>,
@@ -43,8 +43,8 @@ pub(super) struct ReplacedValues {
     volume: Volume,
     locks: Arc<StoreLocks>,
     freeing: Arc<Freeing>,
-    /// The progress of the search for long values that sorted runs replace. This lock is held for a whole call, and is
-    /// taken before the tree lock.
+    /// The progress of the search for long values that entries in sorted runs have made obsolete. This lock is held for
+    /// a whole call, and is taken before the tree lock.
     search: Mutex<RunSearch>,
 }
 
@@ -53,8 +53,8 @@ impl ReplacedValues {
         ReplacedValues { volume, locks, freeing, search: Mutex::default() }
     }
 
-    /// Finds some long values that entries of sorted runs have replaced, and hands them over for freeing. Returns
-    /// whether it found any. The caller holds no lock.
+    /// Finds some long values that newer entries in sorted runs have made obsolete, and hands the values over for
+    /// freeing. Returns whether it found any. The caller holds no lock.
     pub fn detach_some(&self) -> Result<bool, StoreError> {
         let mut search = self.search.lock();
         let mtr = self.volume.begin();
@@ -80,8 +80,8 @@ impl ReplacedValues {
         Ok(!found.is_empty())
     }
 
-    /// Applies the runs' entry for a key to the tree, if the tree has a long value for the key. The entry stays in its
-    /// run.
+    /// If the table's tree has a long value for a key, applies the key's entry from the sorted runs to the tree. The
+    /// entry stays in its run.
     fn detach(&self, catalog: Catalog, mtr: &Mtr, (table, key): &TableKey) -> Result<(), StoreError> {
         // Hold the tree lock, so that no commit deletes this key from the sorted runs while its entry is applied to the
         // tree.
@@ -109,8 +109,8 @@ impl ReplacedValues {
     }
 }
 
-/// Returns the next keys of the sorted runs that have a long value in their table's tree, and the key at which the
-/// search continues. Skips unreadable pages, which the merge reports.
+/// Returns the next keys that are in a sorted run and also have a long value in their table's tree. Also returns the
+/// key at which the search continues. Skips unreadable pages, which the merge reports.
 fn find(
     pages: &TxnSnapshot,
     catalog: Catalog,

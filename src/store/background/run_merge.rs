@@ -41,16 +41,16 @@ struct RunMerge {
     plan: RunPlan,
     /// The merge has copied all keys below this one.
     from: Vec<u8>,
-    /// The number of merge steps since the keys already copied were last deleted from the runs being merged. A small
-    /// step counts as a fraction.
+    /// A merge periodically deletes the keys that it has copied from its source runs. This counts the merge steps since
+    /// the last such deletion. A small step counts as a fraction.
     steps: f64,
     /// Whether a caller is waiting for the merge to finish.
     is_awaited: bool,
 }
 
 impl RunMerge {
-    /// Those of the sorted runs being merged that still exist. There are none if the table was removed, or replaced by
-    /// a bulk load.
+    /// Returns the merge's source runs that still exist. There are none if the table was removed, or replaced by a bulk
+    /// load.
     fn sources(&self, pages: &impl ReadPages) -> Result<Vec<SortedRun>, StoreError> {
         let mut runs = self.catalog.runs(pages, self.table)?;
         runs.retain(|run| self.plan.sources.contains(&run.id));
@@ -104,8 +104,8 @@ impl RunMerge {
         let Some(table) = self.catalog.tree_entry(edit, self.table)? else { return Ok(changes.len()) };
         let mut effects = TreeEffects::default();
         let mut done = 0;
-        // Stop once too many bytes have changed. `read_ahead` chose keys that fell into few leaves, but a commit may
-        // since have spread them over many more.
+        // Stop once too many bytes have changed. The keys fell into few leaves when `read_ahead` chose them, but a
+        // later commit may have spread them over many more leaves.
         while done < changes.len() && edit.changed_bytes() < 4 * STEP_LEAF_BYTES {
             done += table.tree.change_leaf(edit, &changes[done..], &mut effects)?;
         }
@@ -123,7 +123,8 @@ struct RunSchedule {
     merges: Vec<RunMerge>,
     /// The number that the oldest journal had when the merges of sorted runs were last planned.
     planned_at: Option<u64>,
-    /// The merges that a caller is waiting for cover all sorted runs of the journals created before this LSN.
+    /// A caller is waiting for certain sorted runs to be merged: all runs that came from journals created before this
+    /// LSN.
     awaited_below: Lsn,
     /// The highest level of any run when the merges were last planned.
     level: u8,
@@ -167,9 +168,9 @@ impl RunMerger {
         self.schedule.owed > 0
     }
 
-    /// Makes one step of merging sorted runs into their trees. It covers the runs that came from journals older than
-    /// `before`, and those journals must be merged already. With `Lsn::NONE`, makes a step of any merge that is due.
-    /// Returns whether there was work.
+    /// Makes one step of merging sorted runs into their tables' trees. Only runs that came from journals older than
+    /// `before` are merged, and those journals must be merged already. If `before` is `Lsn::NONE`, makes a step of any
+    /// merge that is due. Returns whether there was work.
     pub fn step(&mut self, before: Lsn) -> Result<bool, StoreError> {
         let mtr = self.volume.begin();
         if self.schedule.timeline != mtr.timeline() {
@@ -255,8 +256,8 @@ impl RunMerger {
         should_continue.map(|_| true)
     }
 
-    /// Stops all merges of sorted runs, and deletes the keys already copied from the runs that they read, so that the
-    /// next writer continues where they stopped.
+    /// Stops all merges of sorted runs. Each merge first deletes the keys that it has copied from its source runs, so
+    /// that the next writer continues where the merge stopped.
     pub fn save_progress(&mut self) -> Result<(), StoreError> {
         let mtr = self.volume.begin();
         let schedule = std::mem::take(&mut self.schedule);

@@ -8,23 +8,24 @@ use std::ops::RangeInclusive;
 
 /// Once a table has this many sorted runs, merging a journal adds no further run to it.
 const RUNS_MAX: usize = 48;
-/// Once this many journals in a row have been merged without giving a table a new sorted run, the table's runs are
-/// merged into its tree.
+/// A table's sorted runs are merged into its tree once the table has received no new run from this many journal merges
+/// in a row.
 const JOURNALS_WITHOUT_RUN: u64 = 2;
 
-/// Bounds on the fraction of a table's journal entries that are removals. Below the minimum, the removals go straight
-/// to the tree, which costs little. Above the maximum, all entries bypass the sorted runs, because the table is
-/// shrinking and its space should be returned soon.
+/// Bounds on the fraction of removals among a table's journal entries. Below the minimum, the removals go straight to
+/// the tree, which costs little. Above the maximum, all entries bypass the sorted runs, because the table is shrinking
+/// and its space should be returned soon.
 const REMOVALS_MIN: f64 = 1.0 / 32.0;
 const REMOVALS_MAX: f64 = 0.75;
 
 #[derive(Clone, Copy)]
 pub(crate) struct RunRules {
-    /// If set, journal entries go to a sorted run even in a small table, except for those of every fourth journal.
+    /// If set, journal entries go to a sorted run even if their table is small. Every fourth journal is exempt.
     is_eager: bool,
     /// The number of runs of one level that are merged into one run of the next.
     fan_in: usize,
-    /// After this many steps, a merge of sorted runs deletes the keys that it has copied from the runs that it reads.
+    /// A merge of sorted runs deletes the keys that it has already copied from its input runs. It does so after this
+    /// many steps.
     pub steps_to_trim: u32,
 }
 
@@ -38,15 +39,15 @@ pub(super) struct JournalShare {
     pub removals: f64,
     /// The volume is larger than its cache.
     pub is_large: bool,
-    /// Whether the journal's merge started because commits paused or a caller asked for it, rather than because commits
-    /// went on.
+    /// True if the journal is being merged because commits paused, or because a caller asked for the merge. False if
+    /// continuing commits triggered the merge.
     pub is_last: bool,
     /// Whether the volume is so full that the merge can use only the space reserved for it, which is little more than
     /// the size of the entries to merge.
     pub needs_reserve: bool,
 }
 
-/// A table that has runs.
+/// What the merge rules need to know about a table that has sorted runs.
 #[derive(Clone, Copy)]
 pub(super) struct TableRuns<'r> {
     /// The table's sorted runs, oldest first. Runs whose source journal still exists are left out.
@@ -76,8 +77,8 @@ impl RunRules {
     /// Rules under which even a table of a few entries gets sorted runs.
     pub const EAGER: RunRules = RunRules { is_eager: true, fan_in: 2, steps_to_trim: 2 };
 
-    /// A journal's entries for a table go to a sorted run if they would touch at least the returned number of leaves.
-    /// None means that they always go to the table's tree.
+    /// Returns a threshold in tree leaves. If a journal's entries for a table would touch at least that many leaves,
+    /// they go to a sorted run. None means that they always go to the table's tree.
     pub(super) fn leaves_for_run(self, share: JournalShare, runs: &[SortedRun]) -> Option<usize> {
         // Add no sorted run if the table has too many. Add none either if it already has a run from this journal, as it
         // may if an earlier writer began to merge the journal.
@@ -96,8 +97,8 @@ impl RunRules {
         (is_worth && !(share.is_last && runs.is_empty())).then_some(4 * share.pages)
     }
 
-    /// A journal's removals for a table join its inserts in the sorted run if they would touch at least the returned
-    /// number of leaves. None means that they always go to the table's tree.
+    /// Returns a threshold in tree leaves. If a journal's removals for a table would touch at least that many leaves,
+    /// they go to the sorted run together with the inserts. None means that the removals always go to the table's tree.
     pub(super) fn leaves_for_removals(self, share: JournalShare) -> Option<usize> {
         if share.needs_reserve {
             return None;

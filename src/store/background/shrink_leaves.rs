@@ -48,7 +48,7 @@ const MTR_LEAVES: usize = 1024;
 struct UnitCost {
     /// The total size of the leaves in this range of log, once they are rewritten.
     leaves: u64,
-    /// The bytes by which the leaves with buffered removals get shorter.
+    /// The bytes saved by deleting keys from the leaves, counting the keys whose removal is still buffered.
     removed: u64,
     /// The size of the other live data in this range of log, which the cleaner must relocate afterwards.
     others: u64,
@@ -59,16 +59,16 @@ struct UnitCost {
 impl UnitCost {
     /// Whether it is worthwhile to rewrite the leaves in a range of log, to free `frees` bytes. The gain must outweigh
     /// the cost of a checkpoint, and enough of the range must be obsolete for the cleaner to reclaim it. A small gain
-    /// is accepted only if it comes from removed keys. Otherwise a volume that only grows would be rewritten repeatedly
-    /// before it is full.
+    /// is accepted only if it comes from removed keys. Without that rule, a volume that never removes keys would be
+    /// rewritten repeatedly before it is full.
     fn is_worth(self, frees: u64) -> bool {
         let cost_max = if self.removed >= frees / 64 { frees / 16 * 15 } else { frees / 4 * 3 };
         self.leaves + self.others <= cost_max && self.others <= frees / 4 * 3
     }
 
-    /// Whether to delete removed keys from the leaves in a range of log, even if that gains no space. The range must
-    /// have such leaves, and rewriting it may take only slightly more than the `frees` bytes that it returns. The
-    /// reserve covers the difference.
+    /// Whether to rewrite the leaves in a range of log to delete their removed keys, even if that gains no space. The
+    /// range must have leaves with removed keys. The rewrite may take only slightly more space than it frees (`frees`
+    /// bytes), and the reserve covers the difference.
     fn can_apply_removals(self, frees: u64) -> bool {
         self.has_removals && self.leaves + self.others <= frees + frees / 32 && self.others <= frees / 4 * 3
     }
@@ -78,7 +78,7 @@ impl UnitCost {
 struct ShrunkLeaf {
     table: u32,
     entry: TreeEntry,
-    /// The tree that owns the leaf: the table's own, or that of one of its sorted runs.
+    /// The tree that contains the leaf: either the table's own tree, or the tree of one of the table's sorted runs.
     tree: Tree,
     /// The leaf's new contents. None if no key is left.
     image: Option<Vec<u8>>,
@@ -148,7 +148,7 @@ impl ShrunkLeaf {
     }
 }
 
-/// The tree of a table, and those of its sorted runs.
+/// A table's own tree, and the trees of its sorted runs.
 fn trees_of(pages: &impl ReadPages, catalog: Catalog, table: u32, entry: TreeEntry) -> Result<Vec<Tree>, StoreError> {
     Ok([entry.tree].into_iter().chain(catalog.runs(pages, table)?.iter().map(|run| run.tree)).collect())
 }
@@ -159,11 +159,11 @@ struct ShrinkPass {
     left: VecDeque<LogRange>,
     /// The LSN from which the next pass of leaf shrinking continues through the log.
     resumes_at: Lsn,
-    /// For avoiding useless repeats of leaf shrinking: the end of the log and the number of removed keys when this pass
-    /// over the log started. None if the pass freed space, or if something such as a snapshot kept the log from being
-    /// freed.
+    /// The end of the log and the number of removed keys when this pass of leaf shrinking started. They are kept to
+    /// avoid repeating a pass that gained nothing. None if the pass freed space, or if something such as a snapshot
+    /// kept the log from being freed.
     no_gain_at: Option<(Lsn, u64)>,
-    /// The number of buffered removals when [`Shrinker::apply_removals`] last found none that it could apply.
+    /// How many removals were buffered the last time that [`Shrinker::apply_removals`] could apply none of them.
     unappliable: usize,
 }
 

@@ -32,9 +32,9 @@ pub(super) struct FreeParts {
 pub(crate) struct LostParts {
     volume: Volume,
     locks: Arc<StoreLocks>,
-    /// The removed trees, files and values that are damaged, and that even a search for all unused pages could not
-    /// free, because data in use is damaged too. That search reads all trees, so it is repeated only if other removed
-    /// data is damaged, or on request.
+    /// Removed trees, files and values that are damaged and could not be freed. The search for all unused pages failed
+    /// for them, because data that is still in use is damaged too. That search reads all trees. So it is repeated only
+    /// on request, or if more removed data turns out to be damaged.
     failed_searches: Mutex<Vec<Part>>,
 }
 
@@ -48,10 +48,12 @@ impl LostParts {
         self.failed_searches.lock().clear();
     }
 
-    /// Recovers from a lost page in data that waits to be freed: replaces all such data in the catalog with plain lists
-    /// of the pages that are not in use. The caller holds the lock for freeing steps, and `loss` is the error that its
-    /// step hit. `begun` is an MTR begun before the state was read. `freed_in_commit_at` is the end LSN of the last
-    /// commit that freed pages itself on a full volume.
+    /// Handles a lost page in removed data that is waiting to be freed. All such data is taken out of the catalog, and
+    /// replaced by plain lists of the unused pages.
+    ///
+    /// The caller holds the lock that serializes the freeing of pages. `loss` is the error that the caller got for the
+    /// lost page. `begun` is an MTR that was begun before the state was read. On a full volume a commit may free pages
+    /// itself, and `freed_in_commit_at` is the end LSN of the last such commit.
     pub(super) fn replace(
         &self,
         FreeParts { catalog, parts, snapshot }: FreeParts,
@@ -97,10 +99,10 @@ impl LostParts {
 /// All pages of a state that are not in use.
 struct Unreached {
     pages: Vec<PageId>,
-    /// The keys of the catalog entries that refer to some of these pages.
+    /// The keys of the catalog entries that list some of the unused pages as waiting to be freed.
     entries: Vec<Vec<u8>>,
-    /// Entries of removed ranges that the tables' entry counts still include, as (table number, `series` of its count,
-    /// number of entries).
+    /// How far each table's entry count is too high, because it still includes the entries of removed ranges. Each item
+    /// has the table's number, the generation (`series`) of its count, and the excess.
     counted: Vec<(u32, u32, u64)>,
 }
 
@@ -138,9 +140,8 @@ impl Unreached {
         Ok(Unreached { pages, entries, counted })
     }
 
-    /// Removes the catalog entries that list the removed data as waiting to be freed. Call this before freeing any of
-    /// that data's pages. Otherwise, if its lost page became readable again, those entries would free the pages a
-    /// second time.
+    /// Removes the catalog entries that mark the removed data as waiting to be freed. Call this before freeing any page
+    /// of that data. Otherwise the pages would be freed a second time if the lost page became readable again.
     fn forget_parts(&self, catalog: &Catalog, edit: &mut Edit) -> Result<(), StoreError> {
         for entry in &self.entries {
             catalog.forget(edit, entry)?;

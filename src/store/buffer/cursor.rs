@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The number of buffered entries from one sorted list of keys that a scan prefetches into the CPU cache at once.
+/// The number of write buffer entries that a scan prefetches into the CPU cache at once, from one sorted list of keys.
 const PREFETCHED: usize = 32;
 
 /// The keys that the cursor has not passed yet in one sorted list of a write buffer's keys (a `KeyRun`).
@@ -153,8 +153,8 @@ impl BufferCursor {
         self.layers.0[layer].buffer.version(place).entry
     }
 
-    /// Takes the next key from the sorted lists of buffered keys, and finds the newest entry that this state sees for
-    /// it.
+    /// Takes the next key from the write buffer's sorted lists of keys. Then finds that key's newest entry that is
+    /// visible in the cursor's state.
     fn find(&mut self, end: RangeEnd) -> Option<PeekedVersion> {
         let layers = &self.layers.0;
         let order = |(a, one): (usize, SortedKey), (b, other): (usize, SortedKey)| {

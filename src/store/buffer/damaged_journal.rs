@@ -14,8 +14,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The made-up journal number for the next buffer that is loaded from a journal with lost pages. No real journal has
-/// such a number, so the buffer is never mistaken for a complete one.
+/// A buffer that is loaded from a journal with lost pages gets a made-up journal number, and this is the next such
+/// number. No real journal has such a number, so the buffer is never mistaken for a complete one.
 static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1 << 63);
 
 /// The ids of a journal's pages, as far as the chain of pages that lists them can be read.

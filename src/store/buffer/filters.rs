@@ -81,8 +81,8 @@ impl Weighter<PageId, LeafFilter> for ByBytes {
 pub(crate) struct LeafFilters(OnceLock<Cache<PageId, LeafFilter, ByBytes>>);
 
 impl LeafFilters {
-    /// Builds filters for those of `pages` that are leaves of `table`. No tree may have changed between the merge step
-    /// and `view`.
+    /// Builds a Bloom filter for each page in `pages` that is a leaf of `table`. `view` must show the trees exactly as
+    /// the merge step left them.
     pub fn add(&self, view: &View, table: u32, pages: &[PageId], merged: Option<MergedKeys>, memory: u64) {
         let all = self.0.get_or_init(|| Cache::with_weighter((memory >> 10) as usize + 1, memory, ByBytes));
         let merged = merged.map(Arc::new);

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 /// mappings, even if it is nearly empty.
 const OLD_BUFFERS_MAX: usize = 32;
 
-/// The write buffers that are kept in memory for a state, because it uses them or is likely to.
+/// The write buffers that are kept in memory because a state uses them or is likely to use them.
 pub(crate) struct HeldBuffers {
     pub buffers: KeptBuffers,
     /// Which entries of these write buffers the state sees, once that has been determined.
@@ -29,7 +29,8 @@ impl BufferHolder {
     }
 }
 
-/// The holders of all states that keep write buffers in memory, in the order in which they received their buffers.
+/// The `BufferHolder` of each state that keeps write buffers in memory, in the order in which the states received their
+/// buffers.
 #[derive(Default)]
 pub(super) struct BufferHolders(Vec<Weak<BufferHolder>>);
 
@@ -47,9 +48,9 @@ impl BufferHolders {
         before
     }
 
-    /// Takes write buffers away from states until the buffers other than `newest` use at most `bytes_max` bytes of
-    /// memory. The states that received their buffers first lose them first. The last state to receive buffers other
-    /// than `newest` always keeps them.
+    /// Evicts old write buffers until they use at most `bytes_max` bytes of memory. A buffer is old if it is not in
+    /// `newest`. States lose their buffers in the order in which they received them. The last state that received old
+    /// buffers always keeps them.
     pub fn take_beyond(&mut self, newest: &[Arc<WriteBuffer>], bytes_max: u64) -> Vec<HeldBuffers> {
         let mut old: Vec<Arc<WriteBuffer>> = Vec::new();
         let mut taken = Vec::new();

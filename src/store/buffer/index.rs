@@ -29,8 +29,8 @@ struct VersionLinks {
     /// How many earlier entries the buffer has for the same key, and the buffer offset of the latest of them.
     depth: U32,
     before: U32,
-    /// The buffer offset of some earlier entry for the same key, or else of this entry. These skip pointers make a
-    /// search logarithmic in the number of a key's entries, which is large if the key is a counter.
+    /// A skip pointer: the buffer offset of some earlier entry for the same key, or of this entry itself if there is
+    /// none. Skip pointers let a search take logarithmic time when one key has many entries, as a counter does.
     jump: U32,
 }
 
@@ -71,8 +71,8 @@ pub(crate) struct WriteBuffer {
     /// The number of journal pages that have been read completely.
     pages_read: Mutex<usize>,
     pub(super) sorted: Mutex<SortedKeys>,
-    /// The extra work that readers have done because this write buffer is not merged yet, as a number of entries
-    /// skipped.
+    /// The extra work that readers have done because this write buffer is not merged yet. It is measured as the number
+    /// of entries that they had to skip.
     pub wasted: AtomicU64,
 }
 
@@ -225,8 +225,8 @@ impl WriteBuffer {
         Some(version)
     }
 
-    /// Computes the skip pointer for a key's new entry, whose previous entry is `before`. If the next two skips from
-    /// `before` have equal length, the new pointer spans both.
+    /// Computes the skip pointer for a key's new entry. `before` is the key's previous entry. If the next two skips
+    /// back from `before` have equal length, the new pointer spans both.
     fn jump_after(&self, before: BufferedVersion<'_>) -> u32 {
         let first_jump = self.version(before.links.jump.get());
         let second_jump = self.version(first_jump.links.jump.get());

@@ -178,7 +178,8 @@ impl JournalEnd {
         Ok(JournalEnd { page, used: PAGE_HEADER + len, deltas: 0, ..end })
     }
 
-    /// Adds entries to an MTR, with one patch for each page. Returns the end that the journal has if the MTR is appended.
+    /// Writes journal entries into an MTR, with one patch for each page. Returns where the journal will end once the
+    /// MTR is appended.
     pub fn write(mut self, mtr: &mut Mtr, page_size: usize, batch: &JournalBatch) -> Result<JournalEnd, WriteError> {
         let mut left = batch.decoded(page_size)?;
         let mut new_ids = Vec::new();

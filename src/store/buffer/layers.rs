@@ -8,8 +8,8 @@ use crate::store::catalog::journals::{Journal, JournalSize};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// If a journal's inserts take fewer bytes than this, no space is reserved for merging them. The reserve for removals
-/// is then large enough to remove all their keys.
+/// If a journal's inserts take fewer bytes than this, no space is reserved for merging them. The space that is reserved
+/// for removals is then enough to remove all the inserted keys.
 const RESERVE_BYTES_MIN: u64 = 512 << 10;
 /// The number of entries sampled to estimate a journal's share of inserts.
 const SAMPLED_ENTRIES: u32 = 16;
@@ -75,14 +75,15 @@ impl BufferLayer {
 pub(crate) struct BufferLayers(pub Vec<BufferLayer>);
 
 impl BufferLayers {
-    /// The bytes of buffered inserts that the reserve must have space to merge. This is the largest [estimate of any
-    /// one journal](BufferLayer::inserts_to_reserve_for) rather than their sum, because each journal is freed before
-    /// the next is merged.
+    /// The reserve must have space to merge this many bytes of buffered inserts. This is the largest [estimate of any
+    /// one journal](BufferLayer::inserts_to_reserve_for), not the sum over all journals, because each journal is freed
+    /// before the next is merged.
     pub fn inserts_to_reserve_for(&self) -> u64 {
         self.0.iter().map(BufferLayer::inserts_to_reserve_for).max().unwrap_or(0)
     }
 
-    /// The entry that determines a key's value. None if the sorted runs or the tree determine it.
+    /// The buffered entry that determines a key's value. None if the value must be looked up in the sorted runs or the
+    /// tree instead.
     #[inline]
     pub fn find(&self, table: u32, key: &[u8]) -> Option<JournalEntry<'_>> {
         let mut newest_first = self.0.iter().enumerate().rev().filter(|(_, layer)| layer.count > 0);
@@ -127,8 +128,7 @@ impl BufferLayers {
         version.entry.kind != JournalKind::Hide && !is_in_range
     }
 
-    /// Records extra work that a reader has done because the write buffer is not merged yet, as a number of entries
-    /// skipped.
+    /// Records how many entries a reader had to skip because the write buffer is not merged yet.
     pub fn note_waste(&self, entries: u64) {
         if let Some(newest) = self.0.last() {
             newest.buffer.wasted.fetch_add(entries, Ordering::Relaxed);

@@ -16,8 +16,8 @@ pub(crate) const AGE_MAX: Duration = Duration::from_secs(60);
 pub(crate) const COMMIT_MAX: u32 = 4 << 20;
 /// The share of a journal that commits may fill before the merge of the previous journal has made any progress.
 const HEAD_START: f64 = 0.3;
-/// Once the store has started to gain space on a full volume by rewriting leaves without their removed keys, it
-/// continues until this many bytes are free. Such rewriting gains space at once, whereas a merge first costs space.
+/// On a full volume, the store gains space by rewriting leaves without their removed keys. Once started, it continues
+/// until this many bytes are free. Such rewriting gains space at once, whereas a merge first costs space.
 pub(crate) const SPACE_AFTER_SHRINKING: u64 = 16 << 20;
 /// The maximum bytes of entries that one merge step moves to or from sorted runs. Later commits must wait until the
 /// step is written to the log.
@@ -48,8 +48,8 @@ pub(crate) fn fill(size: JournalSize, limits: JournalSize) -> f64 {
 }
 
 /// Whether a commit must wait for the merge. `fill` is the used share of the open journal, and `unmerged` is the
-/// merge's remaining work as a share of a full journal. The open journal thus fills up just as the merge ends, and no
-/// commit waits for a whole merge.
+/// merge's remaining work as a share of a full journal. The rule makes the open journal fill up just as the merge ends,
+/// so no commit waits for a whole merge.
 pub(crate) fn must_wait(fill: f64, unmerged: f64) -> bool {
     unmerged > 0.0 && fill > 1.0 - (1.0 - HEAD_START) * unmerged.min(1.0)
 }

@@ -96,7 +96,7 @@ impl BufferRegistry {
         Ok(new)
     }
 
-    /// Makes a newly opened state keep the newest write buffers in memory, because it will probably read them.
+    /// Keeps the newest write buffers in memory on behalf of a newly opened state, which will probably read them.
     /// Otherwise a merge could release the buffers, and the state would have to reread its journals from disk.
     pub fn hold_newest(&self, holder: &OnceLock<Arc<BufferHolder>>) {
         let known = &mut *self.buffers.lock();
@@ -143,8 +143,8 @@ impl BufferRegistry {
     }
 }
 
-/// Finds which entries of one journal a state sees, and loads any of them that `buffer` lacks. The journal's last page
-/// tells how many there are.
+/// Finds the journal entries that a state sees, and loads those that `buffer` lacks. The journal's last page gives
+/// their number.
 pub(crate) fn read_layer(pages: &TxnSnapshot, buffer: Arc<WriteBuffer>) -> Result<BufferLayer, StoreError> {
     let ids = JournalPages::read(pages, &buffer.journal)?;
     let Some(last) = ids.iter().next_back() else { return Ok(BufferLayer::new(buffer, 0)) };

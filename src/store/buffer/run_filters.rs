@@ -1,7 +1,7 @@
 //! In-memory copies of the Bloom filters of sorted runs. They let a read skip a run without searching any of its pages.
 //!
-//! A copy is tied to one version of the filter tree's last leaf, which each append to the run changes. After a change
-//! or a rewind the copy is simply not found, so it is never wrong.
+//! On disk, a run's filters are stored in a tree, and each append to the run changes that tree's last leaf. A copy is
+//! tied to one version of that leaf. After a change or a rewind the copy is simply not found, so it is never wrong.
 
 use crate::base::locks::RwLock;
 use crate::base::lsn::{Lsn, PageId};
@@ -17,8 +17,8 @@ use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// One search in the pages of a sorted run's Bloom filters takes longer than copying the filters of this many keys into
-/// memory.
+/// The cost of one search in the pages that store a sorted run's Bloom filters. Copying the filters of this many keys
+/// into memory is cheaper.
 const KEYS_PER_SEARCH: u64 = 64;
 
 /// The LSN of the last leaf of a sorted run's filter tree. None if that leaf cannot be read.
@@ -79,14 +79,15 @@ impl FilterCopy {
     }
 }
 
-/// The filter copies of one volume. They take at most a quarter as much memory as its cache.
+/// The in-memory copies of the Bloom filters of one volume's sorted runs. They take at most a quarter as much memory as
+/// the volume's cache.
 #[derive(Default)]
 pub(crate) struct RunFilters {
     /// The in-memory copies of the sorted runs' Bloom filters, keyed by the root page of the tree that stores the
     /// filters.
     copies: RwLock<HashMap<PageId, (FilterVersion, FilterCopy), foldhash::fast::FixedState>>,
-    /// How often the pages of Bloom filters were searched since the last attempt to copy a sorted run's filters into
-    /// memory.
+    /// The number of searches in pages that store Bloom filters, since the last attempt to copy a sorted run's filters
+    /// into memory.
     searches: AtomicU64,
 }
 
@@ -123,8 +124,8 @@ impl RunFilters {
         }
     }
 
-    /// Counts a search in the pages of a sorted run's Bloom filters. Copies the filters into memory once such searches
-    /// have cost more than copying will, so a few reads copy nothing.
+    /// Counts one search in the pages that store a sorted run's Bloom filters. Once such searches have cost more than a
+    /// copy would, copies the filters into memory. So a small number of reads causes no copy.
     fn count_search(&self, pages: &TxnSnapshot, run: &SortedRun, version: FilterVersion) {
         let bytes_max = pages.view.state().reads().pages.cache_max() / 4;
         if version.is_none()

@@ -165,7 +165,7 @@ impl TxnSnapshot {
         self.runs.get()?.iter().map_while(OnceLock::get).find(|kept| kept.table == table)
     }
 
-    /// The entry of a key in the newest of a table's runs that has it.
+    /// Looks up a key in a table's sorted runs. If several runs have the key, returns the entry from the newest run.
     pub fn get_from_runs(&self, table: u32, key: &[u8]) -> Result<runs::RunEntry, StoreError> {
         // Fail in a forked child process: a thread of the parent may have held a lock of the registry of write buffers,
         // and would never release it there.

@@ -147,9 +147,9 @@ impl<V> Peeked<V> {
         }
     }
 
-    /// For merging two sorted sources: returns the entry `lower` if it comes before `upper`, the next key of the source
-    /// that takes precedence. An entry with a later key is kept for the next call, and one with an equal key is
-    /// dropped.
+    /// One step in merging two sorted sources. `upper` is the next key of the source that takes precedence, and `lower`
+    /// is the next entry of the other source. Returns `lower` if it comes first. Keeps `lower` for the next call if it
+    /// comes later, and drops it if the keys are equal.
     #[inline]
     pub fn if_before(
         &mut self,

@@ -1,4 +1,4 @@
-//! Compares the catalog's count of a table with the entries in its leaves.
+//! Compares a table's entry count in the catalog with the number of entries in the table's leaves.
 
 use crate::base::lsn::PageId;
 use crate::store::catalog::{Catalog, Part, TreeEntry};
@@ -23,8 +23,8 @@ impl LeafWalk {
     }
 }
 
-/// Finds the subtrees of a table's removed ranges that are not freed yet, and that its entry count therefore still
-/// includes.
+/// Finds the subtrees that hold a table's removed ranges and are not freed yet. The table's entry count still includes
+/// their entries.
 fn unfreed(pages: &impl ReadPages, catalog: Catalog, table: u32, series: u32) -> Result<LeafWalk, StoreError> {
     let mut left = Vec::new();
     for part in catalog.unused(pages)? {

@@ -27,8 +27,8 @@ impl Catalog {
 
 /// Estimates the number of pages in these unreferenced parts of trees, files and values.
 pub(crate) fn estimate_pages(pages: &impl ReadPages, parts: Vec<Part>) -> Result<u64, StoreError> {
-    // Sample small values separately from trees and large values. Otherwise the sample could miss one removed table
-    // among thousands of removed values.
+    // The estimate samples the unreferenced data. Sample small values separately from trees and large values, or the
+    // sample could miss one removed table among thousands of removed values.
     let (small, large) = parts.into_iter().partition(|part| matches!(part, Part::Blocks { level: 0 | 1, .. }));
     Ok((extrapolate(pages, small)? + extrapolate(pages, large)?).round() as u64)
 }

@@ -21,7 +21,7 @@ pub(crate) struct Journal {
     pub limits: JournalSize,
 }
 
-/// A number of entries, and their bytes.
+/// The number of entries in a journal, and their size in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct JournalSize {
     pub entries: u32,

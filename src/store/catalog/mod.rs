@@ -106,12 +106,12 @@ pub(crate) enum Part {
         level: u32,
         root: PageId,
     },
-    /// A chain of pages that lists page ids, together with the listed pages. Those are staged pages, or the pages of a
-    /// merged journal.
+    /// A list of page ids, stored in linked pages, together with the pages that it lists. The listed pages are staged
+    /// pages, or the pages of a merged journal.
     Listed(PageId),
-    /// A chain of pages that lists page ids, without the listed pages.
+    /// A list of page ids, stored in linked pages, without the pages that it lists.
     List(PageId),
-    /// The pages of a tree without its overflow values, which another tree has taken over.
+    /// The pages of a tree, without the pages of its long values. Another tree has taken over those values.
     TreeAlone(PageId),
     /// Pages of files in the layout that predates tables.
     Old(OldPart, PageId),
@@ -442,7 +442,7 @@ impl Catalog {
         Ok(all)
     }
 
-    /// Removes the catalog entry of a part that is being freed.
+    /// Removes the catalog entry that lists a part of a tree, file or value as waiting to be freed.
     pub fn forget(&self, pages: &mut impl PagesMut, key: &[u8]) -> Result<(), StoreError> {
         self.tree.remove(pages, key).map(drop)
     }

@@ -30,8 +30,9 @@ use std::collections::BTreeMap;
 const ROOT: &[u8; 8] = b"QFROOT01";
 const DIRECTORY: &[u8; 8] = b"QFDIR-01";
 const INDEX: &[u8; 8] = b"QFINDX01";
-/// The offsets in page 0 of the pointers to chains of pages: those of an unfinished import, those of a removed file,
-/// and then the chains of directory pages.
+/// Offsets in page 0, each of which points to a chain of pages. `PENDING_AT` is for the pages of an unfinished import,
+/// and `GARBAGE_AT` for the pages of a removed file. The pointers to the chains of directory pages start at
+/// `CHAINS_AT`.
 const PENDING_AT: usize = 8;
 const GARBAGE_AT: usize = 16;
 const CHAINS_AT: usize = 64;

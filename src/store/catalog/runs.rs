@@ -30,7 +30,8 @@ pub(crate) struct SortedRun {
     pub tree: Tree,
     /// The keys that the run removes, with empty values. None of them is among its inserts.
     pub removed: Option<Tree>,
-    /// The Bloom filters of all the run's keys, each stored under the last key that it covers.
+    /// Bloom filters that together cover all keys of the sorted run. Each filter is stored under the last key that it
+    /// covers.
     pub filters: Tree,
     /// The number of changes written to the sorted run, and their bytes. Deleting keys from the run does not lower
     /// these figures, and [writing long values to its table](Self::charged) raises them.

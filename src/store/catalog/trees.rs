@@ -9,18 +9,18 @@ use crate::store::tree::merge::TreeEffects;
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::types::{decode_value, internal_key, internal_value};
 
-/// The value at which the entry count starts for a tree from format 2, which stored no counts. A count of at least half
-/// this value is not a real count: it only tracks how much the tree has grown.
+/// Format 2 stored no entry counts, so the count of a tree from that format starts at this value. Any count of at least
+/// half this value is not a real count: it only tracks how much the tree has grown.
 const UNCOUNTED: u64 = 1 << 63;
 
-/// The catalog entry with a table's tree and entry count. A table from format 2 has none until a commit in format 3
-/// changes the table.
+/// The catalog entry that holds a table's tree and entry count. A table that was created in format 2 lacks this entry
+/// until a commit in format 3 changes the table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TreeEntry {
     pub tree: Tree,
-    /// The number of entries in the tree, plus those in ranges that were removed since the count was last reset (in the
-    /// same `series`) and are not freed yet. Removing a range does not read its leaves, so their entries are subtracted
-    /// only when they are freed.
+    /// The number of entries in the tree, plus removed entries that are not subtracted yet. Removing a key range does
+    /// not read its leaves, so its entries are subtracted only when those leaves are freed. This applies only to ranges
+    /// that were removed since the count was last reset (in the same `series`).
     count: u64,
     /// The generation of `count`, incremented whenever the count is reset.
     pub series: u32,

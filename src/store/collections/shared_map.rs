@@ -27,8 +27,8 @@ enum MapNode<V> {
     Branch(Vec<MapEntry<Arc<MapNode<V>>>>),
 }
 
-/// The index of the child node that contains the boundary between the keys for which `low` is true and the higher keys
-/// for which it is false.
+/// The predicate `low` is true for all keys up to some boundary, and false for the higher keys. Returns the index of
+/// the child node that contains this boundary.
 fn child_at<C>(children: &[MapEntry<C>], low: impl Fn(&[u8]) -> bool) -> usize {
     children[1..].partition_point(|(first, _)| low(first))
 }

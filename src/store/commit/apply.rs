@@ -92,8 +92,9 @@ fn counted_if_small(pages: &impl ReadPages, entry: TreeEntry) -> Result<TreeEntr
     Ok(if root.is_leaf() { entry.recounted(entry.tree, root.len() as u64) } else { entry })
 }
 
-/// Applies a table's changes to its tree, and returns the net number of entries added. Whole subtrees of removed ranges
-/// are not subtracted: they are left for later freeing, as the `Part`s that `part` creates.
+/// Applies a table's changes to its tree, and returns the net number of entries added. If a removed range covers a
+/// whole subtree, that subtree's entries are not subtracted. Instead, `part` turns the subtree into a `Part` that is
+/// freed later.
 fn change(
     catalog: &Catalog,
     pages: &mut Edit,

@@ -10,8 +10,9 @@ use crate::store::transaction::reads::KeysRead;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// The memory limit for written keys, capped at a sixteenth of the process's limit. Beyond it, only the tables of the
-/// oldest commits are remembered.
+/// The memory limit for remembering which keys recent commits wrote. It is capped at a sixteenth of the process's
+/// memory limit. When it is exceeded, the keys of the oldest commits are forgotten, and only their tables are
+/// remembered.
 const KEYS_MAX: u64 = if cfg!(test) { 1 << 20 } else { 64 << 20 };
 
 #[derive(Default)]
@@ -21,7 +22,8 @@ pub(crate) struct Conflicts(Mutex<CommitHistory>);
 struct CommitHistory {
     /// The LSN at which the last commit ended.
     last: Lsn,
-    /// The open transactions, counted by the LSN of the last commit before they began, and their total number.
+    /// `open` maps an LSN to the number of open transactions that began when the last commit ended at that LSN.
+    /// `open_count` is the total number of open transactions.
     open: BTreeMap<Lsn, usize>,
     open_count: usize,
     commits: VecDeque<(Lsn, WrittenKeys)>,
@@ -46,8 +48,8 @@ impl Conflicts {
         OpenTxn { conflicts: self.clone(), after, owning_process: OwningProcess::new() }
     }
 
-    /// Remembers the keys that a commit wrote, unless no transaction other than `own` is open. The caller holds the
-    /// commit lock.
+    /// Remembers the keys that a commit wrote, if any transaction other than `own` is open. The caller holds the commit
+    /// lock.
     pub fn record(&self, end: Lsn, own: Option<&OpenTxn>, written: impl FnOnce() -> WrittenKeys) {
         let history = &mut *self.0.lock();
         history.last = end;

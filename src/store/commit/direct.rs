@@ -24,8 +24,8 @@ use crate::volume::mtr::Mtr;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-/// The maximum number of keys whose leaves are prefetched, before the locks are taken, by a commit that changes the
-/// trees directly. With more keys it is a [`LongCommit`].
+/// Before a direct commit takes its locks, it prefetches the leaves of at most this many keys. A direct commit with
+/// more keys is a [`LongCommit`].
 const READ_AHEAD_KEYS_MAX: usize = 8;
 /// A direct commit of at least this many keys first opens a journal, if none is open. Commits to other tables can then
 /// go to that journal while the direct commit runs.
@@ -138,18 +138,18 @@ impl StoreCommitter {
         });
         drop((state, trees));
         if !set.staged.is_empty() {
-            // Resize the reserve for removals, because its size depends on the number of keys in the store. A bulk
-            // load's keys are counted only now, not when its pages were allocated.
+            // Resize the space that is reserved for removing keys, because its size depends on the number of keys in
+            // the store. A bulk load's keys are counted only now, not when its pages were allocated.
             self.freeing.reserve.resize();
         }
         Ok(CommitStep::Done(commit))
     }
 
-    /// For a commit that changes the trees directly, returns the journal entries that invalidate the older buffered
-    /// values of its keys, and makes space for them in the open journal. Returns None if there are too many.
+    /// Returns the journal entries that a direct commit needs: they invalidate the older values of its keys in the
+    /// write buffer. Also makes space for these entries in the open journal. Returns None if there are too many.
     fn prepare_journal(&self, state: &mut CommitState, set: &mut WriteSet) -> Result<Option<JournalBatch>, StoreError> {
-        // A commit that creates a user table must also read the journals, so that it fails if one is lost. The new
-        // table would be unreadable in that case.
+        // A commit that creates a user table must also read the journals, so that the commit fails if a journal is
+        // lost. The new table would be unreadable in that case.
         if set.changed_tables().next().is_none() && !set.creates_user_table() {
             return Ok(Some(JournalBatch::default()));
         }
@@ -184,9 +184,9 @@ impl StoreCommitter {
         }
     }
 
-    /// Commits the changes that `apply` makes, if the pages in `seen` still have these versions. `apply` is called
-    /// again if the changes do not fit one MTR or a full volume, and `append` is called with each MTR that is tried.
-    /// The caller holds the tree lock.
+    /// Commits the changes that `apply` makes, if the pages in `seen` still have the listed versions. `apply` is called
+    /// again if the changes are too large for one MTR, or if the volume is too full for them. `append` is called with
+    /// each MTR that is tried. The caller holds the tree lock.
     ///
     /// Also returns the keys of the file entries that changed.
     fn commit_direct(

@@ -53,16 +53,16 @@ use crate::volume::commit::Commit;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum bytes of `Hide` and `HideRange` entries with which a commit to the trees invalidates older buffered
-/// values. A commit that needs more first merges the journals.
+/// A direct commit writes `Hide` and `HideRange` entries, which invalidate older values of its keys in the write
+/// buffer. This is their maximum total size in bytes. A commit that needs more merges the journals first.
 const HIDING_MAX: u32 = if cfg!(test) { 16 << 10 } else { 1 << 20 };
 /// The maximum number of journal merges that a direct commit waits for.
 const MERGES_MAX: usize = 4;
-/// While a direct commit waits for a merge of the journals, it blocks other commits to its tables for at most this
-/// long.
+/// A direct commit may have to wait for a merge of the journals. Meanwhile it blocks other commits that use its tables,
+/// for at most this long.
 const MERGE_RESERVATION: Duration = Duration::from_secs(60);
-/// How many times a commit on a full volume may be retried without the volume having become emptier than at any earlier
-/// try.
+/// How many times a commit on a full volume may be retried without progress. Progress means that the volume is emptier
+/// than at every earlier try.
 const RETRIES_WITHOUT_GAIN_MAX: usize = 8;
 
 /// Makes the commits of transactions and of files.
@@ -89,7 +89,8 @@ enum CommitStep {
     NeedsTurn,
     /// The commit cannot go to a journal.
     NeedsTrees,
-    /// The commit would supersede too many buffered keys, so the journals must be merged first.
+    /// The commit would overwrite too many keys that are still in the write buffer, so the journals must be merged
+    /// first.
     NeedsMerge,
 }
 
@@ -201,8 +202,8 @@ impl StoreCommitter {
                         && self.merger.try_gain_space(steps)
                         && retries.should_retry(self.shrinker.fill()) => {}
                 Err(e) if e.is_full() && set.is_removal() => {
-                    // The volume is still full. As a last resort, delete the keys that the journals remove from their
-                    // leaves, so that those journals can be freed.
+                    // The volume is still full. As a last resort, apply the removals in the journals directly to the
+                    // trees' leaves, so that those journals can be freed.
                     if !self.shrinker.apply_removals()? {
                         return Err(removal::refuse_removal(&self.volume));
                     }

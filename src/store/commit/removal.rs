@@ -57,8 +57,8 @@ impl StoreCommitter {
         Ok(CommitStep::Done(commit))
     }
 
-    /// Merges the journals of inserts for which the reserve holds merge space. Journals are freed oldest first, so a
-    /// later journal of removals cannot be freed until these are merged.
+    /// Merges the journals of inserts, if the reserve has space set aside for merging them. Journals are freed oldest
+    /// first, so these journals would keep a later journal of removals from being freed.
     fn merge_reserved(&self, mtr: &Mtr) -> Result<(), StoreError> {
         let trees = self.locks.lock_trees()?;
         let has_reserved = self.locks.lock_commits(mtr)?.journals(&self.volume)?.close_reserved();
@@ -72,8 +72,8 @@ impl StoreCommitter {
     }
 }
 
-/// Converts the commit to journal entries, with one for each key that the newest state has in a removed range. Returns
-/// None if there are too many.
+/// Converts the commit to journal entries. A removed key range becomes one entry for each key that the newest state has
+/// in that range. Returns None if there are too many entries.
 fn key_by_key(volume: &Volume, set: &WriteSet) -> Result<Option<JournalBatch>, StoreError> {
     let pages = TxnSnapshot::new(volume.newest());
     let mut batch = JournalBatch::default();
@@ -89,7 +89,8 @@ fn key_by_key(volume: &Volume, set: &WriteSet) -> Result<Option<JournalBatch>, S
     Ok(set.with_written(batch, volume.page_size(), fits).filter(fits))
 }
 
-/// Adds the missing tree entries of format 2 tables to the catalog, so that a merge can find their trees.
+/// Adds a catalog entry for the tree of each changed table that lacks one, so that a merge can find the tree. This
+/// concerns tables stored in format 2.
 fn add_tree_entries(volume: &Volume, state: &mut CommitState, set: &WriteSet, mtr: &Mtr) -> Result<(), StoreError> {
     for (name, table, _) in set.changed_tables() {
         let mut edit = Edit::new(volume, mtr.again());

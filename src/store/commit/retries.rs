@@ -6,8 +6,8 @@ use std::time::Duration;
 /// After this many conflicts, a transaction closure reserves the tables that it has used, so that other commits to them
 /// wait.
 const CONFLICTS_BEFORE_RESERVATION: usize = 3;
-/// A transaction closure that runs at least this long reserves its tables after its first conflict, so that other
-/// commits to them wait.
+/// If a transaction closure runs at least this long, it reserves its tables after its first conflict. Other commits to
+/// those tables then wait.
 const SLOW_RUN: Duration = Duration::from_millis(20);
 /// After this many conflicts, a transaction closure reserves all tables, since it evidently uses different ones each
 /// time.
@@ -15,11 +15,12 @@ const CONFLICTS_FOR_ALL: usize = 10;
 /// A transaction closure fails after more than this many conflicts. Once it has reserved its tables, conflicts can come
 /// only from commits on its own thread, or from other closures that have reserved tables.
 const CONFLICTS_MAX: usize = 20;
-/// A transaction closure reserves its tables for four times as long as its slowest attempt without a reservation took,
-/// and at least for this long.
+/// The minimum time for which a transaction closure reserves its tables. Above this minimum, a reservation lasts four
+/// times as long as the closure's slowest unreserved attempt.
 const RESERVED_MIN: Duration = Duration::from_secs(1);
 /// If a transaction closure outlasts its reservation of tables, the next reservation is twice as long. After this many
-/// expired reservations the closure fails: it is probably waiting for a commit that waits for it.
+/// expired reservations the closure fails. It is then probably deadlocked: it waits for a commit, and that commit waits
+/// for the reserved tables.
 const EXPIRED_MAX: u32 = 4;
 
 #[derive(Default)]

@@ -28,19 +28,18 @@ use crate::volume::mtr::Mtr;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A range with more buffered keys than this is hidden by one `HideRange` entry. Such entries slow down every later
-/// read, so they are kept rare.
+/// If a range has more buffered keys than this, one `HideRange` journal entry invalidates them all. Such entries slow
+/// down every later read, so they are kept rare.
 const HIDDEN_ONE_BY_ONE: usize = 64;
 
-/// How many bytes of keys and values a commit may write per removed key or range, and still count as a removal, which
-/// may use the reserve.
+/// A commit that removes keys may use the reserve, as long as it writes little else. This is how many bytes of keys and
+/// values it may write per removed key or range.
 const WRITTEN_BYTES_PER_REMOVAL: usize = 32;
-/// How many bytes of keys and values a commit may write in total, and still count as a removal, which may use the
-/// reserve.
+/// A commit that removes keys may use the reserve, as long as it writes little else. This is how many bytes of keys and
+/// values it may write in total.
 const REMOVAL_WRITTEN_BYTES_MAX: usize = 1024;
 
-/// The name that a transaction reserves, as if it were a table, to reserve the list of all tables. No real table has
-/// this name.
+/// A transaction reserves the list of all tables by reserving a table of this name. No real table has this name.
 const LIST_OF_TABLES: &str = "\0";
 
 /// A table name that a transaction has looked up.
@@ -103,8 +102,9 @@ impl OpenedTable {
         Some((entry.number, changes.loaded_keys.as_ref()?))
     }
 
-    /// Updates the table's catalog entry to that of the newest state, or returns false if that is a conflict. Another
-    /// transaction's load or creation of the table is a conflict only if it changes keys that this transaction read.
+    /// Replaces the transaction's copy of the table's catalog entry with the entry in the newest state. Returns false
+    /// on a conflict. If another transaction has bulk loaded or created the table, that is a conflict only if it
+    /// changed keys that this transaction read.
     pub fn rebase(&mut self, newest: Option<&TableEntry>) -> bool {
         if self.before.as_ref() == newest {
             return true;
@@ -267,7 +267,7 @@ impl WriteSet {
         self.changed_tables().any(|(_, _, changes)| !changes.added.is_empty())
     }
 
-    /// Recomputes the transaction's additions from the values in the newest state.
+    /// Recomputes each counter that the transaction adds to, starting from the counter's value in the newest state.
     pub fn recompute_sums(&mut self, pages: &TxnSnapshot, layers: &BufferLayers) -> Result<(), StoreError> {
         seeded_bug!(StaleSum: return Ok(()));
         for (name, table) in &mut self.tables {
@@ -283,8 +283,8 @@ impl WriteSet {
         Ok(())
     }
 
-    /// The `Hide` and `HideRange` entries that invalidate the buffered values of all keys that the commit changes in
-    /// the trees. None if they exceed `limit` bytes.
+    /// When a commit changes keys directly in the trees, their values in the write buffer become obsolete. Returns the
+    /// `Hide` and `HideRange` journal entries that invalidate those values. None if the entries exceed `limit` bytes.
     pub fn hiding(&self, layers: &Arc<BufferLayers>, limit: u32) -> Option<JournalBatch> {
         let mut batch = JournalBatch::default();
         seeded_bug!(BufferedKeyStays: return Some(batch));
@@ -393,8 +393,8 @@ impl WriteSet {
         Ok(trees)
     }
 
-    /// Deletes the names of removed tables and detaches their trees. A merge drops the buffered entries of a table
-    /// without a tree.
+    /// Deletes the names of removed tables from the catalog, and marks their trees to be freed. Their buffered entries
+    /// are dropped later, when a merge finds that the table has no tree.
     fn detach_old_tables(&self, edit: &mut Edit) -> Result<(), StoreError> {
         let catalog = &self.catalog;
         let kept = || self.tables.values().filter_map(OpenedTable::stored).map(|(entry, _)| entry);

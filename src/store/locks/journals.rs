@@ -25,7 +25,7 @@ use std::time::Instant;
 /// While this many journals are waiting to be merged, no commit goes to a journal. Normally at most one is waiting,
 /// unless earlier writers were killed.
 const CLOSED_MAX: usize = 4;
-/// A journal for removing keys from a full volume is sized as if the write buffer had at least this many bytes.
+/// On a full volume, a journal that records key removals is sized as if the write buffer had at least this many bytes.
 const REMOVAL_MEMORY: u64 = 32 << 20;
 /// The free space for merging the journals is checked again after this many bytes of log.
 const SPACE_CHECK_INTERVAL: u64 = 256 << 10;
@@ -46,8 +46,8 @@ pub(crate) struct Journals {
     last_found: u64,
     /// The fraction of the oldest journal that has been merged.
     pub merged: f64,
-    /// The largest total size that the journals waiting to be merged have had since none was waiting. A full journal
-    /// counts as 1.
+    /// The peak total size of the journals that wait to be merged, counted from the last time that no journal was
+    /// waiting. A full journal counts as 1.
     backlog: f64,
     /// Whether the most recent merge step failed.
     pub is_stuck: bool,
@@ -103,8 +103,7 @@ impl Journals {
         self.layers().0.iter().all(|layer| layer.buffer.journal.number > self.last_found)
     }
 
-    /// The LSN at which a journal was created. Journals that this writer found in the volume, and did not create, count
-    /// as older than any LSN.
+    /// The LSN at which a journal was created. A journal that this writer did not create counts as older than any LSN.
     pub fn made_at(&self, journal: &Journal) -> Lsn {
         if journal.number > self.last_found { journal.made_at } else { Lsn::NONE }
     }
@@ -187,8 +186,8 @@ impl Journals {
         }
     }
 
-    /// How much of the closed journals remains to be merged, as a fraction. 1 stands for one full journal, or for the
-    /// largest recent backlog of journals if that is more.
+    /// How much of the closed journals remains to be merged, as a fraction. The fraction is relative to one full
+    /// journal, or to the largest recent backlog of journals if that is larger.
     fn unmerged(&mut self, limits: JournalSize) -> f64 {
         let all: f64 = self.closed.iter().map(|layer| weight(layer, limits)).sum();
         self.backlog = self.backlog.max(all);
@@ -223,8 +222,8 @@ impl Journals {
         let had_space = !self.has_space_until.is_none();
         if !self.has_space_for_merge(volume, size) {
             // Close the open journal only when space first runs short, not on each later commit. A direct commit needs
-            // an open journal to invalidate the buffered values of its keys. If each opened a new one, they would use
-            // up the space kept for removals.
+            // an open journal to invalidate the buffered values of its keys. If each direct commit had to open a new
+            // journal, the journals would use up the space that is kept for removals.
             if had_space && self.closed.len() < CLOSED_MAX {
                 self.close();
             }
@@ -308,7 +307,7 @@ impl Journals {
         self.announce(volume, at);
     }
 
-    /// Appends a commit that removes keys from a full volume to a journal. Returns None if too many journals are
+    /// On a full volume, appends a commit that removes keys to the journal. Returns None if too many journals are
     /// waiting to be merged. The caller holds the tree lock as well as the commit lock.
     pub fn append_removal(
         &mut self,

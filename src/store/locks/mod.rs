@@ -60,8 +60,8 @@ impl StoreLocks {
     pub fn take_turn(&self, tables: TableScope, kind: TurnKind) -> Result<HeldTurn, StoreError> {
         self.check_here()?;
         let turn = self.turns.wait(tables.clone(), kind, self.volume.stall_max())?;
-        // Wait for commits that started before the tables were reserved. They hold the commit lock, or only the tree
-        // lock if they are long.
+        // Wait for commits that started before the tables were reserved. Such a commit holds the commit lock. A long
+        // commit may hold only the tree lock.
         let state = self.commits.lock();
         if state.is_busy(|| tables) {
             self.wait_for_long_commit(state);

@@ -31,7 +31,7 @@ pub(crate) struct LongCommit {
 
 #[derive(Default)]
 pub(crate) struct CommitState {
-    /// The long commit in progress, if any. Its thread holds the tree lock.
+    /// The direct commit that is now changing trees without the commit lock, if any. Its thread holds the tree lock.
     pub long_commit: Weak<LongCommit>,
     /// The number of rewinds when the cached data was read.
     timeline: u64,
@@ -51,7 +51,7 @@ impl CommitState {
         }
     }
 
-    /// Whether a long commit uses one of these tables.
+    /// Whether one of these tables is in use by a direct commit that is changing trees without the commit lock.
     pub fn is_busy(&self, tables: impl FnOnce() -> TableScope) -> bool {
         self.long_commit.upgrade().is_some_and(|long| long.tables.overlaps(&tables()))
     }

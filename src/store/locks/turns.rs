@@ -47,11 +47,11 @@ impl TableScope {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum TurnKind {
-    /// A place in the queue for one commit that had to wait. It blocks later reservations of tables, but no other
-    /// commit.
+    /// A single commit that had to wait for reserved tables. While it is queued, later transactions cannot reserve its
+    /// tables, but other commits are not blocked.
     Commit,
-    /// A reservation of tables, for at most this long, for a transaction closure that runs on this thread. The
-    /// transaction's commit is still checked for conflicts.
+    /// A reservation of tables for a transaction closure that runs on this thread. It lasts for at most this duration.
+    /// The transaction's commit is still checked for conflicts.
     Reserved(Duration),
     /// A reservation of tables without a time limit.
     Exclusive,
@@ -86,9 +86,9 @@ impl QueuedTurn {
     }
 }
 
-/// Whether the entry at index `place` in the queue of table reservations may stop waiting. Entries that have begun go
-/// first, and so do earlier ones. However, an earlier entry that is itself waiting for a reservation does not go first,
-/// so that it keeps nobody from its other tables meanwhile.
+/// Whether the entry at index `place` in the queue of table reservations may stop waiting. It waits for entries that
+/// already hold its tables, and for entries that are ahead of it in the queue. However, it may overtake an entry that
+/// is itself blocked by a reservation. Otherwise that entry would block tables that it cannot use yet.
 fn may_begin(queue: &[QueuedTurn], place: usize, now: Instant) -> bool {
     let own = &queue[place];
     if own.kind != TurnKind::Exclusive && queue.iter().any(|other| other.is_running_here(now)) {

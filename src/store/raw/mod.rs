@@ -1,7 +1,9 @@
-//! Files by their numbers, for the mount and SQLite. Changes come in as data, so no code of the caller runs under a lock.
+//! Access to a store's files by file number, for the mount and SQLite. The caller passes its changes as data, so none
+//! of the caller's code runs under a lock.
 //!
-//! [`RawFiles`] opens the files of a store, [`RawFile`] reads one, and a list of [`FileChange`]s is one commit. The mount also
-//! has names and attributes, in `inodes`. SQLite also has transactions of any size on one file, in `transaction`.
+//! [`RawFiles`] opens the files of a store, [`RawFile`] reads a file, and a list of [`FileChange`]s makes one commit.
+//! The module `inodes` adds names and attributes for the mount. The module `transaction` gives SQLite transactions of
+//! any size on one file.
 
 #[cfg(feature = "mount")]
 pub(crate) mod inodes;
@@ -41,7 +43,7 @@ pub(crate) enum FileChange<'b> {
         is_redo: bool,
     },
     SetLen(u64),
-    /// Makes the file at least `len` bytes long, and gives pages to the holes among these blocks.
+    /// Makes the file at least `len` bytes long, and allocates a page for each of `blocks` that is a hole.
     Allocate {
         len: u64,
         blocks: Range<u64>,

@@ -32,9 +32,9 @@ pub(crate) struct VersionedFile {
 pub(crate) struct FileTxn {
     base: RawFile,
     changes: FileChanges,
-    /// A guard that reclaims space when it is dropped, if staging blocks found the volume full. Set once blocks have
-    /// been staged. Declared after the view and the changes, so that it is dropped after them: they would keep it from
-    /// reclaiming space.
+    /// If the volume was too full to stage blocks, this guard reclaims space when it is dropped. It is set once blocks
+    /// have been staged. The transaction's view and changes would keep the guard from reclaiming space, so it is
+    /// declared after them and is dropped last.
     refusal_guard: Option<RefusalGuard>,
 }
 
@@ -81,8 +81,8 @@ impl FileVersion {
             return Ok((FileVersion { lsn, ..FileVersion::NONE }, is_changed));
         };
         let version = FileVersion::of(state, blocks)?;
-        // The current LSN can be lower than that of the version `known`, if that version included unsettled commits. In
-        // that case, report the file as changed.
+        // If the file version `known` included unsettled commits, its LSN can be higher than the current LSN. In that
+        // case, report the file as changed.
         Ok((version, lsn < known.lsn || version.is_changed_since(state, known)?))
     }
 
@@ -186,8 +186,8 @@ impl FileTxn {
         self.changes.write_at(&self.base.state, offset, bytes, |_| Ok(()))
     }
 
-    /// Moves the transaction to the newest durable state if the file is unchanged there. The old view would pin all log
-    /// that was freed since it was taken.
+    /// Moves the transaction to the newest durable state, if the file is unchanged in that state. Otherwise the
+    /// transaction's old view would pin all log that was freed since the view was taken.
     fn renew_view(&mut self, file: &VersionedFile) {
         // If the newest state cannot be read, the transaction keeps its old view.
         if let Ok(newest) = file.duplicate().begin()

@@ -1,4 +1,4 @@
-//! Amounts that a commit adds to the newest value of a key.
+//! Increments: a transaction records an amount, and its commit adds that amount to the key's newest value.
 
 use crate::store::buffer::snapshot::fetch;
 use crate::store::error::StoreError;

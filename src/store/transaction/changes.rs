@@ -32,8 +32,8 @@ pub(crate) struct TableChanges {
     /// If the transaction has bulk-loaded the table, the number of entries in the loaded tree. These changes apply on
     /// top of that tree.
     pub loaded: Option<u64>,
-    /// A range that covers all keys that the transaction's bulk loads have changed, and all keys that it had changed
-    /// before those loads.
+    /// A key range that covers every key changed by the transaction's bulk loads. It also covers every key that the
+    /// transaction changed before those loads.
     pub loaded_keys: Option<ByteRange>,
     /// Records the keys that are read from the table. None if no other transaction can change it.
     pub reads: Option<Arc<TableReads>>,

@@ -43,8 +43,8 @@ fn of_leaves(pages: &TxnSnapshot, tree: Tree, keys: &ByteRange) -> Result<u64, S
     TreeCursor::new(tree, from, to).count(pages)
 }
 
-/// The net number of entries that the write buffer and the sorted runs add to the tree in a range. Returns None if
-/// `is_late` becomes true first.
+/// The net number of entries that the write buffer and the sorted runs add to a key range of the table's tree. Returns
+/// None if `is_late` returns true before the count is finished.
 pub(crate) fn buffered_growth(
     pages: &TxnSnapshot,
     table: StoredTable,
@@ -193,7 +193,8 @@ pub(crate) fn len(
     Ok(len)
 }
 
-/// The net number of entries that a transaction's written keys add in a range, after its range removals.
+/// The net number of entries that a transaction adds to a key range by writing single keys. The transaction's range
+/// removals are applied first.
 fn written_growth(
     pages: &TxnSnapshot,
     table: Option<StoredTable>,

@@ -10,8 +10,8 @@ use crate::store::transaction::reads::{SharedSpan, TableReads};
 use crate::store::tree::Stored;
 use crate::store::tree::node::CellValue;
 
-/// After this many removed keys in a row, the transaction remembers their range. Later cursors jump over it, so
-/// draining a table from one end takes linear time.
+/// Once a cursor has skipped this many removed keys in a row, the transaction remembers their range. Later cursors jump
+/// over the range, so removing all keys of a table from one end takes linear time.
 const GAP_MIN: u64 = 8;
 
 /// A double-ended cursor over a table with a transaction's changes. Between calls, the transaction may remove entries
@@ -153,8 +153,8 @@ impl TxnCursor {
     }
 }
 
-/// Finds the first or last entry in the remaining range `left`, and narrows `left` to exclude the removed keys on the
-/// way.
+/// Finds the first or last entry in the remaining range `left`. Narrows `left` so that it excludes the removed keys
+/// that the search skipped.
 fn find(
     stored: &mut StoredEntries,
     left: &mut ByteRange,

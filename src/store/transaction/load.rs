@@ -108,7 +108,7 @@ impl<'d> Load<'d> {
         }
         self.sort();
         // Start building a tree only if the first batch arrived in key order. Any first batch could be appended to an
-        // empty tree, but if the keys are random, the second could not.
+        // empty tree. But if the keys arrive in random order, the second batch could not be appended after it.
         if (self.is_ascending || self.ordered.is_some()) && self.follows_tree() {
             self.extend_tree()
         } else {

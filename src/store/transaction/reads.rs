@@ -14,7 +14,7 @@ const READS_MAX: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
 /// The memory of a key or range in addition to its bytes.
 const OVERHEAD: usize = 64;
 
-/// The range of a cursor, and the part of it that the cursor has not reached.
+/// The key range of a table cursor, and the part of that range that the cursor has not reached.
 pub(crate) struct CursorSpan {
     all: ByteRange,
     pub left: Option<ByteRange>,
@@ -48,7 +48,7 @@ pub(crate) struct KeysRead {
     is_all: bool,
     /// How far each of the transaction's cursors has read, for the cursors that may still read more keys.
     cursors: Vec<SharedSpan>,
-    /// Once this many cursors are tracked, the dropped ones are replaced by the key ranges that they read.
+    /// Once this many table cursors are tracked, each dropped cursor is replaced by the key range that it read.
     cursors_max: usize,
 }
 
@@ -104,8 +104,8 @@ impl TableReads {
         self.keys.lock().note_all();
     }
 
-    /// Creates the record of how far a new cursor has moved through the key range `all`. Every key that the cursor
-    /// passes counts as read in the read set `reads`.
+    /// Creates the tracker for how far a new cursor has moved through the key range `all`. Every key that the cursor
+    /// passes is added to `reads`, the transaction's read set.
     pub fn span(reads: Option<&TableReads>, all: ByteRange) -> SharedSpan {
         let span = Arc::new(Mutex::new(CursorSpan { left: Some(all.clone()), all }));
         if let Some(reads) = reads {

@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 /// committed.
 pub(crate) struct Spill {
     staged: StagedPages,
-    /// The staged blocks, as block maps that overlay each other, oldest first. Staged pages cannot be freed, so a
-    /// truncation only marks the end of a map as invalid, and starts a new map.
+    /// The staged blocks, as a list of block maps, oldest first. A newer map overrides the older maps. Staged pages
+    /// cannot be freed, so truncating the file only marks the end of a map as invalid, and starts a new map.
     layers: Vec<BlockLayer>,
 }
 

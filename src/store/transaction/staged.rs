@@ -44,8 +44,7 @@ pub(crate) struct Stager {
     freeing: Arc<Freeing>,
     merger: Arc<Merger>,
     payer: Arc<DebtPayer>,
-    /// How many pages had been freed in total when the cleaner last reclaimed all obsolete log to make space for staged
-    /// pages.
+    /// The total number of freed pages when the cleaner last reclaimed all obsolete log for the sake of staging pages.
     reclaimed_at: Mutex<Option<u64>>,
     /// The number of times that staging pages has failed because the volume was full.
     refusals: AtomicU64,
@@ -85,7 +84,8 @@ impl Stager {
         if self.volume.is_driven() || !self.volume.is_here() {
             return;
         }
-        // A merge error becomes the `MergeStuck` condition, and `Store::wait_freed` reports a freeing error.
+        // Ignore errors here. The `MergeStuck` condition reports an error in merging, and `Store::wait_freed` reports
+        // an error in freeing pages.
         drop(self.merger.merge_all(MergeDepth::OutOfJournals));
         // Limit how many pages this loop frees, because other threads may keep leaving more to free.
         let freed_max = self.freeing.pages() + self.volume.cleaner().pages_at_most();
@@ -123,7 +123,7 @@ impl Stager {
         StagedPagesView { view, is_rewound: self.volume.begin().timeline() != timeline }
     }
 
-    /// Like [`begin`](Self::begin), and gains space if the volume is full.
+    /// Like [`begin`](Self::begin), but first makes space if the volume is full.
     pub fn begin_with_space(self: &Arc<Self>, catalog: Catalog, like: &Mtr) -> Result<StagedPages, StoreError> {
         self.freeing.free_before_growing();
         self.merger.retry_while_full(|| self.begin(catalog, || like.again()))
@@ -149,9 +149,9 @@ impl Stager {
     }
 }
 
-/// A guard that reclaims space when it is dropped, if staging pages has failed on a full volume since it was created.
-/// The pages staged before the failure are obsolete log. Without this, the next transaction's view would pin that log,
-/// and every retry would fail too.
+/// When this guard is dropped, it reclaims space if staging pages has failed on a full volume during the guard's
+/// lifetime. The pages staged before the failure are obsolete log. Without the guard, the next transaction's view would
+/// pin that log, and every retry would fail too.
 pub(crate) struct RefusalGuard {
     stager: PinnedComponent<Stager>,
     refusals: u64,
@@ -178,8 +178,8 @@ impl Drop for RefusalGuard {
 pub(crate) struct StagedPages {
     stager: PinnedComponent<Stager>,
     catalog: Catalog,
-    /// The MTR from which each MTR that stages pages is derived, so that all of them detect any rewind since staging
-    /// began.
+    /// A template for the MTRs that stage pages. Each of them is derived from this MTR, so that it detects any rewind
+    /// since staging began.
     mtr: Mtr,
     first: PageId,
     /// The last page of the list of staged page ids, and the offset after the last id in it.

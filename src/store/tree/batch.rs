@@ -1,5 +1,5 @@
-//! Entries in memory that wait to be written. They share one buffer, because an allocation for each would take most of
-//! the time of a load.
+//! Table entries in memory that wait to be written. They share one buffer, because allocating memory for each entry
+//! would take most of the time of a bulk load.
 
 use crate::base::lsn::PageId;
 use crate::store::tree::node::CellValue;
@@ -68,7 +68,8 @@ impl EntryBatch {
         self.spans.iter().map(|span| (span.key(&self.bytes), span.value(&self.bytes)))
     }
 
-    /// Sorts the entries by their keys. Of several with one key the last one stays, and `replaced` gets the others.
+    /// Sorts the entries by their keys. If several entries have the same key, the last one stays, and the others are
+    /// passed to `replaced`.
     pub fn sort(&mut self, mut replaced: impl FnMut(&[u8], CellValue<'_>)) {
         let bytes = &self.bytes;
         let order = |a: &EntrySpan, b: &EntrySpan| a.head.cmp(&b.head).then_with(|| a.key(bytes).cmp(b.key(bytes)));

@@ -45,13 +45,13 @@ fn blocks_below(page_size: usize, level: u32) -> u64 {
     fanout(page_size).saturating_pow(level)
 }
 
-/// The level of the top page of contents with this length.
+/// The level of the top page in the block map of a file or value with this length.
 fn levels(page_size: usize, len: u64) -> u32 {
     let blocks = len.div_ceil(page_size as u64);
     (0..).find(|level| blocks_below(page_size, *level) >= blocks).unwrap_or(u32::MAX)
 }
 
-/// The pages that contents of this length take without holes.
+/// The number of pages that a file or value of this length takes if it has no holes.
 pub(crate) fn pages_of(page_size: usize, len: u64) -> u64 {
     let mut level = len.div_ceil(page_size as u64);
     let mut all = level;
@@ -71,8 +71,8 @@ fn set_id(map: &mut [u8], i: u64, id: PageId) {
     map[i as usize * 8..][..8].copy_from_slice(&id.0.to_le_bytes());
 }
 
-/// Reads from `offset` on in contents of `len` bytes, and returns the number of bytes read. `read` returns a block, or
-/// None for a hole.
+/// Reads from `offset` on in a file or value of `len` bytes, and returns the number of bytes read. `read` returns a
+/// block, or None for a hole.
 pub(crate) fn read_blocks(
     page_size: usize,
     len: u64,
@@ -164,7 +164,7 @@ impl Blocks {
         Ok(bytes.into())
     }
 
-    /// Writes from `offset` on, and makes the contents longer if need be.
+    /// Writes from `offset` on, and extends the file or value if necessary.
     pub fn write_at(&mut self, pages: &mut impl PagesMut, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
         self.write_with(pages, offset, bytes, PagesMut::write)
     }
@@ -211,7 +211,8 @@ impl Blocks {
         Ok(())
     }
 
-    /// Fills the holes from `block` on with the existing pages `blocks`. The contents must already be long enough.
+    /// Fills the holes in a file or value with the existing pages `blocks`, starting at the index `block`. The file or
+    /// value must already be long enough.
     pub fn link_pages(
         &mut self,
         pages: &mut impl PagesMut,
@@ -287,8 +288,8 @@ impl Blocks {
         Ok(detached)
     }
 
-    /// Moves every block of `other` to the same position in these contents, and gives `other` the blocks that were
-    /// there. No block is read or copied.
+    /// Swaps blocks between two files or values: each block of `other` moves to the same position in `self`, and
+    /// `other` gets the block that was there. No block is read or copied.
     pub fn swap_in(&mut self, pages: &mut impl PagesMut, other: &mut Blocks) -> Result<(), StoreError> {
         self.grow(pages, other.len)?;
         other.grow(pages, self.len)?;
@@ -296,7 +297,8 @@ impl Blocks {
         Ok(())
     }
 
-    /// Makes the contents shorter. Returns the parts of the map that are no longer in use: at most one for each level.
+    /// Shortens the file or value. Returns the parts of its block map that are no longer in use: at most one for each
+    /// level.
     pub fn cut(&mut self, pages: &mut impl PagesMut, len: u64) -> Result<Vec<Detached>, StoreError> {
         let size = pages.page_size();
         let mut detached = Vec::new();
@@ -309,7 +311,8 @@ impl Blocks {
             *self = Blocks::EMPTY;
             return Ok(detached);
         }
-        // On each level, split the map page that spans the new end: the front stays, and the rest is detached.
+        // On each level of the block map, split the page that spans the new end of the file or value. The front part
+        // stays, and the rest is detached.
         let mut id = self.root;
         let last = (len - 1) / size as u64;
         for level in (1..=old).rev() {

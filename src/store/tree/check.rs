@@ -8,7 +8,7 @@ use crate::store::tree::{Stored, Tree, node, open};
 use bytes::Bytes;
 use std::ops::Range;
 
-/// The pages and overflow values directly below a page, or in a detached range.
+/// The child pages and long values that a tree page, or a removed key range, refers to directly.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct PageChildren {
     /// The child pages, each of which is the root of a subtree.
@@ -56,7 +56,8 @@ pub(crate) fn entries(page: PageId, bytes: &Bytes) -> Result<Vec<(Vec<u8>, Store
 }
 
 impl Tree {
-    /// Checks every page, and that the keys of each lie between the separators above. Each page is given to `visit`.
+    /// Checks every page of the tree, including that its keys lie between the separator keys of its ancestors. Calls
+    /// `visit` with each page.
     pub fn check(&self, pages: &impl ReadPages, visit: &mut impl FnMut(PageId, &Bytes)) -> Result<(), StoreError> {
         let bytes = pages.read(self.root)?;
         let place = open(&bytes, self.root, None)?.place();

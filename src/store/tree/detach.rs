@@ -10,9 +10,10 @@ use crate::store::tree::{Tree, node, open};
 use std::ops::Bound;
 
 impl Tree {
-    /// Removes all keys of a range. Only the pages along its two edges are read and changed. Returns the subtrees
-    /// between the edges, and the overflow values and number of entries removed from the edge leaves. The caller frees
-    /// them page by page, using `below` to find what each page refers to.
+    /// Removes all keys of a range. Only the pages along the range's two edges are read and changed. Returns the
+    /// subtrees between the edges. Also returns the overflow values that were removed from the edge leaves, and the
+    /// number of entries removed there. The caller frees the subtrees and values page by page, using `below` to find
+    /// what each page refers to.
     pub fn detach(
         &self,
         pages: &mut impl PagesMut,
@@ -62,8 +63,8 @@ fn detach(
     let level = Some(node.place().level);
     let children = (start..=end).map(|child| node.child(child)).collect::<Result<Vec<_>, _>>().map_err(damaged)?;
     drop(bytes);
-    // Remove every child page between the two that contain the ends of the key range. Remove each of those two as well
-    // if it becomes empty.
+    // Two child pages contain the two ends of the key range. Remove every child page between them. Also remove either
+    // of the two if it becomes empty.
     let mut removed_children = start + 1..end;
     match children[..] {
         [] => return Err(node::OUT_OF_ORDER.at(page)),

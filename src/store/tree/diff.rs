@@ -39,14 +39,14 @@ impl KeySpan {
 
 /// The keys whose values differ between two states of a tree, in order.
 ///
-/// Subtrees in which no page has changed are left out, so that the time depends on what has changed and not on what the
-/// tree holds. In memory are two leaves, and the ids of the changed pages and the branches above them.
+/// Subtrees without a changed page are skipped, so the time depends on the size of the change and not on the size of
+/// the tree. Memory holds only two leaves, the ids of the changed pages, and the ids of their ancestors.
 #[derive(Debug)]
 pub(crate) struct Diff {
     tree: Tree,
     /// The pages that have changed.
     changed: Arc<BTreeSet<PageId>>,
-    /// The branches that may have a changed page below them.
+    /// The branch pages of the tree that may have a changed page below them.
     above: BTreeSet<PageId>,
     /// The exclusive upper bound of the comparison.
     to: Option<Vec<u8>>,
@@ -70,7 +70,7 @@ impl Diff {
     /// Compares the range `keys`. `changed` must contain all pages that differ between the states, and may contain
     /// pages of other trees.
     ///
-    /// Reads the branches over the range or the changed pages, whichever are fewer.
+    /// Reads either the branch pages that cover the range, or the changed pages. It picks the smaller set.
     pub fn within(
         tree: Tree,
         new: &impl ReadPages,
@@ -163,7 +163,7 @@ impl Diff {
     }
 }
 
-/// The branches that have one of the changed pages below them.
+/// The branch pages of the tree that are ancestors of a changed page.
 fn branches_above(
     tree: Tree,
     pages: &impl ReadPages,
@@ -184,7 +184,8 @@ fn branches_above(
     Ok(above)
 }
 
-/// The branches that cover part of `keys`. None if they number more than `branches_max` plus one per level.
+/// The tree's branch pages that cover part of the range `keys`. None if there are too many: the limit is
+/// `branches_max`, plus one for each level of the tree.
 fn branches_over(
     tree: Tree,
     pages: &impl ReadPages,
@@ -240,7 +241,7 @@ pub(super) fn key_below(pages: &impl ReadPages, mut page: PageId, table: u32) ->
     }
 }
 
-/// A subtree, in one of the two compared states, whose range includes the key at which the comparison continues.
+/// A subtree in one of the two compared states. Its key range includes the next key to compare.
 struct Subtree<'a, P> {
     pages: &'a P,
     page: PageId,
@@ -289,8 +290,8 @@ fn entries<'a>(leaf: &'a [u8], from: &[u8], to: Option<&[u8]>) -> Result<Vec<Nod
     node.entries(node.before(from, false)?..to)
 }
 
-/// The differences between two lists of entries. Each comes with its page. An overflow value whose first page has changed
-/// differs, too, because ids of pages are used again.
+/// The differences between two lists of entries. Each list is passed with the leaf page that holds it. A long value
+/// also counts as different if its first page has changed, because page ids are reused.
 fn changes(
     old: (&[NodeEntry<'_>], &Bytes),
     new: (&[NodeEntry<'_>], &Bytes),

@@ -142,7 +142,8 @@ impl Edit {
         }
     }
 
-    /// Returns the page's bytes `before`, with any pending [`PageChange::Unread`] range applied.
+    /// Returns a copy of the page contents `before`. If the edit has overwritten a range of the page without reading it
+    /// ([`PageChange::Unread`]), the copy includes that change.
     fn with_unread(&self, page: PageId, before: &[u8]) -> Vec<u8> {
         let mut now = before.to_vec();
         if let Some(PageChange::Unread { offset, bytes, .. }) = self.changed.get(&page) {

@@ -39,7 +39,7 @@ pub(crate) struct LeafPath {
 }
 
 impl LeafPath {
-    /// Whether the leaf covers `key`, which must not be below the key that the path was found for.
+    /// Whether `key` belongs in this leaf. `key` must not be less than the key that was used to find the leaf.
     pub fn covers(&self, key: &[u8]) -> bool {
         self.end.as_deref().is_none_or(|end| key < end)
     }

@@ -308,7 +308,7 @@ impl<'a> Node<'a> {
         Ok(Err(from))
     }
 
-    /// The number of keys below `key`, including `key` itself if `after` is set.
+    /// The number of the page's keys that are below `key`. If `after` is set, `key` itself counts too.
     pub fn before(&self, key: &[u8], after: bool) -> Result<usize, Damage> {
         Ok(match self.find(key)? {
             Ok(index) => index + usize::from(after),

@@ -29,7 +29,7 @@ pub(crate) trait ReadPages {
     /// Hints that these pages will be read soon.
     fn prefetch(&self, _pages: &[PageId]) {}
 
-    /// A tree's branch that [`ReadPages::keep_branch`] has kept.
+    /// The cached copy of a tree's branch page, if [`ReadPages::keep_branch`] has kept one.
     fn kept_branch(&self, _page: PageId) -> Option<&Bytes> {
         None
     }
@@ -51,8 +51,8 @@ pub(crate) trait PagesMut: ReadPages {
     /// A new page of zeros.
     fn alloc(&mut self) -> Result<PageId, StoreError>;
 
-    /// The page, to be changed in place. Only bytes that differ in the end are logged, so a caller may write whole
-    /// arrays, but should leave in place what need not move.
+    /// The page, to be changed in place. Only the bytes that end up different are logged. So a caller may rewrite whole
+    /// arrays, but should not move bytes needlessly.
     fn edit(&mut self, page: PageId) -> Result<&mut [u8], StoreError>;
 
     /// Changes the bytes of a page from `at` on.
@@ -75,7 +75,7 @@ pub(crate) trait PagesMut: ReadPages {
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod memory {
-    //! Pages in memory, for tests of the structures above them.
+    //! Pages in memory, for tests of the data structures that are built from pages.
 
     use super::*;
     use std::collections::BTreeMap;

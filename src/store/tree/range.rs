@@ -76,7 +76,7 @@ impl TreeCursor {
         TreeCursor { tree, from, to, leaf: None }
     }
 
-    /// The first entry that is left.
+    /// Returns the next entry from the front of the cursor's range.
     pub fn next(&mut self, pages: &impl ReadPages) -> Result<Option<SharedEntry>, StoreError> {
         loop {
             if let Some(leaf) = &mut self.leaf
@@ -92,8 +92,8 @@ impl TreeCursor {
         }
     }
 
-    /// Calls `each` with the entries that are left, in order, until it returns false. Values are borrowed from their
-    /// leaves.
+    /// Calls `each` with the cursor's remaining entries, in order, until it returns false. Values are borrowed from
+    /// their leaves.
     pub fn visit(
         &mut self,
         pages: &impl ReadPages,
@@ -120,7 +120,7 @@ impl TreeCursor {
         Ok(())
     }
 
-    /// The number of entries that are left. Each leaf is read, but none of its entries.
+    /// Counts the entries that the cursor has not returned yet. Reads each leaf, but none of its entries.
     pub fn count(mut self, pages: &impl ReadPages) -> Result<u64, StoreError> {
         let mut count = 0;
         while self.find_next(pages)?
@@ -132,7 +132,7 @@ impl TreeCursor {
         Ok(count)
     }
 
-    /// Finds the leaf of the first entry that is left. Returns false if there is none.
+    /// Finds the leaf that holds the cursor's next entry. Returns false if no entry remains.
     fn find_next(&mut self, pages: &impl ReadPages) -> Result<bool, StoreError> {
         let mut is_next = false;
         loop {
@@ -154,7 +154,7 @@ impl TreeCursor {
         }
     }
 
-    /// The last entry that is left.
+    /// Returns the next entry from the back of the cursor's range.
     pub fn next_back(&mut self, pages: &impl ReadPages) -> Result<Option<SharedEntry>, StoreError> {
         let mut is_next = false;
         loop {

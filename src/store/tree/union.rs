@@ -32,8 +32,8 @@ pub(crate) struct ManyTrees {
     parts: Vec<UnionPart>,
     /// The end of the range, front or back, from which the cursor read last.
     end: RangeEnd,
-    /// The trees whose next entry in the direction of reading (`end`) has been read ahead. Each item holds the first
-    /// eight bytes of that entry's key, and the tree's index in `parts`. The last item is the tree whose entry is
+    /// The trees from which one entry has been read ahead, in the direction of reading (`end`). Each item holds the
+    /// first eight bytes of that entry's key, and the tree's index in `parts`. The last item is the tree whose entry is
     /// returned next.
     queue: Vec<(u64, usize)>,
     /// The indexes of the trees that are not in `queue`, except those known to have no entries left.

@@ -202,9 +202,11 @@ macro_rules! ranges {
 ranges!(ops::Range<A>, ops::RangeFrom<A>, ops::RangeTo<A>, ops::RangeInclusive<A>, ops::RangeToInclusive<A>);
 ranges!((Bound<A>, Bound<A>));
 
-/// A type of values for which the closure of [`WriteTable::update`](crate::WriteTable::update) returns a `New`.
+/// Implemented for a table's value type if the closure of [`WriteTable::update`](crate::WriteTable::update) may return
+/// the type `New` for it.
 ///
-/// `New` is the value type itself if that borrows nothing, `String` for `&str`, and `Vec<u8>` for `&[u8]`.
+/// `New` is `String` for `&str`, and `Vec<u8>` for `&[u8]`. For a value type that borrows nothing, `New` is that type
+/// itself.
 #[diagnostic::on_unimplemented(
     message = "the closure of `update` cannot return `{New}` for values of the type `{Self}`",
     note = "return a `String` for `&str`, and a `Vec<u8>` for `&[u8]`; open a table of tuples with `String` for `&str`"

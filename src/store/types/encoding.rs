@@ -20,7 +20,7 @@ use std::borrow::Cow;
 pub struct DecodeError(Cow<'static, str>);
 
 impl DecodeError {
-    /// Always [`ErrorKind::Invalid`]: the bytes are those that were written, and the type does not fit them.
+    /// Always [`ErrorKind::Invalid`]: the stored bytes are intact, but they cannot be decoded as the requested type.
     pub fn kind(&self) -> ErrorKind {
         ErrorKind::Invalid
     }
@@ -63,8 +63,8 @@ struct Encoded {
     /// Whether a key is being encoded, so that the bytes must preserve its order.
     is_key: bool,
     bytes: Vec<u8>,
-    /// The unescaped copies of the texts in a key that contain a byte 0 or 1 and were therefore escaped. They are
-    /// appended to the encoded key, in reverse order.
+    /// If a text in a key contains a byte 0 or 1, it is escaped. This buffer holds unescaped copies of such texts. The
+    /// copies are appended to the encoded key in reverse order.
     originals: Vec<u8>,
     /// The first error that occurred while encoding. If there is one, `bytes` is meaningless.
     error: Option<EncodeError>,
@@ -155,8 +155,8 @@ pub struct Decoder<'d, 'a> {
 struct Undecoded<'a> {
     is_key: bool,
     bytes: &'a [u8],
-    /// Whether decoding has consumed any of the unescaped copies of texts, which are stored at the end of an encoded
-    /// key.
+    /// An encoded key ends with unescaped copies of its escaped texts. This is true once decoding has consumed such a
+    /// copy.
     had_originals: bool,
 }
 
@@ -234,7 +234,8 @@ impl<'a> Decoder<'_, 'a> {
             }
         }
         let len = length(&mut self.rest.bytes)?;
-        // Items such as `()` take no bytes, and damaged bytes must not keep a program busy for ever.
+        // Limit the list's length. Items such as `()` take no bytes, so a damaged length could otherwise keep the
+        // program busy for ever.
         if len > self.rest.bytes.len().max(EMPTY_ITEMS_MAX) {
             return Err(ENDS_EARLY);
         }

@@ -138,7 +138,8 @@ fn is_lasting(e: &AskError) -> bool {
     }
 }
 
-/// Compares a fork's key with its root's. Reads the fork first, so the root's key list is never the older of the two.
+/// Compares a fork's data key with the root volume's data key. The fork's keys are read first, so that they cannot be
+/// newer than the keys that are read from the root.
 fn key_of(fork: &Placement, root: &Placement) -> Result<ForkKey, OpenError> {
     Ok(ForkKey::of(read_keys::list_at(fork)?.as_ref(), read_keys::list_at(root)?.as_ref()))
 }
@@ -147,8 +148,8 @@ fn key_of(fork: &Placement, root: &Placement) -> Result<ForkKey, OpenError> {
 fn give_key_of_root(fork: &Placement, options: &Options) -> Result<(), ForkError> {
     let reader = Volume::open_read_only(fork.clone(), options)?;
     let root = reader.inner.view().reads().root_keyring().ok_or(OpenError::Key(KeyError::NotSealed))?;
-    // Sending the root's keys as `reader` saw them cannot undo a later key change, because the fork's writer refuses
-    // the request if the fork's keys have changed since `reader` was opened.
+    // The root's keys may have changed since `reader` was opened. Sending the old keys cannot undo that change: the
+    // fork's writer refuses the request if the fork's keys have changed since then.
     let given = ParentHandle::Reader(&reader, options).with_writer(|writer| match writer {
         AnyWriter::Here(volume) => {
             volume.handle.copy_fork_list();
@@ -167,7 +168,8 @@ fn give_key_of_root(fork: &Placement, options: &Options) -> Result<(), ForkError
     })
 }
 
-/// The condition of a fork whose keys are not those of its root. Other conditions report volumes that cannot be read.
+/// Returns a condition if a fork's keys differ from the root volume's keys. Returns none if either volume cannot be
+/// read, because other conditions report that.
 pub(in crate::volume) fn condition(fork: &Placement, root: &Placement) -> Option<Condition> {
     let cause = match key_of(fork, root).ok().filter(|key| !key.is_as_root())? {
         ForkKey::Own { .. } => {

@@ -41,9 +41,9 @@ pub(super) enum ParentHandle<'a> {
 /// Keeps other processes from changing or opening the parent's forks.
 pub(super) struct ChangeLocks {
     locks: Option<DirectoryLocks>,
-    /// The parent's writer, if it was opened just to create, reset or remove a fork. That is done if the parent uses
-    /// synchronous commit and had no writer. Closing this writer uploads the forks to the bucket, which needs `locks`,
-    /// so those are released first.
+    /// The parent's writer, if it was opened just to create, reset or remove a fork. That happens if the parent uses
+    /// synchronous commit and had no writer. Closing this writer uploads the forks to the bucket. The upload needs the
+    /// locks in `locks`, so they are released first.
     writer: Option<Volume>,
 }
 
@@ -224,8 +224,9 @@ impl<'a> ParentHandle<'a> {
                 Some(writer) => {
                     match change(&AnyWriter::Elsewhere { writer: writer.clone(), open_reader: Box::new(open_reader) }) {
                         Err(ForkError::Ask(e)) => {
-                            // A writer that releases its lock during `refuses_requests` also seems to refuse requests.
-                            // So believe a refusal only if it is the second one in the same epoch.
+                            // If a writer releases its lock during the call of `refuses_requests`, it wrongly seems to
+                            // refuse requests. So believe a refusal only if the writer of the same epoch has refused
+                            // twice.
                             let refuses = writer.refuses_requests().then_some(writer.holder().epoch);
                             let is_lasting = refuses.is_some() && refuses == refused_by;
                             refused_by = refuses;

@@ -309,7 +309,8 @@ impl ForkRepair {
         Ok(if is_complete { WorkLeft::Nothing(due) } else { WorkLeft::Damage })
     }
 
-    /// Whether the fork needs repair on slots that work for its parent. Comparing copies requires all six slots.
+    /// Whether the fork needs a repair that is possible now. A slot can be repaired only if the parent's slot of the
+    /// same number is live, and comparing copies requires all six slots.
     fn needs_repair(&self, fork: &Health) -> bool {
         let live = self.parent.upgrade().map_or(SlotSet::NONE, |parent| parent.lock().quorum().live());
         let mut slots = fork.slots.iter().filter(|slot| live.contains(slot.slot));
@@ -370,8 +371,9 @@ impl ForkRepair {
         Ok(None)
     }
 
-    /// Opens a fork for repair, and keeps it from being removed or reset meanwhile. `None` if the repair should stop,
-    /// or if a reset was interrupted, because only an open by a user finishes that reset.
+    /// Opens a fork for repair, and prevents its removal or reset meanwhile. Returns `None` if the repair should stop.
+    /// Also returns `None` if a reset of the fork was interrupted, because that reset is finished only when a user
+    /// opens the fork.
     fn open(&self, fork: &Placement) -> Result<Option<Volume>, OpenError> {
         let azs = Azs::open(fork, self.options.allow_volatile, self.options.allow_remote)?;
         let Some(parent) = fork_places::parent_of(&azs.paths) else { return Ok(None) };
@@ -411,11 +413,11 @@ fn creation_us(id: Uuid) -> u64 {
     id.get_timestamp().map_or(0, |time| time.to_unix().0.saturating_mul(1_000_000))
 }
 
-/// Returns the scrub that a closed fork needs now, and if it needs none, the time until it does. `begun_us` is the
-/// start of the fork's current scrub period, or 0 if none has begun.
+/// Returns which scrub a closed fork needs now. If it needs none, also returns the time until the next scrub is due.
+/// `begun_us` is the start of the fork's current scrub period, or 0 if none has begun.
 fn periodic_scrub(begun_us: u64, created_us: u64, now_us: u64, period: Duration) -> (Scrub, Duration) {
     let since = if begun_us == 0 { created_us } else { begun_us };
-    // After the clock was set back, the age of the last scrub is not known.
+    // If the clock was set back, the time since the last scrub is unknown.
     let Some(passed) = now_us.checked_sub(since).map(Duration::from_micros) else {
         return (Scrub::Anew, Duration::ZERO);
     };

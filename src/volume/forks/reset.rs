@@ -58,8 +58,8 @@ impl Volume {
         };
         let reader = Volume::open_read_only(parent, &of_parent).map_err(ForkError::from);
         match reader.and_then(|reader| ParentHandle::Reader(&reader, &of_parent).change(&name)?.settle()) {
-            // If the fork is being opened without a key, its interrupted reset can stay unfinished, because nothing can
-            // then be committed to the fork that the reset replaces.
+            // An open without a key can leave the fork's interrupted reset unfinished. That is safe, because without a
+            // key nothing can be committed to the old fork.
             Err(ForkError::Open(OpenError::Key(_))) if options.keys.is_none() => Ok(()),
             Err(ForkError::Open(e @ OpenError::Key(_))) => Err(e),
             settled => settled.map_err(|e| OpenError::Fork {

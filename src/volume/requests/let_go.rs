@@ -1,5 +1,5 @@
-//! Two kinds of writers close a volume when somebody else wants to write: the SQLite extension, which keeps it open between
-//! transactions, and the repair of a closed fork.
+//! Two kinds of writers close a volume when another process wants to write. The first is the SQLite extension, which
+//! keeps the volume open between transactions. The second is a writer that has opened a closed fork only to repair it.
 
 use super::REQUEST_WAIT_MAX;
 use crate::base::clock;
@@ -51,7 +51,8 @@ fn highest_lock(azs: &Azs) -> Option<(u64, Option<LockText>, PathBuf)> {
     found.max_by_key(|(epoch, text, _)| (*epoch, text.is_some()))
 }
 
-/// Asks the SQLite extension or a fork's repair to close the volume. If `is_patient`, also waits for a transaction.
+/// Asks the current writer to close the volume, if that writer is the SQLite extension or is only repairing a fork. If
+/// `is_patient`, also waits for a running transaction to end.
 pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool) -> LetGo {
     let Ok(azs) = with_short_timeout(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else {
         return LetGo::Free;
@@ -86,7 +87,7 @@ pub(crate) fn ask_to_let_go(at: &Placement, options: &Options, is_patient: bool)
     }
 }
 
-/// Closes the volume at another process's request, if this writer is the SQLite extension or a fork's repair.
+/// Closes the volume at another process's request, if this writer is the SQLite extension or is only repairing a fork.
 pub(super) fn let_go(volume: Volume, only_if_idle: bool) -> bool {
     if volume.handle.writer.options.address == FORK_REPAIR {
         // A writer that only repairs a fork has no commits to lose, and even a failed close releases its locks.
@@ -100,7 +101,8 @@ pub(super) fn let_go(volume: Volume, only_if_idle: bool) -> bool {
     handler.is_some_and(|let_go| let_go(epoch, only_if_idle))
 }
 
-/// Opens the volume for writing. If the SQLite extension or a fork's repair has it open, asks that to close it.
+/// Opens the volume for writing. If the current writer is the SQLite extension or is only repairing a fork, asks that
+/// writer to close the volume.
 pub(crate) fn open_after_asking(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
     Volume::settle_reset(at, options)?;
     let begun = clock::now();
@@ -114,8 +116,8 @@ pub(crate) fn open_after_asking(at: &Placement, options: &Options) -> Result<Ope
 }
 
 impl Volume {
-    /// If the volume is open only for a repair by its parent, or by an idle SQLite extension, asks that writer to close
-    /// it, and waits.
+    /// Asks the current writer to close the volume, and waits. Only two writers are asked: an idle SQLite extension,
+    /// and a parent that is repairing its fork.
     #[doc(hidden)]
     pub fn end_lingering(at: &Placement, options: &Options) {
         let Ok(azs) = with_short_timeout(|| Azs::open(at, options.allow_volatile, options.allow_remote)) else {
@@ -147,7 +149,7 @@ impl Volume {
 
 #[cfg(feature = "sqlite")]
 impl Volume {
-    /// Like [`Volume::open`], but it asks no process to close the volume.
+    /// Like [`Volume::open`], but never asks another process to close the volume.
     pub(crate) fn open_unless_held(at: &Placement, options: &Options) -> Result<Volume, OpenError> {
         Volume::settle_reset(at, options)?;
         Volume::opened_by(crate::health::event::Action::Opened, options, || {

@@ -27,7 +27,7 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest that one request waits for repair or reclaiming, so that other requests get their turn.
+/// The longest time for which one request waits for repair or reclaiming. The limit lets other requests be served.
 const REQUEST_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Opens the volume's control socket, which does not keep the volume open.

@@ -38,11 +38,11 @@ const OPENING_MAX: Duration = Duration::from_secs(10);
 /// The pause between two checks for the writer's control socket.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The process that has a volume open for writing, seen from another process. Each method runs the method of the same name on
-/// [`Volume`] in that process.
+/// A handle through which another process sends requests to a volume's writer. Each method runs the [`Volume`] method
+/// of the same name in the writer's process.
 ///
-/// Only the user of that process and root may send requests. If the process runs as root, so may the volume's owner.
-/// The writer can turn requests off with [`Options::door`].
+/// Requests are accepted only from root and from the user who runs the writer. If the writer runs as root, they are
+/// also accepted from the volume's owner. The writer can turn requests off with [`Options::door`].
 #[derive(Clone, Debug)]
 pub struct RunningWriter {
     holder: Holder,
@@ -379,8 +379,8 @@ impl RunningWriter {
                     return answer.map_err(|refusal| refusal.by(pid));
                 }
             }
-            // The age of the writer's lock comes from a clock that may jump, so also limit how long this call itself
-            // has waited for the writer to finish opening.
+            // The time since the writer took its lock is measured with a clock that may jump. So also limit how long
+            // this call has waited for the writer to finish opening.
             match opening {
                 Some(age) if age < OPENING_MAX && clock::since(begun) < OPENING_MAX.min(timeout) => {
                     clock::sleep(POLL_INTERVAL)

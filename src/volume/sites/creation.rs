@@ -18,8 +18,8 @@ pub(super) fn is_blank(at: &Placement) -> Result<bool, OpenError> {
     Ok(new_place::answers(at)? && matches!(new_place::judge(at)?, PlaceVerdict::Create))
 }
 
-/// Waits until the bucket has a state to follow, or this process is chosen to create the volume. In the second case it
-/// returns a guard, and the other machines wait until that is dropped.
+/// Waits until the bucket has a state that a standby can follow, or until this process is chosen to create the volume.
+/// In the second case it returns a guard. The other machines wait until the guard is dropped.
 pub(crate) fn wait_for_turn(at: &Placement, options: &Options) -> Result<Option<Renewing>, OpenError> {
     let Some((bucket, lease)) = options.synchronous_bucket() else { return Ok(None) };
     let calls = Calls(bucket.clone());

@@ -90,8 +90,8 @@ impl SiteKeeper {
         pause
     }
 
-    /// Whether an error is harmless: another process holds the volume only briefly, or follows the bucket instead of
-    /// this one.
+    /// Whether an error is harmless. That is the case if another process holds the volume only briefly, or if another
+    /// process follows the bucket in place of this process.
     fn is_transient(&self, error: &BackupError) -> bool {
         let is_busy = matches!(
             error,
@@ -224,8 +224,8 @@ impl SiteKeeper {
         let watch = self.watch.insert(watch);
         let vacancy = vacancy::poll(watch, &self.calls, tier)?;
         let has_primary = watch.is_held_by_other(clock::now());
-        // Only the process that follows the bucket has a current list of the sites, so any other process reads it here.
-        // If the list cannot be read, failover does not count as paused.
+        // Only the process that follows the bucket has a current table of sites. Any other process must read the table
+        // here, to learn whether failover is paused. If that read fails, failover does not count as paused.
         let is_paused =
             vacancy.is_some() && self.standby.is_none() && Sites::list(&self.calls).is_ok_and(|table| table.is_paused);
         let vacancy = if vacancy.is_some() && self.is_held_back(is_paused) { None } else { vacancy };

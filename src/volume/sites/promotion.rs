@@ -1,8 +1,8 @@
 //! Opens a standby and its forks for writing. The root volume comes last, so that an interrupted promotion can be
 //! repeated.
 //!
-//! A fork that fails does not block its parent. Its state in the parent, its files and its backup are kept, and it can
-//! be promoted later.
+//! If a fork cannot be promoted, its parent is promoted anyway. The parent keeps the state that the fork started from.
+//! The fork's files and backup are kept too, so it can be promoted later.
 
 use crate::base::states::HistoryBreak;
 use crate::bucket::Bucket;
@@ -42,8 +42,9 @@ pub fn open(at: &Placement, options: &Options, bucket: &str, kind: HistoryBreak)
     Ok(volume)
 }
 
-/// Makes the forks of a standby writable, except for those in `skipped`. If a fork never reached this standby, the
-/// volume keeps retaining the state that the fork started from, because the former primary may still have that fork.
+/// Makes the forks of a standby writable, except for the forks in `skipped`. A fork may never have reached this
+/// standby. The volume still retains the state that such a fork started from, because the former primary may still have
+/// the fork.
 pub fn open_forks(
     parent: &VolumeDirs,
     options: &Options,
@@ -51,7 +52,8 @@ pub fn open_forks(
     skipped: &BTreeSet<Uuid>,
 ) -> Result<(), OpenError> {
     let mut reader = open_without_parent(&parent.placement(), options)?;
-    // Without a key it is unknown for which forks the parent retains a state, so every fork would appear to be removed.
+    // A key is needed to read which forks the parent retains a state for. Without the key, every fork would appear to
+    // have been removed.
     if !parent.forks()?.is_empty() {
         reader.key_store().check_key()?;
     }
@@ -114,7 +116,8 @@ pub fn condition_of_skipped(at: &Placement) -> Option<Condition> {
         .map(|_| Condition { action: action.into(), ..Condition::new(ConditionKind::StandbyStopped, cause) })
 }
 
-/// Adds the condition of a fork that a promotion has skipped, replacing conditions whose advice would not help.
+/// If a promotion has skipped this fork, adds a condition that says so. It replaces the conditions for a stopped
+/// standby and a late backup, because their advice would not help.
 pub fn add_condition(at: &Placement, health: &mut Health) {
     if health.upstream.is_some()
         && let Some(skipped) = condition_of_skipped(at)
@@ -127,8 +130,8 @@ pub fn add_condition(at: &Placement, health: &mut Health) {
 }
 
 impl Volume {
-    /// Promotes a fork that its parent's promotion has skipped. Returns false if there is no such fork at `at`. With
-    /// `alone` the bucket is not contacted. [`Options::upstream`] may name the root's bucket.
+    /// Promotes a fork that was skipped when its parent was promoted. Returns false if there is no such fork at `at`.
+    /// If `alone` is true, the bucket is not contacted. [`Options::upstream`] may name the root's bucket.
     #[doc(hidden)]
     pub fn promote_fork(at: &Placement, alone: bool, options: &Options) -> Result<bool, BackupError> {
         let Some((fork, own)) = find_skipped(at) else { return Ok(false) };

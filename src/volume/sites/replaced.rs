@@ -16,8 +16,8 @@ use std::time::Duration;
 
 /// The longest wait for a bucket in a directory, which may be on a network file system that hangs.
 const DIRECTORY_ANSWER_MAX: Duration = Duration::from_secs(3);
-/// The longest wait for a bucket that is not a directory. It is below the usual timeout of a health check or a metrics
-/// scrape.
+/// The longest wait for a bucket in an object store. The wait is shorter than the usual timeout of a health check or a
+/// metrics scrape.
 const NETWORK_ANSWER_MAX: Duration = Duration::from_secs(8);
 /// The most threads in one process that unresponsive buckets can block.
 const THREADS_MAX: usize = 16;
@@ -40,8 +40,8 @@ impl Reader {
         health
     }
 
-    /// Adds `volume_fenced` if the bucket shows a promotion that no running process would notice. If the bucket cannot
-    /// be checked, it sets `is_role_unknown` and returns the reason.
+    /// Adds the condition `volume_fenced` if the bucket shows that a standby was promoted, and no running process would
+    /// notice that. If the bucket cannot be checked, sets `is_role_unknown` and returns the reason.
     pub(crate) fn add_replacement(&self, health: &mut Health, uses_network: bool) -> Result<(), String> {
         let fenced = self.find_replacement(health, uses_network);
         if let Some(backup) = &mut health.backup {

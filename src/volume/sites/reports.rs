@@ -1,5 +1,5 @@
-//! What a standby reports to the other sites, and those of its conditions that must persist when the standby restarts
-//! or fails to be promoted.
+//! What a standby reports to the other sites. Also holds the conditions that must persist when the standby restarts, or
+//! when its promotion fails.
 
 use super::standby::StandbyHealth;
 use crate::base::clock;
@@ -13,8 +13,8 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// A standby without a `Site` adds itself to the table of sites only after it has been caught up for this long, so that
-/// one that catches up once and exits is not listed.
+/// A standby without a `Site` adds itself to the table of sites in the bucket only after it has been up to date for
+/// this long. A standby that merely fetches the log and exits is thus never listed.
 const REPORT_AFTER: Duration = Duration::from_secs(3);
 
 /// The state that a site shares with each standby that it starts.
@@ -34,7 +34,7 @@ pub(super) struct SiteReports {
     /// The conditions added by a layer above the engine, through `Site::report`.
     pub reported: Vec<Condition>,
     pub no_primary: Option<String>,
-    /// Why no failover candidate of this process would open the volume.
+    /// The reason, if any, why this process's failover candidates would not open the volume.
     pub stuck: Option<String>,
     /// The lease period, while the primary renews the lease.
     pub lease: Option<Duration>,
@@ -45,7 +45,8 @@ pub(super) struct SiteReports {
 }
 
 impl SiteReports {
-    /// Why the site could not take over, as far as this process knows without the table of sites.
+    /// The reason, if any, why this site would be unable to take over. This uses only what the process knows itself,
+    /// and not the table of sites in the bucket.
     pub fn why_blocked(&self) -> Option<String> {
         let reported = self.reported.iter().find(|condition| condition.kind() == Some(ConditionKind::FailOverBlocked));
         reported.map(|condition| condition.cause.clone()).or(self.stuck.clone())
@@ -64,8 +65,8 @@ impl SiteReports {
     /// A condition that keeps the health check from saying OK until the site knows whether it could take over.
     fn condition_of_start(&self) -> Option<Condition> {
         let is_known = self.findings.has_started || self.findings.of_own.is_some() || self.why_blocked().is_some();
-        // A site without a tier is normally not reported as starting. The exception is the site of a database server,
-        // which first calls `set_rehearsing` to mark itself as starting, and gets its tier only later.
+        // A site without a tier is normally not reported as starting. A database server's site is the exception,
+        // because it gets its tier only later. It calls `set_rehearsing` first, to mark itself as starting.
         if is_known || !self.is_site || self.tier.is_none() && !self.is_rehearsing {
             return None;
         }

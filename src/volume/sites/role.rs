@@ -10,8 +10,8 @@ use crate::config::options::TIER_MAX;
 use crate::engine::shipping::vacancy::{DEFAULT_LEASE, Vacancy};
 use std::time::{Duration, Instant};
 
-/// How long this process waits for another process on this machine to finish a change of role: to promote a standby
-/// that this process has stopped following, to open the promoted volume, or to close a replaced one.
+/// How long this process waits for another process on this machine to finish changing the site's role. The other
+/// process may be promoting the standby, opening the promoted volume, or closing a primary that was replaced.
 const GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, PartialEq, Eq, Debug)]

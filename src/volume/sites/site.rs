@@ -119,8 +119,8 @@ impl Site {
         let at = at.into();
         let shared =
             Arc::new(SharedSite { at, context: Arc::default(), state: Mutex::default(), changed: Condvar::new() });
-        // The site reports itself to the other sites as starting until this function returns, because only then can the
-        // caller give it a tier.
+        // Until this function returns, tell the other sites that this site is still starting. The caller cannot give
+        // the site a tier any earlier.
         *shared.context.reports.lock() = SiteReports { is_site: true, is_rehearsing: true, ..SiteReports::default() };
         let options = Options { tier: None, keeps_acknowledged: true, ..options.clone() };
         let mut keeper = SiteKeeper::new(shared.clone(), bucket, options.clone());
@@ -172,8 +172,8 @@ impl Site {
         self.shared.context.reports.lock().tier = tier.map(|tier| tier.min(TIER_MAX));
     }
 
-    /// Replaces the conditions that a layer above the engine adds to the standby's. Entries without a cause are left
-    /// out.
+    /// A layer above the engine can add its own conditions to the standby's health. This replaces those added
+    /// conditions. Entries without a cause are left out.
     #[doc(hidden)]
     pub fn report(&self, causes: &[(ConditionKind, Option<&String>)]) {
         let holding = causes.iter().filter_map(|&(kind, cause)| Some(Condition::new(kind, cause?)));
@@ -199,7 +199,7 @@ impl Site {
         holds(&state.health())
     }
 
-    /// Joins the volume. Unlike a member of another process, this one sees each state as soon as it has arrived.
+    /// Joins the volume as a member. Unlike a member in another process, it sees each state as soon as that arrives.
     ///
     /// # Errors
     /// The errors of [`Volume::join`].

@@ -79,13 +79,15 @@ pub struct StandbyHealth {
     pub lsn: Lsn,
     /// The commit time of the state at `lsn`, in whole seconds.
     pub committed: Option<SystemTime>,
-    /// The last time at which the bucket had nothing newer, including for the named forks that are not failing.
+    /// The last time at which the standby had fetched everything in the bucket. This includes the log of named forks,
+    /// except for forks that are failing.
     pub level: Option<SystemTime>,
     /// Bytes of older log that have yet to be downloaded.
     pub bytes_left: u64,
     /// The range of log that was discarded because this volume had it but the bucket does not.
     pub dropped: Option<(Lsn, Lsn)>,
-    /// The log that named forks have discarded because the bucket does not have it, with their names.
+    /// For each named fork that has discarded log, the fork's name and the discarded range. A fork discards log that
+    /// the bucket does not have.
     pub dropped_in_forks: Vec<(String, Lsn, Lsn)>,
     /// The last error, until a poll succeeds again.
     pub trouble: Option<String>,
@@ -299,7 +301,8 @@ impl Standby {
         self.promote_as_of(None, end)
     }
 
-    /// Like `promote`, for `quorate promote`. `seen` is what the standby had followed when the command began.
+    /// Like `promote`, for `quorate promote`. `seen` identifies the backup that the standby was following when the
+    /// command began.
     #[doc(hidden)]
     pub fn promote_as_of(self, seen: Option<Upstream>, end: Option<Lsn>) -> Result<Volume, BackupError> {
         self.take_over(seen, end, None)
@@ -325,8 +328,8 @@ impl Standby {
         let options = options.backup(backup.clone());
         Volume::check_backup(&options, !is_plain)?;
         let skipped = claim_family(&mut following, decided)?;
-        // Keep `owned` until the new writer renews the lease itself. Until then `owned` renews it, so that no other
-        // standby takes over.
+        // Keep `owned`, the ownership of the bucket, until the new writer renews the lease itself. Until then `owned`
+        // renews the lease, so that no other standby takes over.
         let owned = following.owned.take();
         let synchronous = owned.as_ref().filter(|owned| owned.lineage.lease.is_some());
         if let Some(owned) = synchronous {
@@ -344,8 +347,9 @@ impl Standby {
         // Commits to forks do not wait for the bucket, so only a switchover guarantees that forks lose nothing.
         let of_forks = if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion };
         promotion::open_forks(&VolumeDirs::root(&following.mirror.azs), &options, of_forks, &skipped)?;
-        // Record the promotion in the volume's list of breaks before opening the volume, because the open may fail
-        // after making it a primary. The promotion is valid even if recording fails.
+        // Record the promotion as a `HistoryBreak`, which tells programs that the contents may differ from what they
+        // last saw. Do so before opening the volume, because the open may make the volume a primary and then fail. The
+        // promotion is valid even if recording fails.
         drop(break_files::add(&following.mirror.azs, following.mirror.shown.geometry.volume, kind));
         drop(following);
         let volume = promotion::open(&self.at, &options, self.bucket.name(), kind)?;
@@ -424,8 +428,8 @@ fn run(mut following: Following, shared: &Arc<SharedStandby>, options: &Options)
             if is_due && following.poll()? {
                 return Ok(true);
             }
-            // Follow the forks only once the root volume has caught up. The lineage's list of forks is valid only after
-            // the log that created those forks has arrived.
+            // Follow the forks only once the root volume has fetched all its log from the bucket. The lineage's list of
+            // forks is valid only after the log that created those forks has arrived.
             let has_forks_log = following.is_caught_up() && forks.step(&following, is_due);
             if is_due {
                 if following.is_caught_up() {
@@ -441,7 +445,7 @@ fn run(mut following: Following, shared: &Arc<SharedStandby>, options: &Options)
             }
             let fills = following.fill()?;
             has_filled |= fills;
-            // Write the superblocks in the same loop iteration that fetches the last missing frame of log, because a
+            // The loop iteration that fetches the last missing frame of log must also write the superblocks, because a
             // caller may stop the standby as soon as `bytes_left` is 0.
             let fills = fills && (following.mirror.bytes_left() > 0 || following.fill()?);
             if !fills && std::mem::take(&mut has_filled) {

@@ -48,8 +48,8 @@ impl FileDir {
         self.with_descriptor(self.descriptor_timeout(), || Ok(open_dir(&self.path)?))
     }
 
-    /// The slot's directory. If it is missing but its AZ exists, a blank disk has replaced a lost one, and the
-    /// directory is created. The target of a symbolic link is never created.
+    /// Opens the slot's directory. If the directory is missing but its AZ exists, this assumes that a blank disk has
+    /// replaced a lost disk, and creates the directory. The target of a symbolic link is never created.
     pub(super) fn directory_or_new(&self) -> io::Result<Arc<OwnedFd>> {
         match self.directory() {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
@@ -65,8 +65,8 @@ impl FileDir {
         }
     }
 
-    /// Opens the nearest ancestor of the slot's directory, normally its AZ. If the AZ's directory is missing, opens the
-    /// parent volume's AZ (for a fork), or else the mount point of a new disk.
+    /// Opens the nearest existing directory above the slot's directory, normally the AZ. If the AZ's directory is
+    /// missing too, a fork opens its parent volume's AZ, and any other volume opens the mount point of a new disk.
     pub(super) fn open_above(&self) -> io::Result<Above> {
         let Some(az) = self.path.parent() else { return Err(io::ErrorKind::NotFound.into()) };
         match (open_dir(az), az.parent()) {
@@ -81,8 +81,8 @@ impl FileDir {
         }
     }
 
-    /// Opens the parent volume's AZ directory, which contains the directory `forks`. Returns `None` unless the parent's
-    /// slot of the same number is there, because the AZ's disk may then not be mounted.
+    /// For a fork, opens the parent volume's AZ directory, which contains the directory `forks`. Returns `None` if the
+    /// parent's slot with the same number is missing there, because that may mean that the AZ's disk is not mounted.
     fn open_parent_az(&self, forks: &Path) -> Option<OwnedFd> {
         if !forks.ends_with(FORKS) {
             return None;
@@ -119,8 +119,8 @@ impl FileDir {
         self.give_directories_to_owner()?;
         let owner = self.owner_in(dir)?;
         if matches!(name, FileName::Claim(_)) && owner::is_root() && !owner.is_root() {
-            // Give root's files to the volume's owner. A root process may have been killed between creating a file and
-            // changing its owner, or root may have copied the slot.
+            // If the root user owns files in the slot, give them to the volume's owner. A root process may have been
+            // killed between creating a file and changing its owner, or root may have copied the slot.
             for entry in std::fs::read_dir(&self.path)? {
                 let name = entry?.file_name();
                 if name.to_str().and_then(FileName::parse).is_some() {
@@ -161,8 +161,9 @@ impl FileDir {
         self.path.ancestors().take(2).filter_map(move |path| {
             let owner = owner?;
             let stat = rustix::fs::stat(path).ok()?;
-            // Take over only a directory that belongs to root, or whose slot is blank. Any other directory could
-            // rightly belong to another account, to which an administrator gave the whole volume while it was open.
+            // Change a directory's owner only if the directory belongs to root, or if its slot is blank. Any other
+            // directory may rightly belong to another account: an administrator may have given the whole volume to that
+            // account while it was open.
             let is_foreign = !owner.can_write(&stat) && (stat.st_uid == 0 || self.is_blank());
             is_foreign.then_some((path, owner))
         })

@@ -1,9 +1,9 @@
-//! A lock on a slot's directory, which tells a new writer that an earlier writer still has an I/O job running there.
+//! A lock on a slot's directory. It tells a new writer that an earlier writer still has an I/O job running there.
 //!
-//! Some jobs check that no new writer (a successor) exists, and then zero, punch or remove something that a successor
-//! may use. The process can be paused between the check and the call. So the job takes this lock before the check, and
-//! a successor looks for the lock after its claim: either the job sees the claim, or the successor sees the lock (I86).
-//! Unlike a lock file, this lock needs no space, and cannot be deleted.
+//! Some jobs check that no new writer exists, and then zero, punch or remove something that a new writer may use. The
+//! process can be paused between those two steps. So the job takes this lock before its check, and a new writer looks
+//! for the lock after its claim. Either the job sees the claim, or the new writer sees the lock (I86). Unlike a lock
+//! file, this lock needs no space, and cannot be deleted.
 
 use crate::engine::disk::SlotDir;
 use crate::os;

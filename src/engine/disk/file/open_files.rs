@@ -28,7 +28,8 @@ pub(super) struct OpenFiles {
     open: HashMap<FileName, OpenFile, foldhash::fast::FixedState>,
     /// A counter that is incremented with each use of a file, for LRU order.
     clock: u64,
-    /// How many times the cache of open files was cleared because a name could refer to a different file by then.
+    /// Counts how often the cache of open files was cleared. It is cleared whenever a file name may have come to refer
+    /// to a different file.
     forgotten: u64,
 }
 
@@ -44,8 +45,8 @@ struct OpenFile {
 pub(crate) struct DeviceFlush {
     /// The device number of the file system.
     pub device: NonZeroU64,
-    /// The file on which to call the flush. It must be one whose block allocation is not changing: flushing a segment
-    /// that is being zeroed would also commit the file system's journal.
+    /// The file through which to flush the disk. Its block allocation must not be changing: flushing a segment that is
+    /// being zeroed would also commit the file system's journal.
     pub file: Arc<OwnedFd>,
 }
 
@@ -191,9 +192,9 @@ impl FileDir {
         result
     }
 
-    /// How long the slot's worker waits for a free file descriptor. It waits indefinitely while a writer has the volume
-    /// open. Otherwise it does not wait again shortly after a timeout, because repeated waits would look like a hung
-    /// disk.
+    /// How long the slot's worker waits for a free file descriptor. While a writer has the volume open, the worker
+    /// waits indefinitely. Otherwise it waits for a limited time, and not at all if a recent wait timed out, because
+    /// repeated waits would look like a hung disk.
     pub(super) fn descriptor_timeout(&self) -> Duration {
         if self.waits_for_descriptors.load(Ordering::Relaxed) {
             return NEVER;

@@ -10,8 +10,8 @@ const FREEING_MARGIN: u64 = 8 << 20;
 /// If less disk quota than this is left, something other than the log has used up the quota's safety margin.
 const INTACT_MIN: u64 = 7 << 20;
 
-/// How much disk quota must be unused so that a slot can certainly allocate `len` bytes, even if the other slot on its
-/// disk allocates as much.
+/// How much disk quota must be unused to guarantee that a slot can allocate `len` bytes. This allows for the other slot
+/// on the same disk allocating `len` bytes too.
 pub fn enough_for(len: u64) -> u64 {
     2 * len + COMMIT_MARGIN
 }

@@ -19,7 +19,8 @@ pub(super) const SMALL: DirectIo = DirectIo::Aligned(SMALL_BLOCK as u32);
 pub(super) struct Sectors {
     /// True if the disk on which log space was last allocated allows 512-byte blocks (I84).
     are_small: AtomicBool,
-    /// Held during the read-modify-write of a larger sector, because repair and log writes can share one.
+    /// This lock is held while a sector is read, changed and written back. A repair write and a log write can fall into
+    /// the same sector.
     rewriting: Mutex<()>,
 }
 
@@ -73,8 +74,8 @@ impl FileDir {
         }
     }
 
-    /// Writes small blocks for a repair or a standby. If a larger sector is unreadable, all its groups are lost, and
-    /// repair can restore them only by overwriting the whole sector.
+    /// Writes 512-byte blocks for a repair or a standby. The disk's sectors may be larger. If such a sector is
+    /// unreadable, all groups in it are lost, and repair can restore them only by overwriting the whole sector.
     pub(super) fn write_small_blocks(
         &self,
         fd: &OwnedFd,

@@ -27,11 +27,12 @@ const RIVAL_POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::f
 /// The facts on which a promotion was decided.
 #[derive(Clone, Copy)]
 pub struct Promotion {
-    /// The last state of a switchover. The bucket must have that state.
+    /// For a switchover, the last state that the old primary committed. The bucket must have that state.
     pub end: Option<Lsn>,
     /// The newest term that the standby had seen when its promotion was decided.
     pub watched: u64,
-    /// Another standby's claim is considered dead after this time without a lineage.
+    /// How long to wait for another standby that has claimed a term to write its lineage. After this time, that standby
+    /// is presumed dead.
     pub claim_wait: Duration,
     /// For an automatic promotion, what the standby saw in the bucket when it decided that the primary was gone.
     pub vacancy: Option<Vacancy>,
@@ -65,7 +66,8 @@ impl Promotion {
 }
 
 impl<M: StandbyVolume> Following<M> {
-    /// Catches up with the bucket before claiming a term, because the claim stops the owner's commits and all standbys.
+    /// Fetches the bucket's newest log before claiming a term, because the claim stops the primary's commits and all
+    /// standbys.
     pub fn prepare_claim(&mut self, promotion: Promotion) -> BackupResult<()> {
         let calls = self.log.calls.clone();
         let log = RemoteLog::open(&calls)?;
@@ -96,8 +98,8 @@ impl<M: StandbyVolume> Following<M> {
     }
 
     pub fn claim_once(&mut self, promotion: Promotion) -> BackupResult<()> {
-        // Skip catching up before the claim in the usual case, where the standby's last poll has just found nothing
-        // new.
+        // Usually the standby has just polled the bucket and found nothing new. In that case, do not fetch log again
+        // before claiming a term.
         let is_current = promotion.vacancy.is_some()
             || promotion.end.is_none()
                 && self.log.lineage.lease.is_some()
@@ -134,8 +136,8 @@ impl<M: StandbyVolume> Following<M> {
         let is_all_shipped = self.log.lineage.lease.is_some() || !geometry.is_fork && self.has_switched()?;
         let caught_up = self.catch_up(highest + 1)?;
         seeded_bug!(OutbidPromotionCutsLog: caught_up = CatchUp::Done);
-        // If a higher claim has interrupted catching up, write no lineage: it would lack the rest of the log, and the
-        // next owner would build on it.
+        // If another process claimed a higher term while this standby was fetching the bucket's log, write no lineage.
+        // The lineage would lack the rest of the log, and the bucket's next owner would build on it.
         if caught_up == CatchUp::Outbid {
             return Err(ownership::outbid(&calls, highest + 2, ownership::read_claim(&calls, highest + 2)?).into());
         }
@@ -169,12 +171,12 @@ impl<M: StandbyVolume> Following<M> {
     /// Reads the log after the claim of `term`. Fails if the facts on which the promotion was decided no longer hold.
     fn read_log_for(&mut self, promotion: Promotion, term: u64) -> BackupResult<()> {
         self.log = RemoteLog::open(&self.log.calls)?;
-        // A competing standby may have been considered dead, and yet have written its lineage just before this standby
-        // claimed its term.
+        // Check for a competing standby again. One that was presumed dead may still have written its lineage just
+        // before this standby claimed its term.
         let Some(vacancy) = promotion.vacancy else { return self.check_is_first(promotion, term) };
         seeded_bug!(LateLineIgnored: return Ok(()));
-        // Give up if the bucket has a newer lineage than the standby has watched, because the primary may have changed
-        // its commit mode in it (F11).
+        // Give up if the bucket has a lineage that the standby had not seen when it decided to take over. The primary
+        // may have changed its commit mode in that lineage (F11).
         if self.log.lineage.term == vacancy.lineage { Ok(()) } else { Err(self.outbid_by_primary()) }
     }
 
@@ -186,8 +188,8 @@ impl<M: StandbyVolume> Following<M> {
         assert!(is_next_term, "F9: a standby would take the lease from a primary that it has not watched");
         seeded_bug!(LateRenewalIgnored: vacancy = None);
         let is_taken = match vacancy {
-            // After a long pause of this process, the primary's next lease renewal may have been created and deleted
-            // again, so look for the newest one.
+            // Look for the newest lease renewal, and not just the next one. If this process was paused for a long time,
+            // the primary may have created its next renewal and deleted it again.
             Some(vacancy) if log::highest(calls, RENEWALS)? > vacancy.renewal => false,
             Some(vacancy) => renewal.create(calls, vacancy.renewal + 1)?,
             None => Renewer::new(calls.clone()).renew(renewal)?,
@@ -232,8 +234,8 @@ impl<M: StandbyVolume> Following<M> {
         // by promoting this standby a second time.
         self.catch_up(claimed)?;
         if self.mirror.state().term < self.log.lineage.promoted {
-            // This standby cannot follow the one that was promoted first: that one has shipped nothing, and lacks some
-            // of this standby's commits.
+            // Another standby was promoted first, but this standby cannot follow it. The other standby has uploaded
+            // nothing, and lacks some of this standby's commits.
             return Ok(());
         }
         let calls = &self.log.calls;

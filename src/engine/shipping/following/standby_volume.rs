@@ -39,8 +39,8 @@ pub trait StandbyVolume {
     fn check_slots(&mut self) -> BackupResult<()>;
     /// Fetches the log that a writer's recovery reads.
     fn fill_from_redo(&mut self, log: &RemoteLog) -> BackupResult<()>;
-    /// Stores the lineage's commit mode in the slots, for the first writer after a promotion. It overrides any older
-    /// mode on a slot that is unavailable now.
+    /// Stores in the slots whether the lineage uses synchronous commit. The first writer after a promotion needs this
+    /// setting. It also overrides an older setting on a slot that is unavailable now.
     fn store_mode(&mut self, log: &RemoteLog) -> BackupResult<()>;
 
     /// Reads the log object that contains the address `at`, and any number of the following ones.

@@ -112,8 +112,8 @@ impl FollowedParent {
     /// Calls `step` with each fork that has a backup, parents first, and fetches all its log. A fork that fails is
     /// added to `skipped`. Skipped forks and their own forks are left alone.
     fn complete(&self, step: ForkStep<'_>, skipped: &mut BTreeSet<Uuid>) -> BackupResult<()> {
-        // Ignore a removed fork whose files cannot be deleted. Its parent retains no state for it, so it is later
-        // treated as an unfinished fork.
+        // Ignore an error in deleting the files of a removed fork. The parent retains no state for that fork, so the
+        // leftover files are later treated like a fork whose creation was never finished.
         drop(self.delete_removed());
         for fork in self.list.iter().filter(|fork| fork.needs_backup()) {
             if skipped.contains(&fork.id) {
@@ -158,8 +158,8 @@ pub fn fetch_all(following: &mut Following) -> BackupResult<()> {
     following.mirror.publish()
 }
 
-/// Takes over the backups of a standby and its forks. Every step that needs no claim runs first, so that its failure
-/// stops no writer. Returns the forks that were skipped after an error.
+/// Makes a standby and its forks the owners of their backups. All steps that need no claim in the bucket run first, so
+/// that a failure in those steps fences no writer. Returns the forks that were skipped after an error.
 pub fn claim_family(root: &mut Following, promotion: Promotion) -> BackupResult<BTreeSet<Uuid>> {
     let mut skipped = BTreeSet::new();
     let is_known = promotion.vacancy.is_some_and(|vacancy| vacancy.lineage == root.log.lineage.term);
@@ -176,8 +176,8 @@ pub fn claim_family(root: &mut Following, promotion: Promotion) -> BackupResult<
 #[derive(Default)]
 struct FollowedFork {
     open: Option<Following>,
-    /// What this fork's own forks need to know about their parent, as of the last time that this fork had caught up
-    /// with the bucket.
+    /// What this fork's children need to know about this fork. It was recorded when this fork last had all the log in
+    /// its backup.
     as_parent: Option<FollowedParent>,
     /// The name of the fork's next log object, if its last poll found nothing newer.
     next: Option<LogObjectName>,
@@ -242,7 +242,8 @@ impl FollowedFork {
 #[derive(Default)]
 pub struct ForkFollowers {
     forks: BTreeMap<Uuid, FollowedFork>,
-    /// The list of forks that was last applied to each volume.
+    /// For each parent volume, the list of its forks as of the last time that the standby updated its local copies of
+    /// those forks.
     applied: BTreeMap<Uuid, Vec<ListedFork>>,
     list_error: Option<String>,
 }
@@ -297,8 +298,8 @@ impl ForkFollowers {
             fork.next = None;
             fork.is_busy = false;
         }
-        // Keep the fork open after a bucket error, because closing it would restart the timeout of its wait for a new
-        // lineage.
+        // Keep the fork open after a bucket error. The fork may be waiting for a new lineage, and closing it would
+        // restart the timeout of that wait.
         let is_broken = stepped.as_ref().is_err_and(|e| e.of_bucket().is_none());
         if is_broken || others_open >= OPEN_MAX || is_crowded && !fork.is_busy && fork.quiet_polls >= QUIET_POLLS {
             fork.open = None;

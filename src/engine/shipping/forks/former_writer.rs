@@ -58,8 +58,8 @@ pub fn is_only_a_copy(fork: &VolumeDirs, options: &Options) -> BackupResult<bool
     Ok(true)
 }
 
-/// Fails if following the bucket might release the state that the volume retains for a fork which exists only on this
-/// machine.
+/// Fails if following the bucket might destroy a fork that exists only on this machine. That would happen if the volume
+/// stopped retaining the fork's starting state.
 pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Options) -> BackupResult<()> {
     let root = VolumeDirs::root(azs);
     if root.forks()?.is_empty() {
@@ -78,8 +78,9 @@ pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Opti
         let id = fork.superblock().map(|own| own.geometry.log);
         let is_safe = match log.lineage.forks.iter().find(|listed| Some(listed.id) == id) {
             Some(listed) if !listed.exists() => is_only_a_copy(&fork, options)?,
-            // Without the key, the bucket's encrypted manifest does not show which forks' states it retains. But if the
-            // bucket has all of the volume's log, its manifest retains the same states as the volume's.
+            // Without the key, the bucket's manifest cannot be read, so it is unknown for which forks it retains a
+            // state. But if the bucket has all of the volume's log, the bucket's manifest retains the same states as
+            // the volume's manifest.
             listed => is_sealed && (listed.is_some() || !discards_log),
         };
         if !is_safe {

@@ -61,7 +61,7 @@ impl VolumeDirs {
         Azs::open(&self.placement(), options.allow_volatile, options.allow_remote)
     }
 
-    /// The parent of a fork, with an empty `name`. `None` if this volume is not a fork.
+    /// The directories of this fork's parent, with an empty `name`. `None` if this volume is not a fork.
     pub fn parent(&self) -> Option<VolumeDirs> {
         self.is_fork().then(|| VolumeDirs::at(self.parent_paths()))
     }
@@ -127,8 +127,8 @@ impl VolumeDirs {
         Ok(is_here.then_some(turn))
     }
 
-    /// Finishes an interrupted reset of this fork, if the reset had got far enough that the parent retains a state for
-    /// the replacement fork `id`.
+    /// Finishes an interrupted reset of this fork. A reset replaces the fork by a new fork, `id`. It is finished only
+    /// if the parent already retains a state for that new fork.
     pub fn finish_reset(&self, id: Uuid, options: &Options) -> Result<(), OpenError> {
         let Some((_, name)) = with_short_timeout(|| fork_swap::pending(&self.placement())) else { return Ok(()) };
         let parent = &self.parent_azs(options)?;
@@ -145,8 +145,8 @@ impl VolumeDirs {
         Ok(fork_places::names_at(&self.parent_paths())?.contains(self.own_name()))
     }
 
-    /// Gives the copy of the fork `id` a directory in each writable AZ, replacing an earlier fork's directory if
-    /// necessary.
+    /// Creates a directory in each writable AZ for this volume's copy of the fork `id`. Replaces the directory of an
+    /// earlier fork if necessary.
     pub fn make_missing(&self, id: Uuid, options: &Options) -> Result<(), OpenError> {
         let parent = self.parent_azs(options)?.without_unwritable();
         let tree = ForkTree::of(&parent);
@@ -162,7 +162,7 @@ impl VolumeDirs {
         Ok(fork_places::names_at(&self.paths)?.iter().map(|name| self.fork(name)).collect())
     }
 
-    /// The forks at all levels that are included in backups. Parents come first.
+    /// Lists the forks that backups include, and also forks of forks. Parents come first.
     pub fn forks_in_backup(&self) -> Result<Vec<(Uuid, VolumeDirs)>, OpenError> {
         let mut all: Vec<(Uuid, VolumeDirs)> = Vec::new();
         let mut waiting = self.forks()?;
@@ -187,8 +187,8 @@ impl VolumeDirs {
         let tree = ForkTree::of(&parent);
         tree.delete(self.own_name(), &[])?;
         if self.exists()? {
-            // The remaining files cannot be deleted: they are on a read-only disk, inside the directory of an earlier
-            // parent fork. Mark the fork as removed instead.
+            // The fork's remaining files cannot be deleted. They are on a read-only disk, inside the directory of an
+            // earlier parent fork. Mark the fork as removed instead.
             tree.mark_removed(self.own_name())?;
         }
         Ok(true)

@@ -31,7 +31,7 @@ use uuid::Uuid;
 /// The longest interval between checks for changes in a fork that has no running upload.
 const CHECK_MAX: Duration = Duration::from_secs(2);
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
-/// How many times the upload of a fork's remaining log is tried while other processes keep taking over the fork's
+/// The maximum number of attempts to upload a fork's remaining log, if other processes keep taking over the fork's
 /// backup.
 const FINAL_TRIES_MAX: u32 = 4;
 
@@ -90,8 +90,8 @@ pub struct FamilyBackup {
 #[derive(Default)]
 struct FamilyBackupState {
     order: ShipperOrder,
-    /// For each volume with a complete state in the bucket, the forks to ship. The key is the identity of the volume's
-    /// log.
+    /// The forks to ship, listed by parent volume. A volume has an entry once the bucket has a complete state of it.
+    /// The key is the identity of the volume's log.
     lists: BTreeMap<Uuid, Vec<ListedFork>>,
     /// The retention period of the root's backup.
     keep: Option<Duration>,
@@ -162,7 +162,8 @@ impl FamilyBackup {
         Backup { keep: self.state.lock().keep, promoted: None, ..self.backup.clone() }
     }
 
-    /// Whether a volume's lineage still lists a fork as pending, although that fork's backup has a complete state.
+    /// Whether a volume's lineage is out of date: it says that a fork's first upload may be unfinished, although that
+    /// fork's backup now has a complete state.
     fn is_list_old(&self, id: Uuid) -> bool {
         let lists = &self.state.lock().lists;
         let mut forks = lists.get(&id).into_iter().flatten();
@@ -200,7 +201,8 @@ struct ScheduledFork {
     /// When the fork's running upload started. If none is running, when the fork is next checked for changes.
     due: Instant,
     backoff: Backoff,
-    /// How many times the fork was told to upload its remaining log since the whole backup was told to finish.
+    /// The number of attempts to upload the fork's remaining log. Counting starts when the whole backup is told to
+    /// finish.
     final_tries: u32,
     failure: Option<BackupError>,
 }

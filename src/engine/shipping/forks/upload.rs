@@ -53,7 +53,7 @@ pub struct ForkUpload {
     pub family: Arc<FamilyBackup>,
     pub id: Uuid,
     pub place: VolumeDirs,
-    /// Whether the parent's lineage has yet to list the fork's backup as restorable.
+    /// True if the parent volume's lineage in the bucket does not list this fork's backup as restorable yet.
     pub is_pending: bool,
 }
 
@@ -75,8 +75,8 @@ impl ForkUpload {
         })
     }
 
-    /// Whether a promotion has skipped the fork. Its backup may then have newer commits, so this copy must not adopt
-    /// that backup.
+    /// Whether this fork was left out when its root volume was promoted. The fork's backup may then have newer commits
+    /// than the local fork, so the local fork must not take over that backup.
     fn was_skipped(&self) -> BackupResult<bool> {
         let fence = self.place.azs(&self.family.options).ok().and_then(|azs| azs.backup.fence);
         let is_replaced = fence.is_some_and(|fence| !fence.is_paused) && !self.backup().adopt;
@@ -147,8 +147,8 @@ impl ForkUpload {
         Ok(fork.close(options.stall_max)?)
     }
 
-    /// The backup settings for a fork's upload. The volume that owns the root's backup takes over the backups of its
-    /// forks too, so any later backup run finishes a takeover that was interrupted.
+    /// The backup settings for uploading a fork. A volume that owns the backup of the root volume also takes over the
+    /// backups of its forks. If that takeover is interrupted, any later backup run therefore finishes it.
     fn plan(&self, volume: Uuid) -> BackupResult<Backup> {
         let backup = self.backup();
         let is_first = !self.family.has_state(self.id);

@@ -126,7 +126,7 @@ impl<F: VolumeAccess> Mirror<F> {
         }
     }
 
-    /// Erasure codes enough cold log to make up for `bytes` of new log, plus one stripe, so that the full copies do not
+    /// Erasure codes as much cold log as the `bytes` of new log, and one stripe more. Otherwise the full copies could
     /// outgrow the disks.
     pub(super) fn keep_up_with_coding(&mut self, bytes: u64) -> BackupResult<()> {
         for _ in 0..bytes / STRIPE + 2 {

@@ -1,4 +1,5 @@
-//! How a shipper keeps the list of forks in its lineage equal to the forks in the last manifest that it has shipped.
+//! Keeps the list of forks in the bucket's lineage up to date. The list must name the same forks as the last manifest
+//! that was shipped.
 
 use super::Shipper;
 use crate::base::lsn::{Lsn, PageId};
@@ -26,8 +27,8 @@ pub(super) struct KnownForks {
 }
 
 impl Shipper<'_> {
-    /// Whether the forks' backups are waiting for this volume's backup: to ship the creation or removal of a fork, to
-    /// ship a new encryption key, or to list a fork's backup as restorable.
+    /// Whether the forks' backups are waiting for this volume's shipper. They wait for it to ship the creation or
+    /// removal of a fork, to ship a new encryption key, or to list a fork's backup as restorable.
     pub(super) fn do_forks_wait(&self) -> bool {
         let keys = &self.origin.reader().key_store;
         let held = self.origin.named_forks();
@@ -38,8 +39,8 @@ impl Shipper<'_> {
             && (has_new_key || self.forks.listed.iter().any(is_stored) || !listed.eq(held.iter().map(|(id, _)| *id)))
     }
 
-    /// Writes a new lineage if the forks have changed, and passes the list of forks to the scheduler of their uploads.
-    /// Does nothing until the bucket has caught up.
+    /// Writes a new lineage if the forks have changed, and passes the list of forks to the scheduler that uploads the
+    /// forks. Does nothing until the newest shipped state can be restored from the bucket.
     pub(super) fn list_forks(&mut self) -> BackupResult<()> {
         let reader = self.origin.reader();
         let Some(position) = self.stage.position().filter(|p| p.complete == p.state && !p.complete.is_none()) else {
@@ -79,8 +80,8 @@ impl Shipper<'_> {
         Ok(decode_manifest(manifest, &record)?.past.named_forks().collect())
     }
 
-    /// The list of forks to store in the next lineage. It names the same forks as `list` until the shipper knows which
-    /// forks the bucket's last manifest has.
+    /// The list of forks to store in the next lineage. It names the forks of the bucket's last manifest. If the shipper
+    /// does not know those forks yet, it names the forks in `list`.
     pub(super) fn next_list(&self, list: &[ListedFork]) -> Vec<ListedFork> {
         let is_last = |manifest: Lsn| self.stage.position().is_some_and(|position| position.base == manifest);
         let held = match &self.forks.held {
@@ -90,8 +91,8 @@ impl Shipper<'_> {
         fork_list::updated(list, &held, |id| self.family.has_state(id), self.age(), self.forks.keep)
     }
 
-    /// Sets a new lineage's list of forks. A new backup lists all forks at once, or standbys would consider them
-    /// removed.
+    /// Sets a new lineage's list of forks. A new backup must list all forks from the start. Otherwise standbys would
+    /// treat the unlisted forks as removed.
     pub(super) fn fill_list(&mut self, lineage: &mut Lineage, is_first: bool) -> BackupResult<()> {
         self.forks.keep = self.retention_secs(lineage);
         let list = if is_first {

@@ -72,10 +72,10 @@ impl UploadPace {
         self.unmarked.is_none_or(|since| now - since >= time)
     }
 
-    /// The earlier log objects whose presence the shipper checks during an upload, to detect an emptied or replaced
-    /// bucket. `first` is checked once a second. After a pause in the uploads or a failure, both `first` and `last` are
-    /// checked. Most commits of a busy writer thus need only one request to the bucket. An entry of `None` means that
-    /// the lineage is checked instead of a log object.
+    /// Chooses which earlier log objects the shipper looks for during an upload, to detect an emptied or replaced
+    /// bucket. It looks for `first` once a second. After a pause in the uploads or a failure, it looks for both `first`
+    /// and `last`. Most commits of a busy writer thus need only one request to the bucket. An entry of `None` means
+    /// that the shipper looks for the lineage instead of a log object.
     pub fn objects_to_check(
         &self,
         now: Instant,
@@ -91,8 +91,9 @@ impl UploadPace {
         }
     }
 
-    /// Whether the wall clock has run ahead of the monotonic one, as on a machine that is resumed from a snapshot. That
-    /// machine's lease then seems valid, although the name of its next log object may have been used and pruned (F13).
+    /// Whether the wall clock has run ahead of the monotonic clock. That happens when a machine is resumed from a
+    /// snapshot. The lease then still seems valid to that machine. But another writer may have used the name of the
+    /// machine's next log object, and that object may already have been deleted (F13).
     pub fn may_be_resumed(&self, now: Instant, wall: SystemTime) -> bool {
         let (then, wall_then) = self.confirmed_at;
         wall > wall_then + (now - then) + SECOND
@@ -104,8 +105,8 @@ impl UploadPace {
     }
 }
 
-/// Whether a shipper retries after an error. If a caller waits for the shipper, it gets the error instead, unless a
-/// bucket that worked before has become unavailable.
+/// Whether a shipper retries after an error. If a caller is waiting for the shipper, the shipper normally returns the
+/// error instead. It still retries if the bucket worked before and has become unavailable.
 pub fn should_retry(error: &BackupError, order: ShipperOrder, is_awaited: bool, was_attached: bool) -> bool {
     let continues = order == ShipperOrder::Continue;
     match error {

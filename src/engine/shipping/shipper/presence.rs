@@ -1,5 +1,5 @@
 //! How a shipper notices that its bucket was emptied, unmounted or restored from an older copy. Such a bucket still
-//! accepts uploads, but its log would have a hole before them.
+//! accepts uploads, but the log before the new uploads would be missing.
 
 use super::stage::Term;
 use super::{SECOND, Shipper};
@@ -12,8 +12,8 @@ use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::error::RemoteError;
 
-/// Calls `upload` while another thread checks that the `earlier` log objects exist, and returns whether they all do.
-/// `None` stands for the lineage.
+/// Calls `upload` while another thread checks that the `earlier` log objects exist. Returns whether they all exist. An
+/// entry of `None` checks for the lineage's object instead.
 pub(super) fn check_presence_during(
     owner: &BucketOwner,
     earlier: &[Option<LogObjectName>],
@@ -62,8 +62,8 @@ impl Shipper<'_> {
         {
             return Err(fenced);
         }
-        // Look for the lineage after looking for the log object. If the bucket's disk has just disappeared, the lineage
-        // is then missing too, so the bucket is not mistaken for an older copy of itself.
+        // Check for the lineage only after the log object. If the bucket's disk has just disappeared, both are then
+        // missing. A missing log object alone would wrongly suggest that the bucket was restored from an older copy.
         match owner.check_lineage() {
             Err(RemoteError::Lost { .. }) => Err(self.vanished()),
             Err(e) => Err(e.into()),

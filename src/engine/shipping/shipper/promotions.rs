@@ -42,9 +42,9 @@ impl Shipper<'_> {
         Ok(self.backup.rpo.saturating_sub(clock::since(self.promotions.checked)))
     }
 
-    /// Reads the next claim in the bucket, and fails if a promotion has replaced the volume. The shipper responds with
-    /// a new term of its own only if it finds an unfinished promotion. If they responded to every claim, idle shippers
-    /// would keep taking terms from each other.
+    /// Reads the next claim in the bucket, and fails if a promoted standby has replaced this volume. The shipper takes
+    /// a new term of its own only if the claim belongs to an unfinished promotion. If shippers did so after every
+    /// claim, idle shippers would keep taking terms from each other.
     fn check_next_claim(&mut self) -> BackupResult<()> {
         let next = self.note.term.max(self.promotions.passed) + 1;
         let Some(claim) = ownership::read_claim(&self.calls, next)? else {

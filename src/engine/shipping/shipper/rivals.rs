@@ -16,10 +16,12 @@ pub struct Terms {
 /// The shipper that wants to claim the next term.
 pub struct Contender {
     pub volume: Uuid,
-    /// A backup of this volume with a lower epoch belongs to a writer that was replaced, and is ignored.
+    /// The shipper ignores another backup of this volume if that backup's epoch is lower than this number. Such a
+    /// backup belongs to a writer that was replaced.
     pub first_rival_epoch: u64,
     pub runs_once: bool,
-    /// How long the shipper waits for a promotion's lineage, for a one-time backup of its volume, and for other claims.
+    /// How long the shipper waits when another process has claimed a term. The three limits apply to a promotion, to a
+    /// one-time backup of the same volume, and to any other claim.
     pub promotion_wait: Duration,
     pub single_run_wait: Duration,
     pub other_wait: Duration,
@@ -46,8 +48,8 @@ pub enum RivalStep {
 pub struct Rivals {
     /// The last term that this process has claimed, if any. Higher terms belong to other processes.
     pub own_up_to: Option<u64>,
-    /// The term of the last claim whose lineage was waited for, and the start of that wait. A bucket error does not
-    /// restart the wait.
+    /// The last term that another process had claimed in the bucket and that this shipper waited for, and the time when
+    /// the wait began. A bucket error does not restart the wait.
     awaited: Option<(u64, Instant)>,
 }
 
@@ -80,8 +82,8 @@ impl Rivals {
         refusal: Option<&BackupError>,
     ) -> RivalStep {
         let is_pending = self.is_pending(terms);
-        // Because of a cache, reading a claim may find nothing although the listing has shown it. Assume that such a
-        // claim is for a promotion.
+        // A listing of the bucket may show a claim that cannot be read yet, because of caching. Assume that a standby
+        // made such a claim in order to be promoted.
         let claim = match claim {
             None if is_pending => Some(Claim { purpose: ClaimPurpose::Promote, ..Claim::unknown() }),
             claim => claim,

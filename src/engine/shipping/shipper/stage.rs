@@ -28,11 +28,11 @@ pub struct Term {
     /// A log object whose upload has not succeeded. It may have been stored anyway, so no other object may take its
     /// name.
     pub pending: Option<CutLogObject>,
-    /// Identifies the reads and empty commits that were waiting for proof that this volume is still the primary, when
-    /// the shipper first tried to upload the newest log object (see `begin_check`).
+    /// Fresh reads and empty commits wait for proof that this volume is still the primary. This number identifies which
+    /// of them were waiting when the shipper first tried to upload the newest log object (see `begin_check`).
     pub check: u64,
-    /// The newest uploaded log object, and the log object that is read next to check that the bucket was not replaced
-    /// by an older copy.
+    /// `sent_object` is the newest uploaded log object. `checked_object` is the log object that the shipper reads next,
+    /// to check that nobody has replaced the bucket with an older copy.
     pub sent_object: Option<LogObjectName>,
     pub checked_object: Option<LogObjectName>,
     pub objects: u64,
@@ -88,9 +88,9 @@ impl ShipperStage {
         }
     }
 
-    /// After a failed attempt to take a term, moves the shipper's position in the bucket back to `confirmed`. Log
-    /// objects that it has found beyond that position do not count as shipped, because only the new term's lineage
-    /// would have made them part of the bucket's log.
+    /// After a failed attempt to take a term, moves the shipper's position in the bucket back to `confirmed`. The
+    /// shipper may have found log objects beyond that position, but they do not count as shipped. Only the new term's
+    /// lineage would have made them part of the bucket's log.
     pub fn fall_back(&mut self, confirmed: Option<Position>) {
         if matches!(self, ShipperStage::Attached(found) if confirmed.is_none_or(|confirmed| confirmed.end < found.end))
         {

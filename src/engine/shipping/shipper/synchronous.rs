@@ -31,7 +31,8 @@ impl<'a> Shipper<'a> {
         self.origin.commit_mode()?.lease()
     }
 
-    /// The writer's commit mode, if the writer needs its own term because it is synchronous or is changing its mode.
+    /// Returns the writer's commit mode if the writer needs a term of its own in the bucket. The writer needs one while
+    /// it uses synchronous commit, and while it changes its commit mode.
     pub(super) fn must_own(&self) -> Option<&'a CommitMode> {
         self.origin
             .commit_mode()
@@ -49,8 +50,8 @@ impl<'a> Shipper<'a> {
         complete >= lsn || !complete.is_none() && next_range(&self.origin.reader().history(), complete, lsn).is_none()
     }
 
-    /// The lease period for the lineage that follows `last`. There is one only if the bucket has every acknowledged
-    /// commit (F12).
+    /// The lease period for the lineage that follows `last`. The new lineage gets a lease only if the bucket has every
+    /// acknowledged commit (F12).
     pub(super) fn next_lease(&self, last: &Lineage) -> Option<Duration> {
         let Some(mode) = self.origin.commit_mode() else {
             // This shipper does not run in a writer's process. In a switchover it keeps the lineage's lease period, so
@@ -103,15 +104,15 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
-    /// Returns a number that identifies the reads and empty commits that are now waiting for proof that this volume is
-    /// still the primary. Call it before a request to the bucket that gives this proof: they are released when it
-    /// succeeds (F4).
+    /// Some reads and empty commits wait for proof that this volume is still the primary. Returns a number that
+    /// identifies those waiting now. Call this before sending the bucket a request that gives the proof. They are
+    /// released when that request succeeds (F4).
     pub(super) fn begin_check(&self) -> u64 {
         self.synchronous().map_or(0, CommitMode::begin_check)
     }
 
-    /// Tells the writer how much log is safely in the bucket, and releases the waiting reads and empty commits that
-    /// `check` identifies (see `begin_check`).
+    /// Tells the writer how much log is safely in the bucket. Also releases the reads and empty commits that waited for
+    /// proof that this volume is still the primary. `check` comes from `begin_check`, and identifies them.
     pub(super) fn acknowledge(&self, check: u64) {
         if let (Some(mode), Some(lineage), Some(position)) =
             (self.synchronous(), self.stage.lineage(), self.stage.position())
@@ -120,18 +121,18 @@ impl<'a> Shipper<'a> {
         }
     }
 
-    /// Whether the lease is valid, and no renewal has suggested that another process has taken over. If the result is
-    /// false, the caller makes a fence check, so that a replaced writer finds out sooner.
+    /// Whether the lease is valid, and renewing it has shown no sign that another process has taken over. If not, the
+    /// caller makes a fence check, so that a replaced writer finds out sooner.
     pub(super) fn trusts_lease(&self) -> bool {
         self.synchronous().is_some_and(|mode| !mode.take_doubt() && !mode.has_lost_lease())
     }
 
-    /// Checks the bucket when there is no log to ship: after a failed renewal or upload, and for reads that wait for
-    /// proof that this volume is still the primary.
+    /// Checks the bucket while there is no log to ship. The check is needed after a renewal or an upload has failed,
+    /// and while reads wait for proof that this volume is still the primary.
     pub(super) fn check_while_idle(&mut self) -> BackupResult<()> {
         let (Some(mode), Some(Term { owner, .. })) = (self.synchronous(), self.stage.term()) else { return Ok(()) };
-        // Reads that wait for proof that this volume is still the primary normally get it from the upload of another
-        // log object (F4). If the writer cannot append, they get it only from a valid lease and a fence check.
+        // A fresh read waits for proof that this volume is still the primary. Normally the upload of another log object
+        // gives that proof (F4). If the writer cannot append, the proof requires both a valid lease and a fence check.
         seeded_bug!(FreshReadByFenceCheck: owner.check_fence()?; self.acknowledge(self.begin_check()););
         let must_answer = mode.wants_confirmation() && !self.origin.append_filler();
         if mode.take_doubt() || must_answer || self.pace.is_failing {

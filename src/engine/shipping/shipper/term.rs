@@ -21,7 +21,8 @@ use std::time::Duration;
 
 /// Expired states are pruned once in this many seconds, or four times per retention period if that is more often.
 const PRUNE_EVERY: u64 = 24 * 3600;
-/// How long this shipper waits at most for a backup that runs only once, before it takes ownership of the bucket back.
+/// If a one-time backup has taken over the bucket, this shipper waits at most this long before it takes the bucket
+/// back.
 const SINGLE_RUN_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The lineage of a new backup.
@@ -43,7 +44,7 @@ pub fn first_lineage(geometry: Geometry) -> Lineage {
 }
 
 /// How many of the seconds since the last upload count toward the retention period `keep`. An interval of over a day is
-/// not counted in full, because it may come from a wrong clock, which must not make all past states expire.
+/// not counted in full. It may come from a wrong clock, and a wrong clock must not make all past states expire.
 fn counted_pause(uploaded: u64, now: u64, keep: u64) -> u64 {
     let pause = now.saturating_sub(uploaded);
     if pause <= PRUNE_EVERY { pause } else { pause.min(keep.div_ceil(2)) }
@@ -61,16 +62,16 @@ impl Shipper<'_> {
         let begun = log.as_ref().map_or_else(wall_seconds, |log| log.lineage.begun);
         self.maintenance.next_test = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
         let is_own = log.as_ref().is_some_and(|log| log.lineage.geometry.volume == self.origin.reader().volume());
-        // The previous shipper may have ended before the fence check that makes its last uploads part of the bucket's
-        // log. If another process has claimed the next term by now, those uploads count only once a new lineage
-        // includes them.
+        // An upload becomes part of the bucket's log only after a fence check. The previous shipper may have ended
+        // before that check for its last uploads. If another process has claimed the next term by now, those uploads
+        // count only once a new lineage includes them.
         let unconfirmed = log.as_ref().filter(|log| log.end() > self.note.position);
         let is_outbid = match unconfirmed {
             Some(log) => !log::is_newest(&self.calls, log.lineage.term)?,
             None => false,
         };
-        // The process that shipped before this one may have uploaded to an older copy of the bucket, which leaves a
-        // hole in the bucket's log.
+        // The previous shipper may have uploaded its log to an older copy of the bucket. The bucket's log then has a
+        // hole.
         let may_have_hole = is_own && last.is_some();
         if let Some(log) = unconfirmed
             && may_have_hole
@@ -79,8 +80,8 @@ impl Shipper<'_> {
             log.header_below(self.note.position)?;
         }
         let position = self.resume_from(log.as_ref(), last.as_deref())?;
-        // Take a term at once, even without new log, to take over another volume's backup or to store a new retention
-        // period or commit mode.
+        // In two cases, take a term at once even if there is no new log: to take over another volume's backup, and to
+        // store a new retention period or commit mode.
         let is_changed = |RemoteLog { lineage, .. }: &RemoteLog| {
             self.retention_secs(lineage) != lineage.keep.unwrap_or(KEEP) || self.next_lease(lineage) != lineage.lease
         };
@@ -89,9 +90,9 @@ impl Shipper<'_> {
             self.forks.listed.clone_from(&log.lineage.forks);
             self.forks.keep = self.retention_secs(&log.lineage);
         }
-        // Reuse the term that the promotion has taken instead of claiming another, because commits are waiting for the
-        // bucket. But if that term's lineage keeps branches of older log, take a new term, because only writing a new
-        // lineage starts the retention periods of those branches.
+        // Commits are waiting for the bucket, so reuse the term that the standby's promotion has taken. The exception
+        // is a term whose lineage keeps branches of older log. Take a new term then, because the retention periods of
+        // those branches start only when a new lineage is written.
         if let Some(promoted) = self.backup.promoted.take()
             && !must_take
             && !is_outbid
@@ -127,8 +128,8 @@ impl Shipper<'_> {
             && let Some(head) = &log.head
         {
             let head = head.position;
-            // Prefer this process's own measurement of how long ago the backup began to the value in the bucket,
-            // because jumps of the wall clock do not affect that measurement.
+            // Both this process and the bucket record the time since the backup began. Prefer this process's value,
+            // because jumps of the wall clock do not affect it.
             if head.age > self.age() || self.stage.position().is_none() {
                 self.age = (
                     head.age + counted_pause(head.uploaded, wall_seconds(), self.retention_secs(&log.lineage)),
@@ -136,7 +137,8 @@ impl Shipper<'_> {
                 );
             }
         }
-        // Even a lineage without log objects records a minimum for the time since the backup began.
+        // A lineage records a lower bound for the time since the backup began. Use that bound even if the lineage has
+        // no log objects.
         if let Some(log) = log.filter(|log| log.lineage.pruned > self.age()) {
             self.age = (log.lineage.pruned, clock::now());
         }
@@ -174,8 +176,8 @@ impl Shipper<'_> {
         self.age() > keep && (is_shorter || self.age() >= lineage.pruned + (keep / 4).clamp(1, PRUNE_EVERY))
     }
 
-    /// The time before which shipped states have expired, in seconds since the backup began. These times are whole
-    /// seconds, so states are kept for one extra second.
+    /// States that were shipped before this time have expired. The time is in seconds since the backup began. Shipping
+    /// times are recorded in whole seconds, so states are kept for one extra second.
     pub(super) fn cutoff(&self, lineage: &Lineage) -> u64 {
         self.age().saturating_sub(self.retention_secs(lineage) + 1)
     }
@@ -197,8 +199,8 @@ impl Shipper<'_> {
         self.stage.drop_term();
         self.rivals.own_up_to = Some(last_term + 1);
         let purpose = if self.backup.is_brief { ClaimPurpose::ShipOnce } else { ClaimPurpose::Ship };
-        // A successful claim proves that no other process had taken over before it. So it also releases the reads that
-        // are now waiting for that proof.
+        // Some reads are waiting for proof that no other process has taken over the bucket. A successful claim is such
+        // a proof, so it lets those reads continue.
         let check = self.begin_check();
         let mut claimed = Claimed::after(&calls, last_term, reader.volume(), reader.history().last().epoch, purpose)?;
         // With synchronous commit, skip the test of the object store. It would delay the commits that are waiting for
@@ -242,8 +244,8 @@ impl Shipper<'_> {
         self.note.is_paused = false;
         self.backup.anew = false;
         self.backup.adopt = false;
-        // The backup note reports a range of log that was never shipped. Clear that report once the range's states have
-        // expired, or the new lineage does not cover the range.
+        // The backup note may report a range of log that was never shipped. Clear that report if the states in the
+        // range have expired, or if the new lineage does not cover the range.
         if lineage.horizon >= self.note.gap_below || position.floor < self.note.gap_below {
             self.note.gap_below = Lsn::NONE;
         }
@@ -262,8 +264,8 @@ impl Shipper<'_> {
         loop {
             let written = log::highest(&self.calls, LINEAGES)?;
             let highest = log::highest(&self.calls, CLAIMS)?.max(written);
-            // Do not wait for other processes: synchronous commits are waiting, and no other process has claimed a term
-            // since this volume did. The bucket's log is checked after the claim.
+            // Do not wait for other processes. Synchronous commits are waiting for this shipper, and no other process
+            // has claimed a term since this volume last claimed one. The bucket's log is checked after the claim.
             if self.lease().is_some() && highest == self.note.term && written == highest {
                 return Ok(highest);
             }

@@ -72,7 +72,8 @@ impl StripeSpec {
         (range.from - self.at) as usize..(range.to - self.at) as usize
     }
 
-    /// Looks for the groups in `bytes`, which are whole frames from `base` on, or end with their file.
+    /// Looks for the groups in `bytes`, which start at the address `base`. `bytes` holds whole frames, unless the file
+    /// ends within a frame.
     fn find_groups(&self, base: Lsn, bytes: &[u8]) -> FoundInStripe {
         let mut found = FoundInStripe::default();
         let seed = self.geometry.seed();
@@ -95,7 +96,7 @@ impl StripeSpec {
     }
 }
 
-/// All that was read of a stripe so far.
+/// The fragments and groups of one stripe that have been read so far.
 pub struct StripeAssembly {
     spec: StripeSpec,
     fragments: [Option<Bytes>; SLOTS],
@@ -184,8 +185,8 @@ impl SolvedStripe {
         runs.map(piece).collect()
     }
 
-    /// Ranks an attempt at decoding the stripe. Lower is better: the attempt with fewer missing bytes wins, and in a
-    /// tie the one from which fragments can be built.
+    /// Ranks an attempt at decoding the stripe. Lower is better. The attempt with fewer missing bytes wins. In a tie,
+    /// an attempt wins if fragments can be built from its result.
     fn rank(&self) -> (u64, bool) {
         (self.nowhere.iter().map(|gap| gap.to - gap.from).sum(), self.coded.is_none())
     }
@@ -247,8 +248,8 @@ impl StripeAssembly {
         Ok(())
     }
 
-    /// Assembles the stripe. `may_encode` allows a first encoding: all existing fragments must have been added, and no
-    /// part of the stripe may be freed (K11).
+    /// Assembles the stripe. `may_encode` allows the stripe to be erasure coded for the first time. The caller may set
+    /// it only if it has added all existing fragments, and no part of the stripe is freed (K11).
     pub fn solve(&mut self, may_encode: bool) -> io::Result<SolvedStripe> {
         let mut best: Option<SolvedStripe> = None;
         for header in self.headers() {

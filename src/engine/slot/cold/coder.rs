@@ -14,8 +14,8 @@ use std::io;
 /// have to wait for such a call, so calls are kept short, at the cost of more CPU time.
 const CALL_BYTES_DURING_COMMITS: usize = crate::base::lsn::format::BLOCK_MAX as usize;
 
-/// The current task of a pass that erasure codes the cold log: finding out what the slots have of some stripes, or
-/// converting one stripe.
+/// One task in the erasure coding of the cold log. A task either finds out how the slots store some stripes, or
+/// converts one stripe.
 pub struct CodingTask {
     /// The address of the stripe that is being converted, or of the first of the stripes that are being examined.
     pub at: Lsn,
@@ -115,8 +115,8 @@ impl CodingTask {
                 let all = Gap { from: at, to: search.spec.end() };
                 let job = match stripe {
                     Some(stripe) if !is_reverting && stripe.coded.is_some() => StripeJob::ToFragment(stripe),
-                    // A stripe that has some fragments but cannot be encoded again is also converted back to full
-                    // copies, because an incomplete set of fragments is useless.
+                    // If a stripe has only some of its fragments and cannot be encoded again, also convert it back to
+                    // full copies. An incomplete set of fragments is useless.
                     Some(stripe) if is_reverting || search.has_fragments() || facts.freed.touches(all.from, all.to) => {
                         StripeJob::ToCopy(stripe)
                     }

@@ -1,4 +1,5 @@
-//! One slot's part of the work on a stripe. The slot's worker does it, so a hung disk blocks nothing else.
+//! The jobs that erasure code or repair a stripe on one slot. The slot's worker runs them, so a hung disk blocks
+//! nothing else.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::cold::Cold;
@@ -26,7 +27,8 @@ use std::sync::Arc;
 
 const FRAME: usize = format::FRAME as usize;
 
-/// Collects what the slots' workers read of one stripe in parallel. No worker holds the lock during a call to its disk.
+/// Collects the parts of one stripe that the slots' workers read in parallel. No worker holds the lock during a call to
+/// its disk.
 pub type SharedAssembly = Arc<Mutex<StripeAssembly>>;
 
 #[derive(Clone)]
@@ -42,8 +44,8 @@ pub enum StripeJob {
     /// Reconstructs the stripe from what the slots have supplied, and from the groups in `fetched`, which come from a
     /// bucket.
     Solve { of: SharedAssembly, fetched: SlotCopy, may_encode: bool },
-    /// Ensures that the slot has either an intact full copy or an intact fragment of the stripe, and leaves the other
-    /// of the two alone. With `flush`, one that is already intact is made durable.
+    /// Ensures that the slot holds the stripe intact in one form: as a full copy, or as a fragment. The other form is
+    /// not touched. With `flush`, the job also makes the stripe durable if it was already intact.
     Repair { stripe: Arc<SolvedStripe>, flush: bool },
     /// Replaces the slot's full copy of the stripe by its fragment.
     ToFragment(Arc<SolvedStripe>),
@@ -123,7 +125,7 @@ fn may_have_fragment(dir: &dyn SlotDir, slot: Slot, spec: &StripeSpec) -> io::Re
     Ok(own.cold.present.code() == spec.code && own.redo >= spec.end())
 }
 
-/// The slot's fragment, read around bad sectors; empty if it has none.
+/// Reads the slot's fragment of the stripe, tolerating bad sectors. The result is empty if the slot has no fragment.
 pub fn read_fragment(dir: &dyn SlotDir, spec: &StripeSpec) -> io::Result<Bytes> {
     let len = stripe_forms::fragment_end(dir, spec.at, spec.geometry.pg_size)?.min(FRAGMENT_MAX as u64);
     if len == 0 {
@@ -148,7 +150,8 @@ fn scan<T>(dir: &dyn SlotDir, (name, offset): (FileName, u64), len: usize, mut f
     }
 }
 
-/// The first of `slots` whose file system cannot punch holes, which erasure coding needs. `None` if `wanted` is off.
+/// Erasure coding needs a file system that can punch holes. Returns the first of `slots` whose file system cannot.
+/// `None` if `wanted` is off.
 pub fn slot_without_holes(workers: &impl Fleet, slots: SlotSet, wanted: Cold) -> Option<Slot> {
     if wanted == Cold::Off {
         return None;
@@ -216,8 +219,8 @@ fn write_cells(
     let cells_of = |block: usize| block * per_block..((block + 1) * per_block).min(1 + coded.header.columns);
     let mut blocks: Vec<usize> = bad.iter().map(|number| number / per_block).collect();
     blocks.dedup();
-    // Skip blocks that contain a cell whose column cannot be rebuilt, because the slot may have that column's last good
-    // cell.
+    // Do not overwrite a block if the column of any of its cells cannot be rebuilt. This slot may have the last good
+    // cell of that column.
     blocks.retain(|block| cells_of(*block).all(|number| coded.can_make(number)));
     let runs = || blocks.chunk_by(|a, b| a + 1 == *b);
     let block_len = per_block * CELL;
@@ -288,7 +291,8 @@ fn repair(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe, flush: bool) -> 
     Ok(StripeAnswer::Repaired { bytes, has_copy: true })
 }
 
-/// Writes the fragment unless it verifies, flushes it, reads it back, and only then punches the copy (K3).
+/// Replaces the slot's full copy of a stripe by its fragment. Writes the fragment unless an intact one exists, flushes
+/// it, and reads it back. Only then punches the full copy (K3).
 fn swap_to_fragment(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io::Result<StripeAnswer> {
     let spec = &stripe.spec;
     let pg_size = spec.geometry.pg_size;
@@ -357,8 +361,8 @@ fn swap_to_copy(dir: &dyn SlotDir, slot: Slot, stripe: &SolvedStripe) -> io::Res
     Ok(StripeAnswer::Done)
 }
 
-/// Fails if a newer writer has claimed the slot. The caller holds the [`EpochLock`], so a writer that claims the slot
-/// later waits until the caller's work on the stripe is done.
+/// Fails if a newer writer has claimed the slot. The caller holds the [`EpochLock`], so any later claim waits until the
+/// caller has finished its work on the stripe.
 fn check_no_successor(dir: &dyn SlotDir, spec: &StripeSpec) -> io::Result<()> {
     if superblock_io::highest_claim(dir)? > spec.epoch {
         Err(io::Error::new(io::ErrorKind::Unsupported, "another process has claimed it"))

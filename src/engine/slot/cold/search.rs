@@ -23,7 +23,7 @@ pub enum SearchPurpose {
 }
 
 pub enum SearchStep {
-    /// Run the job on these slots, and ask for the next step once they have answered.
+    /// The caller must run this job on these slots, and then ask for the next step of reading the stripe.
     Run(SlotSet, StripeJob),
     /// None of the slots that answered has a fragment of the stripe, so only full copies need repair.
     NoFragments,
@@ -38,7 +38,7 @@ pub struct StripeSearch {
     asked_for_fragment: SlotSet,
     asked_for_copy: SlotSet,
     with_header: SlotSet,
-    /// The slots whose superblocks allow replacing their copy of the stripe by a fragment.
+    /// The slots that may replace their full copy of the stripe by a fragment, according to their superblocks.
     pub may_swap: SlotSet,
     fetched: SlotCopy,
     /// The assembled stripe. None if more was read since it was last assembled.

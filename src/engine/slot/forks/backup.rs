@@ -11,8 +11,8 @@ use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
 use std::sync::Arc;
 
-/// If the parent has a backup that does not include this fork yet, gives the fork a backup note that says that none of
-/// its log is uploaded. The fork's writer then retains its log, and the backup's lag is reported.
+/// If the parent's backup does not include this fork yet, gives the fork a backup note. The note says that none of the
+/// fork's log is uploaded. The fork's writer then retains its log, and the backup's lag is reported.
 pub(crate) fn inherit_note(azs: &mut Azs, geometry: &Geometry) {
     let id = geometry.log;
     if !geometry.is_fork || is_left_out(id) {
@@ -34,8 +34,8 @@ pub(crate) fn inherit_note(azs: &mut Azs, geometry: &Geometry) {
     }
 }
 
-/// Whether a process holds the writer's lock of one of a fork's ancestors. A standby's process follows all forks of its
-/// volume, but takes the locks of only some.
+/// Whether a process holds the writer's lock of any ancestor of this fork. The process that runs a standby also updates
+/// all of the standby's forks, but does not lock each of them.
 pub(crate) fn is_parent_held(azs: &Azs) -> bool {
     let mut parents = std::iter::successors(parent_of(&azs.paths), parent_of);
     parents.any(|paths| lock_files::holder(&Azs { paths, ..azs.clone() }).0.is_some())

@@ -38,7 +38,8 @@ impl<'a> ForkTree<'a> {
         self.azs.iter().zip(self.present).filter_map(|(az, is_present)| is_present.then_some(az))
     }
 
-    /// The first AZ that is missing, or has no slot and so may be a mount point without its disk.
+    /// The first AZ that seems to be unavailable. Either its directory is missing, or it contains no slot and so may be
+    /// a mount point whose disk is not mounted.
     pub(super) fn az_away(self) -> Option<&'a PathBuf> {
         let mut azs = self.azs.iter().zip(self.present);
         azs.find(|(az, is_present)| !is_present || !has_slots(self.files, az)).map(|(az, _)| az)
@@ -66,7 +67,8 @@ impl<'a> ForkTree<'a> {
         Ok(found)
     }
 
-    /// Refuses a name that leads to the directories of another fork, as where the file system ignores case.
+    /// Refuses a fork name that leads to the directories of another fork. That can happen on a file system that ignores
+    /// case.
     pub fn check_name(self, name: &str) -> Result<(), OpenError> {
         for az in self.in_reach() {
             for entry in ["", NEW, OLD].map(|prefix| format!("{prefix}{name}")) {
@@ -124,7 +126,7 @@ impl<'a> ForkTree<'a> {
         Ok(!self.existing(name)?.is_empty() && !ForkTree { azs, ..self }.names()?.is_empty())
     }
 
-    /// Whether too few slots of the fork `name` are left to read it, although all disks are there.
+    /// Whether the fork `name` has too few slots left to be read, although all disks are available.
     pub fn is_lost(self, name: &str) -> Result<bool, OpenError> {
         // Count a slot that is a symbolic link as present, because its files could be on a disk that is merely not
         // mounted.
@@ -134,7 +136,7 @@ impl<'a> ForkTree<'a> {
         Ok(left < READ_QUORUM && self.az_away().is_none())
     }
 
-    /// Makes the directories that the fork `name` lacks, in the AZs that have their disks.
+    /// Creates the missing directories of the fork `name`, in each AZ whose disk is mounted.
     #[cfg(feature = "backup")]
     pub fn make_missing(self, name: &str) -> Result<(), OpenError> {
         for az in self.in_reach().filter(|az| has_slots(self.files, az)) {
@@ -162,8 +164,9 @@ impl<'a> ForkTree<'a> {
         Ok(is_superseded.then(|| missed.clone()))
     }
 
-    /// Finds leftover directories of removed forks whose names now belong to newer forks (see `superseded_by`). The two
-    /// AZs that record the removal must both hold the same newer fork. Returns the names and directories.
+    /// Finds directories that removed forks have left behind, where a newer fork now has the same name (see
+    /// `superseded_by`). The two AZs that record the removal must both hold the same newer fork. Returns the names and
+    /// directories.
     pub(super) fn superseded(self) -> Result<Vec<(String, PathBuf)>, OpenError> {
         let listings = self.listings()?;
         let mut found = Vec::new();
@@ -183,7 +186,7 @@ impl<'a> ForkTree<'a> {
         Ok(found)
     }
 
-    /// The forks whose removal an AZ has missed.
+    /// The forks that were removed while an AZ was unavailable, and whose removal is therefore unfinished.
     pub(super) fn partly_removed(self) -> Result<BTreeSet<String>, OpenError> {
         let listings = self.listings()?;
         let forks = forks_among(&listings);
@@ -206,7 +209,8 @@ pub(crate) fn may_be_confused(one: &str, other: &str) -> bool {
     one != other && one.trim_end_matches('.').eq_ignore_ascii_case(other.trim_end_matches('.'))
 }
 
-/// Makes the directory `own` of a fork in one AZ of its parent, durably. It may exist already, under exactly that name.
+/// Durably creates `own`, a fork's directory in one AZ of its parent. The directory may exist already, but only under
+/// exactly that name.
 pub(super) fn make_in(files: &dyn ForkFiles, az: &Path, own: &Path) -> Result<(), OpenError> {
     let forks = az.join(FORKS);
     let make = |directory: &Path, above: &Path| match files.make_dir(directory, above) {
@@ -246,14 +250,15 @@ pub(super) fn entries(files: &dyn ForkFiles, az: &Path) -> io::Result<BTreeSet<S
     }
 }
 
-/// The forks among the entries of a volume's AZs. A directory does not count if its AZ has missed the fork's removal.
+/// Returns the names of the forks, given a listing of `forks` in each AZ. A directory does not count if its fork was
+/// removed while that AZ was unavailable.
 pub(super) fn forks_among(listings: &[BTreeSet<String>]) -> BTreeSet<String> {
     let is_removed = |name: &String| {
         let mark = format!("{REMOVED}{name}");
         let marked: Vec<_> = listings.iter().filter(|entries| entries.contains(&mark)).collect();
-        // Believe a `.removed-` file, which marks a fork as removed, only if the fork's directory remains in just one
-        // AZ, because only one AZ can miss a removal. Earlier releases can leave the file behind when they create a new
-        // fork of the same name.
+        // A `.removed-` file marks a fork as removed, but it can be out of date: earlier releases may leave it behind
+        // when they create a new fork of the same name. At most one AZ can be unavailable during a removal. So trust
+        // the file only if the fork's directory remains in just one AZ.
         let is_in_one_az = listings.iter().filter(|entries| entries.contains(name)).count() == 1;
         seeded_bug!(MarkTrusted: is_in_one_az = true);
         is_in_one_az && !marked.is_empty() && marked.iter().all(|entries| !entries.contains(name))

@@ -12,8 +12,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-/// Returns the first result that has a value. If none has, returns the first error if there is one, because files that
-/// cannot be read could belong to any volume.
+/// Returns the first value among the results of reading some files. If there is no value, returns the first error, if
+/// any, because an unreadable file could belong to any volume.
 fn first_found<T, E>(results: impl Iterator<Item = Result<Option<T>, E>>) -> Result<Option<T>, E> {
     let mut failure = None;
     for result in results {
@@ -47,15 +47,16 @@ pub(crate) fn of_slot(files: &dyn ForkFiles, slot: &Path) -> Result<Option<Geome
     first_found(names.iter().filter(|name| matches!(FileName::parse(name), Some(FileName::Epoch(_)))).map(read))
 }
 
-/// The geometry of the fork that has these AZ directories. It is preferably read from a slot that is not a link to
-/// another disk.
+/// Reads a fork's geometry (its identity and fixed layout) from a slot in the fork's AZ directories. Slots that are
+/// links to other disks are tried last.
 pub(super) fn of_fork(files: &dyn ForkFiles, directories: &[PathBuf]) -> Result<Option<Geometry>, OpenError> {
     let slots = directories.iter().flat_map(|own| slots_in(own));
     let (moved, inside): (Vec<PathBuf>, Vec<PathBuf>) = slots.partition(|slot| files.is_link(slot));
     first_found(inside.iter().chain(&moved).map(|slot| of_slot(files, slot)))
 }
 
-/// Whether an AZ holds at least one slot, and all its slots with a superblock belong to forks other than `id`.
+/// Whether the AZ holds only slots of forks other than `id`. Slots without a superblock are ignored, and at least one
+/// slot must remain.
 pub(super) fn has_only_other_forks(files: &dyn ForkFiles, az: &Path, id: Uuid) -> Result<bool, OpenError> {
     let mut found = Vec::new();
     for slot in slots_in(az) {
@@ -75,8 +76,8 @@ fn may_be_in_az(name: &str) -> bool {
 }
 
 impl ForkTree<'_> {
-    /// Checks that the directories of the fork `name` are safe to delete. They must hold a fork or the remains of one,
-    /// and its ID must not be in `others`.
+    /// Checks that the directories of the fork `name` are safe to delete. They must hold a fork or the remains of a
+    /// fork, and that fork's ID must not be in `others`.
     pub(super) fn check_owner(self, name: &str, others: &[Uuid]) -> Result<(), OpenError> {
         seeded_bug!(OwnerUnchecked: return Ok(()));
         let refuse = |path: &Path, what: &str| {

@@ -1,8 +1,8 @@
-//! Places a new fork's slots on other disks if `replace` has moved the corresponding slots there: those of its parent
-//! or, in a reset, those of the old fork.
+//! Places a slot of a new fork on another disk if `replace` has moved the parent's corresponding slot there. When a
+//! fork is reset, the new slots follow the old fork's slots instead.
 //!
-//! The old fork's slot must stay until the reset has taken effect. So the new slot starts in a directory `.new` inside
-//! the old one, and moves up afterward.
+//! The old fork's slot must stay until the reset has taken effect. So the new slot starts in a subdirectory `.new` of
+//! the old slot, and its files move up afterward.
 
 use crate::base::lsn::Slot;
 use crate::config::placement::FORKS;
@@ -16,8 +16,8 @@ use crate::error::OpenError;
 use std::path::{Path, PathBuf};
 
 const INNER: &str = ".new";
-/// The maximum number of names that are tried for a fork's slot directory on another disk. Some names may be taken by
-/// the files of forks that were removed while that disk was missing.
+/// The maximum number of names that are tried when a fork's slot directory is created on another disk. A name may be
+/// taken by leftover files, if an earlier fork was removed while that disk was missing.
 const NAMES_MAX: usize = 100;
 
 /// In the empty AZ directories `own` of the fork `name`, creates symbolic links for the slots that belong on other
@@ -56,8 +56,8 @@ fn free_place(files: &dyn ForkFiles, forks: &Path, name: &str) -> Result<PathBuf
     names.find(is_free).map(|free| forks.join(free)).ok_or_else(|| OpenError::NotEmpty(forks.join(name)))
 }
 
-/// After a fork's reset, moves the files of each slot of this AZ that lies on another disk from its `.new` subdirectory
-/// up into the old slot's directory. It may be repeated after a crash.
+/// Finishes a fork's reset for this AZ's slots that lie on other disks. Moves each such slot's files from the `.new`
+/// subdirectory up into the old slot's directory. It may be repeated after a crash.
 pub(super) fn move_up(files: &dyn ForkFiles, az: &Path) -> Result<(), OpenError> {
     for link in slots_in(az) {
         // Skip a slot whose disk is unavailable. The symbolic link to that slot remains valid.

@@ -161,8 +161,8 @@ pub(crate) fn unused(parent: &Azs, ids: Vec<Uuid>) -> Vec<Uuid> {
     ids.into_iter().enumerate().filter(|(i, _)| is_free(*i)).map(|(_, id)| id).collect()
 }
 
-/// Whether a process has the fork open for writing. This checks the writer's own lock files, which it recreates when a
-/// disk is replaced. Its locks on the parent's AZs are not recreated.
+/// Whether a process has the fork open for writing. This checks the fork's own lock files, because the writer recreates
+/// them when a disk is replaced. The writer does not recreate its locks on the parent's AZs.
 pub(crate) fn has_writer(parent: &Azs, name: &str) -> bool {
     lock_files::holder(&Azs { paths: ForkTree::of(parent).paths(name), ..parent.clone() }).0.is_some()
 }
@@ -215,7 +215,8 @@ fn entries(az: &Path) -> io::Result<BTreeSet<String>> {
     directories::entries(&DiskFiles, az)
 }
 
-/// Whether each fork in the AZ `old`, at any level, has its two slots reachable at the same relative path below `new`.
+/// Checks that the forks are still reachable if the AZ directory `new` replaces `old`. For each fork, including forks
+/// of forks, the same relative paths below `new` must lead to the fork's two slots.
 pub(crate) fn are_moved(old: &Path, new: &Path, az: usize) -> bool {
     // Ignore errors, so that a failed disk can be replaced. If the old disk cannot list a fork, that fork's copies on
     // it are already lost.

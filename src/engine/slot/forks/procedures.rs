@@ -18,12 +18,12 @@ use uuid::Uuid;
 
 /// The operations on a parent volume that creating, resetting or removing one of its forks needs.
 pub(crate) trait ForkParent {
-    /// The identities and names of the parent's named forks. If the parent has no writer, the list may lack a fork that
-    /// a killed process has added and that the next writer will recover.
+    /// The identities and names of the parent's named forks. If the parent has no writer, a fork may be missing from
+    /// the list: a killed process may have added the fork, and only the next writer will recover that change.
     fn pins(&self) -> Result<Vec<(Uuid, String)>, ForkError>;
 
-    /// Makes the parent complete a checkpoint that does not pin a state for the fork `id`, whether or not one was
-    /// pinned before.
+    /// Makes the parent complete a checkpoint after which it pins no state for the fork `id`. The checkpoint is written
+    /// even if no state was pinned.
     fn release(&self, id: Uuid) -> Result<(), ForkError>;
 
     /// Whether a process has the fork `name` open for writing.
@@ -67,7 +67,8 @@ pub(crate) struct ForkChange<'a> {
     pub name: &'a str,
 }
 
-/// The parent's pins (the states that it keeps for its forks), split into the one with this fork's name and all others.
+/// The parent's pins, which are the states that it keeps for its forks. `own` is the pin with this fork's name, and
+/// `others` are the rest.
 struct Pins {
     own: Option<Uuid>,
     others: Vec<Uuid>,
@@ -87,8 +88,8 @@ impl<'a> ForkChange<'a> {
     pub fn create(self, new: &mut dyn NewFork) -> Result<(), ForkError> {
         let ForkChange { parent, tree, name } = self;
         let pins = self.pins()?;
-        // If the parent has branches, do not reuse fork directories that this branch does not know: their fork may
-        // exist in another branch.
+        // If the parent's history has diverged into branches, do not reuse the directories of an unknown fork. That
+        // fork may exist in another branch.
         if pins.own.is_some() || tree.names()?.contains(name) && parent.has_branches()? {
             return Err(ForkError::Exists(name.into()));
         }
@@ -122,8 +123,8 @@ impl<'a> ForkChange<'a> {
             return Err(OpenError::Missing(self.tree.azs[az].clone()).into());
         }
         if self.tree.az_away().is_some() {
-            // Open the parent for writing. That recreates its slots on a new disk, but not on the mount point of a
-            // missing one.
+            // Open the parent for writing. If a disk was replaced, this recreates the parent's slots on it. If a disk
+            // is not mounted, this creates nothing at its mount point.
             self.parent.release(Uuid::nil())?;
         }
         let Some(az) = self.tree.az_away() else { return Ok(()) };
@@ -213,8 +214,8 @@ impl<'a> ForkChange<'a> {
         if tree.has_forks_below(name)? {
             return Err(ForkError::HasForks(name.into()));
         }
-        // Check last of all whether a process has the fork open. A user who stops that process and retries will then
-        // not be refused for another reason.
+        // Make this the last check: whether a process has the fork open. Then a user who stops that process and retries
+        // will not be refused for another reason.
         self.check_unused(Some(old))?;
         swap.delete_old()?;
         tree.unmark(name)?;

@@ -28,8 +28,8 @@ pub(crate) fn finish(parent: &Azs) -> Result<(), OpenError> {
 }
 
 impl ForkTree<'_> {
-    /// Deletes the files of the fork `name`, unless they belong to one of the forks in `others`. Returns whether it had
-    /// a directory. The caller must hold [`DirectoryLocks::of_change`].
+    /// Deletes the files of the fork `name`, unless they belong to one of the forks in `others`. Returns whether the
+    /// fork had a directory. The caller must hold [`DirectoryLocks::of_change`].
     pub fn delete(self, name: &str, others: &[Uuid]) -> Result<bool, OpenError> {
         let files = self.files;
         self.check_owner(name, others)?;
@@ -97,8 +97,8 @@ impl ForkTree<'_> {
         if self.az_away().is_none() { self.unmark(name) } else { Ok(()) }
     }
 
-    /// Deletes the leftovers of removed forks, for [`finish`]. Requires all AZs, because a missing one may show that a
-    /// `.removed-` file is out of date.
+    /// Deletes the leftovers of removed forks, for [`finish`]. Does nothing unless all AZs are available, because the
+    /// missing AZ might show that a `.removed-` file, which marks a fork as removed, is out of date.
     pub fn finish_removals(self) -> Result<(), OpenError> {
         if self.az_away().is_some() {
             return Ok(());
@@ -131,7 +131,8 @@ pub(super) fn delete_directories(files: &dyn ForkFiles, directories: &[PathBuf])
     Ok(())
 }
 
-/// Deletes the slots to which the links in a fork's AZ lead, unless another volume lies there now.
+/// Deletes a fork's slots that were moved elsewhere, by following the symbolic links in one of the fork's directories.
+/// Skips a link whose target now belongs to another volume.
 fn delete_moved_slots(files: &dyn ForkFiles, own: &Path, fork: Option<Geometry>) -> Result<(), OpenError> {
     let names = unless_missing(files.names(own)).map_err(io_at(own))?.unwrap_or_default();
     for link in names.iter().filter(|name| name.starts_with("slot-")).map(|name| own.join(name)) {
@@ -139,8 +140,8 @@ fn delete_moved_slots(files: &dyn ForkFiles, own: &Path, fork: Option<Geometry>)
         let Some(target) = files.link_target(&link) else { continue };
         let is_own = match identity::of_slot(files, &target) {
             Ok(Some(found)) => Some(found) == fork,
-            // A directory without a superblock is deleted only if a current slot links to it, because that slot may be
-            // blank. An old link `slot-<s>.replaced-<n>` may lead to anything.
+            // A directory without a superblock may be a blank slot, so delete it if a slot's current link points to it.
+            // Keep it if the link is an old one (`slot-<s>.replaced-<n>`), which may point to anything.
             Ok(None) => link.extension().is_none(),
             Err(_) if link.extension().is_some() => false,
             Err(e) => return Err(e),

@@ -84,8 +84,8 @@ impl ForkSwap<'_> {
         Ok(self.all(NEW))
     }
 
-    /// Makes the fork's next writer wait until it is known whether the fork's removal took effect. Otherwise it could
-    /// commit to a fork that turns out to be removed once the parent has recovered.
+    /// Makes the fork's next writer wait until it knows whether the fork's removal took effect. Otherwise that writer
+    /// could commit to the fork, and the parent's recovery could then show that the fork was removed.
     pub(super) fn announce_removal(self) -> Result<(), OpenError> {
         seeded_bug!(RemovalUnannounced: return Ok(()));
         let files = self.tree.files;
@@ -133,8 +133,8 @@ impl ForkSwap<'_> {
         Ok(place)
     }
 
-    /// The ID of the new fork that a reset has built, as long as one of its directories has yet to be renamed into
-    /// place.
+    /// The ID of the new fork that a reset has built. `None` once all of the new fork's directories have been renamed
+    /// into place.
     pub fn new_identity(self) -> Result<Option<Uuid>, OpenError> {
         Ok(self.volume_in(NEW)?.map(|new| new.log))
     }
@@ -149,8 +149,8 @@ impl ForkSwap<'_> {
         Ok(self.existing(CURRENT)?.into_iter().any(has_id))
     }
 
-    /// Whether a reset has begun to rename the fork's directories. That proves that the reset has taken effect, without
-    /// reading the parent's encrypted manifest.
+    /// Whether a reset has begun to rename the fork's directories. If so, the reset has taken effect, and there is no
+    /// need to read the parent's encrypted manifest to find that out.
     pub fn has_begun(self) -> Result<bool, OpenError> {
         if !self.existing(OLD)?.is_empty() {
             return Ok(true);
@@ -210,8 +210,9 @@ impl ForkSwap<'_> {
         let [new, current, old] = [NEW, CURRENT, OLD].map(|prefix| az.join(FORKS).join(self.entry(prefix)));
         let volume_in = |own: &PathBuf| identity::of_fork(files, std::slice::from_ref(own));
         let has_old = self.tree.has(az, &self.entry(OLD))?;
-        // The fork's usual directory may already hold the new fork that the reset has built. That happens if a writer
-        // opened the fork while this AZ was unreachable, later recreated the directory, and committed to it.
+        // The fork's usual directory may already hold the new fork that the reset has built. That happens if this AZ
+        // was unreachable when a writer opened the fork, and the writer later recreated the directory and committed to
+        // it.
         let found = volume_in(&current)?;
         let is_rebuilt = found.is_some() && (has_old || found == volume_in(&new)?);
         seeded_bug!(RebuiltReplaced: is_rebuilt = false);

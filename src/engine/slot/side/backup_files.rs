@@ -72,8 +72,9 @@ impl SideFile for NoteFile {
 
     fn choose(&self, copies: &[SideCopy<Arc<BackupNote>>]) -> Option<Arc<BackupNote>> {
         let good = || copies.iter().filter_map(SideCopy::good);
-        // After a backup is stopped, at most one AZ still has an ordinary note. So if two AZs have one, a later backup
-        // wrote them, and they outrank the final note whatever their timestamps say.
+        // Stopping a backup replaces its note with a final note, so at most one AZ then still has an ordinary note. If
+        // two AZs have an ordinary note, a later backup wrote them. They then outrank the final note, whatever their
+        // timestamps say.
         let runs = good().filter(|note| !is_end(note)).count() >= 2;
         let newest = good().filter(|note| !(runs && is_end(note))).max_by_key(|note| (note.written_us, is_end(note)));
         if self.is_fence { in_half(copies) } else { newest }.cloned()
@@ -89,7 +90,7 @@ impl SideFile for NoteFile {
 pub(crate) struct BackupFiles {
     pub note: Option<Arc<BackupNote>>,
     pub fence: Option<Arc<BackupNote>>,
-    /// True if an AZ that has answered lacks the current backup note, or the final note of a stopped backup.
+    /// True if an AZ has answered but lacks the backup's current note. For a stopped backup, that is its final note.
     lacks_note: bool,
 }
 

@@ -1,8 +1,8 @@
-//! Conditions that outlive the process that found them: a file `condition-<name>` in each AZ, with the cause as its
-//! text.
+//! Conditions that outlive the process that found them. Each is a file `condition-<name>` in each AZ, with the cause as
+//! its text.
 //!
-//! A process that should keep running writes the files in advance, and locks them. The condition takes effect when the
-//! process ends and so loses the locks, or while it is suspended.
+//! A condition can also report that a process has stopped running. That process writes the files in advance, and locks
+//! them. The condition takes effect when the process ends and so loses the locks, or while it is suspended.
 
 #[cfg(feature = "backup")]
 use super::dir::DiskDir;
@@ -154,8 +154,8 @@ pub(crate) fn read_of<const N: usize>(azs: &Azs, kinds: [ConditionKind; N]) -> V
     files.iter().zip(copies).filter_map(|(file, copies)| Some(file.choose(&copies)?.condition)).collect()
 }
 
-/// Copies each condition that is in effect in `from` to the AZs of `to` that lacked it when `from` was read. Other AZs
-/// are skipped, because the condition may have been cleared there meanwhile.
+/// Copies each condition that is in effect in the directories `from` to the directories `to`. An AZ gets the condition
+/// only if it lacked the file when `from` was read. In any other AZ, the condition may have been cleared meanwhile.
 pub(super) fn fill(from: &SideDirs, to: &SideDirs, mode: u32) -> Result<(), SideError> {
     let files = ConditionFile::all(mode);
     for (file, copies) in files.iter().zip(copies_of(from, &files)) {

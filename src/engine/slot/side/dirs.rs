@@ -145,7 +145,8 @@ impl SideDirs {
         answers.into_iter().map(|answer| answer.unwrap_or_else(silent)).collect()
     }
 
-    /// Makes a change in each directory, and fails unless enough have taken it. Returns the results, in their order.
+    /// Runs `change` in each directory, and fails unless it succeeds in enough of them. Returns the results in the
+    /// order of the directories.
     pub fn change<T: Send + 'static>(
         &self,
         change: impl Fn(&Arc<dyn SideDir>) -> io::Result<T> + Send + Sync + 'static,

@@ -1,9 +1,11 @@
-//! A copy of the list of named forks that needs no key: an empty file `has-fork-<name>-<identity>` in each AZ.
+//! Stores a copy of the list of named forks that can be read without a key. Each fork has an empty file
+//! `has-fork-<name>-<identity>` in each AZ.
 //!
-//! The list itself is in the manifest, which may be encrypted. This copy lets a check without the key find a fork whose files
-//! are gone. Nothing is deleted or kept because of it.
+//! The list itself is in the manifest, which may be encrypted. With this copy, a check that has no key can still notice
+//! that a fork's files are gone. The copy never decides whether anything is deleted or kept.
 //!
-//! Releases up to 0.4.0 wrote no copy, so the file `has-fork-list` tells an empty list from a missing one.
+//! Releases up to 0.4.0 wrote no copy. So the file `has-fork-list` shows that the list was written, even if it is
+//! empty.
 
 use super::dir::{SideAccess, SideDir, SideWriteMode};
 use super::{SideCopy, SideFile};

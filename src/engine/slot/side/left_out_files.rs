@@ -1,5 +1,5 @@
-//! Records the forks that a promoted volume never received: an empty file `left-out-<fork>` in each AZ. Forks that
-//! backups do not include are not reported as lost.
+//! Records the forks that a promoted volume never received: an empty file `left-out-<fork>` in each AZ. If such a fork
+//! is one that backups do not include, its absence is expected, and it is not reported as lost.
 
 use super::dir::{SideAccess, SideDir, SideWriteMode};
 use super::{SideCopy, SideFile};

@@ -65,8 +65,8 @@ impl<T> SideCopy<T> {
     }
 }
 
-/// The first good copy of a side file, if at least half of the directories that answer have one. A directory that was
-/// unavailable may have a file that the others have removed.
+/// The first good copy of a side file, if at least half of the directories that answer have a good copy. Fewer are not
+/// enough, because a directory that was unavailable may still have a file that was removed from the others.
 fn in_half<T>(copies: &[SideCopy<T>]) -> Option<&T> {
     let answers = copies.iter().filter(|copy| !copy.is_away()).count();
     let good = || copies.iter().filter_map(SideCopy::good);

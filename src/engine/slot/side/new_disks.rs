@@ -17,8 +17,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-/// Copies the settings to the slots in `own`, and the other side files except backup notes to their AZs. Both `own` and
-/// the AZs of `sources` must be known to belong to this volume. Writes nothing if nothing is lacking.
+/// Copies the settings to the slots in `own`. Copies the other side files, except backup notes, to the AZs of those
+/// slots. The caller must know that the slots in `own` and the AZs of `sources` belong to this volume. Writes nothing
+/// if no file is missing.
 pub(crate) fn fill(
     slots: &[PathBuf; 6],
     sources: SlotSet,

@@ -1,5 +1,5 @@
-//! The secrets of `quorate serve`. They lie in the volume's directories, beside the slots. So the next writer has them
-//! after a fail-over, and no fork, clone or backup does.
+//! The secrets of `quorate serve`. They are stored in the volume's directories, beside the slots. So the next writer
+//! has them after a failover, but they are not copied into a fork, a clone or a backup.
 
 use super::dir::{SideAccess, SideDir};
 use super::{SideCopy, SideFile};

@@ -61,8 +61,8 @@ impl SideFile for SettingsFile {
     }
 }
 
-/// The settings on which all reachable slots agree, if at least three slots are reachable. A single disk of another
-/// volume cannot supply that many copies.
+/// Returns the settings if at least three slots are reachable and all of those agree. Requiring three keeps a single
+/// disk of another volume from supplying the settings.
 #[cfg(feature = "cli")]
 pub(crate) fn agreed(copies: &[SettingsCopy]) -> Option<&SettingsCopy> {
     let present: Vec<&SettingsCopy> = copies.iter().filter(|copy| !copy.is_away()).collect();
@@ -71,8 +71,8 @@ pub(crate) fn agreed(copies: &[SettingsCopy]) -> Option<&SettingsCopy> {
 }
 
 impl SettingsFile {
-    /// The newest settings, if there are any. Fails if too few slots are reachable, or if only damaged files may have
-    /// the newest change.
+    /// The newest settings, if there are any. Fails if too few slots are reachable, or if the newest change might exist
+    /// only in damaged files.
     pub fn newest(self, copies: &[SettingsCopy]) -> Result<Option<SettingsRecord>, SettingsError> {
         let damaged = copies.iter().filter(|copy| **copy == SideCopy::Damaged).count();
         let own = copies.iter().filter_map(SideCopy::good).filter(|r| self.volume.is_none_or(|id| r.volume == id));
@@ -92,9 +92,9 @@ impl SettingsFile {
     }
 }
 
-/// Changes the settings durably in the slots of `own`, and returns the new settings. Slots that already have the result
-/// are not written. The version is at least `version_min`, a timestamp, so that it outranks any change that a crash
-/// left only on a disk that is away.
+/// Changes the settings durably in the slots `own`, and returns the new settings. Slots that already have them are not
+/// written. The new version number is at least the timestamp `version_min`. It therefore outranks any interrupted
+/// change that exists only on a disk that is now unreachable.
 #[cfg(feature = "cli")]
 pub(crate) fn change<E>(
     slots: &SideDirs,

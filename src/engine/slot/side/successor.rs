@@ -1,5 +1,5 @@
-//! Tells a writer that is about to change a side file whether a newer writer has taken over, and so may have changed
-//! that file.
+//! Checks whether a newer writer has taken over. A writer checks this before it changes a side file, because the newer
+//! writer may already have changed that file.
 
 use crate::base::lsn::{SLOTS, Slot};
 use crate::engine::disk::{SlotDir, SlotDirs};
@@ -40,7 +40,7 @@ impl SuccessorCheck {
                     has_successor |= claim_of(&*dir, self.volume, &self.history).is_ok_and(|claim| claim > own);
                 }
                 Ok(claim) => has_own_claim |= claim == own,
-                // Assume that no newer writer has claimed a slot that cannot be read. But fail if this writer has
+                // If a slot cannot be read, assume that no newer writer has claimed it. But fail if this writer has
                 // closed the slot's files.
                 Err(_) => {
                     if let Some(files) = dir.on_files() {
@@ -49,9 +49,9 @@ impl SuccessorCheck {
                 }
             }
         }
-        // A slot that a newer writer has claimed looks diverged if that writer has dropped our epoch from its history
-        // (I64). So ignore a diverged slot's higher claim only if the AZ's other slot still has our own claim as its
-        // highest.
+        // A higher claim on a diverged slot may still come from a newer writer: the slot looks diverged if that writer
+        // has dropped our epoch from its history (I64). So ignore such a claim only if our own claim is still the
+        // highest on the AZ's other slot.
         if has_successor || has_higher_claim && !has_own_claim {
             return Err(io::Error::other("another writer has taken over the volume"));
         }

@@ -16,7 +16,7 @@ use std::sync::OnceLock;
 pub(crate) struct MtrChange {
     pub page: PageId,
     pub what: ChangeKind,
-    /// The first change of a page that the MTR allocated.
+    /// True if the MTR allocated the page, and this is the page's first change.
     pub fresh: bool,
 }
 
@@ -84,7 +84,8 @@ pub(crate) enum ReserveUse {
     /// The MTR may use the reserve if it frees far more than it writes. Otherwise it gets only the part of the reserve
     /// that is kept for merges.
     Merge,
-    /// The MTR lists removed keys. It must leave the space that rewriting and freeing pages need.
+    /// The MTR records that keys are removed. It may use only part of the reserve, and must leave enough space for
+    /// rewriting and freeing pages.
     Removal,
     /// The MTR rewrites pages to empty a range of the log, so that the range can be freed. The MTR must leave
     /// `for_cleaner` bytes of space, with which the cleaner relocates the range's other pages.
@@ -101,8 +102,8 @@ pub(crate) struct MtrContent {
     pub unread: BTreeMap<PageId, bool>,
     /// Pages that the cleaner relocates without a change. Empty for users' MTRs.
     pub moved: HashMap<PageId, RelocatedPage>,
-    /// The MTR relocates pages out of a range larger than a frame. It must therefore leave enough space for the cleaner
-    /// to empty a single frame.
+    /// True if the MTR relocates pages out of a range of log that is larger than a frame. Such an MTR must leave enough
+    /// free space for the cleaner to empty a single frame.
     pub wide: bool,
     /// The MTR detaches pages: nothing references them afterward, so later MTRs can free them.
     pub detaches: bool,
@@ -115,7 +116,8 @@ pub(crate) struct MtrContent {
     pub hands_over_images: bool,
     /// The MTR contains writes that a mount has already acknowledged, and space was set aside for them.
     pub uses_set_aside: bool,
-    /// The MTR's images are unchanged pages of a fork's parent, and keep their version.
+    /// True if the MTR's images are unchanged copies of pages that a fork inherits from its parent. Such pages keep
+    /// their version.
     pub copies_inherited: bool,
     /// How often the volume had been rewound when the MTR began.
     pub timeline: u64,
@@ -128,8 +130,8 @@ pub(crate) struct MtrContent {
 pub(crate) struct RelocatedPage {
     /// The page's version (an LSN) before the relocation, which the relocated records keep.
     pub original_lsn: Lsn,
-    /// If the MTR relocates only the page's deltas, the address of the page's image, which stays where it is. None if
-    /// the MTR contains a new image.
+    /// The address of the page's image, if the MTR leaves the image in place and relocates only the deltas. None if the
+    /// MTR contains a new image.
     pub base: Option<Lsn>,
 }
 

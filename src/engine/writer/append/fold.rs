@@ -1,4 +1,4 @@
-//! Keeps chains short. A page's *chain* is its image and the deltas above it. A page with too many deltas is *folded*:
+//! Keeps chains short. A page's *chain* is its image and the deltas after it. A page with too many deltas is *folded*:
 //! it gets one delta with all changes since its image, or a new image if that delta would be long. Such an image is
 //! logged without its longest run of zeros.
 
@@ -15,11 +15,11 @@ use crate::engine::writer::append::prepare::{AppendError, ByPage};
 use crate::engine::writer::shared::WriterCore;
 use bytes::{Bytes, BytesMut};
 
-/// When a cached page has this many deltas above its image, its chain is shortened (*folded*) to one delta or a new
+/// When a cached page has this many deltas after its image, its chain is shortened (*folded*) to one delta or a new
 /// image.
 const DEPTH_TARGET: u8 = 8;
-/// The chain length that is used instead of `DEPTH_TARGET` if the deltas are so small that this many take at most three
-/// quarters of an image. Inserts into tables are an example.
+/// The length at which a chain of small deltas is shortened, in place of `DEPTH_TARGET`. Deltas are small if this many
+/// of them take at most three quarters of an image. Inserts into tables are an example.
 ///
 /// With 8, commits of 16 threads on RAM disks are about a sixth slower. With 30 they are a little faster, but an
 /// uncached page takes 31 reads.
@@ -37,13 +37,14 @@ pub fn depth_target(page_size: u64, delta: usize) -> u8 {
 pub const DEPTH_MAX: u8 = 32;
 const _: () = assert!(crate::engine::page::cache::CHAIN_MAX >= DEPTH_MAX as usize);
 
-/// The maximum bytes that one MTR spends on shortening chains of deltas before that is necessary. The limit lets small
-/// patches to many cached pages still fit into an MTR.
+/// The maximum bytes that one MTR spends on shortening chains of deltas that could still grow longer. The limit ensures
+/// that small patches to many cached pages still fit into one MTR.
 const FOLDED_MAX: u64 = format::MTR_MAX / 4;
 
-/// A page after all changes of an MTR, which is logged as one record in place of them.
+/// The combined result of all changes that an MTR makes to one page. It is logged as one record instead of the separate
+/// changes.
 pub struct Folded {
-    /// The version that the changes were applied to; none if the MTR contains the whole page.
+    /// The page version that the MTR's changes were applied to. None if the MTR contains the whole page.
     over: Option<Lsn>,
     /// The page's contents after the MTR, if they are completely known.
     pub page: Option<Bytes>,
@@ -53,7 +54,7 @@ pub struct Folded {
     pub summary: Option<Box<CachedPage<PageSummary>>>,
 }
 
-/// The record that stands for all changes of a page.
+/// The single record that replaces all changes of an MTR to one page.
 pub enum FoldedRecord {
     Image(Bytes),
     /// One delta that holds all changes since the page's existing image, which lies at `base`.
@@ -135,7 +136,8 @@ pub fn fold(
                 (None, None) if must => content.folded(page, core.reads.pages.version(page, head)?),
                 (None, None) => continue,
             };
-            // If the MTR writes its pages in small parts, log an image, which stays short when it is relocated.
+            // Some MTRs write their pages in small parts. For such an MTR, log an image rather than a cumulative delta,
+            // because an image stays short when the cleaner relocates it.
             let merged = match cached {
                 Some(cached) if !content.never_folds => merged_delta(&cached, content, page, &after),
                 _ => None,

@@ -53,13 +53,14 @@ pub(crate) struct Appender {
     last_commit_us: AtomicU64,
     /// The end of the last MTR that is completely in the log buffer. `sync` waits until the log is durable up to here.
     end: AtomicU64,
-    /// A filler record has been appended that proves to recovery that the log below this address was durable.
+    /// The log below this address was durable, and a filler record has been appended to prove that to recovery.
     filler_covers: AtomicU64,
     packer: Packer,
     /// The key that encrypts records. It is read and changed under the append lock.
     sealer: ArcSwapOption<Sealer>,
     recently_dead: RecentlyDead,
-    /// Relocating pages can gain no more space, so MTRs that only free pages may use the space kept for the cleaner.
+    /// True if the cleaner can gain no more space by relocating pages. MTRs that only free pages may then use the space
+    /// that is kept for the cleaner.
     exhausted: AtomicBool,
     /// Space up to this address may have been taken from the slots' reserve. An ordinary MTR may append only once space
     /// beyond it is allocated, which a slot does only after refilling its reserve.
@@ -165,7 +166,8 @@ impl Appender {
         }
     }
 
-    /// Appends a filler of `len` zeros and returns its end, or `None` if that fails. Missing space is requested.
+    /// Appends a filler of `len` zeros and returns its end, or `None` if that fails. If the log lacks allocated space,
+    /// this asks the slots for more.
     pub fn append_padding(&self, len: usize) -> Option<Lsn> {
         let prepared = self.prepare_table(vec![(RecordFields::filler(), vec![0; len].into())]);
         if let Err(AppendError::Space(end)) = prepared {

@@ -19,7 +19,8 @@ pub struct Overwrite {
     pub summary: Option<CachedPage<PageSummary>>,
 }
 
-/// The maximum size of a cumulative delta that is logged again at each write. Beyond it, new images take less log.
+/// A cumulative delta holds all changes since the page's image, and is logged again at each write. This is its maximum
+/// size. For larger changes, logging new images takes less space.
 const fn repeated_max(page_size: usize) -> usize {
     page_size / 4
 }
@@ -68,8 +69,8 @@ fn delta(chain: &mut KnownChain, new: &[u8], ranges: &[(usize, usize)], must_fol
 }
 
 /// Chooses the record for a write of one byte range to a page that holds a database's own redo log. The write that
-/// completes the page is logged as an image, so that the page's chain is short when the database next reuses it. None
-/// if the page is not written sequentially, or if choosing would require reading it.
+/// fills the page is logged as an image. That keeps the page's chain short for the next time the database reuses the
+/// page. None if the page is not written sequentially, or if the page would have to be read first.
 pub fn of_redo(
     write: &Patch,
     is_last: bool,

@@ -18,16 +18,16 @@ use std::time::Duration;
 const QUIET: Duration = Duration::from_millis(5);
 /// Background work that has used up its budget asks the pacer again after this time.
 pub(crate) const PAUSE: Duration = Duration::from_millis(1);
-/// The urgency (lag) of background work that no commit waits for: freeing pages, and merging sorted runs or a journal
-/// while commits bypass the write buffer. If the store's debt exceeds its bound at this pace, commits do the rest
-/// themselves.
+/// The urgency (lag) of background work that no commit waits for. Such work frees pages, merges sorted runs, or merges
+/// a journal while commits bypass the write buffer. If this pace is too slow to keep the store's debt within its limit,
+/// commits do the remaining work themselves.
 pub(crate) const LAG_WITHOUT_DEADLINE: f64 = 0.6;
 /// The minimum and maximum bytes that background work appends in one step. A smaller step would log mostly its own
 /// bookkeeping.
 const STEP_MIN: f64 = (16 << 10) as f64;
 const STEP_MAX: f64 = (128 << 10) as f64;
-/// Commits earn a budget for background work, and at most this many committed bytes are saved up. That prevents a burst
-/// after a period without background work.
+/// Each committed byte adds to the budget for background work. The unused budget is capped at this many bytes, which
+/// prevents a burst of background work after a period without any.
 const SAVED_MAX: f64 = (32 << 10) as f64;
 /// The budget for background work grows by at least this many bytes per second, because the disks are idle when commits
 /// are rare.
@@ -40,8 +40,8 @@ thread_local! {
     static IS_BACKGROUND_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Marks this thread's commits as background work. They earn no budget for other background work, and no group is
-/// delayed for them.
+/// Marks this thread's commits as background work. Such commits add nothing to the budget for background work, and no
+/// log write is delayed for them.
 pub(crate) fn mark_background_thread() {
     IS_BACKGROUND_THREAD.set(true);
 }
@@ -76,8 +76,8 @@ fn share(lag: f64) -> f64 {
     SHARE_MIN * (SHARE_MAX / SHARE_MIN).powf(lag.clamp(0.0, 1.0))
 }
 
-/// The budget for background work: committed bytes that no such work has been charged against yet. It uses no clock or
-/// I/O.
+/// The budget for background work. Committed bytes add to it, and background work uses it up. This type uses no clock
+/// or I/O.
 #[derive(Default)]
 struct Budget {
     /// The remaining budget for background work. It is negative after a step that exceeded the budget.
@@ -98,8 +98,8 @@ impl Budget {
     }
 
     fn pace(&self, lag: f64) -> Pace {
-        // The same budget allows more bytes for more urgent background work, so that work reaches the minimum step size
-        // sooner.
+        // The more urgent the background work is, the more bytes it may append for the same budget. Urgent work
+        // therefore reaches the minimum step size sooner.
         let bytes = self.left * share(lag);
         if bytes < STEP_MIN { Pace::Wait } else { Pace::Step(bytes.min(STEP_MAX) as usize) }
     }

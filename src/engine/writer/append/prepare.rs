@@ -64,8 +64,8 @@ impl PlannedRecord {
         PlannedRecord { fields, payload, packed, after: None, steps: 0, summary: None }
     }
 
-    /// Plans the record of a folded page. `steps` is the number of known chain addresses below the page's newest
-    /// record.
+    /// Plans the single record that holds all of an MTR's changes to one page. `steps` is the number of earlier records
+    /// in the page's chain whose addresses are known, not counting the newest record.
     fn folded(page: PageId, folded: &Folded, steps: usize) -> Option<PlannedRecord> {
         let of = |kind, patch| PlannedRecord::of_page(page, kind, patch, folded.packed.clone());
         let record = match &folded.record {
@@ -171,7 +171,7 @@ impl From<ReadError> for AppendError {
 }
 
 impl Appender {
-    /// Fails if an expected page has changed.
+    /// Fails if a page no longer has the version that the MTR expects.
     pub fn check_expected(&self, content: &MtrContent) -> Result<(), WriteError> {
         for (page, seen) in &content.expected {
             match self.core.read_newest(*page) {
@@ -183,8 +183,8 @@ impl Appender {
         Ok(())
     }
 
-    /// Returns the newest record of each expected page. It may be a relocated copy of the expected version. A page that
-    /// has changed is a conflict.
+    /// Returns the newest record of each page for which the MTR expects a certain version. That record may be a
+    /// relocated copy of the expected version. Fails with a conflict if such a page has changed.
     fn expected_heads(
         &self,
         content: &MtrContent,
@@ -257,7 +257,7 @@ impl Appender {
             &[]
         };
         let steps = known_steps(&self.core, content, &heads, &folds);
-        // If the volume has ended, report that instead of a conflict with its last state.
+        // If the volume has stopped accepting commits, report that instead of a conflict with its last state.
         self.core.check_open()?;
         let expected = self.expected_heads(content, &heads)?;
 
@@ -280,8 +280,8 @@ impl Appender {
         for (page, head) in &mut heads {
             *head = Self::newest(&map_now, *page, *head);
         }
-        // A page whose version the MTR expects has a newer record than at the lookup. The next attempt finds out
-        // whether it was changed (a conflict) or only relocated.
+        // The MTR expects a certain version of a page, but the page has got a newer record since it was looked up. The
+        // next attempt finds out whether the page was changed (a conflict) or only relocated.
         if expected.iter().any(|(page, good)| heads.get(page).copied().flatten().map(|h| h.lsn) != Some(*good)) {
             return Err(AppendError::Again);
         }
@@ -380,7 +380,8 @@ impl Appender {
                 }
                 (None, None) => (),
             }
-            // A cumulative delta already points to its page's image, so it does not follow the page's newest record.
+            // A cumulative delta holds all changes since the page's image, and already points to that image. So do not
+            // link it to the page's newest record.
             let before = if fields.prev.is_none() { before } else { Some(PageHead::image(fields.prev)) };
             fields.prev = before.map_or(Lsn::NONE, |h| h.lsn);
             let head = match (fields.kind, before) {
@@ -449,8 +450,8 @@ impl Appender {
                 }),
             }
         }
-        // Advance `end` before publishing, so that a thread that reads the records and then calls `sync` waits for
-        // them.
+        // Advance `end` before publishing the records. If a thread reads the records and then calls `sync`, that call
+        // must wait until they are durable.
         self.end.fetch_max(end.0, Ordering::SeqCst);
         for (p, (lsn, ..)) in planned.iter().zip(&reservation.records) {
             if let Some(new) = &p.after
@@ -506,7 +507,7 @@ impl Appender {
     }
 }
 
-/// A cached page after one more record, which lies at `lsn`.
+/// Returns a cached page with one more record applied to it. The record lies at `lsn`.
 fn after_record(before: CachedPage, record: &PlannedRecord, lsn: Lsn, page_size: usize) -> CachedPage {
     let PlannedRecord { fields, payload, after, .. } = record;
     if fields.kind != RecordKind::Delta {

@@ -25,8 +25,8 @@ struct Workload {
     pages: u64,
     /// The bytes of log between two checkpoints.
     every: u64,
-    /// The memory limit for page table changes that no leaf has yet. With `None`, each checkpoint writes every changed
-    /// leaf.
+    /// The memory limit for page table changes that are not yet written to the page table's leaves. With `None`, each
+    /// checkpoint writes every changed leaf.
     pending_max: Option<u64>,
 }
 

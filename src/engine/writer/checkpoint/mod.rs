@@ -51,7 +51,7 @@ struct FrozenLayer {
 pub(crate) struct LastManifest {
     pub redo: Lsn,
     pub pages: u64,
-    /// The newest state has a later manifest, which no superblock references.
+    /// True if the newest state has a later manifest than this one, and no superblock references that later manifest.
     pub is_unreferenced: bool,
     pub keys: Option<KeyList>,
 }
@@ -67,14 +67,14 @@ pub(crate) struct Checkpointer {
     running: Mutex<Option<Checkpoint>>,
     /// The redo point of the newest manifest.
     redo: AtomicU64,
-    /// Pages that existed as of the newest manifest.
+    /// The number of pages that existed as of the newest manifest.
     pages: AtomicU64,
-    /// The open continued from a manifest, such as a rewind's, that no superblock references. The next checkpoint
-    /// clears this.
+    /// True if the volume was opened from a manifest that no superblock references, which can happen after a rewind.
+    /// The next checkpoint clears this flag.
     is_unreferenced: AtomicBool,
     /// The number of checkpoint steps that failed because a node of the page table could not be read.
     errors: AtomicU64,
-    /// Until this time, in microseconds, a caller waits for a checkpoint.
+    /// A caller counts as waiting for a checkpoint until this time, in microseconds.
     awaited_until_us: AtomicU64,
     /// The keys listed in the manifest that the superblocks reference.
     referenced_keys: Mutex<Option<KeyList>>,
@@ -117,7 +117,7 @@ impl Checkpointer {
         self.pages.load(Ordering::Relaxed)
     }
 
-    /// Whether the manifest that the superblocks reference lists these keys.
+    /// Whether these keys are listed in the manifest to which the superblocks refer.
     pub fn has_referenced(&self, keys: &KeyList) -> bool {
         self.referenced_keys.lock().as_ref() == Some(keys)
     }
@@ -127,7 +127,8 @@ impl Checkpointer {
         self.running.lock()
     }
 
-    /// Makes `checkpoint` the running one, even in place of a rewind whose manifest is not referenced yet.
+    /// Makes `checkpoint` the running checkpoint. This even replaces a running rewind, although no superblock
+    /// references the rewind's manifest yet.
     #[cfg(all(test, feature = "sim"))]
     pub fn replace_running(&self, checkpoint: Checkpoint) {
         *self.running.lock() = Some(checkpoint);
@@ -142,8 +143,8 @@ impl Checkpointer {
     pub fn has_work(&self) -> bool {
         let map = self.core.reads.pages.map();
         let under_way = self.running.lock().is_some();
-        // A checkpoint is also needed if no superblock references a rewind yet. An open after a clean close does not
-        // scan the log, so it would miss that rewind.
+        // A checkpoint is also needed if no superblock references the manifest of a rewind yet. After a clean close the
+        // next opener does not scan the log, so it would miss that rewind.
         let is_unreferenced = self.is_unreferenced.load(Ordering::SeqCst);
         seeded_bug!(RewindUnnamed: is_unreferenced = false);
         under_way || is_unreferenced || map.frozen.is_some() || map.current.pages() > 0 || self.has_many_epochs()

@@ -21,15 +21,15 @@ pub(crate) struct Rewind {
     view: ReadPoint,
     lsn: Lsn,
     phase: RewindPhase,
-    /// The end of the manifest of an earlier rewind, if one was in the log.
+    /// If an earlier rewind has a manifest in the log, the address at which that manifest ends.
     before: Option<Lsn>,
 }
 
 enum RewindPhase {
     /// Waits until everything that was appended is durable.
     Drain,
-    /// A checkpoint is pinning the current state, so that the rewind can be undone. That checkpoint has ended once the
-    /// page index has a higher generation than this value.
+    /// A checkpoint is pinning the current state, so that the rewind can be undone. The checkpoint has ended once the
+    /// page index's generation number exceeds the number stored here.
     Undo(Option<u64>),
     /// The rewind is writing a checkpoint of the older state that it restores.
     Rewind(Lsn, Option<u64>),
@@ -109,8 +109,8 @@ impl Rewind {
         if owner.timeline.end() > self.before {
             return false;
         }
-        // Drop the running checkpoint only if this rewind began it. If it belongs to an earlier rewind, its manifest
-        // may be in the log, and the superblocks must still be made to reference it.
+        // Drop the running checkpoint only if this rewind began it. An earlier rewind's checkpoint must finish: its
+        // manifest may already be in the log, and the superblocks must then reference that manifest.
         let began = matches!(self.phase, RewindPhase::Rewind(_, Some(_)));
         seeded_bug!(GiveUpForgets: began = true);
         if began && running.as_ref().is_some_and(Checkpoint::rewinds) {

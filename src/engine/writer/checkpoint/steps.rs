@@ -43,10 +43,11 @@ pub struct Checkpoint {
     /// The number of page table leaves appended so far. Once all leaves are written, this counts the appended records
     /// of `parts` instead.
     done: usize,
-    /// Ranges that the cleaner emptied of pages. Table nodes that lie there are relocated by this checkpoint.
+    /// The ranges of the log from which the cleaner has relocated all live pages. This checkpoint relocates the page
+    /// table nodes that lie in them.
     cleaned: Vec<LogRange>,
-    /// The ranges of the log that this checkpoint frees: all that the cleaner has emptied, recently or earlier, and
-    /// that no past state needs.
+    /// The ranges of the log that this checkpoint frees. The cleaner has emptied these ranges, recently or earlier, and
+    /// no past state needs them.
     gives_back: Vec<LogRange>,
     freed: FreedRanges,
     /// The past states that are retained after this checkpoint, as its manifest will list them.
@@ -77,8 +78,8 @@ pub struct Checkpoint {
 }
 
 enum CheckpointPhase {
-    /// The checkpoint is searching for page table nodes in the ranges that the cleaner has emptied. The value counts
-    /// the upper nodes that it has searched.
+    /// The checkpoint is searching for page table nodes that lie in log that the cleaner has emptied. The value is the
+    /// number of upper nodes (the level above the leaves) searched so far.
     Cleaned(usize),
     Leaves,
     Uppers,
@@ -129,8 +130,8 @@ impl Checkpoint {
         let mut undo = false;
         if let Some(change) = change.into() {
             undo = matches!(change, RetentionChange::Undo);
-            // The states that allow undoing rewinds cannot be dropped during a rewind, which still needs the one that
-            // it has pinned.
+            // Each rewind pins the state that it replaces, so that it can be undone. These pins cannot be dropped
+            // during a rewind, because that rewind still needs its own pin.
             if matches!(change, RetentionChange::ForgetRewinds) && owner.timeline.is_on() {
                 return Err(HistoryError::Busy);
             }
@@ -304,8 +305,8 @@ impl Checkpoint {
         true
     }
 
-    /// Searches the next upper nodes of the page table for leaves that lie in ranges that the cleaner has emptied. A
-    /// node that the page table points to is live, so it must be relocated.
+    /// Searches for page table leaves that lie in log that the cleaner has emptied. Each call covers a few more upper
+    /// nodes (the level above the leaves). Such a leaf is still live, so it must be relocated.
     fn nodes_in_cleaned(&mut self, owner: &Checkpointer, searched: usize) -> Result<CheckpointStep, WriteError> {
         let within = |lsn: Lsn| self.cleaned.iter().any(|r| r.from <= lsn && lsn < r.to);
         let to = (searched + LEAVES_PER_STEP).min(self.root.top.len());
@@ -514,8 +515,8 @@ impl Checkpoint {
         owner.pages.store(self.pages, Ordering::Relaxed);
         drop(append);
         owner.referenced_keys.lock().clone_from(&self.keys);
-        // Four superblocks reference the manifest, so no later open reads the ranges that it frees. In this process,
-        // only holders of the old page index may still read them.
+        // Four superblocks now reference the manifest, so no later opener will read the ranges that the manifest frees.
+        // In this process, only readers that hold the old page index may still read those ranges.
         owner.cleaner_state.lock().confirm_cleaned(&self.cleaned);
         if !self.gives_back.is_empty() {
             owner.members.freed(map.generation + 1, self.redo, owner.core.clock.now());
@@ -528,8 +529,8 @@ impl Checkpoint {
 
     /// Replaces the page index with one that has the new root. The caller holds the append lock.
     fn replace(&self, owner: &Checkpointer, map: &PageIndex, current: Arc<Layer>) {
-        // Replace the retained past states together with the page index, so that no one sees one from before a rewind
-        // and the other from after it.
+        // Replace the list of retained states and the page index together. Otherwise a reader could see the list from
+        // before a rewind with the index from after it, or the reverse.
         owner.timeline.set_retention(self.past.clone());
         owner.core.reads.pages.set_map(PageIndex {
             current,
@@ -597,7 +598,8 @@ fn append(owner: &Checkpointer, records: Vec<CheckpointRecord>) -> Result<Option
     }
 }
 
-/// Panics if an open could not continue from a manifest that the writer of `epoch` is about to append.
+/// Checks a manifest that the writer of `epoch` is about to append. Panics if the volume could not be opened from that
+/// manifest.
 fn assert_can_be_opened(manifest: &Manifest, epoch: u64) {
     let Manifest { redo, history, root, freed, .. } = manifest;
     let starts_group = redo.0.is_multiple_of(format::SMALL_BLOCK);

@@ -15,7 +15,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const CLOSE_TIMEOUT_AFTER_KILL: Duration = Duration::from_secs(5);
 /// How long an open reclaims space after a process was killed.
 const OPEN_TIMEOUT: Duration = Duration::from_millis(500);
-/// The bytes of dead log that are tolerated by an open after a kill, and by the close of a short-lived process.
+/// How many bytes of dead log may stay unreclaimed when a volume is opened after a kill, or when a short-lived process
+/// closes it.
 const DEAD_BYTES_TOLERATED: u64 = format::EXTENT / 4;
 
 impl Cleaner {
@@ -48,8 +49,8 @@ impl Cleaner {
         }
     }
 
-    /// Reclaims space after a store's first commit, if the log is beyond its bound. The process may end without a
-    /// close, and its open may have reclaimed nothing.
+    /// Reclaims space after a store's first commit, if the log is too large. This is needed because the open may have
+    /// reclaimed nothing, and the process may end without closing the store.
     pub fn catch_up_at_first_commit(&self) {
         let is_left_by_open = self.core.options.is_store && self.tail_merge.follows_unclean();
         if self.keeps_too_much(1) || is_left_by_open && self.keeps_dead_log() {
@@ -59,8 +60,9 @@ impl Cleaner {
     }
 
     /// Reclaims space before a close, if the log is far too large. Otherwise a series of short-lived processes would
-    /// leave more and more log, because each ends before its cleaner has reclaimed anything. If a killed process's
-    /// writes may still land, the close waits for them only when the log is twice as large as that limit.
+    /// leave more and more log, because each ends before its cleaner has reclaimed anything. If writes of a killed
+    /// process may still reach the disks, the close must first wait for them. It does so only if the log has twice the
+    /// size that usually triggers reclaiming here.
     pub fn catch_up(&self, timeout: Duration) {
         // Each open adds an epoch to the log, even without a commit.
         if self.only_reads() && !self.has_too_many_ranges(&self.replication.space_facts().kept) {
@@ -69,8 +71,8 @@ impl Cleaner {
         let begun = self.core.clock.now();
         let quiet = self.replication.space_facts().is_quiet;
         let settled = quiet || self.tail_merge.settles_in(begun).is_none();
-        // If this process closes soon after its open, it may be one of many short-lived processes. The dead log that
-        // they leave would add up, so tolerate less of it.
+        // If this process closes the volume soon after opening it, it may be one of many short-lived processes. The
+        // dead log that they leave would add up, so tolerate less dead log.
         let is_short = begun < self.core.opened_at + self.core.options.merge_after;
         let is_strict = is_short || self.state.lock().pace.has_waited();
         let keeps_excess = || is_strict && settled && self.keeps_dead_log() || self.keeps_too_much(1);
@@ -122,10 +124,11 @@ impl Cleaner {
         freed::bytes_in(&kept, Lsn::NONE, redo) > bytes_max
     }
 
-    /// Whether the log is more than `times` times as large as its live data, past states and backup justify.
+    /// Whether the log exceeds its expected size by a factor of more than `times`. The expected size allows for live
+    /// data, past states, and the log that is kept for the backup.
     fn keeps_too_much(&self, times: u64) -> bool {
         let SpaceFacts { kept, redo, .. } = self.replication.space_facts();
-        // Log that past states keep cannot be reclaimed.
+        // Log that is retained for past states cannot be reclaimed.
         let held = self.timeline.retention().retained_bytes();
         let (reserve, unshipped) = {
             let state = self.state.lock();

@@ -87,8 +87,8 @@ pub(super) fn chain(
         if !fields.base.is_none() {
             base = fields.base;
         }
-        // Stop following the page's chain if its remaining records all lie above the extent. Also stop if they all lie
-        // below the extent, and none of the records read so far lies in it.
+        // Stop following the page's chain if its remaining records all lie at higher addresses than the extent. Also
+        // stop if they all lie at lower addresses, provided that no record read so far lies in the extent.
         let over = !base.is_none() && base >= extent.to;
         let under = !any && fields.prev < extent.from && !base.is_none() && base < extent.from;
         // If the image lies in the extent, the whole page is relocated, so its deltas need not be found.

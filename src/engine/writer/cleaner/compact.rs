@@ -12,7 +12,7 @@ const RESUMED_WITHIN: Duration = Duration::from_secs(2);
 
 /// The progress of a `compact` call that timed out, from which the next call resumes.
 pub(super) struct Unfinished {
-    /// The end of the log when the first of the timed-out `compact` calls began.
+    /// The address at which the log ended when this work began, in the first `compact` call that timed out.
     begun: Lsn,
     stage: CompactStage,
     left_at: Duration,
@@ -27,9 +27,9 @@ enum CompactStage {
     Cleaning,
 }
 
-/// A callback that frees some pages that the volume's store no longer uses, and returns whether it has freed any. Each
-/// call gets the address at which the log ended before the first call, so that later commits cannot keep the callback
-/// busy forever.
+/// A callback that frees some pages that the volume's store no longer uses, and returns whether it has freed any. Its
+/// argument is the address at which the log ended before the first call. That bound prevents later commits from keeping
+/// the callback busy forever.
 pub(crate) type UnusedPagesStep = Arc<dyn Fn(Lsn, FreeingFor) -> bool + Send + Sync>;
 
 /// The occasion on which a store is asked to free its unused pages.
@@ -102,7 +102,7 @@ impl Cleaner {
                 self.puncher.punch(&mut self.state.lock(), self.core.clock.now());
                 if !self.is_requested() && !self.replication.space_facts().has_ranges_to_punch {
                     let is_coded = self.replication.cold().is_on();
-                    // Do not wait for erasure coding that is stuck. A condition reports it.
+                    // Do not wait for erasure coding if it is stuck. A condition reports that problem.
                     if !is_coded || !matches!(cold.wait(begun, Duration::ZERO), Ok(false)) {
                         return true;
                     }

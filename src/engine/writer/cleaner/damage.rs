@@ -91,8 +91,8 @@ impl Cleaner {
         if damage.is_empty() || !self.core.options.reclaim {
             return false;
         }
-        // Keep checkpoints from ending, because one that ends moves ranges from the list of cleaned ranges to that of
-        // freed ones.
+        // Do not let a checkpoint finish during this check, because it would move ranges of log from the list of
+        // cleaned ranges to the list of freed ranges.
         let _no_checkpoint = self.checkpointer.running();
         let state = self.state.lock();
         let waits = |gap: &Gap| state.queue.waiting().any(|run| run.from < gap.to && gap.from < run.to);

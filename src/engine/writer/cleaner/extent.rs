@@ -71,8 +71,8 @@ enum CleaningPurpose {
     Space,
     /// The extent is cleaned even if that takes more space than it frees.
     Damage,
-    /// A dry run for a damaged extent that reaches above the redo point. The cleaner only reads the extent's pages, to
-    /// find out whether any of them needs the damaged log.
+    /// A dry run for a damaged extent that ends beyond the redo point. The cleaner relocates nothing. It only reads the
+    /// extent's pages, to find out whether any page needs the damaged log.
     Trial,
 }
 
@@ -346,7 +346,8 @@ impl Relocator {
             }
             return CleanerStep::More;
         };
-        // Credit the reclaimed space to the write throttle: all of it if a caller waits for space, otherwise a share.
+        // The write throttle lets commits write more as space is reclaimed. Credit it with all of the reclaimed space
+        // if a caller is waiting for space, and otherwise with only a share.
         let share = if state.request.for_space { (1, 1) } else { APPEND_SHARE };
         throttle.credit((to - from) * extent.dead / 256 / share.1 * share.0);
         for record in part.records.iter().filter(|record| is_of_page(record)) {

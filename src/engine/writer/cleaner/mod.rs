@@ -66,8 +66,8 @@ const REST_MIN: Duration = Duration::from_millis(5);
 const TOOK_MAX: Duration = Duration::from_millis(200);
 /// Deferred cleaning starts this long after the last commit.
 const DEFERRAL: Duration = Duration::from_millis(500);
-/// Deferred cleaning starts this long after the last commit if the log has grown into its allowance of extra dead log.
-/// Cleaning all that is much work, which a short pause between commits must not trigger.
+/// Deferred cleaning starts this long after the last commit if extra dead log has accumulated (see `allowance`).
+/// Cleaning all that log is much work, so a short pause between commits must not trigger it.
 const DEFERRAL_IN_ALLOWANCE: Duration = Duration::from_secs(30);
 /// The longest time for which log is left alone because its pages are about to be freed.
 const SPARED_MAX: Duration = Duration::from_secs(120);
@@ -81,11 +81,11 @@ const TURN_STEPS_MAX: usize = 16;
 const TURN_TIME_MAX: Duration = Duration::from_millis(5);
 /// How soon the cleaner checks again whether tail files are merged.
 const MERGE_POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// How long a volume without space is cleaned frame by frame.
+/// After the volume runs out of space, the cleaner cleans single frames instead of whole extents for this long.
 const LOW_SPACE_FOR: Duration = Duration::from_secs(10);
 
-/// The number of bytes that are cleaned as one unit when the disks are full: a frame, or a stripe if any log is erasure
-/// coded, because fragments are freed only with their whole stripe.
+/// The number of bytes that are cleaned as one unit when the disks are full. The unit is normally a frame. It is a
+/// stripe if any log is erasure coded, because fragments are freed only with their whole stripe.
 fn low_space_unit(facts: &SpaceFacts) -> u64 {
     if facts.coding.coded_below.is_none() { format::FRAME } else { STRIPE }
 }
@@ -96,7 +96,8 @@ enum CleanerStep {
     More,
     /// The cleaner's next step has to wait for VDL, for space, or for another thread.
     Wait,
-    /// Writes of an earlier process may still land, or tail files are being merged. The wait ends within seconds.
+    /// The cleaner waits, because writes of an earlier process may still reach the disks, or because tail files are
+    /// being merged. The wait ends within seconds.
     Settling,
     /// The cleaner cannot continue now, and the wait may be long.
     Later,
@@ -178,8 +179,8 @@ impl Cleaner {
         *self.spared.lock() = from.map(|from| (from, now + SPARED_MAX));
     }
 
-    /// The urgency of freeing the pages that `spare_from` has announced as soon to be freed. It reaches 1 (full speed)
-    /// shortly before the cleaner would have to relocate them.
+    /// How urgent it is to free the pages that were announced with `spare_from`. The urgency reaches 1 (full speed)
+    /// shortly before the cleaner would have to relocate those pages.
     pub fn lag_of_spared(&self) -> f64 {
         *self.spared_lag.lock()
     }
@@ -287,8 +288,8 @@ impl Cleaner {
         })
     }
 
-    /// `spare_from` asks the cleaner to skip log whose pages are about to be freed. This decides whether the cleaner
-    /// still does so.
+    /// Decides whether the cleaner keeps skipping log whose pages are about to be freed, as `spare_from` has asked it
+    /// to.
     fn update_spared(
         &self,
         state: &mut CleanerState,
@@ -328,7 +329,8 @@ impl Cleaner {
         self.appender.last_commit_us() == 0 && (self.core.options.is_store || self.free_step.lock().is_some())
     }
 
-    /// The allowance for deferred cleaning: see [`allowance`]. A volume with a size limit or `eager_reclaim` gets none.
+    /// How many bytes of extra dead log may accumulate while cleaning is deferred: see [`allowance`]. It is zero for a
+    /// volume with a size limit or `eager_reclaim`.
     fn allowance(&self, state: &CleanerState, facts: &SpaceFacts) -> u64 {
         let options = &self.core.options;
         if options.eager_reclaim || options.extents_max() < format::EXTENTS_MAX {
@@ -337,7 +339,7 @@ impl Cleaner {
         allowance(state.estimate.total.live, facts.spare_bytes)
     }
 
-    /// The bytes of the log, by what they hold.
+    /// Splits the log's size into categories, such as live, dead and pinned bytes.
     pub fn space(&self) -> Space {
         let kept = self.replication.space_facts().kept;
         let state = self.state.lock();

@@ -18,7 +18,7 @@ pub(super) struct Puncher {
     core: Arc<WriterCore>,
     replication: Arc<Replication>,
     members: Arc<Members>,
-    /// The last writer was killed, or left log that must be compared between the slots.
+    /// True if the last writer was killed, or left log whose copies must still be compared.
     follows_unclean: bool,
 }
 

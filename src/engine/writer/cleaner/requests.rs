@@ -6,18 +6,18 @@ use crate::base::lsn::{Lsn, format};
 use crate::engine::cleaner::choice::LEAST_DEAD;
 use crate::engine::writer::cleaner::Cleaner;
 
-/// After a request for space has found nothing to reclaim, the next is accepted only once this many more bytes were
-/// appended or freed.
+/// After a request for space has found nothing to reclaim, further requests are refused until this many more bytes have
+/// been appended or freed.
 const REQUEST_PROGRESS_MIN: u64 = 256 << 10;
 
-/// How many times the cleaner runs while a writer without space waits for a checkpoint. Only a checkpoint frees log
-/// above the redo point, or log that has left the history window.
+/// The number of times that the cleaner runs while a writer waits for a checkpoint to free space. Only a checkpoint can
+/// free log above the redo point, or log that has left the history window.
 const CHECKPOINT_TURNS: u32 = 200;
-/// A writer that has run out of space waits for a checkpoint to free some only if at least this much log lies above the
-/// redo point.
+/// A writer that has run out of space can wait for a checkpoint to free log. It does so only if at least this much log
+/// lies above the redo point.
 const CHECKPOINT_LOG_MIN: u64 = format::EXTENT;
-/// On full disks, a writer without space waits for a checkpoint only if this much log lies above the redo point. Such
-/// disks are cleaned frame by frame, and may hold less than an extent.
+/// When the disks are full, a writer that needs space waits for a checkpoint only if this much log lies above the redo
+/// point. Full disks are cleaned frame by frame, and may hold less than an extent of log.
 const CHECKPOINT_LOG_MIN_LOW_SPACE: u64 = 4 * format::FRAME;
 
 impl Cleaner {

@@ -118,8 +118,8 @@ impl Cleaner {
 
     /// Whether all log below `below` is punched, or kept for past states.
     fn is_freed_below(&self, below: Lsn) -> bool {
-        // Keep checkpoints from ending meanwhile, because one that ends moves ranges from the list of cleaned ranges to
-        // the list of freed ones.
+        // Keep checkpoints from finishing while the lists of ranges are read. A checkpoint that finishes moves ranges
+        // from the cleaner's list to the list of freed ranges.
         let no_checkpoint = self.checkpointer.running();
         let state = self.state.lock();
         let facts = self.replication.space_facts();

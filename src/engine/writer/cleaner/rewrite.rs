@@ -46,8 +46,8 @@ pub(crate) enum LogHolder {
 }
 
 impl Cleaner {
-    /// The ranges of the log that could be freed, oldest first. Each has the size that the cleaner empties at once,
-    /// which is larger if the log is at its size limit than if the disks are full.
+    /// The ranges of log that could be freed, oldest first. Each range is as large as the amount that the cleaner
+    /// empties at once. That amount is larger when the log has reached its size limit than when the disks are full.
     pub fn units(&self, is_at_limit: bool) -> Vec<LogRange> {
         let facts = self.replication.space_facts();
         let unit = if is_at_limit { self.unit(&self.state.lock()) } else { low_space_unit(&facts) };
@@ -61,7 +61,8 @@ impl Cleaner {
         runs.filter(|run| run.from >= pinned_below && !retention.overlaps_retained(*run)).collect()
     }
 
-    /// The address of a page's image, if the page was just read. None if a fork's parent has it.
+    /// The address of a page's image. The page must have been read just before. None if this volume is a fork and the
+    /// page is stored in its parent.
     pub fn image_of(&self, page: PageId) -> Option<Lsn> {
         let pages = &self.core.reads.pages;
         let head = pages.with_cached_depth(pages.newest(page, || Lsn::MAX).ok()??);

@@ -1,4 +1,5 @@
-//! The state of the cleaner. Checkpoints, views and the tail merge share it, and see only its methods.
+//! The state of the cleaner. Checkpoints, views and the merging of tail files also use this state, but only through its
+//! methods.
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
@@ -9,7 +10,7 @@ use crate::engine::writer::cleaner::extent::ExtentCleaner;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How far the cleaner has come with log that has no good copy.
+/// The cleaner's progress in reclaiming damaged log of which no slot has a good copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum DamageWork {
     #[default]
@@ -51,12 +52,11 @@ pub(super) struct CleanerRequest {
     /// The request for space covers only extents below this address. Relocated pages lie above it, and their padding
     /// counts as dead log, so without this limit they could be relocated again and again.
     pub below: Lsn,
-    /// The cleaner asks for checkpoints until the redo point reaches this address, but only the next `checkpoint_turns`
-    /// times that it runs.
+    /// The cleaner asks for checkpoints until the redo point reaches this address. It gives up after it has run
+    /// `checkpoint_turns` more times.
     pub redo_wanted: Lsn,
     pub checkpoint_turns: u32,
-    /// The total bytes of freed log (`freed_bytes`) when the cleaner last began to ask for checkpoints by setting
-    /// `redo_wanted`.
+    /// The value of `freed_bytes` (the total of freed log) when the cleaner last began to ask for checkpoints.
     pub checkpoints_asked_at: Option<u64>,
     /// The total of appended and freed bytes (`Appender::progress`) when a request for space last found nothing to
     /// reclaim.
@@ -86,16 +86,16 @@ pub(super) struct PaceState {
     pub rests_until: Duration,
     /// The bytes that the cleaner may relocate in its current time slice. None if it runs at full speed.
     pub turn_bytes: Option<usize>,
-    /// There was no space to relocate the pages of an extent. Until this time single frames are cleaned, which need
-    /// little.
+    /// Until this time, the cleaner cleans single frames, because that needs little space. It is set when there was no
+    /// space to relocate the pages of a whole extent.
     pub low_space_until: Duration,
-    /// The total of appended and freed bytes (`Appender::progress`) when the cleaner's last step failed, or began to
-    /// wait for something that may take long.
+    /// The total of appended and freed bytes (`Appender::progress`) when the cleaner last got stuck: a step failed, or
+    /// began a wait that may be long.
     pub stuck_at: Option<u64>,
     /// The total of appended and freed bytes (`Appender::progress`) when the cleaner last found nothing to do.
     pub idle_at: Option<u64>,
-    /// Cleaning is due, but deferred while commits run. They make more of the extent dead, so less must be relocated
-    /// later.
+    /// Cleaning is due, but is deferred while commits run. Those commits turn more of the extent into dead log, so
+    /// fewer pages must be relocated later.
     pub is_deferred: bool,
     /// The extra dead log that deferred cleaning may leave, in bytes: see
     /// [`allowance`](crate::engine::cleaner::allowance).

@@ -43,8 +43,8 @@ impl Cleaner {
     /// Does a small amount of the cleaner's work. It counts the page images that commits have replaced or freed. Then
     /// it continues cleaning the current extent, takes a sample of live data, or chooses the next extent.
     pub(super) fn step(&self, state: &mut CleanerState, facts: &SpaceFacts) -> Result<CleanerStep, WriteError> {
-        // Read the progress counter first. If the cleaner then finds nothing to do, it has taken into account every
-        // page image that was replaced or freed up to that counter value.
+        // `progress` is a counter that grows whenever log may have become dead. Read it first. If the cleaner then
+        // finds nothing to do, it has counted all the log that had become dead by that reading.
         let progress = self.appender.progress();
         self.count_recently_dead(state, low_space_unit(facts));
         if let Some(extent) = state.extent.take()
@@ -97,8 +97,8 @@ impl Cleaner {
         }
     }
 
-    /// How long the cleaner waits while writes of an earlier process may still land, and tail files are not merged yet.
-    /// Once that process is gone, the wait takes seconds. Until then its length is unknown.
+    /// How long the cleaner waits for the tail files to be merged, which must wait until no write of an earlier process
+    /// can reach the disks. If that process has exited, this takes seconds. Otherwise the time is unknown.
     fn wait_for_tail_merge(&self, state: &CleanerState) -> CleanerStep {
         let is_merging = self.tail_merge.settles_in(self.core.clock.now()).is_none();
         if is_merging || state.request.for_space && self.tail_merge.earlier().are_gone() {
@@ -150,8 +150,8 @@ impl Cleaner {
         let more_are_due = estimate.liveness.due(extents, live, progress).is_some();
         let sum = estimate.liveness.sum(extents);
         let total = with_unsampled(sum);
-        // If the log is over twice the upper bound on its live data, and the cleaner still needs more samples, then the
-        // log grows faster than the cleaner can sample it.
+        // Sampling cannot keep up with the log's growth if more samples are still due, although the log is already more
+        // than twice as large as its live data can be.
         estimate.sampling_lags = more_are_due && total.kept > 2 * live_max + unit + state.pace.allowance;
         // Usually take more samples before choosing an extent, to find a better one. But if the log grows faster than
         // it is sampled, sampling never finishes, so choose after each sample.

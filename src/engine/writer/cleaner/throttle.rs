@@ -13,9 +13,9 @@ pub(super) const APPEND_SHARE: (u64, u64) = (7, 8);
 /// The longest time for which the write throttle delays one append.
 pub const CREDIT_WAIT: Duration = Duration::from_millis(100);
 
-/// Throttles appends. While reclaiming lags behind, they may write only as many bytes as the cleaner reclaims.
-/// Otherwise they may write only until the log reaches its allowed size, so that it cannot grow without limit while the
-/// cleaner waits for a disk.
+/// Throttles appends. While reclaiming lags behind, appends may write only as many bytes as the cleaner reclaims. At
+/// other times they may write until the log reaches its allowed size. That keeps the log from growing without limit
+/// while the cleaner waits for a disk.
 pub struct WriteThrottle {
     behind: AtomicBool,
     credit: AtomicI64,

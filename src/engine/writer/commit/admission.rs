@@ -54,8 +54,8 @@ impl AppendWait {
     }
 }
 
-/// The requests and queries that an append without space makes to the slots and the cleaner. The answers depend on
-/// earlier requests, so they cannot be collected in advance.
+/// The requests and queries that an append sends to the slots and the cleaner when it lacks space. The answers depend
+/// on earlier requests, so they cannot be collected in advance.
 pub(super) trait SpaceSupply {
     /// Fails if the volume takes no writes.
     fn check_writable(&self) -> Result<(), WriteError>;
@@ -122,8 +122,8 @@ impl<'a> AppendAdmission<'a> {
         if throttle.is_on() && self.core.clock.now() < self.begun + CREDIT_WAIT {
             return Some(AppendWait::Credit);
         }
-        // An overdue backup delays only new writes, not queued writes that a mounted file system has already
-        // acknowledged.
+        // An overdue backup delays only new writes. It does not delay writes that a mounted file system has queued and
+        // has already reported as successful.
         if backup.holds_commits() && (!self.content.uses_set_aside || backup.is_paused()) {
             return Some(AppendWait::Backup);
         }

@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum overhead of a record, in bytes beyond its payload.
 const RECORD_OVERHEAD_MAX: usize = 128;
-/// If full images would make an MTR longer than this, the inherited pages are copied by separate MTRs first.
+/// A fork's first change to an inherited page is logged as a full image. If those images would make an MTR longer than
+/// this, separate MTRs copy the inherited pages first.
 const INLINE_MAX: usize = format::MTR_MAX as usize / 8 * 7;
 /// The maximum bytes of inherited pages that one MTR of `copy_ahead` copies.
 const COPIED_MAX: usize = 1 << 20;
@@ -49,8 +50,8 @@ pub(super) fn append(committer: &Committer, content: &MtrContent) -> Result<Lsn,
     let mut own = with_images(&committer.core, &base, content, &first)?;
     let marks = add_marks(&committer.core, &base, &marked, &mut own)?;
     let end = committer.append_admitted(&own)?;
-    // Count the parent's pages that the MTR changes as newly allocated in the fork, because freeing one later lowers
-    // the page count like freeing any other page.
+    // When the MTR changes a page inherited from the parent, count that page as newly allocated in the fork. Freeing
+    // the page later lowers the fork's page count, so the count must include it.
     let made = first.values().filter(|change| **change != FirstChange::Expected).count();
     committer.appender.count_made(made + marks);
     Ok(end)
@@ -113,8 +114,8 @@ fn logged_bytes(core: &WriterCore, content: &MtrContent, first: &FirstChanges) -
         + with_image.count() * (core.geometry.page_size as usize + RECORD_OVERHEAD_MAX)
 }
 
-/// An empty MTR that, like `like`, may use space set aside for queued writes, and fails if the volume was rewound since
-/// `like` began.
+/// Creates an empty MTR with two properties of the MTR `like`: whether it may use the space set aside for queued
+/// writes, and from when on a rewind makes it fail.
 fn empty_like(like: &MtrContent) -> MtrContent {
     MtrContent { timeline: like.timeline, uses_set_aside: like.uses_set_aside, ..MtrContent::default() }
 }
@@ -170,8 +171,8 @@ fn with_images(
     Ok(own)
 }
 
-/// Adds changes to the MTR that mark these inherited pages as freed, in the fork's pages that store such marks. Returns
-/// how many of those pages it creates.
+/// Extends the MTR so that it marks these inherited pages as freed. The fork stores such marks in special pages.
+/// Returns how many special pages this call creates.
 fn add_marks(
     core: &WriterCore,
     base: &ForkBase,

@@ -99,7 +99,8 @@ impl Committer {
         if self.core.geometry.is_fork { fork_writes::append(self, content) } else { self.append_admitted(content) }
     }
 
-    /// Starts writing the appended log to the slots, unless it should join a later group.
+    /// Starts writing the appended log to the slots, unless it is better to wait and write it together with later
+    /// commits.
     pub fn send(&self) {
         if self.replication.sends_at_once(self.appender.last_commit_us()) || self.core.is_driven() {
             self.replication.poll_soon();

@@ -66,8 +66,9 @@ pub(crate) fn build(
         Some(superblock) => superblock.clone(),
         None => Superblock { slot, ..any.clone() },
     });
-    // An unreachable slot may have tail files too. And if the superblock lists gaps or log that was not compared
-    // between the slots, writes of earlier processes may still be in flight.
+    // Recovery cannot see whether an unreachable slot has tail files, so assume that it may. Also, writes of earlier
+    // processes may still be in flight if the superblock lists gaps, or lists log that was not compared between the
+    // slots.
     let doubts = !any.gaps.is_empty() || !any.unchecked.is_empty();
     seeded_bug!(QuietAfterClean: doubts = false);
     let tails = recovered.survey.has_tails();

@@ -67,15 +67,16 @@ enum ClosePhase {
     /// Waits until every live slot has the entire log, and then for superblock writes in progress. The two values are
     /// the deadlines of these waits.
     Stragglers(Duration, Option<Duration>),
-    /// Waits until the slots have released the space ahead of the log, at most until this time. The next writer may
-    /// write there once there is a clean mark.
+    /// Waits until the slots have released the space ahead of the log. The value is the deadline. This step precedes
+    /// the clean mark, because the mark lets the next writer write in that space.
     GivingBack(Duration),
-    /// Waits for the clean mark on four slots, and until this time for the mark on the other live slots.
+    /// Waits until four slots have the clean mark. The value is the deadline until which the close also waits for the
+    /// other live slots.
     Marking(Duration),
 }
 
-/// The result of a phase of the close that is still waiting: `None` to keep waiting, or an error once the wait has
-/// timed out.
+/// The result to return while a phase of the close is still waiting. It is `None` to keep waiting, or an error once the
+/// wait has timed out.
 fn wait_or_fail(is_late: bool, why: &str) -> Option<Result<(), CloseError>> {
     if is_late { Some(Err(CloseError::NotClean(why.into()))) } else { None }
 }
@@ -190,8 +191,8 @@ impl Closing {
                         self.phase = ClosePhase::Stragglers(until, None);
                         continue;
                     }
-                    // A synchronous volume may still be shipping a last filler. The clean mark must not end the log
-                    // before that filler.
+                    // With synchronous commit, the last filler record may still be on its way to the bucket. Wait for
+                    // it, because the clean mark must not place the end of the log before that record.
                     if writer.tickets.vdl() < replicator.quorum().vdl() {
                         return wait_or_fail(late, "the bucket has not accepted the last record");
                     }
@@ -223,18 +224,19 @@ impl Closing {
         }
     }
 
-    /// Advances the last checkpoint. Returns `Continue` if the checkpoint has ended, and otherwise `Break` with the
-    /// result for `step`.
+    /// Advances the checkpoint that the close writes. Returns `Continue` if the checkpoint has ended. Otherwise returns
+    /// `Break` with the value that `step` should return.
     fn drive_checkpoint(&mut self, writer: &Writer, now: Duration) -> ControlFlow<Option<Result<(), CloseError>>> {
-        // Detect a checkpoint that cannot finish: an attempt to advance it appends nothing, and both before and after
-        // the attempt the disks are full with no work in progress that could free space.
+        // Detect a checkpoint that cannot finish for lack of space. There are two signs. An attempt to advance the
+        // checkpoint appends nothing. And both before and after that attempt, the disks are full and no work in
+        // progress could free space.
         let starved = writer.is_starved();
         let before = writer.appender.appended();
         writer.checkpointer.begin();
         if !writer.checkpointer.drive() && !writer.tickets.is_over() {
             return ControlFlow::Continue(());
         }
-        // Log that the previous checkpoint has freed yields space once it is punched.
+        // Space may still become available, if the cleaner is punching log that the previous checkpoint has freed.
         let comes = writer.cleaner.punches_now(now);
         let starved = starved && !comes && writer.is_starved() && writer.appender.appended() == before;
         // Do not fail at once: a full slot is retried after a pause, and may have space by then.
@@ -281,8 +283,8 @@ impl Writer {
                 return result;
             }
             // Each attempt to advance the close changes the progress counter, so a wait on the counter's earlier value
-            // returns at once. After the first few attempts, reread the counter, or this loop would keep a core busy
-            // while a bucket or a slow disk responds.
+            // returns at once. After the first few attempts, reread the counter so that the wait really pauses.
+            // Otherwise this loop would keep a core busy while it waits for a bucket or a slow disk.
             steps += 1;
             if steps > QUICK_STEPS || self.backup.mode().lease().is_some() {
                 turn = self.progress.turn();

@@ -98,8 +98,8 @@ fn alone() {
         );
         assert!(peak <= bytes, "{what}: {peak} bytes were read of a slot");
         assert!(memory < 32 * MIB && memory < health.memory_bytes_max, "{what}: {memory} bytes of memory");
-        // Each slot keeps up to 64 files open while it looks for an earlier process's late writes in the log that this
-        // test only pretends to have.
+        // This test only pretends to have a huge log. Each slot searches that log for late writes of an earlier
+        // process, and keeps up to 64 files open to do so.
         assert!(fds < SLOTS * 64 + 40, "{what}: {fds} descriptors");
         assert_eq!(volume.read(PageId::ROOT).unwrap()[16_383], 7);
     };

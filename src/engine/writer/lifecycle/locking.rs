@@ -1,4 +1,5 @@
-//! The locks of an open for writing: which processes it yields to, and when a failover candidate (*heir*) must give up.
+//! The locking rules for opening a volume for writing. They decide when the opener must yield to another process, and
+//! when a failover candidate (*heir*) must give up.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::SlotSet;
@@ -24,20 +25,20 @@ pub const BY_FORCE: u64 = u64::MAX;
 /// The kind of an open for writing.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct OpenMode<'a> {
-    /// The locks of epochs up to this one are ignored.
+    /// The opener ignores the lock files of writers whose epoch is at most this number.
     pub overrules: u64,
     /// The volume is an unfinished clone, or a standby that is being promoted.
     pub is_clone: bool,
     /// Data keys that the process already has.
     pub keys: Option<&'a crate::engine::seal::key_store::KeyStore>,
-    /// For a fork, the state of its parent that it inherits. The caller passes it in if the parent cannot be opened
-    /// yet.
+    /// The parent's state that a fork inherits its pages from. The caller supplies this state if the parent cannot be
+    /// opened yet.
     pub base: Option<&'a Arc<ForkBase>>,
     /// The failover candidate that is opening the volume, and the volume's directories as it found them earlier.
     pub heir: Option<(&'a Follower, &'a Azs)>,
     /// The keys that a volume gets if its creation was interrupted before it had any.
     pub first_keys: Option<&'a crate::config::keys::Keys>,
-    /// No claim is made after this time.
+    /// The opener must not claim the slots after this time.
     pub claim_by: Option<SystemTime>,
     /// The callbacks by which the backup takes part in opening a volume with synchronous commit. Without them, such a
     /// volume is refused.

@@ -151,8 +151,8 @@ impl OpenVolume {
             None => open::open(&*workers, lock),
         };
         let opened = opened.map_err(|error| explain(error, &azs, options))?;
-        // After a kill the open itself reclaims space, unless it is a failover: then the background thread does so
-        // later.
+        // If the last writer was killed, the opener reclaims space before it returns. In a failover, the background
+        // thread does that later instead.
         let follows_kill = !opened.recovered.clean && heir.is_none();
         let Some((_, locks)) = locking.taken else { unreachable!("an open that succeeds has called for its lock") };
         if opened.geometry.is_fork && options.backup.is_some() {
@@ -168,8 +168,8 @@ impl OpenVolume {
         let writer = &*handle.writer;
         if writer.backup.mode().lease().is_some() {
             let started = mode.synchronous_steps().map_err(OpenError::from).and_then(|steps| (steps.start)(&handle));
-            // If synchronous commit cannot start, end the volume: a clean mark would make readers show log that the
-            // bucket lacks.
+            // If synchronous commit cannot start, stop the writer instead of closing it cleanly. After a clean close,
+            // readers would see commits that the bucket lacks.
             started.inspect_err(|error| writer.tickets.end(EndReason::Stalled(error.to_string())))?;
         }
         if writer.key_store().list().is_some_and(|list| list.newest_from() == Lsn::MAX)
@@ -340,7 +340,8 @@ impl OpenVolume {
         }
         let epoch = self.writer.epoch;
         let mode = real.azs.file_mode;
-        // An AZ without a lock file may be a mount point without its disk, where nothing may be created.
+        // Skip an AZ that has no lock file. It may be a mount point whose disk is not mounted, and nothing must be
+        // created there.
         let azs = real.az_files.locks.lock().azs();
         let azs = real.azs.present().map(|az| az.filter(|az| azs.contains(az)));
         let (sockets, _) = each_az(azs, move |az| control_socket::listen(az, epoch, mode));
@@ -417,7 +418,8 @@ pub(crate) fn new_directories(
         return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch });
     }
     let (locks, _) = WriterLocks::take(&azs, epoch, options.door, &options.address)?;
-    // Another process may have made a volume since the first check, or be opening one.
+    // Check the directories again. Since the first check, another process may have created a volume in them, or begun
+    // to open one.
     lock_files::give_way(&azs, epoch, 0)?;
     if !left_over::may_be_cleared(&azs.slots(), clone) {
         return Err(OpenError::NotEmpty(at.paths()[0].clone()));

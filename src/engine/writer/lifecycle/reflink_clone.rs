@@ -86,9 +86,9 @@ impl Writer {
         CloneBase { end, superblocks, held }
     }
 
-    /// Whether the clone's log has everything that the state at `at` needs. The clone lacks the log that its first
-    /// manifest frees, even if the original volume still keeps that log for a view, and even if not all superblocks
-    /// reference the manifest yet. The manifest frees nothing that a retained past state needs.
+    /// Whether the clone's log has everything that the state at `at` needs. The clone lacks all log that its first
+    /// manifest lists as freed. That is so even if the original volume still keeps that log for a view, and even if
+    /// some superblocks do not reference the manifest yet. The manifest frees nothing that a retained past state needs.
     pub fn is_in(&self, beginning: &CloneBase, map: &PageIndex, at: Lsn) -> bool {
         if at > beginning.end {
             return false;
@@ -101,9 +101,9 @@ impl Writer {
         }
     }
 
-    /// Whether nothing was freed while the segments were being shared. The view keeps log from being freed, unless it
-    /// was revoked or another writer, which does not know the view, has taken over. A filler that is acknowledged now
-    /// proves that no writer has taken over.
+    /// Whether the clone is sure to have all its log, because none was freed while the segments were being reflinked.
+    /// The clone's view keeps log from being freed, unless the view was revoked or another writer has taken over. To
+    /// prove that no writer has taken over, this appends a filler and waits until it is acknowledged.
     fn was_there(&self, beginning: &CloneBase) -> bool {
         let still = |end| {
             self.replication.wait_decided(end, FENCE_CHECK_TIMEOUT);
@@ -112,7 +112,7 @@ impl Writer {
         self.appender.append_filler().is_ok_and(still) && beginning.is_held()
     }
 
-    /// Turns a state of the volume that was cloned into a read point (a page index and an LSN) of this clone.
+    /// Converts a state of the original volume into a read point (a page index and an LSN) of this clone.
     pub fn as_own(&self, map: &PageIndex, at: Lsn) -> ReadPoint {
         let map = Arc::new(PageIndex { generation: self.reads.pages.map().generation, ..map.clone() });
         self.reads.view_of(map, at, self.clock.now())
@@ -125,8 +125,8 @@ impl Writer {
         self.checkpoint_with(RetentionChange::Window(window), self.history_deadline())
     }
 
-    /// Rewinds this clone to the state at `at` of the volume that was cloned, and drops all other states. `map` is that
-    /// volume's page index for the state.
+    /// Rewinds this clone to the state that the original volume had at `at`, and drops all other states. `map` is the
+    /// original volume's page index for that state.
     pub fn begin_as(&self, map: &PageIndex, at: Lsn, window: Window) -> Result<(), HistoryError> {
         self.checkpointer.rewind(self.as_own(map, at), at, self.history_deadline())?;
         self.checkpointer.take_with(RetentionChange::Alone(window), self.history_deadline())
@@ -183,15 +183,15 @@ impl OpenVolume {
         let clone = OpenVolume::open_clone(to, options)?;
         drop(locks);
         match clone.writer.begin_as(&map, view.lsn(), options.window.unwrap_or_default()) {
-            // Revoking a view drops its overlay layers. This view still has them, so it stayed valid while the clone
-            // was made.
+            // A revoked view loses its overlay layers. This view still has its layers, so it stayed valid while the
+            // clone was made.
             Ok(()) if view.layers().is_some() => {
                 clone.writer.finish_clone()?;
                 Ok(Some(clone))
             }
-            // Give up the reflink clone, so that the pages are copied instead: the view was revoked, or the clone has
-            // freed log that the view's state needs. This is rare, because a volume frees no log in the first ten
-            // seconds after its open.
+            // Give up the reflink clone, so that the pages are copied instead. Either the view of the cloned state was
+            // revoked, or the clone has freed log that this state needs. This is rare, because a volume frees no log in
+            // the first ten seconds after it is opened.
             Ok(()) | Err(HistoryError::GivenBack(_)) => {
                 drop(clone);
                 remove()?;

@@ -51,8 +51,8 @@ struct RekeyUnderWay {
 }
 
 impl KeysAtOpen {
-    /// Chooses the keys with which a writer starts. `sealer` encrypts with the newest key. An interrupted key change
-    /// starts over by writing a manifest with the new keyring.
+    /// Chooses the keys with which a writer starts. `sealer` encrypts with the newest key. If a key change was
+    /// interrupted, the writer restarts it by writing a manifest with the new keyring.
     pub fn new(key_store: &KeyStore, sealer: Option<Sealer>) -> KeysAtOpen {
         let mut sealer = sealer;
         let mut named = key_store.list();
@@ -71,7 +71,7 @@ impl KeysAtOpen {
 }
 
 impl WriterKeys {
-    /// `next` is the new key of an interrupted key change.
+    /// If a key change was interrupted, `next` is its new key.
     pub fn new(
         core: Arc<WriterCore>,
         replication: Arc<Replication>,
@@ -97,8 +97,8 @@ impl WriterKeys {
         if present.as_ref().is_some_and(|present| present.newest.key() == new.newest.key()) {
             return Ok(true);
         }
-        // Hold the checkpoint lock, so that no checkpoint starts pinning a fork until the key store has the new keys
-        // (I99).
+        // Hold the checkpoint lock until the key store has the new keys. Otherwise a checkpoint could meanwhile begin
+        // to pin a state for a fork (I99).
         let _running = self.checkpointer.running();
         let ring = new.clone().after(present.as_deref(), self.replication.kept_from(), self.core.geometry.is_fork)?;
         *change = Some(RekeyUnderWay { sealer: Arc::new(Sealer::begin(&ring, self.core.epoch)?), filler: None });
@@ -136,8 +136,8 @@ impl WriterKeys {
         self.core.geometry.is_fork || self.timeline.retention().named_forks().next().is_some()
     }
 
-    /// Whether this volume is a fork and needs its root volume's keys: its own keys differ from those that the root had
-    /// when the fork was opened.
+    /// Whether this volume is a fork that still needs its root volume's keys. That is so if the fork's keys differ from
+    /// the keys that the root had when the fork was opened.
     pub fn lacks_keys_of_root(&self) -> bool {
         let own = self.core.key_store().list();
         self.core.reads.root_keyring().is_some_and(|root| !ForkKey::of(own.as_ref(), Some(&root.list)).is_as_root())

@@ -63,11 +63,11 @@ impl TailMerge {
         }
     }
 
-    /// None if no write of an earlier process can land any more. Otherwise returns how long until it is worth asking
-    /// again.
+    /// Returns None if no write of an earlier process can still reach the disks. Otherwise returns how long to wait
+    /// before asking again.
     ///
-    /// If the lock files prove nothing, the wait lasts for [`Options::merge_after`](crate::Options) after all earlier
-    /// processes are gone, even for a writer without space.
+    /// The lock files may not prove that those writes have ended. The writer then waits for
+    /// [`Options::merge_after`](crate::Options) after all earlier processes are gone, even if it has no space.
     pub fn settles_in(&self, now: Duration) -> Option<Duration> {
         let mut late = self.late.lock();
         if late.ended {

@@ -63,8 +63,8 @@ pub(crate) struct MemberConnection {
 pub(crate) struct MemberReports {
     seen: Lsn,
     pub stuck: Option<Stuck>,
-    /// Whether the member can read erasure-coded log. A member that can says so before it first reports which log it
-    /// needs. None until one of these two messages arrives.
+    /// Whether the member can read erasure-coded log. A capable member announces this before its first report of the
+    /// log that it needs. None until either the announcement or that report arrives.
     reads_fragments: Option<bool>,
     /// The member's last answer during a handover.
     pub answer: Option<MemberMessage>,

@@ -15,7 +15,8 @@ use crate::error::HandOverError;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest wait for the slots that lag behind the quorum. The candidate copies the log that they miss.
+/// How long a handover waits at most for slots that lag behind the quorum. The failover candidate copies to them any
+/// log that they still lack.
 const STRAGGLERS_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// Hands the volume over, and returns the new writer's epoch. `to` restricts the candidates to one process.
@@ -27,14 +28,16 @@ pub(crate) fn hand_over(
     timeout: Duration,
 ) -> Result<u64, HandOverError> {
     core.check_open()?;
-    // New commits wait during the handover, so limit it to half of `stall_max` to keep them from timing out.
+    // New commits wait during the handover, and would time out after `stall_max`. So limit the handover to half of that
+    // time.
     let deadline = core.clock.now() + timeout.min(core.options.stall_max / 2).min(Duration::from_secs(3600));
     let heir = ready_heir(core, member_server, to, deadline)?;
     core.set_gate(true);
     seeded_bug!(GateOpen: core.set_gate(false));
     let result = behind_gate(core, replication, &heir, deadline);
     replication.check_fence();
-    // Only a claim on the slots proves the handover. The member's answer is not enough.
+    // The handover has succeeded only once the failover candidate has claimed the slots. Its reply alone does not prove
+    // that.
     let result = result.and_then(|epoch| wait(core, deadline, || core.tickets.is_over().then_some(epoch)));
     core.set_gate(core.tickets.is_over());
     replication.notify();

@@ -17,7 +17,7 @@ use std::time::Duration;
 #[derive(Default)]
 pub(crate) struct Members {
     board: OnceLock<Arc<Board>>,
-    /// The value of the shared log tail's wake-up counter for which members were last woken.
+    /// The shared log tail has a counter for waking members. This is its value when the members were last woken.
     announced: AtomicU64,
     /// Called when the volume ends.
     on_end: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -67,7 +67,8 @@ impl Members {
         }
     }
 
-    /// The generation of the oldest checkpoint that has freed log which members still keep from being punched.
+    /// Members can keep freed log from being punched. Returns the generation number of the oldest checkpoint whose
+    /// freed log they still keep.
     pub fn oldest_held(&self, core: &WriterCore, now: Duration) -> Option<u64> {
         let holds: Vec<Hold> = self.holds.lock().values().copied().collect();
         self.held.lock().oldest(&holds, now, core.options.view_time)

@@ -66,7 +66,8 @@ struct WatchState {
 /// Records when each range of log that is not yet in the bucket became durable.
 #[derive(Default)]
 struct Lag {
-    /// Each entry has the end of a range of log, the range's age when it was first seen, and the time when it was seen.
+    /// Each entry has the end of a range of log, how long the range had been waiting for upload when it was first seen,
+    /// and the time when it was seen.
     marks: VecDeque<(Lsn, Duration, Duration)>,
     seen: Lsn,
 }
@@ -91,9 +92,9 @@ impl Lag {
     }
 }
 
-/// The lowest address at or above `position` from which no log has been freed. Freed log above `position` does not
-/// prove that the backup has a gap: `position` comes from the backup's note, and a power cut may have brought back an
-/// older note.
+/// Returns the lowest address at or above `position` such that no log after it has been freed. Freed log above
+/// `position` does not prove that the backup has a gap. `position` comes from the backup's note, and a power cut may
+/// have brought back an older note.
 fn unbroken_from(history: &[EpochEntry], kept: &[EpochEntry], position: Lsn, tail: Lsn) -> Lsn {
     let is_broken = |from: Lsn| bytes_in(kept, from, tail) < bytes_in(history, from, tail);
     if !is_broken(position) {
@@ -109,8 +110,8 @@ impl BackupWatch {
         BackupWatch { mode, core, replication, checkpointer, state, gate, bell: Progress::new(), wanted, is_closing }
     }
 
-    /// Sets how much log is kept for the backup, from the shipper's progress report (note) that the open found on disk.
-    /// A writer without a control socket gets no later report.
+    /// Sets how much log is kept for the backup. The amount comes from the backup's note, which the open has read from
+    /// disk. A writer without a control socket receives no later note from the shipper.
     pub fn hold_at_open(&self, options: &Options, found: Option<&BackupNote>) {
         let own = options.backup.as_ref().map(|backup| BackupNote::of(backup, found));
         self.state.lock().hold = own.as_ref().or(found).map(|note| (note.position, note.hold));

@@ -38,16 +38,16 @@ struct ModeState {
     /// The lease period. It is set while commits wait for the bucket.
     lease: Option<Duration>,
     plan: LineagePlan,
-    /// The version number of the newest settings (`LineagePlan`) that a confirmed lineage of this writer has in the
-    /// bucket.
+    /// The version number of the newest lease and retention settings (`LineagePlan`) that the bucket is confirmed to
+    /// have in this writer's lineage.
     fulfilled: Option<u64>,
     /// The last term that this writer has owned.
     term: Option<u64>,
     /// When the lease ends, on the clock of [`lease_time`]. None before the first renewal.
     expiry: Option<Duration>,
-    /// When the lease ends if it is never renewed. Set only if this writer has enabled synchronous commit. Relying on
-    /// this time is safe, because standbys start timing the lease only when they see the new lineage in the bucket, and
-    /// that is written later.
+    /// The time at which the lease ends if it is never renewed. Set only if this writer has enabled synchronous commit.
+    /// The writer can rely on this time, because standbys start timing the lease later: only when they see the new
+    /// lineage in the bucket.
     first_expiry: Option<Duration>,
     /// A lease renewal has found a claim in the bucket, so this primary may be fenced. The shipper may not have seen
     /// that claim yet.
@@ -111,8 +111,8 @@ impl CommitMode {
             let why = "the commit mode could not be written to four slots";
             self.core.tickets.end(EndReason::Stalled(why.into()));
             self.replication.notify();
-            // The outcome is unknown, because the next open may find the new commit mode on the slots that did store
-            // it.
+            // Report the outcome as unknown. Some slots may have stored the new commit mode, and the next open may find
+            // it there.
             return Err(OpenError::of_kind(ErrorKind::OutcomeUnknown, why));
         }
         self.change(|state| {
@@ -145,8 +145,8 @@ impl CommitMode {
         });
     }
 
-    /// Records that the bucket has a confirmed lineage with these lease and retention settings, and has every commit
-    /// that this writer has made visible or could make visible.
+    /// Records that the bucket is confirmed to have a lineage with these lease and retention settings. The bucket also
+    /// has every commit that this writer has made visible or could make visible.
     #[cfg(feature = "backup")]
     pub fn fulfil(&self, plan: LineagePlan) {
         let mut state = self.state.lock();
@@ -178,8 +178,8 @@ impl CommitMode {
         self.core.tickets.vdl()
     }
 
-    /// Requests a fence check, and returns the number of the last one that has begun. Call this before a request to the
-    /// bucket, and pass the number to [`CommitMode::confirm_shipped`].
+    /// Requests a fence check, and returns the number of the last fence check that has begun. Call this before a
+    /// request to the bucket, and pass the number to [`CommitMode::confirm_shipped`].
     #[cfg(feature = "backup")]
     pub fn begin_check(&self) -> u64 {
         // Start the fence check now. It also serves the empty commits that are already waiting for one.
@@ -219,8 +219,9 @@ impl CommitMode {
         std::mem::take(&mut self.state.lock().is_in_doubt)
     }
 
-    /// Waits for the next commits of the callers that the last upload has woken, until `timeout` after that upload.
-    /// Otherwise the callers would form two groups that take turns, and each commit would wait for two uploads.
+    /// The last upload woke the callers whose commits it carried. This waits for their next commits, until `timeout`
+    /// after that upload. Otherwise the callers would form two groups that take turns, and each commit would wait for
+    /// two uploads.
     #[cfg(feature = "backup")]
     pub fn gather(&self, timeout: Duration) {
         let (callers, since) = self.state.lock().last_group;
@@ -244,8 +245,8 @@ impl CommitMode {
 
 /// The methods for renewing and ending the primary's lease.
 impl CommitMode {
-    /// The term in the bucket whose lease should be renewed. None while commits are failing, so that a standby takes
-    /// over.
+    /// The term for which the primary should renew its lease. None while commits are failing, so that the lease expires
+    /// and a standby takes over.
     #[cfg(feature = "backup")]
     pub fn term_to_renew(&self, lease: Duration) -> Option<u64> {
         let works = !self.core.tickets.is_over() && self.replication.lock().commit_mode().may_renew(lease);
@@ -265,8 +266,9 @@ impl CommitMode {
         self.core.background.wake();
     }
 
-    /// Ends the lease before the primary offers to let a standby replace it, and returns the primary's term. None while
-    /// the commit mode is changing, because that term's lineage may allow local commits (F11).
+    /// Ends the lease before the primary offers to let a standby replace it, and returns the primary's term. Returns
+    /// None while the commit mode is changing, because the term's lineage may then allow commits that do not wait for
+    /// the bucket (F11).
     #[cfg(feature = "backup")]
     pub fn end_lease(&self) -> Option<u64> {
         let mut state = self.state.lock();

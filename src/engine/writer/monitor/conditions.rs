@@ -69,8 +69,8 @@ struct ConditionChecks {
     list: ConditionList,
     /// When the background thread last checked the conditions.
     at: Option<Duration>,
-    /// The slots or members that were behind at the last check, each with its LSN and the time since which it has not
-    /// moved.
+    /// The slots and members that lagged behind the writer at the last check. Each has the LSN that it had reached, and
+    /// the time at which it stopped advancing.
     behind: BTreeMap<Laggard, (Lsn, Duration)>,
     /// Whether some condition may begin or end merely because time passes.
     is_timed: bool,
@@ -79,7 +79,7 @@ struct ConditionChecks {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Laggard {
     Slots,
-    /// A member, identified by its index in the list and its process id.
+    /// A member, identified by its index in the writer's list of members and by its process id.
     Member(usize, u32),
 }
 
@@ -184,7 +184,8 @@ impl ConditionWatch {
         }
     }
 
-    /// Runs [`check`](Self::check) for another process, which may have recorded or cleared a finding of `verify`.
+    /// Runs [`check`](Self::check) at the request of another process. That process may have run `verify`, and recorded
+    /// or cleared damage on disk.
     pub fn check_for_other(&self, surroundings: &Surroundings) -> Vec<Condition> {
         self.knows_findings.store(false, Ordering::SeqCst);
         self.check(surroundings)
@@ -293,8 +294,8 @@ impl ConditionWatch {
             upstream,
             ..Facts::default()
         };
-        // `RepairHealth` counts all differences between copies that were ever found, but a condition reports only those
-        // that still exist.
+        // `RepairHealth` counts every difference between copies that was ever found. A condition reports only the
+        // differences that still exist.
         facts.repair.differences = damage.differing.len() as u64;
         if let Err(WriteError::ReadOnly(why)) = self.core.check_open() {
             facts.ended = Some(why);

@@ -1,5 +1,5 @@
-//! The parent's side of forks: it pins the states that they began with, and releases those of scratch forks that have
-//! ended.
+//! What a parent does for its forks. It pins the state from which each fork started, and drops the pin of a scratch
+//! fork once that fork has ended.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::locks::Mutex;
@@ -22,7 +22,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The background thread looks for scratch forks of other processes at most this often, and never wakes for it.
+/// The background thread checks at most this often whether scratch forks of other processes have ended. It never wakes
+/// up just for this check.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 /// The pins of scratch forks.
@@ -112,8 +113,8 @@ impl ForkHolds {
 }
 
 impl OpenVolume {
-    /// Pins `state` for a fork, or else the newest state. `data_key` is the number of the key that a named fork was
-    /// built with.
+    /// Pins `state` for a fork, or the newest state if `state` is `None`. For a named fork, `data_key` is the number of
+    /// the data key with which the fork was created.
     pub fn hold_fork(
         &self,
         fork: ForkPin,
@@ -144,9 +145,9 @@ impl OpenVolume {
         held
     }
 
-    /// The earlier pinned states with this fork's name, left from before a reset of the fork or by processes killed
-    /// while creating it. Fails if the requesting process has exited, because its delayed request could remove the
-    /// pinned state of a fork that was created since.
+    /// Finds older pins under this fork's name, which the new pin replaces. They remain from before a reset of the
+    /// fork, or from processes that were killed while creating it. Fails if the requesting process has exited, because
+    /// its delayed request could remove the pin of a fork that was created since.
     fn replaced_by(&self, fork: &ForkPin) -> Result<Vec<Uuid>, HistoryError> {
         let Some(name) = &fork.name else { return Ok(Vec::new()) };
         let named: Vec<(Uuid, String)> = self.writer.timeline.retention().named_forks().collect();
@@ -201,7 +202,7 @@ impl OpenVolume {
         writer.checkpoint_with(RetentionChange::ReleaseForks(ended), writer.clock.now().saturating_add(timeout))
     }
 
-    /// Holds a state for a scratch fork in this process, which shares this handle's cache.
+    /// Pins the state from which a scratch fork starts. The fork runs in this process, and shares this handle's cache.
     pub fn scratch_base(&self, id: Uuid, state: Option<FoundState>) -> Result<ForkBase, ForkError> {
         let writer = &*self.writer;
         writer.check_open().map_err(HistoryError::from)?;

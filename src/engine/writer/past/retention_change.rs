@@ -20,7 +20,8 @@ pub(crate) enum RetentionChange {
     ForgetRewinds,
     /// Drops all past states: a clone does not keep those of its origin.
     Alone(Window),
-    /// Pins a past state for a fork, or else the current state. It also drops the pins of the `ended` forks.
+    /// Pins the state from which a fork starts: the given past state, or else the current state. Also drops the pins of
+    /// the forks in `ended`.
     HoldFork {
         fork: ForkPin,
         state: Option<FoundState>,

@@ -87,8 +87,8 @@ impl Timeline {
         if self.is_on() { Err(AppendError::Paused) } else { Ok(()) }
     }
 
-    /// Fails if an MTR that relocates pages may not be appended now, because a rewind is under way. Such an MTR changes
-    /// no contents, so it may have begun before an earlier rewind.
+    /// Fails if a rewind is under way, because the cleaner may not append an MTR that relocates pages then. Such an MTR
+    /// changes no contents, so a rewind that has already finished does not invalidate it.
     pub fn check_move(&self) -> Result<(), AppendError> {
         if self.is_on() { Err(AppendError::Paused) } else { Ok(()) }
     }

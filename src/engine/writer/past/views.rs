@@ -22,7 +22,7 @@ use std::time::Duration;
 /// The longest time for which readers share one view. If a hundredth of `view_time` is shorter, that applies instead.
 const SHARED_MAX: Duration = Duration::from_millis(100);
 
-/// Which state a view that readers share shows.
+/// Selects the state that a shared view shows. A shared view serves several readers at once.
 #[derive(Clone, Copy)]
 pub(crate) enum SharedViewState {
     Durable,
@@ -148,7 +148,8 @@ impl WriterViews {
         }
     }
 
-    /// A shared view must not keep log from being freed once its readers have ended.
+    /// Drops the views that readers share, so that these views do not keep log from being freed after their readers
+    /// have finished.
     pub fn drop_shared(&self) {
         for shared in &self.shared {
             if shared.load().is_some() {

@@ -11,8 +11,8 @@ use std::time::Duration;
 /// themselves sooner.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// How long a clone waits for the erasure coding of a stripe to end. A change of the erasure coding setting waits
-/// equally long for the last two slots to store it.
+/// How long a clone waits until the current stripe is erasure coded. When the erasure coding setting changes, this is
+/// also how long to wait for the last two slots to store the setting.
 pub(crate) const SLOW_SLOTS_MAX: Duration = Duration::from_secs(2);
 
 /// Pauses erasure coding: no stripe is converted until this is dropped.

@@ -34,13 +34,13 @@ use std::time::Duration;
 /// How often a waiting thread runs the replicator, because nothing else drives its timers.
 pub(crate) const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The minimum sleep of the thread that waits for the end of a group's delay. Another thread may have the replicator's
-/// lock when the delay ends.
+/// The minimum sleep of the thread that waits to send a delayed group. A minimum is needed because another thread may
+/// hold the replicator's lock when the delay ends.
 const HOLD_SLEEP_MIN: Duration = Duration::from_micros(100);
 
 /// Repairs and scrubs the named forks of a volume, which the engine cannot open itself.
 pub(crate) trait ForkUpkeep: Send + Sync {
-    /// Schedules a search for forks that lack copies, or whose scrub is due.
+    /// Schedules a search for forks that are missing some of their six copies, or are due for a scrub.
     fn check(self: Arc<Self>);
 
     /// Starts a scrub of all forks.
@@ -74,11 +74,12 @@ pub(crate) struct Replication {
     /// Until this time, in microseconds, the open group waits for more commits from threads that were just
     /// acknowledged. 0 if it does not wait.
     holds_until_us: AtomicU64,
-    /// The end of a group's delay (`holds_until_us`) for which a waiting thread has already set a timer. Other threads
-    /// then need not set one.
+    /// The open group may be delayed until `holds_until_us`. This is the deadline for which a waiting thread has
+    /// already set a timer, so that other threads need not set one.
     timed_hold_us: AtomicU64,
     slow: SlowSlots,
-    /// Whether the page versions above VDL have been hidden from reads, which happens when the volume ends.
+    /// Whether the page versions above VDL have been hidden from reads. That happens when the volume stops accepting
+    /// commits for good.
     hidden: AtomicBool,
     /// Whether there are events to deliver to the user's callback.
     events_pending: AtomicBool,
@@ -174,9 +175,10 @@ impl Replication {
         }
     }
 
-    /// Runs the replicator, or leaves that to the thread that holds its lock. If committing threads waited for the
-    /// lock, each would get it only after its commit was acknowledged and before the other threads' next commits began,
-    /// so no commits would share a group.
+    /// Runs the replicator. If another thread holds the replicator's lock, leaves the run to that thread.
+    ///
+    /// Committing threads must not wait for the lock. Each would get it only after its own commit was acknowledged, and
+    /// before the other threads began their next commits. No commits would then share a group.
     pub fn poll_soon(&self) {
         self.requested.store(true, Ordering::SeqCst);
         while self.requested.load(Ordering::SeqCst) {
@@ -218,8 +220,8 @@ impl Replication {
         }
     }
 
-    /// Tells waiting threads that something may have changed. Once the volume has ended, it also drops the page
-    /// versions above VDL from memory, because a later recovery may discard them.
+    /// Tells waiting threads that something may have changed. If the volume has stopped accepting commits for good,
+    /// this also drops the page versions above VDL from memory, because a later recovery may discard them.
     pub fn notify(&self) {
         if self.events_pending.swap(false, Ordering::SeqCst) {
             self.core.background.wake_now();
@@ -240,7 +242,7 @@ impl Replication {
         let _append = self.core.log_buffer.lock();
         let map = self.core.reads.pages.map();
         let vdl = self.core.tickets.vdl();
-        // Revoke the views above VDL, which are about to lose versions.
+        // Revoke the views of states above VDL, because page versions that they need are about to be dropped.
         let views = self.core.reads.views.lock().oldest();
         for view in views.iter().filter(|view| view.lsn() > vdl) {
             self.core.reads.revoke(view);
@@ -296,7 +298,7 @@ impl Replication {
         loop {
             let turn = self.core.progress.turn();
             let outcome = self.lock().repair().outcome();
-            // Deliver the events of the repair before returning.
+            // Before returning, deliver the repair's events to the user's callback.
             if let Some(is_complete) = outcome
                 && self.deliver_events()
             {
@@ -329,7 +331,7 @@ impl Replication {
         self.core.tickets.is_clear(check)
     }
 
-    /// Waits until a commit is acknowledged or the volume ends, for at most `timeout`.
+    /// Waits at most `timeout` until a commit is acknowledged, or the volume stops accepting commits for good.
     pub fn wait_decided(&self, awaited: impl Into<Awaited>, timeout: Duration) {
         let awaited = awaited.into();
         let deadline = self.core.clock.now().saturating_add(timeout);
@@ -345,8 +347,8 @@ impl Replication {
             let now = self.core.clock.now();
             if self.core.tickets.has_reached(awaited) || self.core.tickets.is_over() || now >= deadline {
                 if timed_hold_us != 0 && self.holds_until_us.load(Ordering::SeqCst) == timed_hold_us {
-                    // This thread had the timer for sending the delayed group, so wake another waiting thread to take
-                    // the timer over.
+                    // This thread was the one that would send the delayed group when its delay ends. Wake another
+                    // waiting thread to take over that duty.
                     self.timed_hold_us.store(0, Ordering::SeqCst);
                     self.core.tickets.wake_newest_thread();
                 }
@@ -444,14 +446,14 @@ impl Replication {
         }
     }
 
-    /// Ends the volume soon if another process has claimed it.
+    /// Starts a fence check. If another process has claimed the volume, this writer soon stops accepting commits.
     pub fn check_fence(&self) {
         self.lock().want_fence_check();
         self.poll();
     }
 
-    /// Calls `work`, and returns true only if it succeeds and no other writer has taken over (I79). That needs a
-    /// separate fence check, because `work` might write nothing and so trigger none.
+    /// Calls `work`, and returns true only if `work` succeeds and no other writer has taken over (I79). This runs its
+    /// own fence check, because `work` might write nothing, and then nothing else would start a fence check.
     pub fn done_as_writer(&self, timeout: Duration, work: impl FnOnce() -> bool) -> bool {
         let deadline = self.core.clock.now().saturating_add(timeout);
         self.core.reads.is_here() && work() && self.is_still_writer(deadline.saturating_sub(self.core.clock.now()))
@@ -514,8 +516,8 @@ impl Replication {
     }
 }
 
-/// Runs the work of a thread that the volume needs. If it panics (a bug) the volume ends, so that no caller waits for
-/// work that will never be done.
+/// Runs the work of a thread that the volume needs. If the work panics (a bug), the volume stops accepting commits. No
+/// caller is then left waiting for work that will never be done.
 pub(super) fn or_end(weak: &Weak<Replication>, work: impl FnOnce()) {
     if let Err(why) = panics::caught(work)
         && let Some(replication) = weak.upgrade()

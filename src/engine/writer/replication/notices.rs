@@ -1,5 +1,5 @@
-//! Wakes watches and members that wait for a newer durable state. They are kept separate from commits, because a
-//! waiting commit keeps the background thread awake, and makes the open group be sent early.
+//! Wakes watches and members that wait for a newer durable state. These waiters are kept apart from waiting commits. A
+//! waiting commit keeps the background thread awake, and causes the unfinished group to be written early.
 
 use crate::base::lsn::Lsn;
 use crate::engine::writer::shared::WriterCore;

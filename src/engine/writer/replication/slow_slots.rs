@@ -7,15 +7,16 @@ use crate::engine::log::ring;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The maximum total time for which appends wait for a slow slot to write one frame. A slot that hangs delays them only
-/// once, and one that writes less than 20 MiB a second falls behind.
+/// The maximum total time for which appends wait for a slow slot to write one frame. A slot that hangs delays appends
+/// only once. A slot that writes less than 20 MiB a second falls behind.
 const WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// The slot that is furthest behind, and how long appends have waited for it.
 pub struct SlowSlots {
     /// The start of the frame that the slowest slot writes next.
     frame: AtomicU64,
-    /// The last frame for whose write to a slow slot appends had to wait, and when they began to wait.
+    /// The last frame that a slow slot was still writing when appends had to wait for it, and the time at which that
+    /// wait began.
     waited: Mutex<(u64, Duration)>,
 }
 
@@ -29,8 +30,8 @@ impl SlowSlots {
         self.frame.store(lowest.floor(format::FRAME).0, Ordering::Relaxed);
     }
 
-    /// Whether an append up to `end` has to wait for the slowest slot. It must if it comes within one frame of
-    /// overwriting the frame in the ring that this slot is still writing.
+    /// Whether an append up to `end` has to wait for the slowest slot. That slot is still writing one frame from the
+    /// ring. The append must wait if it comes within one frame of overwriting that data.
     pub fn must_wait(&self, end: Lsn, now: Duration) -> bool {
         let frame = self.frame.load(Ordering::Relaxed);
         if end.0 < frame.saturating_add(ring::SPAN - format::FRAME) {

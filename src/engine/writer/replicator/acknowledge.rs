@@ -1,6 +1,6 @@
-//! Tells the rest of the writer how far commits are acknowledged: up to VDL, and with synchronous commit no further
-//! than the bucket's log. Tickets, views, members and checkpoints know only this address, so none of them can show or
-//! build on log that a failover would discard.
+//! Tells the rest of the writer up to which address commits are acknowledged. That address is VDL. With synchronous
+//! commit, it is also limited to the end of the log in the bucket. Tickets, views, members and checkpoints know only
+//! this address, so they cannot show or build on log that a failover would discard.
 
 use super::copy_set::CopySet;
 #[cfg(feature = "backup")]
@@ -33,7 +33,7 @@ pub(super) struct Acknowledger {
 struct BucketWait {
     /// The newest state that is confirmed in the bucket, or that was acknowledged before synchronous commit began.
     shipped: Lsn,
-    /// The bucket has confirmed that this is still the primary after the fence check with this number.
+    /// The number of a fence check. After that check, the bucket confirmed that this volume is still the primary.
     #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a shipper confirms"))]
     check: u64,
     stall: StallWatch,
@@ -98,7 +98,7 @@ impl Acknowledger {
         }
     }
 
-    /// When it must next be checked whether the bucket has kept commits waiting for too long.
+    /// The time of the next stall check, which tests whether commits have waited too long for the bucket.
     pub fn due(&self) -> Option<Duration> {
         self.bucket.as_ref()?.stall.due()
     }
@@ -120,8 +120,8 @@ pub struct CommitModeHandle<'a> {
 
 #[cfg(feature = "backup")]
 impl CommitModeHandle<'_> {
-    /// Records that the bucket has confirmed the state `shipped`, by a request that began after the local fence check
-    /// with the number `check`.
+    /// Records that the bucket holds the log up to `shipped`. The request that confirmed this began after the local
+    /// fence check with the number `check`.
     pub fn confirm(&mut self, shipped: Lsn, check: u64) {
         let tickets = &self.copies.tickets;
         if let Some(bucket) = &mut self.acknowledger.bucket

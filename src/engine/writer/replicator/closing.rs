@@ -36,7 +36,8 @@ impl ClosingHandle<'_> {
         self.copies.repairs_in_close = fill;
     }
 
-    /// The bytes of gaps that can be filled soon: those of live slots, and of slots that only fell behind for a while.
+    /// The total size of the gaps that repair can fill soon. This counts the gaps of live slots, and the gaps of slots
+    /// that are unavailable only because they fell behind.
     pub fn bytes_to_fill(&self) -> u64 {
         if self.repair.is_paused() {
             return 0;

@@ -44,7 +44,7 @@ pub struct Coding {
     pauses: usize,
     /// What erasure coding should do next, as `CodingPass::next` last reported.
     step: PassStep,
-    /// The last reason why erasure coding is stuck, and the time since which no stripe has been converted.
+    /// The most recent reason why erasure coding is stuck, and the time at which it stopped converting stripes.
     problem: Option<(CodingError, Duration)>,
     /// Whether the volume is closing and waits for erasure coding to finish.
     in_close: bool,

@@ -107,9 +107,9 @@ pub struct CopySet {
     pub(super) mounts: SlotMounts,
     /// No write of an earlier process can land any more, and the tail files are merged on every slot.
     pub(super) drained: bool,
-    /// The volume is closing: nothing is begun that a close would have to wait for.
+    /// True while the volume is closing. No work is started that would delay the close.
     pub(super) closing: bool,
-    /// The close waits for slots with gaps, so repair goes on.
+    /// True if closing the volume waits until the slots' gaps are filled. Repair then continues during the close.
     pub(super) repairs_in_close: bool,
     /// When the replicator last ran.
     pub(super) now: Duration,
@@ -121,7 +121,7 @@ impl CopySet {
         Slot::ALL.into_iter().filter(|slot| condition(&self[*slot])).collect()
     }
 
-    /// Hands a job to the slot's worker, unless one of its kind is outstanding there.
+    /// Hands a job to the slot's worker, unless that worker has an unfinished job of the same kind.
     pub(super) fn give(&mut self, slot: Slot, job: Job) {
         if !std::mem::replace(&mut self[slot].jobs[job.kind() as usize], true) {
             assert_in_bounds(&job, slot, &self.quorum, &self.history);
@@ -267,7 +267,7 @@ impl CopySet {
         self.which(|copy| copy.full)
     }
 
-    /// Whether a slot has run out of space, be it still live or not.
+    /// Whether any slot has run out of space, including a slot that is unavailable for that reason.
     pub fn has_full_disk(&self) -> bool {
         Slot::ALL.into_iter().any(|slot| self[slot].full || self.away(slot) == Some(Away::Full))
     }

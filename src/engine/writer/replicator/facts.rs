@@ -76,7 +76,7 @@ pub struct HealthFacts {
     pub kept: Arc<[EpochEntry]>,
     pub repair: RepairHealth,
     pub damage: KnownDamage,
-    /// The lease period. It is set if the superblocks say that commits wait for the bucket.
+    /// The lease period. It is set if the superblocks say that the volume uses synchronous commit.
     pub lease: Option<Duration>,
     /// How long the bucket has kept commits waiting.
     pub bucket_wait: Duration,

@@ -13,14 +13,15 @@ use std::time::Duration;
 /// operation was requested.
 #[derive(Default)]
 pub struct FencedActions {
-    /// The slots to rejoin. Without a fence check first, a replaced writer could format a slot that its successor has
-    /// claimed, and then count that slot toward its quorum.
+    /// The slots that are to rejoin after the fence check. Without that check, a replaced writer could format a slot
+    /// that the new writer has claimed, and then count that slot toward its own quorum.
     pub rejoin: SlotSet,
-    /// Merge the tail files, and punch this unused range of addresses.
+    /// If set, the slots are to copy their tail files into their segments after the fence check, and punch this unused
+    /// range of addresses.
     pub merge: Option<(Lsn, Lsn)>,
     /// Whether repair is to write missing log to the slots after the fence check.
     pub repair: bool,
-    /// Convert a stripe between full copy and fragment on the slots of one AZ.
+    /// Whether the slots of one AZ are to convert a stripe between full copies and fragments after the fence check.
     pub coding: bool,
     /// The slots whose join points are to be removed after the fence check.
     pub end_join: SlotSet,

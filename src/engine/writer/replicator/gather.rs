@@ -23,8 +23,8 @@ const BURST: u64 = 8;
 /// A group waits for the next commits of threads that were just acknowledged only if writing a group takes at least
 /// this long. On faster disks, waiting for the threads takes as long as a second write.
 const HOLD_TRIP_MIN: Duration = Duration::from_micros(500);
-/// If a group has waited in vain for threads to commit again, the next groups are sent without waiting: at most this
-/// many.
+/// A group may wait for threads to commit again. If too few do, the next groups are sent without waiting. This is the
+/// maximum number of groups that skip the wait.
 const SKIPPED_MAX: u32 = 128;
 /// After a group with a commit, background work waits this long for the next commit.
 const BACKGROUND_WAIT: Duration = Duration::from_millis(2);
@@ -38,7 +38,8 @@ pub struct Gathering {
     /// The total number of MTRs at the times when the last two groups were sent.
     counts: [u64; 2],
     until: Duration,
-    /// How often threads and async tasks had waited for a commit when the last group was sent.
+    /// A running count of how often threads and async tasks have waited for a commit, as of the time when the last
+    /// group was sent.
     waits: WaitCounts,
     /// The number of threads that waited for the last group.
     threads: u64,
@@ -53,8 +54,8 @@ pub struct Gathering {
 }
 
 struct GatherDelay {
-    /// The total number of times that threads had waited for a commit when this group's delay began. The delay ends
-    /// once as many threads are waiting as waited for the previous group.
+    /// A running count of how often threads have waited for a commit, as of the start of this group's delay. The delay
+    /// ends when the count has grown by the number of threads that waited for the previous group.
     from: u64,
     until: Duration,
 }
@@ -94,8 +95,8 @@ impl Gathering {
         }
         let waits = waits();
         let all_threads = self.threads + waits.threads - self.waits.threads;
-        // Delay the group only if more than one thread commits. A count of two may be a single thread: it is counted
-        // twice if it sent its second group before it began to wait.
+        // Delay the group only if more than one thread is committing. A count of two does not prove that: a single
+        // thread is counted twice if it sends its second group before it begins to wait.
         if all_threads <= 2 {
             return;
         }
@@ -105,8 +106,9 @@ impl Gathering {
         }
     }
 
-    /// Whether the open group is still delayed for the next commits of threads that were just acknowledged. The delay
-    /// ends as soon as an async task waits, because a task has no timer to end it.
+    /// Whether the open group is still being delayed, so that threads whose commits were just acknowledged can add
+    /// their next commits. The delay ends as soon as an async task waits for a commit, because a task has no timer that
+    /// would end the delay.
     #[inline]
     pub fn holds(&mut self, now: Duration, waits: impl FnOnce() -> WaitCounts) -> bool {
         let Some(hold) = &self.hold else { return false };

@@ -89,7 +89,7 @@ impl Replicator {
         self.fence.waiting.check = true;
     }
 
-    /// Whether the disk has reported a successor's claim. The next fence check then ends the volume.
+    /// Whether the disk has reported a claim by a newer writer. If so, the next fence check stops this writer.
     pub fn has_seen_claim(&mut self) -> bool {
         self.copies.disk.has_seen_claim()
     }
@@ -104,7 +104,7 @@ impl Replicator {
         self.copies.events.push(event);
     }
 
-    /// Queues an event if the fault that an open has found is a diverged slot.
+    /// Queues an event if opening the slot showed that its history has diverged from the volume's.
     pub fn report_if_diverged(&mut self, slot: Slot, fault: &SlotFault) {
         self.rejoining.report_if_diverged(slot, fault, &mut self.copies);
     }
@@ -185,7 +185,7 @@ impl Replicator {
         &mut self.copies.quorum
     }
 
-    /// Changes `stall_max`. Writers in scripted tests need this, because their default is longer than any fault
+    /// Changes `stall_max`. Scripted tests need this, because their default `stall_max` is longer than any fault
     /// injection drill.
     pub fn set_stall_max(&mut self, max: Duration) {
         self.stall = super::stall::StallWatch::new(max);

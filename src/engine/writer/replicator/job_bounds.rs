@@ -9,7 +9,7 @@ use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::slot::cold::jobs::StripeJob;
 use crate::engine::slot::job::Job;
 
-/// Panics if the job would destroy log that is in use, or write a superblock that an open refuses.
+/// Panics if the job would destroy log that is in use, or would write a superblock that the next opener would reject.
 pub fn assert_in_bounds(job: &Job, slot: Slot, quorum: &QuorumState, history: &EpochHistory) {
     match job {
         Job::Zero { from, to, pg_size, .. } => {

@@ -72,7 +72,7 @@ impl LogWriter {
         stagger.defer(&copies.quorum, copies.which(CopyState::has_any_job), copies.now)
     }
 
-    /// Whether the open group waits for more commits, although the slots are idle.
+    /// Whether the open group of records is being delayed to collect more commits, although the slots are idle.
     fn gathers(&mut self, copies: &CopySet, zeroing: &mut Zeroing) -> bool {
         let CopySet { now, log, tickets, closing, quorum, .. } = copies;
         let waits = || tickets.wait_counts();
@@ -154,10 +154,12 @@ impl WritePlan {
     }
 }
 
-/// Checks whether an idle slot can still catch up with the log. It cannot once the ring has dropped log that it needs.
-/// A slot whose disk is full fails the check in two more cases. One is a close, which can then be clean without that
-/// slot. The other is when log above the slot's cursor is freed: the slot must write that log before it punches, but
-/// has no space to write until it has punched.
+/// Checks whether an idle slot can still catch up with the log. The check fails if the ring has dropped log that the
+/// slot needs.
+///
+/// If the slot's disk is full, the check fails in two more cases. First, the volume is closing: without the slot, the
+/// close can be clean. Second, log above the slot's cursor has been freed: the slot must write that log before it
+/// punches, but has no space to write until it has punched.
 #[inline]
 fn check_lag(slot: Slot, copies: &CopySet, punching: &Punching) -> Result<(), FellBehind> {
     let vcl = copies.quorum.vcl();
@@ -194,7 +196,8 @@ fn take_closed(copies: &mut CopySet, zeroing: &mut Zeroing) -> bool {
     any
 }
 
-/// Tells the disk how many log writes must end before VCL can move. True if four slots have nothing left to write.
+/// Tells the I/O layer how many log writes must complete before VCL can advance. Returns true if four slots have
+/// nothing left to write.
 pub(super) fn expect_completions(copies: &mut CopySet) -> bool {
     let CopySet { quorum, disk, .. } = copies;
     let is_ahead = |slot: &Slot| quorum.cursor(*slot).is_some_and(|cursor| cursor > quorum.vcl());

@@ -138,7 +138,7 @@ pub struct ReplicatorParts {
     pub epoch: u64,
     /// Slots that the open formatted on disks that were mounted over their former directories.
     pub covering: SlotSet,
-    /// The open found no tail files to merge, and no write of an earlier process can land.
+    /// True if the open found no tail files to merge, and no write of an earlier process can still reach the disks.
     pub drained: bool,
 }
 

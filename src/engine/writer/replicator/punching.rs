@@ -1,9 +1,9 @@
 //! Punches freed ranges of the log on the slots, and removes segments of which nothing is left.
 //!
-//! A slot punches a range only after four superblocks reference the manifest that freed it, and after a later fence
-//! check (I41). An opener that claims afterward reads that manifest. One that claimed earlier may still need what an
-//! older manifest points to, and the check detects it. Addresses are never reused, so a slot may punch late, twice, or
-//! in a later process (I43).
+//! A slot punches a range only after four superblocks reference the manifest that freed the range, and after a later
+//! fence check (I41). An opener that claims after that check reads the same manifest. An opener that claimed earlier
+//! may still need what an older manifest points to, but the check detects such an opener. Addresses are never reused,
+//! so a slot may punch late, twice, or in a later process (I43).
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot};

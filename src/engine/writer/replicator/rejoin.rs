@@ -61,8 +61,8 @@ impl Rejoining {
 
     /// Records a slot that `QuorumState` has marked unavailable.
     pub fn slot_left(&mut self, slot: Slot, why: Away, copies: &mut CopySet) {
-        // The log not yet compared since a crash will be compared without this slot, so record it as a possible gap of
-        // the slot.
+        // After a crash, the slots' copies of the recent log are compared. This slot will miss the rest of that
+        // comparison, so record the log that is still unchecked as a possible gap in this slot.
         copies.quorum.mark_possible_gap(slot, copies.unchecked);
         copies[slot].may_be_stale |= matches!(why, Away::Absent | Away::Error);
         copies[slot].rejoin_failed = false;
@@ -136,7 +136,7 @@ impl Rejoining {
     pub fn is_due(&self, slot: Slot, copies: &CopySet, now: Duration) -> bool {
         let copy = &copies[slot];
         let is_idle = !copy.has_job(JobKind::Rejoin) && !copy.has_job(JobKind::WriteSuperblock);
-        // A close does not wait for a full slot.
+        // While the volume is closing, do not retry a slot whose disk is full.
         let is_given_up = copies.closing && copy.full;
         let is_due = now >= copy.retry_at && !copies.tickets.is_over();
         is_idle && is_due && !is_given_up && !self.is_in_replacement(slot) && copies.quorum.rejoin_read(slot).is_some()
@@ -246,7 +246,7 @@ fn can_end_join(slot: Slot, copies: &CopySet) -> bool {
     is_complete && copies.quorum.live().contains(slot) && !copies[slot].has_job(JobKind::WriteSuperblock)
 }
 
-/// Describes an error. A missing directory gets the same text as in a reader.
+/// Describes a slot's error. For a missing directory, uses the same text that a `Reader` reports.
 fn fault_text(error: &io::Error) -> String {
     let is_missing =
         error.kind() == io::ErrorKind::NotFound && error.get_ref().is_none() && error.raw_os_error().is_none();

@@ -28,7 +28,7 @@ use crate::health::event::Event;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A repair continues without a slot that takes longer than this to answer.
+/// If a slot takes longer than this to answer, a repair continues without that slot.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for fetching from a bucket. The bucket's own requests time out long before.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(600);
@@ -44,7 +44,7 @@ pub struct Repair {
     /// The repair of the range that is being read from the slots. The previous range may still be being written.
     reading: Option<RunningJob>,
     writing: Option<RunningJob>,
-    /// The repair in `writing` must not write until a fence check is clear.
+    /// Whether the repair job in the field `writing` must wait for a clear fence check before it writes.
     needs_fence_check: bool,
     slots: [SlotPauses; SLOTS],
     /// When the current repair began. None while repair is idle.
@@ -57,8 +57,8 @@ pub struct Repair {
     fetcher: Option<crossbeam_channel::Sender<LogPart>>,
     /// Whether erasure coding is running, so that no repair job may start.
     waits_for_coding: bool,
-    /// The lowest stripe that repair left as a full copy where it should be a fragment, or the reverse. Erasure coding
-    /// picks it up from here.
+    /// The lowest stripe that repair has left in the wrong form: as a full copy instead of a fragment, or the reverse.
+    /// Erasure coding resumes from this stripe.
     unswapped: Option<Lsn>,
 }
 
@@ -94,7 +94,7 @@ struct RunningJob {
     search: Option<Box<StripeSearch>>,
     /// The erasure-coded stripe, decoded from what the slots have returned.
     stripe: Option<Arc<SolvedStripe>>,
-    /// Slots are not waited for after this time.
+    /// After this time, the repair no longer waits for slots that have not answered.
     until: Duration,
 }
 
@@ -384,7 +384,7 @@ impl Repair {
         self.scheduler.retry_unrepairable();
     }
 
-    /// Whether a running repair works on log in the freed ranges, because it began before they were freed.
+    /// Whether a running repair job works on freed log. That happens if the job began before the log was freed.
     pub fn works_in(&self, freed: &FreedRanges) -> bool {
         self.running().any(|running| {
             let part = &running.job.part;
@@ -437,13 +437,13 @@ impl RunningJob {
         let was_read = self.copies[slot.index()].is_some() && copies.quorum.live().contains(slot);
         let has_range = is_complete && was_read && !has_failed;
         seeded_bug!(SilenceFills: has_range = is_complete && was_read);
-        // The slot's log was compared only up to the slot's entry in `limits`. A slot that was unavailable has no
-        // entry, so any of its log may be bad.
+        // Repair has compared this slot's log only up to the address that `limits` has for the slot. `limits` has no
+        // address for a slot that was unavailable, so any of that slot's log may be bad.
         let limit = Some(job.limits[slot.index()]).filter(|limit| !limit.is_none());
         seeded_bug!(AwayForgotten: limit = Some(job.limits[slot.index()]));
         let to = job.stretch.to.min(limit.or(copies.quorum.cursor(slot)).unwrap_or(Lsn::MAX));
-        // A read that a reader or the scrub asked for may be served from caches. It does not prove that the slot has
-        // the log durably, so it closes no gap.
+        // If a reader or the scrub asked for this repair, the slot's data may have come from a cache. Such a read does
+        // not prove that the slot has the log durably, so do not mark any gap as filled.
         let counts = job.counts(slot);
         seeded_bug!(ReadFillsGap: counts = counts || job.targets.contains(slot));
         if has_range && counts {
@@ -462,8 +462,8 @@ impl RunningJob {
 
 /// Records that the slot has all log in `gap`.
 fn repaired(slot: Slot, gap: Gap, copies: &mut CopySet, superblocks: &mut Superblocks) {
-    // A power cut during an earlier process's late write may destroy the repaired copy. The range is therefore checked
-    // again once no such write can land (I34).
+    // A write from an earlier process may still reach the disk, and a power cut during that write may destroy the
+    // repaired copy. So check the range again once no such write is possible (I34).
     if !copies.is_quiet() && copies.quorum.past_gaps(slot).touches(gap.from, gap.to) {
         copies.unchecked = copies.unchecked.hull(gap);
     }

@@ -22,8 +22,7 @@ const FULL_SLOT_STEP: u64 = format::BLOCK_MAX;
 const FIRST_COMMITS_BYTES: u64 = 64 << 10;
 /// The most space that a slot is asked to allocate at once.
 const ALLOCATION_MAX: u64 = format::EXTENT;
-/// A single allocation is at most as large as the log that this writer has written so far, but this limit is never
-/// lower than this many bytes.
+/// A writer allocates at most as many bytes at once as it has written so far. But it may always allocate this many.
 const NEW_WRITER_STEP: u64 = 4 << 20;
 /// Space that is not strictly needed is not allocated on a disk with fewer free bytes than this.
 #[cfg(feature = "mount")]
@@ -38,9 +37,10 @@ pub struct SpaceAhead {
     step_max: u64,
     /// When `target`, the address up to which the slots should allocate space, was last raised.
     moved_at: Duration,
-    /// The address up to which appends that free space need space allocated. On a full disk, it comes from the reserve.
+    /// Some appends serve to free space. They need space allocated up to this address, and on a full disk they take it
+    /// from the reserve.
     urgent: Lsn,
-    /// The address up to which space is needed by the appends that may use the largest part of the reserve: see
+    /// The appends that may use the largest part of the reserve need space up to this address: see
     /// [`SpaceNeed::Reclaim`].
     reclaiming: Lsn,
     /// The address up to which removals of keys need space. They may use only part of the reserve: see
@@ -50,7 +50,8 @@ pub struct SpaceAhead {
     merging: Lsn,
     /// The intended size of the part of the reserve that is kept for removing keys. None until a store has set it.
     for_removals: Option<u64>,
-    /// The size that the reserve's part for merges should have. It is allocated only once `for_removals` is set.
+    /// The intended size of the part of the reserve that is kept for merges. That part is allocated only once
+    /// `for_removals` is set.
     for_merges: u64,
     /// The bytes of inserts in the largest journal, and the bytes of all sorted runs. They determine `for_merges`, the
     /// part of the reserve that is kept for merges.
@@ -63,7 +64,8 @@ pub struct SpaceAhead {
     job_bytes_max: [u64; SLOTS],
     /// The priority with which each slot was last asked to allocate space.
     asked: [SpaceNeed; SLOTS],
-    /// For each full slot, the highest priority of allocation that it cannot satisfy.
+    /// For each full slot, the highest priority at which a request for space has failed. A request with a higher
+    /// priority may use more of the reserve, and so may still succeed.
     exhausted: [SpaceNeed; SLOTS],
 }
 
@@ -98,8 +100,8 @@ impl SpaceAhead {
         // Ordinary commits must leave some space unused for appends that free space, so allocate that much extra beyond
         // the end of the log.
         let tail = copies.log.tail() + reserved_space(&copies.log, copies.log.tail());
-        // Allocate only below the address at which the next writer's epoch could begin, because a clean close releases
-        // no space above that address.
+        // The next writer's epoch could begin at `limit`. Allocate only below that address, because a clean close
+        // releases no space above it.
         let limit = reach(copies.log.tail());
         if copies.log.tail() <= copies.quorum.begin() {
             // Nothing is appended yet. Ask only for as much space as the last close left allocated, so that a writer
@@ -144,8 +146,8 @@ impl SpaceAhead {
         }
     }
 
-    /// Among the kinds of append that wait for space above `from`, returns the one with the highest priority for using
-    /// the reserve, and the address up to which a full slot should allocate for it.
+    /// Several kinds of append may be waiting for space above `from`. Returns the kind with the highest priority for
+    /// using the reserve. Also returns the address up to which a full slot should allocate for that kind.
     fn highest_need(&self, from: Lsn) -> (SpaceNeed, Lsn) {
         let needs = [
             (SpaceNeed::Reclaim, self.reclaiming),
@@ -195,9 +197,9 @@ impl SpaceAhead {
         live.iter().filter(can_have).count() >= WRITE_QUORUM || live.len() < WRITE_QUORUM
     }
 
-    /// Allocates space up to `end` although no append needs it yet. It does so only if no disk is short of space,
-    /// because after a kill the next writer could not use that space. It allocates little at a time, so that no slot
-    /// takes the rest of a shared quota.
+    /// Allocates space up to `end`, although no append needs the space yet. Does nothing if any disk is short of space,
+    /// because the next writer could not use the allocated space if this writer were killed. Allocates little at a
+    /// time, so that no slot takes the rest of a shared quota.
     #[cfg(feature = "mount")]
     fn offer(&mut self, end: Lsn, copies: &mut CopySet, now: Duration) {
         let tail = copies.log.tail();
@@ -328,7 +330,7 @@ impl SpaceHandle<'_> {
     }
 }
 
-/// Asks the live slots to release their preallocated space, except for what the next writer needs to free space on a
+/// Asks the live slots to release their preallocated space. They keep enough for the next writer to reclaim log on a
 /// full disk. Appends must have stopped, and the log must be durable. A writer that takes over starts above the
 /// released range.
 pub fn give_back(copies: &mut CopySet) {

@@ -10,11 +10,11 @@ use crate::engine::quorum::cursors::QuorumState;
 use std::cmp::Reverse;
 use std::time::Duration;
 
-/// Writes to a slot are no longer deferred once it is this many bytes behind.
+/// Once a slot is missing this many bytes of the newest log, writes to it are no longer deferred.
 const LAG_BYTES: u64 = 64 << 10;
 /// The longest time for which writes are deferred.
 const LAG_MAX: Duration = Duration::from_millis(10);
-/// The time after which a group that four slots do not have yet goes to all slots.
+/// If a group has not reached four slots after this time, it is written to all slots.
 pub const LATE: Duration = Duration::from_millis(1);
 
 #[derive(Default)]
@@ -23,7 +23,8 @@ pub struct Stagger {
     ended: [u64; SLOTS / 2],
     /// Since when the writes to two of the slots have been deferred.
     since: Option<Duration>,
-    /// The end of the last closed group, and the time at which it was first seen.
+    /// The end of the newest group that is ready to be written, and the time at which the replicator first saw that
+    /// group.
     closed: (Lsn, Duration),
     /// Writes of the log below this address are not deferred.
     urgent: Lsn,

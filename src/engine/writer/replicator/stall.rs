@@ -56,10 +56,11 @@ impl StallWatch {
         })
     }
 
-    /// Returns true if VCL has stood still below the log's `tail` for too long. Slot states would not show a stall,
-    /// because a hung slot stays live as long as the ring holds the log that it needs.
+    /// Returns true if VCL has stood still for too long below `tail`, the end of the log. The slots' status would not
+    /// show such a stall, because a hung slot counts as live for as long as the ring holds the log that the slot needs.
     ///
-    /// Also returns true if a commit has waited too long for the fence check after number `check`.
+    /// Also returns true if a commit has waited too long for the next fence check. `check` is the number of the
+    /// previous one.
     pub fn lasts_too_long(&mut self, vcl: Lsn, tail: Lsn, check: Option<u64>, now: Duration) -> bool {
         let at = (vcl, if vcl >= tail { check } else { None });
         if vcl >= tail && check.is_none() {

@@ -28,9 +28,9 @@ pub struct Superblocks {
     with_old_epochs: SlotSet,
     /// Whether the slots' gaps or the scrub's progress have changed since the superblocks were last written.
     outdated: bool,
-    /// The slots for which the last superblocks list a gap only because their writes were slow or deferred. The
-    /// superblocks are updated once these slots catch up. Otherwise other processes would consider the copies
-    /// incomplete until the next checkpoint.
+    /// The slots whose log writes were slow or deferred, so that the last superblocks list a gap for them. The
+    /// superblocks are updated once these slots have received the missing log. Otherwise other processes would consider
+    /// the copies incomplete until the next checkpoint.
     behind: SlotSet,
     updated_at: Duration,
     /// Slots that get a new superblock as soon as possible, because erasure coding waits for it.
@@ -57,8 +57,8 @@ impl Superblocks {
         }
     }
 
-    /// Stops counting a slot whose directory was replaced toward the superblock write in progress, because its
-    /// superblock may have gone to the old directory.
+    /// Called when a slot's directory was replaced. The slot then no longer counts toward the quorum of the superblock
+    /// write in progress, because its superblock may have been written to the old directory.
     pub fn leave_round(&mut self, slot: Slot) {
         if let Some(round) = &mut self.round {
             round.waiting = round.waiting.without(slot);
@@ -231,8 +231,8 @@ impl SuperblocksHandle<'_> {
         self.copies.writes_superblocks()
     }
 
-    /// Removes the claims and superblocks of epochs below `below`, which a newer decision has made obsolete.
-    /// Unavailable slots follow when they rejoin.
+    /// Removes the claims and superblocks of all epochs lower than `below`. A newer decision has made them obsolete. On
+    /// an unavailable slot they are removed when the slot rejoins.
     pub fn remove_old_epochs(&mut self, below: u64) {
         self.superblocks.obsolete_below = below;
         for slot in self.copies.quorum.live().iter() {

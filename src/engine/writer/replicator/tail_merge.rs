@@ -13,8 +13,8 @@ pub fn is_done(copies: &CopySet) -> bool {
 /// Tells the live slots to merge their tail files into the segments. Call this only after a clear fence check.
 pub fn begin(unused: (Lsn, Lsn), copies: &mut CopySet) {
     for slot in copies.quorum.live().minus(copies.which(|copy| copy.merged)).iter() {
-        // List every range where the slot may have a gap. Before it merges, the slot's worker waits for an earlier
-        // process's writes to those ranges to land.
+        // List every range where the slot may have a gap. An earlier process may still have writes in flight to those
+        // ranges. The slot's worker waits for these writes before it merges the tail files.
         let possible_gaps = copies.quorum.gaps(slot).iter().copied().chain([copies.unchecked]).collect();
         seeded_bug!(DrainTailAlone: possible_gaps = Vec::new());
         let history = copies.history.clone();

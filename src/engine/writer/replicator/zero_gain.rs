@@ -72,8 +72,8 @@ impl Trips {
 
 pub struct ZeroGain {
     stage: TrialStage,
-    /// The number of groups to write before the writer next measures whether zeroing speeds up log writes. Once it has
-    /// switched zeroing on for a measurement, the number of groups until it starts timing them.
+    /// A countdown of groups. Normally it runs until the writer next measures whether zeroing speeds up log writes. If
+    /// zeroing was just switched on for a measurement, it runs until the timing of writes begins.
     left: u32,
     interval: u32,
     mean_group: u64,

@@ -41,26 +41,27 @@ use std::time::Duration;
 
 /// If the log keeps growing faster than this, in bytes per second, the workload counts as a bulk load.
 const GROWTH_MAX: u64 = 48 << 20;
-/// If groups are longer than this on average, the workload counts as a bulk load. Zeroing would then cost more time
-/// than it saves by avoiding the file system's journal.
+/// If groups are longer than this on average, the workload counts as a bulk load. Zeroing ahead of the log would then
+/// cost more time than it saves.
 const GROUP_MAX: u64 = 96 << 10;
 /// The bytes by which a burst may exceed `GROWTH_MAX` and `GROUP_MAX` without counting as a bulk load.
 const BURST: u64 = 8 << 20;
-/// A writer zeroes nothing ahead of the log until it has written this many groups, or a quarter of the unit of zeroing.
-/// For so short a run, zeroing would take longer than the commits.
+/// A writer starts zeroing ahead of the log only after it has written this many groups, or a quarter of the zeroing
+/// chunk size. For a writer that ends sooner, zeroing would take longer than the commits.
 const GROUPS_MIN: u64 = 8;
-/// Disk space is zeroed ahead of the log, as far as the log grows in about this time.
+/// The space that is zeroed ahead of the log is about as much as the log grows in this time.
 const LEAD_TIME: Duration = Duration::from_secs(1);
 /// The minimum and maximum space that is kept zeroed ahead of the log, in units of zeroing (chunks).
 const LEAD_CHUNKS: (u64, u64) = (2, 32);
-/// Zeroing asks the pacer for budget only once per this many bytes of log, which spares most small commits the call.
+/// Zeroing asks for a share of the background I/O budget only once per this many bytes of log. Most small commits thus
+/// skip that call.
 const PACER_INTERVAL_BYTES: u64 = 16 << 10;
 /// The maximum space that one request to a slot zeroes, in units of zeroing (chunks).
 const JOB_CHUNKS: u64 = 4;
 /// The number of writes (pieces) into which a unit of zeroing is split. Smaller pieces slow down the median commit,
 /// because more commits coincide with one. Larger pieces raise the p99.
 const PIECES: u64 = 2;
-/// The AZs zero space ahead of the log one at a time, but an AZ waits for another one for at most this time.
+/// The AZs take turns to zero space ahead of the log. An AZ waits at most this long for its turn.
 const AZ_TURN_MAX: Duration = Duration::from_millis(30);
 
 pub struct Zeroing {
@@ -93,8 +94,8 @@ struct SlotZeroing {
 impl SlotZeroing {
     fn begin(&mut self, from: Lsn, to: Lsn, flushes: bool, now: Duration) {
         self.begun = now;
-        // The range to be zeroed can start below `durable_to`, because zeroing starts over when a slot rejoins. The
-        // slot may then be on another disk.
+        // The range to be zeroed can start below `durable_to`. That happens when a slot rejoins: the slot may now be on
+        // another disk, so its zeroing starts over.
         self.durable_to = self.durable_to.min(from);
         self.flushing_to = if flushes { to } else { self.durable_to };
     }
@@ -112,14 +113,16 @@ impl SlotZeroing {
 #[derive(Default)]
 struct ZeroTarget {
     address: Lsn,
-    /// Zeroing next asks the pacer for budget when the log reaches this address, or at the time `ask_at`.
+    /// Zeroing next asks for a share of the background I/O budget when the log reaches this address, or at the time
+    /// `ask_at`.
     ask_at_tail: Lsn,
     ask_at: Duration,
 }
 
 impl ZeroTarget {
     /// Advances the address up to which slots are zeroed, so that it stays about `lead` bytes ahead of the log's tail.
-    /// The urgency reported to the pacer is 0 at a distance of 9/8 of `lead`, and 1 at 7/8.
+    /// The pacer, which limits background work, is told how urgent zeroing is. The urgency is 0 when the address is 9/8
+    /// of `lead` ahead, and 1 when it is only 7/8 ahead.
     fn advance(&mut self, tail: Lsn, lead: u64, vdl: Lsn, pacer: &Pacer, now: Duration) {
         if tail < self.ask_at_tail && now < self.ask_at {
             return;
@@ -128,8 +131,8 @@ impl ZeroTarget {
         self.ask_at = now + PAUSE;
         self.address = self.address.max(tail + lead * 7 / 8);
         let missing = (tail + lead * 9 / 8).0.saturating_sub(self.address.0);
-        // Keep the urgency that zeroing reports to the pacer below 1 (full speed). The address up to which slots are
-        // zeroed always stays at least 7/8 of `lead` ahead of the log anyway.
+        // Keep the urgency below 1, at which the pacer would let zeroing run at full speed. Full speed is not needed,
+        // because the address up to which slots are zeroed always stays at least 7/8 of `lead` ahead of the log.
         let lag = (4.0 * missing as f64 / lead as f64).min(0.99);
         let bytes = match pacer.pace(lag, vdl, now) {
             // Do not zero at full speed when commits seem to pause. The pause may be just one slow commit, and a burst
@@ -152,8 +155,8 @@ impl ZeroTarget {
 struct Growth {
     groups: u64,
     last_at: Duration,
-    /// The bytes by which the log has exceeded the growth rate [`GROWTH_MAX`], and the group size [`GROUP_MAX`].
-    /// Writing below these limits reduces the excess again.
+    /// Two byte counts: how far the log has exceeded the growth rate [`GROWTH_MAX`], and how far its groups have
+    /// exceeded the size [`GROUP_MAX`]. Each count falls again while writes stay below its limit.
     excess: [u64; 2],
     /// The bytes of log written in the previous period of [`LEAD_TIME`], and in the current one.
     periods: [u64; 2],

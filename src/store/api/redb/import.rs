@@ -13,8 +13,8 @@ use std::borrow::Borrow;
 /// An encoded key and value.
 type ImportedEntry = Result<(Vec<u8>, Vec<u8>), StoreError>;
 
-/// A type that accepts the Rust values of redb's type `Old`. This is a trait because the same bound on the import
-/// methods would keep the compiler from inferring their types.
+/// A type that accepts the Rust values of redb's type `Old`. Writing this as a plain bound on the import methods would
+/// break type inference, so it is a trait.
 #[diagnostic::on_unimplemented(message = "a table of `{Self}` does not accept the values of redb's `{Old}`")]
 pub trait FromRedb<Old: redb::Value + 'static>: Value {
     /// Borrows a value of redb's type as a value of this type.

@@ -1,9 +1,9 @@
 //! The single thread that finds the changes for all watches of a store. It also advances the watches that nobody is
 //! waiting on, so that they hold no old state.
 //!
-//! A watch either follows the [group](WatchGroup), or has its own position. It gets a position when a commit affects
-//! it, and gives that up once it has reached the group's state again. In each round of the thread, only the watches
-//! with a position cause work.
+//! Up-to-date watches share one state, and advance together as a [group](WatchGroup). When a commit affects a watch,
+//! the watch leaves the group and gets its own position. It rejoins once it has reached the group's state again. In
+//! each round of the thread, only the watches with their own position cause work.
 //!
 //! Lock order: the group, a position, an inbox, and then the group's state or the hub's state.
 
@@ -32,8 +32,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(5);
 /// After each round of advancing the watches, the watch thread sleeps as long as the round took, up to this limit, to
 /// leave the CPU to commits.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
-/// After checking commits that affected no watch, the watch thread sleeps for the duration of that check times this
-/// factor.
+/// If the last commits affected no watch, the watch thread sleeps for this many times as long as it took to check those
+/// commits.
 const IDLE_PAUSE_FACTOR: u32 = 16;
 
 /// Lets a thread sleep until a waker wakes it.
@@ -51,8 +51,8 @@ pub(crate) struct WatchHub {
     /// The watches that have caught up and advance together. The watch thread holds this lock for a whole round of
     /// advancing the watches, so the methods of a watch never take it.
     group: Mutex<WatchGroup<Weak<SharedWatch>>>,
-    /// The state that the group of caught-up watches has reached, unless the group is empty. It advances only after the
-    /// watches that the newer state affects have left the group.
+    /// The state that all up-to-date watches share, as one group. `None` if the group is empty. Before this state
+    /// advances, every watch that the newer state affects leaves the group.
     group_state: Mutex<Option<Arc<ReadTxn>>>,
     /// The starting state of the newest watch created since the watch thread's last round. Further new watches can
     /// share this state.
@@ -68,10 +68,10 @@ pub(crate) struct WatchHub {
 struct HubState {
     /// The number of watches.
     count: usize,
-    /// The watches that are advanced individually, because they are not in the group of caught-up watches.
+    /// The watches that are advanced individually, rather than together with the group of up-to-date watches.
     single: BTreeMap<u64, Weak<SharedWatch>>,
-    /// The watches that were dropped since the watch thread's last round, and that it may still have to remove from the
-    /// group of caught-up watches.
+    /// The watches that were dropped since the watch thread's last round. The thread may still have to remove them from
+    /// the group of watches that advance together.
     dropped: Vec<u64>,
     next: u64,
     has_thread: bool,
@@ -90,8 +90,8 @@ pub(super) struct SharedWatch {
     pub hub: Arc<WatchHub>,
     number: u64,
     watched: Watched,
-    /// How far the watch has advanced on its own. `None` while it is in the group of caught-up watches. This lock is
-    /// held during disk reads, so a future never takes it.
+    /// How far the watch has advanced on its own. `None` while it advances together with the other up-to-date watches.
+    /// This lock is held during disk reads, so a future never takes it.
     position: Mutex<Option<WatchPosition>>,
     inbox: Mutex<Inbox>,
 }
@@ -102,8 +102,8 @@ struct Inbox {
     error: Option<StoreError>,
     /// Whether the watch has hit an error. The watch thread then retries it only when its user waits again.
     is_paused: bool,
-    /// Whether the watch advances with the group of caught-up watches. If so, it has no position of its own, and
-    /// `unread` has all its pending changes up to the group's state.
+    /// Whether the watch is in the group of up-to-date watches, which advance together. If so, the watch has no
+    /// position of its own, and `unread` has all its undelivered changes up to the group's state.
     follows_group: bool,
     waker: Option<Waker>,
 }
@@ -122,8 +122,8 @@ impl WatchHub {
         })
     }
 
-    /// The newest state. Watches that start together share one view, because each open view slows down opening the
-    /// next.
+    /// The newest state. Watches that start together share one view, because each open view makes it slower to open
+    /// another view.
     pub(super) fn newest(&self) -> Result<Arc<ReadTxn>, StoreError> {
         let view = self.feed.newest();
         let last = self.last_base.lock().upgrade();
@@ -194,8 +194,8 @@ impl WatchHub {
 
     fn run(&self) {
         let waker = Waker::from(self.sleeper.clone());
-        // The watch thread must wake up in time to give the watches a new view, before their old view is revoked for
-        // its age.
+        // The volume revokes a view that stays open too long. So the watch thread must wake up in time to give the
+        // watches a new view.
         let sleep_max = (self.feed.view_time() / 4).clamp(RETRY_DELAY, NEVER);
         let mut last = None;
         let mut has_slept = true;
@@ -216,8 +216,8 @@ impl WatchHub {
         }
     }
 
-    /// Runs one round of the watch thread: advances the group of caught-up watches to the newest state, and then each
-    /// watch outside that group.
+    /// Runs one round of the watch thread. First advances the up-to-date watches to the newest state, as one group.
+    /// Then advances each other watch individually.
     fn round(&self) -> RoundEnd {
         let mut group = self.group.lock();
         *self.last_base.lock() = Weak::new();
@@ -251,8 +251,8 @@ impl WatchHub {
         RoundEnd { seen: any_can_advance.then_some(seen), was_idle: single.is_empty() }
     }
 
-    /// Advances the group of caught-up watches to the newest state. Watches whose keys may have changed leave the
-    /// group, and are then advanced individually.
+    /// Advances the group of up-to-date watches, which share one state, to the newest state. A watch whose keys may
+    /// have changed leaves the group, and is then advanced individually.
     fn move_group(&self, group: &mut WatchGroup<Weak<SharedWatch>>, round: &mut WatchRound<'_>) {
         let Some(old) = self.group_state.lock().clone() else { return };
         let mut affected = Vec::new();
@@ -280,8 +280,8 @@ impl WatchHub {
         self.set_group_state(if group.is_empty() { None } else { new });
     }
 
-    /// For tests: how often a watch was advanced individually, and how many lookups the group of caught-up watches
-    /// made. None until all watches are in that group and it has reached `lsn`.
+    /// For tests: how often a watch was advanced individually, and how many lookups were made for the group of watches
+    /// that advance together. None until all watches are in that group and the group has reached `lsn`.
     #[cfg(test)]
     pub(super) fn work_at(&self, lsn: Lsn) -> Option<(usize, usize)> {
         let group = self.group.lock();
@@ -298,16 +298,16 @@ impl Inbox {
 }
 
 impl SharedWatch {
-    /// Locks the watch's queue of unread changes. If the watch is in the group of caught-up watches, first records how
-    /// far that group has advanced.
+    /// Locks the watch's queue of unread changes. If the watch is in the group of watches that advance together, first
+    /// records how far that group has advanced.
     fn inbox(&self) -> MutexGuard<'_, Inbox> {
         let mut inbox = self.inbox.lock();
         self.note_group_state(&mut inbox);
         inbox
     }
 
-    /// If the watch is in the group of caught-up watches, records in `inbox` how far that group has advanced, and
-    /// returns the group's state.
+    /// If the watch is in the group of watches that advance together, records in `inbox` how far that group has
+    /// advanced, and returns the group's state.
     fn note_group_state(&self, inbox: &mut Inbox) -> Option<Arc<ReadTxn>> {
         if !inbox.follows_group {
             return None;
@@ -317,8 +317,8 @@ impl SharedWatch {
         Some(state)
     }
 
-    /// Takes the watch out of the group of caught-up watches, if it is in it. The watch continues on its own from the
-    /// state that the group has reached.
+    /// Takes the watch out of the group of watches that advance together, if it is a member. The watch continues on its
+    /// own from the state that the group has reached.
     fn leave_group(self: &Arc<Self>, position: &mut Option<WatchPosition>) {
         let mut inbox = self.inbox.lock();
         let Some(state) = self.note_group_state(&mut inbox) else { return };
@@ -327,16 +327,16 @@ impl SharedWatch {
         self.hub.state.lock().single.insert(self.number, Arc::downgrade(self));
     }
 
-    /// Moves the watch into the group of caught-up watches, if the watch has reached the group's state or the group is
-    /// empty.
+    /// Adds the watch to the group of watches that advance together, if the watch has reached the group's state or the
+    /// group is empty.
     fn join(self: &Arc<Self>, position: &mut Option<WatchPosition>, group: &mut WatchGroup<Weak<SharedWatch>>) {
         let Some(own) = position.as_ref().and_then(WatchPosition::reached) else { return };
         let state = self.hub.group_state.lock().clone().unwrap_or_else(|| own.clone());
         if state.lsn() != own.lsn() || self.inbox.lock().is_paused {
             return;
         }
-        // If the watch cannot join the group of caught-up watches, it stays on its own, and reports the error when it
-        // is next advanced.
+        // If adding the watch to the group of up-to-date watches fails, the watch stays on its own. It reports the
+        // error when it is next advanced.
         if group.add(self.number, &self.watched, Arc::downgrade(self), &state).is_ok() {
             self.hub.set_group_state(Some(state));
             self.inbox.lock().follows_group = true;

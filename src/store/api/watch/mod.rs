@@ -146,8 +146,8 @@ impl<K: Key, V: Value> Watch<K, V> {
         Ok(Watch { subscription, watched, undecoded: None, reported, types: PhantomData })
     }
 
-    /// Makes the watch report the changes after another state: an LSN that it has reported before a restart, the name of a
-    /// snapshot, a time, or a [`ReadTxn`] that is still open.
+    /// Makes the watch report the changes that came after `state`. That can be an LSN that a watch reported before a
+    /// restart, the name of a snapshot, a time, or a [`ReadTxn`] that is still open.
     ///
     /// # Errors
     /// [`StoreError::ChangesGone`] if the state of an LSN is not kept, and the other errors of [`Store::read_at`].

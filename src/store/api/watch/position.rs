@@ -37,8 +37,8 @@ impl<'f> WatchRound<'f> {
         WatchRound { feed, was_live: feed.check_live().is_ok(), newest: None, compared: Vec::new() }
     }
 
-    /// If the writer or member had already stopped providing new states when this round of the watch thread began,
-    /// returns the error that says why. A watch reports that error after its remaining changes.
+    /// Returns the reason why the writer or member provides no new states. Returns `None` unless it had already stopped
+    /// when the watch thread began this pass over the watches. A watch reports this error after its remaining changes.
     pub fn feed_end(&self) -> Option<StoreError> {
         if self.was_live { None } else { self.feed.check_live().err().map(StoreError::from) }
     }
@@ -84,8 +84,8 @@ struct RestOfStep {
 /// The changes that one step of a watch has found.
 pub(super) struct WatchStep {
     pub changes: Vec<EncodedChange>,
-    /// The LSN that the watch has reached, or `None` if it has found only some of the changes up to the state that it
-    /// is advancing to.
+    /// The LSN up to which the watch has found all changes. `None` if the watch is only partway through the changes
+    /// between two states.
     pub reached: Option<Lsn>,
 }
 
@@ -139,7 +139,8 @@ impl WatchPosition {
         WatchPosition { watched, base, rest: None }
     }
 
-    /// The state up to which the watch has found all changes. `None` if it has also found some beyond that state.
+    /// The state up to which the watch has found all changes. `None` if the watch is partway through the changes
+    /// between that state and a newer one.
     pub fn reached(&self) -> Option<&Arc<ReadTxn>> {
         self.rest.is_none().then_some(&self.base)
     }
@@ -166,8 +167,8 @@ impl WatchPosition {
             }
             retries += 1;
             *round = WatchRound::new(round.feed);
-            // Ask for the newest view, although it is not used: this brings a member that has stopped being the writer
-            // up to date, which it must be before it can reopen older states.
+            // Ask for the newest view only for its side effect. If this member has stopped being the writer, the
+            // request brings the member up to date. Until then the member cannot reopen older states.
             drop(round.feed.newest());
             self.base = renewed(round.feed, &self.base)?;
             if let Some(rest) = &mut self.rest {

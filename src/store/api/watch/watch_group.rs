@@ -1,5 +1,5 @@
-//! The group of watches that have caught up with the watch thread's newest state. They advance together: each changed
-//! key is looked up in an index of their ranges, so unaffected watches cost nothing.
+//! The group of watches that have reached the newest state that the watch thread has seen. These watches advance
+//! together. Each changed key is looked up in an index of their key ranges, so unaffected watches cost nothing.
 
 use crate::store::api::read::ReadTxn;
 use crate::store::api::since::Comparison;
@@ -17,7 +17,7 @@ const KEYS_PER_WATCH: usize = 64;
 
 /// The watches on one table name.
 struct WatchedTable {
-    /// The number of the table that has this name, in the state that the group of caught-up watches has reached.
+    /// The number of the table that has this name, in the state that this group of watches has reached.
     number: Option<u32>,
     ranges: RangeIndex,
     watches: BTreeSet<u64>,
@@ -48,8 +48,8 @@ impl<H> WatchGroup<H> {
         self.members.is_empty()
     }
 
-    /// Adds a watch to this group of caught-up watches, unless it is already in it. The watch must have reached the
-    /// same state as the group.
+    /// Adds a watch to this group, whose watches advance together. Does nothing if the watch is already in the group.
+    /// The watch must have reached the same state as the group.
     pub fn add(&mut self, number: u64, watched: &Watched, handle: H, state: &ReadTxn) -> Result<(), StoreError> {
         if self.members.contains_key(&number) {
             return Ok(());
@@ -94,7 +94,8 @@ impl<H> WatchGroup<H> {
             None => self.tables.keys().cloned().collect(),
         };
         for name in names {
-            // An error can be ignored here: a watch whose range is affected will hit it again, and report it.
+            // Ignore an error here. If the error affects a watch's key range, that watch will get the same error
+            // itself, and report it.
             if !matches!(self.take_by_keys(comparison, &name, taken), Ok(ControlFlow::Continue(()))) {
                 let all = self.tables.get(&name).map(|table| table.watches.clone()).unwrap_or_default();
                 taken.extend(all.into_iter().filter_map(|number| self.remove(number)));
@@ -103,8 +104,8 @@ impl<H> WatchGroup<H> {
         Ok(())
     }
 
-    /// Moves the watches whose key ranges contain a changed key of a table into `taken`. Returns `Break` if it gave up
-    /// early, so that the table's remaining watches may be affected too.
+    /// Finds the watches on a table whose key ranges contain a changed key, and moves them into `taken`. Returns
+    /// `Break` if the search gave up early. The table's remaining watches may then be affected too.
     fn take_by_keys(
         &mut self,
         comparison: &mut Comparison,

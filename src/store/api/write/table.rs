@@ -91,7 +91,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     pub(in crate::store) fn set(&mut self, key: Vec<u8>, value: Option<Stored>) -> Result<(), StoreError> {
         self.check_key(&key)?;
         let after = |len: u64| {
-            // After an error the length is unknown, so the next call of `len` recounts and hits the error again.
+            // If this read fails, the table's length becomes unknown. The next call of `len` then recounts, and meets
+            // the same error.
             let was_there = self.get_unnoted(&key).ok()?.is_some();
             (len + u64::from(value.is_some())).checked_sub(was_there.into())
         };
@@ -123,8 +124,9 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         let written = self.txn.begin_staging().and_then(|mut staged| Ok((staged.contents(&value[..])?, staged)));
         match written {
             Ok((blocks, staged)) => self.set_staged(key, staged, blocks),
-            // The volume is too full to stage the value while this transaction's view pins the log freed since it
-            // began. Keep the value in memory instead: the commit drops the view, and can then use that space.
+            // The volume is too full to stage the value, and this transaction's view keeps recently freed log from
+            // being reclaimed. Keep the value in memory instead. The commit drops the view, and can then use the space
+            // of that log.
             Err(full) if full.is_full() && self.volume().cleaner().views_hold_log() => {
                 self.set(key, Some(Stored::Inline(value))).map_err(|_| full)
             }
@@ -432,8 +434,9 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
         *self.txn.loaded.lock() = Some(pages.clone());
         self.txn.keep(staged);
 
-        // Normally the commit frees the table's old tree, with its long values. Two cases must be listed for freeing
-        // here instead: a tree whose long values the new tree still uses, and a tree that is not in the catalog.
+        // Normally the commit frees the table's old tree together with its long values. In two cases the old tree must
+        // be listed for freeing here instead: if the new tree still uses its long values, or if the old tree is not in
+        // the catalog.
         let was_in_catalog = self.entry.as_ref().is_some_and(|entry| self.txn.was_in_catalog(entry.root));
         let replaced = match self.stored {
             Some(table) if is_unchanged => Some(Part::TreeAlone(table.tree.root)),

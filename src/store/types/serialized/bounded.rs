@@ -45,7 +45,8 @@ struct ReadAllowance {
     exceeded: Cell<Option<&'static str>>,
 }
 
-/// Wraps each of serde's deserialization traits between postcard and the target type, to count levels and elements.
+/// Sits between postcard and the type being deserialized, and counts nesting levels and elements. It wraps each of
+/// serde's deserialization traits.
 struct Bounded<'a, X> {
     inner: X,
     level: u32,
@@ -175,7 +176,8 @@ impl<'de, X: SeqAccess<'de>> SeqAccess<'de> for Bounded<'_, X> {
         self.inner.next_element_seed(seed)
     }
 
-    /// Postcard gives no size hint if a list claims more items than there are bytes, so its hint is safe to pass on.
+    /// Postcard's size hint is safe to pass on: postcard gives no hint if a list claims more items than the input has
+    /// bytes.
     fn size_hint(&self) -> Option<usize> {
         self.inner.size_hint()
     }

@@ -18,7 +18,7 @@ struct SlotsFileSystem {
     device: u64,
     slots: Vec<Slot>,
     free: u64,
-    /// The bytes preallocated ahead of the log by the slot that has the fewest on this file system.
+    /// The smallest amount of space, in bytes, that any slot on this file system has preallocated ahead of the log.
     ahead: u64,
 }
 
@@ -117,8 +117,9 @@ impl Cleaner {
         disks
     }
 
-    /// The error for a disk with too little space to re-encrypt. The needed amount includes what refilling the slots'
-    /// reserves and gaps takes, because they get any new space first.
+    /// Builds the error for a disk that has too little space to re-encrypt the log. The required space in the error
+    /// includes the space to refill the slots' reserves and to repair their gaps, because any new space goes there
+    /// first.
     fn out_of_space(&self, disk: &SlotsFileSystem, work: &ResealWork, kept: &[EpochEntry], azs: &Azs) -> HistoryError {
         let tail = self.core.log_buffer.tail();
         let for_fragments = if work.has_fragments { reserve::cold_size(bytes_in(kept, Lsn::NONE, tail)) } else { 0 };

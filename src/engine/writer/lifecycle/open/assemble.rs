@@ -77,8 +77,8 @@ impl OpenVolume {
         if is_heir {
             writer.members.freed(0, writer.checkpointer.redo(), writer.opened_at);
         }
-        // Start the fetcher before another thread can reach the writer and run repair, which would otherwise give up on
-        // log that no slot has.
+        // Start the thread that fetches log from the bucket before any other thread can run repair. Otherwise repair
+        // would give up on log that no slot has.
         if workers.fallback.exists() {
             let started =
                 crate::engine::writer::replication::fetcher::start(&writer.replication, workers.fallback.clone());
@@ -97,7 +97,8 @@ impl OpenVolume {
         writer.replicator().superblocks().remove_old_epochs(obsolete);
         {
             let mut locks = az_files.locks.lock();
-            // Keep the last writer's lock file while it may still be needed to show that its writes have ended.
+            // Keep the previous writer's lock file while that writer may have writes in flight. The file's lock shows
+            // when those writes have ended.
             let kept = (!locks.is_quiet()).then_some(previous);
             locks.remove_old(number, kept);
         }

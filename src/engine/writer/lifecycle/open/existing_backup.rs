@@ -1,5 +1,5 @@
-//! Keeps an empty volume from starting when its bucket holds a backup. A program whose disks were replaced would
-//! otherwise serve no data, and acknowledge commits that the bucket refuses.
+//! Refuses to open an empty volume if its bucket holds a backup. Otherwise, after a program's disks were replaced, the
+//! program would serve no data, and would acknowledge commits that the bucket refuses.
 
 use crate::base::lsn::PageId;
 use crate::base::printable::PrintablePath;

@@ -110,8 +110,9 @@ fn was_here(at: &Placement, azs: &[PathBuf; 3]) -> OpenError {
     OpenError::Quorum { what, slots }
 }
 
-/// Gives an unencrypted volume the keys that its interrupted creation was about to write. Page 0 is written after the
-/// keys and before any handle is returned, so a volume without page 0 has never had a commit.
+/// Adds the encryption keys to a volume whose creation was interrupted before it wrote them. Such a volume has no page
+/// 0, because creation writes that page after the keys. It has never had a commit either, because creation returns a
+/// handle only after writing page 0.
 fn seal_if_new(at: &Placement, options: &Options) -> Result<(), OpenError> {
     let plain = Options { keys: None, backup: None, door: false, ..options.clone() };
     // Open read-only, so that an unencrypted volume with data is left unchanged.

@@ -33,8 +33,8 @@ impl OpenVolume {
             return if is_handed_over { queued } else { Err(CloseError::Closed) };
         }
         self.close_control_socket();
-        // Nobody can commit until the close has ended, so leave merging, freeing and erasure coding to the failover
-        // candidate, which does them while it commits.
+        // Nobody can commit until this close has ended, so keep it short. Leave merging, freeing and erasure coding to
+        // the failover candidate, which can do that work while it accepts commits.
         if self.member_server.has_heir() {
             self.writer.cleaner.set_free_step(None);
             self.writer.replicator().coding().pause();

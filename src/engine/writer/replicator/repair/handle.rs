@@ -1,4 +1,5 @@
-//! Requests to repair from readers, users and the thread that fetches from the bucket.
+//! The requests that the repair code receives. They come from readers, from users, and from the thread that fetches log
+//! from the bucket.
 
 #[cfg(feature = "sim")]
 use crate::base::lsn::Slot;

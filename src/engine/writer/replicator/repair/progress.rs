@@ -23,8 +23,8 @@ impl Repair {
         self.waits_for_coding = waits;
     }
 
-    /// Removes and returns the lowest stripe that repair left as a full copy where it should be a fragment, or the
-    /// reverse.
+    /// Repair may leave a stripe in the wrong form: as a full copy instead of a fragment, or the reverse. Removes the
+    /// lowest such stripe from the list, and returns it.
     pub fn take_unswapped(&mut self) -> Option<Lsn> {
         self.unswapped.take()
     }
