@@ -63,9 +63,10 @@ impl Liveness {
         self.samples.insert(extent, sample);
     }
 
-    /// Records a sample that covers only a small part of an extent. That part may happen to be the only live one, so
-    /// bytes of the extent that were already known to be dead still count as dead. Otherwise the estimate of live bytes
-    /// could stay too high forever: a full volume appends nothing, and so the extent is never sampled again.
+    /// Records the live bytes in a small part of an extent, from which those of the whole extent are estimated. The
+    /// part may be the only one that is live, so the estimate keeps the bytes that were already known to be dead.
+    /// Otherwise it could stay too high forever: a full volume appends nothing, and so the extent is never sampled
+    /// again.
     pub fn record_part(&mut self, extent: Lsn, read: u64, live: u64, progress: u64) {
         let died = self.samples.get(&extent).map_or(0, |sample| sample.died_before + sample.died);
         self.record(extent, read, live, progress);

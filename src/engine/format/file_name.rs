@@ -17,7 +17,8 @@ pub const CONDITION: &str = "condition-";
 pub const NOTE_ENDED: &str = "backup-ended";
 /// The name prefix of a file that records the last rewind, promotion or switchover.
 pub const BREAK: &str = "break-";
-/// The prefix of a file that records a fork which a promoted volume never received.
+/// The name prefix of a file that records a missing fork: the backup had the fork, but the standby was promoted without
+/// it.
 pub const LEFT_OUT: &str = "left-out-";
 /// The name prefix of a file that records that the volume has a certain named fork.
 pub const HAS_FORK: &str = "has-fork-";

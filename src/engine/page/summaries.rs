@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The memory overhead of one page summary, for its entries in the two maps and for the allocator.
+/// The bytes that the cache of `PageSummary` values needs for each one besides the value itself.
 const ENTRY_OVERHEAD: usize = 96;
 
 /// What is remembered of a page's contents, so that an overwrite can log only its changes after the page has left the

@@ -86,7 +86,7 @@ fn file_difference(slot: Slot, file: String, kind: DifferenceKind, what: String)
     Difference { slot, file, lsn: Lsn::NONE, end: Lsn::NONE, kind, page: None, what, unfinished: false }
 }
 
-/// Checks on each slot the newest decision, in both copies of its superblock, and the claim.
+/// Checks that each slot has the newest decision in both copies of its superblock, and that it has the matching claim.
 fn verify_superblocks<F: Fleet>(fleet: &F, slots: SlotSet, number: u64, is_unclosed: bool, found: &mut Verification) {
     let check = move |slot: Slot, dir: &dyn SlotDir| {
         let wrong = superblock_faults(slot, dir, number, is_unclosed)?;

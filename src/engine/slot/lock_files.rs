@@ -103,9 +103,9 @@ impl WriterLocks {
             let mut azs = covered.filter_map(|held| held.path.parent().map(Path::to_path_buf));
             ([(); 3].map(|()| azs.next()), locks.epoch, locks.text.encode(locks.epoch))
         };
-        // Overwrite the lock file in place. The new text is the old text plus the word `quiet`, so no process reads
-        // half a line. If the write fails, the next writer merely has to wait, because it cannot know that the earlier
-        // writes have ended.
+        // Add the word `quiet` to the lock file, which tells the next writer that all log writes of this one have
+        // ended. The rest of the text stays in place, so no process reads half a line. If the update fails, the next
+        // writer merely has to wait.
         let rewrite = move |az: &Path| {
             let write = || File::options().write(true).open(lock_path(az, epoch))?.write_all(line.as_bytes());
             let Err(e) = write() else { return Ok(()) };

@@ -235,8 +235,9 @@ impl Workers {
             let timed_out = |a: &SlotAnswer| matches!(a, Some(Err(e)) if e.kind() == io::ErrorKind::TimedOut);
             for (worker, _) in self.slots.iter().zip(&out).filter(|(_, a)| timed_out(a)) {
                 worker.silent.store(true, Ordering::SeqCst);
-                // Mark the slot as hanging, and queue an empty task. Any task that ends clears the mark. So the empty
-                // task clears it if the call that timed out has just ended.
+                // A call on this slot has timed out, so mark the slot as hung. The worker clears the mark whenever it
+                // finishes a call. The slow call may have finished just now, so queue an empty call that clears the
+                // mark in that case.
                 if !worker.hangs.swap(true, Ordering::SeqCst) {
                     worker.send(Box::new(|_| ()));
                 }

@@ -226,7 +226,7 @@ impl Freeing {
         freed_steps > 0 || self.steps() != steps
     }
 
-    /// Finds the next parts to free: abandoned staged pages, or else the most recently detached parts.
+    /// Finds the next pages to free: abandoned staged pages, or else the subtrees and blocks that commits removed last.
     fn find_parts(&self) -> Result<Option<FreeParts>, StoreError> {
         let before = TxnSnapshot::new(self.volume.newest());
         let Some(catalog) = Catalog::find(&before)? else { return Ok(None) };

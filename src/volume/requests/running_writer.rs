@@ -240,7 +240,8 @@ impl RunningWriter {
         self.ask(Request::Rekey { message: ring.to_message(self.volume.key_store.ring().as_deref()), walks_family })
     }
 
-    /// See [`Volume::reseal`]. Waits for at most half a second, and then re-encrypts the named forks from this process.
+    /// See [`Volume::reseal`]. Waits at most half a second for the writer to re-encrypt the volume. Once that is done,
+    /// this process re-encrypts the volume's named forks.
     ///
     /// # Errors
     /// [`AskError`].

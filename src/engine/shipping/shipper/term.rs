@@ -90,9 +90,9 @@ impl Shipper<'_> {
             self.forks.listed.clone_from(&log.lineage.forks);
             self.forks.keep = self.retention_secs(&log.lineage);
         }
-        // Commits are waiting for the bucket, so reuse the term that the standby's promotion has taken. The exception
-        // is a term whose lineage keeps branches of older log. Take a new term then, because the retention periods of
-        // those branches start only when a new lineage is written.
+        // Taking a new term would delay the commits that wait for the bucket, so reuse the term of the standby's
+        // promotion. Take a new one only if the promotion cut off log that the bucket still keeps. That log's retention
+        // period starts only when a new lineage is written.
         if let Some(promoted) = self.backup.promoted.take()
             && !must_take
             && !is_outbid

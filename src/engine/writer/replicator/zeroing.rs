@@ -131,8 +131,8 @@ impl ZeroTarget {
         self.ask_at = now + PAUSE;
         self.address = self.address.max(tail + lead * 7 / 8);
         let missing = (tail + lead * 9 / 8).0.saturating_sub(self.address.0);
-        // Keep the urgency below 1, at which the pacer would let zeroing run at full speed. Full speed is not needed,
-        // because the address up to which slots are zeroed always stays at least 7/8 of `lead` ahead of the log.
+        // A `lag` of 1 would let zeroing run at full speed, so stay below it. Full speed is not needed, because the
+        // address up to which slots are zeroed always stays at least 7/8 of `lead` ahead of the log.
         let lag = (4.0 * missing as f64 / lead as f64).min(0.99);
         let bytes = match pacer.pace(lag, vdl, now) {
             // Do not zero at full speed when commits seem to pause. The pause may be just one slow commit, and a burst
