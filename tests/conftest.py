@@ -1,6 +1,7 @@
 """The rules of the tests in `sql` and `stores`: each has a time limit, none is skipped, and the slowest are printed."""
 
 import os
+import re
 from contextlib import suppress
 from pathlib import Path
 
@@ -8,7 +9,7 @@ import pytest
 import sandbox
 from common import LONG, QUORATE, SEED
 
-KERNEL = tuple(map(int, os.uname().release.split(".")[:2]))
+KERNEL = tuple(map(int, re.findall(r"\d+", os.uname().release)[:3]))
 SLOWEST = 20
 # The seconds of wall time and of processor time, by test.
 times = {}
@@ -40,8 +41,8 @@ def pytest_runtest_protocol(item):
 
 
 def pytest_runtest_setup(item):
-    if item.get_closest_marker("new_kernel") and KERNEL < (6, 19):
-        pytest.fail("this test needs Linux 6.19 or later; on this machine run `.ci/servers -m 'not new_kernel'`")
+    if item.get_closest_marker("new_kernel") and KERNEL < (6, 18, 3):
+        pytest.fail("this test needs Linux 6.18.3 or later; on this machine run `.ci/servers -m 'not new_kernel'`")
 
 
 def refuse_skip(report):

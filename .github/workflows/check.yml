@@ -2,7 +2,7 @@
 #
 # This workflow has not run on GitHub yet. It has only been checked with actionlint.
 #
-# Some tests need Linux 6.19 or later, and the part `servers` needs SQLite's logic tests (see CONTRIBUTING.md). A hosted runner may
+# Some tests need Linux 6.18.3 or later, and the part `servers` needs SQLite's logic tests (see CONTRIBUTING.md). A hosted runner may
 # have neither, so those tests are deselected here. Before a release, run all of `.ci/long` on a machine that has both.
 name: Check
 
