@@ -8,7 +8,7 @@ import socket
 import sqlite3
 import subprocess
 import time
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from unittest import mock
 
@@ -31,6 +31,18 @@ RAISE, READ = "UPDATE t SET n = n + 1", "SELECT n FROM t"
 COMMIT, BEGUN, COMMITTED, HEADER = 5, 6, 7, 41
 
 
+def forward_up_to(kind, near, far):
+    """Forwards messages both ways, and drops the first one of this kind. Returns false if a side hangs up before it."""
+    while True:
+        source = select.select([near, far], [], [], PATIENCE)[0][0]
+        packet = source.recv(8192)
+        if not packet:
+            return False
+        if (len(packet), packet[0]) == (HEADER, kind):
+            return True
+        (far if source is near else near).send(packet)
+
+
 class Senders(Processes):
     def pair(self):
         """A volume, a Rust program that writes it, and a process with the extension."""
@@ -43,30 +55,30 @@ class Senders(Processes):
 
     @contextmanager
     def in_place_of_door(self, volume):
-        """Takes the next connections to the writer's control socket."""
+        """Takes the next connections to the writer's control socket. Yields the listener, and the new path of the writer's socket."""
         (door,) = doors(volume)
         aside = door.rename(door.with_name("aside"))
         with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
             listener.bind(str(door))
             listener.listen()
             listener.settimeout(PATIENCE)
-            yield listener
+            yield listener, aside
         aside.rename(door)
 
     @contextmanager
     def transaction_up_to(self, kind, volume, sender):
         """Passes a transaction's messages on, but for the first one of this kind. The line breaks at the end."""
-        with self.in_place_of_door(volume) as listener:
-            sender.stdin.write(f"{RAISE}\n".encode())
-            near, _ = listener.accept()
-        with near, socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as far:
-            far.connect(str(doors(volume)[0]))
-            while True:
-                source = select.select([near, far], [], [], PATIENCE)[0][0]
-                packet = source.recv(8192)
-                if (len(packet), packet[0]) == (HEADER, kind):
-                    break
-                (far if source is near else near).send(packet)
+        with ExitStack() as sockets:
+            with self.in_place_of_door(volume) as (listener, door):
+                sender.stdin.write(f"{RAISE}\n".encode())
+                # The writer answers "busy" and hangs up while an earlier transaction has the lock. The sender then connects again.
+                is_reached = False
+                while not is_reached:
+                    sockets.close()
+                    near = sockets.enter_context(listener.accept()[0])
+                    far = sockets.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET))
+                    far.connect(str(door))
+                    is_reached = forward_up_to(kind, near, far)
             yield near
 
     def test_a_commit_whose_answer_is_lost_succeeds_once(self):
