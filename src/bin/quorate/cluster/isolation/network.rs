@@ -22,8 +22,8 @@ pub const HELPER_ARGUMENT: &str = "--network-helper";
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 pub struct OwnNetwork {
-    /// In the order in which they are entered.
-    namespaces: Vec<File>,
+    /// Each namespace with its `CLONE_NEW*` type, in the order in which they are entered.
+    namespaces: Vec<(File, libc::c_int)>,
     helper: Mutex<SocketHelper>,
 }
 
@@ -52,9 +52,13 @@ impl OwnNetwork {
             bring_loopback_up()
         })?;
         helper.socket()?;
-        let kinds = if is_root { &["net"][..] } else { &["user", "net"] };
-        let namespaces = kinds.iter().map(|kind| File::open(format!("/proc/{}/ns/{kind}", helper.child.id())));
-        Ok(OwnNetwork { namespaces: namespaces.collect::<io::Result<_>>()?, helper: helper.into() })
+        let open = |name: &str| File::open(format!("/proc/{}/ns/{name}", helper.child.id()));
+        let mut namespaces = Vec::new();
+        if !is_root {
+            namespaces.push((open("user")?, libc::CLONE_NEWUSER));
+        }
+        namespaces.push((open("net")?, libc::CLONE_NEWNET));
+        Ok(OwnNetwork { namespaces, helper: helper.into() })
     }
 
     /// A helper that has died is replaced.
@@ -70,8 +74,12 @@ impl OwnNetwork {
     /// Moves a child in, between `fork` and `exec`. It neither allocates nor takes a lock.
     #[allow(unsafe_code, reason = "the standard library has no such call")]
     pub fn enter(&self) -> io::Result<()> {
-        // SAFETY: the descriptor is open, and the call takes no pointer.
-        self.namespaces.iter().try_for_each(|namespace| checked(unsafe { libc::setns(namespace.as_raw_fd(), 0) }))
+        // The kernel does not need the namespace's type, but systemd's `RestrictNamespaces=` refuses a call without it.
+        for (namespace, kind) in &self.namespaces {
+            // SAFETY: the descriptor is open, and the call takes no pointer.
+            checked(unsafe { libc::setns(namespace.as_raw_fd(), *kind) })?;
+        }
+        Ok(())
     }
 }
 
