@@ -144,7 +144,7 @@ fn damaged_log_stays_for_a_snapshot_the_window_and_a_fork() {
         scene.flip(0..6, "seg-00000000", IN_OLD);
         scene.ok(&["rm", "old"]);
         assert_eq!(run(&["scrub", &scene.volume]).code, 1);
-        scene.ok(&["compact"]);
+        assert_eq!(run(&["compact", &scene.volume]).code, 3, "{hold:?}");
         assert!(scene.is_critical(), "{hold:?}");
         scene.flip(0..1, "seg-00000000", IN_OLD);
         let in_window = ["--at", &lsn];
