@@ -61,7 +61,13 @@ pub fn rehearse_state(
     if let Some(served) = control::find(|| ctx.open_reader(path))? {
         return by_serve(served, &request_for(if parent.is_some() { "reset" } else { "rewind" }, at), flags);
     }
-    let mut settings = settings::read(ctx, path)?;
+    let mut settings = match settings::read(ctx, path) {
+        Err(_) if parent.is_some() && ctx.destroys && !flags.dry_run => {
+            report(Some("the fork's settings cannot be read"), flags);
+            return Ok(());
+        }
+        settings => settings?,
+    };
     if settings.proven_choice().is_none() {
         return Ok(());
     }
