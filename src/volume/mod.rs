@@ -495,6 +495,9 @@ impl Volume {
     /// relocated, and the extents are freed. Returns whether nothing is left to reclaim. If not, a call within the next
     /// two seconds continues with the same work.
     ///
+    /// Log that a snapshot, a fork or the history window needs is freed only when that state ends. Until then its
+    /// relocated pages are stored twice, so they are left in place unless the disks have ample room.
+    ///
     /// You need not call this: space is reclaimed in the background once the log is larger than its live part by a
     /// fifth and one extent.
     ///
@@ -508,7 +511,7 @@ impl Volume {
     /// ```
     pub fn compact(&self, timeout: std::time::Duration) -> bool {
         let is_released = self.handle.release_ended_forks(timeout).is_ok();
-        self.handle.writer.compact(timeout) && is_released
+        self.handle.writer.compact(self.handle.azs(), timeout) && is_released
     }
 
     /// Makes `keys` the volume's only user keys, without blocking commits. That adds, removes or rotates keys, or encrypts an

@@ -137,6 +137,30 @@ fn snapshots_that_fill_the_disks_can_be_deleted() {
     assert!(volume.import("new"), "deleted snapshots free no space");
 }
 
+/// Every second file is removed, so each extent is half live, and a past state keeps all of it.
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn compact_does_not_fill_the_disks_with_pages_that_past_states_keep() {
+    let snapshot = (["snapshot", "monday"], ["forget", "monday"]);
+    let window = (["window", "1d"], ["window", "off"]);
+    for (keep, release) in [snapshot, window] {
+        let volume = FullVolume::new([176; 3]);
+        let compact = || {
+            let sizes: serde_json::Value = serde_json::from_str(&ok(&["compact", &volume.volume, "--json"])).unwrap();
+            sizes["after"].as_i64().unwrap() - sizes["before"].as_i64().unwrap()
+        };
+        assert!((0..8).all(|i| volume.import(&format!("file-{i}"))));
+        ok(&[keep[0], &volume.volume, keep[1]]);
+        (0..8).step_by(2).for_each(|i| drop(ok(&["rm", &volume.volume, &format!("file-{i}")])));
+        // The six copies of one file take 36 MB.
+        let growth = compact() + compact();
+        assert!(growth < 18_000_000, "{keep:?}: {growth}");
+        ok(&[release[0], &volume.volume, release[1]]);
+        let growth = compact();
+        assert!(growth < -72_000_000, "{release:?}: {growth}");
+    }
+}
+
 /// Each file is removed again, but the window keeps it.
 #[test]
 #[ignore = "needs root: mounts file systems"]

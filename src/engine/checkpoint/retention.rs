@@ -255,6 +255,14 @@ impl Retention {
         released
     }
 
+    /// Log that is cleaned now is retained for a past state, instead of freed, if it begins below this address.
+    pub fn retains_below(&self) -> Lsn {
+        if self.window.time_us > 0 {
+            return Lsn::MAX;
+        }
+        self.pins.iter().map(Pin::end).max().unwrap_or(Lsn::NONE)
+    }
+
     /// True if part of `range` is retained, and thus has been cleaned already.
     pub fn overlaps_retained(&self, range: LogRange) -> bool {
         self.retained.iter().any(|r| r.range.from < range.to && range.from < r.range.to)
@@ -361,9 +369,13 @@ impl Pin {
     }
 
     pub fn needs(&self, r: &RetainedRange) -> bool {
-        // A pinned state needs the log up to the higher of two addresses: the state's own, and the address of the
-        // manifest from which the state is rebuilt.
-        needs(self.redo, self.lsn.max(self.base + 1), r)
+        needs(self.redo, self.end(), r)
+    }
+
+    /// A pinned state needs the log up to the higher of two addresses: the state's own, and the address of the manifest
+    /// from which the state is rebuilt.
+    fn end(&self) -> Lsn {
+        self.lsn.max(self.base + 1)
     }
 }
 

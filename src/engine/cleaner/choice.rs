@@ -85,6 +85,9 @@ pub struct CleanerFacts<'a> {
     /// Cleaning below this address gains less space. The log there is erasure coded, but the pages that the cleaner
     /// relocates from it would stay stored as full copies, which are larger.
     pub costly_below: Lsn,
+    /// The cleaner skips the log below this address. Past states keep that log, so relocating its pages would store them
+    /// twice, and the disks have no room for that.
+    pub skipped_below: Lsn,
     /// The next range that is encrypted with an old key.
     pub old: Option<LogRange>,
     /// Appends wait for the cleaner.
@@ -142,7 +145,8 @@ pub fn choose(facts: &CleanerFacts<'_>) -> CleanerJob {
     let gains =
         |extent: &ExtentUsage| extent.run.from >= facts.costly_below || 3 * facts.liveness.dead_share(extent) > 2 * 256;
     let is_eligible = |extent: &ExtentUsage| {
-        gains(extent) && extent.run.from < below && can_free(extent.run) && extent.run.to <= facts.spared
+        let run = extent.run;
+        gains(extent) && (facts.skipped_below..below).contains(&run.from) && can_free(run) && run.to <= facts.spared
     };
     match facts.liveness.victim(facts.extents, pressure.least_dead(), is_eligible) {
         Some(extent) if wanted && !full => {
@@ -186,6 +190,8 @@ mod tests {
             (&[requested, |f| f.requested_below = RUN.from, |f| f.redo_lags = true], AdvanceRedo),
             (&[|f| f.costly_below = RUN.to], Idle),
             (&[|f| f.costly_below = RUN.from], clean),
+            (&[|f| f.skipped_below = RUN.to], Idle),
+            (&[|f| f.skipped_below = RUN.from], clean),
             (&[old], Reseal(RUN)),
             (&[old, low_space], clean),
             (&[old, |f| f.is_throttled = true], clean),
@@ -214,6 +220,7 @@ mod tests {
                 spared: Lsn::MAX,
                 held_from: Lsn::MAX,
                 costly_below: Lsn::NONE,
+                skipped_below: Lsn::NONE,
                 old: None,
                 is_throttled: false,
                 waiting: 0,

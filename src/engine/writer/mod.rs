@@ -26,6 +26,7 @@ use crate::engine::log::buffer::LogBuffer;
 use crate::engine::page::fork_base::ForkBase;
 use crate::engine::page::views::{ReadPoint, Reads};
 use crate::engine::slot::earlier_writes::EarlierWriters;
+use crate::engine::slot::placement::Azs;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::append::content::MtrContent;
 use crate::engine::writer::append::pacer::Pacer;
@@ -316,8 +317,8 @@ impl Writer {
         self.cleaner.space()
     }
 
-    pub fn compact(&self, timeout: Duration) -> bool {
-        self.replication.done_as_writer(timeout, || self.cleaner.compact(&self.cold, timeout))
+    pub fn compact(&self, azs: Option<&Azs>, timeout: Duration) -> bool {
+        self.replication.done_as_writer(timeout, || self.cleaner.compact(&self.cold, azs, timeout))
     }
 
     pub fn rewind(&self, view: ReadPoint, lsn: Lsn, deadline: Duration) -> Result<Lsn, HistoryError> {

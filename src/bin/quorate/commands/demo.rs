@@ -224,7 +224,7 @@ impl Demo<'_> {
         let store = store::open(volume)?;
         store::remove(&store, FILLER)?;
         store.wait_freed()?;
-        compact::compact(self.ctx, &AnyWriter::Here(volume), TIMEOUT)?;
+        compact::compact(self.ctx, &AnyWriter::Here(volume), TIMEOUT)?.report(self.ctx)?;
         let health = volume.health();
         let time = render::elapsed(start.elapsed());
         self.step(format!("Deleted the filler data and reclaimed the space in {time}."))?;

@@ -2,6 +2,7 @@
 
 use crate::base::lsn::Lsn;
 use crate::engine::cleaner::liveness::Liveness;
+use crate::engine::slot::placement::Azs;
 use crate::engine::writer::cleaner::Cleaner;
 use crate::engine::writer::cold::ColdForm;
 use std::sync::Arc;
@@ -9,6 +10,8 @@ use std::time::Duration;
 
 /// A `compact` call resumes the work of a call that timed out at most this long ago.
 const RESUMED_WITHIN: Duration = Duration::from_secs(2);
+/// A compaction may use one byte in this many of the free space to relocate pages that past states keep.
+const FREE_PER_GROWTH: u64 = 4;
 
 /// The progress of a `compact` call that timed out, from which the next call resumes.
 pub(super) struct Unfinished {
@@ -72,7 +75,7 @@ impl Cleaner {
     }
 
     /// Reclaims all space that can be reclaimed, for at most `timeout`. Returns whether nothing is left to reclaim.
-    pub fn compact(&self, cold: &ColdForm, timeout: Duration) -> bool {
+    pub fn compact(&self, cold: &ColdForm, azs: Option<&Azs>, timeout: Duration) -> bool {
         let called_at = self.core.clock.now();
         let resumed = self.unfinished.lock().take().filter(|work| called_at < work.left_at + RESUMED_WITHIN);
         let (begun, mut stage) =
@@ -90,10 +93,12 @@ impl Cleaner {
             let turn = self.core.progress.turn();
             if matches!(stage, CompactStage::Checkpoint(redo) if redo.0 <= self.checkpointer.redo().0) {
                 stage = CompactStage::Cleaning;
+                let free = azs.and_then(|azs| self.free_bytes_per_slot(azs));
                 let mut state = self.state.lock();
                 state.request_space(super::LEAST_DEAD_ASKED);
                 state.estimate.liveness = Liveness::default();
                 state.request.below = self.appender.appended();
+                state.request.may_grow_by = free.map(|free| free / FREE_PER_GROWTH);
             }
             if let CompactStage::Checkpoint(_) = stage {
                 self.checkpointer.begin();

@@ -52,6 +52,9 @@ pub(super) struct CleanerRequest {
     /// The request for space covers only extents below this address. Relocated pages lie above it, and their padding
     /// counts as dead log, so without this limit they could be relocated again and again.
     pub below: Lsn,
+    /// The bytes by which a compaction may enlarge each copy. It relocates almost every live page, and the pages that
+    /// past states keep are then stored twice. None for other requests, or if the free space is unknown.
+    pub may_grow_by: Option<u64>,
     /// The cleaner asks for checkpoints until the redo point reaches this address. It gives up after it has run
     /// `checkpoint_turns` more times.
     pub redo_wanted: Lsn,
@@ -160,6 +163,7 @@ impl CleanerState {
         self.request.for_space = true;
         self.request.least_dead = least_dead;
         self.request.below = Lsn::MAX;
+        self.request.may_grow_by = None;
         self.request.redo_wanted = Lsn::NONE;
         self.pace.wake();
         self.unreadable.clear();

@@ -31,6 +31,8 @@ struct Candidates {
     held_from: Lsn,
     /// The list of ranges retained for past states is full.
     retention_is_full: bool,
+    /// Past states keep the log below this address, even after it is cleaned.
+    retained_below: Lsn,
 }
 
 /// The estimate of live data, from sampling the extents that could be cleaned.
@@ -118,12 +120,13 @@ impl Cleaner {
         let retention = self.timeline.retention();
         extents.retain(|extent| !retention.overlaps_retained(extent.run));
         let retention_is_full = retention.retained.len() + state.queue.waiting().count() >= RETAINED_MAX;
+        let retained_below = retention.retains_below();
         drop(retention);
         let held_from = self.backup.held_from(&facts.kept, state.request.is_for_commit());
         extents.retain(|extent| extent.run.to <= held_from);
         state.estimate.unshipped = freed::bytes_in(&facts.kept, held_from.floor(unit), facts.redo);
         let unsampled = freed::bytes_in(&facts.kept, Lsn::NONE, facts.redo.floor(unit)).saturating_sub(listed_bytes);
-        Candidates { extents, unit, unsampled, held_from, retention_is_full }
+        Candidates { extents, unit, unsampled, held_from, retention_is_full, retained_below }
     }
 
     /// Samples an extent if one is due, and updates the estimate of live data. None while there are too few samples to
@@ -202,6 +205,7 @@ impl Cleaner {
         state.pace.uses_allowance = pressure.needs_allowance();
         state.pace.is_deferred = self.defers(state, facts, &pressure);
         let avoids_fragments = !facts.coding.codes_new_log && !low_space;
+        let lacks_room = state.request.may_grow_by.is_some_and(|bytes| bytes < state.estimate.total.live);
         choice::choose(&CleanerFacts {
             pressure,
             is_deferred: state.pace.is_deferred,
@@ -213,6 +217,7 @@ impl Cleaner {
             spared: state.spared_from(),
             held_from: candidates.held_from,
             costly_below: if avoids_fragments { facts.coding.coded_below } else { Lsn::NONE },
+            skipped_below: if state.request.for_space && lacks_room { candidates.retained_below } else { Lsn::NONE },
             old: self.next_old(state, &facts.kept, unit),
             is_throttled: self.throttle.is_on(),
             waiting: state.queue.waiting().count() as u64,

@@ -1,8 +1,7 @@
 //! The command `compact`: reclaims all dead space of the log now, without waiting until it is a fifth.
 
-use crate::cli_error::{CliError, PARTLY_DONE, SecondTry};
-use crate::context::AnyWriter;
-use crate::context::Context;
+use crate::cli_error::{CliError, SecondTry};
+use crate::context::{AnyWriter, Context, note};
 use crate::help::examples;
 use crate::input::common_flags::{DAY, VOLUME};
 use crate::input::parse;
@@ -19,7 +18,9 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Return all unused space to the file system now
 ///
-/// A running writer does this automatically once more than a fifth of the space is unused.
+/// A running writer does this automatically once more than a fifth of the space is unused. Space that a snapshot,
+/// a fork or the history window needs returns only when that state ends. Until then the volume can even grow, but only
+/// if the disks have ample room.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate compact db"]))]
 pub struct CompactArguments {
@@ -43,20 +44,7 @@ pub fn run(ctx: &Context, arguments: &CompactArguments) -> Result<(), CliError> 
 
 fn with_present_writer(ctx: &Context, path: &VolumePath, timeout: Duration) -> Result<(), CliError> {
     let Some(writer) = ctx.running_writer(path)? else {
-        return ctx.with_writer(path, |volume| match Store::existing(volume.clone())? {
-            // An open store frees its unused pages first.
-            Some(store) => {
-                #[cfg(feature = "mount")]
-                store.remove_unlinked_files()?;
-                let compacted = compact(ctx, &AnyWriter::Here(volume), timeout);
-                if compacted.as_ref().is_err_and(|e| e.exit_status != PARTLY_DONE) {
-                    return compacted;
-                }
-                let tidied = store::free_unused(&store).and_then(|()| Ok(store.count_tables()?));
-                compacted.and(tidied)
-            }
-            None => compact(ctx, &AnyWriter::Here(volume), timeout),
-        });
+        return open_and_compact(ctx, path, timeout);
     };
     // A volume of other pages than those of a store has none.
     let unfreed = || {
@@ -65,7 +53,7 @@ fn with_present_writer(ctx: &Context, path: &VolumePath, timeout: Duration) -> R
     };
     let (had_parts, journal_before) = unfreed();
     let holder = writer.holder();
-    compact(ctx, &ctx.other_writer(path, writer), timeout)?;
+    compact(ctx, &ctx.other_writer(path, writer), timeout)?.report(ctx)?;
     let (has_parts, journal) = unfreed();
     // A writer that goes on has a newer journal.
     if had_parts && has_parts || journal.is_some() && journal == journal_before {
@@ -77,8 +65,43 @@ fn with_present_writer(ctx: &Context, path: &VolumePath, timeout: Duration) -> R
     Ok(())
 }
 
-/// Compacts an open volume and prints the result.
-pub fn compact(ctx: &Context, volume: &AnyWriter, timeout: Duration) -> Result<(), CliError> {
+/// Compacts a volume that no process has open for writing.
+fn open_and_compact(ctx: &Context, path: &VolumePath, timeout: Duration) -> Result<(), CliError> {
+    // An open volume has preallocated space, so its size is measured while it is closed. That needs no key.
+    let mut keyless = ctx.clone();
+    keyless.options = keyless.options.keys(None).caretaker(true);
+    let disk_usage = || keyless.open_reader(path).ok().map(|reader| reader.own_health().device_bytes);
+    let before = disk_usage();
+    let (mut compacted, tidied) = ctx.with_writer(path, |volume| {
+        // An open store frees its unused pages first.
+        let Some(store) = Store::existing(volume.clone())? else {
+            return Ok((compact(ctx, &AnyWriter::Here(volume), timeout)?, Ok(())));
+        };
+        #[cfg(feature = "mount")]
+        store.remove_unlinked_files()?;
+        let compacted = compact(ctx, &AnyWriter::Here(volume), timeout)?;
+        Ok((compacted, store::free_unused(&store).and_then(|()| Ok(store.count_tables()?))))
+    })?;
+    if let (Some(before), Some(after)) = (before, disk_usage()) {
+        compacted.before = before;
+        compacted.after = after;
+    }
+    compacted.report(ctx).and(tidied)
+}
+
+/// The result of a compaction that has finished.
+#[must_use]
+pub struct Compacted {
+    /// The disk usage of all copies.
+    before: u64,
+    after: u64,
+    health: Health,
+    /// Log without a good copy could not be freed.
+    is_still_damaged: bool,
+}
+
+/// Compacts an open volume.
+pub fn compact(ctx: &Context, volume: &AnyWriter, timeout: Duration) -> Result<Compacted, CliError> {
     let start = Instant::now();
     let is_damaged =
         |health: &Health| health.upstream.is_none() && health.condition(ConditionKind::NoGoodCopy).is_some();
@@ -102,31 +125,51 @@ pub fn compact(ctx: &Context, volume: &AnyWriter, timeout: Duration) -> Result<(
     };
     progress.finish();
     let after = health.device_bytes;
-    let [was, is] = [before, after].map(render::bytes);
     if !finished {
+        let [was, is] = [before, after].map(render::bytes);
         let timeout = render::duration(timeout);
         return Err(CliError::new(format!(
             "stopped after {timeout} before everything was reclaimed: disk usage went from {was} to {is}; run it again"
         )));
     }
-    let no_holes: Vec<String> =
-        health.slots.iter().filter(|slot| slot.punches_refused > 0).map(|slot| slot.slot.to_string()).collect();
-    let facts = json!({ "before": before, "after": after, "space": facts(&health.space), "punches_refused": no_holes });
-    ctx.print(facts, format_args!("total disk usage: {is}, previously {was}"))?;
-    if !ctx.json && !no_holes.is_empty() {
-        ctx.print_text(format_args!(
-            "slots {}: their file systems cannot punch holes, so space is reclaimed there only when an entire log \
-             file is unused",
-            no_holes.join(" ")
-        ))?;
+    let is_still_damaged = is_damaged(&found) && is_damaged(&volume.health()?);
+    Ok(Compacted { before, after, health, is_still_damaged })
+}
+
+impl Compacted {
+    /// Prints the result. Fails if damaged log is left.
+    pub fn report(self, ctx: &Context) -> Result<(), CliError> {
+        let Compacted { before, after, health, is_still_damaged } = self;
+        let [was, is] = [before, after].map(render::bytes);
+        let no_holes: Vec<String> =
+            health.slots.iter().filter(|slot| slot.punches_refused > 0).map(|slot| slot.slot.to_string()).collect();
+        let facts =
+            json!({ "before": before, "after": after, "space": facts(&health.space), "punches_refused": no_holes });
+        ctx.print(facts, format_args!("total disk usage: {is}, previously {was}"))?;
+        if !ctx.json && !no_holes.is_empty() {
+            ctx.print_text(format_args!(
+                "slots {}: their file systems cannot punch holes, so space is reclaimed there only when an entire log \
+                 file is unused",
+                no_holes.join(" ")
+            ))?;
+        }
+        let history = &health.history;
+        let has_past_states =
+            history.window.is_some() || !history.snapshots.is_empty() || history.named_forks + history.rewinds > 0;
+        if has_past_states && after >= before {
+            note(
+                "space that the history window, a snapshot, a fork or the state before a rewind needs returns only \
+                 when that state ends",
+            );
+        }
+        if is_still_damaged {
+            return Err(CliError::partial(
+                "log without a good copy cannot be freed while it is needed by a file, table, snapshot, fork, the \
+                 history window, or a rewind that can still be undone: `quorate verify` lists the pages that cannot be read",
+            ));
+        }
+        Ok(())
     }
-    if is_damaged(&found) && is_damaged(&volume.health()?) {
-        return Err(CliError::partial(
-            "log without a good copy cannot be freed while it is needed by a file, table, snapshot, fork, the history \
-             window, or a rewind that can still be undone: `quorate verify` lists the pages that cannot be read",
-        ));
-    }
-    Ok(())
 }
 
 /// Fails if the volume takes no more writes, because then no work on it will finish.

@@ -85,6 +85,11 @@ impl Cleaner {
         ResealWork { left, growth, has_fragments: cold.is_on() }
     }
 
+    /// Each slot's share of the free space on the fullest disk. None if no disk reports its size.
+    pub fn free_bytes_per_slot(&self, azs: &Azs) -> Option<u64> {
+        self.disks(azs, false).iter().map(SlotsFileSystem::free_per_slot).min()
+    }
+
     /// Lists the file systems that hold the slots. If `is_blocked` is set, their preallocated space is counted as zero,
     /// because the cleaner re-encrypts nothing while slots are full.
     fn disks(&self, azs: &Azs, is_blocked: bool) -> Vec<SlotsFileSystem> {
