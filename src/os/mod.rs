@@ -14,6 +14,7 @@ mod linux;
 mod posix;
 
 pub(crate) mod interrupted;
+#[cfg(any(target_os = "linux", feature = "sqlite"))]
 pub(crate) mod record_lock;
 pub(crate) mod standard_streams;
 
