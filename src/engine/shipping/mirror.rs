@@ -309,7 +309,9 @@ impl<F: VolumeAccess> Mirror<F> {
         let everything = [Gap { from: self.shown.history.entries()[0].begin, to: self.end }];
         let of = |slot: Slot| if self.live.contains(slot) { self.gaps[slot.index()].as_slice() } else { &everything };
         let gaps = Slot::ALL.into_iter().flat_map(|slot| of(slot).iter().map(move |gap| (slot, *gap)));
-        let gaps = gaps.filter(|(_, gap)| !gap.is_empty()).collect();
+        // A gap in a range without log is never filled, so its slot would be reported as incomplete for good.
+        let kept = self.kept();
+        let gaps = gaps.filter(|(_, gap)| bytes_in(&kept, gap.from, gap.to) > 0).collect();
         self.shown.version += 2;
         let shown = Superblock { gaps, ..self.shown.clone() };
         // Write the new superblock only to a slot that still has the previous one. Otherwise a blank directory that has
