@@ -332,6 +332,20 @@ fn a_switch_that_is_killed_loses_no_commit() {
 }
 
 #[test]
+fn a_demoted_volume_is_backed_up_to_another_bucket_with_its_forks() {
+    let (dir, a, url) = site();
+    ok(&["fork", &a, "trial"]);
+    ok(&["put", &a, "--fork", "trial", "t", "k", "in the fork"]);
+    ok(&["backup", "run", &a, &url, "--once"]);
+    ok(&["switch", &a]);
+    let other = format!("file://{}", at(&dir, "other"));
+    ok(&["backup", "run", &a, &other, "--once"]);
+    let restored = at(&dir, "restored");
+    ok(&["restore", &other, &restored, "--wait"]);
+    assert_eq!(ok(&["get", &restored, "--fork", "trial", "t", "k"]), "in the fork");
+}
+
+#[test]
 fn a_backup_without_its_newest_piece_is_rescued() {
     let (dir, a, url) = site();
     for value in ["old", "new"] {

@@ -79,8 +79,20 @@ impl ForkUpload {
     /// than the local fork, so the local fork must not take over that backup.
     fn was_skipped(&self) -> BackupResult<bool> {
         let fence = self.place.azs(&self.family.options).ok().and_then(|azs| azs.backup.fence);
-        let is_replaced = fence.is_some_and(|fence| !fence.is_paused) && !self.backup().adopt;
-        Ok(self.place.superblock().is_some_and(|own| own.is_standby()) || is_replaced && self.owns_root()?)
+        let own = self.place.superblock();
+        if own.as_ref().is_some_and(|own| own.is_standby()) {
+            return Ok(true);
+        }
+        let backup = self.backup();
+        let Some(fence) = fence.filter(|fence| !fence.is_paused && !backup.adopt) else { return Ok(false) };
+        // A demoted volume can be backed up to another bucket, where no other site has written the fork's backup.
+        if fence.bucket != backup.bucket.name() {
+            let owner = log::newest_lineage(&Calls(backup.bucket))?.map(|lineage| lineage.geometry.volume);
+            if owner.is_none() || owner == own.map(|own| own.geometry.volume) {
+                return Ok(false);
+            }
+        }
+        self.owns_root()
     }
 
     fn options(&self) -> Options {
