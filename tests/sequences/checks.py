@@ -150,9 +150,9 @@ def slot_path(family, fork, slot):
     return "/".join([family.disks[slot // 2], *(f"forks/{name}" for name in fork.split("/") if name), f"slot-{slot}"])
 
 
-def conditions(world, family, fork=""):
+def conditions(world, family, fork="", key=""):
     """Runs the check of monitoring systems, tests its OK, and returns the conditions."""
-    line = f"quorate info {family.argument} --check --json" + (f" --fork {fork}" if fork else "")
+    line = f"quorate info {family.argument} --check --json" + (f" --fork {fork}" if fork else "") + (f" --key {key}" if key else "")
     ran = world.shell.run(line, is_check=True)
     require(ran.stdout, "the check prints nothing", ran.stderr)
     if ran.returncode == 0:

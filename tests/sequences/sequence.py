@@ -86,7 +86,11 @@ def end_well(world):
                 world.shell.must(f"quorate settings {family.argument} served=off" + (f" --fork {fork}" if fork else ""))
         if not all(is_lasting(condition) for condition in checks.conditions(world, family)):
             take(world, Step("repair", name))
-            left = [condition for condition in checks.conditions(world, family) if not is_lasting(condition)]
+            found = checks.conditions(world, family)
+            # The free space of a stopped database server can be measured only with the key.
+            if any(condition["action"] == "check with the key, or start the server" for condition in found):
+                found = checks.conditions(world, family, key=family.keys[0])
+            left = [condition for condition in found if not is_lasting(condition)]
             require(not left, "a condition outlasts the repair", left)
         world.shell.must(f"quorate verify {family.argument}" + "".join(f" --key {key}" for key in family.keys[:1]), is_check=True)
     world.checked.clear()
