@@ -257,9 +257,11 @@ impl Retention {
 
     /// Log that is cleaned now is retained for a past state, instead of freed, if it begins below this address.
     pub fn retains_below(&self) -> Lsn {
-        if self.window.time_us > 0 {
-            return Lsn::MAX;
-        }
+        if self.window.time_us > 0 { Lsn::MAX } else { self.pinned_below() }
+    }
+
+    /// The same address for the pinned states alone, without the history window.
+    pub fn pinned_below(&self) -> Lsn {
         self.pins.iter().map(Pin::end).max().unwrap_or(Lsn::NONE)
     }
 

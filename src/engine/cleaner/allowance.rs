@@ -11,14 +11,14 @@ const FREE_MIN: u64 = 512 << 20;
 
 /// How many extra bytes of dead log each slot has room for. Each disk's spare space is divided among the slots that may
 /// share the disk, and the smallest share is returned. `free` yields the index of each live slot, and the free bytes of
-/// its disk if they are known.
-pub fn spare_bytes(free: impl Iterator<Item = (usize, Option<u64>)>, mounts: &SlotMounts) -> u64 {
+/// its disk if they are known. None if none are known.
+pub fn spare_bytes(free: impl Iterator<Item = (usize, Option<u64>)>, mounts: &SlotMounts) -> Option<u64> {
     let id = |mount: &Option<SlotMount>| mount.map(|mount| mount.file_system).filter(|id| *id != 0);
     let share = |(slot, free): (usize, Option<u64>)| {
         let may_share = |other: &&Option<SlotMount>| id(&mounts[slot]).zip(id(other)).is_none_or(|(a, b)| a == b);
         Some(free?.saturating_sub(FREE_MIN) / mounts.iter().filter(may_share).count() as u64)
     };
-    free.filter_map(share).min().unwrap_or(0)
+    free.filter_map(share).min()
 }
 
 /// The bytes of extra dead log that may accumulate while commits are running, beyond the cleaner's usual target.
@@ -46,8 +46,9 @@ mod tests {
         for (ids, last, want) in rows {
             let mounts = ids.map(|file_system| Some(SlotMount { own: true, depth: 1, file_system }));
             let free = [(0, Some(u64::MAX)), (2, None), (5, Some(last << 20))];
-            assert_eq!(allowance(1000 << 20, spare_bytes(free.into_iter(), &mounts)) >> 20, want, "{ids:?} {last}");
+            let spare = spare_bytes(free.into_iter(), &mounts).unwrap();
+            assert_eq!(allowance(1000 << 20, spare) >> 20, want, "{ids:?} {last}");
         }
-        assert_eq!(spare_bytes([(0, None)].into_iter(), &[None; 6]), 0);
+        assert_eq!(spare_bytes([(0, None)].into_iter(), &[None; 6]), None);
     }
 }

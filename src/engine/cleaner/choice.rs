@@ -102,7 +102,7 @@ pub struct CleanerFacts<'a> {
     pub redo_lags: bool,
 }
 
-/// What the cleaner does next.
+/// The cleaner's next job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CleanerJob {
     /// Relocate the live pages of a range that is encrypted with an old key.

@@ -390,3 +390,32 @@ pub fn a_log_that_grows_faster_than_it_is_sampled_is_reclaimed() -> Passed {
     }
     Err(format!("L2: no extent is cleaned: {:?}", w.shared.space()))
 }
+
+/// Three quarters of each frame are dead, and a snapshot keeps all frames.
+#[test]
+fn pages_that_a_snapshot_keeps_are_relocated_only_on_disks_with_room() -> Passed {
+    for (free, has_room) in [(200 << 20, false), (1 << 40, true)] {
+        let testbed = Testbed::reclaiming();
+        let w = testbed.create()?;
+        let mut page = 2;
+        while w.shared.log_buffer.tail() < Lsn(8 * format::FRAME) {
+            page += 1;
+            w.append(&[(page, 1), (2, 1), (2, 2), (2, 3)])?;
+            w.land_on("ABCDEF")?;
+        }
+        w.report_free(free);
+        w.snapshot("monday")?;
+        reclaim(&w, "ABCDEF", || false)?;
+        let space = w.shared.space();
+        assert_eq!(space.moved > 0, has_room, "{space:?}");
+        assert!(space.pinned > 4 * format::FRAME, "{space:?}");
+        w.delete_snapshot("monday")?;
+        for _ in 0..TURNS {
+            w.run_background(1100)?;
+            w.land_on("ABCDEF")?;
+        }
+        assert!(w.shared.space().given_back > 4 * format::FRAME, "{:?}", w.shared.space());
+        w.check_newest()?;
+    }
+    Ok(())
+}

@@ -505,6 +505,7 @@ impl Checkpoint {
     fn end(&self, owner: &Checkpointer) {
         let append = owner.core.log_buffer.lock();
         let map = owner.core.reads.pages.map();
+        let ends_pin = self.past.pinned_below() < owner.timeline.retention().pinned_below();
         if !self.rewinds() {
             let is_written = matches!((&map.frozen, &self.frozen), (Some(a), Some(b)) if Arc::ptr_eq(a, b));
             assert!(is_written, "only the layer that was written is dropped");
@@ -518,6 +519,10 @@ impl Checkpoint {
         // Four superblocks now reference the manifest, so no later opener will read the ranges that the manifest frees.
         // In this process, only readers that hold the old page index may still read those ranges.
         owner.cleaner_state.lock().confirm_cleaned(&self.cleaned);
+        if ends_pin {
+            owner.cleaner_state.lock().revisit_skipped();
+            owner.core.background.wake();
+        }
         if !self.gives_back.is_empty() {
             owner.members.freed(map.generation + 1, self.redo, owner.core.clock.now());
             owner.replication.apply_freed(&self.freed);

@@ -118,8 +118,7 @@ impl Cleaner {
     /// live.
     fn keeps_dead_log(&self) -> bool {
         let SpaceFacts { kept, redo, .. } = self.replication.space_facts();
-        let held = self.timeline.retention().retained_bytes();
-        let needed = held.window + held.pins + self.state.lock().estimate.unshipped;
+        let needed = self.needed_bytes(&self.state.lock());
         let bytes_max = self.live_bytes_max() / KEPT_PER_LIVE.1 * KEPT_PER_LIVE.0 + DEAD_BYTES_TOLERATED + needed;
         freed::bytes_in(&kept, Lsn::NONE, redo) > bytes_max
     }
@@ -128,13 +127,11 @@ impl Cleaner {
     /// data, past states, and the log that is kept for the backup.
     fn keeps_too_much(&self, times: u64) -> bool {
         let SpaceFacts { kept, redo, .. } = self.replication.space_facts();
-        // Log that is retained for past states cannot be reclaimed.
-        let held = self.timeline.retention().retained_bytes();
-        let (reserve, unshipped) = {
-            let state = self.state.lock();
-            (self.sizes(&state).reserve() - state.pace.allowance, state.estimate.unshipped)
-        };
-        let bytes_max = 2 * self.live_bytes_max() + reserve + unshipped + held.window + held.pins;
+        let state = self.state.lock();
+        let reserve = self.sizes(&state).reserve() - state.pace.allowance;
+        let needed = self.needed_bytes(&state);
+        drop(state);
+        let bytes_max = 2 * self.live_bytes_max() + reserve + needed;
         let ranges_max = self.core.options.epochs_told as u64;
         freed::bytes_in(&kept, Lsn::NONE, redo) > bytes_max.saturating_mul(times)
             || kept.len() as u64 > times * ranges_max

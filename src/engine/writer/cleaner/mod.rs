@@ -273,8 +273,13 @@ impl Cleaner {
 
     fn log_usage(&self, state: &CleanerState, facts: &SpaceFacts) -> LogUsage {
         let bytes = freed::bytes_in(&facts.kept, Lsn::NONE, self.core.log_buffer.tail());
+        LogUsage { bytes, needed_bytes: self.needed_bytes(state) }
+    }
+
+    /// The bytes of log that cannot be reclaimed, because past states or the backup need them.
+    fn needed_bytes(&self, state: &CleanerState) -> u64 {
         let past = self.timeline.retention().retained_bytes();
-        LogUsage { bytes, needed_bytes: state.estimate.unshipped + past.window + past.pins }
+        past.window + past.pins + state.estimate.skipped + state.estimate.unshipped
     }
 
     /// Gathers the inputs of [`pace::decide`], and returns its result.
@@ -336,7 +341,7 @@ impl Cleaner {
         if options.eager_reclaim || options.extents_max() < format::EXTENTS_MAX {
             return 0;
         }
-        allowance(state.estimate.total.live, facts.spare_bytes)
+        allowance(state.estimate.total.live, facts.spare_bytes.unwrap_or(0))
     }
 
     /// Splits the log's size into categories, such as live, dead and pinned bytes.
@@ -346,10 +351,11 @@ impl Cleaner {
         let held_by_views = state.queue.held();
         let cleaned: u64 = state.queue.waiting().map(|run| freed::bytes_in(&kept, run.from, run.to)).sum();
         let past = self.timeline.retention().retained_bytes();
-        let pinned = cleaned + held_by_views + past.window + past.pins;
+        let pinned = cleaned + held_by_views + past.window + past.pins + state.estimate.skipped;
         let allocated = freed::bytes_in(&kept, Lsn::NONE, self.core.log_buffer.tail()) + held_by_views;
         let estimate = state.estimate.total;
-        let dead = estimate.kept.saturating_sub(estimate.live).min(allocated.saturating_sub(pinned));
+        let dead =
+            estimate.kept.saturating_sub(estimate.live + state.estimate.skipped).min(allocated.saturating_sub(pinned));
         Space {
             allocated,
             live: allocated.saturating_sub(dead + pinned),

@@ -35,7 +35,7 @@ pub(crate) struct UnitContents {
     pub delta_bytes: u64,
 }
 
-/// What keeps dead log from being freed.
+/// The kind of state that keeps dead log from being freed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum LogHolder {
     Fork,

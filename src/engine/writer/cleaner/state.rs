@@ -42,7 +42,7 @@ pub struct CleanerState {
     pub(super) freed_bytes: u64,
 }
 
-/// What callers have asked the cleaner for: space, or re-encryption.
+/// The callers' requests to the cleaner, for space or for re-encryption.
 #[derive(Default)]
 pub(super) struct CleanerRequest {
     /// A caller waits for space.
@@ -131,7 +131,7 @@ impl PaceState {
     }
 }
 
-/// What the cleaner knows about the live data.
+/// The cleaner's estimates of the live data.
 #[derive(Default)]
 pub(super) struct LiveEstimate {
     pub liveness: Liveness,
@@ -149,6 +149,9 @@ pub(super) struct LiveEstimate {
     pub sampling_lags: bool,
     /// Bytes of log below the redo point that were left alone because the backup lacks them.
     pub unshipped: u64,
+    /// The bytes of dead log that were left alone because past states keep them, and the disks have no room to relocate
+    /// the live pages between them.
+    pub skipped: u64,
 }
 
 impl CleanerState {
@@ -196,6 +199,14 @@ impl CleanerState {
         self.queue.confirm_cleaned(runs);
     }
 
+    /// Makes the cleaner look again at the log that it has skipped, because a past state that kept it has ended.
+    pub fn revisit_skipped(&mut self) {
+        if self.estimate.skipped > 0 {
+            self.pace.idle_at = None;
+            self.request.found_nothing_at = None;
+        }
+    }
+
     /// Whether a checkpoint has freed log that a page index of this generation may need.
     pub fn freed_since(&self, generation: u64) -> bool {
         self.queue.held_since(generation)
@@ -207,6 +218,7 @@ impl CleanerState {
         self.queue.reset_after_rewind();
         self.estimate.liveness = Liveness::default();
         self.estimate.sampling_lags = false;
+        self.estimate.skipped = 0;
         self.unreadable.clear();
         self.damage = DamageWork::Open;
         self.pace.idle_at = None;

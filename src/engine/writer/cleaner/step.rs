@@ -19,9 +19,13 @@ const SAMPLES_PER_CHOICE: usize = 16;
 /// An idle cleaner looks for work again this many times while the log grows by one extent (or smaller unit of
 /// cleaning).
 const IDLE_CHECKS_PER_UNIT: u64 = 16;
+/// Outside a compaction, pages that pinned states keep are relocated only while the spare space on the disks is at least
+/// the live data divided by this.
+const LIVE_PER_SPARE: u64 = 4;
 
 /// The ranges of the log (extents or smaller units) that may be cleaned now.
 struct Candidates {
+    /// The ranges, lowest first.
     extents: Vec<ExtentUsage>,
     /// The size of each range of the log that the cleaner can choose to clean, in bytes.
     unit: u64,
@@ -31,8 +35,6 @@ struct Candidates {
     held_from: Lsn,
     /// The list of ranges retained for past states is full.
     retention_is_full: bool,
-    /// Past states keep the log below this address, even after it is cleaned.
-    retained_below: Lsn,
 }
 
 /// The estimate of live data, from sampling the extents that could be cleaned.
@@ -120,13 +122,12 @@ impl Cleaner {
         let retention = self.timeline.retention();
         extents.retain(|extent| !retention.overlaps_retained(extent.run));
         let retention_is_full = retention.retained.len() + state.queue.waiting().count() >= RETAINED_MAX;
-        let retained_below = retention.retains_below();
         drop(retention);
         let held_from = self.backup.held_from(&facts.kept, state.request.is_for_commit());
         extents.retain(|extent| extent.run.to <= held_from);
         state.estimate.unshipped = freed::bytes_in(&facts.kept, held_from.floor(unit), facts.redo);
         let unsampled = freed::bytes_in(&facts.kept, Lsn::NONE, facts.redo.floor(unit)).saturating_sub(listed_bytes);
-        Candidates { extents, unit, unsampled, held_from, retention_is_full, retained_below }
+        Candidates { extents, unit, unsampled, held_from, retention_is_full }
     }
 
     /// Samples an extent if one is due, and updates the estimate of live data. None while there are too few samples to
@@ -193,8 +194,12 @@ impl Cleaner {
     ) -> CleanerJob {
         let unit = candidates.unit;
         state.pace.allowance = self.allowance(state, facts);
+        let skipped_below = self.skipped_below(state, facts);
+        let skipped_count = candidates.extents.partition_point(|extent| extent.run.from < skipped_below);
+        let skipped = state.estimate.liveness.sum(&candidates.extents[..skipped_count]);
+        state.estimate.skipped = skipped.kept - skipped.live;
         let pressure = SpacePressure {
-            sum: sampled.sum,
+            sum: LivenessSum { kept: sampled.sum.kept - state.estimate.skipped, ..sampled.sum },
             unit,
             largest_unit: self.core.options.reclaim_unit,
             allowance: state.pace.allowance,
@@ -205,7 +210,6 @@ impl Cleaner {
         state.pace.uses_allowance = pressure.needs_allowance();
         state.pace.is_deferred = self.defers(state, facts, &pressure);
         let avoids_fragments = !facts.coding.codes_new_log && !low_space;
-        let lacks_room = state.request.may_grow_by.is_some_and(|bytes| bytes < state.estimate.total.live);
         choice::choose(&CleanerFacts {
             pressure,
             is_deferred: state.pace.is_deferred,
@@ -217,7 +221,7 @@ impl Cleaner {
             spared: state.spared_from(),
             held_from: candidates.held_from,
             costly_below: if avoids_fragments { facts.coding.coded_below } else { Lsn::NONE },
-            skipped_below: if state.request.for_space && lacks_room { candidates.retained_below } else { Lsn::NONE },
+            skipped_below,
             old: self.next_old(state, &facts.kept, unit),
             is_throttled: self.throttle.is_on(),
             waiting: state.queue.waiting().count() as u64,
@@ -226,6 +230,21 @@ impl Cleaner {
             samples_are_due: sampled.more_are_due,
             redo_lags: facts.redo < state.request.redo_wanted && state.request.checkpoint_turns > 0,
         })
+    }
+
+    /// The address below which the cleaner relocates no pages, because past states keep that log, and the disks have no
+    /// room for a second copy. Only a compaction also skips the log of the history window. Otherwise the window, which
+    /// always covers the newest log, would stop all cleaning.
+    fn skipped_below(&self, state: &CleanerState, facts: &SpaceFacts) -> Lsn {
+        let live = state.estimate.total.live;
+        let retention = self.timeline.retention();
+        if state.request.for_space && state.request.may_grow_by.is_some_and(|bytes| bytes < live) {
+            retention.retains_below()
+        } else if facts.spare_bytes.is_some_and(|bytes| bytes < live / LIVE_PER_SPARE) {
+            retention.pinned_below()
+        } else {
+            Lsn::NONE
+        }
     }
 
     /// Whether cleaning is put off, either until commits pause, or because this process only reads and leaves it to one

@@ -27,7 +27,7 @@ pub struct SpaceFacts {
     /// Fewer than four live slots can allocate more space.
     pub is_short_of_space: bool,
     /// See [`allowance::spare_bytes`].
-    pub spare_bytes: u64,
+    pub spare_bytes: Option<u64>,
     /// A live slot has ranges to punch, or is punching.
     pub has_ranges_to_punch: bool,
     /// Whether a live slot has yet to punch log that this process's checkpoints have freed.
@@ -40,7 +40,7 @@ pub struct SpaceFacts {
     pub coding: CodingStatus,
 }
 
-/// What erasure coding is doing. The default describes a volume that has never used it.
+/// The status of erasure coding. The default describes a volume that has never used it.
 #[derive(Clone, Copy, Default)]
 pub struct CodingStatus {
     /// Whether erasure coding has work that it can do now.
@@ -63,7 +63,7 @@ impl CodingStatus {
     }
 }
 
-/// What the volume's health and its conditions report about the slots.
+/// The facts about the slots that the volume's health and its conditions report.
 pub struct HealthFacts {
     pub slots: [SlotFacts; SLOTS],
     pub live: SlotSet,
