@@ -67,6 +67,19 @@ fn something_can_be_removed_after_many_tries() {
     }
 }
 
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn the_check_of_a_closed_volume_names_disks_that_are_too_full_for_its_reserve() {
+    let volume = FullVolume::new([160; 3]);
+    let is_reported = || run(&["info", &volume.volume, "--check", "--json"]).out.contains("disk_full");
+    assert!(!is_reported());
+    let kept_free = volume.disks[0].path.join("kept-free");
+    std::fs::write(&kept_free, vec![1; 8 << 20]).unwrap();
+    volume.disks[0].fill();
+    std::fs::remove_file(kept_free).unwrap();
+    assert!(is_reported());
+}
+
 /// Another program takes all that the volume has not allocated.
 #[test]
 #[ignore = "needs root: mounts file systems"]

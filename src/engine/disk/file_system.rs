@@ -21,11 +21,11 @@ pub(crate) fn is_volatile(kind: &str) -> bool {
     locality(kind) == Volatile
 }
 
-/// Whether the file system of a directory has less than a mebibyte free. One that cannot be written at all is not full.
-pub(crate) fn is_full(directory: &Path) -> bool {
+/// Whether the file system of a directory has less than `free_min` bytes free. One that cannot be written at all is not full.
+pub(crate) fn is_full(directory: &Path, free_min: u64) -> bool {
     rustix::fs::statvfs(directory).is_ok_and(|disk| {
         let is_writable = disk.f_blocks > 0 && !disk.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY);
-        is_writable && disk.f_bavail.saturating_mul(disk.f_frsize) < 1 << 20
+        is_writable && disk.f_bavail.saturating_mul(disk.f_frsize) < free_min
     })
 }
 

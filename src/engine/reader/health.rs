@@ -11,6 +11,7 @@ use crate::engine::quorum::epochs::{EpochEntry, extent_count};
 use crate::engine::reader::ReadOnlyVolume;
 use crate::engine::recovery::open::RecoveredState;
 use crate::engine::slot::placement::{az_health, cold_health, device_bytes};
+use crate::engine::slot::reserve::REMOVALS_FREE_SPACE_MIN;
 use crate::engine::slot::side::condition_files;
 use crate::engine::slot::{fork_backup, lock_files};
 use crate::engine::snapshots::{report, unshipped};
@@ -53,7 +54,9 @@ impl ReadOnlyVolume {
             },
             away: None,
             scl: fault.is_none().then_some(scl),
-            full: fault.is_none() && real.is_some_and(|(_, azs)| file_system::is_full(&azs.slot(slot))),
+            // With less free space a writer cannot enlarge its reserve, and may refuse every insert.
+            full: fault.is_none()
+                && real.is_some_and(|(_, azs)| file_system::is_full(&azs.slot(slot), REMOVALS_FREE_SPACE_MIN)),
             fault,
             gaps: self.gaps_of(slot),
             write_calls: count(|m| &m.writes),
