@@ -221,6 +221,44 @@ fn a_standby_takes_over_and_the_old_side_follows_it() {
     assert_eq!(ok(&["get", &b, "t", "k"]).trim(), "4");
 }
 
+/// The test takes the place of the standby's control socket.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_standby_that_exits_without_an_answer_is_promoted() {
+    use rustix::net::{self, AddressFamily, RecvFlags, SocketAddrUnix, SocketType};
+    let (dir, a, url) = site();
+    let b = at(&dir, "b");
+    ok(&["backup", "run", &a, &url, "--once"]);
+    let (standby, _) = super::start(&["follow", &b, "--from", &url]);
+    let sockets_in = |az: u8| {
+        let paths = fs::read_dir(format!("{b}/az-{az}")).unwrap().map(|entry| entry.unwrap().path());
+        paths.filter(|path| path.extension().is_some_and(|extension| extension == "door"))
+    };
+    until(|| (0..3).all(|az| sockets_in(az).next().is_some()));
+    let paths = Vec::from_iter((0..3).flat_map(sockets_in));
+    paths.iter().for_each(|path| fs::remove_file(path).unwrap());
+    let socket = net::socket(AddressFamily::UNIX, SocketType::SEQPACKET, None).unwrap();
+    // The full path may be too long for a socket's address.
+    let az = fs::File::open(paths[0].parent().unwrap()).unwrap();
+    let name = paths[0].file_name().unwrap().display();
+    let address = format!("/proc/self/fd/{}/{name}", std::os::fd::AsRawFd::as_raw_fd(&az));
+    net::bind(&socket, &SocketAddrUnix::new(address).unwrap()).unwrap();
+    net::listen(&socket, 8).unwrap();
+    let server = std::thread::spawn(move || {
+        loop {
+            let connection = net::accept(&socket).unwrap();
+            let mut request = [0; 256];
+            net::recv(&connection, &mut request, RecvFlags::empty()).unwrap();
+            if String::from_utf8_lossy(&request).contains("stop_following") {
+                return standby.kill();
+            }
+        }
+    });
+    ok(&["promote", &b]);
+    server.join().unwrap();
+    ok(&["put", &b, "t", "k", "1"]);
+}
+
 #[test]
 fn shippers_and_standbys_are_killed_beside_a_writer() {
     const ROWS: Table<u64, &[u8]> = Table::new("rows");
@@ -343,6 +381,32 @@ fn a_demoted_volume_is_backed_up_to_another_bucket_with_its_forks() {
     let restored = at(&dir, "restored");
     ok(&["restore", &other, &restored, "--wait"]);
     assert_eq!(ok(&["get", &restored, "--fork", "trial", "t", "k"]), "in the fork");
+}
+
+/// The fork is a standby either because its parent is one, or because the promotion could not read its backup.
+#[test]
+fn a_fork_that_is_a_standby_is_backed_up_to_another_bucket() {
+    for is_promoted in [false, true] {
+        let (dir, a, url) = site();
+        let b = at(&dir, "b");
+        let [empty, older] = ["empty", "older"].map(|name| format!("file://{}", at(&dir, name)));
+        ok(&["fork", &a, "trial"]);
+        ok(&["backup", "run", &a, &older, "--once"]);
+        ok(&["put", &a, "--fork", "trial", "t", "k", "in the fork"]);
+        ok(&["backup", "run", &a, &url, "--once"]);
+        ok(&["follow", &b, "--from", &url, "--once"]);
+        if is_promoted {
+            fs::remove_dir_all(dir.path().join("bucket/forks")).unwrap();
+            assert_eq!(run(&["promote", &b]).code, 3);
+        }
+        ok(&["backup", "run", &b, &empty, "--once"]);
+        ok(&["backup", "run", &b, &older, "--once", "--adopt"]);
+        for (bucket, name) in [(empty, "from-empty"), (older, "from-older")] {
+            let restored = at(&dir, name);
+            ok(&["restore", &bucket, &restored, "--wait"]);
+            assert_eq!(ok(&["get", &restored, "--fork", "trial", "t", "k"]), "in the fork", "{is_promoted} {name}");
+        }
+    }
 }
 
 #[test]

@@ -51,7 +51,7 @@ pub struct RunningWriter {
     volume: Arc<AssertUnwindSafe<KnownVolume>>,
 }
 
-/// What a key change and a scrub need to know about the volume, copied from the `Reader`.
+/// The facts about the volume that a key change and a scrub need, copied from the `Reader`.
 #[derive(Debug, Default)]
 struct KnownVolume {
     key_store: KeyStore,
@@ -267,7 +267,15 @@ impl RunningWriter {
     /// [`AskError`].
     #[doc(hidden)]
     pub fn stop_following(&self) -> Result<(), AskError> {
-        self.ask(Request::StopFollowing)
+        use ErrorKind::{BrokenPipe, ConnectionReset, InvalidData};
+        match self.ask(Request::StopFollowing) {
+            // The process has hung up, because it may exit before it has sent its answer. If it still follows, the
+            // promotion cannot take the lock.
+            Err(AskError::Io { source, .. }) if matches!(source.kind(), BrokenPipe | ConnectionReset | InvalidData) => {
+                Ok(())
+            }
+            answer => answer,
+        }
     }
 
     /// See [`Volume::scrub`].

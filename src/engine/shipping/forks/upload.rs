@@ -78,21 +78,29 @@ impl ForkUpload {
     /// Whether this fork was left out when its root volume was promoted. The fork's backup may then have newer commits
     /// than the local fork, so the local fork must not take over that backup.
     fn was_skipped(&self) -> BackupResult<bool> {
-        let fence = self.place.azs(&self.family.options).ok().and_then(|azs| azs.backup.fence);
         let own = self.place.superblock();
-        if own.as_ref().is_some_and(|own| own.is_standby()) {
-            return Ok(true);
-        }
         let backup = self.backup();
-        let Some(fence) = fence.filter(|fence| !fence.is_paused && !backup.adopt) else { return Ok(false) };
-        // A demoted volume can be backed up to another bucket, where no other site has written the fork's backup.
-        if fence.bucket != backup.bucket.name() {
+        let upstream = own.as_ref().and_then(|own| own.upstream.clone()).filter(|upstream| upstream.follows);
+        let fence = self.place.azs(&self.family.options).ok().and_then(|azs| azs.backup.fence);
+        let former_bucket = match (&upstream, &fence) {
+            // The forks of a standby are standbys too, and are backed up with it.
+            (Some(_), _) if self.is_parent_standby() => return Ok(false),
+            (Some(upstream), _) => &upstream.url,
+            (None, Some(fence)) if !fence.is_paused && !backup.adopt => &fence.bucket,
+            (None, _) => return Ok(false),
+        };
+        // The fork can be backed up to another bucket, where no other site has written its backup.
+        if former_bucket != backup.bucket.name() {
             let owner = log::newest_lineage(&Calls(backup.bucket))?.map(|lineage| lineage.geometry.volume);
-            if owner.is_none() || owner == own.map(|own| own.geometry.volume) {
+            if backup.adopt || owner.is_none() || owner == own.map(|own| own.geometry.volume) {
                 return Ok(false);
             }
         }
-        self.owns_root()
+        Ok(upstream.is_some() || self.owns_root()?)
+    }
+
+    fn is_parent_standby(&self) -> bool {
+        self.place.parent().and_then(|parent| parent.superblock()).is_some_and(|parent| parent.is_standby())
     }
 
     fn options(&self) -> Options {
