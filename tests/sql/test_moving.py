@@ -358,6 +358,16 @@ class Imports(ImportCase):
         self.check_stopped("mariadb")
 
     @pytest.mark.long
+    def test_a_mariadb_whose_option_files_cannot_be_read_is_refused(self):
+        start, _, source = self.old_mysql("mariadb", "--lower-case-table-names=1")
+        start()
+        (self.dir / "my.cnf").unlink()
+        rehearse = [QUORATE, "cluster", "import", self.volume(), *source, "--dry-run"]
+        self.assertIn("option files cannot be read", run(*rehearse, status=1))
+        run(QUORATE, "settings", rehearse[3], "server-options=--lower-case-table-names=1")
+        run(*rehearse)
+
+    @pytest.mark.long
     def test_a_stopped_mysql(self):
         self.check_stopped("mysql")
 

@@ -112,6 +112,8 @@ pub struct DatabaseImport<'a> {
     pub is_dry_run: bool,
     /// The user looks after the files that the server needs outside the volume.
     pub ignores_outside_files: bool,
+    /// The user has stored options for the new server.
+    pub has_server_options: bool,
 }
 
 impl DatabaseImport<'_> {

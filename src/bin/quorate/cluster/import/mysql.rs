@@ -64,7 +64,7 @@ pub fn copy(import: &DatabaseImport<'_>, data: &Path, kind: &'static ServerKind)
     let locks = ServerLocks::open(data)?;
     let server = locks.holder()?;
     check_complete(data, kind.engine)?;
-    let mut imported = take_over(import.account, &programs, kind.engine, data, server.and_then(|lock| lock.pid))?;
+    let mut imported = take_over(import, &programs, data, server.and_then(|lock| lock.pid))?;
     let key_files = key_files_to_copy(import, &mut imported)?;
     let ImportedOptions { words: options, binary_log } = imported;
     let rehearse = |state| {

@@ -1,5 +1,6 @@
 //! Takes over the options of the old MariaDB or MySQL. On a volume these servers read no option file.
 
+use super::DatabaseImport;
 use super::mysql_files::check_relay_log;
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::account::Account;
@@ -75,23 +76,28 @@ impl ImportedOptions {
 
 /// Chooses the options for the new server, and names the others. `server` is the old server, if it runs.
 pub fn take_over(
-    account: &Account,
+    import: &DatabaseImport<'_>,
     programs: &Programs,
-    engine: Engine,
     data: &Path,
     server: Option<Pid>,
 ) -> Result<ImportedOptions, ClusterError> {
+    let engine = import.kind.engine;
     let command_line = server.and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok());
     let given: Vec<&str> = command_line.iter().flat_map(|line| line.split_terminator('\0').skip(1)).collect();
-    let in_files = in_option_files(account, programs, engine, &given).inspect_err(|e| warn(e));
+    let in_files = in_option_files(import.account, programs, engine, &given);
     let mut words: Vec<&str> = in_files.iter().flat_map(|lines| lines.lines()).chain(given).collect();
     let directory = options::value_of(&words, "datadir").unwrap_or(USUAL_DIRECTORY.into());
     let are_its_own = command_line.is_some() || Path::new(&directory).canonicalize().is_ok_and(|path| path == data);
     if !are_its_own {
         words.clear();
-    }
-    if !are_its_own || in_files.is_err() {
         warn("the old server's options are unknown: add any that it needs to the setting server-options");
+    } else if let Err(e) = &in_files
+        && !import.has_server_options
+    {
+        return Err(ClusterError::new(format!(
+            "the old server's option files cannot be read: {e}. Make them readable, or put their options into the \
+             setting server-options"
+        )));
     }
     let paths = named_paths(&words);
     if engine == Engine::Mariadb {

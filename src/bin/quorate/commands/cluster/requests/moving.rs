@@ -64,6 +64,7 @@ pub fn import(ctx: &Context, arguments: &ImportDatabaseArguments) -> Result<(), 
         rehearsal: if flags.no_rehearsal { None } else { Some(&rehearsal) },
         is_dry_run: flags.dry_run,
         ignores_outside_files: planned.ignores_outside_files(),
+        has_server_options: !planned.server_choice().options.is_empty(),
     };
     let imported = import.run(&source).and(mount.unmount());
     drop(store);
