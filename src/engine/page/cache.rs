@@ -299,6 +299,7 @@ impl Pages {
     }
 
     /// Looks up a page with [`Pages::head`] in the newest page index.
+    #[inline]
     pub fn newest(&self, page: PageId, at: impl Fn() -> Lsn) -> Result<Option<PageHead>, ReadError> {
         self.head(&self.map.load(), page, at)
     }

@@ -41,7 +41,7 @@ impl CachedPage {
     }
 }
 
-/// What is known about the chain of a page version, without the page's contents.
+/// The facts about the chain of a page version, without the page's contents.
 pub type KnownChain = CachedPage<()>;
 
 impl<C> CachedPage<C> {
@@ -106,10 +106,16 @@ impl PageContents {
         self.unapplied.is_none()
     }
 
+    #[inline]
     pub fn into_bytes(self) -> Bytes {
-        let Some(patches) = self.unapplied else { return self.bytes };
+        if self.is_applied() { self.bytes } else { self.to_patched() }
+    }
+
+    fn to_patched(&self) -> Bytes {
         let mut page = self.bytes.to_vec();
-        patches.apply(&mut page);
+        if let Some(patches) = &self.unapplied {
+            patches.apply(&mut page);
+        }
         page.into()
     }
 

@@ -77,6 +77,7 @@ impl Layer {
         })
     }
 
+    #[inline]
     fn find(&self, page: PageId, which: impl FnOnce(&Versions) -> Option<PageVersion>) -> Option<PageVersion> {
         let shard = self.shard(page);
         // A lookup skips the lock of an empty shard, and still cannot miss a page version that it needs. A thread needs

@@ -133,15 +133,17 @@ impl Reads {
             let (bytes, lsn) = self.pages.known_version(page, head)?;
             Ok(Page::new(page, lsn, bytes))
         };
-        for _ in 0..RETRIES {
+        // The compiler inlines `read` only if it is called in one place.
+        let mut retries = 0;
+        loop {
             match read() {
+                Err(e) if retries == RETRIES => return Err(with_read_point(e, at())),
                 // The record may have been relocated and its old address freed meanwhile. Retry with the newest overlay
                 // and page table.
-                Err(ReadError::Lost { .. } | ReadError::Corrupt { .. } | ReadError::ReadPointGone(_)) => (),
+                Err(ReadError::Lost { .. } | ReadError::Corrupt { .. } | ReadError::ReadPointGone(_)) => retries += 1,
                 other => return other,
             }
         }
-        read().map_err(|e| with_read_point(e, at()))
     }
 
     #[cold]
