@@ -46,7 +46,7 @@ pub struct Backup {
     pub(crate) promoted: Option<u64>,
 }
 
-/// What happens when a commit is older than the [`rpo`](Backup::rpo) and not yet in the bucket.
+/// The response when a commit is older than the [`rpo`](Backup::rpo) and not yet in the bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum Late {

@@ -204,7 +204,7 @@ pub enum OpenError {
     #[error("{step}{}", .source.as_ref().map_or(String::new(), |source| format!(": {source}")))]
     #[non_exhaustive]
     Failed {
-        /// What could not be done.
+        /// The action that has failed.
         step: String,
         /// How to respond. If another error caused the failure, this is its kind.
         kind: ErrorKind,

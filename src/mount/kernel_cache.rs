@@ -64,7 +64,7 @@ pub(super) struct KernelCache(Mutex<CachedFiles>);
 #[derive(Default)]
 struct CachedFiles {
     page_size: Option<u64>,
-    /// What the name of each inode that the kernel knows means to PostgreSQL.
+    /// For each inode that the kernel knows, the meaning of its name to PostgreSQL.
     names: HashMap<u64, PostgresName>,
     files: HashMap<u64, CachedFile>,
     last_handle: u64,

@@ -41,7 +41,7 @@ pub enum StoreError {
     Damaged {
         /// The page.
         page: PageId,
-        /// What is wrong with the page's contents.
+        /// The fault in the page's contents.
         what: &'static str,
     },
     /// A page is in use, although no table or file refers to it.

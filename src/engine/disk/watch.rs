@@ -74,7 +74,7 @@ struct WatchInstance {
     listener: Option<WatchSubscription>,
 }
 
-/// What file system events have reported so far about the slots' directories.
+/// The file system events that have arrived so far for the slots' directories.
 struct ObservedSlots {
     slots: [SlotWatch; SLOTS],
     epoch: u64,

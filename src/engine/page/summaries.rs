@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The bytes that the cache of `PageSummary` values needs for each one besides the value itself.
 const ENTRY_OVERHEAD: usize = 96;
 
-/// What is remembered of a page's contents, so that an overwrite can log only its changes after the page has left the
+/// A summary of a page's contents, kept so that an overwrite can log only its changes after the page has left the
 /// cache.
 #[derive(Clone)]
 pub enum PageSummary {

@@ -24,7 +24,7 @@ pub struct Judgement {
     pub diverged: Vec<(Slot, SlotFault)>,
 }
 
-/// What an opener uses to find diverged slots: the newest superblock of each of the volume's slots, the list of all
+/// The facts from which an opener finds diverged slots: the newest superblock of each of the volume's slots, the list of all
 /// superblocks, and the slots' directories.
 pub struct Evidence<'a> {
     newest: [Option<&'a Superblock>; SLOTS],

@@ -14,7 +14,7 @@ pub struct CheckedFragments {
     solved: SolvedStripe,
     /// The slots whose fragments are intact.
     pub intact: SlotSet,
-    /// What is wrong with the fragment of each slot whose fragment is not intact.
+    /// The fault of the fragment of each slot whose fragment is not intact.
     faults: [Option<(DifferenceKind, String)>; SLOTS],
     pub bytes_read: u64,
 }

@@ -76,7 +76,7 @@ fn claimed_page(copies: &[(Slot, &[u8])], at: Lsn, lsn: Lsn, epoch: u64) -> Opti
     (2 * votes(page) > claims.len()).then_some(page)
 }
 
-/// What is wrong with a slot's copy of the group, and especially with the record at `lsn`. None if the group is valid.
+/// The fault of a slot's copy of the group, and especially of the record at `lsn`. None if the group is valid.
 /// Zeros are reported as a missing copy, because the space was allocated and never written.
 fn fault(bytes: &[u8], at: Lsn, lsn: Lsn, epoch: u64, seed: u32, len: usize) -> Option<SlotFault> {
     let zeros = |from: usize, len: usize| bytes.iter().skip(from).take(len).all(|b| *b == 0);

@@ -124,7 +124,7 @@ impl RecoveredState {
     }
 }
 
-/// What a process that has followed a writer knows of that writer's epoch.
+/// The facts about a writer's epoch that a process has learned by following that writer.
 pub struct FollowedEpoch {
     pub epoch: u64,
     /// The follower knows that the log is acknowledged up to this address, even if no record proves it.

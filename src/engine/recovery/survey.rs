@@ -178,7 +178,7 @@ impl Survey {
         Ok(())
     }
 
-    /// What each slot's superblocks and log show about the epochs that the slot took part in. It reveals diverged
+    /// The evidence in each slot's superblocks and log about the epochs that the slot took part in. It reveals diverged
     /// slots.
     pub fn evidence(&self, fleet: &impl Fleet) -> Evidence<'_> {
         Evidence::new(Slot::ALL.map(|s| self.files(s)), self.answering_dirs(fleet))

@@ -35,7 +35,7 @@ pub struct Sites {
     pub(crate) version: u64,
 }
 
-/// What one of the [`Sites`] last reported about itself in the bucket.
+/// The last report that one of the [`Sites`] has written about itself to the bucket.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct SiteRecord {

@@ -23,7 +23,7 @@ const CODING_AGE: Duration = Duration::from_secs(60);
 /// sixteenth of the entire log if that is more. The excess is erasure coded at once.
 const YOUNG_MAX: u64 = 256 << 20;
 
-/// What a slot has of a stripe, in its segment and in its fragment file. The data may be damaged or incomplete.
+/// The parts of a stripe that a slot has, in its segment and in its fragment file. The data may be damaged or incomplete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StripePlace {
     pub has_copy: bool,
@@ -159,7 +159,7 @@ impl CodingPass {
         *self = CodingPass { coded_below: self.coded_below, ..CodingPass::default() };
     }
 
-    /// What erasure coding should do next in its pass over the cold log. The answer stays the same until the caller
+    /// The next step of erasure coding in its pass over the cold log. The answer stays the same until the caller
     /// reports that work as finished, or `facts` changes.
     pub fn next(&mut self, facts: &CodingFacts<'_>) -> PassStep {
         if self.begun_with != (facts.usable, facts.setting) {

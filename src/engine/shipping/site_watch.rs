@@ -31,7 +31,7 @@ const RETRY_FAILED_AFTER: Duration = Duration::from_secs(180);
 /// this time.
 const UNCONTESTED_AFTER: Duration = Duration::from_secs(3);
 
-/// What one site concludes from the table of sites, about itself and the others.
+/// The conclusions that one site draws from the table of sites, about itself and the others.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SiteFindings {
     /// A description of the problems that the table of sites shows for the other sites.
@@ -206,7 +206,7 @@ impl SiteWatch {
         is_late.then(|| "the standby is still catching up, or trying to start its server".into())
     }
 
-    /// What this site concludes from the table of sites. `error` is set if the table could not be read, or the site's
+    /// This site's conclusions from the table of sites. `error` is set if the table could not be read, or the site's
     /// record could not be stored.
     pub fn findings(&self, now: Instant, table: &Sites, error: Option<&str>) -> SiteFindings {
         let others = || table.records.iter().filter(|record| record.volume != self.own.volume);

@@ -12,7 +12,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-/// What an interrupted creation or clone may have left in the slots' directories.
+/// The files that an interrupted creation or clone may have left in the slots' directories.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum LeftOver {
     /// The directories hold nothing, or only claims and too few superblocks for an open. So no volume was ever there.

@@ -41,7 +41,7 @@ pub struct WaitCounts {
     pub tasks: u64,
 }
 
-/// What must happen before a commit is acknowledged.
+/// The condition that must hold before a commit is acknowledged.
 #[derive(Clone, Copy, Debug)]
 pub struct Awaited {
     /// The address that VDL must reach before the commit is acknowledged.

@@ -47,7 +47,7 @@ pub(super) struct JournalShare {
     pub needs_reserve: bool,
 }
 
-/// What the merge rules need to know about a table that has sorted runs.
+/// The facts that the merge rules need about a table that has sorted runs.
 #[derive(Clone, Copy)]
 pub(super) struct TableRuns<'r> {
     /// The table's sorted runs, oldest first. Runs whose source journal still exists are left out.

@@ -169,7 +169,7 @@ pub(crate) fn check(pages: &impl ReadPages, run: &SortedRun) -> Result<(), Store
 pub(crate) struct RunWaste([Arc<AtomicU64>; 32]);
 
 impl RunWaste {
-    /// What each sorted run adds to the cost of a range scan, measured in Bloom filter lookups. The scan reads one leaf
+    /// The cost that each sorted run adds to a range scan, measured in Bloom filter lookups. The scan reads one leaf
     /// of the run, which may not be cached.
     pub const OF_RANGE: u64 = 64;
 

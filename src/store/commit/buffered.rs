@@ -20,7 +20,7 @@ use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
 use std::collections::BTreeMap;
 
-/// What a commit to a journal needs: its entries, the versions of the pages that it read, and its transaction.
+/// The parts of a commit to a journal: its entries, the versions of the pages that it read, and its transaction.
 struct JournalCommit<'c> {
     batch: &'c JournalBatch,
     mtr: &'c Mtr,

@@ -54,7 +54,7 @@ pub(crate) struct OpenedTable {
     pub is_fixed: bool,
 }
 
-/// What a table name currently refers to within a transaction.
+/// The table that a name currently refers to within a transaction.
 #[expect(clippy::large_enum_variant, reason = "nearly all are the large one")]
 pub(crate) enum CurrentTable {
     Missing,

@@ -57,7 +57,7 @@ pub(crate) struct Journals {
     has_space_until: Lsn,
 }
 
-/// What happens to a commit that is eligible for a journal.
+/// The decision about a commit that is eligible for a journal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Admission {
     Append,

@@ -1,4 +1,4 @@
-//! What commits cache about the newest state, such as its catalog entries and journals. The commit lock guards it.
+//! The parts of the newest state that commits cache, such as its catalog entries and journals. The commit lock guards it.
 
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalog::journals::JournalSize;

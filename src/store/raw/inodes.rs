@@ -20,7 +20,7 @@ const ORPHANS: Table<'static, u64, ()> = Table::new("\0orphans");
 /// The number of a directory, and a name in it.
 pub(crate) type Name<'n> = (u64, &'n str);
 
-/// What the store records about a file or directory.
+/// The store's record of a file or directory.
 pub(crate) struct StoredInode {
     /// The file's length in bytes, or None for a directory.
     pub len: Option<u64>,

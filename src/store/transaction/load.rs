@@ -47,7 +47,7 @@ pub(crate) struct Load<'d> {
     scratch: Option<LoadScratch>,
     /// The sorted batches that could not be appended to the tree in `ordered`, oldest first.
     runs: Vec<SpilledRun>,
-    /// What the commit must free: the bulk load's temporary pages, and the long values that it has replaced.
+    /// The pages that the commit must free: the bulk load's temporary pages, and the long values that it has replaced.
     unused: Vec<Part>,
     /// A key that several entries have, if one was found.
     pub repeated: Option<Vec<u8>>,

@@ -1,4 +1,4 @@
-//! What a standby reports to the other sites. Also holds the conditions that must persist when the standby restarts, or
+//! A standby's reports to the other sites. Also holds the conditions that must persist when the standby restarts, or
 //! when its promotion fails.
 
 use super::standby::StandbyHealth;

@@ -107,7 +107,7 @@ pub enum DriverEnd {
     NotPrimary,
 }
 
-/// What the driver has while this process writes the volume in one epoch.
+/// The driver's state while this process writes the volume in one epoch.
 struct WriterTerm {
     volume: Volume,
     _control: Option<ControlSocket>,

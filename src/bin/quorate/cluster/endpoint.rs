@@ -72,7 +72,7 @@ pub struct Endpoints {
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
-/// What the handle and the connections share.
+/// The state that the endpoint's handle and its connections share.
 struct Proxy {
     config: EndpointConfig,
     certificate: ArcSwap<ServerCertificate>,

@@ -40,7 +40,7 @@ struct OpenFile {
     flush_device: Option<Option<DeviceFlush>>,
 }
 
-/// What is needed to flush the write cache of the disk that a file system lies on (I82).
+/// The means to flush the write cache of the disk that a file system lies on (I82).
 #[derive(Clone)]
 pub(crate) struct DeviceFlush {
     /// The device number of the file system.

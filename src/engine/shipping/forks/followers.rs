@@ -33,7 +33,7 @@ const QUIET_POLLS: u32 = 60;
 
 type ForkStep<'a> = &'a dyn Fn(&mut Following) -> BackupResult<()>;
 
-/// What a standby's forks need to know about their parent volume in order to follow their own backups.
+/// The facts about their parent volume that a standby's forks need to follow their own backups.
 #[derive(Clone)]
 struct FollowedParent {
     place: VolumeDirs,
@@ -176,7 +176,7 @@ pub fn claim_family(root: &mut Following, promotion: Promotion) -> BackupResult<
 #[derive(Default)]
 struct FollowedFork {
     open: Option<Following>,
-    /// What this fork's children need to know about this fork. It was recorded when this fork last had all the log in
+    /// The facts about this fork that its children need. They were recorded when this fork last had all the log in
     /// its backup.
     as_parent: Option<FollowedParent>,
     /// The name of the fork's next log object, if its last poll found nothing newer.

@@ -43,7 +43,7 @@ pub enum RivalStep {
     },
 }
 
-/// What a shipper knows about other processes that compete with it for ownership of the bucket.
+/// A shipper's record of the other processes that compete with it for ownership of the bucket.
 #[derive(Default)]
 pub struct Rivals {
     /// The last term that this process has claimed, if any. Higher terms belong to other processes.

@@ -48,7 +48,7 @@ fn data_in(dir: &dyn SlotDir, (name, offset): (FileName, u64), stripes: usize) -
     Ok(found)
 }
 
-/// What the slot has of each stripe from `from` on. The stripes must lie in one protection group.
+/// The form in which the slot has each stripe from `from` on. The stripes must lie in one protection group.
 pub fn places(dir: &dyn SlotDir, from: Lsn, stripes: usize, pg_size: u64) -> io::Result<Vec<StripePlace>> {
     let copies = data_in(dir, FileName::segment_of(from, pg_size), stripes)?;
     let fragments = data_in(dir, FileName::fragment_of(from, pg_size), stripes)?;

@@ -20,7 +20,7 @@ pub(super) enum AppendVerdict {
     Refuse(WriteError),
 }
 
-/// What an append waits for.
+/// The reason why an append waits.
 #[derive(Clone, Copy)]
 pub(super) enum AppendWait {
     /// The write throttle is on: the log would grow faster than space is reclaimed.

@@ -19,7 +19,7 @@ const INLINE_MAX: usize = format::MTR_MAX as usize / 8 * 7;
 /// The maximum bytes of inherited pages that one MTR of `copy_ahead` copies.
 const COPIED_MAX: usize = 1 << 20;
 
-/// What a fork's MTR does to a page that the fork inherits from its parent.
+/// The effect of a fork's MTR on a page that the fork inherits from its parent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum FirstChange {
     /// The MTR only checks the page's version.

@@ -1,4 +1,4 @@
-//! What a parent does for its forks. It pins the state from which each fork started, and drops the pin of a scratch
+//! A parent's duties to its forks. It pins the state from which each fork started, and drops the pin of a scratch
 //! fork once that fork has ended.
 
 use crate::base::bugs::seeded_bug;

@@ -1,4 +1,4 @@
-//! What a close asks of the replicator, and what it waits for.
+//! The replicator's part in closing a volume: the requests of the close, and the conditions that it waits for.
 
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::disk::work_end::WorkEnd;

@@ -42,7 +42,7 @@ pub struct Coding {
     ready_at: Duration,
     /// The number of callers that need the files to stay unchanged, such as a clone that shares them.
     pauses: usize,
-    /// What erasure coding should do next, as `CodingPass::next` last reported.
+    /// The next step of erasure coding, as `CodingPass::next` last reported.
     step: PassStep,
     /// The most recent reason why erasure coding is stuck, and the time at which it stopped converting stripes.
     problem: Option<(CodingError, Duration)>,

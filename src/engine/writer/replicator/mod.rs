@@ -122,7 +122,7 @@ pub struct Replicator {
     completions: Vec<Completion>,
 }
 
-/// What an open passes to the new replicator.
+/// The initial state that an open passes to the new replicator.
 pub struct ReplicatorParts {
     pub quorum: QuorumState,
     pub log: Arc<LogBuffer>,

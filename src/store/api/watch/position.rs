@@ -22,7 +22,7 @@ pub(super) struct Watched {
     pub keys: KeySpan,
 }
 
-/// What all watches share in one round of the watch thread: the newest state, and the comparisons of states. Most
+/// The data that all watches share in one round of the watch thread: the newest state, and the comparisons of states. Most
 /// watches advance between the same two states.
 pub(super) struct WatchRound<'f> {
     feed: &'f Feed,

@@ -14,7 +14,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-/// What other threads can see of the driver.
+/// The part of the driver's state that other threads can see.
 pub struct DriverState {
     pub status: Mutex<ClusterStatus>,
     /// The writer's server, while it gets connections.

@@ -8,7 +8,7 @@ pub const HEADER_LEN: usize = 4;
 const PAYLOAD_MAX: usize = 72 << 10;
 const CLIENT_SSL: u16 = 0x0800;
 
-/// What a server's first packet says.
+/// The contents of a server's first packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Greeting {
     Hello {

@@ -10,7 +10,7 @@ const PACKET_MAX: usize = 10_004;
 /// A longer message in a server's first answer is not looked into.
 const MESSAGE_MAX: usize = 30_000;
 
-/// What a client's first packet asks for.
+/// The request in a client's first packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FirstPacket {
     Tls,
@@ -19,7 +19,7 @@ pub enum FirstPacket {
     Startup,
 }
 
-/// What a server's first answer says.
+/// The meaning of a server's first answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FirstAnswer {
     Incomplete,

@@ -30,7 +30,7 @@ pub struct ClientVisit {
 /// A server that has taken a connection.
 pub struct ReachedServer {
     pub wire: Box<dyn Wire>,
-    /// What it has sent so far, and the client must get.
+    /// The bytes that the server has sent so far, which the client must still get.
     pub answer: Vec<u8>,
     port: u16,
 }

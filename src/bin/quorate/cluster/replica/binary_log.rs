@@ -59,7 +59,7 @@ pub struct BinaryLogReader {
     /// The writer's last file in the fork.
     file: String,
     offset: u64,
-    /// What MariaDB's own binary log has. It changes only if somebody writes to the replica.
+    /// The position of MariaDB's own binary log. It changes only if somebody writes to the replica.
     own_log: String,
 }
 

@@ -51,7 +51,7 @@ pub enum LogSupply<'a> {
     Feed(WalFeed),
 }
 
-/// What the thread and its owner share.
+/// The state that a replica's thread and its owner share.
 #[derive(Default)]
 pub struct ReplicaShared {
     pub must_stop: AtomicBool,

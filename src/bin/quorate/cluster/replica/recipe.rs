@@ -1,4 +1,4 @@
-//! What differs between the replicas of the engines.
+//! The steps of running a replica that differ between the database engines.
 
 use super::ReplicaOrder;
 use super::lag::LogPosition;
@@ -45,7 +45,7 @@ impl From<ClusterError> for ReplicaFailure {
     }
 }
 
-/// What a replica says of its replication.
+/// The replication status that a replica reports.
 #[derive(PartialEq, Eq, Debug)]
 pub enum ReplicaProgress {
     /// It is connected to the writer, and its queries see all up to here.

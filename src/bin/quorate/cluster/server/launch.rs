@@ -17,7 +17,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What a server's files are.
+/// The kind of files that a server runs on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ServerRole {
     /// Those of a volume that lasts.

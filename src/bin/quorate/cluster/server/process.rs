@@ -169,7 +169,7 @@ impl ServerProcess {
         output(ping.arg(socket).arg("ping")).is_ok()
     }
 
-    /// What PostgreSQL says of itself in its lock file.
+    /// The status that PostgreSQL reports in its lock file.
     fn postgres_status(&self) -> Option<String> {
         // If the store cannot be read, the server ends.
         let lock = self.prepared.lock_file().ok().filter(|lock| *lock != self.old_lock).flatten()?;

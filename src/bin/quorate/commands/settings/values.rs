@@ -196,7 +196,7 @@ impl Settings {
         self.get(Setting::OutsideFiles) == Some("ignore")
     }
 
-    /// What a change to `new` does that deletion protection forbids.
+    /// The effect of a change to `new` that deletion protection forbids.
     pub fn loss_by(&self, new: &Settings, has_backup: bool) -> Option<&'static str> {
         if self.is_on(Setting::Protection) && !new.is_on(Setting::Protection) {
             return Some("turn the protection off");

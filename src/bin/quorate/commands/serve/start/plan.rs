@@ -1,4 +1,4 @@
-//! What `serve` is to do: its flags over the volume's settings, and the defaults of both.
+//! The plan of `serve`: its flags over the volume's settings, and the defaults of both.
 
 use crate::cli_error::CliError;
 use crate::cluster::config::ServerChoice;
