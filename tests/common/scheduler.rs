@@ -261,7 +261,13 @@ fn install_filter() -> i32 {
     let private_wake = libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG;
     program.extend([skip_unless(private_wake.into(), 1), end(libc::SECCOMP_RET_ALLOW), load(0)]);
     // The kernel completes the work of a ring in its own time. Flushes matter only in a power cut.
-    for (number, error) in [(libc::SYS_io_uring_setup, libc::ENOSYS), (libc::SYS_fsync, 0), (libc::SYS_fdatasync, 0)] {
+    for (number, error) in [
+        (libc::SYS_io_uring_setup, libc::ENOSYS),
+        (libc::SYS_fsync, 0),
+        (libc::SYS_fdatasync, 0),
+        // This call can flush, too. Without it, the library writes and then calls `fdatasync`.
+        (libc::SYS_pwritev2, libc::ENOSYS),
+    ] {
         program.extend([skip_unless(number, 1), end(libc::SECCOMP_RET_ERRNO | error as u32)]);
     }
     program.extend(SUPERVISED.iter().flat_map(|number| [skip_unless(*number, 1), end(libc::SECCOMP_RET_USER_NOTIF)]));
