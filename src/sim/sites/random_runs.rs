@@ -310,11 +310,34 @@ fn run(seed: u64, rounds: usize) {
     }
 }
 
-#[test]
-#[ignore = "slow: .ci/tests runs it"]
-fn no_promise_breaks_under_random_faults() {
-    let failed = Vec::from_iter(seeds(runs(100)).filter(|seed| simulate(*seed, 2, run).is_err()));
-    assert_eq!(failed, [0; 0]);
+/// Ten tests share the seeds, because one test with all of them could exceed its time limit on a busy machine.
+mod no_promise_breaks_under_random_faults {
+    use super::{run, runs, seeds, simulate};
+
+    macro_rules! test_parts {
+        ($($name:ident: $part:literal,)*) => {
+            const PARTS: u64 = [$($part),*].len() as u64;
+            $(
+                #[test]
+                #[ignore = "slow: .ci/tests runs it"]
+                fn $name() {
+                    run_part($part);
+                }
+            )*
+        };
+    }
+
+    test_parts! {
+        part_0: 0, part_1: 1, part_2: 2, part_3: 3, part_4: 4,
+        part_5: 5, part_6: 6, part_7: 7, part_8: 8, part_9: 9,
+    }
+
+    /// A seed belongs to the same part in any range of seeds, so the test in which it has failed also replays it.
+    fn run_part(part: u64) {
+        let own = seeds(runs(100)).filter(|seed| seed % PARTS == part);
+        let failed = Vec::from_iter(own.filter(|seed| simulate(*seed, 2, run).is_err()));
+        assert_eq!(failed, [0; 0]);
+    }
 }
 
 #[test]
