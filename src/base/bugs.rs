@@ -641,6 +641,8 @@ bugs! {
     UnreadySuccessor,
     /// A primary gives way to a site that has just failed in the same role.
     RoleCircles,
+    /// A new primary at once clears the marks of the sites that have failed in its role.
+    MarksClearedAtOnce,
     /// A primary offers its role, and still trusts its lease.
     OfferWithLease,
     /// A primary whose offer nobody takes never renews its lease again.

@@ -140,13 +140,28 @@ impl SiteWatch {
         }
         next.version += 1;
         let lasted = now - self.state_since;
+        seeded_bug!(MarksClearedAtOnce: lasted = Duration::MAX);
         if own.is_primary && lasted >= if own.error.is_none() { STEADY_AFTER } else { RETRY_FAILED_AFTER } {
             for record in &mut next.records {
                 record.has_failed = false;
             }
         }
         insert(&mut next, own);
+        self.assert_marks_kept(now, table, &next);
         (next.records.len() <= SITES_MAX).then_some(next)
+    }
+
+    /// Checks that `next` clears no mark of a failed site too early. Only a primary that has been in one state for at
+    /// least a minute may clear a mark, or the marked site itself when it reports an error as a standby.
+    fn assert_marks_kept(&self, now: Instant, table: &Sites, next: &Sites) {
+        let has_waited = self.own.is_primary && now - self.state_since >= STEADY_AFTER;
+        for old in table.records.iter().filter(|old| old.has_failed) {
+            let Some(new) = next.of(old.volume) else { continue };
+            let rules_itself_out = new.volume == self.own.volume && !new.is_primary && new.error.is_some();
+            let may_clear = has_waited || rules_itself_out;
+            seeded_bug!(RoleCircles: may_clear = true);
+            assert!(new.has_failed || may_clear, "F15: a site that has just failed could be offered the role again");
+        }
     }
 
     /// Records that the table of sites returned by the last `step` was stored in the bucket. `now` is the time of that
@@ -362,6 +377,25 @@ mod tests {
     }
 
     #[test]
+    fn a_site_that_has_failed_gets_no_offer_until_a_minute_of_service_or_three_without() {
+        // Site 0 fails as the primary, and site 1 replaces it. The second in which site 1 fails too, the second of the
+        // check, and whether it offers the role back.
+        for (fails_at, second, is_offered) in [(50, 56, false), (80, 86, true), (30, 205, false), (30, 225, true)] {
+            let own = |second, site| match (site, second) {
+                (0, ..5) => Some(SiteRecord { error: Some("full".into()), ..well(0) }),
+                (0, _) => Some(SiteRecord { is_primary: false, ..well(0) }),
+                (1, ..5) => Some(well(1)),
+                (1, _) => {
+                    let error = (second >= fails_at).then(|| "full".into());
+                    Some(SiteRecord { is_primary: true, term: 2, error, ..well(1) })
+                }
+                _ => None,
+            };
+            assert_eq!(run(second, own)[1].relief.is_some(), is_offered, "{fails_at} at {second}");
+        }
+    }
+
+    #[test]
     fn a_primary_that_stops_prefers_a_ready_site_to_one_that_is_starting() {
         let starting = SiteRecord { is_starting: true, ..well(1) };
         let failing = SiteRecord { error: Some("full".into()), ..well(1) };
@@ -388,5 +422,6 @@ mod tests {
     crate::base::bugs::noticed! {
         DuplicateUnnoticed by one_of_two_copies_stays_out_and_a_restart_is_no_copy
         UnreadySuccessor by a_failing_primary_chooses_the_ready_site_with_the_lowest_tier
+        MarksClearedAtOnce by a_site_that_has_failed_gets_no_offer_until_a_minute_of_service_or_three_without
     }
 }
