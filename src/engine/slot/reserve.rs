@@ -36,6 +36,11 @@ use std::ops::Range;
 const FIRST: u64 = 256 << 10;
 /// The maximum size of the reserve's second part, which is kept for log writes whose purpose is to free space.
 const REST_MAX: u64 = 2 << 20;
+/// The minimum size of the reserve's second part. After a crash, it must hold the first commit of a new epoch and the
+/// space that this commit leaves for a checkpoint.
+const REST_MIN: u64 = 512 << 10;
+/// A volume gets the reserve's second part once it has written this much log. Before that, it has nothing to free.
+const REST_FROM: u64 = 64 << 10;
 /// The number of bytes of the reserve that are released at a time.
 const STEP: u64 = 64 << 10;
 
@@ -216,7 +221,10 @@ pub fn with_part_for_merges(
 /// The size of the reserve of a volume that has written `written` bytes of log. A young volume has little to relocate,
 /// and needs less.
 pub fn full_size(written: u64) -> u64 {
-    FIRST + (written / 8).min(REST_MAX) / ALLOCATION_STEP_MIN * ALLOCATION_STEP_MIN
+    if written < REST_FROM {
+        return FIRST;
+    }
+    FIRST + (written / 8).clamp(REST_MIN, REST_MAX) / ALLOCATION_STEP_MIN * ALLOCATION_STEP_MIN
 }
 
 /// Runs `call`, which writes a claim or a decision. On a full disk it may use the whole reserve.
@@ -430,6 +438,13 @@ mod tests {
 
         fn drain(&self, _: FileName) -> io::Result<()> {
             unreachable!()
+        }
+    }
+
+    #[test]
+    fn the_reserve_grows_with_the_log() {
+        for (log_kib, kib) in [(63, 256), (64, 768), (6143, 768), (6144, 1024), (1 << 20, 2304)] {
+            assert_eq!(full_size(log_kib << 10), kib << 10, "{log_kib}");
         }
     }
 

@@ -50,7 +50,8 @@ def full_disk(call: Call, kind: str) -> None:
 
     shell.must(f"mount -t tmpfs -o size=4G tmpfs {disk}")
     shell.must(f"quorate clone {call.path} {disk}/clone --allow-volatile{flags}")
-    for run in ["overwrite", kind]:
+    # After two runs the log is long enough for the third to set up the reserve for removals.
+    for run in ["overwrite", "overwrite", kind]:
         shell.must(f"quorate torture-node {clone} --short-run {run}")
     on_full_disk(f"quorate torture-node {clone} --short-run empty")
     for table, entries in call.state.tables.items():
