@@ -86,6 +86,8 @@ class Family:
     is_partial: bool = False
     # It was restored with --at. The next check takes its keys as they are, and its forks if their states were once acknowledged.
     is_from_past: bool = False
+    # It has taken over a backup. That backup lacks any log that the volume had freed by then.
+    has_adopted: bool = False
 
     @property
     def is_bucket(self):

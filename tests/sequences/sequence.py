@@ -18,10 +18,11 @@ from world import World
 LASTING = {"no_primary", "volume_fenced", "standby_stopped", "backup_late", "backup_stopped", "backup_failing", "drill_failed", "verify_failed"}
 
 
-def is_lasting(condition):
+def is_lasting(family, condition):
     """No repair brings back a bucket that has moved, as those of the stored volumes have."""
     lacks_bucket = condition["name"] == "check_incomplete" and "the bucket cannot be checked" in condition["cause"]
-    return lacks_bucket or condition["name"] in LASTING
+    lacks_freed_log = condition["name"] == "backup_gap" and family.has_adopted
+    return lacks_bucket or lacks_freed_log or condition["name"] in LASTING
 
 
 def take(world, step):
@@ -84,13 +85,13 @@ def end_well(world):
             if any(condition["name"] == "server_down" for condition in checks.conditions(world, family, fork)):
                 # A `serve` may have been killed, or may have failed to start.
                 world.shell.must(f"quorate settings {family.argument} served=off" + (f" --fork {fork}" if fork else ""))
-        if not all(is_lasting(condition) for condition in checks.conditions(world, family)):
+        if not all(is_lasting(family, condition) for condition in checks.conditions(world, family)):
             take(world, Step("repair", name))
             found = checks.conditions(world, family)
             # The free space of a stopped database server can be measured only with the key.
             if any(condition["action"] == "check with the key, or start the server" for condition in found):
                 found = checks.conditions(world, family, key=family.keys[0])
-            left = [condition for condition in found if not is_lasting(condition)]
+            left = [condition for condition in found if not is_lasting(family, condition)]
             require(not left, "a condition outlasts the repair", left)
         world.shell.must(f"quorate verify {family.argument}" + "".join(f" --key {key}" for key in family.keys[:1]), is_check=True)
     world.checked.clear()

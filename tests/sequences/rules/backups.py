@@ -50,6 +50,7 @@ def backup_run(call, name):
         call.flags["--once"] = ""
     if is_foreign:
         world.end(world.running("follow", bucket=name))
+    call.family.has_adopted |= "--adopt" in call.flags
     if "--once" in call.flags:
         call.flags.pop("--late", None)
         call.run(call.path, url(name))
