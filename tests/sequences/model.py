@@ -88,6 +88,8 @@ class Family:
     is_from_past: bool = False
     # It has taken over a backup. That backup lacks any log that the volume had freed by then.
     has_adopted: bool = False
+    # An earlier release has written it, with a key.
+    is_encrypted_by_earlier_release: bool = False
 
     @property
     def is_bucket(self):

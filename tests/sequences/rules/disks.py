@@ -1,6 +1,7 @@
 """Checks and upkeep, and the faults that give them work. Only one disk of a family is weak at a time."""
 
 import os
+from pathlib import Path
 
 from call import ANY_READ, BUCKET, FORM, Refused, rule, skip_if, url
 from checks import ok_is_true, slot_path
@@ -49,6 +50,12 @@ def upkeep(call):
     call.may_fail_if(call.family.is_disk_away)
 
 
+def needs_list_of_forks(call):
+    """Without the key, a check fails until this release has written a list of the forks."""
+    has_list = any(any(Path(disk).glob("has-fork-*")) for disk in call.family.disks)
+    call.may_fail_if(call.key is None and call.family.is_encrypted_by_earlier_release and not has_list)
+
+
 def limit_wait(call):
     if call.family.is_disk_away:
         call.flags["--timeout"] = "1"
@@ -76,6 +83,7 @@ def show(call):
 @rule("verify", flags=ANY_READ, weight=3)
 def verify(call):
     call.needs_no_key()
+    needs_list_of_forks(call)
     call.may_fail_if(call.family.weak_disk is not None or call.family.is_partial or call.world.has_killed)
     call.run(call.path)
     if "--branch" not in call.flags:
@@ -86,6 +94,7 @@ def verify(call):
 def scrub(call):
     skip_if(call.family.is_disk_away and call.world.processes)
     upkeep(call)
+    needs_list_of_forks(call)
     call.run(call.path)
     ok_is_true(call.world, call.family, call.fork)
 
@@ -93,6 +102,7 @@ def scrub(call):
 @rule("repair", flags={"--upstream": BUCKET, "--wait": "", "--timeout": "600"}, weight=3, after_kill="repeat")
 def repair(call):
     upkeep(call)
+    needs_list_of_forks(call)
     limit_wait(call)
     if "--upstream" in call.flags:
         call.flags["--upstream"] = url(call.flags["--upstream"])

@@ -73,6 +73,7 @@ def later_release(call, release, kind, end):
     family.volumes[""] = Volume(State({"notes": {"key": "third"}}, {"numbers": NUMBERS, "app.db": ["closed"]}), {"monday": monday})
     if kind == "encrypted":
         family.keys = ["key"]
+        family.is_encrypted_by_earlier_release = True
         world.key_files[json.loads(world.shell.must("quorate key list a --key key --json", is_check=True))["keys"][0]] = "key"
     world.families["x"] = Family(url("x"), peer="a")
     world.families["x"].copy_from(family)
