@@ -123,7 +123,8 @@ fn an_empty_volume_is_small() {
         let (before, after) = numbers.split_once(' ').unwrap();
         let (before, after): (u64, u64) = (before.parse().unwrap(), after.parse().unwrap());
         println!("{what}: {} KiB resident, {} KiB before", after >> 10, before >> 10);
-        assert!(after < 4 * MIB, "{what}: {after} bytes of memory");
+        // The test program's own data does not count, since it grows with each test and each feature.
+        assert!(after < before + 5 * MIB / 2, "{what}: {after} bytes of memory");
     }
     let on_disk = |at: &Path| -> u64 {
         let below: u64 = common::bytes_below(at).keys().map(|f| fs::metadata(f).unwrap().blocks() * 512).sum();
