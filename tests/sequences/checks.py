@@ -65,7 +65,8 @@ def compare(world, family):
         forks = {name: Volume(known_state(world, facts["state"]), None) for name, facts in found.items() if name}
         family.volumes = {"": family.volumes[""], **forks}
         family.is_from_past = False
-    require_equal(sorted(found), sorted(family.volumes), "other forks")
+    unknown = family.forks_without_files - family.volumes.keys() if family.is_bucket else set()
+    require_equal(sorted(found.keys() - unknown), sorted(family.volumes), "other forks")
     require_equal(keys, sorted(family.keys), "other keys")
     for name, volume in family.volumes.items():
         facts = found[name]

@@ -82,6 +82,8 @@ class Family:
     is_disk_away: bool = False
     # The forks that a backup has left out. Their names stay taken.
     forks_elsewhere: set = field(default_factory=set)
+    # The forks of which only the files were deleted, because the volume could not be written. A backup may still have them.
+    forks_without_files: set = field(default_factory=set)
     # A restore has not ended.
     is_partial: bool = False
     # It was restored with --at. The next check takes its keys as they are, and its forks if their states were once acknowledged.
@@ -116,6 +118,7 @@ class Family:
             volume.protection = None if name else before[name].protection
         self.volumes |= local
         self.forks_elsewhere = origin.forks_elsewhere | set(filter(origin.is_left_out, origin.volumes))
+        self.forks_without_files = set(origin.forks_without_files)
         self.keys = list(origin.keys)
         self.lineage = origin.lineage
 

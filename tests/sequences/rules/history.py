@@ -136,6 +136,8 @@ def fork(call, last_name):
         call.destroys()
         call.run(call.path, last_name)
         del volumes[name]
+        if call.family.role != "primary":
+            call.family.forks_without_files.add(name)
         return
     call.writes()
     call.may_fail_if(call.is_protected() or call.family.weak_disk is not None)
