@@ -213,7 +213,7 @@ class Imports(ImportCase):
         run(QUORATE, "cluster", "import", volume, *source)
         serve = self.serve(volume, engine, "--", "--log-bin=bin")
         self.assertEqual("binary log for 30 days" in serve.log(), engine == "mysql")
-        self.assertEqual(serve.sql("SELECT * FROM d.t"), "7")
+        self.assertEqual(serve.sql("SELECT *, @@lower_case_table_names FROM d.t").split(), ["7", "0"])
         serve.sql("PURGE BINARY LOGS TO 'bin.000002'")
         self.assertTrue((source[0] / "bin.000001").exists())
 
@@ -365,7 +365,23 @@ class Imports(ImportCase):
         rehearse = [QUORATE, "cluster", "import", self.volume(), *source, "--dry-run"]
         self.assertIn("option files cannot be read", run(*rehearse, status=1))
         run(QUORATE, "settings", rehearse[3], "server-options=--lower-case-table-names=1")
-        run(*rehearse)
+        self.assertIn("option files cannot be read", subprocess.run(rehearse, capture_output=True, text=True, check=True).stderr)
+
+    @pytest.mark.long
+    def test_a_stopped_mariadb_from_elsewhere_keeps_its_rule_for_capitals_in_table_names(self):
+        start, client, source = self.old_mysql("mariadb", "--lower-case-table-names=1")
+        old, volume = start(), self.volume()
+        run(*client, "CREATE DATABASE Shop; CREATE TABLE Shop.Orders AS SELECT 7")
+        self.stop(old)
+        run(QUORATE, "cluster", "import", volume, *source)
+        self.assertEqual(self.serve(volume, "mariadb").sql("SELECT * FROM Shop.Orders"), "7")
+        # The option was removed after the installation.
+        (self.dir / "my.cnf").write_text("")
+        old, volume = start(), self.volume(self.open_directory("second"))
+        run(*client, "CREATE TABLE shop.Orders AS SELECT 8")
+        self.stop(old)
+        run(QUORATE, "cluster", "import", volume, *source)
+        self.assertEqual(self.serve(volume, "mariadb").sql("SELECT * FROM shop.orders; SELECT * FROM shop.Orders"), "7\n8")
 
     @pytest.mark.long
     def test_a_stopped_mysql(self):

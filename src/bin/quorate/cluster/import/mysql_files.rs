@@ -66,6 +66,33 @@ pub fn check_relay_log(data: &Path, paths: &[NamedPath]) -> Result<(), ClusterEr
     })
 }
 
+/// Whether MariaDB has stored the names of tables in lower case (`lower_case_table_names=1`). A view of the schema `sys` shows
+/// it: the view's source names a table in capitals, and the server stores the query with its own spelling. The view is created at
+/// the installation and at each major upgrade. The option may have been removed since, so the tables must agree.
+pub fn has_lower_case_names(data: &Path) -> Result<bool, ClusterError> {
+    let view = data.join("sys/x@0024schema_flattened_keys.frm");
+    let definition = match std::fs::read(&view) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(false),
+        read => read.map_err(at_path(&view))?,
+    };
+    let definition = String::from_utf8_lossy(&definition);
+    if !definition.contains("INFORMATION_SCHEMA.STATISTICS")
+        || !definition.contains("`information_schema`.`statistics`")
+    {
+        return Ok(false);
+    }
+    let tests = ["-maxdepth", "2", "-ignore_readdir_race", "-name", "lost+found", "-prune", "-o", "-name", "*.frm"];
+    let tables = output(Command::new("find").arg("-L").arg(data).args(tests).args(["-printf", "%P\n"]))?;
+    Ok(!tables.lines().any(has_capital))
+}
+
+/// Whether a table's path stands for a name with an ASCII capital. Other letters are stored as `@` and two characters.
+fn has_capital(path: &str) -> bool {
+    let mut parts = path.split('@');
+    let first = parts.next().unwrap_or_default();
+    first.chars().chain(parts.flat_map(|part| part.chars().skip(2))).any(|letter| letter.is_ascii_uppercase())
+}
+
 /// Whether a rollback segment of MariaDB lies in another tablespace than this one.
 fn has_undo_tablespaces(system: &Path) -> io::Result<bool> {
     const FLAGS_AT: u64 = 54;
@@ -123,6 +150,12 @@ mod tests {
     fn each_ending_of_a_path_is_tried() {
         let found = Vec::from_iter(possible_paths(b"/no\0x/a b/t.ibd\x01..\x02../u.ibu t.frm"));
         assert_eq!(found, ["/a b/t.ibd", "/t.ibd", "../u.ibu", "/u.ibu"].map(Path::new));
+    }
+
+    #[test]
+    fn an_escaped_letter_is_not_a_capital() {
+        let paths = ["d/t.frm", "D/t.frm", "d/T.frm", "d/@1J@0024t.frm", "d/@0gT.frm"];
+        assert_eq!(paths.map(has_capital), [false, true, true, false, true]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Takes over the options of the old MariaDB or MySQL. On a volume these servers read no option file.
 
 use super::DatabaseImport;
-use super::mysql_files::check_relay_log;
+use super::mysql_files::{check_relay_log, has_lower_case_names};
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::account::Account;
 use crate::cluster::server::child::output;
@@ -88,16 +88,22 @@ pub fn take_over(
     let mut words: Vec<&str> = in_files.iter().flat_map(|lines| lines.lines()).chain(given).collect();
     let directory = options::value_of(&words, "datadir").unwrap_or(USUAL_DIRECTORY.into());
     let are_its_own = command_line.is_some() || Path::new(&directory).canonicalize().is_ok_and(|path| path == data);
+    if let Err(e) = &in_files {
+        let unreadable = format!("the old server's option files cannot be read: {e}");
+        if are_its_own && !import.has_server_options {
+            return Err(ClusterError::new(format!(
+                "{unreadable}. Make them readable, or put their options into the setting server-options"
+            )));
+        }
+        warn(unreadable);
+    }
     if !are_its_own {
         words.clear();
         warn("the old server's options are unknown: add any that it needs to the setting server-options");
-    } else if let Err(e) = &in_files
-        && !import.has_server_options
-    {
-        return Err(ClusterError::new(format!(
-            "the old server's option files cannot be read: {e}. Make them readable, or put their options into the \
-             setting server-options"
-        )));
+    }
+    // Without this option MariaDB starts, but does not find tables that clients spell with capitals. MySQL refuses to start.
+    if engine == Engine::Mariadb && (!are_its_own || in_files.is_err()) && has_lower_case_names(data)? {
+        words.insert(0, "--lower-case-table-names=1");
     }
     let paths = named_paths(&words);
     if engine == Engine::Mariadb {
