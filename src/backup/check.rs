@@ -8,7 +8,8 @@ use crate::base::time::time_of;
 use crate::engine::format::record::RecordKind;
 use crate::engine::format::sealed;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{self, CLAIMS, LOG_OBJECTS, LogObjectName, numbered};
+use crate::engine::remote::objects::{LOG_OBJECTS, LogObjectName};
+use crate::engine::remote::ownership;
 use crate::engine::remote::prune::NeededLog;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::restore_test::Drilled;
@@ -254,15 +255,7 @@ impl Archive {
                 };
             }
         }
-        // Check that every claim exists: they are the oldest objects, so a lifecycle rule deletes them first.
-        let mut expected = log.lineage.term;
-        log.calls.list_each(CLAIMS, &numbered(CLAIMS, expected + 1), |name, _| {
-            expected -= u64::from(objects::number_of(CLAIMS, name) == Some(expected) && expected > 0);
-            Ok(true)
-        })?;
-        if expected > 0 {
-            return Err(log.calls.lost(&numbered(CLAIMS, expected)).into());
-        }
+        ownership::check_claims(&log.calls, log.lineage.term)?;
         log.clear_object_cache();
         self.each_fork(|_, fork| {
             let own = fork.verify(all)?;

@@ -55,8 +55,6 @@ fn check_one(log: &RemoteLog, at: Lsn, len: u64) -> BackupResult<(Lsn, Checked)>
         return check_log_object(log, at, at, &mut checked).map(|end| (end, checked));
     }
     let header = log.header_at(at)?;
-    if header.groups.last().is_none_or(|last| header.place_of(last).end != len) {
-        return Err(log.calls.damaged(&header.name.to_string(), "its length is wrong").into());
-    }
+    log.check_length(&header, len)?;
     Ok((header.position.end, Checked { pieces: 1, bytes: 0 }))
 }

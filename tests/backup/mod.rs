@@ -8,6 +8,7 @@ mod fail_over;
 mod faulty_store;
 mod forks;
 mod known_failures;
+mod lost_objects;
 mod new_disks;
 mod owners;
 mod promotions;

@@ -360,7 +360,7 @@ impl RemoteLog {
 
     /// The range of the bucket's log that was shipped in the same term as the log object `name`. `None` if that object
     /// is not part of this log.
-    fn span_of(&self, name: LogObjectName) -> Option<&Span> {
+    pub fn span_of(&self, name: LogObjectName) -> Option<&Span> {
         let span = &self.spans[self.spans.binary_search_by_key(&name.term, |span| span.term).ok()?];
         (span.from..span.to).contains(&name.from).then_some(span)
     }
@@ -429,6 +429,15 @@ impl RemoteLog {
     fn check_reaches(&self, header: &LogObjectHeader, at: Lsn) -> RemoteResult<()> {
         let next = LogObjectName { from: header.position.end, ..header.name };
         if at < next.from { Ok(()) } else { Err(self.calls.lost(&next.to_string())) }
+    }
+
+    /// Checks a log object's length in a listing against its header.
+    #[cfg(feature = "backup")]
+    pub fn check_length(&self, header: &LogObjectHeader, len: u64) -> RemoteResult<()> {
+        if header.groups.last().is_none_or(|last| header.place_of(last).end != len) {
+            return Err(self.calls.damaged(&header.name.to_string(), "its length is wrong"));
+        }
+        Ok(())
     }
 
     /// The header of the log object that contains the address `at`.

@@ -70,6 +70,17 @@ pub fn read_claim(calls: &Calls, term: u64) -> RemoteResult<Option<Claim>> {
         .map(|bytes| Claim::decode(&bytes).unwrap_or(Claim::unknown())))
 }
 
+/// Checks that the claims of all terms up to `term` exist. They are the oldest objects, so a lifecycle rule deletes them
+/// first.
+pub fn check_claims(calls: &Calls, term: u64) -> RemoteResult<()> {
+    let mut expected = term;
+    calls.list_each(CLAIMS, &numbered(CLAIMS, term + 1), |name, _| {
+        expected -= u64::from(objects::number_of(CLAIMS, name) == Some(expected) && expected > 0);
+        Ok(true)
+    })?;
+    if expected > 0 { Err(calls.lost(&numbered(CLAIMS, expected))) } else { Ok(()) }
+}
+
 /// Whether a promoted standby has replaced `volume` as the owner of the backup, according to the last promotion in
 /// `lineage`. This reads several claims from before the promotion, because some claims may come from processes that
 /// died.

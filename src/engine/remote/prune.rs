@@ -40,7 +40,8 @@ impl NeededLog {
         lineage.spans.retain(|span| span.to == end || self.touches(span.from, span.to));
     }
 
-    fn touches(&self, from: Lsn, to: Lsn) -> bool {
+    /// Whether any log between the two addresses is needed.
+    pub fn touches(&self, from: Lsn, to: Lsn) -> bool {
         bytes_in(&self.0, from, to) > 0
     }
 }

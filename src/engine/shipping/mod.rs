@@ -28,8 +28,8 @@
 //!
 //! In the other direction, a [`mirror`] writes a bucket's log to six slots at its original addresses (I78), for a
 //! restore or for a standby ([`following`]), which keeps polling for the next log object (I76).
-//! [`stored_states`] finds a state in a bucket, and a [`restore_test`] reads one. [`forks`] ships and follows named
-//! forks, each with its own backup.
+//! [`stored_states`] finds a state in a bucket, a [`restore_test`] reads one, and an [`inventory`] looks for lost
+//! objects. [`forks`] ships and follows named forks, each with its own backup.
 //!
 //! [`commit_mode`] switches synchronous commit on and off. [`vacancy`] tells a standby when to take over, and describes
 //! a whole failover. A [`site_reporter`] tells the other sites whether this one is ready.
@@ -41,6 +41,7 @@ pub(crate) mod cutter;
 pub(crate) mod error;
 pub(crate) mod following;
 pub(crate) mod forks;
+mod inventory;
 mod lease_holder;
 pub(crate) mod mirror;
 pub(crate) mod origin;

@@ -4,6 +4,7 @@
 
 mod fork_list;
 mod free_space;
+mod lost_objects;
 mod maintenance;
 mod pace;
 mod presence;
@@ -66,6 +67,7 @@ pub struct Shipper<'a> {
     stage: ShipperStage,
     pace: UploadPace,
     maintenance: maintenance::Maintenance,
+    inventory: lost_objects::InventorySchedule,
     rivals: rivals::Rivals,
     promotions: promotions::PromotionWatch,
     cutter: Cutter,
@@ -99,6 +101,7 @@ impl<'a> Shipper<'a> {
             stage: ShipperStage::Detached,
             pace: UploadPace::new(now, wall_now()),
             maintenance: Default::default(),
+            inventory: lost_objects::InventorySchedule::new(now, backup.drill),
             rivals: Default::default(),
             promotions: promotions::PromotionWatch::new(),
             cutter: Cutter::default(),
@@ -167,6 +170,7 @@ impl<'a> Shipper<'a> {
             self.finish(durable)?;
             return Ok(true);
         }
+        self.look_for_lost_objects();
         let sent = self.stage.sent().map_or(end, |sent| sent.end);
         let bytes = bytes_in(self.origin.reader().history().entries(), sent, durable);
         let backlog = (bytes > 0 || sent > end).then_some(bytes);
@@ -207,7 +211,7 @@ impl<'a> Shipper<'a> {
         // Checking the bucket for a promoted standby may be slow, and log may be written meanwhile. Count that log as
         // unshipped since the time `begun`, so that its upload is not late.
         self.pace.unshipped_since = Some(begun);
-        let next_check = self.watch_promotions()?;
+        let next_check = self.watch_promotions()?.min(self.inventory.wait_max(clock::now()));
         if self.origin.durable()? != durable {
             return Ok(());
         }
