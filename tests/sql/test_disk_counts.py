@@ -58,22 +58,23 @@ def check(name, count):
     assert 0 < count <= LIMITS[name], name
 
 
-def check_lone_commits(name, database):
+def check_lone_commits(name, database, least):
     # The first commits after the load may come with a burst of up to 7 MB that does not recur.
     commit(database, 750)
-    commits, counts = commit(database, 750)
+    commits, counts = commit(database, least)
     check(f"{name}, KB written for a lone commit", counts.written_bytes / 1e3 / commits)
     check(f"{name}, operations for a lone commit", (counts.reads + counts.writes) / commits)
 
 
 def test_the_cost_of_a_lone_commit_of_pgbench():
     with running("pgbench1") as database:
-        check_lone_commits("pgbench", database)
+        # These commits write 20 MB themselves, so one more burst of zeros (3 MB) changes little.
+        check_lone_commits("pgbench", database, 3000)
 
 
 def test_the_cost_of_a_lone_commit_of_mariadb():
     with running("sysbench1") as database:
-        check_lone_commits("MariaDB", database)
+        check_lone_commits("MariaDB", database, 750)
 
 
 def test_the_reads_for_a_cold_page_of_mariadb():
