@@ -110,8 +110,15 @@ fn a_loss_in_the_backup_of_a_fork_is_reported_by_its_parent() {
     let (volume, _) = site.create_watched(1);
     volume.create_fork("trial", None).unwrap();
     until(|| site.archive().forks().is_ok_and(|forks| forks == ["trial"]));
-    let cause = site.report_of(&volume, site.log_objects("forks/").last().unwrap(), |_| None);
+    let name = site.log_objects("forks/").pop().unwrap();
+    let cause = site.report_of(&volume, &name, |_| None);
     assert!(cause.contains("trial"), "{cause}");
+
+    site.store.with_objects(|all| all.remove(&name));
+    until(|| finding(&volume).is_some());
+    let place = quorate::Placement::from(site.dir("a")).fork("trial").unwrap();
+    let of_fork = Volume::open_read_only(place, &site.options()).unwrap().health();
+    assert!(of_fork.condition(ConditionKind::VerifyFailed).is_some(), "{:?}", of_fork.conditions);
 }
 
 #[test]

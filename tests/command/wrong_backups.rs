@@ -113,6 +113,24 @@ fn the_checks_fail_for_a_volume_that_was_put_back_and_has_gone_on() {
 }
 
 #[test]
+fn no_command_vouches_for_a_backup_that_is_known_to_have_lost_an_object() {
+    let (_dir, url, at) = site();
+    let a = &at("a");
+    for value in ["2", "3"] {
+        put_shipped(a, &url, value);
+    }
+    fs::remove_dir_all(at("bucket/log/fffffffffffffffd")).unwrap();
+    let mut backup = Child::spawn(&mut command(&["backup", "run", a, &url, "--drill", "1s"]));
+    until(|| conditions(a).contains("verify_failed"));
+    backup.signal(Signal::TERM);
+    assert_eq!(backup.wait().code(), Some(3));
+    fails(&["backup", "status", a], 1, &["has lost"]);
+    fails(&["backup", "run", a, &url, "--once"], 3, &["was shipped", "has lost"]);
+    ship_and_check(a, &url, &["--anew"]);
+    assert_eq!(conditions(a), "[]");
+}
+
+#[test]
 fn only_a_drill_that_compares_ends_a_difference() {
     let (_dir, url, at) = site();
     let a = &at("a");

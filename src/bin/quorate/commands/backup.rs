@@ -17,7 +17,7 @@ use crate::input::volume_path::VolumePath;
 use crate::output::render;
 use crate::signals;
 use clap::{Args, Subcommand, ValueEnum};
-use quorate::backup::{self, Backup, Bucket, Late};
+use quorate::backup::{self, Archive, Backup, Bucket, Late};
 use quorate::{BackupHealth, ConditionKind, Event, LogKind, Lsn, Options, Volume};
 use serde_json::{Value, json};
 use std::io::{self, Read, Write};
@@ -213,6 +213,12 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     }
     let options = telling_of(ctx, *once, Some(volume.clone()));
     let shipped = backup::ship(volume.0.clone(), &backup, &options, || is_stopped.as_ref().is_none_or(|is| is()))?;
+    // The volume's check reports why it cannot be opened.
+    if settings::health(ctx, volume).is_ok_and(|health| archive::has_failed_verification(&health)) {
+        Archive::open(bucket.clone(), &ctx.options).and_then(|archive| archive.verify(false)).map_err(|e| {
+            CliError::partial(format!("the log was shipped up to LSN {shipped}, but the backup is incomplete: {e}"))
+        })?;
+    }
     let text = format!("{} has everything up to LSN {shipped}", bucket.name());
     ctx.print(json!({ "bucket": bucket.name(), "shipped": shipped.0 }), text)
 }

@@ -6,10 +6,11 @@ use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::engine::remote::calls::Calls;
 use crate::engine::shipping::inventory::{BucketInventory, PassOutcome, ShippedLog};
-use crate::engine::slot::placement::Azs;
+use crate::engine::shipping::origin::Origin;
 use crate::engine::slot::side::condition_files;
 use crate::error::OpenError;
 use crate::health::condition::ConditionKind;
+use crate::health::event::Event;
 use crate::health::panics;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -78,18 +79,22 @@ impl Drop for InventorySchedule {
 }
 
 /// Raises or ends the condition. One that `backup verify` has raised stays, because that command checks more.
-fn record(azs: &Azs, outcome: PassOutcome) -> Result<(), OpenError> {
+fn record(origin: &dyn Origin, outcome: PassOutcome) -> Result<(), OpenError> {
     let kind = ConditionKind::VerifyFailed;
-    let recorded = condition_files::read_of(azs, [kind]).pop().map(|condition| condition.cause);
+    let recorded = condition_files::read_of(origin.azs(), [kind]).pop().map(|condition| condition.cause);
     let cause = match outcome {
         PassOutcome::Complete => None,
         PassOutcome::Incomplete(why) => Some(format!("{CAUSE}{why}")),
         PassOutcome::Unknown => return Ok(()),
     };
-    if recorded == cause || recorded.is_some_and(|recorded| !recorded.starts_with(CAUSE)) {
+    if recorded == cause || recorded.as_ref().is_some_and(|recorded| !recorded.starts_with(CAUSE)) {
         return Ok(());
     }
-    condition_files::set(azs, kind, cause)
+    // A writer in this process sends that event itself.
+    if recorded.is_none() && origin.commit_mode().is_none() {
+        origin.report(Event::ConditionBegan { kind });
+    }
+    condition_files::set(origin.azs(), kind, cause)
 }
 
 impl Shipper<'_> {
@@ -108,7 +113,7 @@ impl Shipper<'_> {
             schedule.due = now + pause;
             // If the volume's directories cannot be written, they have their own condition, and the next pass tries
             // again.
-            drop(record(self.origin.azs(), outcome));
+            drop(record(self.origin, outcome));
         } else if now >= schedule.due {
             schedule.due = now + pause_after(0, self.backup.drill);
             let geometry = self.origin.reader().geometry();

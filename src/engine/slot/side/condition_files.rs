@@ -12,6 +12,7 @@ use super::{SideCopy, SideFile, in_half};
 use crate::base::time::wall_now;
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::file_name::CONDITION;
+use crate::engine::slot::forks::places::parent_of;
 use crate::engine::slot::placement::Azs;
 use crate::error::OpenError;
 use crate::health::condition::{Condition, ConditionKind, TEXT_CHARS_MAX};
@@ -121,9 +122,19 @@ impl SideFile for ConditionFile {
     }
 }
 
-/// The conditions of a backup that are in effect.
+/// The conditions of a backup that are in effect. A fork is verified and restored with its root volume, so it shares
+/// that volume's failed verification.
 pub(crate) fn read(azs: &Azs) -> Vec<Condition> {
-    read_of(azs, KEPT)
+    let kind = ConditionKind::VerifyFailed;
+    let mut conditions = read_of(azs, KEPT);
+    if let Some(paths) = std::iter::successors(parent_of(&azs.paths), parent_of).last()
+        && conditions.iter().all(|condition| condition.kind() != Some(kind))
+    {
+        for of_root in read_of(&Azs { paths, ..azs.clone() }, [kind]) {
+            conditions.push(Condition::at(kind, of_root.since, format!("in the root volume, {}", of_root.cause)));
+        }
+    }
+    conditions
 }
 
 /// Whether another process ships the log.

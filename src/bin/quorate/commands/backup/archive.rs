@@ -287,11 +287,20 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
     Ok(())
 }
 
+/// Whether the backup was last found incomplete or damaged. It may have been repaired since, so a command that would vouch for it
+/// verifies it first.
+pub fn has_failed_verification(health: &Health) -> bool {
+    health.condition(ConditionKind::VerifyFailed).is_some()
+}
+
 pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
     let (archive, reader) = named.open(ctx)?;
     if let failed @ Err(_) = check_volume(ctx, &archive, reader.as_ref()) {
         named.record(ctx, &failed, record_verify);
         return failed;
+    }
+    if reader.as_ref().is_some_and(|reader| has_failed_verification(&reader.own_health())) {
+        archive.verify(false)?;
     }
     if let Some(outside) = reader.as_ref().and_then(|reader| server_checks::outside(reader.view())) {
         warn(format!("{outside}, so the backup is missing part of the database"));
