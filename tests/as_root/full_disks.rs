@@ -160,16 +160,20 @@ fn compact_does_not_fill_the_disks_with_pages_that_past_states_keep() {
         let volume = FullVolume::new([176; 3]);
         let compact = || {
             let sizes: serde_json::Value = serde_json::from_str(&ok(&["compact", &volume.volume, "--json"])).unwrap();
-            sizes["after"].as_i64().unwrap() - sizes["before"].as_i64().unwrap()
+            ["before", "after"].map(|when| sizes[when].as_i64().unwrap())
         };
         assert!((0..8).all(|i| volume.import(&format!("file-{i}"))));
         ok(&[keep[0], &volume.volume, keep[1]]);
         (0..8).step_by(2).for_each(|i| drop(ok(&["rm", &volume.volume, &format!("file-{i}")])));
         // The six copies of one file take 36 MB.
-        let growth = compact() + compact();
+        let [before, _] = compact();
+        let [_, kept] = compact();
+        let growth = kept - before;
         assert!(growth < 18_000_000, "{keep:?}: {growth}");
         ok(&[release[0], &volume.volume, release[1]]);
-        let growth = compact();
+        // The writer of that command may already free a part of the space.
+        let [_, released] = compact();
+        let growth = released - kept;
         assert!(growth < -72_000_000, "{release:?}: {growth}");
     }
 }
