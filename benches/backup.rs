@@ -19,7 +19,7 @@ use serde_json::json;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -62,31 +62,36 @@ struct Counted {
     bucket: Bucket,
     requests: Arc<AtomicU64>,
     is_far: bool,
+    /// While this is set, all requests fail, as if the machine was lost.
+    is_cut_off: Arc<AtomicBool>,
 }
 
 impl Counted {
-    fn request(&self, millis: u64) -> &dyn ObjectStore {
+    fn request(&self, millis: u64) -> io::Result<&dyn ObjectStore> {
+        if self.is_cut_off.load(Ordering::Relaxed) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
         self.requests.fetch_add(1, Ordering::Relaxed);
         std::thread::sleep(Duration::from_millis(if self.is_far { millis } else { 0 }));
-        &**self.bucket.store()
+        Ok(&**self.bucket.store())
     }
 }
 
 impl ObjectStore for Counted {
     fn create(&self, name: &str, bytes: &[u8]) -> io::Result<bool> {
-        self.request(50).create(name, bytes)
+        self.request(50)?.create(name, bytes)
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
-        self.request(20).read(name, range)
+        self.request(20)?.read(name, range)
     }
 
     fn list(&self, prefix: &str, after: &str, most: usize) -> io::Result<Vec<(String, u64)>> {
-        self.request(20).list(prefix, after, most)
+        self.request(20)?.list(prefix, after, most)
     }
 
     fn remove(&self, names: &[String]) -> io::Result<()> {
-        self.request(20).remove(names)
+        self.request(20)?.remove(names)
     }
 }
 
@@ -183,14 +188,21 @@ fn times_of(threads: u64, call: impl Fn(u64) + Sync) -> Vec<f64> {
     })
 }
 
-/// Bare writes to the store and synchronous commits take turns. Then the primary leaves, and a standby takes over.
+/// Bare writes to the store and synchronous commits take turns. Then the primary is cut off from the bucket, and a standby takes over.
 fn synchronous(dir: &Path, bucket: Buckets<'_>, rounds: u64, place: &str) {
     let requests = Arc::<AtomicU64>::default();
-    let bucket =
-        Bucket::new(place, Counted { bucket: bucket(place), requests: requests.clone(), is_far: place == "far" });
-    let options = Options::default().backup(Backup::to(bucket.clone()).plain(true).synchronous(6 * SECOND)).heir(0);
-    let join = |name: &str| Volume::join_or_create(dir.join(format!("{place}-{name}")), &options).unwrap();
-    let first = join("first");
+    let counted = |is_cut_off| {
+        let store = Counted { bucket: bucket(place), requests: requests.clone(), is_far: place == "far", is_cut_off };
+        Bucket::new(place, store)
+    };
+    let options_for =
+        |bucket| Options::default().backup(Backup::to(bucket).plain(true).synchronous(6 * SECOND)).heir(0);
+    let join = |name: &str, options| Volume::join_or_create(dir.join(format!("{place}-{name}")), options).unwrap();
+    let is_first_cut_off = Arc::<AtomicBool>::default();
+    let first_options = options_for(counted(is_first_cut_off.clone()));
+    let bucket = counted(Arc::default());
+    let options = options_for(bucket.clone());
+    let first = join("first", &first_options);
     let volume = first.wait_writer(MOST).unwrap();
     let mut times = [Vec::new(), Vec::new(), Vec::new()];
     for round in 0..2 * rounds {
@@ -201,7 +213,7 @@ fn synchronous(dir: &Path, bucket: Buckets<'_>, rounds: u64, place: &str) {
     }
     let [bare, one, sixteen] = times.map(|times| quantile(times, 0.5));
 
-    let second = join("second");
+    let second = join("second", &options);
     let lag = |n: u64| {
         // Commits come at any moment between two polls.
         std::thread::sleep(Duration::from_millis(500 + 37 * n));
@@ -209,8 +221,11 @@ fn synchronous(dir: &Path, bucket: Buckets<'_>, rounds: u64, place: &str) {
         seconds(|| second.news(Lsn(lsn.0 - 1)).wait_for(MOST).unwrap()).0
     };
     let lags = Vec::from_iter((0..4 * rounds).map(lag));
-    first.leave().unwrap();
+    is_first_cut_off.store(true, Ordering::Relaxed);
     let (fail_over, _) = seconds(|| commit(&second.wait_writer(MOST).unwrap(), 0));
+    is_first_cut_off.store(false, Ordering::Relaxed);
+    drop(volume);
+    drop(first);
     second.leave().unwrap();
 
     let standby = Volume::follow(dir.join(format!("{place}-first")), bucket.clone(), &options).unwrap();
