@@ -384,6 +384,15 @@ class Imports(ImportCase):
         self.assertEqual(self.serve(volume, "mariadb").sql("SELECT * FROM shop.orders; SELECT * FROM shop.Orders"), "7\n8")
 
     @pytest.mark.long
+    def test_a_stopped_mariadb_is_not_rehearsed_until_its_options_are_known(self):
+        _, _, source = self.old_mysql("mariadb")
+        volume = self.volume()
+        rehearse = [QUORATE, "cluster", "import", volume, *source, "--dry-run"]
+        self.assertIn("options are unknown", run(*rehearse, status=1))
+        run(QUORATE, "settings", volume, "server-options=--lower-case-table-names=0")
+        run(*rehearse)
+
+    @pytest.mark.long
     def test_a_stopped_mysql(self):
         self.check_stopped("mysql")
 
