@@ -17,7 +17,7 @@ use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Origin, Shippe
 use crate::engine::shipping::site_reporter::{FindingsFile, SiteReporter};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files::Armed;
-use crate::engine::slot::side::{backup_files, condition_files};
+use crate::engine::slot::side::{backup_files, condition_files, inventory_file};
 use crate::error::{ErrorKind, NO_BACKUP_OF_FORK, OpenError, RemoteError};
 use crate::health::condition::ConditionKind;
 use std::cell::{Cell, RefCell};
@@ -31,6 +31,9 @@ const MOVE_CHECK_EVERY: Duration = Duration::from_secs(2);
 /// Ships a volume's log as a [member](crate::Volume::join), so other processes can open, write and close the volume freely.
 /// When `is_done` returns true it ships the rest, and returns the newest state in the bucket. `|| true` makes one backup. The
 /// named forks are shipped too, whichever process writes them.
+///
+/// The backup also looks for objects that the bucket has lost. It reports them as the condition `verify_failed` and by an
+/// event, and continues to ship.
 ///
 /// The volume's writers are notified of the backup. They keep log for it, even after this has returned, until [`stop`].
 ///
@@ -183,6 +186,7 @@ pub fn stop(at: impl Into<Placement>, options: &Options) -> Result<bool, BackupE
         })?;
     }
     backup_files::remove_note(&azs)?;
+    inventory_file::remove(&azs)?;
     condition_files::clear(&azs)?;
     Ok(azs.backup.note.is_some())
 }

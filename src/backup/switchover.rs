@@ -152,7 +152,9 @@ impl Switchover<'_> {
     }
 
     fn ship(&self, lsn_min: Lsn, of_forks: BTreeMap<Uuid, Lsn>) -> BackupResult<Lsn> {
-        let ship = || ship_up_to(self.at.clone(), self.backup, self.options, &|| true, lsn_min, of_forks.clone());
+        // Commits may have stopped already, so wait for no check of the bucket.
+        let backup = &self.backup.clone().drill(Duration::MAX);
+        let ship = || ship_up_to(self.at.clone(), backup, self.options, &|| true, lsn_min, of_forks.clone());
         for _ in 1..SHIP_TRIES_MAX {
             match ship() {
                 // The next try finds nothing left, and so claims no term.

@@ -40,6 +40,8 @@ pub struct Backup {
     pub(crate) start_empty: bool,
     /// The process ends when all is shipped.
     pub(crate) is_brief: bool,
+    /// A one-time backup of a small bucket looks for lost objects even if that is not due yet.
+    pub(crate) always_checks: bool,
     /// The commit mode that the volume is to get: a lease, or none for local commits.
     pub(crate) mode: Option<Option<Duration>>,
     /// A promotion in this process has just taken this term.
@@ -73,6 +75,7 @@ impl Backup {
             anew: false,
             start_empty: false,
             is_brief: false,
+            always_checks: false,
             mode: None,
             promoted: None,
         }
@@ -112,9 +115,16 @@ impl Backup {
         Backup { hold: bytes, ..self }
     }
 
-    /// The time between two drills, which compare pages in the bucket with the volume's: 7 days by default.
+    /// The time between two drills, which compare pages in the bucket with the volume's: 7 days by default. With
+    /// `Duration::MAX`, a backup that is ending also does not wait to look for lost objects.
     pub fn drill(self, period: Duration) -> Backup {
         Backup { drill: period.min(NEVER), ..self }
+    }
+
+    /// For `quorate backup run --once`, which tells the user that the bucket has everything.
+    #[doc(hidden)]
+    pub fn always_check(self, always_checks: bool) -> Backup {
+        Backup { always_checks, ..self }
     }
 
     /// A process that has claimed the backup but has not started within this time is considered dead: 60 s by default. The

@@ -1,4 +1,4 @@
-//! A running backup notices objects that its bucket has lost.
+//! A backup notices objects that its bucket has lost.
 
 use super::tap::{Request, refused, tap};
 use super::*;
@@ -9,8 +9,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 #[derive(Default)]
 struct Requests {
     passes: AtomicUsize,
-    reads: AtomicUsize,
-    are_refused: AtomicBool,
+    header_reads: AtomicUsize,
+    /// The requests for names that begin with this are refused.
+    refused: Mutex<Option<String>>,
+    are_held: AtomicBool,
 }
 
 impl Requests {
@@ -30,15 +32,23 @@ impl Site {
             if std::thread::current().name() != Some("quorate-verify") {
                 return request.send(store);
             }
-            match &request {
-                Request::List(prefix, after, _) if prefix == "line/" && after.is_empty() => {
-                    counted.passes.fetch_add(1, Ordering::SeqCst);
-                    if counted.are_refused.load(Ordering::SeqCst) {
-                        return refused();
+            until(|| !counted.are_held.load(Ordering::SeqCst));
+            let name = match &request {
+                Request::List(prefix, after, limit) => {
+                    // This is the first request of a pass.
+                    if prefix == "log/" && after.is_empty() && *limit < 1000 {
+                        counted.passes.fetch_add(1, Ordering::SeqCst);
                     }
+                    prefix
                 }
-                Request::Read(..) => drop(counted.reads.fetch_add(1, Ordering::SeqCst)),
-                _ => (),
+                Request::Read(name, range) => {
+                    counted.header_reads.fetch_add(usize::from(range.end > 1), Ordering::SeqCst);
+                    name
+                }
+                other => panic!("a pass has changed the bucket: {other:?}"),
+            };
+            if counted.refused.lock().unwrap().as_ref().is_some_and(|prefix| name.starts_with(prefix)) {
+                return refused();
             }
             request.send(store)
         });
@@ -52,6 +62,11 @@ impl Site {
             write_shipped(&volume, number);
         }
         (volume, requests)
+    }
+
+    fn stored_finding(&self) -> Option<String> {
+        let health = Volume::open_read_only(self.dir("a"), &self.options()).unwrap().health();
+        health.condition(ConditionKind::VerifyFailed).map(|condition| condition.cause.to_string())
     }
 
     /// The names of the log objects that begin with `prefix`, newest first.
@@ -135,13 +150,81 @@ fn an_idle_backup_reports_a_bucket_that_was_emptied() {
 fn headers_are_read_once_and_an_unavailable_bucket_changes_no_finding() {
     let site = Site::new(5);
     let (volume, requests) = site.create_watched(200);
-    until(|| requests.reads.load(Ordering::SeqCst) >= 200);
-    let before = requests.reads.load(Ordering::SeqCst);
+    until(|| requests.header_reads.load(Ordering::SeqCst) >= 200);
+    let before = requests.header_reads.load(Ordering::SeqCst);
     requests.await_pass();
-    assert!(requests.reads.load(Ordering::SeqCst) < before + 100);
-    requests.are_refused.store(true, Ordering::SeqCst);
+    assert!(requests.header_reads.load(Ordering::SeqCst) < before + 100);
+    *requests.refused.lock().unwrap() = Some(String::new());
     requests.await_pass();
     assert_eq!(finding(&volume), None);
+}
+
+#[test]
+fn an_object_or_a_listing_that_the_bucket_refuses_is_reported_until_it_can_be_read() {
+    let site = Site::new(8);
+    let (volume, requests) = site.create_watched(8);
+    requests.await_pass();
+    let names = site.log_objects("log/");
+    for name in [&names[names.len() - 1], &names[4], "line/"] {
+        *requests.refused.lock().unwrap() = Some(name.into());
+        until(|| finding(&volume).is_some());
+        let cause = finding(&volume).unwrap();
+        assert!(cause.contains("cannot be checked") && cause.contains(name), "{cause}");
+        *requests.refused.lock().unwrap() = None;
+        until(|| finding(&volume).is_none());
+    }
+}
+
+#[test]
+fn a_one_time_backup_finds_a_loss_and_does_not_read_the_headers_that_the_last_one_has_read() {
+    let site = Site::new(9);
+    site.create_watched(1000).0.close().unwrap();
+    let (backup, requests) = site.watchful_backup();
+    let backup = backup.drill(HOUR).always_check(true);
+    site.ship("a", &backup).unwrap();
+    let before = requests.header_reads.load(Ordering::SeqCst);
+    site.ship("a", &backup).unwrap();
+    assert!((1..30).contains(&(requests.header_reads.load(Ordering::SeqCst) - before)));
+    assert_eq!(site.stored_finding(), None);
+    let name = &site.log_objects("log/")[500];
+    site.store.with_objects(|all| all.remove(name));
+    site.ship("a", &backup).unwrap();
+    assert!(site.stored_finding().unwrap().contains(name));
+}
+
+#[test]
+fn programs_that_close_the_volume_at_once_find_a_loss() {
+    let site = Site::new(10);
+    site.create_watched(20).0.close().unwrap();
+    let name = &site.log_objects("log/")[10];
+    site.store.with_objects(|all| all.remove(name));
+    let options = site.options().backup(site.watchful_backup().0.drill(HOUR));
+    until(|| {
+        Volume::open(site.dir("a"), &options).unwrap().close().unwrap();
+        site.stored_finding().is_some()
+    });
+}
+
+#[test]
+fn a_pass_that_hangs_does_not_fail_a_close_and_is_reported_after_a_day() {
+    let site = Site::new(11);
+    site.create_watched(3).0.close().unwrap();
+    let (backup, requests) = site.watchful_backup();
+    let options = site.options().backup(backup.clone()).stall_max(4 * SECOND);
+    requests.are_held.store(true, Ordering::SeqCst);
+    for (hours_ago, is_reported) in [(23, false), (25, true)] {
+        let time = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() - hours_ago * 3600;
+        let mut file = [time, 300, time].map(u64::to_le_bytes).concat();
+        file.extend(crc32fast::hash(&file).to_le_bytes());
+        for az in 0..3 {
+            std::fs::write(site.dir("a").join(format!("az-{az}/backup-inventory")), &file).unwrap();
+        }
+        Volume::open(site.dir("a"), &options).unwrap().close().unwrap();
+        assert_eq!(site.stored_finding().is_some(), is_reported);
+    }
+    requests.are_held.store(false, Ordering::SeqCst);
+    site.ship("a", &backup.always_check(true)).unwrap();
+    assert_eq!(site.stored_finding(), None);
 }
 
 #[test]

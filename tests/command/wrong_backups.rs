@@ -131,6 +131,20 @@ fn no_command_vouches_for_a_backup_that_is_known_to_have_lost_an_object() {
 }
 
 #[test]
+fn a_one_time_backup_notices_a_lost_object() {
+    let (_dir, url, at) = site();
+    let a = &at("a");
+    for value in ["2", "3"] {
+        put_shipped(a, &url, value);
+    }
+    fs::remove_dir_all(at("bucket/log/fffffffffffffffd")).unwrap();
+    fails(&["backup", "run", a, &url, "--once"], 3, &["was shipped", "has lost"]);
+    assert!(conditions(a).contains("verify_failed"));
+    ok(&["backup", "run", a, &url, "--once", "--anew"]);
+    assert_eq!(conditions(a), "[]");
+}
+
+#[test]
 fn only_a_drill_that_compares_ends_a_difference() {
     let (_dir, url, at) = site();
     let a = &at("a");

@@ -15,6 +15,8 @@ pub const FENCE: &str = "fenced";
 pub const CONDITION: &str = "condition-";
 /// The file that replaces the backup note if the backup is stopped while an AZ is unavailable.
 pub const NOTE_ENDED: &str = "backup-ended";
+/// The file that records the backup's search for lost objects.
+pub const INVENTORY: &str = "backup-inventory";
 /// The name prefix of a file that records the last rewind, promotion or switchover.
 pub const BREAK: &str = "break-";
 /// The name prefix of a file that records a missing fork: the backup had the fork, but the standby was promoted without
@@ -35,7 +37,7 @@ pub const SETTINGS: &str = "settings";
 
 /// Whether the volume itself puts a file of this name beside the slots of an AZ.
 pub fn is_beside_slots(name: &str) -> bool {
-    [NOTE, NOTE_ENDED, FENCE].contains(&name.trim_end_matches(".new").trim_end_matches(".old"))
+    [NOTE, NOTE_ENDED, INVENTORY, FENCE].contains(&name.trim_end_matches(".new").trim_end_matches(".old"))
         || name.starts_with("lock-")
         || name.starts_with(CONDITION)
         || name.starts_with(BREAK)

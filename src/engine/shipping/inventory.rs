@@ -5,20 +5,24 @@
 //! is missing. To read each header only once, a pass divides the listing into batches, and remembers a hash of each
 //! batch that it has checked. Batches end at names that are chosen by their hash, so a new, pruned or lost object
 //! changes only the batch around it.
+//!
+//! A listing also shows objects that can no longer be read, for example in an archival storage class. So each pass reads
+//! one byte of the oldest needed object, which a lifecycle rule moves first, and of each object in one random batch.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::engine::remote::calls::{Calls, PAGE};
 use crate::engine::remote::fork_list::ForkState;
-use crate::engine::remote::log::RemoteLog;
+use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::{LOG_OBJECTS, LogObjectName};
 use crate::engine::remote::prune::NeededLog;
 use crate::engine::remote::{RemoteResult, ownership};
-use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::DEPTH_MAX;
 use crate::engine::shipping::stored_states::StoredState;
+use crate::engine::shipping::{BackupResult, wall_seconds};
 use crate::error::RemoteError;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -44,14 +48,17 @@ pub enum PassOutcome {
     Complete,
     /// A restore would fail for this reason.
     Incomplete(String),
+    /// The bucket answers, but has repeatedly refused this request, which a restore would also make.
+    Unreadable(String),
     /// The bucket was unavailable or kept changing, or the pass was cancelled.
-    Unknown,
+    Unknown(String),
 }
 
-/// The hashes of the batches whose headers were read.
-#[derive(Default)]
+/// What a pass shares with the shipper and with later passes.
 pub struct BucketInventory {
-    checked: HashSet<u64>,
+    /// The hashes of the batches whose headers were read.
+    checked: Mutex<BTreeSet<u64>>,
+    is_cancelled: AtomicBool,
 }
 
 /// A log object in a listing. The next listed object of its term begins at `next`.
@@ -63,46 +70,75 @@ struct ListingEntry {
 }
 
 struct InventoryPass<'a> {
-    checked: &'a mut HashSet<u64>,
+    inventory: &'a BucketInventory,
+    /// The hash of the checked batch whose objects this pass tries to read.
+    sample: Option<u64>,
     /// The hashes of the batches that this pass has listed.
-    listed: HashSet<u64>,
+    listed: BTreeSet<u64>,
     listings: u64,
-    is_cancelled: &'a AtomicBool,
 }
 
+/// Another compiler version may hash differently. The stored hashes then match no batch, and the headers are read again.
 fn hash_of(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
 }
 
 impl BucketInventory {
-    /// Checks the backup of a volume and of its forks. Also returns about how many listings that took.
-    pub fn check(&mut self, calls: &Calls, shipped: ShippedLog, is_cancelled: &AtomicBool) -> (PassOutcome, u64) {
-        let (first, listings) = self.pass(calls, shipped, is_cancelled);
-        if !matches!(first, PassOutcome::Incomplete(_)) {
-            return (first, listings);
-        }
-        // The object may have expired and been pruned during the pass. The next pass then reads a lineage that does not
-        // need it.
-        let (second, more) = self.pass(calls, shipped, is_cancelled);
-        let is_certain = second == first || second == PassOutcome::Complete;
-        (if is_certain { second } else { PassOutcome::Unknown }, listings + more)
+    pub fn new(checked: BTreeSet<u64>) -> BucketInventory {
+        BucketInventory { checked: Mutex::new(checked), is_cancelled: AtomicBool::new(false) }
     }
 
-    fn pass(&mut self, calls: &Calls, shipped: ShippedLog, is_cancelled: &AtomicBool) -> (PassOutcome, u64) {
-        let mut pass = InventoryPass { checked: &mut self.checked, listed: HashSet::new(), listings: 0, is_cancelled };
-        let result = pass.check_volume(calls, shipped);
-        let InventoryPass { listed, listings, .. } = pass;
-        let outcome = match result {
+    pub fn checked(&self) -> BTreeSet<u64> {
+        self.checked.lock().clone()
+    }
+
+    /// Makes the running pass end soon.
+    pub fn cancel(&self) {
+        self.is_cancelled.store(true, Ordering::Relaxed);
+    }
+
+    fn is_cancelled(&self) -> bool {
+        self.is_cancelled.load(Ordering::Relaxed)
+    }
+
+    /// Checks the backup of a volume and of its forks. Also returns about how many listings that took.
+    pub fn check(&self, calls: &Calls, shipped: ShippedLog) -> (PassOutcome, u64) {
+        let (first, listings) = self.pass(calls, shipped);
+        match first {
+            PassOutcome::Complete | PassOutcome::Unknown(_) => return (first, listings),
+            // The shipper makes the same request, and reports a bucket that fails it.
+            PassOutcome::Unreadable(why) if log::is_newest(calls, shipped.term).is_err() => {
+                return (PassOutcome::Unknown(why), listings);
+            }
+            PassOutcome::Incomplete(_) | PassOutcome::Unreadable(_) => (),
+        }
+        // The object may have expired and been pruned during the pass, or the bucket may have been away for a moment.
+        let (second, more) = self.pass(calls, shipped);
+        let outcome = match (first, second) {
+            (PassOutcome::Unreadable(_), second @ PassOutcome::Unreadable(_)) => second,
+            (first, second) if first == second => second,
+            (_, PassOutcome::Incomplete(why) | PassOutcome::Unreadable(why)) => PassOutcome::Unknown(why),
+            (_, second) => second,
+        };
+        (outcome, listings + more)
+    }
+
+    fn pass(&self, calls: &Calls, shipped: ShippedLog) -> (PassOutcome, u64) {
+        let sample = {
+            let checked = self.checked.lock();
+            checked.range(hash_of(wall_seconds())..).next().or(checked.first()).copied()
+        };
+        let mut pass = InventoryPass { inventory: self, sample, listed: BTreeSet::new(), listings: 0 };
+        let outcome = match pass.check_volume(calls, shipped) {
             Ok(ControlFlow::Continue(())) => {
-                self.checked = listed;
+                *self.checked.lock() = pass.listed;
                 PassOutcome::Complete
             }
-            Ok(ControlFlow::Break(())) | Err(BackupError::Remote(RemoteError::Unavailable { .. })) => {
-                PassOutcome::Unknown
-            }
+            Ok(ControlFlow::Break(())) => PassOutcome::Unknown("the backup has ended".into()),
+            Err(e @ BackupError::Remote(RemoteError::Unavailable { .. })) => PassOutcome::Unreadable(e.to_string()),
             Err(e) => PassOutcome::Incomplete(e.to_string()),
         };
-        (outcome, listings)
+        (outcome, pass.listings)
     }
 }
 
@@ -155,6 +191,7 @@ impl InventoryPass<'_> {
         // The start of the oldest log object that was listed so far in each term. Listings begin with the newest.
         let mut oldest = HashMap::new();
         let mut batch = Vec::new();
+        let mut oldest_needed = None;
         let mut names = 0;
         log.calls.list_each(LOG_OBJECTS, "", |text, len| {
             names += 1;
@@ -164,15 +201,16 @@ impl InventoryPass<'_> {
                 let next = oldest.insert(name.term, name.from).unwrap_or(span.to);
                 if needed.touches(name.from, next) {
                     batch.push(ListingEntry { name, len, next });
+                    oldest_needed = Some(name);
                 }
                 if hash_of(name).is_multiple_of(BATCH_MEAN) || batch.len() >= BATCH_MAX {
                     self.check_batch(log, &needed, &std::mem::take(&mut batch))?;
                 }
             }
-            Ok(!self.is_cancelled.load(Ordering::Relaxed))
+            Ok(!self.inventory.is_cancelled())
         })?;
         self.listings += names / PAGE as u64;
-        if self.is_cancelled.load(Ordering::Relaxed) {
+        if self.inventory.is_cancelled() {
             return Ok(ControlFlow::Break(()));
         }
         self.check_batch(log, &needed, &batch)?;
@@ -181,12 +219,16 @@ impl InventoryPass<'_> {
                 return Err(log.calls.lost(&LogObjectName { term: span.term, from: span.from }.to_string()).into());
             }
         }
+        if let Some(name) = oldest_needed {
+            log.calls.read_required(&name.to_string(), 0..1)?;
+        }
         Ok(ControlFlow::Continue(()))
     }
 
     fn check_batch(&mut self, log: &RemoteLog, needed: &NeededLog, batch: &[ListingEntry]) -> RemoteResult<()> {
-        let hash = hash_of((log.lineage.geometry.log, batch));
-        if !self.checked.contains(&hash) {
+        let hash = hash_of((log.calls.name(), log.lineage.geometry.log, batch));
+        let checked = &self.inventory.checked;
+        if !checked.lock().contains(&hash) {
             for entry in batch {
                 let header = log.header(entry.name)?;
                 log.check_length(&header, entry.len)?;
@@ -195,7 +237,15 @@ impl InventoryPass<'_> {
                     return Err(log.calls.lost(&LogObjectName { from: end, ..entry.name }.to_string()));
                 }
             }
-            self.checked.insert(hash);
+            checked.lock().insert(hash);
+        } else if self.sample == Some(hash) {
+            for entry in batch {
+                if let Err(e) = log.calls.read_required(&entry.name.to_string(), 0..1) {
+                    // Each later pass must find this too, whichever batch it samples.
+                    checked.lock().remove(&hash);
+                    return Err(e);
+                }
+            }
         }
         self.listed.insert(hash);
         Ok(())

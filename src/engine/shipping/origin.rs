@@ -79,6 +79,10 @@ pub trait Origin {
     fn report(&self, event: Event);
     /// Whether a caller waits for the shipper's result. Such a caller gets errors instead of endless retries.
     fn is_awaited(&self) -> bool;
+    /// How much longer a shipper that was told to finish may take.
+    fn time_to_finish(&self) -> Duration {
+        NEVER
+    }
     /// Appends padding if necessary, so that there will be log to ship. Returns false if nothing can be appended.
     fn append_filler(&self) -> bool {
         false

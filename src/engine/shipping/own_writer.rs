@@ -377,4 +377,9 @@ impl Origin for OwnWriter {
     fn is_awaited(&self) -> bool {
         false
     }
+
+    fn time_to_finish(&self) -> Duration {
+        let has_successor = self.writer.backup.mode().succession(|succession| succession.offers_at_close);
+        if has_successor { Duration::ZERO } else { self.writer.backup.time_to_finish() }
+    }
 }

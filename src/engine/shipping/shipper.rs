@@ -101,7 +101,7 @@ impl<'a> Shipper<'a> {
             stage: ShipperStage::Detached,
             pace: UploadPace::new(now, wall_now()),
             maintenance: Default::default(),
-            inventory: lost_objects::InventorySchedule::new(now, backup.drill),
+            inventory: lost_objects::InventorySchedule::new(origin, now, backup.drill),
             rivals: Default::default(),
             promotions: promotions::PromotionWatch::new(),
             cutter: Cutter::default(),
@@ -200,7 +200,11 @@ impl<'a> Shipper<'a> {
         }
         self.write_end_marker()?;
         self.collect_maintenance(self.origin.is_awaited())?;
-        if self.origin.is_awaited() { self.read_back() } else { Ok(()) }
+        if self.origin.is_awaited() {
+            self.read_back()?;
+        }
+        self.finish_looking_for_lost_objects();
+        Ok(())
     }
 
     /// Does the work of an idle shipper, and waits for new log. All log was known to be in the bucket at the time

@@ -175,7 +175,7 @@ pub fn telling_of(ctx: &Context, once: bool, volume: Option<VolumePath>) -> Opti
         2 * paths.iter().filter(|path| path.exists()).count() < paths.len()
     };
     ctx.options.clone().on_event(move |event| match event {
-        Event::BackupFailed if once => (),
+        Event::BackupFailed | Event::ConditionBegan { kind: ConditionKind::VerifyFailed } if once => (),
         Event::BackupFailed => match volume.as_ref().filter(is_gone) {
             Some(volume) => warn(format!(
                 "{} no longer exists, so upload progress cannot be recorded in the volume; if it was moved, restart \
@@ -199,7 +199,7 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     let bucket = bucket(url)?;
     let backup = Backup::to(bucket.clone()).rpo(*rpo).late(late).hold(*hold).drill(*drill);
     let backup = keep.iter().fold(backup, |backup, keep| backup.keep(*keep));
-    let backup = backup.plain(*plain).adopt(*adopt).anew(*anew);
+    let backup = backup.plain(*plain).adopt(*adopt).anew(*anew).always_check(*once);
     if *adopt || *anew || keep.is_some() {
         let protection = Protection::read(ctx, volume)?;
         protection.check_if(|| Ok(*adopt || *anew), "start a new history in the bucket")?;

@@ -6,7 +6,7 @@
 //! | file | lies in | is written to | the copy that counts |
 //! |---|---|---|---|
 //! | settings | each slot | four | has the highest version |
-//! | backup note | each AZ | two | is the newest |
+//! | backup note, inventory | each AZ | two | is the newest |
 //! | fence, conditions | each AZ | two | is in half of the AZs that answer |
 //! | named forks | each AZ | two | is in half of the lists |
 //! | breaks | each AZ | two | has the highest number of its kind |
@@ -19,6 +19,8 @@ pub(crate) mod condition_files;
 pub(crate) mod dir;
 pub(crate) mod dirs;
 pub(crate) mod fork_list_files;
+#[cfg(feature = "backup")]
+pub(crate) mod inventory_file;
 pub(crate) mod left_out_files;
 pub(crate) mod new_disks;
 pub(crate) mod secret_files;

@@ -61,6 +61,8 @@ struct WatchState {
     /// The number of the current shipper. Shippers with lower numbers must end.
     #[cfg(feature = "backup")]
     shipper_number: u64,
+    /// The time at which the closing writer stops waiting for the shipper.
+    close_deadline: Duration,
 }
 
 /// Records when each range of log that is not yet in the bucket became durable.
@@ -248,6 +250,7 @@ impl BackupWatch {
     /// Tells the shipper in this process to upload the remaining log and end. If another shipper has taken over the
     /// bucket, this succeeds only if that one has uploaded everything.
     pub fn finish(&self, timeout: Duration) -> Result<(), RemoteError> {
+        self.state.lock().close_deadline = self.core.clock.now().saturating_add(timeout);
         self.is_closing.store(true, Ordering::SeqCst);
         self.bell.moved();
         self.core.progress.moved();
@@ -381,6 +384,11 @@ impl BackupWatch {
     }
 
     #[cfg(feature = "backup")]
+    pub fn time_to_finish(&self) -> Duration {
+        let deadline = self.state.lock().close_deadline;
+        deadline.saturating_sub(self.core.clock.now())
+    }
+
     pub fn is_closing(&self) -> bool {
         self.is_closing.load(Ordering::SeqCst)
     }

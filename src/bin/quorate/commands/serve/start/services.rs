@@ -215,7 +215,11 @@ fn ship(
     }
     backup::warn_before_shipping(ctx, path, &bucket, settings.is_on(Setting::BackupPlain))?;
     let options = backup::telling_of(ctx, false, Some(path.clone()));
-    let plan = settings.backup_to(url)?;
+    let mut plan = settings.backup_to(url)?;
+    if is_done() {
+        // The checks of a large bucket would take longer than a stop may.
+        plan = plan.drill(Duration::MAX);
+    }
     let shipped = quorate::backup::ship(path.0.clone(), &plan, &options, is_done);
     shipped.map(drop).map_err(settings::backup_failure)
 }
