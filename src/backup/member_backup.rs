@@ -18,6 +18,7 @@ use crate::engine::shipping::site_reporter::{FindingsFile, SiteReporter};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files::Armed;
 use crate::engine::slot::side::{backup_files, condition_files, inventory_file};
+use crate::error::older_releases::INCOMPLETE;
 use crate::error::{ErrorKind, NO_BACKUP_OF_FORK, OpenError, RemoteError};
 use crate::health::condition::ConditionKind;
 use std::cell::{Cell, RefCell};
@@ -105,6 +106,16 @@ pub fn ship(
         Some(armed) => armed.end(&azs, failure),
         None => Ok(()),
     };
+    // Another backup that keeps running hides `backup_stopped`, and may not notice the damage for minutes.
+    if let Err(BackupError::Remote(damage)) = &shipped
+        && damage.is_damage()
+        && is_own()
+        && condition_files::is_backup_running(&azs)
+        && condition_files::read_of(&azs, [ConditionKind::VerifyFailed]).is_empty()
+    {
+        // The caller gets the error, whether or not it can be recorded.
+        drop(condition_files::set(&azs, ConditionKind::VerifyFailed, Some(format!("{INCOMPLETE}{damage}"))));
+    }
     let shipped = shipped?;
     ended?;
     Ok(shipped)

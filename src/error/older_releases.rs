@@ -24,6 +24,18 @@ pub(crate) const NOT_DELETED: &str = "old objects cannot be deleted: ";
 /// A part of the cause of a failed drill, if it has found a difference.
 #[cfg(feature = "backup")]
 pub(crate) const DIFFERS: &str = "differs between the backup and the volume";
+/// Begins the cause of `verify_failed` if a backup has found an object missing or truncated.
+#[cfg(feature = "backup")]
+pub(crate) const INCOMPLETE: &str = "the backup is incomplete: ";
+/// Begins the cause of `verify_failed` if a backup could not look for such objects.
+#[cfg(feature = "backup")]
+pub(crate) const UNCHECKED: &str = "the backup cannot be checked: ";
+
+/// Whether a backup has recorded this cause of `verify_failed`, rather than `backup verify`, which checks more.
+#[cfg(feature = "backup")]
+pub fn is_found_by_backup(cause: &str) -> bool {
+    cause.starts_with(INCOMPLETE) || cause.starts_with(UNCHECKED)
+}
 
 /// Whether [`Health::ended`](crate::Health::ended) reports a close.
 #[cfg(feature = "cli")]

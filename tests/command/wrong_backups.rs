@@ -144,6 +144,55 @@ fn a_one_time_backup_notices_a_lost_object() {
     assert_eq!(conditions(a), "[]");
 }
 
+/// The largest object in the directory of a term.
+fn largest_object(term: &str) -> std::path::PathBuf {
+    let objects = fs::read_dir(term).unwrap().map(|entry| entry.unwrap().path());
+    objects.max_by_key(|path| path.metadata().unwrap().len()).unwrap()
+}
+
+#[test]
+fn a_truncated_newest_object_is_not_blamed_on_another_volume() {
+    let (_dir, url, at) = site();
+    let object = largest_object(&at("bucket/log/fffffffffffffffe"));
+    let bytes = fs::read(&object).unwrap();
+    fs::write(&object, &bytes[..bytes.len() - 1]).unwrap();
+    fails(&["backup", "run", &at("a"), &url, "--once"], 1, &["damaged", "--anew"]);
+    ship_and_check(&at("a"), &url, &["--anew"]);
+}
+
+#[test]
+fn a_loss_that_a_one_time_backup_finds_beside_a_running_one_fails_the_check() {
+    let (_dir, url, at) = site();
+    let a = &at("a");
+    let _running = Child::spawn(&mut command(&["backup", "run", a, &url, "--rpo", "1s"]));
+    ok(&["put", a, "t", "k", "2"]);
+    let term = at("bucket/log/fffffffffffffffd");
+    let is_marked = |entry: fs::DirEntry| entry.file_name().to_string_lossy().ends_with(".end");
+    until(|| fs::read_dir(&term).is_ok_and(|entries| entries.flatten().any(is_marked)));
+    for entry in fs::read_dir(&term).unwrap().flatten().filter(|entry| entry.metadata().unwrap().len() > 100) {
+        fs::remove_file(entry.path()).unwrap();
+    }
+    fails(&["backup", "run", a, &url, "--once"], 1, &["has lost"]);
+    assert!(conditions(a).contains("verify_failed"));
+}
+
+#[test]
+fn no_command_vouches_for_a_backup_in_which_verify_has_found_a_damaged_record() {
+    let (_dir, url, at) = site();
+    let a = &at("a");
+    for value in ["2", "3", "4"] {
+        put_shipped(a, &url, value);
+    }
+    let object = largest_object(&at("bucket/log/fffffffffffffffd"));
+    let mut bytes = fs::read(&object).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&object, bytes).unwrap();
+    fails(&["backup", "verify", a], 1, &["damaged"]);
+    fails(&["backup", "status", a], 1, &["damaged"]);
+    fails(&["backup", "run", a, &url, "--once"], 3, &["was shipped", "damaged"]);
+    ship_and_check(a, &url, &["--anew"]);
+}
+
 #[test]
 fn only_a_drill_that_compares_ends_a_difference() {
     let (_dir, url, at) = site();

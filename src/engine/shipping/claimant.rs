@@ -127,6 +127,10 @@ impl Claimant<'_> {
         seeded_bug!(TwinUnnoticed: is_twin = false);
         let continues_own_log = holds(&head) && !is_twin && is_mine;
         if !continues_own_log && !self.adopt {
+            // The last group also differs if its object is damaged, which needs another remedy.
+            if is_twin {
+                log.verified(head.name)?;
+            }
             if is_mine && !is_twin && durable < shipped {
                 return Err(RemoteError::Behind { bucket, shipped, own: durable }.into());
             }

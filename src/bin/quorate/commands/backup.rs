@@ -214,8 +214,11 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     let options = telling_of(ctx, *once, Some(volume.clone()));
     let shipped = backup::ship(volume.0.clone(), &backup, &options, || is_stopped.as_ref().is_none_or(|is| is()))?;
     // The volume's check reports why it cannot be opened.
-    if settings::health(ctx, volume).is_ok_and(|health| archive::has_failed_verification(&health)) {
-        Archive::open(bucket.clone(), &ctx.options).and_then(|archive| archive.verify(false)).map_err(|e| {
+    if let Ok(health) = settings::health(ctx, volume)
+        && let Some(failure) = health.condition(ConditionKind::VerifyFailed)
+    {
+        let stored = Archive::open(bucket.clone(), &ctx.options);
+        stored.and_then(|stored| archive::verify_again(&stored, failure)).map_err(|e| {
             CliError::partial(format!("the log was shipped up to LSN {shipped}, but the backup is incomplete: {e}"))
         })?;
     }

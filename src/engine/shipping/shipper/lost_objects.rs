@@ -15,6 +15,7 @@ use crate::engine::shipping::wall_seconds;
 use crate::engine::slot::side::condition_files;
 use crate::engine::slot::side::inventory_file::{self, PassTimes, StoredInventory};
 use crate::error::OpenError;
+use crate::error::older_releases::{INCOMPLETE, UNCHECKED, is_found_by_backup};
 use crate::health::condition::ConditionKind;
 use crate::health::event::Event;
 use crate::health::panics;
@@ -33,9 +34,6 @@ const SPEEDUP_AFTER_FAILURE: u32 = 10;
 const FINAL_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The condition is also raised if a result is overdue by this many seconds.
 const OVERDUE_MAX: u64 = 24 * 3600;
-/// The beginnings of the condition's cause. They tell the findings of a pass from those of `backup verify`.
-const INCOMPLETE: &str = "the backup is incomplete: ";
-const UNCHECKED: &str = "the backup cannot be checked: ";
 
 /// The thread of a pass leaves its outcome and the number of its listings here.
 #[derive(Default)]
@@ -138,9 +136,8 @@ impl Drop for InventorySchedule {
 /// replaces no cause.
 fn next_cause(recorded: Option<String>, found: Option<String>) -> Option<String> {
     let Some(recorded) = recorded else { return found };
-    let is_of_pass = recorded.starts_with(INCOMPLETE) || recorded.starts_with(UNCHECKED);
     let is_unchecked = found.as_ref().is_some_and(|found| found.starts_with(UNCHECKED));
-    if is_of_pass && !is_unchecked { found } else { Some(recorded) }
+    if is_found_by_backup(&recorded) && !is_unchecked { found } else { Some(recorded) }
 }
 
 /// Raises or ends the condition.

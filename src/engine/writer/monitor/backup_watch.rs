@@ -389,6 +389,7 @@ impl BackupWatch {
         deadline.saturating_sub(self.core.clock.now())
     }
 
+    #[cfg(feature = "backup")]
     pub fn is_closing(&self) -> bool {
         self.is_closing.load(Ordering::SeqCst)
     }

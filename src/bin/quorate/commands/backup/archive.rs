@@ -14,7 +14,7 @@ use crate::input::volume_path::VolumePath;
 use crate::output::progress::wait_until_repaired;
 use crate::output::render;
 use quorate::backup::{Archive, BackupError, Drilled, Restored, record_drill, record_verify};
-use quorate::{Clock, Cold, ConditionKind, Health, Lsn, Moment, Options, Placement, Point, Reader, View};
+use quorate::{Clock, Cold, Condition, ConditionKind, Health, Lsn, Moment, Options, Placement, Point, Reader, View};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -287,10 +287,14 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
     Ok(())
 }
 
-/// Whether the backup was last found incomplete or damaged. It may have been repaired since, so a command that would vouch for it
-/// verifies it first.
-pub fn has_failed_verification(health: &Health) -> bool {
-    health.condition(ConditionKind::VerifyFailed).is_some()
+/// Repeats the check that has found the backup incomplete or damaged, before a command vouches for it. It may have been repaired
+/// since. The quick check comes first, because it finds a missing object at a fraction of the cost.
+pub fn verify_again(archive: &Archive, failure: &Condition) -> Result<(), BackupError> {
+    archive.verify(false)?;
+    if !quorate::older_releases::is_found_by_backup(&failure.cause) {
+        archive.verify(true)?;
+    }
+    Ok(())
 }
 
 pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
@@ -299,8 +303,10 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
         named.record(ctx, &failed, record_verify);
         return failed;
     }
-    if reader.as_ref().is_some_and(|reader| has_failed_verification(&reader.own_health())) {
-        archive.verify(false)?;
+    if let Some(reader) = &reader
+        && let Some(failure) = reader.own_health().condition(ConditionKind::VerifyFailed)
+    {
+        verify_again(&archive, failure)?;
     }
     if let Some(outside) = reader.as_ref().and_then(|reader| server_checks::outside(reader.view())) {
         warn(format!("{outside}, so the backup is missing part of the database"));
@@ -331,7 +337,7 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
     }
     let kind = match (status.encrypted, status.partly_encrypted) {
         (true, _) => "encrypted",
-        (_, true) => "partly encrypted: pages from before the first key are unencrypted",
+        (_, true) => "partly encrypted: it may have unencrypted pages from before the first key",
         _ => "not encrypted",
     };
     line("log", format!("{} in {}, {kind}", render::bytes(status.bytes), render::count(status.objects, "object")))?;
