@@ -321,7 +321,7 @@ impl RemoteLog {
     }
 
     /// Reads a log object, verifies all its groups, and returns its header.
-    pub fn verified(&self, name: LogObjectName) -> RemoteResult<Arc<LogObjectHeader>> {
+    fn verified(&self, name: LogObjectName) -> RemoteResult<Arc<LogObjectHeader>> {
         let object = read_log_object(&self.calls, name)?;
         for group in &object.header.groups {
             self.verify(&object.header, group.at, &object.group(group), |_| ())?;

@@ -127,9 +127,9 @@ impl Claimant<'_> {
         seeded_bug!(TwinUnnoticed: is_twin = false);
         let continues_own_log = holds(&head) && !is_twin && is_mine;
         if !continues_own_log && !self.adopt {
-            // The last group also differs if its object is damaged, which needs another remedy.
+            // The last group also differs if its object is truncated. Reading the object gives the right error then.
             if is_twin {
-                log.verified(head.name)?;
+                log.object_at(head.name.from, head.name.from)?;
             }
             if is_mine && !is_twin && durable < shipped {
                 return Err(RemoteError::Behind { bucket, shipped, own: durable }.into());
