@@ -166,7 +166,8 @@ fn damaged_log_stays_for_a_view() {
     store.wait_freed().unwrap();
     store.volume().scrub();
     assert!(store.volume().wait_repaired(common::PATIENCE));
-    assert!(store.volume().health().space.given_back > 0);
+    // The scrub only tells the cleaner of the damage.
+    until(|| store.volume().health().space.given_back > 0);
     scene.flip(0..1, "seg-00000000", IN_OLD);
     view.pages().unwrap().into_iter().for_each(|page| drop(view.read(page).unwrap()));
 }
