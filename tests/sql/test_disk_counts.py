@@ -15,12 +15,13 @@ from measuring.subject import Job
 # For all three disks together. A volume zeroes space in bursts, so the KB vary by a third between runs.
 # `.ci/servers -k disk_counts -rP` prints the counts.
 LIMITS = {
-    "pgbench, KB written for a lone commit": 14,
+    "pgbench, KB written for a lone commit": 15,
     "pgbench, operations for a lone commit": 13,
     "MariaDB, KB written for a lone commit": 60,
     "MariaDB, operations for a lone commit": 13,
     "MariaDB, reads for a cold page": 2,
 }
+SLICE = 0.05
 
 
 @contextmanager
@@ -42,13 +43,15 @@ def running(name, **changes):
             yield contender.database
 
 
-def commit(database, least):
-    """Returns the number of commits, and what the disks did for them."""
+def commit(database, least, seconds=0):
+    """Returns the number of commits, and what the disks did for them. They take at least `seconds` at their highest rate."""
     before = devices.counts(database.place.disks.devices)
     commits = 0
     while commits < least:
         assert database.job.runner.left(), f"only {commits} commits in {PATIENCE} s"
-        commits += database.run(0.05)
+        count = database.run(SLICE)
+        commits += count
+        least = max(least, int(seconds * count / SLICE))
     after = devices.counts(database.place.disks.devices)
     return commits, devices.Counts(*(new - old for new, old in zip(after, before, strict=True)))
 
@@ -58,18 +61,19 @@ def check(name, count):
     assert 0 < count <= LIMITS[name], name
 
 
-def check_lone_commits(name, database, least):
+def check_lone_commits(name, database, least, seconds=0):
     # The first commits after the load may come with a burst of up to 7 MB that does not recur.
     commit(database, 750)
-    commits, counts = commit(database, least)
+    commits, counts = commit(database, least, seconds)
     check(f"{name}, KB written for a lone commit", counts.written_bytes / 1e3 / commits)
     check(f"{name}, operations for a lone commit", (counts.reads + counts.writes) / commits)
 
 
 def test_the_cost_of_a_lone_commit_of_pgbench():
     with running("pgbench1") as database:
-        # These commits write 20 MB themselves, so one more burst of zeros (3 MB) changes little.
-        check_lone_commits("pgbench", database, 3000)
+        # A commit writes 6.9 KB, and as many zeros ahead of it. Those run a second ahead, so a change of speed moves the count by up
+        # to 0.7 KB in ten seconds.
+        check_lone_commits("pgbench", database, 3000, seconds=10)
 
 
 def test_the_cost_of_a_lone_commit_of_mariadb():
