@@ -39,8 +39,6 @@ const REST_MAX: u64 = 2 << 20;
 /// The minimum size of the reserve's second part. After a crash, it must hold the first commit of a new epoch and the
 /// space that this commit leaves for a checkpoint.
 const REST_MIN: u64 = 320 << 10;
-/// A volume gets the reserve's second part once it has written this much log. Before that, it has nothing to free.
-const REST_FROM: u64 = 64 << 10;
 /// The number of bytes of the reserve that are released at a time.
 const STEP: u64 = 64 << 10;
 
@@ -221,9 +219,6 @@ pub fn with_part_for_merges(
 /// The size of the reserve of a volume that has written `written` bytes of log. A young volume has little to relocate,
 /// and needs less.
 pub fn full_size(written: u64) -> u64 {
-    if written < REST_FROM {
-        return FIRST;
-    }
     FIRST + (written / 8 / ALLOCATION_STEP_MIN * ALLOCATION_STEP_MIN).clamp(REST_MIN, REST_MAX)
 }
 
@@ -443,7 +438,7 @@ mod tests {
 
     #[test]
     fn the_reserve_grows_with_the_log() {
-        for (log_kib, kib) in [(63, 256), (64, 576), (4095, 576), (4096, 768), (1 << 20, 2304)] {
+        for (log_kib, kib) in [(0, 576), (4095, 576), (4096, 768), (1 << 20, 2304)] {
             assert_eq!(full_size(log_kib << 10), kib << 10, "{log_kib}");
         }
     }
