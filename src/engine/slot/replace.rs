@@ -26,6 +26,9 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
+/// How often the files of an old directory are moved away before new ones in it fail the replacement.
+const MOVE_ROUNDS_MAX: u32 = 100;
+
 fn io_at(path: &Path) -> impl Fn(io::Error) -> ReplaceError + '_ {
     move |source| ReplaceError::Io { path: path.to_path_buf(), source }
 }
@@ -221,14 +224,34 @@ fn move_directory(from: &Path, to: &Path) -> io::Result<()> {
         other => return other,
     }
     owner::make_dir(to, from)?;
-    let mut files = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
+    empty_and_remove(from, to, || sync_dir(to))
+}
+
+/// Moves all files into the directory `to`, calls `sync`, and removes `from`. Jobs that the slot began before its
+/// replacement can still create and delete files, so this repeats until the directory is empty.
+fn empty_and_remove(from: &Path, to: &Path, sync: impl Fn() -> io::Result<()>) -> io::Result<()> {
     let is_superblock = |name: &OsString| matches!(name.to_str().and_then(FileName::parse), Some(FileName::Epoch(_)));
-    files.sort_by_key(|name| !is_superblock(name));
-    for name in &files {
-        fs::rename(from.join(name), to.join(name))?;
+    let mut round = 1;
+    loop {
+        let mut files = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
+        files.sort_by_key(|name| !is_superblock(name));
+        for name in &files {
+            let mut target = to.join(name);
+            if target.symlink_metadata().is_ok() {
+                // The file was created again, and must not overwrite the original.
+                target = with_suffix(&target, &round.to_string());
+            }
+            match fs::rename(from.join(name), target) {
+                Err(e) if e.kind() == io::ErrorKind::NotFound => (),
+                moved => moved?,
+            }
+        }
+        sync()?;
+        match fs::remove_dir(from) {
+            Err(e) if e.kind() == io::ErrorKind::DirectoryNotEmpty && round < MOVE_ROUNDS_MAX => round += 1,
+            removed => return removed,
+        }
     }
-    sync_dir(to)?;
-    fs::remove_dir(from)
 }
 
 /// Renames a file, but never over an existing one.
@@ -277,4 +300,31 @@ pub(super) fn volume_in(slot: &Path) -> Option<Uuid> {
         fs::File::open(e.path()).ok()?.take(2 * superblock::PLACE as u64).read_to_end(&mut bytes).ok()?;
         Superblock::newest(&bytes).ok().map(|s| s.geometry.volume)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    #[test]
+    fn files_that_appear_during_a_move_are_moved_too_and_overwrite_nothing() {
+        for (late_writes, is_removed) in [(2, true), (MOVE_ROUNDS_MAX, false)] {
+            let temp = tempfile::tempdir().unwrap();
+            let from = temp.path().join("from");
+            let to = temp.path().join("to");
+            fs::create_dir(&from).unwrap();
+            fs::create_dir(&to).unwrap();
+            fs::write(from.join("file"), "original").unwrap();
+            let left = Cell::new(late_writes);
+            let write_late = || match left.replace(left.get().saturating_sub(1)) {
+                0 => Ok(()),
+                _ => fs::write(from.join("file"), "late"),
+            };
+            assert_eq!(empty_and_remove(&from, &to, write_late).is_ok(), is_removed);
+            assert_eq!(from.exists(), !is_removed);
+            assert_eq!(fs::read_to_string(to.join("file")).unwrap(), "original");
+            assert_eq!(fs::read_to_string(to.join("file.3")).unwrap(), "late");
+        }
+    }
 }
