@@ -38,7 +38,7 @@ mod token;
 
 pub use crate::bucket::{Bucket, ObjectStore};
 pub use crate::config::audit::Audit;
-pub use crate::config::backup::{Backup, Late};
+pub use crate::config::backup::{Backup, FinalCheck, Late};
 pub use crate::engine::remote::site_table::{SiteRecord, Sites};
 pub use crate::engine::shipping::error::BackupError;
 pub use crate::engine::shipping::restore_test::Drilled;

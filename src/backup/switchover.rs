@@ -3,7 +3,7 @@
 use crate::backup::member_backup::{azs_of, ship_up_to};
 use crate::base::clock;
 use crate::base::lsn::Lsn;
-use crate::config::backup::Backup;
+use crate::config::backup::{Backup, FinalCheck};
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::format::backup_note::BackupNote;
@@ -153,7 +153,7 @@ impl Switchover<'_> {
 
     fn ship(&self, lsn_min: Lsn, of_forks: BTreeMap<Uuid, Lsn>) -> BackupResult<Lsn> {
         // Commits may have stopped already, so wait for no check of the bucket.
-        let backup = &self.backup.clone().drill(Duration::MAX);
+        let backup = &self.backup.clone().drill(Duration::MAX).final_check(FinalCheck::Skip);
         let ship = || ship_up_to(self.at.clone(), backup, self.options, &|| true, lsn_min, of_forks.clone());
         for _ in 1..SHIP_TRIES_MAX {
             match ship() {
@@ -170,7 +170,8 @@ impl Switchover<'_> {
     /// Ships without stopping commits. If a running backup takes the term back, waits for that backup instead.
     fn ship_most(&self) -> BackupResult<Lsn> {
         let durable = Volume::open_read_only(self.at.clone(), self.options)?.settled();
-        match ship_up_to(self.at.clone(), self.backup, self.options, &|| true, Lsn::NONE, BTreeMap::new()) {
+        let backup = &self.backup.clone().final_check(FinalCheck::Skip);
+        match ship_up_to(self.at.clone(), backup, self.options, &|| true, Lsn::NONE, BTreeMap::new()) {
             Err(BackupError::Remote(RemoteError::Outbid { term, .. })) => match self.wait_for_backup(term, durable)? {
                 Some(shipped) => Ok(shipped),
                 None => self.ship(Lsn::NONE, BTreeMap::new()),

@@ -40,8 +40,7 @@ pub struct Backup {
     pub(crate) start_empty: bool,
     /// The process ends when all is shipped.
     pub(crate) is_brief: bool,
-    /// A one-time backup of a small bucket looks for lost objects even if that is not due yet.
-    pub(crate) always_checks: bool,
+    pub(crate) final_check: FinalCheck,
     /// The commit mode that the volume is to get: a lease, or none for local commits.
     pub(crate) mode: Option<Option<Duration>>,
     /// A promotion in this process has just taken this term.
@@ -57,6 +56,17 @@ pub enum Late {
     Tell,
     /// New commits wait as well. After [`Options::stall_max`](crate::Options::stall_max) they fail, and are not logged.
     Hold,
+}
+
+/// Whether a backup looks for lost objects before it ends.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FinalCheck {
+    /// For a switchover or a stopping service, which must not wait for a listing.
+    Skip,
+    IfDue,
+    /// For `quorate backup run`, which tells the user that the bucket has everything.
+    Always,
 }
 
 impl Backup {
@@ -75,7 +85,7 @@ impl Backup {
             anew: false,
             start_empty: false,
             is_brief: false,
-            always_checks: false,
+            final_check: FinalCheck::IfDue,
             mode: None,
             promoted: None,
         }
@@ -115,16 +125,14 @@ impl Backup {
         Backup { hold: bytes, ..self }
     }
 
-    /// The time between two drills, which compare pages in the bucket with the volume's: 7 days by default. With
-    /// `Duration::MAX`, a backup that is ending also does not wait to look for lost objects.
+    /// The time between two drills, which compare pages in the bucket with the volume's: 7 days by default.
     pub fn drill(self, period: Duration) -> Backup {
         Backup { drill: period.min(NEVER), ..self }
     }
 
-    /// For `quorate backup run --once`, which tells the user that the bucket has everything.
     #[doc(hidden)]
-    pub fn always_check(self, always_checks: bool) -> Backup {
-        Backup { always_checks, ..self }
+    pub fn final_check(self, final_check: FinalCheck) -> Backup {
+        Backup { final_check, ..self }
     }
 
     /// A process that has claimed the backup but has not started within this time is considered dead: 60 s by default. The

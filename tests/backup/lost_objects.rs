@@ -3,6 +3,7 @@
 use super::tap::{Request, refused, tap};
 use super::*;
 use quorate::ConditionKind;
+use quorate::backup::FinalCheck;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 /// The requests of the thread that looks for lost objects.
@@ -180,7 +181,7 @@ fn a_one_time_backup_finds_a_loss_and_does_not_read_the_headers_that_the_last_on
     let site = Site::new(9);
     site.create_watched(1000).0.close().unwrap();
     let (backup, requests) = site.watchful_backup();
-    let backup = backup.drill(HOUR).always_check(true);
+    let backup = backup.drill(HOUR).final_check(FinalCheck::Always);
     site.ship("a", &backup).unwrap();
     let before = requests.header_reads.load(Ordering::SeqCst);
     site.ship("a", &backup).unwrap();
@@ -223,7 +224,7 @@ fn a_pass_that_hangs_does_not_fail_a_close_and_is_reported_after_a_day() {
         assert_eq!(site.stored_finding().is_some(), is_reported);
     }
     requests.are_held.store(false, Ordering::SeqCst);
-    site.ship("a", &backup.always_check(true)).unwrap();
+    site.ship("a", &backup.final_check(FinalCheck::Always)).unwrap();
     assert_eq!(site.stored_finding(), None);
 }
 

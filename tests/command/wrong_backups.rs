@@ -112,14 +112,19 @@ fn the_checks_fail_for_a_volume_that_was_put_back_and_has_gone_on() {
     assert_eq!(conditions(a), "[]");
 }
 
+/// Ships two more commits, and deletes the first of them from the bucket's directory.
+fn lose_a_middle_object(volume: &str, url: &str, bucket: &str) {
+    for value in ["2", "3"] {
+        put_shipped(volume, url, value);
+    }
+    fs::remove_dir_all(format!("{bucket}/log/fffffffffffffffd")).unwrap();
+}
+
 #[test]
 fn no_command_vouches_for_a_backup_that_is_known_to_have_lost_an_object() {
     let (_dir, url, at) = site();
     let a = &at("a");
-    for value in ["2", "3"] {
-        put_shipped(a, &url, value);
-    }
-    fs::remove_dir_all(at("bucket/log/fffffffffffffffd")).unwrap();
+    lose_a_middle_object(a, &url, &at("bucket"));
     let mut backup = Child::spawn(&mut command(&["backup", "run", a, &url, "--drill", "1s"]));
     until(|| conditions(a).contains("verify_failed"));
     backup.signal(Signal::TERM);
@@ -134,14 +139,34 @@ fn no_command_vouches_for_a_backup_that_is_known_to_have_lost_an_object() {
 fn a_one_time_backup_notices_a_lost_object() {
     let (_dir, url, at) = site();
     let a = &at("a");
-    for value in ["2", "3"] {
-        put_shipped(a, &url, value);
-    }
-    fs::remove_dir_all(at("bucket/log/fffffffffffffffd")).unwrap();
-    fails(&["backup", "run", a, &url, "--once"], 3, &["was shipped", "has lost"]);
+    lose_a_middle_object(a, &url, &at("bucket"));
+    fails(&["backup", "run", a, &url, "--once", "--drill", "36500d"], 3, &["was shipped", "has lost"]);
     assert!(conditions(a).contains("verify_failed"));
     ok(&["backup", "run", a, &url, "--once", "--anew"]);
     assert_eq!(conditions(a), "[]");
+}
+
+#[test]
+fn a_backup_that_is_stopped_notices_a_lost_object() {
+    let (_dir, url, at) = site();
+    let a = &at("a");
+    lose_a_middle_object(a, &url, &at("bucket"));
+    ok(&["put", a, "t", "k", "4"]);
+    let mut backup = Child::spawn(&mut command(&["backup", "run", a, &url, "--rpo", "1s"]));
+    until(|| fs::exists(at("bucket/log/fffffffffffffffb")).unwrap());
+    backup.signal(Signal::TERM);
+    assert_eq!(backup.wait().code(), Some(3));
+}
+
+#[test]
+fn a_one_time_backup_fails_if_it_cannot_record_a_loss() {
+    let (_dir, url, at) = site();
+    let a = &at("a");
+    lose_a_middle_object(a, &url, &at("bucket"));
+    for az in 0..3 {
+        std::os::unix::fs::symlink(at("missing/file"), format!("{a}/az-{az}/condition-verify_failed")).unwrap();
+    }
+    fails(&["backup", "run", a, &url, "--once"], 1, &["incomplete", "has lost"]);
 }
 
 /// The largest object in the directory of a term.

@@ -6,7 +6,7 @@
 //! batch that it has checked. Batches end at names that are chosen by their hash, so a new, pruned or lost object
 //! changes only the batch around it.
 //!
-//! A listing also shows objects that can no longer be read, for example in an archival storage class. So each pass reads
+//! A listing also shows objects that cannot be read, for example in an archival storage class. So each pass reads
 //! one byte of the oldest needed object, which a lifecycle rule moves first, and of each object in one random batch.
 
 use crate::base::locks::Mutex;
@@ -54,7 +54,7 @@ pub enum PassOutcome {
     Unknown(String),
 }
 
-/// What a pass shares with the shipper and with later passes.
+/// The state that a pass shares with the shipper and with later passes.
 pub struct BucketInventory {
     /// The hashes of the batches whose headers were read.
     checked: Mutex<BTreeSet<u64>>,

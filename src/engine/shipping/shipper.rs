@@ -203,8 +203,7 @@ impl<'a> Shipper<'a> {
         if self.origin.is_awaited() {
             self.read_back()?;
         }
-        self.finish_looking_for_lost_objects();
-        Ok(())
+        self.finish_looking_for_lost_objects()
     }
 
     /// Does the work of an idle shipper, and waits for new log. All log was known to be in the bucket at the time

@@ -199,7 +199,7 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     let bucket = bucket(url)?;
     let backup = Backup::to(bucket.clone()).rpo(*rpo).late(late).hold(*hold).drill(*drill);
     let backup = keep.iter().fold(backup, |backup, keep| backup.keep(*keep));
-    let backup = backup.plain(*plain).adopt(*adopt).anew(*anew).always_check(*once);
+    let backup = backup.plain(*plain).adopt(*adopt).anew(*anew).final_check(backup::FinalCheck::Always);
     if *adopt || *anew || keep.is_some() {
         let protection = Protection::read(ctx, volume)?;
         protection.check_if(|| Ok(*adopt || *anew), "start a new history in the bucket")?;
@@ -213,15 +213,18 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     }
     let options = telling_of(ctx, *once, Some(volume.clone()));
     let shipped = backup::ship(volume.0.clone(), &backup, &options, || is_stopped.as_ref().is_none_or(|is| is()))?;
-    // The volume's check reports why it cannot be opened.
-    if let Ok(health) = settings::health(ctx, volume)
-        && let Some(failure) = health.condition(ConditionKind::VerifyFailed)
-    {
-        let stored = Archive::open(bucket.clone(), &ctx.options);
-        stored.and_then(|stored| archive::verify_again(&stored, failure)).map_err(|e| {
-            CliError::partial(format!("the log was shipped up to LSN {shipped}, but the backup is incomplete: {e}"))
-        })?;
-    }
+    let stored = || Archive::open(bucket.clone(), &ctx.options);
+    let verified = match settings::health(ctx, volume) {
+        Ok(health) => match health.condition(ConditionKind::VerifyFailed) {
+            Some(failure) => stored().and_then(|stored| archive::verify_again(&stored, failure)),
+            None => Ok(()),
+        },
+        // The volume cannot tell what the backup has found, so check the bucket itself.
+        Err(_) => stored().and_then(|stored| stored.verify(false)).map(drop),
+    };
+    verified.map_err(|e| {
+        CliError::partial(format!("the log was shipped up to LSN {shipped}, but the backup is incomplete: {e}"))
+    })?;
     let text = format!("{} has everything up to LSN {shipped}", bucket.name());
     ctx.print(json!({ "bucket": bucket.name(), "shipped": shipped.0 }), text)
 }

@@ -8,10 +8,12 @@ use super::{SECOND, Shipper};
 use crate::base::clock;
 use crate::base::locks::{Condvar, Mutex};
 use crate::base::time::NEVER;
+use crate::config::backup::FinalCheck;
 use crate::engine::remote::calls::Calls;
+use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::inventory::{BucketInventory, PassOutcome, ShippedLog};
 use crate::engine::shipping::origin::{Origin, POLL_INTERVAL, ShipperOrder};
-use crate::engine::shipping::wall_seconds;
+use crate::engine::shipping::{BackupResult, wall_seconds};
 use crate::engine::slot::side::condition_files;
 use crate::engine::slot::side::inventory_file::{self, PassTimes, StoredInventory};
 use crate::error::OpenError;
@@ -49,6 +51,8 @@ pub(super) struct InventorySchedule {
     is_stored: bool,
     running: Option<Arc<PassResult>>,
     due: Instant,
+    /// The finding of the last pass, if the volume's directories could not store it.
+    unrecorded: Option<String>,
 }
 
 /// The time from the end of a pass to the next one. `restore_tests` is the period of those.
@@ -63,9 +67,13 @@ fn until_due(times: PassTimes, now: u64) -> Duration {
     Duration::from_secs(times.pause.saturating_sub(elapsed))
 }
 
-/// Whether a backup that is ending must make a pass. With `always_checks` it also makes a cheap one that is not due.
-fn needs_final_pass(times: PassTimes, now: u64, always_checks: bool) -> bool {
-    until_due(times, now).is_zero() || always_checks && times.pause <= USUAL_PAUSE.as_secs()
+/// Whether a backup that is ending must make a pass.
+fn needs_final_pass(times: PassTimes, now: u64, check: FinalCheck) -> bool {
+    match check {
+        FinalCheck::Skip => false,
+        FinalCheck::IfDue => until_due(times, now).is_zero(),
+        FinalCheck::Always => true,
+    }
 }
 
 impl InventorySchedule {
@@ -82,6 +90,7 @@ impl InventorySchedule {
             is_stored: stored.is_some(),
             running: None,
             due: now + until_due(times, wall).min(pause).min(FIRST_PAUSE),
+            unrecorded: None,
         }
     }
 
@@ -171,16 +180,24 @@ impl Shipper<'_> {
         }
     }
 
-    /// Makes the pass that is due when the backup ends. A backup without restore tests, such as that of a switchover,
-    /// does not wait for one.
-    pub(super) fn finish_looking_for_lost_objects(&mut self) {
+    /// Makes the backup's last pass. A finding that could not be recorded becomes the error of a waiting caller, who would
+    /// otherwise not learn of it.
+    pub(super) fn finish_looking_for_lost_objects(&mut self) -> BackupResult<()> {
+        self.make_final_pass();
+        match self.inventory.unrecorded.take() {
+            Some(finding) if self.origin.is_awaited() => Err(BackupError::Mismatch(finding)),
+            _ => Ok(()),
+        }
+    }
+
+    fn make_final_pass(&mut self) {
         let Some(shipped) = self.log_to_check() else { return };
         let time_left = self.origin.time_to_finish();
-        if self.backup.drill >= NEVER || time_left.is_zero() {
+        if time_left.is_zero() {
             return;
         }
-        if !needs_final_pass(self.inventory.times, wall_seconds(), self.backup.always_checks) {
-            if !self.inventory.is_stored {
+        if !needs_final_pass(self.inventory.times, wall_seconds(), self.backup.final_check) {
+            if !self.inventory.is_stored && self.backup.final_check != FinalCheck::Skip {
                 self.inventory.store(self.origin);
             }
             return;
@@ -230,8 +247,9 @@ impl Shipper<'_> {
             PassOutcome::Unknown(_) if !is_overdue && !self.backup.is_brief => return,
             PassOutcome::Unreadable(why) | PassOutcome::Unknown(why) => Some(format!("{UNCHECKED}{why}")),
         };
-        // If the volume's directories cannot be written, they have their own condition, and the next pass tries again.
-        drop(record(self.origin, found));
+        // If the volume's directories cannot be written, the next pass tries again.
+        let is_recorded = record(self.origin, found.clone()).is_ok();
+        self.inventory.unrecorded = if is_recorded { None } else { found };
     }
 }
 
@@ -250,16 +268,11 @@ mod tests {
     }
 
     #[test]
-    fn an_ending_backup_makes_a_pass_that_is_due_and_on_request_a_cheap_one() {
-        for (pause, now, usually, on_request) in [
-            (300, 1299, false, true),
-            (300, 1300, true, true),
-            (3000, 3999, false, false),
-            (3000, 4000, true, true),
-            (3000, 999, true, true),
-        ] {
+    fn an_ending_backup_makes_a_pass_that_is_due_or_requested() {
+        for (pause, now, is_due) in [(300, 1299, false), (300, 1300, true), (3000, 3999, false), (3000, 999, true)] {
             let times = PassTimes { ended: 1000, pause, concluded: 1000 };
-            assert_eq!([false, true].map(|always| needs_final_pass(times, now, always)), [usually, on_request]);
+            let checks = [FinalCheck::Skip, FinalCheck::IfDue, FinalCheck::Always];
+            assert_eq!(checks.map(|check| needs_final_pass(times, now, check)), [false, is_due, true]);
         }
     }
 

@@ -218,7 +218,7 @@ fn ship(
     let mut plan = settings.backup_to(url)?;
     if is_done() {
         // The checks of a large bucket would take longer than a stop may.
-        plan = plan.drill(Duration::MAX);
+        plan = plan.drill(Duration::MAX).final_check(quorate::backup::FinalCheck::Skip);
     }
     let shipped = quorate::backup::ship(path.0.clone(), &plan, &options, is_done);
     shipped.map(drop).map_err(settings::backup_failure)
