@@ -32,6 +32,8 @@ pub enum Job {
     /// Releases the preallocated space at these addresses, which lie beyond the end of a log that accepts no more
     /// appends.
     GiveBack { from: Lsn, to: Lsn, pg_size: u64, epoch: u64 },
+    /// Releases the reserve of an empty volume that is closing, except the part for opening it.
+    ShrinkReserve,
     /// Writes zeros over allocated space. With `flushes`, these and all earlier zeros in the segment become durable.
     Zero { from: Lsn, to: Lsn, pg_size: u64, epoch: u64, flushes: bool },
     /// Writes the next version of this epoch's superblock. `is_complete` says that the slot has the entire log, which clears
@@ -94,7 +96,7 @@ impl Job {
     pub fn kind(&self) -> JobKind {
         match self {
             Job::Allocate { .. } => JobKind::Allocate,
-            Job::GiveBack { .. } => JobKind::GiveBack,
+            Job::GiveBack { .. } | Job::ShrinkReserve => JobKind::GiveBack,
             Job::Zero { .. } => JobKind::Zero,
             Job::WriteSuperblock { .. } => JobKind::WriteSuperblock,
             Job::ReadClaims(..) => JobKind::ReadClaims,
@@ -167,6 +169,10 @@ fn carry_out(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io:
         }
         Job::GiveBack { from, to, pg_size, epoch } => {
             give_back(dir, (from, to), pg_size, epoch)?;
+            JobOutput::GivenBack
+        }
+        Job::ShrinkReserve => {
+            reserve::shrink_to_first(dir)?;
             JobOutput::GivenBack
         }
         Job::Zero { from, to, pg_size, epoch, flushes } => {

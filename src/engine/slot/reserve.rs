@@ -39,6 +39,8 @@ const REST_MAX: u64 = 2 << 20;
 /// The minimum size of the reserve's second part. After a crash, it must hold the first commit of a new epoch and the
 /// space that this commit leaves for a checkpoint.
 const REST_MIN: u64 = 320 << 10;
+/// The most log that an empty volume has written.
+const EMPTY_LOG_MAX: u64 = 64 << 10;
 /// The number of bytes of the reserve that are released at a time.
 const STEP: u64 = 64 << 10;
 
@@ -346,6 +348,17 @@ pub fn refill_first(dir: &dyn SlotDir) -> io::Result<()> {
     dir.allocate(FileName::Reserve, 0, FIRST)
 }
 
+/// Whether a volume has nothing to free, and so needs only the reserve's first part while it is closed. A new store has
+/// two pages: its header and its catalog.
+pub fn is_empty_volume(next_page: u64, written: u64) -> bool {
+    next_page <= 2 && written < EMPTY_LOG_MAX
+}
+
+/// Releases the reserve's second part. The next writer allocates it again.
+pub fn shrink_to_first(dir: &dyn SlotDir) -> io::Result<()> {
+    dir.punch(FileName::Reserve, FIRST, REST_MAX)
+}
+
 /// Ignores an error that is caused by a full disk.
 fn unless_full(result: io::Result<()>) -> io::Result<()> {
     match result {
@@ -433,6 +446,13 @@ mod tests {
 
         fn drain(&self, _: FileName) -> io::Result<()> {
             unreachable!()
+        }
+    }
+
+    #[test]
+    fn only_a_volume_with_two_pages_and_little_log_is_empty() {
+        for (next_page, log_kib, is_empty) in [(2, 12, true), (3, 12, false), (2, 64, false)] {
+            assert_eq!(is_empty_volume(next_page, log_kib << 10), is_empty);
         }
     }
 

@@ -163,6 +163,7 @@ impl Closing {
                     self.phase = next;
                 }
                 &mut ClosePhase::Stragglers(until, marks) => {
+                    let next_page = writer.appender.next_page();
                     let mut replicator = writer.replication.lock();
                     if !replicator.closing().is_clean() {
                         return wait_or_fail(now >= until, "a slot still has writes in progress");
@@ -173,7 +174,7 @@ impl Closing {
                         self.phase = ClosePhase::Stragglers(until, Some(by));
                         return None;
                     }
-                    replicator.closing().give_back_space();
+                    replicator.closing().give_back_space(next_page);
                     self.phase = ClosePhase::GivingBack(until);
                 }
                 &mut ClosePhase::GivingBack(until) => {

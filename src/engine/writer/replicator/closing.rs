@@ -59,8 +59,8 @@ impl ClosingHandle<'_> {
     }
 
     /// See [`space::give_back`].
-    pub fn give_back_space(&mut self) {
-        space::give_back(self.copies);
+    pub fn give_back_space(&mut self, next_page: u64) {
+        space::give_back(self.copies, next_page);
     }
 
     /// Whether a slot is still releasing preallocated space.

@@ -43,6 +43,7 @@ pub fn assert_in_bounds(job: &Job, slot: Slot, quorum: &QuorumState, history: &E
         Job::Allocate { .. }
         | Job::ReadClaims(..)
         | Job::Reserve { .. }
+        | Job::ShrinkReserve
         | Job::ReadPart { .. }
         | Job::Repair { .. }
         | Job::Stripe(..)

@@ -332,14 +332,17 @@ impl SpaceHandle<'_> {
 
 /// Asks the live slots to release their preallocated space. They keep enough for the next writer to reclaim log on a
 /// full disk. Appends must have stopped, and the log must be durable. A writer that takes over starts above the
-/// released range.
-pub fn give_back(copies: &mut CopySet) {
+/// released range. An empty volume has nothing to free, so it shrinks its reserve.
+pub fn give_back(copies: &mut CopySet, next_page: u64) {
     let end = copies.log.tail();
+    let is_empty = reserve::is_empty_volume(next_page, copies.log.written_below(end));
     let from = (end + reserved_space(&copies.log, end) + FIRST_COMMITS_BYTES).ceil(ALLOCATION_MIN);
     for slot in copies.quorum.live().iter() {
         let to = copies.quorum.allocated_to(slot).min(reach(copies.quorum.vcl()));
         if from < to {
             copies.give(slot, Job::GiveBack { from, to, pg_size: copies.geometry.pg_size, epoch: copies.epoch });
+        } else if is_empty {
+            copies.give(slot, Job::ShrinkReserve);
         }
     }
     copies.disk.submit();
