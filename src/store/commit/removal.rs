@@ -120,7 +120,8 @@ pub(super) fn refuse_removal(volume: &Volume) -> StoreError {
              remove the fork"
         }
         None => {
-            "its reserve cannot hold these keys: remove fewer in a transaction, or remove a long range, a table or a file"
+            "its reserve cannot hold these keys: remove fewer in a transaction, or remove a long range, a table or a file, \
+             or free up space on its disks"
         }
     };
     StoreError::NoSpaceToRemove { why }
