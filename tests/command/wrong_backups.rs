@@ -169,6 +169,36 @@ fn a_one_time_backup_fails_if_it_cannot_record_a_loss() {
     fails(&["backup", "run", a, &url, "--once"], 1, &["incomplete", "has lost"]);
 }
 
+#[test]
+fn a_switch_is_refused_until_the_bucket_has_everything() {
+    let (_dir, url, at) = site();
+    let a = &at("a");
+    lose_a_middle_object(a, &url, &at("bucket"));
+    fails(&["switch", a], 1, &["has not started", "has lost", "--anew"]);
+    ok(&["put", a, "t", "k", "4"]);
+    ship_and_check(a, &url, &["--anew"]);
+    ok(&["switch", a]);
+}
+
+#[test]
+fn a_loss_after_a_switch_is_reported_and_stops_the_promotion_until_it_is_repaired() {
+    let (_dir, url, at) = site();
+    let a = &at("a");
+    let b = &at("b");
+    for value in ["2", "3"] {
+        put_shipped(a, &url, value);
+    }
+    let end = &json(&ok(&["switch", a, "--json"]))["switched"].to_string();
+    fs::remove_file(largest_object(&at("bucket/log/fffffffffffffffd"))).unwrap();
+    fails(&["backup", "run", a, &url, "--once"], 3, &["has lost"]);
+    fails(&["backup", "status", a], 1, &["has lost"]);
+    assert!(!run(&["follow", b, "--from", &url, "--once"]).err.is_empty());
+    fails(&["promote", b, "--end", end], 1, &["has not started", "has lost"]);
+    ship_and_check(a, &url, &["--anew"]);
+    ok(&["promote", b, "--end", end]);
+    assert_eq!(ok(&["get", b, "t", "k"]).trim(), "3");
+}
+
 /// The largest object in the directory of a term.
 fn largest_object(term: &str) -> std::path::PathBuf {
     let objects = fs::read_dir(term).unwrap().map(|entry| entry.unwrap().path());

@@ -187,7 +187,8 @@ impl ReadOnlyVolume {
         let found = facts.conditions(crate::base::time::wall_now());
         let found: Vec<_> = found.into_iter().chain(recorded).collect();
         let of_backup = match &azs {
-            Some(azs) if has_bucket && !facts.is_fenced => condition_files::read(azs),
+            Some(azs) if has_bucket && facts.is_fenced => condition_files::read_when_fenced(azs),
+            Some(azs) if has_bucket => condition_files::read(azs),
             _ => Vec::new(),
         };
         health.conditions = in_order(found.into_iter().chain(of_backup).chain(panics::first()));

@@ -317,6 +317,10 @@ fn switch(
         fences.into_iter().any(|kind| health.condition(kind).is_some()) || sites::followed(&health).is_some();
     let successor =
         if is_usual && (!has_begun || to.is_some()) { sites::successor(&bucket, &health, to)? } else { None };
+    if is_usual && !has_begun && successor.is_none() && !sites::has_standby(&bucket) {
+        let refusal = "the switchover has not started, because a standby could not fetch the volume";
+        archive::refuse_if_incomplete(ctx, &bucket, refusal)?;
+    }
     let name = successor.as_ref().map(|site| site.volume.to_string());
     let served = if is_usual { super::cluster::switch(ctx, volume, &bucket, name.as_deref())? } else { None };
     let end = served.map_or_else(|| give_up(ctx, volume, bucket.clone(), plain || is_own, name.as_deref()), Ok)?;

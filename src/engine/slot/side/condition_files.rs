@@ -137,6 +137,12 @@ pub(crate) fn read(azs: &Azs) -> Vec<Condition> {
     conditions
 }
 
+/// A fenced volume runs no backup, so it reports only a failed verification: a standby may still need the lost objects,
+/// and only this volume can upload them again.
+pub(crate) fn read_when_fenced(azs: &Azs) -> Vec<Condition> {
+    read_of(azs, [ConditionKind::VerifyFailed])
+}
+
 /// Whether another process ships the log.
 #[cfg(feature = "backup")]
 pub(crate) fn is_backup_running(azs: &Azs) -> bool {

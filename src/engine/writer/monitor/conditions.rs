@@ -194,14 +194,18 @@ impl ConditionWatch {
     /// All conditions that hold now. A disk that hangs does not hold this up.
     pub fn check(&self, surroundings: &Surroundings) -> Vec<Condition> {
         if let Some(azs) = &surroundings.azs {
-            let has_backup = self.backup.note().is_some_and(|note| !note.is_fenced);
             let live = self.replication.live_slots();
             let take = |kinds: &[ConditionKind], found: Vec<Condition>| {
                 for kind in kinds {
                     self.set(*kind, found.iter().find(|condition| condition.kind() == Some(*kind)).cloned());
                 }
             };
-            take(&condition_files::KEPT, if has_backup { condition_files::read(&azs.only(live)) } else { Vec::new() });
+            let of_backup = match self.backup.note() {
+                Some(note) if note.is_fenced => condition_files::read_when_fenced(&azs.only(live)),
+                Some(_) => condition_files::read(&azs.only(live)),
+                None => Vec::new(),
+            };
+            take(&condition_files::KEPT, of_backup);
             if !self.knows_findings.swap(true, Ordering::SeqCst) {
                 take(
                     &condition_files::OF_VERIFY,

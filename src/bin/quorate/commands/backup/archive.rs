@@ -13,8 +13,10 @@ use crate::input::restore_point;
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::wait_until_repaired;
 use crate::output::render;
-use quorate::backup::{Archive, BackupError, Drilled, Restored, record_drill, record_verify};
-use quorate::{Clock, Cold, Condition, ConditionKind, Health, Lsn, Moment, Options, Placement, Point, Reader, View};
+use quorate::backup::{Archive, BackupError, Bucket, Drilled, Restored, record_drill, record_verify};
+use quorate::{
+    Clock, Cold, Condition, ConditionKind, ErrorKind, Health, Lsn, Moment, Options, Placement, Point, Reader, View,
+};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -295,6 +297,17 @@ pub fn verify_again(archive: &Archive, failure: &Condition) -> Result<(), Backup
         archive.verify(true)?;
     }
     Ok(())
+}
+
+/// Fails if the bucket has lost a part of the root volume's backup. `refusal` begins the message. A damaged fork never
+/// holds up its parent, and the caller's next step reports a bucket that cannot be read.
+pub fn refuse_if_incomplete(ctx: &Context, bucket: &Bucket, refusal: &str) -> Result<(), CliError> {
+    match Archive::open(bucket.clone(), &ctx.options).and_then(|archive| archive.verify(false)) {
+        Err(BackupError::Remote(e)) if e.kind() == ErrorKind::Damaged => {
+            Err(CliError { message: format!("{refusal}: {e}"), ..CliError::of_library(e) })
+        }
+        _ => Ok(()),
+    }
 }
 
 pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {

@@ -148,6 +148,11 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     if !alone {
         super::sites::check_primary_has_not_left(url)?;
     }
+    // After a switchover the old primary still has everything, and can repair the bucket until it is replaced.
+    if end.is_some() && !alone && reader.own_health().repair.bytes_left > 0 {
+        let refusal = "the promotion has not started, because the standby has not fetched everything yet";
+        super::archive::refuse_if_incomplete(ctx, &bucket(url)?, refusal)?;
+    }
     let seen = reader.own_health().upstream;
     if let Some(following) = reader.running_writer() {
         // Nor must a bucket that is out of reach, or lacks the state.
@@ -183,7 +188,8 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     // A volume of bare pages has no files.
     let adopted =
         ReadTxn::of(volume.view()).map_or(Ok(false), |state| settings::inherited::adopt(ctx, path, &state, url));
-    let is_served = adopted.inspect_err(|e| warn(format!("check the settings: {}", e.message))).unwrap_or(false);
+    let adopted = adopted.inspect_err(|e| warn(format!("check the settings: {}", e.message)));
+    let is_served = matches!(adopted, Ok(true));
     close(volume);
     let forks = forks_without_files(&options, path);
     let forks = forks.inspect_err(|e| warn(format!("cannot list the forks: {}", e.message))).unwrap_or_default();
@@ -222,7 +228,8 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
             missing.join(", ")
         )));
     }
-    of_forks
+    of_forks?;
+    adopted.map(drop).map_err(|_| CliError::partial("the volume was promoted without the primary's settings"))
 }
 
 /// Promotes a fork that its parent's promotion has skipped. False if `path` is no such fork.

@@ -87,6 +87,12 @@ pub fn check_primary_has_not_left(url: &str) -> Result<(), CliError> {
     )))
 }
 
+/// Whether the table of sites shows a standby that has caught up and is still following.
+pub fn has_standby(bucket: &Bucket) -> bool {
+    Sites::read(bucket)
+        .is_ok_and(|sites| sites.records.iter().any(|site| site.is_running_standby() && !site.is_starting))
+}
+
 /// The site that gets the role in a switchover. None if a standby may be promoted by hand.
 pub fn successor(bucket: &Bucket, health: &Health, named: Option<&str>) -> Result<Option<SiteRecord>, CliError> {
     let begun = Instant::now();
