@@ -5,6 +5,7 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::vote::Join;
 use crate::engine::repair::scheduler::IDLE_FRAMES;
 use crate::engine::writer::lifecycle::close::Closing;
+use crate::sim::counterexamples::writer::is_ready_for_the_clean_mark;
 use crate::sim::scenario::{Appended, Call, CallFate, Op, Opening, PG, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -704,7 +705,7 @@ pub fn a_slot_replaced_during_a_close_has_a_gap() -> Passed {
         w.land_on("ABCDEF")?;
         w.run_jobs()?;
         ensure(closing.step(&w.shared).is_none(), "script: the close ended early")?;
-        if w.shared.replicator().closing().is_clean() && w.shared.reads.pages.map().frozen.is_none() {
+        if is_ready_for_the_clean_mark(&w) {
             break;
         }
     }

@@ -66,6 +66,13 @@ fn step(w: &ScriptedWriter, closing: &mut Closing) -> Option<Result<(), CloseErr
     (0..10).find_map(|_| closing.step(&w.shared))
 }
 
+/// Whether a close has written its checkpoint and its log, and has released its unused space.
+pub fn is_ready_for_the_clean_mark(w: &ScriptedWriter) -> bool {
+    let has_checkpoint = w.shared.reads.pages.map().frozen.is_none();
+    let mut replicator = w.shared.replicator();
+    has_checkpoint && replicator.closing().is_clean() && !replicator.closing().gives_back_space()
+}
+
 /// F is unavailable and a write to it is still outstanding when the volume is closed.
 pub fn the_clean_mark_waits_for_outstanding_writes() -> Passed {
     let testbed = Testbed::new();
@@ -106,7 +113,7 @@ pub fn nothing_is_appended_behind_the_clean_mark() -> Passed {
         if step(&w, &mut closing).is_some() {
             return Err("script: the close ended early".into());
         }
-        if w.shared.replicator().closing().is_clean() && w.shared.reads.pages.map().frozen.is_none() {
+        if is_ready_for_the_clean_mark(&w) {
             break;
         }
     }
