@@ -19,6 +19,12 @@ const SETTLED_SECONDS: i64 = 120;
 const MAPPED: [&str; 2] = ["ib_logfile0", "tc.log"];
 /// Left out at the top, as are files that end in `.pid`.
 const LEFT_OUT: [&str; 3] = ["lost+found", "pg_tblspc", "ibtmp1"];
+/// MySQL's directory of redo files. A busy server renames them several times a second.
+const REDO_DIRECTORY: &str = "#innodb_redo";
+/// The header of a redo file holds the checkpoint, and a flag that is set once the log continues in the next file.
+const REDO_HEADER_BYTES: u64 = 2048;
+/// How often a pass tries to open all redo files between two renames.
+const REDO_TRIES: usize = 100;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CopyPass {
@@ -71,6 +77,15 @@ enum CopiedEntry {
 
 type CopiedEntries = BTreeMap<OsString, CopiedEntry>;
 
+/// The files and directories that are to be copied from one directory.
+type SourceEntries = BTreeMap<OsString, Metadata>;
+
+/// An open file of the source. `header` holds the bytes that have already been read from it.
+struct SourceFile {
+    header: Vec<u8>,
+    file: File,
+}
+
 pub struct DirectoryCopy {
     from: PathBuf,
     to: PathBuf,
@@ -114,7 +129,11 @@ impl CopyWalk<'_> {
         if self.above.contains(&inode) {
             return Err(at(from)(io::Error::other("the link points to one of its parent directories")));
         }
-        let present = self.list(from)?;
+        let mut present = self.list(from)?;
+        let mut opened = BTreeMap::new();
+        if self.pass == CopyPass::Live && from.ends_with(REDO_DIRECTORY) {
+            opened = self.open_redo_files(from, &mut present)?;
+        }
         // Deleted files are removed first, so that a renamed table does not take its space twice.
         let is_gone = |name: &OsString, entry: &mut CopiedEntry| {
             present.get(name).is_none_or(|now| now.is_dir() != matches!(entry, CopiedEntry::Directory(_)))
@@ -131,8 +150,9 @@ impl CopyWalk<'_> {
             let source = from.join(&name);
             let target = to.join(&name);
             let entry = entries.remove(&name).map_or_else(|| create(&target, &found), Ok)?;
+            let redo_file = opened.remove(&name);
             match entries.entry(name).or_insert(entry) {
-                CopiedEntry::File(copied) => self.file(&source, &target, copied)?,
+                CopiedEntry::File(copied) => self.file(&source, redo_file, &target, copied)?,
                 CopiedEntry::Directory(below) => self.directory(&source, &found, &target, below)?,
             }
         }
@@ -140,8 +160,30 @@ impl CopyWalk<'_> {
         Ok(())
     }
 
-    /// The files and directories that are to be copied.
-    fn list(&self, directory: &Path) -> Result<BTreeMap<OsString, Metadata>, CopyError> {
+    /// Opens all redo files and reads their headers while the server renames none. MySQL would not start on a copy whose
+    /// newest file points to a missing one. Updates `present` to that moment, and returns no files if there was none.
+    fn open_redo_files(
+        &self,
+        directory: &Path,
+        present: &mut SourceEntries,
+    ) -> Result<BTreeMap<OsString, SourceFile>, CopyError> {
+        for _ in 0..REDO_TRIES {
+            let mut opened = BTreeMap::new();
+            for (name, _) in present.iter().filter(|(_, found)| found.is_file()) {
+                let path = directory.join(name);
+                let Some(mut source) = self.open(&path)? else { break };
+                (&source.file).take(REDO_HEADER_BYTES).read_to_end(&mut source.header).map_err(at(&path))?;
+                opened.insert(name.clone(), source);
+            }
+            let before = std::mem::replace(present, self.list(directory)?);
+            if before.keys().eq(present.keys()) {
+                return Ok(opened);
+            }
+        }
+        Ok(BTreeMap::new())
+    }
+
+    fn list(&self, directory: &Path) -> Result<SourceEntries, CopyError> {
         let is_top = self.above.is_empty();
         let mut present = BTreeMap::new();
         for entry in self.unless_gone(directory.read_dir()).map_err(at(directory))?.into_iter().flatten() {
@@ -164,16 +206,31 @@ impl CopyWalk<'_> {
         Ok(present)
     }
 
-    fn file(&mut self, from: &Path, to: &Path, copied: &mut CopiedFile) -> Result<(), CopyError> {
-        let Some(source) = self.unless_gone(File::open(from)).map_err(at(from))? else { return Ok(()) };
+    fn open(&self, path: &Path) -> Result<Option<SourceFile>, CopyError> {
+        let file = self.unless_gone(File::open(path)).map_err(at(path))?;
+        Ok(file.map(|file| SourceFile { header: Vec::new(), file }))
+    }
+
+    /// Copies the file `from`, which may already be open.
+    fn file(
+        &mut self,
+        from: &Path,
+        mut opened: Option<SourceFile>,
+        to: &Path,
+        copied: &mut CopiedFile,
+    ) -> Result<(), CopyError> {
+        if opened.is_none() {
+            opened = self.open(from)?;
+        }
+        let Some(source) = opened else { return Ok(()) };
         // NFS fetches the times at an open.
-        let version = SourceVersion::of(&source.metadata().map_err(at(from))?);
+        let version = SourceVersion::of(&source.file.metadata().map_err(at(from))?);
         if copied.settled == Some(version) {
             return Ok(());
         }
         let target = File::options().write(true).open(to).map_err(at(to))?;
         // A file that grows does not prolong the pass.
-        let mut source = source.take(version.len);
+        let mut source = source.header.chain(source.file).take(version.len);
         let mut len = 0;
         loop {
             self.chunk.clear();
@@ -293,6 +350,29 @@ mod tests {
         copy.pass(CopyPass::Last, LATER).unwrap();
         assert!(fs::read(to.join("changed")).unwrap() == [&[9; BLOCK_BYTES][..], &[1]].concat());
         assert_eq!(fs::metadata(to.join("settled")).unwrap().len(), 3 * BLOCK_BYTES as u64);
+    }
+
+    #[test]
+    fn redo_files_are_copied_with_the_names_and_headers_of_one_moment() {
+        let (_temp, from, to) = directories();
+        let hasher = RandomState::new();
+        let mut walk = CopyWalk { pass: CopyPass::Live, now: 0, hasher: &hasher, above: Vec::new(), chunk: Vec::new() };
+        let header = [1; REDO_HEADER_BYTES as usize];
+        fs::write(from.join("#ib_redo1"), header).unwrap();
+        let mut present = walk.list(&from).unwrap();
+        fs::write(from.join("#ib_redo2"), header).unwrap();
+        let opened = walk.open_redo_files(&from, &mut present).unwrap();
+        assert!(opened.keys().eq(["#ib_redo1", "#ib_redo2"]) && opened.keys().eq(present.keys()));
+
+        for (name, file) in opened {
+            let source = from.join(&name);
+            let target = to.join(&name);
+            fs::write(&source, [2; REDO_HEADER_BYTES as usize + 1]).unwrap();
+            fs::rename(&source, from.join("spare")).unwrap();
+            File::create(&target).unwrap();
+            walk.file(&source, Some(file), &target, &mut CopiedFile::default()).unwrap();
+            assert!(fs::read(&target).unwrap() == [&header[..], &[2]].concat());
+        }
     }
 
     #[test]
