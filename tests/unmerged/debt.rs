@@ -237,6 +237,32 @@ mod as_root {
 
     #[test]
     #[ignore = "needs root: mounts file systems"]
+    fn a_merge_before_the_first_commit_uses_the_reserve_on_a_full_disk() {
+        let dir = common::dir();
+        let disk = Mount::new(dir.path(), "disk", 640);
+        let value = |key: u64| noise(&mut Random::new(key), 800);
+        unmerged(&disk.path, |store| {
+            store.load(BLOBS, [(0, &value(0)[..])]).unwrap().wait().unwrap();
+            let insert = |from: u64| {
+                let written = store.update(|txn| {
+                    (from..from + 500).try_for_each(|key| txn.table(BLOBS)?.insert(key, &value(key)[..]))
+                });
+                super::super::durable(written.unwrap().1)
+            };
+            (0..4000).step_by(500).map(insert).max().unwrap()
+        });
+        assert!(on_disk(&disk.path).debt().unwrap().unmerged_bytes > 3_000_000);
+        disk.fill();
+        let store = open(&disk.path);
+        store.wait_freed().unwrap();
+        let txn = store.read().unwrap();
+        assert_eq!(txn.debt().unwrap(), Debt::default());
+        let blobs = txn.table(BLOBS).unwrap();
+        assert!((0..4000).all(|key| blobs.get(key).unwrap().unwrap().value() == value(key)));
+    }
+
+    #[test]
+    #[ignore = "needs root: mounts file systems"]
     fn a_sorted_run_is_merged_after_another_program_has_filled_the_disk() {
         let dir = common::dir();
         let disk = Mount::new(dir.path(), "disk", 640);

@@ -175,6 +175,7 @@ impl Merger {
 
     fn step_and_report(&self, pace: Pace, before: Lsn, depth: MergeDepth) -> Result<MergeStep, StoreError> {
         self.locks.check_here()?;
+        self.freeing.reserve.ensure_sized();
         let mut work = self.work.lock();
         let removals = self.removals();
         let step = work.step(self, before, depth, pace);

@@ -11,7 +11,7 @@ use crate::store::tree::range::TreeCursor;
 use crate::volume::Volume;
 use std::cmp::Reverse;
 use std::ops::Bound;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Resize the reserve once the pages allocated or freed since the last resize amount to `1 / RESIZE_DIVISOR` of the
 /// volume's pages.
@@ -31,15 +31,26 @@ pub(crate) struct RemovalReserve {
     volume: Volume,
     /// The total of allocated and freed pages at which the reserve is next resized.
     due_at: AtomicU64,
+    /// Whether a resize has finished since the store was opened.
+    is_sized: AtomicBool,
 }
 
 impl RemovalReserve {
     pub fn new(volume: Volume) -> RemovalReserve {
-        RemovalReserve { volume, due_at: AtomicU64::default() }
+        RemovalReserve { volume, due_at: AtomicU64::default(), is_sized: AtomicBool::default() }
+    }
+
+    /// Resizes the reserve, unless that has been done since the store was opened. Call this before a write that relies
+    /// on the reserve: a new writer cannot use the parts for removals and merges until it knows their sizes.
+    pub fn ensure_sized(&self) {
+        if !self.is_sized.load(Ordering::Acquire) {
+            self.resize();
+        }
     }
 
     /// Resizes the reserve on the first call, and whenever enough pages were allocated or freed.
     pub fn resize_if_due(&self) {
+        self.ensure_sized();
         if self.volume.pages_turned_over() >= self.due_at.load(Ordering::Relaxed) {
             self.resize();
         }
@@ -61,6 +72,7 @@ impl RemovalReserve {
         if let Ok(bytes) = bytes_to_remove_all(&pages) {
             self.volume.reserve_for_removals(bytes);
         }
+        self.is_sized.store(true, Ordering::Release);
     }
 
     /// Resizes only the part of the reserve that is for merging sorted runs.
