@@ -34,7 +34,11 @@ fn space_is_reclaimed(at: &Placement, name: &str, punches: impl Fn(usize) -> boo
     for _ in 0..5 {
         assert!(churn.volume.wait_repaired(common::PATIENCE), "{name}: {:?}", churn.volume.health().slots);
         assert!(churn.volume.compact(Duration::from_secs(120)), "{name}: {:?}", churn.volume.health().space);
-        if churn.volume.health().slots.iter().all(|s| s.away.is_none() && s.gaps.is_empty()) {
+        let health = churn.volume.health();
+        if health.space.given_back.is_multiple_of(PG) {
+            // Only whole protection groups were freed. Write more, so that a remaining file gets a hole too.
+            churn.write(16 * MIB);
+        } else if health.slots.iter().all(|s| s.away.is_none() && s.gaps.is_empty()) {
             break;
         }
     }
