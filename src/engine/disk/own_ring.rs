@@ -1,6 +1,7 @@
 //! An io_uring that is freed only by the process that created it.
 
 use crate::engine::disk::owning_process::OwningProcess;
+use crate::health::panics;
 use crate::os::uring::Uring;
 use std::io;
 use std::ops::{Deref, DerefMut};
@@ -16,7 +17,11 @@ pub(crate) struct OwnRing {
 impl OwnRing {
     /// Fails if the kernel has no io_uring, denies it, or does not support waiting with a timeout.
     pub fn new(entries: u32) -> io::Result<OwnRing> {
-        Ok(OwnRing { ring: Some(Uring::new(entries)?), creator: OwningProcess::new() })
+        // When the kernel tears a ring down, it interrupts each thread that has made it or submitted to it, so that a wait
+        // with a timeout fails with `EINTR`. The caller may be a thread of the program.
+        let maker = panics::spawn("quorate-ring", Some(256 << 10), move || Uring::new(entries))?;
+        let ring = maker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        Ok(OwnRing { ring: Some(ring), creator: OwningProcess::new() })
     }
 
     /// Whether this process created the io_uring. A forked child does not inherit its memory.

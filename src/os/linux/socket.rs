@@ -1,6 +1,6 @@
 //! Unix sockets that carry packets (`SOCK_SEQPACKET`), in directories with paths of any length.
 //!
-//! A thread that reads by io_uring is interrupted when such a read ends, so calls are tried again.
+//! A signal interrupts a call with a timeout whatever its handler asks for, so calls are tried again.
 
 use crate::os::Peer;
 use crate::os::interrupted::retry_until_timeout;
