@@ -4,7 +4,7 @@ use crate::common::{self, PATIENCE, let_tasks_run, until};
 use quorate::{Options, Store, StoreError, Table};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -74,6 +74,44 @@ async fn sixteen_closures_run_at_a_time_and_one_that_is_dropped_before_its_turn_
         assert!(future.await.unwrap());
     }
     assert_eq!(begun.load(Ordering::SeqCst), 17);
+}
+
+#[tokio::test]
+async fn closures_of_dropped_futures_keep_no_other_waiting_and_their_number_is_bounded() {
+    let store = Store::temporary().unwrap();
+    let (open, gate) = crossbeam_channel::bounded::<()>(0);
+    let (begin, begun) = crossbeam_channel::unbounded();
+    let start = || {
+        let (gate, begin) = (gate.clone(), begin.clone());
+        let mut future = Box::pin(store.run(move |_| Ok((begin.send(()), gate.recv_timeout(PATIENCE)))));
+        match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(refused) => Err(refused.unwrap_err()),
+            Poll::Pending => Ok(begun.recv_timeout(PATIENCE).map(|()| future).unwrap()),
+        }
+    };
+    let lookup = || store.run(|store| store.get(USERS, "Ada").map(|found| found.is_some()));
+    store.insert(USERS, "Ada", "user").unwrap().await.unwrap();
+
+    // This call is queued while the others are still awaited.
+    let awaited: Vec<_> = (0..16).map(|_| start().unwrap()).collect();
+    let mut queued = Box::pin(lookup());
+    assert!(queued.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    drop(awaited);
+    assert!(timeout(PATIENCE / 2, queued).await.unwrap().unwrap());
+
+    (16..1039).for_each(|_| drop(start().unwrap()));
+    assert!(timeout(PATIENCE / 2, lookup()).await.unwrap().unwrap());
+    drop(start().unwrap());
+    assert!(matches!(start(), Err(StoreError::NoThread(_))));
+    drop(open);
+    let mut answer = lookup().await;
+    for _ in 0..1000 {
+        if answer.is_err() {
+            let_tasks_run(10 * TICK).await;
+            answer = lookup().await;
+        }
+    }
+    assert!(answer.unwrap());
 }
 
 /// Writes and waits while nothing can become durable. `mend` ends that, and only a worker that is

@@ -13,12 +13,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// The maximum number of closures that one store or member runs concurrently.
-const THREADS_MAX: usize = 16;
+/// The maximum number of closures that one store or member runs concurrently for futures that still exist.
+const RUNNING_MAX: usize = 16;
 
 /// Creates the thread pool of a store or a member.
 pub(crate) fn pool() -> Arc<BlockingPool> {
-    BlockingPool::new("quorate-run", THREADS_MAX)
+    BlockingPool::new("quorate-run", RUNNING_MAX)
 }
 
 impl Store {
@@ -29,7 +29,8 @@ impl Store {
     /// outside the closure: that takes no thread.
     ///
     /// If the future is dropped before the closure has begun, the closure never runs. Otherwise it runs to completion,
-    /// and its commits are kept.
+    /// and its commits are kept. It then no longer counts among the 16, so it keeps no other closure waiting. While 1,024
+    /// such closures run beside those, further calls may fail with [`StoreError::NoThread`].
     ///
     /// ```
     /// # use quorate::{Store, Table};
@@ -206,7 +207,7 @@ impl<R> Drop for RunFuture<R> {
         }
         let job = match std::mem::replace(&mut self.stage, RunStage::Done) {
             RunStage::New(job) => Some(job.into_inner()),
-            RunStage::Submitted(number) => self.pool.withdraw(number),
+            RunStage::Submitted(number) => self.pool.abandon(number),
             RunStage::Done => None,
         };
         if let Some(job) = job
