@@ -94,7 +94,7 @@ pub enum SqliteError {
     Temporary(#[from] std::io::Error),
     /// The process has opened an encrypted volume, and SQLite has a temporary file from before the VFS was registered.
     #[error(
-        "SQLite has a temporary file from before the VFS was registered, which cannot be encrypted: register the VFS or load the extension first, or close the connection that has that file"
+        "a temporary file of SQLite cannot be encrypted, because it is from before the VFS was registered, or of a VFS whose `szOsFile` is too small: register the VFS or load the extension first, close the connection that has that file, or set `PRAGMA temp_store = MEMORY`"
     )]
     PlainTemporaryFile,
 }

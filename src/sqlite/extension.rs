@@ -32,6 +32,9 @@ pub unsafe fn init_extension(api: *const *const c_void) -> c_int {
     let sqlite = unsafe {
         SqliteApi {
             mprintf: function(api, 69),
+            mutex_alloc: function(api, 130),
+            mutex_enter: function(api, 131),
+            mutex_leave: function(api, 133),
             vfs_find: function(api, 141),
             vfs_register: function(api, 142),
             log: function(api, 167),

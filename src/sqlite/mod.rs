@@ -32,6 +32,7 @@ mod ignored_uris;
 mod lingering;
 mod message;
 mod methods;
+mod other_vfs;
 mod overrun;
 mod parameters;
 mod process_state;
@@ -43,7 +44,6 @@ mod temporary;
 #[cfg(test)]
 mod tests;
 mod turns;
-mod unix_files;
 mod vfs;
 
 use crate::store::Store;

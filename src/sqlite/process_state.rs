@@ -8,6 +8,8 @@ use crate::sqlite::database::WriteLocks;
 use crate::sqlite::database_source::WeakDatabaseSource;
 use crate::sqlite::lingering::PastOpens;
 use crate::sqlite::shared_store::SharedStore;
+use std::collections::BTreeSet;
+use std::ffi::CString;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicUsize;
 // The standard library's locks keep no process-wide table of waiters, so a forked child inherits none.
@@ -17,6 +19,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 pub(super) struct ProcessVolumes {
     /// Held while a VFS is registered.
     pub registering: Mutex<()>,
+    /// The address and the name of each VFS that has got a hook for its temporary files.
+    pub hooked: Mutex<BTreeSet<(usize, CString)>>,
     /// Held while the extension opens a volume that may be written.
     pub opening: Mutex<()>,
     pub open: Mutex<Vec<Arc<SharedStore>>>,

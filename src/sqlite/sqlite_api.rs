@@ -13,6 +13,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Clone, Copy)]
 pub(super) struct SqliteApi {
     pub mprintf: unsafe extern "C" fn(*const c_char, ...) -> *mut c_char,
+    pub mutex_alloc: unsafe extern "C" fn(c_int) -> *mut ffi::sqlite3_mutex,
+    pub mutex_enter: unsafe extern "C" fn(*mut ffi::sqlite3_mutex),
+    pub mutex_leave: unsafe extern "C" fn(*mut ffi::sqlite3_mutex),
     pub vfs_find: unsafe extern "C" fn(*const c_char) -> *mut ffi::sqlite3_vfs,
     pub vfs_register: unsafe extern "C" fn(*mut ffi::sqlite3_vfs, c_int) -> c_int,
     pub log: unsafe extern "C" fn(c_int, *const c_char, ...),
@@ -21,6 +24,9 @@ pub(super) struct SqliteApi {
 impl SqliteApi {
     pub const LINKED: SqliteApi = SqliteApi {
         mprintf: ffi::sqlite3_mprintf,
+        mutex_alloc: ffi::sqlite3_mutex_alloc,
+        mutex_enter: ffi::sqlite3_mutex_enter,
+        mutex_leave: ffi::sqlite3_mutex_leave,
         vfs_find: ffi::sqlite3_vfs_find,
         vfs_register: ffi::sqlite3_vfs_register,
         log: ffi::sqlite3_log,

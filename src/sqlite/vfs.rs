@@ -11,8 +11,7 @@ use crate::sqlite::parameters::{UriParameters, switch};
 use crate::sqlite::process_state::{locked, volumes};
 use crate::sqlite::sqlite_api::SqliteApi;
 use crate::sqlite::temporary::TemporaryFile;
-use crate::sqlite::unix_files::UnixVfs;
-use crate::sqlite::{attached, extension, full_names};
+use crate::sqlite::{attached, extension, full_names, other_vfs};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use libsqlite3_sys::{self as ffi, sqlite3_file, sqlite3_vfs};
 use std::ffi::{CStr, c_char, c_int};
@@ -26,7 +25,6 @@ const JOURNAL_MAX: u64 = 64 << 20;
 struct Vfs {
     name: &'static str,
     sqlite: SqliteApi,
-    unix: &'static UnixVfs,
     /// None in the extension, where URIs name the stores.
     store: Option<ArcSwap<WeakDatabaseSource>>,
 }
@@ -65,7 +63,7 @@ pub(super) fn register_by_uri(sqlite: SqliteApi) -> Result<(), SqliteError> {
 
 fn add(sqlite: SqliteApi, store: Option<WeakDatabaseSource>) -> Result<&'static str, SqliteError> {
     let mut registered = registered();
-    let hooked = UnixVfs::hook(sqlite)?;
+    other_vfs::hook_all(sqlite)?;
     // SAFETY: the result is null or SQLite's own VFS, which is static.
     let unix =
         unsafe { (sqlite.vfs_find)(c"unix".as_ptr()).as_ref() }.ok_or(SqliteError::Register(ffi::SQLITE_ERROR))?;
@@ -76,7 +74,7 @@ fn add(sqlite: SqliteApi, store: Option<WeakDatabaseSource>) -> Result<&'static 
     };
     let name = c_name.trim_end_matches('\0');
     let store = store.map(ArcSwap::from_pointee);
-    let vfs: &Vfs = Box::leak(Box::new(Vfs { name, sqlite, unix: hooked, store }));
+    let vfs: &Vfs = Box::leak(Box::new(Vfs { name, sqlite, store }));
     // The functions that stay those of `unix` do not look at their VFS.
     let raw = sqlite3_vfs {
         iVersion: 2,
@@ -190,7 +188,10 @@ unsafe extern "C" fn open(
         let vfs: &'static Vfs = &*(*raw).pAppData.cast();
         (*file).pMethods = std::ptr::null();
         if name.is_null() {
-            return vfs.unix.open_temporary(file, flags, out_flags);
+            // `unix` knows the directory that the user has chosen for temporary files, and its hook encrypts them.
+            let unix = (vfs.sqlite.vfs_find)(c"unix".as_ptr());
+            let open = unix.as_ref().and_then(|unix| unix.xOpen);
+            return open.map_or(ffi::SQLITE_CANTOPEN, |open| open(unix, name, file, flags, out_flags));
         }
         vfs.sqlite.result_code(ffi::SQLITE_CANTOPEN, || {
             let mut choice = VolumeChoice::default();
@@ -200,7 +201,7 @@ unsafe extern "C" fn open(
                     choice = VolumeChoice::of(&uri);
                 }
                 let database = vfs.open_database(CStr::from_ptr(name), &uri, flags)?;
-                vfs.unix.check_no_plain_file()?;
+                other_vfs::check_no_plain_file(vfs.sqlite)?;
                 SqliteFile::Database(Box::new(database))
             } else if flags & ffi::SQLITE_OPEN_SUPER_JOURNAL != 0 {
                 attached::begin(CStr::from_ptr(name).to_bytes());
