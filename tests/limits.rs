@@ -185,23 +185,23 @@ fn without_locked_memory_pages_are_read_in_another_way() {
 }
 
 #[repr(C)]
-struct Instruction(u16, u8, u8, u32);
+pub struct Instruction(pub u16, pub u8, pub u8, pub u32);
 
 /// Loads a word of the call's description.
-const fn load(at: u32) -> Instruction {
+pub const fn load(at: u32) -> Instruction {
     Instruction(0x20, 0, 0, at)
 }
 
 /// The call fails with this error.
-const fn fail(errno: u32) -> Instruction {
+pub const fn fail(errno: u32) -> Instruction {
     Instruction(0x06, 0, 0, 0x0005_0000 | errno)
 }
 
-const ALLOW: Instruction = Instruction(0x06, 0, 0, 0x7fff_0000);
+pub const ALLOW: Instruction = Instruction(0x06, 0, 0, 0x7fff_0000);
 
 /// Lets a program judge the system calls of all threads of this process.
 #[allow(unsafe_code, reason = "the standard library has no seccomp")]
-fn filter_calls(program: &[Instruction]) {
+pub fn filter_calls(program: &[Instruction]) {
     #[repr(C)]
     struct Program(u16, *const Instruction);
     unsafe extern "C" {

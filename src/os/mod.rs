@@ -9,7 +9,7 @@
 #[cfg(target_os = "linux")]
 #[cfg_attr(quorate_posix, allow(dead_code, reason = "`posix` takes only a few calls from it"))]
 mod linux;
-// It is compiled under Linux, too, so that each build checks it, and its unit tests run.
+// It is compiled under Linux, too, which falls back to it for calls that a sandbox lacks.
 #[cfg_attr(all(target_os = "linux", not(quorate_posix)), allow(dead_code))]
 mod posix;
 

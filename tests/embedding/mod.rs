@@ -7,7 +7,11 @@ mod directories;
 mod handles;
 #[cfg(feature = "backup")]
 mod limits;
+#[cfg(target_os = "linux")]
+mod sandboxes;
 mod signals;
+#[cfg(all(feature = "sqlite", feature = "encrypt", target_os = "linux"))]
+mod sqlite_files;
 
 use crate::common;
 use quorate::{Options, ReadTxn, Store, StoreError, Table, Volume};

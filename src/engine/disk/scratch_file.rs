@@ -31,7 +31,7 @@ impl FileCopy {
         let (calls, queue) = bounded::<FileCall>(1);
         start_thread("quorate-scratch", 256 << 10, Duration::ZERO, move || {
             os::standard_streams::reserve();
-            let file = os::file::unnamed_in(&directory).and_then(|file| file.ok_or(io::ErrorKind::Unsupported.into()));
+            let file = os::file::unnamed_in(&directory);
             for call in queue {
                 call(file.as_ref());
             }

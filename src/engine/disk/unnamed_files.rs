@@ -30,10 +30,8 @@ fn is_segment(name: FileName) -> bool {
 }
 
 fn unnamed_file(directory: &Path) -> io::Result<File> {
-    let unsupported =
-        || io::Error::other("a scratch fork needs a file system with O_TMPFILE; create a named fork instead");
     os::standard_streams::reserve();
-    os::file::unnamed_in(directory)?.ok_or_else(unsupported)
+    os::file::unnamed_in(directory)
 }
 
 impl UnnamedFiles {

@@ -1,6 +1,8 @@
 //! Calls on files and directories: direct I/O, durable writes, space and holes, and renames.
 
 use crate::os::WriteMode;
+use crate::os::linux::is_lacking;
+use crate::os::posix;
 use rustix::fs::{Advice, AtFlags, CWD, FallocateFlags, Gid, Mode, OFlags, RawDir, RenameFlags, SeekFrom, Uid};
 use rustix::io::{Errno, ReadWriteFlags, Result, retry_on_intr};
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
@@ -18,21 +20,25 @@ pub const DIRECT: OFlags = OFlags::DIRECT;
 /// Whether [`next_data`] and [`next_hole`] find holes, if the file system has them.
 pub const FINDS_HOLES: bool = true;
 
-/// Opens a file that exists. Reads do not change its inode, which the next write would have to flush.
-pub fn open_in(directory: impl AsFd, name: &str, flags: OFlags) -> Result<OwnedFd> {
-    match rustix::fs::openat(&directory, name, flags | OFlags::NOATIME, Mode::empty()) {
-        // Only a file's owner may use the flag.
-        Err(Errno::PERM) => rustix::fs::openat(&directory, name, flags, Mode::empty()),
-        other => other,
-    }
+/// Falls back if the kernel lacks a call or one of its flags. An error with another cause recurs in the fallback.
+fn or_else<T>(tried: Result<T>, fall_back: impl FnOnce() -> Result<T>) -> Result<T> {
+    if tried.as_ref().is_err_and(|e| is_lacking(*e)) { fall_back() } else { tried }
 }
 
-/// Makes a file without a name, which ends with its last descriptor. None if the file system has no such files.
-pub fn unnamed_in(directory: &Path) -> io::Result<Option<File>> {
+/// Opens a file that exists. Reads do not change its inode, which the next write would have to flush. The file lacks the flag
+/// [`DIRECT`] if its file system has no direct I/O.
+pub fn open_in(directory: impl AsFd, name: &str, flags: OFlags) -> Result<OwnedFd> {
+    let open = |flags| rustix::fs::openat(&directory, name, flags, Mode::empty());
+    // Only a file's owner may use the first flag.
+    or_else(open(flags | OFlags::NOATIME), || or_else(open(flags), || open(flags - DIRECT)))
+}
+
+/// Makes a file without a name, which ends with its last descriptor.
+pub fn unnamed_in(directory: &Path) -> io::Result<File> {
     let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::EXCL | OFlags::CLOEXEC;
     match rustix::fs::open(directory, flags, Mode::RUSR | Mode::WUSR) {
-        Err(Errno::OPNOTSUPP) => Ok(None),
-        opened => Ok(Some(opened?.into())),
+        Err(e) if is_lacking(e) || e == Errno::ISDIR => posix::file::unnamed_in(directory),
+        opened => Ok(opened?.into()),
     }
 }
 
@@ -49,17 +55,13 @@ pub fn list(directory: OwnedFd, mut f: impl FnMut(&CStr)) -> Result<()> {
 /// Writes some of the bytes, and returns their number.
 pub fn write(file: impl AsFd, slices: &[IoSlice<'_>], offset: u64, mode: WriteMode) -> Result<usize> {
     let flags = if mode == WriteMode::Durable { ReadWriteFlags::DSYNC } else { ReadWriteFlags::empty() };
-    match rustix::io::pwritev2(&file, slices, offset, flags) {
-        // qemu-user, which runs containers built for another CPU, does not implement this call.
-        Err(Errno::NOSYS) => {
-            let written = rustix::io::pwritev(&file, slices, offset)?;
-            if mode == WriteMode::Durable {
-                sync_data(&file)?;
-            }
-            Ok(written)
+    or_else(rustix::io::pwritev2(&file, slices, offset, flags), || {
+        let written = rustix::io::pwritev(&file, slices, offset)?;
+        if mode == WriteMode::Durable {
+            sync_data(&file)?;
         }
-        other => other,
-    }
+        Ok(written)
+    })
 }
 
 /// Makes a file's data durable, and the metadata that a read needs.
@@ -79,7 +81,7 @@ pub fn sync_name(directory: impl AsFd) -> io::Result<()> {
 
 /// Makes the next read of a range come from the disk. Without a length the range reaches to the file's end.
 pub fn drop_cache(file: impl AsFd, offset: u64, len: Option<NonZeroU64>) -> Result<()> {
-    rustix::fs::fadvise(file, offset, len, Advice::DontNeed)
+    or_else(rustix::fs::fadvise(file, offset, len, Advice::DontNeed), || Ok(()))
 }
 
 /// Waits until no write of a process that has ended can still land in the file. It changes neither bytes nor length, so it
@@ -101,7 +103,7 @@ pub fn allocate(file: impl AsFd, offset: u64, len: u64) -> Result<()> {
     match fallocate(&file, FallocateFlags::empty(), offset, len) {
         // xfs wants free space for the whole range, even for the parts that the file has already.
         Err(Errno::NOSPC | Errno::DQUOT) if is_allocated_on_xfs(&file, offset, len) => Ok(()),
-        allocated => allocated.map(drop),
+        allocated => or_else(allocated.map(drop), || Ok(())),
     }
 }
 
@@ -159,7 +161,7 @@ fn is_allocated_on_xfs(file: impl AsFd, offset: u64, len: u64) -> bool {
 
 /// Frees the space of a range, which then reads as zeros. False if the file system cannot do that.
 pub fn punch(file: impl AsFd, offset: u64, len: u64) -> Result<bool> {
-    fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, len)
+    or_else(fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, len), || Ok(false))
 }
 
 /// False if the file system has no such call. A signal to the thread may interrupt it: then it begins again.
@@ -172,12 +174,12 @@ fn fallocate(file: impl AsFd, flags: FallocateFlags, offset: u64, len: u64) -> R
 
 /// The first offset from `at` on that is not in a hole. None if there is none. It may move the descriptor's position.
 pub fn next_data(file: impl AsFd, at: u64) -> Result<Option<u64>> {
-    seek(file, SeekFrom::Data(at))
+    or_else(seek(&file, SeekFrom::Data(at)), || posix::file::next_data(&file, at))
 }
 
 /// The first offset from `at` on that is in a hole, or the file's end. None if the file ends at or before `at`.
 pub fn next_hole(file: impl AsFd, at: u64) -> Result<Option<u64>> {
-    seek(file, SeekFrom::Hole(at))
+    or_else(seek(&file, SeekFrom::Hole(at)), || posix::file::next_hole(&file, at))
 }
 
 fn seek(file: impl AsFd, to: SeekFrom) -> Result<Option<u64>> {
@@ -191,7 +193,7 @@ fn seek(file: impl AsFd, to: SeekFrom) -> Result<Option<u64>> {
 pub fn reflink(target: &File, source: &File) -> Result<bool> {
     match rustix::fs::ioctl_ficlone(target, source) {
         // File systems without reflinks refuse in many ways.
-        Err(Errno::OPNOTSUPP | Errno::XDEV | Errno::INVAL | Errno::NOTTY | Errno::NOSYS | Errno::BADF) => Ok(false),
+        Err(e) if is_lacking(e) || matches!(e, Errno::XDEV | Errno::NOTTY | Errno::BADF) => Ok(false),
         other => other.map(|()| true),
     }
 }
@@ -207,10 +209,7 @@ pub fn rename_to_new(from: &Path, to: &Path) -> Result<bool> {
 }
 
 fn rename(from: &Path, to: &Path, flags: RenameFlags) -> Result<bool> {
-    match rustix::fs::renameat_with(CWD, from, CWD, to, flags) {
-        Err(Errno::INVAL | Errno::NOSYS) => Ok(false),
-        other => other.map(|()| true),
-    }
+    or_else(rustix::fs::renameat_with(CWD, from, CWD, to, flags).map(|()| true), || Ok(false))
 }
 
 /// Opens a symbolic link itself, for [`set_owner`]. None if something else is in its place.

@@ -2,6 +2,8 @@
 
 use crate::os::Locality::{self, Local, Remote, Unsure, Volatile};
 use crate::os::linux::block_devices::{self, StackEntry, entries, setting};
+use crate::os::linux::is_lacking;
+use crate::os::posix;
 use crate::os::record_lock::{self, RangeLock};
 use crate::os::{BlockDevice, DirectIo, DirectoryPlace};
 use rustix::fs::{AtFlags, Mode, OFlags, StatxAttributes, StatxFlags};
@@ -134,8 +136,8 @@ pub fn devices(at: impl AsFd) -> Vec<BlockDevice> {
 }
 
 fn stack(at: impl AsFd) -> rustix::io::Result<Vec<StackEntry>> {
-    let stat = rustix::fs::statx(&at, "", AtFlags::EMPTY_PATH, StatxFlags::BASIC_STATS)?;
-    let device = format!("/sys/dev/block/{}:{}", stat.stx_dev_major, stat.stx_dev_minor);
+    let number = rustix::fs::fstat(&at)?.st_dev;
+    let device = format!("/sys/dev/block/{}:{}", rustix::fs::major(number), rustix::fs::minor(number));
     let mut devices = vec![PathBuf::from(&device)];
     // Each subvolume of a btrfs has a device number of its own, without a device.
     if name(&at)? == "btrfs"
@@ -150,7 +152,10 @@ fn stack(at: impl AsFd) -> rustix::io::Result<Vec<StackEntry>> {
 
 /// The place of what lies at `path` from an open directory. It mounts nothing on demand.
 pub fn place(directory: impl AsFd, path: &str) -> rustix::io::Result<DirectoryPlace> {
-    let stat = rustix::fs::statx(directory, path, AtFlags::NO_AUTOMOUNT, StatxFlags::BASIC_STATS)?;
+    let stat = match rustix::fs::statx(&directory, path, AtFlags::NO_AUTOMOUNT, StatxFlags::BASIC_STATS) {
+        Err(e) if is_lacking(e) => return posix::file_system::place(directory, path),
+        stat => stat?,
+    };
     // An old kernel does not report it.
     let is_reported = stat.stx_attributes_mask.contains(StatxAttributes::MOUNT_ROOT);
     Ok(DirectoryPlace {

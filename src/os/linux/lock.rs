@@ -3,13 +3,22 @@
 //! The kernel releases such a lock when the last reference to the open file is gone. An io_uring in which the file is
 //! registered is one until its last request has ended, also if its process was killed before that. Such a lock and one by
 //! `flock` on the same file do not see each other.
+//!
+//! Where the kernel lacks these locks, as older versions of gVisor do, shared locks are taken as on other systems.
 
+use crate::os::linux::is_lacking;
+use crate::os::posix;
 use crate::os::record_lock::{RangeLock, call};
 use libc::{F_OFD_GETLK, F_OFD_SETLK};
+use rustix::io::Errno;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
+
+fn or_else<T>(tried: io::Result<T>, fall_back: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    if tried.as_ref().err().and_then(Errno::from_io_error).is_some_and(is_lacking) { fall_back() } else { tried }
+}
 
 /// Locks the file. False if another open file of it has the lock, or if the file system has no such locks.
 pub fn lock(file: &File) -> bool {
@@ -29,17 +38,19 @@ pub fn is_free(file: &File) -> io::Result<bool> {
 
 /// Takes a lock that other open files may have as well. It begins at the number of this process, and so reports it.
 pub fn share(file: &File) -> io::Result<()> {
-    call(file, F_OFD_SETLK, RangeLock::Shared, std::process::id().into(), 0).map(drop)
+    let locked = call(file, F_OFD_SETLK, RangeLock::Shared, std::process::id().into(), 0);
+    or_else(locked.map(drop), || posix::lock::share(file))
 }
 
 /// One process that shares the lock, by its number in its own namespace, or 0. This open file must not share it.
 pub fn sharer(file: &File) -> io::Result<Option<u32>> {
-    Ok(call(file, F_OFD_GETLK, RangeLock::Sole, 0, 0)?.map(|range| range.start as u32))
+    let found = call(file, F_OFD_GETLK, RangeLock::Sole, 0, 0);
+    or_else(found.map(|found| found.map(|range| range.start as u32)), || posix::lock::sharer(file))
 }
 
 /// Whether no other open file shares the lock with this one.
 pub fn is_only_sharer(file: &File) -> io::Result<bool> {
-    is_free(file)
+    or_else(is_free(file), || posix::lock::is_only_sharer(file))
 }
 
 /// Takes a shared lock on a number in an open directory, until [`unlock`]. A file system without such locks gets none.
@@ -54,24 +65,38 @@ pub fn is_number_shared_below(directory: impl AsFd, limit: u64) -> bool {
 }
 
 /// A shared lock on a number in a directory. It ends with its process. Here it is a lock on that byte of the directory.
-pub struct NumberLock(File);
+pub struct NumberLock(HeldNumber);
+
+enum HeldNumber {
+    Byte(File),
+    File(posix::lock::NumberLock),
+}
 
 impl NumberLock {
     pub fn take(directory: &Path, number: i64) -> io::Result<NumberLock> {
-        let directory = File::open(directory)?;
-        call(&directory, F_OFD_SETLK, RangeLock::Shared, number, 1)?;
-        Ok(NumberLock(directory))
+        let opened = File::open(directory)?;
+        let byte = call(&opened, F_OFD_SETLK, RangeLock::Shared, number, 1).map(|_| HeldNumber::Byte(opened));
+        or_else(byte, || posix::lock::NumberLock::take(directory, number).map(HeldNumber::File)).map(NumberLock)
     }
 
     /// Ends the lock for forked children, too. Dropping it does not.
     pub fn release(self) {
-        unlock(&self.0);
+        match self.0 {
+            HeldNumber::Byte(directory) => unlock(directory),
+            HeldNumber::File(lock) => lock.release(),
+        }
     }
 
     /// For each number, whether nobody has a lock on it.
     pub fn are_free(directory: &Path, numbers: impl Iterator<Item = i64>) -> io::Result<Vec<bool>> {
-        let directory = File::open(directory)?;
-        numbers.map(|number| Ok(call(&directory, F_OFD_GETLK, RangeLock::Sole, number, 1)?.is_none())).collect()
+        let opened = File::open(directory)?;
+        let is_free = |number| {
+            let found = call(&opened, F_OFD_GETLK, RangeLock::Sole, number, 1);
+            or_else(found.map(|found| found.is_none()), || {
+                Ok(posix::lock::NumberLock::are_free(directory, [number].into_iter())? == [true])
+            })
+        };
+        numbers.map(is_free).collect()
     }
 }
 

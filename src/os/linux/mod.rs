@@ -13,3 +13,11 @@ pub(crate) mod socket;
 pub(crate) mod uring;
 pub(crate) mod wake;
 pub(crate) mod watch;
+
+use rustix::io::Errno;
+
+/// Whether an error may mean that the kernel lacks a call or one of its flags. gVisor and qemu-user implement only a part of
+/// Linux, a seccomp filter forbids what it does not know, and file systems differ. So each call beyond POSIX has a fallback.
+fn is_lacking(e: Errno) -> bool {
+    matches!(e, Errno::NOSYS | Errno::OPNOTSUPP | Errno::INVAL | Errno::PERM)
+}

@@ -23,11 +23,11 @@ pub fn open_in(directory: impl AsFd, name: &str, flags: OFlags) -> Result<OwnedF
 }
 
 /// The file has a name for a moment. It is like that of a lock file, so that a crash leaves nothing foreign in an AZ.
-pub fn unnamed_in(directory: &Path) -> io::Result<Option<File>> {
+pub fn unnamed_in(directory: &Path) -> io::Result<File> {
     let path = directory.join(format!("lock-{}", unique_name()?));
     let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
     std::fs::remove_file(path)?;
-    Ok(Some(file))
+    Ok(file)
 }
 
 pub fn list(directory: OwnedFd, mut f: impl FnMut(&CStr)) -> Result<()> {
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn a_punch_at_any_offset_leaves_zeros_and_the_length() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-        let file = unnamed_in(temp.path()).unwrap().unwrap();
+        let file = unnamed_in(temp.path()).unwrap();
         assert_eq!(std::fs::read_dir(temp.path()).unwrap().count(), 0);
         let mut expected = vec![7; 1 << 20];
         file.write_all_at(&expected, 0).unwrap();

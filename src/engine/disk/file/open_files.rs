@@ -209,10 +209,11 @@ impl FileDir {
         let flags = OFlags::RDWR | OFlags::CLOEXEC | if self.buffered { OFlags::empty() } else { os::file::DIRECT };
         let open = |flags| os::file::open_in(&dir, &path, flags);
         let fd = match open(flags) {
-            Err(Errno::NOENT) if create => match self.create_file(&dir, name, flags) {
-                // Another thread has just created the file.
-                Err(e) if e.kind() == io::ErrorKind::AlreadyExists => open(flags)?,
-                created => created?,
+            // A file system without direct I/O would create the file, and then refuse the flag.
+            Err(Errno::NOENT) if create => match self.create_file(&dir, name, flags - os::file::DIRECT) {
+                // Another thread may have just created the file.
+                Err(e) if e.kind() != io::ErrorKind::AlreadyExists => return Err(e),
+                _ => open(flags)?,
             },
             // The file cannot be opened for writing, as on read-only media, so open it for reading only.
             Err(Errno::ROFS | Errno::ACCESS) if !create => {
@@ -221,7 +222,8 @@ impl FileDir {
             }
             other => other?,
         };
-        let is_cached = self.buffered || os::file_system::direct_io(&fd) == DirectIo::Cached;
+        let is_direct = !self.buffered && rustix::fs::fcntl_getfl(&fd)?.contains(os::file::DIRECT);
+        let is_cached = !is_direct || os::file_system::direct_io(&fd) == DirectIo::Cached;
         self.cached.store(is_cached, Ordering::Relaxed);
         if is_cached {
             // After a failed flush, the page cache may hold data that never reached the disk. Drop the cache so that
