@@ -19,4 +19,4 @@ for fork in both outer outer/inner; do
     "$quorate" put db notes new $fork --fork $fork --key daily
 done
 find . -type s -delete
-tar --sparse --owner=0 --group=0 -czf "$to" db daily spare
+tar --sparse --owner=0 --group=0 -caf "$to" db daily spare
