@@ -109,14 +109,13 @@ pub use crate::{
     base::page::Page,
     base::secret::Secret,
     base::states::{
-        Backtrack, Branch, Clock, Fork, HistoryBreak, Moment, PastCheckpoint, Relation, RestoredState, Snapshot,
-        Unsettled,
+        Backtrack, Branch, Clock, Fork, HistoryBreak, Moment, PastCheckpoint, Relation, Snapshot, Unsettled,
     },
     config::keys::{KeyFault, KeyProvider, Keys},
     error::{
         AskError, Branches, CloseError, ColdError, CommitId, FollowError, ForkError, ForksLeft, HandOverError,
         HistoryError, KeyError, NotHere, OpenError, ReadError, RemoteError, ReplaceError, SlotFault, SlotFaults, Stuck,
-        StuckKind, SuperFault, Undecodable, Unknown, WriteError,
+        StuckKind, SuperFault, Undecodable, WriteError,
     },
     health::commit_times::CommitTimes,
     health::condition::{Condition, ConditionKind, Severity},
@@ -145,7 +144,7 @@ pub use crate::{
         KeyRange, Updatable, Value,
     },
     volume::family::Relative,
-    volume::history::{Point, RestorePoint},
+    volume::history::Point,
     volume::member::{Member, News},
     volume::mtr::Mtr,
     volume::reader::Reader,
@@ -165,5 +164,6 @@ pub use base::{backoff, memory, printable};
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub use {
-    base::time::shift_wall_clock, error::older_releases, store::types::named, volume::any_writer, volume::side_files,
+    base::lsn::format::PROTOCOL, base::time::shift_wall_clock, error::older_releases, store::types::named,
+    volume::any_writer, volume::side_files,
 };

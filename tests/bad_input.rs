@@ -432,7 +432,7 @@ fn closed_handles() {
     let (clone, view, mut mtr) = (volume.clone(), volume.view(), volume.begin());
     mtr.patch(PageId::ROOT, 0, b"lost");
     let mut late = volume.begin();
-    let (page, ticket, unknown) = (volume.read(PageId(1)).unwrap(), volume.sync(), volume.sync().unknown());
+    let (page, ticket, unknown) = (volume.read(PageId(1)).unwrap(), volume.sync(), volume.sync().id());
     volume.close().unwrap();
     assert!(matches!(clone.read(PageId(1)), Err(ReadError::Closed)));
     assert!(matches!(clone.view().read(PageId(1)), Err(ReadError::Closed)));
@@ -498,7 +498,7 @@ fn the_longest_durations_are_accepted() {
             let view = volume.view();
             assert!(volume.wait_repaired(most) && volume.compact(most));
             volume.snapshot("one").unwrap();
-            volume.forget("one").unwrap();
+            volume.delete_snapshot("one").unwrap();
             volume.set_window(most, u64::MAX).unwrap();
             volume.scrub();
             assert!(volume.wait_repaired(most));

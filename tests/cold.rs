@@ -229,10 +229,9 @@ fn the_form_changes_back_and_forth_beside_readers() {
     assert!(!fragments(at, 0).exists());
 }
 
-/// Earlier releases refuse a superblock with this bit, and would go by any other one.
 #[test]
 #[cfg_attr(quorate_posix, ignore = "needs Linux: fragments")]
-fn all_superblocks_have_the_feature_until_the_volume_has_gone_back() {
+fn the_newest_superblocks_have_the_feature_until_the_volume_has_gone_back() {
     let dir = common::dir();
     let at = dir.path();
     Volume::create(at, &options()).unwrap().close().unwrap();
@@ -240,9 +239,9 @@ fn all_superblocks_have_the_feature_until_the_volume_has_gone_back() {
         let volume = Volume::open(at, &options()).unwrap();
         change(&volume, cold);
         volume.close().unwrap();
-        let files = (0..6).flat_map(|n| fs::read_dir(slot(at, n)).unwrap().flatten());
-        let superblocks = files.filter(|file| file.file_name().to_str().unwrap().starts_with("epoch-"));
-        assert_eq!(superblocks.map(|file| fs::read(file.path()).unwrap()[16]).collect::<Vec<_>>(), [features; 6]);
+        let epoch = Volume::open_read_only(at, &options()).unwrap().health().epoch;
+        let bits = |n| fs::read(slot(at, n).join(format!("epoch-{epoch}"))).unwrap()[16];
+        assert_eq!([0, 1, 2, 3, 4, 5].map(bits), [features; 6]);
     }
 }
 

@@ -201,7 +201,7 @@ fn a_doubt_survives_each_wrapping_and_the_control_socket() {
         CloseError::NotDurable("a reason".into()).into(),
     ];
     for doubt in doubts {
-        let refused = AskError::Refused { pid: 1, why: doubt.to_string() };
+        let refused = AskError::Refused { pid: 1, why: format!("{doubt} [outcome_unknown/lasting]") };
         assert_eq!(refused.kind(), ErrorKind::OutcomeUnknown, "{refused}");
         assert_eq!(kind(Err::<(), _>(StoreError::Other(io::Error::other(doubt).into()))), ErrorKind::OutcomeUnknown);
     }

@@ -2,7 +2,7 @@
 //! Afterwards no acknowledged commit may be missing.
 
 use crate::common::{self, Child, Random, let_time_pass, say, until};
-use quorate::{Options, Page, PageId, ReadError, Unknown, Volume};
+use quorate::{CommitId, Options, Page, PageId, ReadError, Volume};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -119,7 +119,7 @@ fn child_main() {
                 let mut extra = number(&volume.read(own(thread, 0)).unwrap(), 8);
                 for n in begin + 1.. {
                     let ticket = commit(&volume, thread, n, &mut extra);
-                    let unknown = ticket.unknown();
+                    let unknown = ticket.id();
                     say(format!("sent {thread} {n} {} {}", unknown.lsn.0, unknown.epoch));
                     // Some tickets are dropped. The next acknowledged commit covers them.
                     if n % 4 != 1 {
@@ -181,9 +181,9 @@ impl Known {
     }
 
     /// Asks for the outcome of every commit. A known outcome never changes.
-    fn outcomes(&mut self, outcome: impl Fn(Unknown) -> Option<bool>) {
+    fn outcomes(&mut self, outcome: impl Fn(CommitId) -> Option<bool>) {
         for (&(lsn, epoch), (thread, n, seen)) in &mut self.commits {
-            let now = outcome(Unknown { lsn: quorate::Lsn(lsn), epoch });
+            let now = outcome(CommitId { lsn: quorate::Lsn(lsn), epoch });
             if let (Some(before), Some(now)) = (*seen, now) {
                 assert_eq!(before, now, "the outcome of thread {thread}'s {n} (LSN {lsn}, epoch {epoch}) changed");
             }
@@ -194,7 +194,7 @@ impl Known {
     /// Checks the outcome of every commit of `epoch` against the state that the next writer found.
     fn certain(&mut self, volume: &Volume, state: &[u64], epoch: u64) {
         for (&(lsn, e), &mut (thread, n, _)) in self.commits.iter_mut().filter(|((_, e), _)| *e == epoch) {
-            let got = volume.outcome(Unknown { lsn: quorate::Lsn(lsn), epoch: e }).unwrap();
+            let got = volume.outcome(CommitId { lsn: quorate::Lsn(lsn), epoch: e }).unwrap();
             assert_eq!(
                 got,
                 n <= state[thread as usize],

@@ -60,7 +60,7 @@ fn child_main() {
             1 if !names.is_empty() => {
                 let name = &names[random.below(names.len() as u64) as usize];
                 say(format!("forgets {name}"));
-                volume.forget(name).unwrap();
+                volume.delete_snapshot(name).unwrap();
                 say(format!("forgot {name}"));
             }
             _ => (),

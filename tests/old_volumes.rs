@@ -104,7 +104,7 @@ fn is_whole(at: &Path, facts: &Value, more: impl Fn(&Volume)) {
     assert_eq!(pages(&reader.view_visible()), now, "read-only");
     let volume = Volume::open(at.clone(), &options()).unwrap();
     assert_eq!(pages(&volume.view()), now, "open for writing");
-    assert!(formats(path).iter().all(|format| *format == 2), "a release that knows only format 1 would open it");
+    assert!(formats(path).iter().all(|format| *format == 6), "an earlier release would open it");
     assert!(volume.wait_repaired(WAIT), "{:#?}", volume.health());
     let health = volume.health();
     assert_eq!((health.whole(), health.page_size, health.pg_size), (6, PAGE as u32, 64 << 20), "{health:#?}");

@@ -3,8 +3,8 @@
 
 use crate::common;
 use quorate::{
-    Away, Clock, CloseError, Commit, DifferenceKind, Event, Gap, HistoryError, LogKind, Lsn, OpenError, Options,
-    PageId, Placement, Point, ReadError, ReplaceError, Slot, SlotFault, SlotFaults, SuperFault, Unknown, View, Volume,
+    Away, Clock, CloseError, Commit, CommitId, DifferenceKind, Event, Gap, HistoryError, LogKind, Lsn, OpenError,
+    Options, PageId, Placement, Point, ReadError, ReplaceError, Slot, SlotFault, SlotFaults, SuperFault, View, Volume,
     WriteError,
 };
 use std::error::Error;
@@ -83,8 +83,8 @@ fn a_volume_is_written_and_read() {
     let commit = mtr.commit().unwrap();
     assert!(commit.wait_for(WAIT).unwrap());
     commit.wait().unwrap();
-    let (lsn, unknown) = (commit.lsn(), commit.unknown());
-    assert_eq!(unknown, Unknown { lsn, epoch: volume.health().epoch });
+    let (lsn, unknown) = (commit.lsn(), commit.id());
+    assert_eq!(unknown, CommitId { lsn, epoch: volume.health().epoch });
     assert!(volume.outcome(unknown).unwrap());
 
     let read = volume.read(page).unwrap();
@@ -167,7 +167,7 @@ fn past_states_are_kept_read_and_restored() {
     assert_eq!((found.lsn, root(&view)), (taken.lsn, *b"one"));
     let (snapshots, past) = (reader.snapshots(), reader.history());
     assert_eq!((snapshots.len(), past.is_empty()), (1, false));
-    volume.forget("first").unwrap();
+    volume.delete_snapshot("first").unwrap();
     assert!(volume.snapshots().is_empty());
     volume.close().unwrap();
 }
@@ -183,7 +183,7 @@ fn a_reader_sees_the_log_and_its_damage() {
     let reader = Volume::open_read_only(dir.path(), &options()).unwrap();
     let (settled, visible) = (reader.settled(), reader.visible());
     assert!(commit.lsn() <= settled && settled <= visible);
-    let known = reader.outcome(commit.unknown());
+    let known = reader.outcome(commit.id());
     assert_eq!(known, Some(true));
     assert_eq!((root(&reader.view()), root(&reader.view_visible())), (*b"one", *b"one"));
     let epochs = reader.epochs();
@@ -372,7 +372,7 @@ fn errors_name_their_values() {
         (Box::new(WriteError::ReadOnly(text())), &["a reason"]),
         (Box::new(WriteError::Rewound), &[]),
         (Box::new(WriteError::RootPage), &[]),
-        (Box::new(WriteError::Unknown { unknown: Unknown { lsn, epoch: 88 }, why: text() }), &["a reason"]),
+        (Box::new(WriteError::Unknown { unknown: CommitId { lsn, epoch: 88 }, why: text() }), &["a reason"]),
         (Box::new(WriteError::VolumeFull { holds: 5678_u64, most: 1234_u64 }), &["5678", "1234"]),
     ];
     for (error, words) in errors {

@@ -133,8 +133,8 @@ fn a_snapshot_can_be_restored_again_and_again() {
     p.reopen(dir.path(), &options());
     p.backtrack(undo, tuesday);
     p.commits(10);
-    p.volume.forget("monday").unwrap();
-    assert!(matches!(p.volume.forget("monday"), Err(HistoryError::NoSuchSnapshot(_))));
+    p.volume.delete_snapshot("monday").unwrap();
+    assert!(matches!(p.volume.delete_snapshot("monday"), Err(HistoryError::NoSuchSnapshot(_))));
     assert!(p.volume.snapshots().is_empty());
     p.reopen(dir.path(), &options());
     assert!(p.volume.snapshots().is_empty());

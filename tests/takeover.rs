@@ -2,7 +2,7 @@
 //! then on the first one acknowledges nothing.
 
 use crate::common::{self, Child, let_time_pass, say, until, until_or};
-use quorate::{AskError, CloseError, Lsn, OpenError, Options, PageId, ReadError, Unknown, Volume, WriteError};
+use quorate::{AskError, CloseError, CommitId, Lsn, OpenError, Options, PageId, ReadError, Volume, WriteError};
 use rustix::process::Signal;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -54,7 +54,7 @@ fn child_main() {
     let end = (begin + 1..).find_map(|n| match step(&volume, n) {
         Err(e) => Some(e),
         Ok(ticket) => {
-            say(format!("sent {n} {} {}", ticket.lsn().0, ticket.unknown().epoch));
+            say(format!("sent {n} {} {}", ticket.lsn().0, ticket.id().epoch));
             match ticket.wait() {
                 Ok(()) => {
                     acked = n;
@@ -165,7 +165,7 @@ fn take_over(io_uring: bool, stopped: bool) {
     // The outcome of each of its commits is known, and agrees with the pages.
     for line in said.iter().filter(|l| l.starts_with("sent")) {
         let words: Vec<u64> = line.split(' ').skip(1).map(|w| w.parse().unwrap()).collect();
-        let unknown = Unknown { lsn: Lsn(words[1]), epoch: words[2] };
+        let unknown = CommitId { lsn: Lsn(words[1]), epoch: words[2] };
         assert_eq!(volume.outcome(unknown).unwrap(), words[0] <= found, "{line}");
     }
     assert!(sent.last() >= acked.last());
@@ -200,9 +200,9 @@ fn repeated_takeovers_in_one_process() {
         let volume = Volume::take_over(dir.path(), &options()).unwrap();
         for ticket in &tickets {
             match ticket.wait() {
-                Ok(()) => assert!(volume.outcome(ticket.unknown()).unwrap(), "an acknowledged commit is missing"),
+                Ok(()) => assert!(volume.outcome(ticket.id()).unwrap(), "an acknowledged commit is missing"),
                 Err(WriteError::Unknown { unknown, .. }) => {
-                    assert_eq!(unknown, ticket.unknown());
+                    assert_eq!(unknown, ticket.id());
                     // Either outcome is right, but it must be known.
                     volume.outcome(unknown).unwrap();
                 }
@@ -218,7 +218,7 @@ fn repeated_takeovers_in_one_process() {
             Err(e) => assert!(matches!(e, WriteError::ReadOnly(_)), "{e:?}"),
         }
         assert!(
-            matches!(before.outcome(ours.unknown()), Err(ReadError::NotKnownYet(_))),
+            matches!(before.outcome(ours.id()), Err(ReadError::NotKnownYet(_))),
             "the outcome of a later epoch is known"
         );
         volumes.push(volume);

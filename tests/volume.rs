@@ -118,9 +118,9 @@ fn a_ticket_without_new_commits_is_durable() {
     let dir = common::dir();
     Volume::create(dir.path(), &Options::default()).unwrap().close().unwrap();
     let volume = Volume::open(dir.path(), &Options::default()).unwrap();
-    let empty = volume.sync().unknown();
+    let empty = volume.sync().id();
     patch(&volume, b"one");
-    let one = volume.sync().unknown();
+    let one = volume.sync().id();
     volume.close().unwrap();
     for _ in 0..2 {
         let reader = Volume::open_read_only(dir.path(), &Options::default()).unwrap();

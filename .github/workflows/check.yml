@@ -40,8 +40,6 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The earlier releases are built from the history.
-          fetch-depth: 0
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
         with:

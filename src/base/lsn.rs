@@ -200,8 +200,12 @@ impl fmt::Debug for SlotSet {
 
 /// The constants of the format.
 pub(crate) mod format {
-    /// The format version, in each superblock that an open for writing writes. Lower ones are read as well.
-    pub const VERSION: u32 = 2;
+    /// The format version of each superblock and lineage that this release writes. It reads lower ones, and refuses higher
+    /// ones. Raise it with each change to stored data that the last release would misread.
+    pub const VERSION: u32 = 6;
+    /// The version of all that processes tell each other: requests, replies, the messages of members and of SQLite, and the
+    /// shared log tail. A process refuses any other. Raise it with each change to one of them.
+    pub const PROTOCOL: u32 = 2;
     /// LSN allocation limit: how far log writes may run ahead of VCL. A superblock with another value is refused.
     pub const LAL: u64 = 8 << 20;
     /// Frame: no group, and so no record, crosses a multiple of it. It is tiny in loom's models, because they check

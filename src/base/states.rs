@@ -71,9 +71,6 @@ pub enum HistoryBreak {
     Switch,
 }
 
-/// An alias for [`Moment`].
-pub type RestoredState = Moment;
-
 /// A state with a name, kept until it is deleted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]

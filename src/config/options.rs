@@ -196,8 +196,7 @@ impl Options {
     /// disk, commits take 4 KiB again.
     ///
     /// Off by default, because virtual disks and many SSDs report 512 bytes regardless of their real write unit. Enable it if
-    /// a power cut cannot harm the sectors next to a write, as with cloud block storage or a protected cache. Release 0.3.0
-    /// refuses such a volume.
+    /// a power cut cannot harm the sectors next to a write, as with cloud block storage or a protected cache.
     pub fn small_blocks(mut self, on: bool) -> Options {
         self.small_blocks = on;
         self

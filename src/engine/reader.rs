@@ -34,7 +34,7 @@ use crate::engine::slot::side::condition_files;
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::slot::{fork_backup, lock_files, possible_gaps, superblock_io};
 use crate::engine::snapshots::find::StateFinder;
-use crate::error::{HistoryError, OpenError, ReadError, ReplaceError, Unknown};
+use crate::error::{CommitId, HistoryError, OpenError, ReadError, ReplaceError};
 use crate::health::Gap;
 use crate::health::condition::ConditionKind;
 use crate::health::verification::{LogRecord, Verification};
@@ -190,7 +190,7 @@ pub(crate) fn outcome(
     settled: Lsn,
     decision_settled: bool,
     epochs_told: usize,
-    lost: Unknown,
+    lost: CommitId,
 ) -> Option<bool> {
     let included = history.includes(lost.epoch, lost.lsn);
     let entry = history.entries().iter().find(|e| e.epoch == lost.epoch);
@@ -390,7 +390,7 @@ impl ReadOnlyVolume {
 
     /// Whether a commit is in the log. `None` if a later opener could still change the answer, or if the commit's epoch
     /// is unknown.
-    pub fn outcome(&self, lost: Unknown) -> Option<bool> {
+    pub fn outcome(&self, lost: CommitId) -> Option<bool> {
         outcome(&self.recovered.history, self.settled, self.decision_settled, self.epochs_told, lost)
     }
 

@@ -8,9 +8,9 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AskError {
-    /// It does not accept requests: it runs an older release, or [`Options::door`](crate::Options::door) is off there.
+    /// It does not accept requests: [`Options::door`](crate::Options::door) is off there, or its release has another protocol.
     #[error(
-        "{} has the volume open for writing, but does not accept requests; call the method there, or close the volume there and try again",
+        "{} has the volume open for writing, but does not accept requests, or runs another release; call the method there, or close the volume there and try again",
         describe_holder(*.pid)
     )]
     NoDoor {

@@ -44,6 +44,12 @@ pub enum RemoteError {
     /// An object is corrupt.
     #[error("{bucket}: the object {object} is damaged: {why}; {MEND}")]
     Damaged { bucket: String, object: String, why: String },
+    /// A newer release has written to the bucket.
+    #[error(
+        "{bucket} has format version {version}, but this release supports only versions up to {}: use a newer release",
+        crate::base::lsn::format::VERSION
+    )]
+    NewerFormat { bucket: String, version: u32 },
     /// The object store does not provide the guarantees that a backup needs.
     #[error("{bucket} cannot hold a backup: {why}; use another object store")]
     Unfit { bucket: String, why: &'static str },

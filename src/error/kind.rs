@@ -297,7 +297,7 @@ impl ColdError {
             Self::Write(error) => error.kind(),
             Self::NoRoom { .. } => Full,
             Self::Stuck(_) => Unavailable,
-            Self::Name(_) | Self::Temporary | Self::NoHoles(_) | Self::OlderMember { .. } => Invalid,
+            Self::Name(_) | Self::Temporary | Self::NoHoles(_) => Invalid,
         }
     }
 }
@@ -413,6 +413,7 @@ impl RemoteError {
             Self::Unavailable { .. } | Self::Vanished { .. } | Self::Moved { .. } => Unavailable,
             Self::Url(_)
             | Self::Unfit { .. }
+            | Self::NewerFormat { .. }
             | Self::OtherVolume { .. }
             | Self::Behind { .. }
             | Self::Diverged { .. }

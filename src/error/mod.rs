@@ -29,7 +29,7 @@ pub use read::ReadError;
 pub use settings::SettingsError;
 pub use slot::{SlotFault, SlotFaults, SuperFault};
 pub use upkeep::{ColdError, ReplaceError};
-pub use write::{CloseError, CommitId, Undecodable, Unknown, WriteError};
+pub use write::{CloseError, CommitId, Undecodable, WriteError};
 
 /// Refuses the backup of a fork.
 pub(crate) const NO_BACKUP_OF_FORK: &str =

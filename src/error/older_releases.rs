@@ -1,10 +1,8 @@
 //! The only code that decides by the text of one of this crate's messages.
 //!
-//! Released versions have fixed some places as plain strings: the refusals of their writers, fields of public errors, and
-//! the causes in files. The code that writes such a string takes its deciding words from here. Processes of other
-//! releases read them, so they never change.
+//! Some fields of public errors, and the causes in stored files, are plain strings. The code that writes such a string takes
+//! its deciding words from here.
 
-use crate::error::refusal::{Refusal, RefusalCause};
 use crate::error::{ErrorKind, KeyError, RemoteError, SlotFault};
 
 /// Begins the message of a handle that takes no writes.
@@ -94,38 +92,4 @@ pub(super) fn read_only(why: &str) -> String {
         _ if why.starts_with(TAKEN_OVER) => format!("{NO_WRITES}{why}; send writes there, or reopen it"),
         _ => format!("{NO_WRITES}{why}; reopen it"),
     }
-}
-
-/// The beginnings of the refusals of releases 0.2.0 and 0.3.0. The first one that fits counts.
-const REFUSALS: [(&str, ErrorKind, RefusalCause); 18] = {
-    use ErrorKind::{Full, Invalid, NotFound, NotWriter, Other, OutcomeUnknown, Retry, Unavailable};
-    use RefusalCause::{Closed, FormerKeys, Lasting, WriterChanges};
-    [
-        ("the volume is closed: open it again", Retry, Closed),
-        // Release 0.2.0 also says this of a request that it has begun.
-        ("the volume is closed", Other, WriterChanges),
-        ("the volume takes no more writes: another process has taken over", NotWriter, WriterChanges),
-        ("the volume takes no more writes: the volume takes no commits", NotWriter, WriterChanges),
-        ("the volume takes no more writes: ", Unavailable, WriterChanges),
-        ("it did not end in time", OutcomeUnknown, WriterChanges),
-        ("the keys cannot be set: the new fork has the volume's former keys", Invalid, FormerKeys),
-        ("no heir has opened the volume in time", OutcomeUnknown, Lasting),
-        ("the outcome of", OutcomeUnknown, Lasting),
-        ("there is no snapshot", NotFound, Lasting),
-        ("snapshot \"", Invalid, Lasting),
-        ("the volume is mounted at", Invalid, Lasting),
-        ("another call is rewinding", Retry, Lasting),
-        ("the volume takes no commits", NotWriter, Lasting),
-        ("no space", Full, Lasting),
-        ("the volume is full", Full, Lasting),
-        ("no heir has joined", Unavailable, Lasting),
-        ("the heir could not", Unavailable, Lasting),
-    ]
-};
-
-/// The refusal of a writer that sends only a message.
-pub(super) fn refusal(message: &str) -> Refusal {
-    let known = REFUSALS.iter().find(|(begin, ..)| message.starts_with(begin));
-    let (kind, cause) = known.map_or((ErrorKind::Other, RefusalCause::Lasting), |(_, kind, cause)| (*kind, *cause));
-    Refusal { message: message.into(), kind, cause }
 }

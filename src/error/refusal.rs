@@ -64,12 +64,11 @@ impl Refusal {
         Refusal { message: message.to_string(), kind, cause }
     }
 
-    /// The message comes first, because older releases show the whole text and go by its beginning.
     pub fn encode(&self) -> String {
         format!("{} [{}/{}]", self.message, self.kind.name(), self.cause.name())
     }
 
-    /// A kind or a cause of a later release counts as the most general one.
+    /// A text without a known kind and cause gets the most general ones.
     pub fn decode(text: &str) -> Refusal {
         let is_name = |name: &str| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
         let tagged = || {
@@ -79,7 +78,7 @@ impl Refusal {
             let cause = RefusalCause::ALL.into_iter().find(|known| known.name() == cause);
             Some(Refusal { message: message.into(), kind, cause: cause.unwrap_or(RefusalCause::Lasting) })
         };
-        tagged().unwrap_or_else(|| older_releases::refusal(text))
+        tagged().unwrap_or_else(|| Refusal::new(ErrorKind::Other, text))
     }
 
     /// The public error, if process `pid` has refused.
@@ -155,38 +154,25 @@ mod tests {
     }
 
     #[test]
-    fn an_older_writer_means_the_same_by_its_message() {
+    fn each_error_gives_its_kind_and_cause() {
         use ErrorKind::{Full, Invalid, NotFound, NotWriter, OutcomeUnknown, Retry, Unavailable};
         use RefusalCause::{Closed, FormerKeys, Lasting, WriterChanges};
         let read_only = |why: &str| Refusal::from(WriteError::ReadOnly(why.into()));
         let former_keys = HistoryError::Key(KeyError::Limit(older_releases::FORMER_KEYS));
         let fenced = RemoteError::Fenced { bucket: "b".into(), shipped: Lsn(8) };
-        // The refusal, the text of release 0.3.0, and their meaning.
         let table = [
-            (ReplaceError::Closed.into(), "the volume is closed: open it again", Retry, Closed),
-            (read_only("no quorum"), "the volume takes no more writes: no quorum", Unavailable, WriterChanges),
-            (
-                read_only(older_releases::TAKEN_OVER),
-                "the volume takes no more writes: another process has taken over (epoch 2)",
-                NotWriter,
-                WriterChanges,
-            ),
-            (read_only(&fenced.to_string()), "the volume takes no commits: it was given up", NotWriter, Lasting),
-            (HistoryError::Late("x".into()).into(), "it did not end in time, and may", OutcomeUnknown, WriterChanges),
-            (HistoryError::NoSuchSnapshot("a".into()).into(), "there is no snapshot \"a\"", NotFound, Lasting),
-            (
-                former_keys.into(),
-                "the keys cannot be set: the new fork has the volume's former keys",
-                Invalid,
-                FormerKeys,
-            ),
-            (ColdError::Write(WriteError::OutOfSpace { needed: 1 }).into(), "no space: fewer than four", Full, Lasting),
-            (HandOverError::NoHeir.into(), "no heir has joined the volume", Unavailable, Lasting),
+            (ReplaceError::Closed.into(), Retry, Closed),
+            (read_only("no quorum"), Unavailable, WriterChanges),
+            (read_only(older_releases::TAKEN_OVER), NotWriter, WriterChanges),
+            (read_only(&fenced.to_string()), NotWriter, Lasting),
+            (HistoryError::Late("x".into()).into(), OutcomeUnknown, WriterChanges),
+            (HistoryError::NoSuchSnapshot("a".into()).into(), NotFound, Lasting),
+            (former_keys.into(), Invalid, FormerKeys),
+            (ColdError::Write(WriteError::OutOfSpace { needed: 1 }).into(), Full, Lasting),
+            (HandOverError::NoHeir.into(), Unavailable, Lasting),
         ];
-        for (refusal, older, kind, cause) in table {
-            for found in [refusal, Refusal::decode(older)] {
-                assert_eq!((found.kind, found.cause), (kind, cause), "{found:?}");
-            }
+        for (refusal, kind, cause) in table {
+            assert_eq!((refusal.kind, refusal.cause), (kind, cause), "{refusal:?}");
         }
     }
 }

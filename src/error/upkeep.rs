@@ -135,12 +135,6 @@ pub enum ColdError {
     /// A file system does not support sparse files. Nothing was changed.
     #[error("the file system of {} does not support sparse files, so erasure coding would save no space: use ext4, xfs or btrfs{}", .0.display(), if crate::os::file::FINDS_HOLES { "" } else { " on Linux, because quorate does not detect sparse files on this system" })]
     NoHoles(PathBuf),
-    /// A member could not read the volume any more. Nothing was changed.
-    #[error("process {pid} has joined the volume with release 0.2.0, which cannot read fragments: upgrade or stop it")]
-    OlderMember {
-        /// The member's process; 0 if it runs in another namespace.
-        pid: u32,
-    },
     /// Six copies do not fit. Nothing was changed.
     #[error(
         "fragments must first be converted back to full copies, which need {} MiB more on the disk of slot {slot}; it \

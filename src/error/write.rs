@@ -30,9 +30,6 @@ pub struct CommitId {
     pub epoch: u64,
 }
 
-/// The former name of [`CommitId`].
-pub type Unknown = CommitId;
-
 /// Why a commit was refused, or was not acknowledged. [`kind`](WriteError::kind) indicates how to respond.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -127,7 +124,7 @@ pub enum WriteError {
     #[error("the outcome of the commit at LSN {} (epoch {}) is not known: {why}; reopen the volume, and call `Volume::outcome`", .unknown.lsn, EpochNumber(.unknown.epoch))]
     Unknown {
         /// The commit.
-        unknown: Unknown,
+        unknown: CommitId,
         /// The reason.
         why: String,
     },

@@ -7,7 +7,7 @@ use crate::engine::quorum::cursors::FenceCheck;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::log_end;
 use crate::engine::reader;
-use crate::error::Unknown;
+use crate::error::CommitId;
 use crate::explore::disk::OpenerId;
 use crate::explore::opening::Upheld;
 use crate::explore::rules::{ProtocolRule, Setting};
@@ -104,7 +104,7 @@ impl SearchState {
             if m.acked && !present {
                 return Err(format!("S1: a reader misses the acknowledged MTR at {}", m.begin));
             }
-            let lost = Unknown { lsn: m.end, epoch: self.world.number(m.by) };
+            let lost = CommitId { lsn: m.end, epoch: self.world.number(m.by) };
             if let Some(outcome) = reader::outcome(&found.history, settled, decided, EPOCHS_LISTED, lost) {
                 self.settle(i, outcome)?;
             }

@@ -7,7 +7,7 @@ mod beside;
 use super::PAGE;
 use crate::engine::log::ring;
 use crate::sim::{EmptyVolume, Failure, Others, Report, Stage};
-use crate::{Lsn, Mtr, Page, PageId, ReadError, Unknown, View, Volume, WriteError};
+use crate::{CommitId, Lsn, Mtr, Page, PageId, ReadError, View, Volume, WriteError};
 use arbitrary::Unstructured;
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -39,7 +39,7 @@ fn play(data: &[u8]) -> Result<Report, Box<Failure>> {
     ring::kept::begin();
     let mut script = Unstructured::new(data);
     let root = BTreeMap::from([(PageId::ROOT, vec![0; PAGE])]);
-    let first = (Unknown { lsn: Lsn::NONE, epoch: 1 }, root);
+    let first = (CommitId { lsn: Lsn::NONE, epoch: 1 }, root);
     let mut model =
         ApiModel { states: vec![first], acknowledged: 1, views: Vec::new(), seen: Vec::new(), reported: Vec::new() };
     let steps = (STEPS_PER_BYTE * data.len() as u64).min(STEPS_MAX);
@@ -97,14 +97,14 @@ fn process(u: &mut Unstructured<'_>, mut volume: Volume, others: &Others, model:
 /// The contents that the volume must have.
 struct ApiModel {
     /// The state after each commit, with what `outcome` needs to find the commit. The first one is durable.
-    states: Vec<(Unknown, PageModel)>,
+    states: Vec<(CommitId, PageModel)>,
     /// How many of `states` were acknowledged.
     acknowledged: usize,
     views: Vec<(View, PageModel)>,
     /// Pages that were read earlier.
     seen: Vec<Page>,
     /// Outcomes that readers have reported.
-    reported: Vec<(Unknown, bool)>,
+    reported: Vec<(CommitId, bool)>,
 }
 
 impl ApiModel {
@@ -264,7 +264,7 @@ fn finish(
     match mtr.commit() {
         Ok(commit) => {
             assert!(!missing && !wrong && !conflict, "{:?} was committed", (missing, wrong, conflict));
-            model.states.push((commit.unknown(), after));
+            model.states.push((commit.id(), after));
             let acknowledged = match waits {
                 0 => true,
                 1 => commit.wait_for(Duration::from_millis(20))?,

@@ -14,7 +14,7 @@ use crate::engine::page::views::Reads;
 use crate::engine::reader;
 use crate::engine::recovery::open::{self, Recovered};
 use crate::engine::recovery::redo::redo_map;
-use crate::{Lsn, PageId, Slot, Unknown, View, Volume};
+use crate::{CommitId, Lsn, PageId, Slot, View, Volume};
 use arbitrary::Unstructured;
 use std::collections::BTreeMap;
 use std::fs;
@@ -85,14 +85,14 @@ fn on_files(image: &SlotImages) {
     match Volume::open_read_only(&scratch.0, &options()) {
         Ok(reader) => {
             read_pages(&reader.view());
-            let _ = (reader.health(), reader.outcome(Unknown { lsn: reader.settled(), epoch: 1 }));
+            let _ = (reader.health(), reader.outcome(CommitId { lsn: reader.settled(), epoch: 1 }));
         }
         Err(e) => drop(e.to_string()),
     }
     match Volume::open(&scratch.0, &options()) {
         Ok(volume) => {
             read_pages(&volume.view());
-            let _ = volume.outcome(Unknown { lsn: Lsn(8192), epoch: 1 });
+            let _ = volume.outcome(CommitId { lsn: Lsn(8192), epoch: 1 });
             let mut mtr = volume.begin();
             mtr.patch(PageId::ROOT, 8, b"after");
             if let Ok(commit) = mtr.commit() {

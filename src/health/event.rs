@@ -194,12 +194,6 @@ pub enum Event {
         /// The condition.
         kind: ConditionKind,
     },
-    /// The stream of a value was dropped without [`finish`](crate::ValueWriter::finish) or a flush. The event is delivered
-    /// in the thread that dropped it. Without an event handler it is printed to standard error.
-    ValueDiscarded {
-        /// The number of bytes that were written and not stored.
-        bytes: u64,
-    },
 }
 
 impl Event {
@@ -227,7 +221,6 @@ impl Event {
             | Event::BackupLate { .. }
             | Event::BackupFailed
             | Event::BackupNotDeleted
-            | Event::ValueDiscarded { .. }
             | Event::BackupHoldEnded { .. } => {
                 tracing::warn!(target: "quorate", "{self}")
             }
@@ -253,10 +246,6 @@ impl fmt::Display for Event {
             Event::Covered { slot } => write!(
                 f,
                 "slot {slot}: a disk was mounted over its former directory; a new copy is being created there, and the old one is hidden under the mount"
-            ),
-            Event::ValueDiscarded { bytes } => write!(
-                f,
-                "the stream of a value was dropped, and {bytes} bytes were not stored: use `insert_with`, or call `finish`"
             ),
             Event::SlotWhole { slot } => write!(f, "slot {slot} is complete again"),
             Event::BadCopy { lsn } => write!(f, "a copy of LSN {lsn} is damaged; another copy was used"),

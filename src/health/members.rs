@@ -53,7 +53,7 @@ pub struct MemberInfo {
     /// The distance from the state that it has last reported to the last acknowledged commit. It reports up to ten times per
     /// second.
     pub bytes_behind: u64,
-    /// The state that it has last reported; 0 if the writer runs an older release.
+    /// The state that it has last reported.
     pub seen: Lsn,
     /// Set while it cannot follow the log.
     pub stuck: Option<Stuck>,

@@ -1,6 +1,6 @@
 //! The answer of a writer or a standby to another process that asks how it stands.
 //!
-//! Each line is a word and its fields, separated by tabs. A later release may add lines and fields.
+//! Each line is a word and its fields, separated by tabs.
 
 use crate::base::states::Relation;
 use crate::base::time::{micros_of, time_of};
@@ -26,13 +26,13 @@ impl ProcessStatus {
         self.conditions.iter().map(condition).chain(caught_up).collect()
     }
 
-    /// None if a line that this release knows is malformed.
+    /// None if a line is malformed.
     pub fn decode(text: &str) -> Option<ProcessStatus> {
         let is_name = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
         let mut status = ProcessStatus::default();
         for line in text.lines() {
             match line.split('\t').collect::<Vec<_>>()[..] {
-                ["condition", name, severity, since, cause, action, ..] if is_name(name) => {
+                ["condition", name, severity, since, cause, action] if is_name(name) => {
                     status.conditions.push(Condition {
                         name: name.into(),
                         severity: match severity {
@@ -46,9 +46,8 @@ impl ProcessStatus {
                         relation: Relation::Itself,
                     });
                 }
-                ["caught_up", time, ..] => status.caught_up = Some(time_of(time.parse().ok()?)),
-                ["condition" | "caught_up", ..] => return None,
-                _ => (),
+                ["caught_up", time] => status.caught_up = Some(time_of(time.parse().ok()?)),
+                _ => return None,
             }
         }
         Some(status)
@@ -65,10 +64,10 @@ mod tests {
         let conditions = ConditionKind::ALL.iter().map(|kind| Condition::at(*kind, time_of(7), "a\tb\nc")).collect();
         let status = ProcessStatus { conditions, caught_up: Some(time_of(9)) };
         assert_eq!(ProcessStatus::decode(&status.encode()), Some(status));
-        let later = ProcessStatus::decode("load\t3\ncondition\tqueue_full\tfatal\t1\twhy\twait\tmore\n").unwrap();
+        let later = ProcessStatus::decode("condition\tqueue_full\tfatal\t1\twhy\twait\n").unwrap();
         let [condition] = &later.conditions[..] else { panic!("{later:?}") };
         assert_eq!((&*condition.name, condition.severity, condition.kind()), ("queue_full", Severity::Critical, None));
-        for text in ["condition\tx", "condition\ta\"b\twarning\t1\twhy\twait", "caught_up\t-1"] {
+        for text in ["load\t3", "condition\tx", "condition\ta\"b\twarning\t1\twhy\twait", "caught_up\t-1"] {
             assert_eq!(ProcessStatus::decode(text), None, "{text}");
         }
     }

@@ -71,9 +71,3 @@ modules! {
     protocol
     testing
 }
-
-// Paths that earlier releases have published.
-#[doc(hidden)]
-pub use self::{
-    disks as operating, pages as quick_start, production as systemd, servers as sql, testing as seeded_bugs,
-};

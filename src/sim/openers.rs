@@ -456,7 +456,7 @@ impl Sim {
         let history = model.complete(&recovered.history);
         for i in 0..model.mtrs.len() {
             let (epoch, end) = (model.mtrs[i].epoch, model.mtrs[i].end);
-            let unknown = crate::Unknown { lsn: end, epoch };
+            let unknown = crate::CommitId { lsn: end, epoch };
             let outcome = reader::outcome(&recovered.history, settled, decided, epochs_told, unknown);
             if let Some(present) = outcome {
                 model.settle(i, present, "a read-only open", past)?;

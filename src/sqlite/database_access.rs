@@ -49,9 +49,8 @@ struct JoinedDatabase {
     /// The file while it is locked on a member that only reads, and the state that SQLite's cache was filled from.
     file: Option<ReadFile>,
     cached: FileVersion,
-    /// Whether the writer of the state `cached` gives the file's header a new version at each commit. If so, the file's
-    /// version reveals every change.
-    is_marked: bool,
+    /// Whether no later writer can discard the state `cached`. If so, the file's version reveals every change.
+    is_final: bool,
     is_cache_stale: bool,
     /// The write lock in another process, and the changes above `file` that will be sent there.
     writer_connection: Option<WriterConnection>,
@@ -73,7 +72,7 @@ impl JoinedDatabase {
             level: ffi::SQLITE_LOCK_NONE,
             file: None,
             cached: FileVersion::NONE,
-            is_marked: true,
+            is_final: true,
             is_cache_stale: false,
             writer_connection: None,
             changes: None,
@@ -116,7 +115,7 @@ impl JoinedDatabase {
     fn leave(&mut self, writing: &mut Option<Database>) {
         if let Some((cached, is_stale)) = writing.take().map(|database| database.cached()) {
             self.cached = cached;
-            self.is_marked = true;
+            self.is_final = true;
             self.is_cache_stale |= is_stale;
         }
     }
@@ -141,21 +140,21 @@ impl JoinedDatabase {
         }
         self.leave(writing);
         if let Some(store) = store {
-            self.is_cache_stale |= !self.is_marked;
+            self.is_cache_stale |= !self.is_final;
             *writing = Some(self.open_in(store)?);
             return Ok(());
         }
         let joined = self.member()?;
-        let marks = joined.member().reach_acknowledged().map_err(StoreError::from)?;
+        joined.member().reach_acknowledged().map_err(StoreError::from)?;
         // The next writer may discard unsettled commits, which the file's version would not reveal.
-        let marks = marks && joined.member().unsettled().is_none();
+        let is_final = joined.member().unsettled().is_none();
         let (file, lsn) = self.newest()?;
         self.check_not_rewound(joined.member().rewound_at())?;
         let (version, is_changed) = FileVersion::of_file(file.as_ref(), lsn, self.cached)?;
-        self.is_cache_stale |= !self.cached.lsn.is_none() && (is_changed || !self.is_marked && lsn != self.cached.lsn);
+        self.is_cache_stale |= !self.cached.lsn.is_none() && (is_changed || !self.is_final && lsn != self.cached.lsn);
         self.file = file;
         self.cached = version;
-        self.is_marked = marks;
+        self.is_final = is_final;
         self.opened = self.opened.min(lsn);
         Ok(())
     }
@@ -183,8 +182,7 @@ impl JoinedDatabase {
     fn lock_at_writer(&mut self, writing: &mut Option<Database>, may_send: bool) -> Result<c_int, SqliteError> {
         self.writer_connection = None;
         let Sharing::Turns(connection) = &mut self.sharing else { return Err(SqliteError::NotWriter) };
-        if may_send && writing.is_none() && self.is_marked && connection.may_send() && connection.use_store().is_none()
-        {
+        if may_send && writing.is_none() && self.is_final && connection.may_send() && connection.use_store().is_none() {
             let lock = SentMessage::Lock { path: self.path.clone(), version: self.cached, opened: self.opened.0 };
             match WriterConnection::lock(connection.member()?.member(), &lock)? {
                 Some((_, CHANGED)) => return Ok(ffi::SQLITE_BUSY_SNAPSHOT),
@@ -203,9 +201,9 @@ impl JoinedDatabase {
         let cached = writing.as_ref().map_or(self.cached, |database| database.cached().0);
         let mut database = self.open_in(store)?.cached_from(cached);
         database.lock(ffi::SQLITE_LOCK_SHARED)?;
-        if database.cached().1 || writing.is_none() && !self.is_marked {
-            self.is_cache_stale |= !self.is_marked;
-            self.is_marked = true;
+        if database.cached().1 || writing.is_none() && !self.is_final {
+            self.is_cache_stale |= !self.is_final;
+            self.is_final = true;
             return Ok(ffi::SQLITE_BUSY_SNAPSHOT);
         }
         let code = database.lock(ffi::SQLITE_LOCK_RESERVED)?;

@@ -54,7 +54,7 @@ pub mod pages {
     pub use crate::base::lsn::{EpochNumber, Lsn, PageId, Slot};
     pub use crate::base::page::Page;
     pub use crate::base::states::Unsettled;
-    pub use crate::error::{CommitId, Unknown};
+    pub use crate::error::CommitId;
     pub use crate::volume::mtr::Mtr;
     pub use crate::volume::reader::Reader;
     pub use crate::volume::view::View;
@@ -69,10 +69,10 @@ pub mod history {
     //! [the guide to past states](crate::manual::past_states).
 
     pub use crate::base::states::{
-        Backtrack, Branch, Clock, Fork, HistoryBreak, Moment, PastCheckpoint, Relation, RestoredState, Snapshot,
+        Backtrack, Branch, Clock, Fork, HistoryBreak, Moment, PastCheckpoint, Relation, Snapshot,
     };
     pub use crate::volume::family::Relative;
-    pub use crate::volume::history::{Point, RestorePoint};
+    pub use crate::volume::history::Point;
 }
 
 pub mod members {

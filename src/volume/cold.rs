@@ -11,7 +11,7 @@ impl Volume {
     /// Sets how cold log is stored, without blocking commits. The volume remembers the choice, and converts its log in the
     /// background. No key is needed. See [the manual](crate::manual::cold).
     ///
-    /// Releases before 0.3.0 refuse the volume until it has gone back to [`Cold::Off`]. Converting from one scheme to the
+    /// Converting from one scheme to the
     /// other goes through full copies.
     ///
     /// ```
@@ -28,7 +28,7 @@ impl Volume {
     /// ```
     ///
     /// # Errors
-    /// [`ColdError::NoHoles`], [`ColdError::NoRoom`], [`ColdError::OlderMember`] and [`ColdError::Temporary`]; or the volume
+    /// [`ColdError::NoHoles`], [`ColdError::NoRoom`] and [`ColdError::Temporary`]; or the volume
     /// does not accept writes.
     pub fn set_cold(&self, cold: Cold) -> Result<(), ColdError> {
         self.handle.set_cold(cold)

@@ -99,11 +99,6 @@ impl Commit {
         CommitId { lsn: self.lsn(), epoch: self.writer.epoch }
     }
 
-    /// An alias for [`id`](Commit::id).
-    pub fn unknown(&self) -> CommitId {
-        self.id()
-    }
-
     /// Starts writing the appended log to the slots, after an [`append`](crate::Mtr::append). Without this call or a
     /// wait for the commit, the write starts within 20 ms.
     pub(crate) fn send(&self) {

@@ -44,9 +44,6 @@ pub enum Point {
     View(View),
 }
 
-/// An alias for [`Point`].
-pub type RestorePoint = Point;
-
 impl From<Lsn> for Point {
     fn from(lsn: Lsn) -> Point {
         Point::Lsn(lsn)
@@ -139,14 +136,6 @@ impl Volume {
     pub fn delete_snapshot(&self, name: &str) -> Result<(), HistoryError> {
         let writer = &self.handle.writer;
         writer.checkpoint_with(RetentionChange::Forget(name.into()), writer.history_deadline())
-    }
-
-    /// An alias for [`delete_snapshot`](Volume::delete_snapshot).
-    ///
-    /// # Errors
-    /// The errors of [`delete_snapshot`](Volume::delete_snapshot).
-    pub fn forget(&self, name: &str) -> Result<(), HistoryError> {
-        self.delete_snapshot(name)
     }
 
     /// Gives up the states that are kept for 24 hours to undo rewinds, so that their space can be reclaimed. A snapshot or the

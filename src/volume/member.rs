@@ -405,12 +405,10 @@ impl Member {
         Some((epoch, format!("{volume} {epoch}"), self.inner().azs.paths.clone()))
     }
 
-    /// Catches up with every acknowledged commit. Returns false if the writer is an earlier release, which does not
-    /// mark the commits of SQLite databases.
+    /// Catches up with every acknowledged commit.
     #[cfg(feature = "sqlite")]
-    pub(crate) fn reach_acknowledged(&self) -> Result<bool, FollowError> {
-        self.inner().reach_acknowledged(Duration::from_secs(2))?;
-        Ok(self.inner().writer_marks.load(Ordering::SeqCst))
+    pub(crate) fn reach_acknowledged(&self) -> Result<(), FollowError> {
+        self.inner().reach_acknowledged(Duration::from_secs(2))
     }
 
     /// The redo point of the last rewind that the member has followed.

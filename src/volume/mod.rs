@@ -426,10 +426,6 @@ impl Volume {
     /// [`wait_repaired`](Volume::wait_repaired) waits for all forks.
     pub fn scrub(&self) {
         self.scrub_own();
-        self.scrub_forks();
-    }
-
-    pub(crate) fn scrub_forks(&self) {
         if let Some(forks) = self.handle.writer.replication.fork_upkeep()
             && self.is_here()
         {
@@ -437,7 +433,7 @@ impl Volume {
         }
     }
 
-    pub(crate) fn wait_forks_scrubbed(&self, timeout: std::time::Duration) -> bool {
+    fn wait_forks_scrubbed(&self, timeout: std::time::Duration) -> bool {
         self.is_here() && self.handle.writer.replication.fork_upkeep().is_none_or(|forks| forks.wait_scrubbed(timeout))
     }
 

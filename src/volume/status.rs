@@ -108,7 +108,7 @@ fn may_be_in_flight(gap: Gap, end: Lsn) -> bool {
 }
 
 /// Asks the holder of the lock for its status. `None` if that process has exited meanwhile, is configured to accept no
-/// requests, or runs an older release.
+/// requests, or has another protocol.
 fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
     if holder.inherited {
         return Err("holds the volume's lock, but the process that opened the volume has exited".into());

@@ -162,7 +162,7 @@ fn a_refusal_names_what_keeps_the_data_and_its_advice_works() {
             "a fork" => cache.store.remove_fork("kept").unwrap(),
             "the history window" => cache.store.volume().set_window(Duration::ZERO, 0).unwrap(),
             "a rewind" => cache.store.volume().forget_rewinds().unwrap(),
-            _ => cache.store.volume().forget("kept").unwrap(),
+            _ => cache.store.volume().delete_snapshot("kept").unwrap(),
         }
         cache.remove_old(0, 5000);
         cache.has_space_again();

@@ -1,7 +1,7 @@
 //! The command `cold`, and what the other commands do and tell about cold log.
 
-use crate::command::{fails, json, ok, ran, run, text};
-use crate::common::{self, Child, until};
+use crate::command::{json, ok, run, text};
+use crate::common::{self, until};
 use quorate::{Cold, Options, PageId, Placement, Volume};
 use serde_json::Value;
 
@@ -208,58 +208,6 @@ fn a_named_fork_takes_the_form_of_its_parent_and_codes_only_its_own_log() {
     crate::cold::check(&pages, |page| fork.read(page));
     fork.close().unwrap();
     assert_eq!(number(&info(text(dir.path())), "/space/cold/fragment_bytes"), 0);
-}
-
-#[test]
-#[ignore = "needs the earlier releases: .ci/tests --long runs it"]
-fn earlier_releases_refuse_a_coded_volume_and_the_second_opens_it_after_off() {
-    for (release, refusal) in [("QUORATE_FIRST_RELEASE", "version 2"), ("QUORATE_SECOND_RELEASE", "features 0x20")] {
-        let program = std::env::var(release).unwrap();
-        let old = |args: &[&str]| ran(std::process::Command::new(&program).args(args).output().unwrap());
-        let dir = common::dir();
-        let paths = ["volume", "file", "out"].map(|name| dir.path().join(name));
-        let [v, file, out] = paths.each_ref().map(|path| text(path));
-        std::fs::create_dir(v).unwrap();
-        std::fs::write(file, noise(9)).unwrap();
-        assert_eq!([old(&["create", v]).code, old(&["import", v, file]).code], [0, 0]);
-        let uses = [&["verify", v][..], &["export", v, "file", out], &["import", v, file, "--name", "more"]];
-        ok(&["cold", v, "2+4"]);
-        assert_eq!(number(&info(v), "/space/cold/fragment_bytes") >> 20, 24);
-        for ran in uses.map(old) {
-            println!("{release}: {}", ran.err);
-            assert!(ran.code != 0 && ran.err.contains(refusal));
-        }
-        ok(&["cold", v, "off"]);
-        if release == "QUORATE_FIRST_RELEASE" {
-            // It knows only format 1, which no later writer leaves behind.
-            assert!(old(uses[1]).err.contains(refusal));
-            ok(uses[1]);
-        } else {
-            uses.map(old).iter().for_each(|ran| assert_eq!(ran.code, 0, "{}", ran.err));
-        }
-        assert!(std::fs::read(out).unwrap() == std::fs::read(file).unwrap());
-        ok(&["verify", v]);
-    }
-}
-
-#[test]
-#[ignore = "needs the earlier releases: .ci/tests --long runs it"]
-fn fragments_wait_for_a_member_of_the_second_release_to_leave() {
-    let dir = common::dir();
-    let v = text(dir.path());
-    let volume = Volume::create(dir.path(), &Options::default()).unwrap();
-    common::patch(&volume, PageId::ROOT, 0, b"x");
-    // If the test fails, the member takes over and ends.
-    let mut old = std::process::Command::new(std::env::var("QUORATE_SECOND_RELEASE").unwrap());
-    let member = Child::spawn(old.args(["run", v, "--silent-after", "2m", "--", "true"]));
-    until(|| volume.health().members.iter().any(|member| member.seen.0 > 0));
-    fails(&["cold", v, "2+4"], 1, &[&format!("process {}", member.id()), "0.2.0"]);
-    assert_eq!(volume.health().cold.wanted, Cold::Off);
-
-    member.kill();
-    until(|| volume.health().members.is_empty());
-    ok(&["cold", v, "2+4"]);
-    volume.close().unwrap();
 }
 
 #[test]

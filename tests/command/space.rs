@@ -11,7 +11,7 @@ use std::time::Duration;
 fn pages(at: &Path, when: &str) -> usize {
     let view = Volume::open_read_only(at, &Options::default()).unwrap().view();
     let count = view.pages().unwrap().len();
-    assert!(!ReadTxn::of(view).unwrap().has_unfreed_pages().unwrap(), "{when}: pages wait to be freed");
+    assert_eq!(ReadTxn::of(view).unwrap().unfreed_pages().unwrap(), (false, None), "{when}: pages wait to be freed");
     count
 }
 

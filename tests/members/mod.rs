@@ -214,33 +214,3 @@ fn a_drill_leaves_four_slots_and_ends_by_itself() {
     volume.drill(&[Slot(0)], Duration::from_millis(50)).unwrap();
     until(|| volume.health().whole() == 6);
 }
-
-#[test]
-#[ignore = "needs the first release: .ci/tests --long runs it"]
-fn a_writer_of_the_first_release_is_followed_and_replaced() {
-    let (dir, program) = (common::dir(), std::env::var("QUORATE_FIRST_RELEASE").unwrap());
-    let (at, log, names) = (dir.path().join("volume"), dir.path().join("log"), (0..3000).map(|n| format!("f{n}")));
-    let old = |subcommand| {
-        let mut command = std::process::Command::new(&program);
-        command.arg(subcommand).arg(&at).current_dir(dir.path()).stdout(std::fs::File::create(&log).unwrap());
-        command
-    };
-    names.clone().for_each(|name| std::fs::write(dir.path().join(&name), name).unwrap());
-    std::fs::create_dir(&at).unwrap();
-    assert!(old("create").status().unwrap().success());
-    let mut writer = common::Child::spawn(old("import").args(names));
-    let stored = || std::fs::read_to_string(&log).unwrap();
-    until(|| stored().contains("stored"));
-    let member = Store::join(at.as_path(), &heir(0)).unwrap();
-    let count = || member.read().unwrap().files().unwrap().len();
-    let first = count();
-    until(|| count() > first + 20);
-    assert!(member.member().health().via == Via::Files && member.writer().is_err());
-    member.member().promote().unwrap();
-    assert!(!writer.wait().success());
-    let store = member.writer().unwrap();
-    store.replace_file("new", &b"x"[..]).unwrap().1.wait().unwrap();
-    for name in stored().lines().map(|line| line.split(' ').nth(1).unwrap()) {
-        assert_eq!(std::io::read_to_string(store.read().unwrap().file(name).unwrap()).unwrap(), name);
-    }
-}

@@ -3,7 +3,7 @@
 use crate::command::{ok, text};
 use crate::common;
 use quorate::backup::{Backup, Bucket};
-use quorate::{Options, Volume};
+use quorate::{Options, Store};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -34,12 +34,12 @@ fn every_metric_is_exported() {
     let at = dir.path().join("volume");
     std::fs::create_dir(&at).unwrap();
     let bucket = Bucket::directory(dir.path().join("bucket")).unwrap();
-    let volume = Volume::create(&at, &Options::default().backup(Backup::to(bucket).plain(true))).unwrap();
-    for metrics in [volume.health().prometheus(), ok(&["metrics", text(&at)])] {
+    let store = Store::create(&at, &Options::default().backup(Backup::to(bucket).plain(true))).unwrap();
+    for metrics in [store.volume().health().prometheus(), ok(&["metrics", text(&at)])] {
         for line in lines("metrics.txt") {
             let is_it = |now: &str| now == line || now.rsplit_once(' ').is_some_and(|(series, _)| series == line);
             assert!(metrics.lines().any(is_it), "{line} is missing: {metrics}");
         }
     }
-    volume.close().unwrap();
+    store.close().unwrap();
 }

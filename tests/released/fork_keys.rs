@@ -19,9 +19,14 @@ fn failure(stored: &Stored, args: &[&str]) -> String {
 
 #[test]
 fn stored_forks_open_with_a_key_that_only_their_root_has() {
-    let stored = Stored::extract(&vectors().join("fork_keys/format_4.tar.gz"));
-    check_forks(&stored, "spare");
-    stored.ok(&["info", "db", "--check", "--key", "spare"]);
+    for archive in ["format_4.tar.gz", "0.5.0.tar.xz"] {
+        let stored = Stored::extract(&vectors().join("fork_keys").join(archive));
+        check_forks(&stored, "spare");
+        stored.ok(&["info", "db", "--check", "--key", "spare"]);
+        stored.ok(&["key", "new", "next"]);
+        stored.ok(&["key", "set", "db", "next", "--key", "spare"]);
+        check_forks(&stored, "next");
+    }
 }
 
 #[test]

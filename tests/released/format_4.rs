@@ -1,9 +1,13 @@
 //! Volumes with what format 4 adds: breaks in their history, and a server's settings. `tests/vectors/format_4/write.sh` has
-//! stored them.
+//! stored them. The scripts beside it have also stored buckets of format 5.
 
 use super::data::{Stored, vectors};
-use crate::command::{ok, ran, text};
+use crate::command::{ok, text};
 use quorate::{HistoryBreak, Keys, Options, Volume};
+
+fn of_each_format(archive: &str) -> [Stored; 2] {
+    ["format_4", "format_5"].map(|format| Stored::extract(&vectors().join(format).join(archive)))
+}
 
 #[test]
 fn stored_volumes_keep_their_breaks_and_settings() {
@@ -29,8 +33,9 @@ fn stored_volumes_keep_their_breaks_and_settings() {
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn stored_buckets_with_forks_are_read_restored_and_followed_without_a_key() {
-    for archive in ["bucket-with-forks-plain.tar.gz", "bucket-with-forks-encrypted.tar.gz"] {
-        let stored = Stored::extract(&vectors().join("format_4").join(archive));
+    for stored in
+        ["bucket-with-forks-plain.tar.gz", "bucket-with-forks-encrypted.tar.gz"].into_iter().flat_map(of_each_format)
+    {
         let bucket = &format!("file://{}/bucket", text(stored.0.path()));
         let status: serde_json::Value = serde_json::from_str(&ok(&["backup", "status", bucket, "--json"])).unwrap();
         assert_eq!(status["forks"], serde_json::json!(["trial", "trial/inner"]));
@@ -61,7 +66,10 @@ fn a_stored_volume_and_bucket_with_small_blocks_work_on_any_disk() {
 /// `write_synchronous.sh` has stored them.
 #[test]
 fn a_stored_synchronous_volume_goes_on_with_its_moved_bucket_and_a_standby_inherits_the_mode() {
-    let stored = Stored::extract(&vectors().join("format_4/synchronous.tar.gz"));
+    of_each_format("synchronous.tar.gz").iter().for_each(check_synchronous);
+}
+
+fn check_synchronous(stored: &Stored) {
     let lease = Some(std::time::Duration::from_secs(2));
     let bucket = quorate::backup::Bucket::directory(stored.0.path().join("bucket")).unwrap();
     assert_eq!(stored.ok(&["get", "db", "notes", "key"]), "kept");
@@ -73,25 +81,4 @@ fn a_stored_synchronous_volume_goes_on_with_its_moved_bucket_and_a_standby_inher
     stored.ok(&["promote", "far"]);
     assert_eq!(stored.ok(&["get", "far", "notes", "key"]), "kept");
     assert_eq!(Volume::open_read_only(stored.0.path().join("far"), &options).unwrap().health().synchronous, lease);
-}
-
-#[test]
-#[ignore = "needs the earlier releases: .ci/tests --long runs it"]
-fn earlier_releases_refuse_a_synchronous_volume_until_it_is_switched_off() {
-    for release in ["QUORATE_SECOND_RELEASE", "QUORATE_THIRD_RELEASE"] {
-        let program = std::env::var(release).unwrap();
-        let stored = Stored(crate::common::dir());
-        let at = stored.0.path();
-        let old =
-            |args: &[&str]| ran(std::process::Command::new(&program).current_dir(at).args(args).output().unwrap());
-        let bucket = &format!("file://{}/bucket", text(at));
-        stored.ok(&["create", "db"]);
-        stored.ok(&["settings", "db", &format!("backup={bucket}"), "backup-sync=on"]);
-        assert!(old(&["snapshot", "db", "monday"]).err.contains("features 0x80"));
-        assert!(old(&["backup", "status", bucket]).err.contains("a later release"));
-        stored.ok(&["settings", "db", "backup-sync=off"]);
-        assert_eq!(old(&["snapshot", "db", "monday"]).code, 0);
-        // An earlier release would not close the terms of a bucket that was synchronous once (F13).
-        assert!(old(&["backup", "status", bucket]).err.contains("a later release"));
-    }
 }

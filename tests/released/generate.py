@@ -3,9 +3,8 @@
 In a checkout of the release:
 
     RUSTC_BOOTSTRAP=1 cargo rustdoc --lib --all-features -- -Z unstable-options --output-format json
-    python3 generate.py target/doc/quorate.json api_0_2_0.rs api_0_3_0.rs >api_0_4_0.rs
+    python3 generate.py target/doc/quorate.json >api.rs
 
-Further arguments are the files of earlier releases. Code that they have is left out.
 It reads version 57 of rustdoc's JSON, which Rust 1.95 writes.
 """
 
@@ -21,7 +20,7 @@ Node = dict[str, Any]
 # Traits that no program can name, or that say nothing to one.
 UNUSABLE = {"Freeze", "UnsafeUnpin", "StructuralPartialEq", "Drop"}
 # Traits with a hidden item that an implementation needs.
-SEALED = {"StreamValue", "KeyPrefix", "AsValue", "Countable", "KeyRange", "Updatable"}
+SEALED = {"StreamValue", "KeyPrefix", "AsValue", "Countable", "KeyRange", "Updatable", "Argument", "AsTableType", "KeyBounds"}
 # A bound that is not exported, so that no program can repeat it.
 UNNAMED = "quorate::FromRedb<"
 # These modules only group the names of the root, where rustdoc hides them.
@@ -81,7 +80,10 @@ class Crate:
                  for arg in listed["args"]]  # fmt: skip
         for bound in listed["constraints"]:
             name = bound["name"] + self.arguments(bound["args"])
-            parts.append(f"{name} = {self.type(bound['binding']['equality']['type'])}")
+            if equality := bound["binding"].get("equality"):
+                parts.append(f"{name} = {self.type(equality['type'])}")
+            else:
+                parts.append(f"{name}: {self.bounds(bound['binding']['constraint'])}")
         return angled([*parts, *more])
 
     def result(self, output: Node | None) -> str:
@@ -267,21 +269,15 @@ class Crate:
 def main() -> None:
     crate = Crate(json.loads(Path(sys.argv[1]).read_text()))
     release = crate.docs["crate_version"]
-    earlier = "".join(Path(name).read_text() for name in sys.argv[2:])
-    items = "new or changed public item" if earlier else "public item"
-    print(f"//! Each {items} of release {release}. `generate.py` has written this: never change it.")
+    print(f"//! Each public item of release {release}, from `generate.py`. Remove a line only with an upgrade step.")
     print('#![allow(warnings, unsafe_code, clippy::all, clippy::restriction, reason = "it only has to compile")]')
     print("\n/// A type of the program's own.\n#[derive(Debug)]\nstruct Own;")
     for topic, names in sorted(crate.topics.items()):
-        block = f"const _: () = {{ use {topic}::{{{', '.join(sorted(names))}}}; }};"
-        if block not in earlier:
-            print(f"\n// {topic}\n{block}")
+        print(f"\n// {topic}\nconst _: () = {{ use {topic}::{{{', '.join(sorted(names))}}}; }};")
     for path, item in crate.public:
         blocks = [f"const _: () = {{ {code} }};" for code in crate.uses(path, item) if UNNAMED not in code]
-        # Each file has its own `Own`, so it needs all implementations for that.
-        new = [block for block in blocks if block not in earlier or " for Own {" in block]
-        if new:
-            print(f"\n// {path}", *new, sep="\n")
+        if blocks:
+            print(f"\n// {path}", *blocks, sep="\n")
 
 
 if __name__ == "__main__":

@@ -1,23 +1,13 @@
-//! Programs, scripts and data of the releases since 0.2.0 keep working. A later release adds its own files beside these,
-//! and takes nothing out.
-#![allow(deprecated, reason = "programs of earlier releases use what later ones deprecate")]
+//! Programs and scripts for the last release keep working, and the data of all releases opens.
 
-// These tests pass if they compile.
+// This test passes if it compiles.
 #[cfg(all(feature = "full", feature = "sim", feature = "redb", feature = "metrics"))]
 #[rustfmt::skip]
-mod api_0_2_0;
-#[cfg(all(feature = "full", feature = "sim", feature = "redb", feature = "metrics"))]
-#[rustfmt::skip]
-mod api_0_3_0;
-#[cfg(all(feature = "full", feature = "sim", feature = "redb", feature = "metrics"))]
-#[rustfmt::skip]
-mod api_0_4_0;
+mod api;
 #[cfg(all(feature = "full", feature = "sim"))]
 mod command;
 #[cfg(feature = "full")]
 mod data;
-#[cfg(feature = "full")]
-mod downgrade;
 #[cfg(feature = "full")]
 mod fork_keys;
 #[cfg(feature = "full")]
@@ -29,11 +19,9 @@ mod killed;
 #[cfg(feature = "full")]
 mod primary;
 #[cfg(feature = "full")]
-mod rolling;
-#[cfg(feature = "full")]
 mod server;
 #[cfg(feature = "full")]
-mod site;
+mod versions;
 
 #[test]
 fn features_are_still_there() {

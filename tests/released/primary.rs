@@ -142,7 +142,9 @@ fn restore_and_take_over(archive: &Path) {
 }
 
 fn archives() -> impl Iterator<Item = PathBuf> {
-    ARCHIVES.into_iter().map(|name| vectors().join("volumes/0.4.0").join(name))
+    ["0.4.0", "0.5.0"]
+        .into_iter()
+        .flat_map(|release| ARCHIVES.map(|name| vectors().join("volumes").join(release).join(name)))
 }
 
 #[test]

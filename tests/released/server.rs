@@ -1,4 +1,4 @@
-//! The files that PostgreSQL and `quorate serve` of release 0.4.0 have left after a kill, without the tables and the WAL.
+//! The files that PostgreSQL and `quorate serve` of each release have left after a kill, without the tables and the WAL.
 //! `tests/vectors/format_4/write_server.sh` has stored them.
 
 use super::data::{Stored, vectors};
@@ -8,8 +8,10 @@ use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-fn extract() -> Stored {
-    Stored::extract(&vectors().join("volumes/0.4.0/server.tar.xz"))
+fn each(check: fn(Stored)) {
+    for release in ["0.4.0", "0.5.0"] {
+        check(Stored::extract(&vectors().join("volumes").join(release).join("server.tar.xz")));
+    }
 }
 
 /// The paths of the files and directories below `at`, relative to it.
@@ -27,7 +29,10 @@ fn paths_below(at: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn the_files_and_secrets_of_a_server_outlast_a_write_and_a_repair() {
-    let stored = extract();
+    each(write_and_repair);
+}
+
+fn write_and_repair(stored: Stored) {
     let at = stored.0.path();
     let secrets = || ["password", "tls.keys", "token.key"].map(|name| fs::read(at.join("db").join(name)).unwrap());
     let before = secrets();
@@ -40,7 +45,8 @@ fn the_files_and_secrets_of_a_server_outlast_a_write_and_a_repair() {
     let txn = store.read().unwrap();
     let mut names = paths_below(&at.join("files"));
     names.retain(|name| at.join("files").join(name).is_file());
-    assert_eq!((names.len(), txn.files().unwrap().len()), (18, 18));
+    assert!(names.len() >= 18);
+    assert_eq!(txn.files().unwrap().len(), names.len());
     for name in names {
         let mut content = Vec::new();
         txn.file(name.to_str().unwrap()).unwrap().read_to_end(&mut content).unwrap();
@@ -56,7 +62,11 @@ mod as_root {
     #[test]
     #[ignore = "needs root: mounts a store"]
     fn the_files_of_a_server_keep_their_modes_and_owners() {
-        let (stored, point) = (extract(), common::dir());
+        each(check_attributes);
+    }
+
+    fn check_attributes(stored: Stored) {
+        let point = common::dir();
         let store = Store::open(stored.0.path().join("db"), &Options::default()).unwrap();
         let mount = quorate::mount::Mount::new(&store, point.path(), |_| ()).unwrap();
         let describe = |name: PathBuf| {

@@ -210,6 +210,7 @@ class Imports(ImportCase):
         old, volume = start(), self.volume()
         run(*client, "CREATE DATABASE d; CREATE TABLE d.t AS SELECT 7")
         self.stop(old)
+        run(QUORATE, "settings", volume, "server-options=--lower-case-table-names=0")
         run(QUORATE, "cluster", "import", volume, *source)
         serve = self.serve(volume, engine, "--", "--log-bin=bin")
         self.assertEqual("binary log for 30 days" in serve.log(), engine == "mysql")
@@ -255,6 +256,7 @@ class Imports(ImportCase):
         self.stop(old)
         for undo in far.glob("undo/undo*"):
             undo.rename(source[0] / undo.name)
+        run(QUORATE, "settings", volume, "server-options=--lower-case-table-names=0")
         self.assertRegex(run(QUORATE, "cluster", "import", volume, *source, status=1), r"d/t\.i.*outside the data directory")
 
     @pytest.mark.long
@@ -373,6 +375,7 @@ class Imports(ImportCase):
         old, volume = start(), self.volume()
         run(*client, "CREATE DATABASE Shop; CREATE TABLE Shop.Orders AS SELECT 7")
         self.stop(old)
+        run(QUORATE, "settings", volume, "server-options=--max-connections=50")
         run(QUORATE, "cluster", "import", volume, *source)
         self.assertEqual(self.serve(volume, "mariadb").sql("SELECT * FROM Shop.Orders"), "7")
         # The option was removed after the installation.
@@ -380,15 +383,17 @@ class Imports(ImportCase):
         old, volume = start(), self.volume(self.open_directory("second"))
         run(*client, "CREATE TABLE shop.Orders AS SELECT 8")
         self.stop(old)
+        run(QUORATE, "settings", volume, "server-options=--max-connections=50")
         run(QUORATE, "cluster", "import", volume, *source)
         self.assertEqual(self.serve(volume, "mariadb").sql("SELECT * FROM shop.orders; SELECT * FROM shop.Orders"), "7\n8")
 
     @pytest.mark.long
-    def test_a_stopped_mariadb_is_not_rehearsed_until_its_options_are_known(self):
+    def test_a_stopped_mariadb_is_not_imported_until_its_options_are_known(self):
         _, _, source = self.old_mysql("mariadb")
         volume = self.volume()
         rehearse = [QUORATE, "cluster", "import", volume, *source, "--dry-run"]
-        self.assertIn("options are unknown", run(*rehearse, status=1))
+        for command in rehearse, rehearse[:-1]:
+            self.assertIn("options are unknown", run(*command, status=1))
         run(QUORATE, "settings", volume, "server-options=--lower-case-table-names=0")
         run(*rehearse)
 

@@ -8,7 +8,7 @@
 
 use super::{BLOBS, NOTES, Notes, notes, on_disk, open, options, read, write};
 use crate::common::{self, until};
-use quorate::{PageId, ReadTxn, Store, Table, Volume};
+use quorate::{ReadTxn, Store, Table, Volume};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -26,11 +26,6 @@ pub fn extract(name: impl AsRef<Path>) -> tempfile::TempDir {
     dir
 }
 
-/// Release 0.2.0 takes a volume whose page 0 has another mark than its own for that of another program, and leaves it alone.
-fn mark(store: &Store) -> String {
-    String::from_utf8(store.volume().read(PageId::ROOT).unwrap()[..8].to_vec()).unwrap()
-}
-
 /// The length of the numbers for a new reader, and the number of pages that it has read for that.
 fn len_and_reads(at: &Path) -> (u64, u64) {
     let reader = Volume::open_read_only(common::placement(at), &options()).unwrap();
@@ -40,16 +35,13 @@ fn len_and_reads(at: &Path) -> (u64, u64) {
 }
 
 #[test]
-fn the_first_commit_to_a_table_changes_the_mark_and_the_table_gets_its_count() {
+fn the_first_commit_to_a_table_gives_it_its_count() {
     let dir = extract("volumes/0.2.0/tables.tar.gz");
     assert!(len_and_reads(dir.path()).1 > 20);
     let store = open(dir.path());
     store.update(|txn| txn.file("new")?.write_at(0, b"a file")).unwrap().1.wait().unwrap();
     store.wait_freed().unwrap();
-    store.count_tables().unwrap();
-    assert_eq!(mark(&store), "QSTORE01");
     store.insert(NUMBERS, 3000, "direct").unwrap().wait().unwrap();
-    assert_eq!(mark(&store), "QSTORE02");
     store.wait_freed().unwrap();
     store.insert(NUMBERS, 3001, "journaled").unwrap().wait().unwrap();
     // Ranges are removed and freed, and entries are merged, while the table is counted.
@@ -70,7 +62,6 @@ fn compact_counts_tables_that_were_never_written_again() {
     use crate::command::{ok, text};
     let dir = extract("volumes/0.2.0/tables.tar.gz");
     let volume = common::azs(dir.path()).map(|az| text(&az).to_string()).join(",");
-    ok(&["put", &volume, "other", "key", "value"]);
     assert!(len_and_reads(dir.path()).1 > 20);
     ok(&["compact", &volume]);
     assert!(matches!(len_and_reads(dir.path()), (2000, 0..12)));
@@ -97,11 +88,10 @@ fn check_journal(archive: &Path) {
         txn.verify().unwrap();
         assert!(read(&txn) == stored());
         assert_eq!(txn.table(BLOBS).unwrap().len().unwrap(), 0);
-        txn.has_unfreed_pages().unwrap()
+        txn.unfreed_pages().unwrap() != (false, None)
     };
     assert!(check(on_disk(dir.path())));
     let store = open(dir.path());
-    assert_eq!(mark(&store), "QSTORE02");
     check(store.read().unwrap());
     super::start_merge(&store);
     store.close().unwrap();

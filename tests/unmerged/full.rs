@@ -37,7 +37,7 @@ fn is_full(store: &Store) {
 
 /// The merge ends by itself, and commits work.
 pub fn recovers(store: &Store, mut left: Notes) {
-    until(|| stuck(store).is_none() && !store.read().unwrap().has_unfreed_pages().unwrap());
+    until(|| stuck(store).is_none() && store.read().unwrap().unfreed_pages().unwrap() == (false, None));
     assert!(read(&store.read().unwrap()) == left);
     let more = notes(5000..5100, "more", 700);
     write(store, &more);
@@ -62,7 +62,7 @@ fn a_removal_in_the_journal_frees_space_in_a_volume_at_its_limit() {
     };
     assert_eq!((0..2000).find_map(|_| grow().err()).unwrap().kind(), ErrorKind::Full);
     let store = Store::over(volume).unwrap();
-    assert!(store.read().unwrap().has_unfreed_pages().unwrap());
+    assert_ne!(store.read().unwrap().unfreed_pages().unwrap(), (false, None));
     write(&store, &notes(0..1, "new", 700));
     recovers(&store, buffered());
 }

@@ -108,7 +108,7 @@ fn entries_of_a_lost_leaf_are_merged_when_it_is_back() {
     super::start_merge(&store);
     until(|| stuck(&store).is_some());
     replace(dir.path(), "<bad 500>", "<old 500>");
-    until(|| stuck(&store).is_none() && !store.read().unwrap().has_unfreed_pages().unwrap());
+    until(|| stuck(&store).is_none() && store.read().unwrap().unfreed_pages().unwrap() == (false, None));
     let mut all = notes(0..1000, "old", 50);
     all.extend([0, 500, 999].map(|key| (key, "new".into())));
     assert!(read(&store.read().unwrap()) == all);

@@ -33,11 +33,11 @@ fn is_third(key: u64) -> bool {
 
 /// Makes a closed store with [`all_notes`] in an empty directory.
 fn with_run(at: &Path, count: u64, len: usize) {
-    with_removals(at, count, len, |_| false, "QSTORE03");
+    with_removals(at, count, len, |_| false);
 }
 
 /// The same, but the run also removes some keys.
-fn with_removals(at: &Path, count: u64, len: usize, is_removed: fn(u64) -> bool, expected: &str) {
+fn with_removals(at: &Path, count: u64, len: usize, is_removed: fn(u64) -> bool) {
     // On a busy machine the merge may be first.
     for _ in 0..10 {
         let store = create(at);
@@ -51,7 +51,7 @@ fn with_removals(at: &Path, count: u64, len: usize, is_removed: fn(u64) -> bool,
         }
         let is_unmerged = store.volume().view().lsn().0 < end.0 + 8192;
         store.close().unwrap();
-        if is_unmerged && mark(at) == expected {
+        if is_unmerged && mark(at) == "QSTORE03" {
             return;
         }
         common::azs(at).iter().for_each(|az| common::remove_live(az));
@@ -77,7 +77,7 @@ fn check_stored(archive: &Path, is_removed: fn(u64) -> bool, first_mark: &str) {
 }
 
 #[test]
-fn a_stored_run_is_read_and_compacting_restores_the_earlier_mark() {
+fn a_stored_run_is_read_and_compacted() {
     check_stored(&vector(STORED), |_| false, "QSTORE03");
     check_stored(&vector("format_5/removals.tar.gz"), is_third, "QSTORE04");
 }
@@ -90,8 +90,8 @@ fn generator() {
     let to = crate::old_volumes::Archives::of("QUORATE_RUNS_TO");
     check_stored(&std::path::absolute(to.store("runs.tar.gz", dir.path())).unwrap(), |_| false, "QSTORE03");
     let dir = common::dir();
-    with_removals(dir.path(), 800, 20, is_third, "QSTORE04");
-    check_stored(&std::path::absolute(to.store("removals.tar.gz", dir.path())).unwrap(), is_third, "QSTORE04");
+    with_removals(dir.path(), 800, 20, is_third);
+    check_stored(&std::path::absolute(to.store("removals.tar.gz", dir.path())).unwrap(), is_third, "QSTORE03");
 }
 
 #[test]
@@ -152,7 +152,7 @@ mod as_root {
         let removed = left.extract_if(.., |key, _| key % 8 > 0).map(|(key, _)| key).collect::<Vec<_>>();
         store.update(|txn| removed.iter().try_for_each(|key| txn.table(NOTES)?.remove(key))).unwrap().1.wait().unwrap();
         store.close().unwrap();
-        assert_eq!(mark(&disk.path), "QSTORE04");
+        assert_eq!(mark(&disk.path), "QSTORE03");
         disk.fill();
         let store = open(&disk.path);
         for first in (20_000..28_000).step_by(200) {

@@ -114,7 +114,7 @@ fn verified(txn: &ReadTxn) -> u64 {
 
 /// It is also true for a moment after a merge.
 fn has_journal(view: View) -> bool {
-    ReadTxn::of(view).unwrap().has_unfreed_pages().unwrap()
+    ReadTxn::of(view).unwrap().unfreed_pages().unwrap() != (false, None)
 }
 
 /// Makes some commits, and ends the store's threads, so that the journal stays. Returns the number of the last commit.

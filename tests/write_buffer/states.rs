@@ -38,7 +38,7 @@ fn a_merge_alone_is_no_change() {
     let mut watch = store.watch(NOTES).unwrap().since(&before).unwrap();
     store.wait_freed().unwrap();
     let after = store.read().unwrap();
-    assert!(after.lsn() > before.lsn() && !after.has_unfreed_pages().unwrap());
+    assert!(after.lsn() > before.lsn() && after.unfreed_pages().unwrap() == (false, None));
     assert_eq!(after.changes(NOTES, &before).unwrap().count() + before.changes(NOTES, &after).unwrap().count(), 0);
     assert_no_change(&mut watch);
     commit_all(&store, last + 1..=last + 1);

@@ -1,8 +1,7 @@
 //! The requests that other processes send to the writer, and its replies.
 //!
-//! Requests and replies are lines of text on the control socket. Processes of different releases talk to each other, so
-//! an encoding never changes. A new request gets a new name, and a reply may gain words at its end if its decoder
-//! allows that.
+//! Requests and replies are lines of text on the control socket. Both sides have the same
+//! [`PROTOCOL`](crate::base::lsn::format::PROTOCOL).
 
 pub(crate) mod reply;
 pub(crate) mod request;
@@ -27,7 +26,7 @@ pub(crate) fn ask<R: Reply>(
         Ok(text) => text,
         Err(refusal) => return Ok(Err(refusal)),
     };
-    let unknown = || Refusal::new(ErrorKind::Other, "its response was not understood: it runs a different release");
+    let unknown = || Refusal::new(ErrorKind::Other, "its response was not understood");
     Ok(match control_socket::ask(az, epoch, &text, timeout)? {
         Ok(reply) => R::decode(&reply).ok_or_else(unknown),
         Err(refusal) => Err(Refusal::decode(&refusal)),

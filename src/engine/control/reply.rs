@@ -107,7 +107,7 @@ impl Reply for Backtrack {
 }
 
 /// The reply has one line per member. Each line begins with numbers, the last of which are the bytes of the member's
-/// address. Then come `name=value` words, which older releases ignore.
+/// address. Then come `name=value` words.
 impl Reply for Vec<MemberInfo> {
     fn encode(&self) -> String {
         let line = |member: &MemberInfo| {
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn each_reply_has_the_text_of_the_last_release() {
+    fn each_reply_returns_from_its_text() {
         check(true, "1");
         check(Lsn(8), "8");
         check(NewSnapshot { lsn: Lsn(8), time: time_of(9), held: 10 }, "8 9 10");

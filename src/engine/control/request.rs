@@ -59,9 +59,6 @@ pub(crate) enum Request {
     /// Changes the keys. `message` is the new keyring, encrypted with the current one.
     Rekey {
         message: Vec<u8>,
-        /// Whether the process that sends this request also applies the key change to all forks. Release 0.3.0 neither
-        /// sends nor accepts a request with this flag.
-        walks_family: bool,
     },
     /// Re-encrypts old log. Reply: a `bool` for whether it has finished.
     Reseal {
@@ -95,16 +92,13 @@ pub(crate) enum Request {
         timeout: Duration,
         to: Lsn,
     },
-    Scrub,
-    /// Scrubs the forks. The requests `Scrub` and `WaitRepaired` do not cover them.
-    ScrubForks,
-    /// Waits for the scrub of the forks. Reply: whether all forks are scrubbed and complete.
-    WaitForksScrubbed {
-        timeout: Duration,
+    Scrub {
+        with_forks: bool,
     },
     /// Waits for repair to finish. Reply: `UpkeepProgress`.
     WaitRepaired {
         timeout: Duration,
+        with_forks: bool,
     },
     /// Reclaims space. Reply: `UpkeepProgress`.
     Compact {
@@ -184,10 +178,7 @@ impl Request {
                 ("hold_fork", [vec![fork.encode()], encode_state(at.as_ref()), vec![data_key]].concat())
             }
             Self::ReleaseFork { id } => ("release_fork", vec![id.to_string()]),
-            Self::Rekey { message, walks_family } => (
-                if *walks_family { "rekey_family" } else { "rekey" },
-                vec![numbers(message.iter().copied().map(u64::from))],
-            ),
+            Self::Rekey { message } => ("rekey", vec![numbers(message.iter().copied().map(u64::from))]),
             Self::Reseal { timeout } => ("reseal", vec![time(timeout)]),
             Self::LetGo { only_if_idle: true } => ("let_go", vec!["idle".into()]),
             Self::LetGo { only_if_idle: false } => ("let_go", vec![]),
@@ -202,10 +193,10 @@ impl Request {
             Self::SetUpstream { url } => ("upstream", vec![url.clone()]),
             Self::SetCold { cold } => ("set_cold", vec![cold.to_string()]),
             Self::WaitCold { timeout, to } => ("wait_cold", vec![time(timeout), to.0.to_string()]),
-            Self::Scrub => ("scrub", vec![]),
-            Self::ScrubForks => ("scrub_forks", vec![]),
-            Self::WaitForksScrubbed { timeout } => ("wait_forks_scrubbed", vec![time(timeout)]),
-            Self::WaitRepaired { timeout } => ("wait_repaired", vec![time(timeout)]),
+            Self::Scrub { with_forks } => ("scrub", vec![with_forks.to_string()]),
+            Self::WaitRepaired { timeout, with_forks } => {
+                ("wait_repaired", vec![time(timeout), with_forks.to_string()])
+            }
             Self::Compact { timeout } => ("compact", vec![time(timeout)]),
             Self::SetCommitMode { bucket, lease, keep } => {
                 let [lease, keep] = [lease, keep].map(|value| value.as_ref().map_or(NONE.into(), time));
@@ -220,15 +211,8 @@ impl Request {
 
     pub fn decode(text: &str) -> Result<Request, Refusal> {
         let lines: Vec<&str> = text.split('\n').collect();
-        Request::of_lines(&lines).ok_or_else(|| Request::unknown(lines[0]))
-    }
-
-    /// The refusal of a request that this process does not know, or has no code for.
-    pub fn unknown(name: &str) -> Refusal {
-        Refusal::new(
-            ErrorKind::Other,
-            format!("this process does not support the request {name:?}: it runs a different release"),
-        )
+        Request::of_lines(&lines)
+            .ok_or_else(|| Refusal::new(ErrorKind::Other, format!("the request {:?} is malformed", lines[0])))
     }
 
     fn of_lines(lines: &[&str]) -> Option<Request> {
@@ -251,9 +235,7 @@ impl Request {
                 Self::HoldFork { fork, at: decode_state(kind, at)?, data_key }
             }
             ["release_fork", id] => Self::ReleaseFork { id: id.parse().ok()? },
-            [name @ ("rekey" | "rekey_family"), message] => {
-                Self::Rekey { message: parse_all(message.split(' '))?, walks_family: name != "rekey" }
-            }
+            ["rekey", message] => Self::Rekey { message: parse_all(message.split(' '))? },
             ["reseal", timeout] => Self::Reseal { timeout: time(timeout)? },
             ["let_go"] => Self::LetGo { only_if_idle: false },
             ["let_go", "idle"] => Self::LetGo { only_if_idle: true },
@@ -269,10 +251,10 @@ impl Request {
             ["upstream", url] => Self::SetUpstream { url: url.into() },
             ["set_cold", cold] => Self::SetCold { cold: cold.parse().ok()? },
             ["wait_cold", timeout, to] => Self::WaitCold { timeout: time(timeout)?, to: Lsn(to.parse().ok()?) },
-            ["scrub"] => Self::Scrub,
-            ["scrub_forks"] => Self::ScrubForks,
-            ["wait_forks_scrubbed", timeout] => Self::WaitForksScrubbed { timeout: time(timeout)? },
-            ["wait_repaired", timeout] => Self::WaitRepaired { timeout: time(timeout)? },
+            ["scrub", with_forks] => Self::Scrub { with_forks: with_forks.parse().ok()? },
+            ["wait_repaired", timeout, with_forks] => {
+                Self::WaitRepaired { timeout: time(timeout)?, with_forks: with_forks.parse().ok()? }
+            }
             ["compact", timeout] => Self::Compact { timeout: time(timeout)? },
             ["set_commit_mode", bucket, lease, keep] => {
                 let optional = |text| if text == NONE { Some(None) } else { time(text).map(Some) };
@@ -295,79 +277,64 @@ fn parse_all<'a>(words: impl Iterator<Item = &'a str>) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    /// Each request with the text that release 0.3.0 sends and understands.
-    fn table() -> Vec<(Request, String)> {
+    fn table() -> Vec<Request> {
         let timeout = Duration::from_millis(2);
         let id = Uuid::from_u128(1);
         let named = ForkPin { id, name: Some("trial".into()) };
         let scratch = ForkPin { id, name: None };
         let note = BackupNote { bucket: "b".into(), term: 3, ..BackupNote::default() };
-        let rows = [
-            (Request::Status, "status"),
-            (Request::Metrics, "metrics"),
-            (Request::Members, "members"),
-            (Request::Snapshot { name: "a b".into() }, "snapshot\na b"),
-            (Request::DeleteSnapshot { name: "a".into() }, "delete_snapshot\na"),
-            (Request::ForgetRewinds, "forget_rewinds"),
-            (Request::SetWindow { time: timeout, bytes: 5 }, "set_window\n2000\n5"),
-            (Request::Backtrack { to: StateName::Lsn(Lsn(8)) }, "backtrack\nlsn\n8"),
-            (Request::Backtrack { to: StateName::Time(time_of(9)) }, "backtrack\ntime\n9"),
-            (Request::ShareTo { at: None, paths: vec!["/a".into()] }, "share_to\nnewest\n-\n/a"),
-            (
-                Request::HoldFork { fork: named.clone(), at: Some(StateName::Snapshot("s".into())), data_key: Some(4) },
-                &format!("hold_fork\n{}\nsnapshot\ns\n4", named.encode()),
-            ),
-            (
-                Request::HoldFork { fork: scratch.clone(), at: None, data_key: None },
-                &format!("hold_fork\n{}\nnewest\n-\n-", scratch.encode()),
-            ),
-            (Request::ReleaseFork { id }, "release_fork\n00000000-0000-0000-0000-000000000001"),
-            (Request::Rekey { message: vec![0, 255], walks_family: false }, "rekey\n0 255"),
-            (Request::Rekey { message: vec![7], walks_family: true }, "rekey_family\n7"),
-            (Request::Reseal { timeout }, "reseal\n2000"),
-            (Request::LetGo { only_if_idle: false }, "let_go"),
-            (Request::LetGo { only_if_idle: true }, "let_go\nidle"),
-            (Request::HandOver { to: Some(7), timeout }, "hand_over\n7\n2000"),
-            (Request::HandOver { to: None, timeout }, "hand_over\n18446744073709551615\n2000"),
-            (Request::Drill { time: timeout, slots: vec![Slot(0), Slot(5)] }, "drill\n2000\n0\n5"),
-            (Request::Backup { note: None }, "backup"),
-            (Request::Backup { note: Some(note) }, "backup\n3 0 0 0 0 0 0 0 0 0 0\nb\n"),
-            (Request::SetUpstream { url: "file:///b".into() }, "upstream\nfile:///b"),
-            (Request::SetCold { cold: Cold::TwoPlusFour }, "set_cold\n2+4"),
-            (Request::WaitCold { timeout, to: Lsn(8) }, "wait_cold\n2000\n8"),
-            (Request::Scrub, "scrub"),
-            (Request::ScrubForks, "scrub_forks"),
-            (Request::WaitForksScrubbed { timeout }, "wait_forks_scrubbed\n2000"),
-            (Request::WaitRepaired { timeout }, "wait_repaired\n2000"),
-            (Request::Compact { timeout }, "compact\n2000"),
-            (
-                Request::SetCommitMode { bucket: "b".into(), lease: Some(timeout), keep: None },
-                "set_commit_mode\nb\n2000\n-",
-            ),
-            (Request::ForceAsynchronous, "force_asynchronous"),
-            (Request::Confirm { timeout }, "confirm\n2000"),
-            (Request::StopServer { hold: timeout }, "stop_server\n2000"),
-            (Request::StopFollowing, "stop_following"),
-        ];
-        rows.map(|(request, text)| (request, text.into())).into()
+        vec![
+            Request::Status,
+            Request::Metrics,
+            Request::Members,
+            Request::Snapshot { name: "a b".into() },
+            Request::DeleteSnapshot { name: "a".into() },
+            Request::ForgetRewinds,
+            Request::SetWindow { time: timeout, bytes: 5 },
+            Request::Backtrack { to: StateName::Lsn(Lsn(8)) },
+            Request::Backtrack { to: StateName::Time(time_of(9)) },
+            Request::ShareTo { at: None, paths: vec!["/a".into()] },
+            Request::HoldFork { fork: named.clone(), at: Some(StateName::Snapshot("s".into())), data_key: Some(4) },
+            Request::HoldFork { fork: scratch.clone(), at: None, data_key: None },
+            Request::ReleaseFork { id },
+            Request::Rekey { message: vec![0, 255] },
+            Request::Reseal { timeout },
+            Request::LetGo { only_if_idle: false },
+            Request::LetGo { only_if_idle: true },
+            Request::HandOver { to: Some(7), timeout },
+            Request::HandOver { to: None, timeout },
+            Request::Drill { time: timeout, slots: vec![Slot(0), Slot(5)] },
+            Request::Backup { note: None },
+            Request::Backup { note: Some(note) },
+            Request::SetUpstream { url: "file:///b".into() },
+            Request::SetCold { cold: Cold::TwoPlusFour },
+            Request::WaitCold { timeout, to: Lsn(8) },
+            Request::Scrub { with_forks: true },
+            Request::WaitRepaired { timeout, with_forks: false },
+            Request::Compact { timeout },
+            Request::SetCommitMode { bucket: "b".into(), lease: Some(timeout), keep: None },
+            Request::ForceAsynchronous,
+            Request::Confirm { timeout },
+            Request::StopServer { hold: timeout },
+            Request::StopFollowing,
+        ]
     }
 
     #[test]
-    fn each_request_has_the_text_of_the_last_release() {
-        for (request, text) in table() {
-            assert_eq!(request.encode().as_ref(), Ok(&text));
-            assert_eq!(Request::decode(&text), Ok(request));
+    fn each_request_returns_from_its_text() {
+        for request in table() {
+            assert_eq!(Request::decode(&request.encode().unwrap()), Ok(request));
         }
     }
 
     #[test]
     fn a_part_of_a_text_is_refused_or_is_a_request_that_can_be_sent() {
-        for (_, text) in table() {
+        for text in table().iter().map(|request| request.encode().unwrap()) {
             for request in (0..text.len()).flat_map(|end| Request::decode(&text[..end])) {
                 assert_eq!(Request::decode(&request.encode().unwrap()), Ok(request));
             }
         }
-        assert_eq!(Request::decode("scrub\nmore"), Err(Request::unknown("scrub")));
+        assert!(Request::decode("scrub\nmore").is_err());
         assert_eq!(Request::Snapshot { name: "a\nb".into() }.encode().unwrap_err().kind, ErrorKind::Invalid);
     }
 }

@@ -1,8 +1,9 @@
 //! Messages on a connection to the control socket.
 //!
-//! A message is one packet: a header of 64 bytes, and up to 64 KiB of text. The header holds its kind and the layout (1),
-//! four bytes each, little-endian, and then zeros.
+//! A message is one packet: a header of 64 bytes, and up to 64 KiB of text. The header holds its kind and the protocol
+//! version, four bytes each, little-endian, and then zeros.
 
+use crate::base::lsn::format::PROTOCOL;
 use crate::engine::format::member_message::MemberMessage;
 use crate::os;
 use std::io::{self, IoSlice};
@@ -11,7 +12,6 @@ use std::os::fd::{BorrowedFd, OwnedFd};
 /// The maximum length of a message's text, in bytes.
 pub const TEXT_MAX: usize = 64 << 10;
 pub const HEADER: usize = 64;
-const LAYOUT: u32 = 1;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
@@ -29,7 +29,7 @@ pub fn send(socket: &OwnedFd, kind: Kind, text: &str, file: Option<BorrowedFd<'_
     }
     let mut header = [0; HEADER];
     header[..4].copy_from_slice(&(kind as u32).to_le_bytes());
-    header[4..8].copy_from_slice(&LAYOUT.to_le_bytes());
+    header[4..8].copy_from_slice(&PROTOCOL.to_le_bytes());
     os::socket::send(socket, &[IoSlice::new(&header), IoSlice::new(text.as_bytes())], file)
 }
 
@@ -42,8 +42,8 @@ pub fn receive(socket: &OwnedFd, waits: bool) -> io::Result<(Kind, String, Optio
     };
     let number = |at: usize| u32::from_le_bytes([message[at], message[at + 1], message[at + 2], message[at + 3]]);
     let kind = [Kind::Request, Kind::Answer, Kind::Refusal, Kind::Member].into_iter().find(|k| *k as u32 == number(0));
-    let (Some(kind), LAYOUT) = (kind, number(4)) else {
-        return Err(invalid("the message is from a different release"));
+    let (Some(kind), PROTOCOL) = (kind, number(4)) else {
+        return Err(invalid("the message is from a release with another protocol"));
     };
     let text = std::str::from_utf8(&message[HEADER..]).map_err(|_| invalid("the message is not valid text"))?;
     Ok((kind, text.to_string(), file))
@@ -66,5 +66,23 @@ pub fn next_message(socket: &OwnedFd) -> io::Result<Option<MemberMessage>> {
     match received {
         Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(None),
         other => MemberMessage::decode(&other?.1).map(Some).ok_or(io::ErrorKind::InvalidData.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[cfg_attr(quorate_posix, ignore = "needs Linux: packets")]
+    fn a_message_of_another_protocol_version_is_refused() {
+        let (here, there) = std::os::unix::net::UnixDatagram::pair().unwrap();
+        let here = OwnedFd::from(here);
+        for version in [PROTOCOL - 1, PROTOCOL, PROTOCOL + 1] {
+            let mut packet = [(Kind::Request as u32).to_le_bytes(), version.to_le_bytes()].concat();
+            packet.resize(HEADER, 0);
+            there.send(&packet).unwrap();
+            assert_eq!(receive(&here, true).is_ok(), version == PROTOCOL);
+        }
     }
 }

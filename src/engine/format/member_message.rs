@@ -6,8 +6,6 @@ use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::error::{Stuck, StuckKind};
 use uuid::Uuid;
 
-/// The version of the member messages and the shared log tail. A member with another version follows the files instead.
-const VERSION: u64 = 1;
 /// How many of the newest epochs a `Welcome` lists.
 const EPOCHS: usize = 64;
 /// The maximum length of the cause that a stuck member sends, in bytes.
@@ -46,7 +44,7 @@ pub enum MemberMessage {
     Hold {
         redo: Lsn,
         seen: Lsn,
-        /// Why the member is stuck. It is sent as the message's free text, which older writers ignore.
+        /// Why the member is stuck. It is sent as the message's free text.
         stuck: Option<Stuck>,
     },
     /// The member has read a bad copy of the record at this address.
@@ -55,12 +53,9 @@ pub enum MemberMessage {
     Ping,
     Pong,
     /// A failover candidate promises to send [`Leaves`](Self::Leaves) before it exits, and to send some message within
-    /// this many microseconds. Writers of older releases treat `Stays` and `Leaves` as a ping.
+    /// this many microseconds.
     Stays(u64),
     Leaves,
-    /// The member can read fragments. This is its second message, from release 0.3.0 on. Older writers treat it as a
-    /// ping.
-    ReadsFragments,
     /// Tells a failover candidate to take over as the writer. It is allowed to claim the volume until this wall clock
     /// time, in microseconds.
     Take(u64),
@@ -75,7 +70,7 @@ impl MemberMessage {
         match self {
             Self::Hello { volume, tier, address } => {
                 let (high, low) = volume.as_u64_pair();
-                format!("hello {VERSION} {high} {low} {}\n{address}", tier.unwrap_or(u8::MAX))
+                format!("hello {high} {low} {}\n{address}", tier.unwrap_or(u8::MAX))
             }
             Self::Welcome(history) => {
                 let newest = history.entries().iter().rev().take(EPOCHS).rev();
@@ -88,9 +83,8 @@ impl MemberMessage {
             Self::BadCopy(lsn) => format!("bad {}", lsn.0),
             Self::Ping => "ping".into(),
             Self::Pong => "pong".into(),
-            Self::Stays(micros) => format!("ping\nstays {micros}"),
-            Self::Leaves => "ping\nleaves".into(),
-            Self::ReadsFragments => "ping\nfragments".into(),
+            Self::Stays(micros) => format!("stays {micros}"),
+            Self::Leaves => "leaves".into(),
             Self::Take(until) => format!("take {until}"),
             Self::Took(epoch) => format!("took {epoch}"),
             Self::Failed(why) => format!("failed\n{why}"),
@@ -103,7 +97,7 @@ impl MemberMessage {
         let word = words.next()?;
         let numbers = words.map(|n| n.parse().ok()).collect::<Option<Vec<u64>>>()?;
         Some(match (word, &numbers[..]) {
-            ("hello", &[VERSION, high, low, tier]) if text.len() <= crate::config::options::ADDRESS_MAX => {
+            ("hello", &[high, low, tier]) if text.len() <= crate::config::options::ADDRESS_MAX => {
                 let tier = u8::try_from(tier).ok().filter(|tier| *tier != u8::MAX);
                 Self::Hello { volume: Uuid::from_u64_pair(high, low), tier, address: text.into() }
             }
@@ -113,9 +107,9 @@ impl MemberMessage {
             }
             ("hold", &[redo, seen]) => Self::Hold { redo: Lsn(redo), seen: Lsn(seen), stuck: decode_stuck(text) },
             ("bad", &[lsn]) => Self::BadCopy(Lsn(lsn)),
-            ("ping", []) if text == "leaves" => Self::Leaves,
-            ("ping", []) if text == "fragments" => Self::ReadsFragments,
-            ("ping", []) => text.strip_prefix("stays ").and_then(|n| n.parse().ok()).map_or(Self::Ping, Self::Stays),
+            ("stays", &[micros]) => Self::Stays(micros),
+            ("leaves", []) => Self::Leaves,
+            ("ping", []) => Self::Ping,
             ("pong", []) => Self::Pong,
             ("take", &[until]) => Self::Take(until),
             ("took", &[epoch]) => Self::Took(epoch),
@@ -131,9 +125,8 @@ mod tests {
 
     #[test]
     fn messages_keep_their_text_and_others_are_refused() {
-        let all =
-            "hello 1 7 8 255\na b\nc|hello 1 7 8 0\n|welcome 1 4096 18446744073709551615|hold 1 2|bad 9|ping|pong";
-        let more = "take 5|took 6|failed\nwhy|hold 1 2\nlocked:7:2:c3a40a|ping\nstays 7|ping\nleaves|ping\nfragments";
+        let all = "hello 7 8 255\na b\nc|hello 7 8 0\n|welcome 1 4096 18446744073709551615|hold 1 2|bad 9|ping|pong";
+        let more = "take 5|took 6|failed\nwhy|hold 1 2\nlocked:7:2:c3a40a|stays 7|leaves";
         for text in all.split('|').chain(more.split('|')) {
             assert_eq!(MemberMessage::decode(text).unwrap().encode(), text);
         }

@@ -439,18 +439,17 @@ pub fn is_valid_geometry(g: &Geometry) -> bool {
 /// The length of each of the two copies in a superblock file.
 pub const PLACE: usize = 16 << 10;
 const MAGIC: [u8; 8] = *b"QUORSUPR";
-/// The incompatible feature flag that marks an unfinished clone. Releases that do not know the flag refuse the volume.
+/// The incompatible feature flag that marks an unfinished clone.
 const UNFINISHED_CLONE: u64 = 1 << 3;
-/// The feature flag of a volume that follows a bucket. Releases that do not know it refuse the volume.
+/// The feature flag of a volume that follows a bucket.
 const STANDBY: u64 = 1 << 1;
-/// The feature flag of a fork. Releases that do not know it refuse the volume.
+/// The feature flag of a fork.
 const FORK: u64 = 1 << 4;
-/// The feature flag of a volume whose slots may have fragments in place of copies. Releases that do not know it refuse
-/// the volume.
+/// The feature flag of a volume whose slots may have fragments in place of copies.
 const FRAGMENTS: u64 = 1 << 5;
-/// The feature flag of a volume with blocks of 512 bytes. Releases that do not know it refuse the volume.
+/// The feature flag of a volume with blocks of 512 bytes.
 const SMALL_BLOCKS: u64 = 1 << 6;
-/// The feature flag of a volume whose commits wait for its bucket. Releases that do not know it refuse the volume.
+/// The feature flag of a volume whose commits wait for its bucket.
 const SYNCHRONOUS: u64 = 1 << 7;
 /// The superblock offset of the fields about the bucket that the volume follows. They come after the longest possible
 /// lists of epochs and gaps.
@@ -619,7 +618,7 @@ mod tests {
     fn a_superblock_of_another_format_is_refused_by_name() {
         let change = |at: usize, byte: u8| Superblock::decode(&with(sample().to_place().unwrap(), at, &[byte]));
         assert_eq!(change(12, 1), Ok(Superblock { format: 1, ..sample() }));
-        assert_eq!((change(12, 0), change(12, 3)), (Err(SuperFault::Version(0)), Err(SuperFault::Version(3))));
+        assert_eq!((change(12, 0), change(12, 99)), (Err(SuperFault::Version(0)), Err(SuperFault::Version(99))));
         assert_eq!(change(16, 4), Err(SuperFault::Features(4)));
         assert_eq!(change(104, 1), Err(SuperFault::Lal(format::LAL | 1)));
         assert_eq!(change(113, 3), Err(SuperFault::Damaged), "an unknown kind of join");

@@ -24,8 +24,6 @@ pub(super) struct FoundWriter {
     pub epoch: u64,
     pub address: String,
     pub has_control_socket: bool,
-    /// See [`LockText::marks`](crate::engine::slot::lock_holder::LockText::marks).
-    pub marks: bool,
     /// The AZs in which the writer holds its lock file.
     pub azs: Vec<PathBuf>,
 }
@@ -80,7 +78,6 @@ impl Directories {
                 epoch: *epoch,
                 address: text.as_ref().map(|text| text.address.clone()).unwrap_or_default(),
                 has_control_socket: text.as_ref().is_none_or(|text| text.takes_requests),
-                marks: text.as_ref().is_none_or(|text| text.marks),
                 azs: locks.iter().filter(|lock| lock.0 == *epoch).map(|lock| lock.2.clone()).collect(),
             });
         (claims.into_iter().flatten().flatten().max().unwrap_or(0), writer)

@@ -100,7 +100,6 @@ impl WriterLink {
             has_ended: false.into(),
             sleepers: 0.into(),
         };
-        send_message(&link.socket, &MemberMessage::ReadsFragments);
         if m.options.tier.is_some() {
             let timeout_us = m.options.silent_after.max(DOUBLED_MAX).as_micros();
             send_message(&link.socket, &MemberMessage::Stays(timeout_us.try_into().unwrap_or(u64::MAX)));

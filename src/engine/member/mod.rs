@@ -69,9 +69,6 @@ pub(crate) struct Membership {
     alarm: Arc<Alarm>,
     /// True while `status` has a failure. The log cannot be followed until the superblocks are read again.
     is_failing: AtomicBool,
-    /// True if the most recently found writer rewrites the first block of a SQLite file in every SQLite commit. Writers
-    /// of old releases do not.
-    pub writer_marks: AtomicBool,
     /// Wakes waiting threads when the member's role changes. Also wakes them when the member reaches a new state,
     /// unless the futex in the shared log tail announces that state.
     progress: Progress,
@@ -195,7 +192,6 @@ impl Membership {
             joined,
             alarm,
             is_failing: AtomicBool::new(false),
-            writer_marks: AtomicBool::new(true),
             progress: Progress::new(),
             tasks: Mutex::default(),
         });

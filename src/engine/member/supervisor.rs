@@ -331,7 +331,6 @@ impl Supervisor {
             }
             return;
         };
-        m.writer_marks.store(writer.marks, std::sync::atomic::Ordering::SeqCst);
         let Err(e) = self.link(m, &writer, claim) else { return };
         self.without_board(m, writer.epoch, claim, &e);
         if !matches!(m.role(), MemberRole::Files(epoch, address) if epoch == writer.epoch && address == writer.address)
@@ -391,7 +390,7 @@ impl Supervisor {
             return Err(io::Error::new(ErrorKind::NotFound, "another process has claimed the volume"));
         }
         if !writer.has_control_socket || !m.options.door {
-            return Err(io::Error::other("its control socket is off (`Options::door`), or it runs an older release"));
+            return Err(io::Error::other("its control socket is off (`Options::door`), or it runs another release"));
         }
         let (link, history) = WriterLink::connect(m, writer)?;
         let attach = || m.follower.attach(history.clone(), Some(link.board.clone()));

@@ -2,12 +2,11 @@
 
 use super::*;
 use crate::engine::disk::connection::{receive, send_message};
-use crate::engine::disk::control_socket;
 use crate::engine::format::member_message::MemberMessage;
 use crate::engine::log::board::{BOARD_BYTES, Board};
 use crate::health::members::Via;
 use crate::os::shared_memory::{SharedMemory, wake_all};
-use crate::{Cold, ColdError, PageId, Volume, WriteError};
+use crate::{PageId, Volume, WriteError};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -184,30 +183,6 @@ fn the_gate_opens_again_if_a_ready_heir_makes_no_claim() {
             is_told
         };
         assert!([2, 10, 60].map(Duration::from_secs).into_iter().any(closes_gate));
-    });
-}
-
-#[test]
-#[cfg_attr(quorate_posix, ignore = "needs Linux: fragments")]
-fn fragments_are_refused_beside_a_member_that_cannot_read_them() {
-    with_heir(|volume, heir| {
-        let commit = append(volume).unwrap();
-        commit.wait().unwrap();
-        let seen = commit.lsn();
-        // This is all that release 0.2.0 says.
-        let older = control_socket::connect(&volume.health().azs[0].path, commit.id().epoch, TIMEOUT).unwrap();
-        let identity = heir.follower.reads.pages.reader.volume();
-        send_message(&older, &MemberMessage::Hello { volume: identity, tier: None, address: String::new() });
-        receive(&older, true).unwrap();
-        send_message(&older, &MemberMessage::Hold { redo: Lsn::NONE, seen, stuck: None });
-        crate::waits::until(|| volume.health().members.iter().filter(|member| member.seen >= seen).count() == 2);
-
-        let refused = volume.set_cold(Cold::TwoPlusFour);
-        assert!(matches!(refused, Err(ColdError::OlderMember { pid }) if pid == std::process::id()));
-        assert_eq!(volume.health().cold.wanted, Cold::Off);
-        drop(older);
-        crate::waits::until(|| volume.health().members.len() == 1);
-        volume.set_cold(Cold::TwoPlusFour).unwrap();
     });
 }
 

@@ -283,12 +283,10 @@ impl Survey {
         all.peek().is_some() && all.all(|s| s.unfinished)
     }
 
-    /// Whether a slot has a superblock in an older format, which older releases can read. A superblock also counts as
-    /// older if it disagrees with the newest one on whether the log has fragments.
+    /// Whether a slot has a superblock in an older format, which older releases can read.
     pub fn has_older_format(&self) -> bool {
         let mut all = Slot::ALL.into_iter().filter_map(|s| self.files(s)).flat_map(|f| &f.superblocks);
-        let is_coded = self.cold().is_on();
-        all.any(|s| s.format < format::VERSION || s.cold.is_on() != is_coded)
+        all.any(|s| s.format < format::VERSION)
     }
 
     /// Each slot's claim, newest decision and join point, from which an open chooses the decision.

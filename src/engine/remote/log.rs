@@ -140,6 +140,9 @@ pub fn last_restore_test(calls: &Calls, now: u64) -> RemoteResult<u64> {
 fn read_lineage(calls: &Calls, term: u64) -> RemoteResult<Option<Lineage>> {
     let name = numbered(LINEAGES, term);
     let Some(bytes) = calls.read(&name, 0..OBJECT_MAX)? else { return Ok(None) };
+    if let Some(version) = Lineage::newer_format(&bytes) {
+        return Err(RemoteError::NewerFormat { bucket: calls.name(), version });
+    }
     let lineage = Lineage::decode(&bytes).map_err(|why| calls.damaged(&name, why))?;
     if lineage.term == term { Ok(Some(lineage)) } else { Err(calls.damaged(&name, "it belongs to another lineage")) }
 }

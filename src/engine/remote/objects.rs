@@ -39,14 +39,11 @@ pub const STANDS_IN: u64 = format::NUMBER_LIMIT - 1;
 pub const MARK: &[u8] = b"QUORMARK";
 /// The maximum size of a claim or a lineage, in bytes.
 pub const OBJECT_MAX: u64 = 8 << 20;
+/// The version of all objects but lineages. Each use of a bucket begins with its newest lineage, which has the format version.
 const VERSION: u32 = 1;
-/// The format version of a lineage that belongs to a fork, lists forks, or has small blocks. Release 0.3.0 refuses this
-/// version. That keeps it from promoting a volume and leaving out the volume's forks.
+/// The first format versions whose lineages list forks, have a lease, and are closed by every successor (I73).
 const WITH_FORKS: u32 = 2;
-/// The format version of a lineage that uses synchronous commit.
 const WITH_LEASE: u32 = 3;
-/// The format version of a lineage with [`Lineage::must_be_closed`]. Release 0.4.0, which would not close the term,
-/// refuses this version.
 const WITH_CLOSING: u32 = 4;
 
 /// The name of a numbered object, such as a claim, a lineage, or the record of a restore test or of a backward jump of
@@ -107,17 +104,19 @@ fn framed_as(version: u32, magic: &[u8; 8], fields: &[u8]) -> Vec<u8> {
 
 /// Checks an object's magic, checksum and version, and returns its fields.
 pub fn unframed<'a>(magic: &[u8; 8], bytes: &'a [u8]) -> Result<&'a [u8], &'static str> {
-    unframed_up_to(VERSION, magic, bytes).map(|(_, fields)| fields)
+    let (version, fields) = versioned(magic, bytes)?;
+    if version == VERSION { Ok(fields) } else { Err(UNKNOWN_VERSION) }
 }
 
-/// Like `unframed`, but accepts versions up to `newest`, and also returns the version.
-fn unframed_up_to<'a>(newest: u32, magic: &[u8; 8], bytes: &'a [u8]) -> Result<(u32, &'a [u8]), &'static str> {
+const UNKNOWN_VERSION: &str = "it has an unknown version";
+
+/// Checks an object's magic and checksum, and returns its version and its fields.
+fn versioned<'a>(magic: &[u8; 8], bytes: &'a [u8]) -> Result<(u32, &'a [u8]), &'static str> {
     let mut rest = bytes.strip_prefix(magic).filter(|rest| rest.len() >= 8).ok_or("it is not a backup object")?;
     if rest.get_u32_le() != crc32fast::hash(rest) {
         return Err("its checksum is wrong");
     }
-    let version = rest.get_u32_le();
-    if (VERSION..=newest).contains(&version) { Ok((version, rest)) } else { Err("it was written by a later release") }
+    Ok((rest.get_u32_le(), rest))
 }
 
 /// Takes the next `N` numbers from `bytes`. Fails if one is missing, or is not below `NUMBER_LIMIT`.
@@ -246,14 +245,22 @@ pub struct Lineage {
     /// The lease period, if the lineage uses synchronous commit. The term's owner then acknowledges a commit only once
     /// the bucket has it.
     pub lease: Option<Duration>,
-    /// True if the owner of this term, or of an earlier term, treats its uploads as final without a fence check. The
-    /// only way to stop such an owner is to create an object that marks its term as closed. So those objects are never
-    /// deleted (F13).
-    pub must_be_closed: bool,
+    /// The format version in which the lineage is stored.
+    pub format: u32,
 }
 
 impl Lineage {
     const MAGIC: &[u8; 8] = b"QUORLINE";
+
+    /// Whether a log object belongs to the bucket's log as soon as it is created, without a fence check (F13).
+    pub fn has_final_uploads(&self) -> bool {
+        self.lease.is_some() && self.format >= WITH_CLOSING
+    }
+
+    /// The format version of a stored lineage, if it is too new for this release.
+    pub fn newer_format(bytes: &[u8]) -> Option<u32> {
+        versioned(Lineage::MAGIC, bytes).ok().map(|(version, _)| version).filter(|version| *version > format::VERSION)
+    }
 
     /// The name of this term's first log object.
     pub fn first(&self) -> LogObjectName {
@@ -280,30 +287,20 @@ impl Lineage {
         for (term, age) in &self.branches {
             put_numbers(&mut out, &[*term, *age]);
         }
-        let version = if self.must_be_closed {
-            WITH_CLOSING
-        } else if self.lease.is_some() {
-            WITH_LEASE
-        } else if g.is_fork || g.has_small_blocks() || !self.forks.is_empty() {
-            WITH_FORKS
-        } else {
-            VERSION
-        };
-        if version >= WITH_FORKS {
-            put_numbers(&mut out, &[g.is_fork.into()]);
-            fork_list::encode(&self.forks, &mut out);
-        }
-        if version >= WITH_LEASE {
-            put_numbers(&mut out, &[self.lease.map_or(0, |lease| lease.as_millis() as u64)]);
-        }
+        put_numbers(&mut out, &[g.is_fork.into()]);
+        fork_list::encode(&self.forks, &mut out);
+        put_numbers(&mut out, &[self.lease.map_or(0, |lease| lease.as_millis() as u64)]);
         put_numbers(&mut out, self.keep.as_slice());
-        let bytes = framed_as(version, Lineage::MAGIC, &out);
+        let bytes = framed_as(format::VERSION, Lineage::MAGIC, &out);
         Undecodable::unless(Lineage::decode(&bytes).is_ok(), "the lineage of a backup")?;
         Ok(bytes)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Lineage, &'static str> {
-        let (version, fields) = unframed_up_to(WITH_CLOSING, Lineage::MAGIC, bytes)?;
+        let (version, fields) = versioned(Lineage::MAGIC, bytes)?;
+        if !(1..=format::VERSION).contains(&version) {
+            return Err(UNKNOWN_VERSION);
+        }
         Lineage::of(version, fields).ok_or("it is not a lineage object")
     }
 
@@ -340,7 +337,7 @@ impl Lineage {
             keep,
             forks,
             lease,
-            must_be_closed: version == WITH_CLOSING,
+            format: version,
         };
         (is_ordered && rest.is_empty() && is_valid_geometry(&geometry)).then_some(lineage)
     }
@@ -365,7 +362,7 @@ mod tests {
             let spans = vec![Span { term, from: Lsn(0), to: Lsn(4096) }];
             Lineage {
                 lease: None,
-                must_be_closed: false,
+                format: format::VERSION,
                 term: 2,
                 geometry,
                 promoted: 0,

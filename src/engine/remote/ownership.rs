@@ -8,7 +8,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::locks::Mutex;
-use crate::base::lsn::Lsn;
+use crate::base::lsn::{Lsn, format};
 use crate::engine::remote::RemoteResult;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log::{self, RemoteLog};
@@ -265,13 +265,12 @@ impl Claimed {
             lineage.term, self.term,
             "I73: a lineage would be written for a term that another process has claimed"
         );
-        lineage.must_be_closed |= lineage.lease.is_some();
+        lineage.format = format::VERSION;
         let owner = BucketOwner::new(self.calls, lineage);
         owner.create(&numbered(LINEAGES, self.term), &owner.lineage.encode()?)?;
         owner.create(&numbered(STARTS, self.term), STARTED)?;
-        // Make a fence check. A later owner of the bucket normally stops this process by closing its term, but older
-        // releases do not do that. An owner that claims its term after this check will find the lineage that was just
-        // written.
+        // A later owner may have claimed its term, and not have closed this one yet. An owner that claims its term after
+        // this check will find the lineage that was just written.
         owner.check_fence()?;
         Ok(owner)
     }
@@ -313,7 +312,7 @@ impl BucketOwner {
     /// is created (F13).
     pub fn needs_fence_check(&self, has_lease: bool) -> bool {
         seeded_bug!(ObjectWithoutFenceCheck: return false);
-        !has_lease || !self.lineage.must_be_closed
+        !has_lease || !self.lineage.has_final_uploads()
     }
 
     /// Writes an end marker after the newest log object, whose loss would otherwise go unnoticed. Fails if the lineage

@@ -70,9 +70,6 @@ impl Keys {
             (_, Some(path)) => Keys::in_file(path.into(), |text| {
                 Passphrase::parse(without_mark(text).split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default())
             }),
-            // If a key file with this name exists, use it, because earlier releases accept file names that start with
-            // `program:`.
-            _ if name.is_file() => Keys::file(&name),
             _ => match after_prefix(b"program:") {
                 Some(program) => Keys::program(program),
                 None => Keys::file(&name),

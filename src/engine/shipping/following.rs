@@ -397,7 +397,7 @@ impl<M: StandbyVolume> Following<M> {
             // every later owner of the bucket must include that object in its own log (I76, F13).
             let is_due = is_late || self.misses.is_multiple_of(FENCE_CHECK_EVERY);
             let needs_fence_check = match &found {
-                Some(bytes) => bytes != MARK && (is_late || !self.log.lineage.must_be_closed),
+                Some(bytes) => bytes != MARK && (is_late || !self.log.lineage.has_final_uploads()),
                 None => is_due,
             };
             seeded_bug!(PollWithoutFenceCheck: needs_fence_check = false);

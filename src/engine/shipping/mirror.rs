@@ -507,7 +507,15 @@ fn install_superblock(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<
         FileName::Claim(number) | FileName::Epoch(number) => number != own,
         other => matches!(other, FileName::Tail(_)),
     };
+    let has_older_format = |file| {
+        superblock_io::read_super(dir, file)
+            .is_ok_and(|copies| copies.iter().flatten().any(|s| s.format < format::VERSION))
+    };
     for file in files.into_iter().filter(is_old) {
+        // A power cut may undo the removal, and an older release would then open the volume (I65).
+        if matches!(file, FileName::Epoch(_)) && has_older_format(file) {
+            superblock_io::erase(dir, file)?;
+        }
         dir.remove(file)?;
     }
     Ok(())

@@ -198,8 +198,8 @@ impl OwnWriter {
     /// program that handles no events would not find out until it closes the volume. The condition stays after the
     /// process has ended.
     fn report_refusal(&self, error: &RemoteError) {
-        use RemoteError::{Behind, Diverged, OtherVolume, Unfit};
-        if !matches!(error, Behind { .. } | Diverged { .. } | OtherVolume { .. } | Unfit { .. })
+        use RemoteError::{Behind, Diverged, NewerFormat, OtherVolume, Unfit};
+        if !matches!(error, Behind { .. } | Diverged { .. } | NewerFormat { .. } | OtherVolume { .. } | Unfit { .. })
             || !self.files.are_own()
         {
             return;

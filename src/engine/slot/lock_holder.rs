@@ -5,6 +5,7 @@
 //! A PID alone is not enough. In a container it names another process, and a lock can outlive its process in a child
 //! that was forked while the volume was open.
 
+use crate::base::lsn::format::PROTOCOL;
 use crate::health::Holder;
 use crate::os::process;
 use std::fs::Metadata;
@@ -14,25 +15,24 @@ use std::fs::Metadata;
 pub(crate) struct LockText {
     pid: u32,
     boot: String,
-    /// The PID namespace. Empty in the locks of older releases.
+    /// The PID namespace.
     namespace: String,
-    /// True if the lock's holder accepts requests on its control socket as soon as it has opened the volume.
+    /// True if the lock's holder accepts requests of this release's protocol on its control socket, as soon as
+    /// it has opened the volume.
     pub takes_requests: bool,
     /// True if no earlier process has a write in flight, and this process keeps a record lock on the lock file until
     /// its own writes have ended.
     pub quiet: bool,
-    /// True if the lock's holder rewrites the first block of a SQLite file in each SQLite commit, which earlier
-    /// releases do not do.
-    pub marks: bool,
     pub address: String,
 }
 
 /// The word in a lock file that sets [`LockText::takes_requests`].
-const TAKES_REQUESTS: &str = "door";
+fn socket_word() -> String {
+    format!("door-{PROTOCOL}")
+}
+
 /// The word in a lock file that sets [`LockText::quiet`].
 const QUIET: &str = "quiet";
-/// The word in a lock file that sets [`LockText::marks`].
-const MARKS: &str = "marks";
 
 impl LockText {
     /// The lock text for this process.
@@ -43,13 +43,12 @@ impl LockText {
             namespace: process::namespace(),
             takes_requests: false,
             quiet: false,
-            marks: true,
             address: String::new(),
         }
     }
 
     pub fn encode(&self, epoch: u64) -> String {
-        let words = [(self.takes_requests, TAKES_REQUESTS), (self.marks, MARKS), (self.quiet, QUIET)];
+        let words = [(self.takes_requests, socket_word()), (self.quiet, QUIET.into())];
         let words: String = words.iter().filter(|(is_set, _)| *is_set).map(|(_, word)| format!(" {word}")).collect();
         let line = format!("{} {epoch} {} {}{words}\n", self.pid, self.boot, self.namespace);
         if self.address.is_empty() { line } else { format!("{line}{}\n", self.address) }
@@ -61,42 +60,11 @@ impl LockText {
         let boot = words.nth(1).unwrap_or_default();
         let namespace = words.next().unwrap_or_default();
         let words: Vec<&str> = words.collect();
-        let takes_requests = words.contains(&TAKES_REQUESTS);
+        let takes_requests = words.contains(&socket_word().as_str());
         let quiet = words.contains(&QUIET);
         let address = text.split_once('\n').and_then(|(_, rest)| rest.strip_suffix('\n')).unwrap_or_default().into();
-        Some(LockText {
-            pid,
-            boot: boot.into(),
-            namespace: namespace.into(),
-            takes_requests,
-            quiet,
-            marks: words.contains(&MARKS),
-            address,
-        })
+        Some(LockText { pid, boot: boot.into(), namespace: namespace.into(), takes_requests, quiet, address })
     }
-
-    /// Whether the PID belongs to the same boot and namespace as `own`, as far as the text shows.
-    fn is_of(&self, own: &LockText) -> HolderOrigin {
-        if self.boot != own.boot {
-            HolderOrigin::Elsewhere
-        } else if self.namespace.is_empty() {
-            HolderOrigin::Unknown
-        } else if self.namespace == own.namespace {
-            HolderOrigin::Here
-        } else {
-            HolderOrigin::Elsewhere
-        }
-    }
-}
-
-/// Where the process that took a lock runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum HolderOrigin {
-    Here,
-    /// The lock's holder runs in another container, or on another machine.
-    Elsewhere,
-    /// The lock file was written by an older release, which recorded no PID namespace.
-    Unknown,
 }
 
 /// Identifies the holder of a held lock from the text in its file. The PID is 0 unless that process is alive and in
@@ -104,8 +72,9 @@ enum HolderOrigin {
 pub(crate) fn parse_holder(epoch: u64, text: &str, lock: &Metadata) -> Holder {
     let unnamed = Holder { pid: 0, epoch, inherited: false };
     let Some(text) = LockText::decode(text) else { return unnamed };
-    let origin = text.is_of(&LockText::own());
-    if origin == HolderOrigin::Elsewhere {
+    let own = LockText::own();
+    // The holder runs on another machine, or in another container.
+    if text.boot != own.boot || text.namespace != own.namespace {
         return unnamed;
     }
     let name = format!("lock-{epoch}");
@@ -113,12 +82,11 @@ pub(crate) fn parse_holder(epoch: u64, text: &str, lock: &Metadata) -> Holder {
         Some(true) => Holder { pid: text.pid, ..unnamed },
         // Trust the PID in the lock file if that process's open files cannot be listed, for example because it belongs
         // to another user.
-        None if origin == HolderOrigin::Here => Holder { pid: text.pid, ..unnamed },
-        Some(false) if origin == HolderOrigin::Here => match process::holder_of(&name, lock) {
+        None => Holder { pid: text.pid, ..unnamed },
+        Some(false) => match process::holder_of(&name, lock) {
             None if process::is_exiting(text.pid) => Holder { pid: text.pid, ..unnamed },
             child => Holder { pid: child.unwrap_or(0), epoch, inherited: true },
         },
-        _ => unnamed,
     }
 }
 
@@ -142,6 +110,9 @@ mod tests {
             let text = LockText { takes_requests, quiet, ..own.clone() };
             assert_eq!(LockText::decode(&text.encode(7)), Some(text));
         }
+        for other in ["door", &format!("door-{}", PROTOCOL + 1)] {
+            assert!(!LockText::decode(&format!("12 7 boot 99 {other}\n")).unwrap().takes_requests);
+        }
         assert_eq!(holder(&own), named(own.pid, false));
         // The same number in another container, and after a restart of the machine.
         assert_eq!(holder(&LockText { namespace: "1".into(), ..own.clone() }), named(0, false));
@@ -156,8 +127,5 @@ mod tests {
         }
         file.lock().unwrap();
         assert_eq!(holder(&LockText { pid: ended.id(), ..own.clone() }), named(own.pid, true));
-        // An older release does not tell the namespace. A process that shows the open lock is the holder all the same.
-        assert_eq!(holder(&LockText { namespace: String::new(), ..own.clone() }), named(own.pid, false));
-        assert_eq!(holder(&LockText { pid: ended.id(), namespace: String::new(), ..own }), named(0, false));
     }
 }

@@ -45,19 +45,12 @@ pub fn next_version(dir: &dyn SlotDir, superblock: Superblock, is_complete: bool
     let join = if is_complete { Join::Full } else { own.join };
     let superblock = Superblock { join, incarnation: own.incarnation, ..superblock };
     write_super(dir, &superblock)?;
-    if own.commit.lease.is_none() && superblock.commit.lease.is_some() {
-        // Synchronous commit was just turned on. Remove the superblocks of older epochs, because an earlier release of
-        // quorate would otherwise open the volume from them (I65).
-        reserve::with_reserve(dir, || erase_old_epochs(dir, superblock.number))?;
-    }
     if own.cold.present != superblock.cold.present { after_change_of_code(dir, &superblock) } else { Ok(()) }
 }
 
-/// Cleans up after the erasure code has changed. Removes the older superblocks, which earlier releases would use (I65).
-/// If the volume has no fragments any more, also removes the empty fragment files and releases the reserve's parts for
-/// erasure coding.
+/// Cleans up after the erasure code has changed. If the volume has no fragments any more, removes the empty fragment
+/// files and releases the reserve's parts for erasure coding.
 pub fn after_change_of_code(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()> {
-    reserve::with_reserve(dir, || erase_old_epochs(dir, superblock.number))?;
     let _lock = EpochLock::take(dir, superblock.number)?;
     if !superblock.cold.is_on() && highest_claim(dir)? == superblock.number {
         stripe_forms::remove_empty_files(dir, superblock.geometry.pg_size)?;
@@ -162,8 +155,13 @@ pub fn erase_old_epochs(dir: &dyn SlotDir, below: u64) -> io::Result<()> {
     }
     for name in names {
         if matches!(name, FileName::Epoch(n) if n < below) {
-            dir.write_at(name, 0, &[0; 2 * superblock::PLACE])?;
+            erase(dir, name)?;
         }
     }
     remove_old_epochs(dir, below)
+}
+
+/// Durably overwrites both copies of a superblock with zeros.
+pub fn erase(dir: &dyn SlotDir, name: FileName) -> io::Result<()> {
+    dir.write_at(name, 0, &[0; 2 * superblock::PLACE])
 }

@@ -103,11 +103,6 @@ impl OpenVolume {
                 return Err(ColdError::Temporary);
             }
             self.check_holes(wanted)?;
-            if let Some(pid) = self.member_server.member_without_fragments()
-                && wanted != Cold::Off
-            {
-                return Err(ColdError::OlderMember { pid });
-            }
             if setting.with(wanted).is_reverting() {
                 self.check_space_for_copies()?;
             }

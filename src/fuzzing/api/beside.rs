@@ -54,7 +54,7 @@ pub fn take_over(u: &mut Unstructured<'_>, volume: &mut Volume, others: &Others,
         mtr.patch(PageId::ROOT, 0, b"too late");
         let Ok(late) = mtr.commit() else { continue };
         assert!(late.wait().is_err(), "an overtaken writer acknowledges a commit");
-        assert!(!youngest.outcome(late.unknown())?, "an overtaken writer's commit is in the log");
+        assert!(!youngest.outcome(late.id())?, "an overtaken writer's commit is in the log");
     }
     *volume = youngest;
     check(volume, model)

@@ -250,7 +250,7 @@ pub fn the_bit_stays_until_all_slots_have_gone_back() -> Passed {
     work(&w, Cold::Off)?;
     ensure(stripe.has_copy("E") && !stripe.has_copy("F"), "script: F has not stayed behind")?;
     let is_on = || w.shared.replicator().copies().cold().is_on();
-    ensure(is_on(), "R1: an earlier release would open a volume that has fragments")?;
+    ensure(is_on(), "R1: the superblocks hide the fragments of a slot")?;
     stripe.testbed.fail_all_calls("");
     w.tick(20_000)?;
     stripe.change(&w, Cold::Off)?;

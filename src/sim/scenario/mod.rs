@@ -495,7 +495,7 @@ impl Testbed {
             let mut model = self.0.model.lock();
             for i in 0..model.mtrs.len() {
                 let (epoch, end) = (model.mtrs[i].epoch, model.mtrs[i].end);
-                let lost = crate::Unknown { lsn: end, epoch };
+                let lost = crate::CommitId { lsn: end, epoch };
                 if let Some(present) = reader::outcome(&recovered.history, settled, decided, EPOCHS_TOLD, lost) {
                     model.settle(i, present, "a read-only open", false)?;
                 }

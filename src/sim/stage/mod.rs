@@ -58,7 +58,7 @@ type Done = Result<(), Box<dyn Error>>;
 ///         let mut mtr = volume.begin();
 ///         mtr.patch(PageId::ROOT, 0, &count.to_le_bytes());
 ///         let commit = mtr.commit()?;
-///         pending = Some((count, commit.unknown()));
+///         pending = Some((count, commit.id()));
 ///         commit.wait()?; // An error ends this process: it was killed, for example.
 ///         (durable, pending) = (count, None);
 ///     }
@@ -152,7 +152,7 @@ impl Stage {
     ///     };
     ///     let now = count(first.read(PageId::ROOT)?) + 1;
     ///     let commit = put(&first, now)?;
-    ///     let unknown = commit.unknown();
+    ///     let unknown = commit.id();
     ///     // A reader opens while the commit is in flight. An outcome that it reports never changes.
     ///     let seen = others.open_read_only()?.outcome(unknown);
     ///     // A second writer takes over. The first one does not know it yet.

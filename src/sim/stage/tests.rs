@@ -3,7 +3,7 @@
 use super::*;
 use crate::sim::faults::Fault;
 use crate::sim::{is_long, runs};
-use crate::{PageId, Unknown};
+use crate::{CommitId, PageId};
 use std::future::Future;
 use std::pin::pin;
 use std::sync::atomic::Ordering;
@@ -165,7 +165,7 @@ fn value(page: &[u8]) -> Done<u64> {
 fn readers_report_only_final_outcomes() {
     let (mut readers, mut answers) = (0, [0; 3]);
     for seed in 0..runs(40) {
-        let (mut acknowledged, mut asked) = (0, Vec::<(Unknown, bool)>::new());
+        let (mut acknowledged, mut asked) = (0, Vec::<(CommitId, bool)>::new());
         let played = Stage::new(seed).play_beside(|volume, others| {
             for (commit, survived) in asked.drain(..) {
                 assert_eq!(volume.outcome(commit)?, survived);
@@ -173,7 +173,7 @@ fn readers_report_only_final_outcomes() {
             acknowledged = value(&volume.read(PageId::ROOT)?)?;
             for next in acknowledged + 1..acknowledged + 12 {
                 let commit = put(&volume, next)?;
-                let unknown = commit.unknown();
+                let unknown = commit.id();
                 if next % 3 == 0 {
                     commit.wait()?;
                     acknowledged = next;
@@ -214,7 +214,7 @@ fn racing_openers_leave_one_writer() {
             assert!(begun <= tried);
             tried = begun + 1;
             let early = put(&first, tried)?;
-            let lost = early.unknown();
+            let lost = early.id();
             let mut opened: Vec<Volume> = others.race().into_iter().flatten().collect();
             *[&mut none, &mut one, &mut both][opened.len()] += 1;
             opened.sort_by_key(|v| v.health().epoch);

@@ -398,8 +398,7 @@ impl Store {
         self.inner.merger.is_eager.store(true, std::sync::atomic::Ordering::Relaxed);
     }
 
-    /// Counts the entries of every table that is stored in format 2, for `quorate compact`. Does nothing if earlier
-    /// releases can still read the store.
+    /// Counts the entries of every table that is stored in format 2, for `quorate compact`.
     #[doc(hidden)]
     pub fn count_tables(&self) -> Result<(), StoreError> {
         self.inner.recounter.count_all(self.inner.catalog()?)

@@ -82,13 +82,6 @@ impl ReadTxn {
         self.snapshot.debt()
     }
 
-    /// Whether any pages of removed tables, ranges, values or files are waiting to be freed, or any journal to be
-    /// merged.
-    #[doc(hidden)]
-    pub fn has_unfreed_pages(&self) -> Result<bool, StoreError> {
-        self.unfreed_pages().map(|(has_parts, journal)| has_parts || journal.is_some())
-    }
-
     /// Whether any pages are waiting to be freed, and the number of the oldest unmerged journal, for `quorate compact`.
     #[doc(hidden)]
     pub fn unfreed_pages(&self) -> Result<(bool, Option<u64>), StoreError> {

@@ -1,8 +1,6 @@
 //! Streams for text and byte values that are too large to hold in memory.
 
 use crate::base::locks::Mutex;
-use crate::config::options::{OnEvent, Options};
-use crate::health::event::Event;
 use crate::store::api::file::ReadFile;
 use crate::store::api::read::ReadTable;
 use crate::store::api::write::WriteTable;
@@ -12,9 +10,8 @@ use crate::store::tree::blocks::Blocks;
 use crate::store::tree::edit::Edit;
 use crate::store::tree::staged_value::{PageOwner, StagedPagesView};
 use crate::store::types::{AsValue, Key, Value, decode_value, key_bytes};
-use bytes::Bytes;
 use std::io::{self, Write};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 #[cfg(test)]
 mod tests;
@@ -77,85 +74,35 @@ impl<'t, K: Key, V: StreamValue> WriteTable<'t, K, V> {
     /// ```
     ///
     /// # Errors
-    /// The error of `write`, as [`StoreError::Other`] unless it wraps a `StoreError`. Also [`StoreError::KeyTooLong`], and
-    /// the errors of [`ValueWriter::finish`].
+    /// The error of `write`, as [`StoreError::Other`] unless it wraps a `StoreError`. [`StoreError::KeyTooLong`].
+    /// [`StoreError::Decode`] if the value should be text and is not UTF-8. A write to the stream has failed, even if `write`
+    /// ignored that.
     pub fn insert_with<'k, How, R>(
         &mut self,
         key: impl AsValue<'k, K, How>,
         write: impl FnOnce(&mut ValueWriter<'_, 't, K, V>) -> io::Result<R>,
     ) -> Result<R, StoreError> {
         let txn = self.txn;
-        let mut writer = self.begin_value(key, None)?;
+        let key = self.encoded_key(key)?;
+        self.check_key(&key)?;
+        let mut writer = ValueWriter { table: self, key, staged: None, part: Vec::new(), failure: None };
         let result = txn.guard(|| write(&mut writer)).map_err(StoreError::of_source)?;
         writer.finish()?;
         Ok(result)
     }
-
-    /// Returns a stream that writes a key's value. [`finish`](ValueWriter::finish) stores the value, and
-    /// [`flush`](io::Write::flush) stores the bytes that were written so far. Until then the key keeps its old value.
-    ///
-    /// Dropping the stream discards the bytes since the last flush, and reports [`Event::ValueDiscarded`].
-    ///
-    /// # Errors
-    /// [`StoreError::KeyTooLong`].
-    #[deprecated(note = "use `insert_with`: a stream that is dropped without `finish` or `flush` loses its bytes")]
-    pub fn writer<'k, How>(&mut self, key: impl AsValue<'k, K, How>) -> Result<ValueWriter<'_, 't, K, V>, StoreError> {
-        let on_event = self.volume().options_of_open().on_event.clone();
-        let unflushed = UnflushedBytes { count: 0, table: self.name.clone(), on_event };
-        self.begin_value(key, Some(unflushed))
-    }
-
-    fn begin_value<'k, How>(
-        &mut self,
-        key: impl AsValue<'k, K, How>,
-        unflushed: Option<UnflushedBytes>,
-    ) -> Result<ValueWriter<'_, 't, K, V>, StoreError> {
-        let key = self.encoded_key(key)?;
-        self.check_key(&key)?;
-        Ok(ValueWriter { table: self, key, stored: None, staged: None, part: Vec::new(), failure: None, unflushed })
-    }
 }
 
-/// A value that is being written: see [`WriteTable::insert_with`].
-// `ValueWriter` must not implement `Drop`. Its borrow of the table would then last to the end of its scope, and a
-// program that commits within that scope would not compile.
+/// A value that is being written: see [`WriteTable::insert_with`]. Programs only borrow it, so they cannot drop it with
+/// bytes that are not stored.
 pub struct ValueWriter<'w, 't, K: Key, V: StreamValue> {
     table: &'w mut WriteTable<'t, K, V>,
     key: Vec<u8>,
-    /// The beginning of a long value, once a flush has stored it in the table. The table owns these pages, because this
-    /// `ValueWriter` may outlive the transaction's commit.
-    stored: Option<(Weak<Mutex<StagedPages>>, Blocks)>,
-    /// The unflushed bytes of the value that follow `stored` and did not fit into the memory buffer `part`. They are in
-    /// staged pages of their own, so that dropping the `ValueWriter` can discard them.
+    /// The beginning of the value, if the value does not fit into `part`.
     staged: Option<(StagedPages, Blocks)>,
     /// The last bytes of the value.
     part: Vec<u8>,
     /// The kind and message of the first error. They are kept because a dropped `BufWriter` swallows errors.
     failure: Option<(io::ErrorKind, String)>,
-    /// Counts the bytes written since the last flush. `None` within `insert_with`, where a flush stores nothing.
-    unflushed: Option<UnflushedBytes>,
-}
-
-/// Counts the bytes written since the last flush. If it is dropped with a nonzero count, it reports them as discarded.
-struct UnflushedBytes {
-    count: u64,
-    table: String,
-    on_event: Option<OnEvent>,
-}
-
-impl Drop for UnflushedBytes {
-    fn drop(&mut self) {
-        if self.count == 0 {
-            return;
-        }
-        let event = Event::ValueDiscarded { bytes: self.count };
-        if self.on_event.is_none() {
-            // The user has set no event handler, and a drop cannot return an error, so report the discarded bytes on
-            // stderr.
-            drop(writeln!(io::stderr(), "quorate: table {:?}: {event}", self.table));
-        }
-        Options { on_event: self.on_event.take(), ..Options::default() }.deliver(event);
-    }
 }
 
 impl PageOwner for Arc<Mutex<StagedPages>> {
@@ -207,80 +154,17 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
         }
         let len = bytes.len().min(PART_BYTES - self.part.len());
         self.part.extend_from_slice(&bytes[..len]);
-        if let Some(unflushed) = &mut self.unflushed {
-            unflushed.count += len as u64;
-        }
         Ok(len)
     }
 
-    /// Stores all valid bytes so far in the table. Returns the length of the incomplete character that remains, if any.
-    fn store(&mut self) -> Result<usize, StoreError> {
-        let len = self.valid_len()?;
-        let remaining = self.part.len() - len;
-        if self.stored.is_none() && self.staged.is_none() {
-            self.table.put(self.key.clone(), Bytes::copy_from_slice(&self.part[..len]))?;
-        } else {
-            self.store_long(len)?;
-        }
-        Ok(remaining)
-    }
-
-    /// Appends the staged bytes in `staged`, and then the first `len` bytes of the memory buffer `part`, to the value
-    /// in the table.
-    fn store_long(&mut self, len: usize) -> Result<(), StoreError> {
-        let Some((pages, mut blocks)) = self.stored.take() else {
-            if len > 0 {
-                self.stage_part()?;
-            }
-            let Some((staged, blocks)) = self.staged.take() else { unreachable!("a long value has pages") };
-            return self.publish(&Arc::new(Mutex::new(staged)), blocks);
-        };
-        let Some(pages) = pages.upgrade() else { unreachable!("the borrowed table keeps the value") };
-        // Update the value in the table after each append, so that the table owns all appended pages even after an
-        // error.
-        if let Some((staged, later)) = self.staged.take() {
-            let mut buffer = vec![0; PART_BYTES];
-            let mut offset = 0;
-            while offset < later.len {
-                let read = later.read_at(&staged.pages(), offset, &mut buffer)?;
-                let complete = complete_characters::<V>(&buffer[..read]);
-                assert!(!complete.is_empty(), "only whole characters were staged");
-                pages.lock().append(&mut blocks, complete)?;
-                self.publish(&pages, blocks)?;
-                offset += complete.len() as u64;
-            }
-        }
-        if len > 0 {
-            pages.lock().append(&mut blocks, &self.part[..len])?;
-            self.part.drain(..len);
-        }
-        self.publish(&pages, blocks)
-    }
-
-    fn publish(&mut self, pages: &Arc<Mutex<StagedPages>>, blocks: Blocks) -> Result<(), StoreError> {
-        self.table.set_staged(self.key.clone(), pages.clone(), blocks)?;
-        self.stored = Some((Arc::downgrade(pages), blocks));
-        Ok(())
-    }
-
-    /// Stores the value under its key, and returns its length. Other transactions see it once this one commits.
-    ///
-    /// # Errors
-    /// [`StoreError::Decode`] if the value should be text and is not UTF-8, an earlier write has failed, or the volume
-    /// cannot be written. The key then has its old value, or at least the bytes up to the last flush.
-    pub fn finish(mut self) -> Result<u64, StoreError> {
-        // Do not report discarded bytes on drop: the caller learns from this call's result whether any were lost.
-        if let Some(unflushed) = &mut self.unflushed {
-            unflushed.count = 0;
-        }
+    /// Stores the value under its key. After an error the key has its old value.
+    fn finish(mut self) -> Result<(), StoreError> {
         self.change(|writer| Ok(decode_value::<V>(&writer.part).map(drop)?))?;
-        if self.stored.is_none() && self.staged.is_none() {
-            let len = self.part.len() as u64;
-            self.table.put(self.key, self.part.into())?;
-            return Ok(len);
+        let Some((mut staged, mut blocks)) = self.staged else { return self.table.put(self.key, self.part.into()) };
+        if !self.part.is_empty() {
+            staged.append(&mut blocks, &self.part)?;
         }
-        self.store_long(self.part.len())?;
-        Ok(self.stored.map_or(0, |(_, blocks)| blocks.len))
+        self.table.set_staged(self.key, Arc::new(Mutex::new(staged)), blocks)
     }
 }
 
@@ -300,16 +184,8 @@ impl<K: Key, V: StreamValue> Write for ValueWriter<'_, '_, K, V> {
         Ok(self.change(|writer| writer.add(bytes))?)
     }
 
-    /// Stores the bytes that were written so far, except within [`WriteTable::insert_with`], which stores the whole value at
-    /// its end. Either way the value is durable when its transaction is.
+    /// Does nothing: [`WriteTable::insert_with`] stores the whole value at its end.
     fn flush(&mut self) -> io::Result<()> {
-        if self.unflushed.is_none() {
-            return Ok(());
-        }
-        let remaining = self.change(Self::store)?;
-        if let Some(unflushed) = &mut self.unflushed {
-            unflushed.count = remaining as u64;
-        }
         Ok(())
     }
 }

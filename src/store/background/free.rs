@@ -464,11 +464,11 @@ pub(crate) mod tests {
             let _ = ended.map(|ended| ended.recv());
             store.inner.freeing.is_running.store(true, Ordering::SeqCst);
             store.remove(BLOBS, 1).unwrap().wait().unwrap();
-            assert!(store.read().unwrap().has_unfreed_pages().unwrap());
+            assert_ne!(store.read().unwrap().unfreed_pages().unwrap(), (false, None));
             end(store);
             let view = crate::Volume::open_read_only(dir.path(), &Options::default()).unwrap().view();
             assert!(view.pages().unwrap().len() < 5, "end {i}");
-            assert!(!crate::ReadTxn::of(view).unwrap().has_unfreed_pages().unwrap(), "end {i}");
+            assert_eq!(crate::ReadTxn::of(view).unwrap().unfreed_pages().unwrap(), (false, None), "end {i}");
         }
     }
 

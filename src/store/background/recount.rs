@@ -41,12 +41,9 @@ impl Recounter {
         self.ended.lock().take()
     }
 
-    /// Counts the entries of each table that has no entry count yet. Does nothing while earlier releases can still read
-    /// the store, because storing a count would make them refuse it.
+    /// Counts the entries of each table that has no entry count yet.
     pub fn count_all(&self, catalog: Catalog) -> Result<(), StoreError> {
-        let pages = TxnSnapshot::new(self.volume.newest());
-        let tables = if Catalog::has_counts(&pages)? { catalog.tables(&pages)? } else { Vec::new() };
-        drop(pages);
+        let tables = catalog.tables(&TxnSnapshot::new(self.volume.newest()))?;
         for (name, table) in tables.into_iter().filter(|(name, _)| is_user_table(name)) {
             self.change_count(catalog, self.volume.begin(), |edit| {
                 let is_same = catalog.table(edit, &name)?.is_some_and(|now| now == table);

@@ -157,7 +157,7 @@ proptest! {
         store.wait_freed().unwrap();
         let last = (store.read().unwrap(), states[states.len() - 1].1.clone());
         last.0.verify().unwrap();
-        prop_assert!(!last.0.has_unfreed_pages().unwrap());
+        prop_assert_eq!(last.0.unfreed_pages().unwrap(), (false, None));
         check(&last.0, &last.1);
         states.iter().for_each(|(txn, model)| check(txn, model));
         states.iter().step_by(9).for_each(|state| check_changes(state, &last));
@@ -307,7 +307,7 @@ fn an_idle_store_merges_and_ends_its_thread() {
     let store = Store::temporary().unwrap();
     (0..2).for_each(|key| store.insert(TABLE, key, &[1][..]).unwrap().wait().unwrap());
     crate::waits::until(|| {
-        !store.read().unwrap().has_unfreed_pages().unwrap() && !store.inner.locks.lock_newest().has_merger
+        store.read().unwrap().unfreed_pages().unwrap() == (false, None) && !store.inner.locks.lock_newest().has_merger
     });
     assert!(!store.inner.merger.merge_some(Lsn::MAX).unwrap());
     check(&store.read().unwrap(), &TreeCursor::from([(0, vec![1]), (1, vec![1])]));

@@ -32,14 +32,13 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// The magic string that starts page 0. It includes the layout version, and the catalog's root follows it.
-const MARK: &[u8; 8] = b"QSTORE01";
-/// The magic string of a store that may have journals and entry counts.
-const BUFFERED_MARK: &[u8; 8] = b"QSTORE02";
-/// The magic string of a store while it has sorted runs.
+/// The magic string that starts page 0. The catalog's root follows it.
+const MARK: &[u8; 8] = b"QSTORE02";
+/// The magic string while a table has a sorted run. Without it, reads need not search the catalog for runs.
 const RUNS_MARK: &[u8; 8] = b"QSTORE03";
-/// The magic string that page 0 gets when a sorted run first holds removals. It stays until no sorted run is left.
-const REMOVALS_MARK: &[u8; 8] = b"QSTORE04";
+/// Stored data may have these in place of `MARK` and `RUNS_MARK`.
+const OLD_MARK: &[u8; 8] = b"QSTORE01";
+const OLD_RUNS_MARK: &[u8; 8] = b"QSTORE04";
 const ROOT_AT: usize = 8;
 const FIRST_PAGE_USED: usize = 16;
 
@@ -63,7 +62,7 @@ const SYSTEM: char = '\0';
 
 /// Whether page 0 says that a table has a sorted run.
 fn marks_runs(first: &[u8]) -> bool {
-    first.starts_with(RUNS_MARK) || first.starts_with(REMOVALS_MARK)
+    first.starts_with(RUNS_MARK) || first.starts_with(OLD_RUNS_MARK)
 }
 
 /// Whether `name` belongs to a user table rather than one of the store's own.
@@ -218,8 +217,8 @@ impl Catalog {
         let Some(first) = pages.first_page()? else { return Ok(None) };
         let has_runs = marks_runs(&first);
         let root = first[ROOT_AT..].first_chunk().map(|root| PageId(u64::from_le_bytes(*root)));
-        let is_store = (has_runs || first.starts_with(MARK) || first.starts_with(BUFFERED_MARK))
-            && is_zero(&first[FIRST_PAGE_USED..]);
+        let is_store =
+            (has_runs || first.starts_with(MARK) || first.starts_with(OLD_MARK)) && is_zero(&first[FIRST_PAGE_USED..]);
         match root {
             Some(root) if is_store => Ok(Some((Catalog { tree: Tree { root } }, has_runs))),
             _ if is_zero(&first) || old_files::root(pages)?.is_some() => Ok(None),
@@ -242,7 +241,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Records that the store compresses its pages by default. Releases that do not know this entry ignore it.
+    /// Records that the store compresses its pages by default.
     pub fn set_compresses(&self, pages: &mut impl PagesMut) -> Result<(), StoreError> {
         self.put(pages, &internal_key::<(u8,)>(&(COMPRESSION,)), &[])
     }

@@ -1,6 +1,6 @@
 //! The catalog's entries for the sorted runs of tables.
 
-use super::{BUFFERED_MARK, Catalog, Part, REMOVALS_MARK, ROOT_AT, RUN, RUNS_MARK, marks_runs};
+use super::{Catalog, MARK, Part, ROOT_AT, RUN, RUNS_MARK, marks_runs};
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::tree::Tree;
@@ -120,14 +120,10 @@ impl Catalog {
         Ok(SortedRun { table, id, tree: new_tree()?, removed: None, filters: new_tree()?, entries: 0, bytes: 0 })
     }
 
-    /// Writes a sorted run's catalog entry, and changes the magic string in page 0. That makes earlier releases refuse
-    /// the store, because they would miss the run's entries.
+    /// Writes a sorted run's catalog entry, and records in page 0 that the store has runs.
     pub fn set_run(&self, pages: &mut impl PagesMut, run: &SortedRun) -> Result<(), StoreError> {
-        let mark = if run.removed.is_some() { REMOVALS_MARK } else { RUNS_MARK };
-        let is_marked =
-            pages.first_page()?.is_some_and(|first| first.starts_with(mark) || first.starts_with(REMOVALS_MARK));
-        if !is_marked {
-            pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(mark);
+        if !Catalog::has_runs(pages)? {
+            pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(RUNS_MARK);
         }
         let mut value = internal_value::<RunFields>(&(run.tree.root.0, run.filters.root.0, run.entries, run.bytes));
         value.extend(run.removed.iter().flat_map(|removed| internal_value::<u64>(&removed.root.0)));
@@ -143,7 +139,7 @@ impl Catalog {
             }
         }
         if !runs.is_empty() && self.entries(RUN).next(pages)?.is_none() {
-            pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(BUFFERED_MARK);
+            pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(MARK);
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! The catalog's *tree entries*, which map the number of a user table to its tree and entry count. A merge finds trees
 //! through them.
 
-use super::{BUFFERED_MARK, Catalog, ROOT_AT, TREE, marks_runs};
+use super::{Catalog, TREE};
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::tree::Tree;
@@ -77,18 +77,8 @@ impl Catalog {
         Ok(all)
     }
 
-    /// Whether the catalog has ever held an entry with a table's tree and entry count.
-    pub fn has_counts(pages: &impl ReadPages) -> Result<bool, StoreError> {
-        let first = pages.read(PageId::ROOT)?;
-        Ok(first.starts_with(BUFFERED_MARK) || marks_runs(&first))
-    }
-
-    /// Writes the catalog entry with a table's tree and entry count. Once the store has such an entry, earlier releases
-    /// refuse to open it, because they would ignore the journals and would not update the counts.
+    /// Writes the catalog entry with a table's tree and entry count.
     pub fn set_tree_entry(&self, pages: &mut impl PagesMut, table: u32, entry: TreeEntry) -> Result<(), StoreError> {
-        if !Catalog::has_counts(pages)? {
-            pages.edit(PageId::ROOT)?[..ROOT_AT].copy_from_slice(BUFFERED_MARK);
-        }
         let fields = (entry.tree.root.0, entry.series, entry.count);
         self.put(pages, &key(table), &internal_value::<(u64, u32, u64)>(&fields))
     }

@@ -5,7 +5,6 @@ use crate::engine::writer::append::content::ReserveUse;
 use crate::error::WriteError;
 use crate::store::background::free::free_in_commit;
 use crate::store::buffer::journal::JournalBatch;
-use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalog::files::CONTENTS;
 use crate::store::catalog::{Catalog, is_user_table};
 use crate::store::collections::ranges::ALL_KEYS;
@@ -163,8 +162,7 @@ impl StoreCommitter {
         let is_for_others = set.len() >= VERY_LONG_COMMIT_KEYS
             && journals.closed.len() <= 1
             && self.volume.write_buffer_bytes() > 0
-            && journals.has_space_for_merge(&self.volume, hiding.size())
-            && Catalog::has_counts(&TxnSnapshot::new(self.volume.newest()))?;
+            && journals.has_space_for_merge(&self.volume, hiding.size());
         if !hiding.is_empty() || is_for_others {
             journals.ensure_capacity(&self.volume, (set.catalog, &set.mtr), hiding.size(), true)?;
             self.merger.merge_soon(state);

@@ -150,21 +150,14 @@ fn give_key_of_root(fork: &Placement, options: &Options) -> Result<(), ForkError
     let root = reader.inner.view().reads().root_keyring().ok_or(OpenError::Key(KeyError::NotSealed))?;
     // The root's keys may have changed since `reader` was opened. Sending the old keys cannot undo that change: the
     // fork's writer refuses the request if the fork's keys have changed since then.
-    let given = ParentHandle::Reader(&reader, options).with_writer(|writer| match writer {
+    ParentHandle::Reader(&reader, options).with_writer(|writer| match writer {
         AnyWriter::Here(volume) => {
             volume.handle.copy_fork_list();
             Ok(volume.handle.writer.keys.take_key_of_root()?)
         }
         AnyWriter::Elsewhere { writer, .. } => {
-            Ok(writer.set_keyring(&root.of_fork(reader.inner.geometry().log, options.keys.as_ref()), true)?)
+            Ok(writer.set_keyring(&root.of_fork(reader.inner.geometry().log, options.keys.as_ref()))?)
         }
-    });
-    given.map_err(|e| match e {
-        ForkError::Ask(AskError::Refused { pid, why }) => {
-            let why = format!("close the fork if that process runs an earlier release: {why}");
-            AskError::Refused { pid, why }.into()
-        }
-        other => other,
     })
 }
 

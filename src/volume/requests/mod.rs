@@ -54,7 +54,7 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::ShareTo { at, paths } => share_to(&volume, at.map(point_of), Placement::new(paths))?.encode(),
         Request::HoldFork { fork, at, data_key } => volume.hold_fork(&fork, at.map(point_of), data_key)?.encode(),
         Request::ReleaseFork { id } => volume.handle.release_fork(id)?.encode(),
-        Request::Rekey { message, walks_family } => rekey(&volume, &message, walks_family)?.encode(),
+        Request::Rekey { message } => rekey(&volume, &message)?.encode(),
         Request::Reseal { timeout } => volume.reseal_own(timeout.min(REQUEST_WAIT_MAX))?.encode(),
         Request::LetGo { only_if_idle } => let_go::let_go(volume, only_if_idle).encode(),
         Request::HandOver { to, timeout } => hand_over(&volume, to, timeout)?.encode(),
@@ -63,8 +63,6 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
         Request::Backup { note } => take_note(&volume, note)?.encode(),
         #[cfg(feature = "backup")]
         Request::SetUpstream { url } => volume.set_upstream(crate::bucket::Bucket::url(&url)?)?.encode(),
-        #[cfg(not(feature = "backup"))]
-        Request::SetUpstream { .. } => return Err(Request::unknown("upstream")),
         #[cfg(feature = "backup")]
         Request::SetCommitMode { bucket, lease, keep } => {
             let set = commit_mode::set_by_name(&volume.handle, &bucket, lease, keep);
@@ -75,24 +73,25 @@ fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
             commit_mode::force_off(&volume.handle).map_err(|e| Refusal::new(e.kind(), e))?.encode()
         }
         #[cfg(not(feature = "backup"))]
-        Request::SetCommitMode { .. } | Request::ForceAsynchronous => {
+        Request::SetUpstream { .. } | Request::SetCommitMode { .. } | Request::ForceAsynchronous => {
             return Err(Refusal::new(ErrorKind::Invalid, "it was built without the feature `backup`"));
         }
         Request::Confirm { timeout } => volume.confirm().wait_for(timeout.min(10 * REQUEST_WAIT_MAX))?.encode(),
         Request::SetCold { cold } => volume.set_cold(cold)?.encode(),
         Request::WaitCold { timeout, to } => wait_cold(&volume, timeout.min(REQUEST_WAIT_MAX), to)?.encode(),
-        Request::Scrub => {
-            volume.scrub_own();
+        Request::Scrub { with_forks } => {
+            if with_forks {
+                volume.scrub()
+            } else {
+                volume.scrub_own()
+            }
             String::new()
         }
-        Request::ScrubForks => {
-            volume.scrub_forks();
-            String::new()
-        }
-        Request::WaitForksScrubbed { timeout } => volume.wait_forks_scrubbed(timeout.min(REQUEST_WAIT_MAX)).encode(),
-        Request::WaitRepaired { timeout } => {
-            UpkeepProgress::of(volume.handle.writer.wait_repaired(timeout.min(REQUEST_WAIT_MAX)), &volume.own_health())
-                .encode()
+        Request::WaitRepaired { timeout, with_forks } => {
+            let timeout = timeout.min(REQUEST_WAIT_MAX);
+            let is_done =
+                if with_forks { volume.wait_repaired(timeout) } else { volume.handle.writer.wait_repaired(timeout) };
+            UpkeepProgress::of(is_done, &volume.own_health()).encode()
         }
         Request::Compact { timeout } => {
             UpkeepProgress::of(volume.compact(timeout.min(REQUEST_WAIT_MAX)), &volume.own_health()).encode()
@@ -148,14 +147,10 @@ fn share_to(volume: &Volume, at: Option<Point>, to: Placement) -> Result<Lsn, Re
     Ok(view.lsn())
 }
 
-fn rekey(volume: &Volume, message: &[u8], walks_family: bool) -> Result<(), Refusal> {
+fn rekey(volume: &Volume, message: &[u8]) -> Result<(), Refusal> {
     const WRONG: &str = "the request was not made with the volume's current key, or this process was built without the feature \
          `encrypt`";
     let writer = &volume.handle.writer;
-    if !walks_family && writer.keys.is_in_family() {
-        let why = "the request would skip the volume's parent or its named forks: repeat it with the newest release";
-        return Err(Refusal::new(ErrorKind::Invalid, why));
-    }
     let ring = Keyring::from_message(writer.geometry.log, message, writer.key_store().ring().as_deref());
     volume.handle.copy_fork_list();
     Ok(writer.keys.rekey_to(&ring.ok_or_else(|| Refusal::new(ErrorKind::Invalid, WRONG))?)?)

@@ -57,7 +57,6 @@ struct KnownVolume {
     key_store: KeyStore,
     log: uuid::Uuid,
     is_fork: bool,
-    has_named_forks: bool,
     forks: Option<ForksOf>,
     /// A scrub of the forks was requested, so waiting for the repair also waits for the forks.
     scrubs_forks: AtomicBool,
@@ -88,7 +87,6 @@ impl Reader {
             key_store,
             log: self.inner.geometry().log,
             is_fork: self.is_fork(),
-            has_named_forks: health.history.named_forks > 0,
             forks: self.inner.azs().map(ForksOf::new),
             scrubs_forks: AtomicBool::new(false),
         };
@@ -111,9 +109,13 @@ impl RunningWriter {
     /// Whether the writer holds the lock, but will never accept a request.
     #[doc(hidden)]
     pub fn refuses_requests(&self) -> bool {
+        self.holder.inherited || self.announces_no_socket()
+    }
+
+    /// Whether the writer's lock shows that it has no control socket, or one with another protocol.
+    fn announces_no_socket(&self) -> bool {
         let mut locks = self.azs.iter().filter_map(|az| lock_files::highest_in(az));
-        self.holder.inherited
-            || locks.any(|(epoch, text)| epoch == self.holder.epoch && text.is_some_and(|text| !text.takes_requests))
+        locks.any(|(epoch, text)| epoch == self.holder.epoch && text.is_some_and(|text| !text.takes_requests))
     }
 
     /// See [`Health::members`].
@@ -222,12 +224,10 @@ impl RunningWriter {
         }
         let KnownVolume { key_store, log, .. } = &**self.volume;
         let ring = Keyring::new(*log, keys)?;
-        if let Some(forks) = &self.volume.forks
-            && self.volume.has_named_forks
-        {
+        if let Some(forks) = &self.volume.forks {
             forks.prepare_rekey(key_store.user_keys_and(keys))?;
         }
-        self.set_keyring(&ring, self.volume.has_named_forks)?;
+        self.set_keyring(&ring)?;
         *key_store.user_keys.lock() = Some(keys.clone());
         key_store.set_ring(Some(ring));
         if let Some(forks) = &self.volume.forks {
@@ -236,8 +236,8 @@ impl RunningWriter {
         Ok(())
     }
 
-    pub(crate) fn set_keyring(&self, ring: &Keyring, walks_family: bool) -> Result<(), AskError> {
-        self.ask(Request::Rekey { message: ring.to_message(self.volume.key_store.ring().as_deref()), walks_family })
+    pub(crate) fn set_keyring(&self, ring: &Keyring) -> Result<(), AskError> {
+        self.ask(Request::Rekey { message: ring.to_message(self.volume.key_store.ring().as_deref()) })
     }
 
     /// See [`Volume::reseal`]. Waits at most half a second for the writer to re-encrypt the volume. Once that is done,
@@ -283,21 +283,15 @@ impl RunningWriter {
     /// # Errors
     /// [`AskError`].
     pub fn scrub(&self) -> Result<(), AskError> {
-        self.scrub_own()?;
-        match self.ask(Request::ScrubForks) {
-            Ok(()) => self.volume.scrubs_forks.store(true, Ordering::Relaxed),
-            // Ignore a refusal if the volume has no named forks, because a writer of an earlier release does not know
-            // this request.
-            Err(AskError::Refused { .. }) if !self.volume.has_named_forks => (),
-            Err(e) => return Err(e),
-        }
+        self.ask::<()>(Request::Scrub { with_forks: true })?;
+        self.volume.scrubs_forks.store(true, Ordering::Relaxed);
         Ok(())
     }
 
     /// Like [`RunningWriter::scrub`], but without the forks.
     #[doc(hidden)]
     pub fn scrub_own(&self) -> Result<(), AskError> {
-        self.ask(Request::Scrub)
+        self.ask(Request::Scrub { with_forks: false })
     }
 
     /// See [`Volume::set_upstream`]. The other process opens the bucket, with its own credentials.
@@ -315,15 +309,8 @@ impl RunningWriter {
     /// # Errors
     /// [`AskError`].
     pub fn wait_repaired(&self, timeout: Duration, health: &mut Health) -> Result<bool, AskError> {
-        let begun = clock::now();
-        let is_complete =
-            self.ask_progress(Request::WaitRepaired { timeout: timeout.min(REQUEST_WAIT_MAX) }, health)?;
-        if !is_complete || !self.volume.scrubs_forks.load(Ordering::Relaxed) {
-            return Ok(is_complete);
-        }
-        self.ask(Request::WaitForksScrubbed {
-            timeout: timeout.min(REQUEST_WAIT_MAX).saturating_sub(clock::since(begun)),
-        })
+        let with_forks = self.volume.scrubs_forks.load(Ordering::Relaxed);
+        self.ask_progress(Request::WaitRepaired { timeout: timeout.min(REQUEST_WAIT_MAX), with_forks }, health)
     }
 
     /// See [`Volume::compact`]. Works for at most half a second, and updates `health` with the writer's space usage.
@@ -373,6 +360,9 @@ impl RunningWriter {
         request.encode().map_err(|refusal| refusal.by(pid))?;
         if is_stopped(pid) {
             return Err(AskError::Stopped { pid });
+        }
+        if self.announces_no_socket() {
+            return Err(AskError::NoDoor { pid });
         }
         let begun = clock::now();
         let epoch = self.holder.epoch;

@@ -47,7 +47,7 @@ pub(super) fn perform(volume: &Volume, hold: Duration) -> Result<(), Refusal> {
     panics::spawn("quorate-stopped", None, wait_for_fence).map(drop).map_err(|e| Refusal::new(ErrorKind::Retry, e))
 }
 
-/// Asks the writer to stop its database server, if there is a writer that knows this request. Fails if the server may
+/// Asks the writer to stop its database server, if there is a writer. Fails if the server may
 /// still be running after `timeout`.
 pub(crate) fn ask(azs: &Azs, timeout: Duration) -> Result<(), String> {
     let (holder, silent) = with_short_timeout(|| lock_files::holder(azs));
@@ -56,8 +56,7 @@ pub(crate) fn ask(azs: &Azs, timeout: Duration) -> Result<(), String> {
     for az in answering.filter_map(|(_, path)| path) {
         match control::ask::<()>(az, holder.epoch, &Request::StopServer { hold: HOLD }, timeout) {
             Ok(Err(refusal)) if refusal.kind == ErrorKind::Retry => return Err(refusal.message),
-            // Accept any other reply, because a writer of an older release does not know the request to stop its
-            // server.
+            // After any other refusal no server runs: the writer has closed the volume, or is a standby.
             Ok(_) => break,
             Err(e) if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
                 return Err(format!("{holder} has not stopped its database server in time"));

@@ -72,12 +72,3 @@ fn a_faulty_program_is_refused_and_leaves_no_process() {
     let pid = fs::read_to_string(dir.path().join("service.pid")).unwrap();
     until(|| fs::read(format!("/proc/{}/cmdline", pid.trim())).unwrap_or_default().is_empty());
 }
-
-#[test]
-fn a_key_file_may_be_named_like_a_program() {
-    let dir = common::dir();
-    for args in [&["key", "new", "program:key"][..], &["create", "db", "--key", "program:key"]] {
-        let output = crate::command::command(args).current_dir(dir.path()).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-    }
-}

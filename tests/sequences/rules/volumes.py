@@ -64,7 +64,7 @@ def first_release(call):
     family.volumes[""].state.files = {"numbers": 386696171, "small": 3922811131}
 
 
-@rule("later release", "0.2.0|0.3.0|0.4.0 plain|encrypted closed|killed", on="nothing", is_command=False, weight=0)
+@rule("later release", "0.2.0|0.3.0|0.4.0|0.5.0 plain|encrypted closed|killed", on="nothing", is_command=False, weight=0)
 def later_release(call, release, kind, end):
     """tests/vectors/commands/write.sh tells what these hold."""
     world = call.world
@@ -73,7 +73,7 @@ def later_release(call, release, kind, end):
     family.volumes[""] = Volume(State({"notes": {"key": "third"}}, {"numbers": NUMBERS, "app.db": ["closed"]}), {"monday": monday})
     if kind == "encrypted":
         family.keys = ["key"]
-        family.is_encrypted_by_earlier_release = True
+        family.is_encrypted_by_earlier_release = release != "0.5.0"
         world.key_files[json.loads(world.shell.must("quorate key list a --key key --json", is_check=True))["keys"][0]] = "key"
     world.families["x"] = Family(url("x"), peer="a")
     world.families["x"].copy_from(family)

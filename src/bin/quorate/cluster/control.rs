@@ -5,7 +5,7 @@
 
 use super::local_socket::{self, ACCEPT_PAUSE};
 use crate::cluster::error::ClusterError;
-use quorate::Reader;
+use quorate::{PROTOCOL, Reader};
 use rustix::net::{RecvFlags, Shutdown};
 use serde_json::{Value, json};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
@@ -97,7 +97,7 @@ fn converse(
     answer: &impl Fn(&Value, &dyn Fn() -> bool) -> Result<Value, ClusterError>,
 ) -> io::Result<()> {
     local_socket::limit(stream, PATIENCE)?;
-    write_line(stream, &json!({ "answer": null }))?;
+    write_line(stream, &json!({ "answer": PROTOCOL }))?;
     let request = read_line(stream).map_err(|e| ClusterError::new(format!("the request cannot be read: {e}")));
     let is_gone = || rustix::net::recv(stream, &mut [0], RecvFlags::DONTWAIT).is_ok_and(|(len, _)| len == 0);
     match request.and_then(|request| answer(&request, &is_gone)) {
@@ -189,7 +189,9 @@ impl Served {
             ));
         }
         let served = Served { stream, pid };
-        served.read_answer()?;
+        if served.read_answer()? != PROTOCOL {
+            return Err(ClusterError::new("`quorate serve` runs another release; restart it, or use its own command"));
+        }
         Ok(served)
     }
 

@@ -77,9 +77,7 @@ pub fn answer(cluster: &ClusterAccess, request: &Value, is_gone: &dyn Fn() -> bo
             Ok(json!(server.map(|server| review::peers(&cluster.logins, &server.launch, &server.data)).transpose()?))
         }
         "token" => cluster.token(request),
-        other => Err(ClusterError::new(format!(
-            "`quorate serve` does not support the request {other:?}: it is running a different release"
-        ))),
+        other => Err(ClusterError::new(format!("`quorate serve` does not know the request {other:?}"))),
     }
 }
 

@@ -258,7 +258,7 @@ impl Demo<'_> {
         self.step("Undid the rewind: the file is gone again.")?;
         volume.backtrack(undone.undo)?;
         expect_file(true)?;
-        volume.forget(SNAPSHOT)?;
+        volume.delete_snapshot(SNAPSHOT)?;
         self.step("Redid the rewind: the file is back for good.")
     }
 

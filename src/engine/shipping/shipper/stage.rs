@@ -116,7 +116,7 @@ impl Term {
     }
 
     pub fn confirm(&mut self, has_checked_fence: bool) {
-        let is_fenced = has_checked_fence || self.owner.lineage.must_be_closed;
+        let is_fenced = has_checked_fence || self.owner.lineage.has_final_uploads();
         assert!(is_fenced, "I74, F13: a log object would be confirmed that a successor need not take over");
         if let Some((position, _)) = self.unconfirmed.take() {
             self.confirmed = position;

@@ -39,7 +39,7 @@ pub fn first_lineage(geometry: Geometry) -> Lineage {
         keep: None,
         forks: Vec::new(),
         lease: None,
-        must_be_closed: false,
+        format: crate::base::lsn::format::VERSION,
     }
 }
 

@@ -2,7 +2,7 @@
 //! yet. The second is the *fence*, which prevents opening the volume for writing once a standby has taken its role.
 //!
 //! A backup that is stopped while an AZ is away leaves a *final note* without a bucket, which outranks the note in the
-//! returning AZ. The final note has another file name, so that earlier releases see no backup.
+//! returning AZ. The final note is the file `backup-ended`.
 
 use super::dir::{DiskDir, SideAccess, SideDir, SideWriteMode};
 use super::dirs::SideDirs;

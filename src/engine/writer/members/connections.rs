@@ -63,9 +63,6 @@ pub(crate) struct MemberConnection {
 pub(crate) struct MemberReports {
     seen: Lsn,
     pub stuck: Option<Stuck>,
-    /// Whether the member can read erasure-coded log. A capable member announces this before its first report of the
-    /// log that it needs. None until either the announcement or that report arrives.
-    reads_fragments: Option<bool>,
     /// The member's last answer during a handover.
     pub answer: Option<MemberMessage>,
     /// The longest time for which a failover candidate may send no message. None once the candidate has announced that
@@ -81,7 +78,7 @@ impl MemberServer {
     /// Answers a member's hello message, and keeps the connection.
     pub fn admit(self: &Arc<Self>, peers: &ServerPeers, socket: &OwnedFd, hello: &str) -> io::Result<()> {
         let Some(MemberMessage::Hello { volume, tier, address }) = MemberMessage::decode(hello) else {
-            return Err(io::Error::other("it runs a release with a different shared memory layout"));
+            return Err(io::Error::other("the member's first message is malformed"));
         };
         let mut state = self.0.lock();
         if volume != peers.core.geometry.volume || state.is_stopped {
@@ -160,14 +157,6 @@ impl MemberServer {
             .any(|connection| connection.info.tier.is_some() && connection.reports.lock().stuck.is_none())
     }
 
-    /// The process id of a member that runs a version of quorate that cannot read erasure-coded log.
-    pub fn member_without_fragments(&self) -> Option<u32> {
-        self.connections()
-            .iter()
-            .find(|connection| connection.reports.lock().reads_fragments == Some(false))
-            .map(|connection| connection.info.pid)
-    }
-
     pub fn members(&self, vdl: Lsn) -> Vec<MemberInfo> {
         let info = |connection: &Arc<MemberConnection>| {
             let reports = connection.reports.lock();
@@ -219,7 +208,6 @@ impl MemberConnection {
                 _ if reports.rate.1 > MESSAGES_MAX => return Err(io::ErrorKind::QuotaExceeded.into()),
                 MemberMessage::Hold { redo, seen, stuck } => {
                     reports.seen = seen;
-                    reports.reads_fragments.get_or_insert(false);
                     if reports.stuck.is_some() != stuck.is_some() {
                         // The background thread reports the changed condition.
                         peers.core.background.wake();
@@ -244,7 +232,6 @@ impl MemberConnection {
                     }
                 }
                 MemberMessage::Leaves => reports.pause_max = None,
-                MemberMessage::ReadsFragments => reports.reads_fragments = Some(true),
                 MemberMessage::Pong | MemberMessage::Took(_) | MemberMessage::Failed(_) => {
                     reports.answer = Some(message);
                     peers.core.progress.moved();

@@ -328,9 +328,6 @@ impl CodingHandle<'_> {
     }
 
     fn change_cold(&mut self, setting: ColdSetting) {
-        if setting.present != self.copies.cold().present {
-            self.superblocks.set_obsolete_below(self.copies.epoch);
-        }
         self.stop();
         self.coding.pass.begin_again();
         self.coding.step = PassStep::Wait;

@@ -82,11 +82,6 @@ impl Superblocks {
         }
     }
 
-    /// Records that the claims and superblocks of epochs below `epoch` are obsolete.
-    pub fn set_obsolete_below(&mut self, epoch: u64) {
-        self.obsolete_below = epoch;
-    }
-
     /// Records that the slot could not remove its obsolete claims and superblocks.
     pub fn removal_failed(&mut self, slot: Slot) {
         self.with_old_epochs.insert(slot);

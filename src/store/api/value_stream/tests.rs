@@ -1,5 +1,3 @@
-#![allow(deprecated, reason = "`writer` must keep working")]
-
 use super::*;
 use crate::store::Store;
 use crate::{Options, Table};
@@ -29,9 +27,7 @@ fn text(len: usize) -> String {
 fn write(store: &Store, key: u64, text: &str) {
     let txn = store.write().unwrap();
     let mut texts = txn.table(TEXTS).unwrap();
-    let mut writer = texts.writer(key).unwrap();
-    text.as_bytes().chunks(100_001).for_each(|part| writer.write_all(part).unwrap());
-    assert_eq!(writer.finish().unwrap(), text.len() as u64);
+    texts.insert_with(key, |out| text.as_bytes().chunks(100_001).try_for_each(|part| out.write_all(part))).unwrap();
     // The transaction reads its own value.
     assert!(texts.get(key).unwrap().unwrap().value() == text);
     drop(texts);
@@ -62,13 +58,13 @@ fn a_value_is_written_and_read_as_a_stream() {
 }
 
 #[test]
-fn a_writer_that_is_not_finished_or_a_value_that_is_replaced_leaves_nothing() {
+fn a_stream_that_fails_or_a_value_that_is_replaced_leaves_nothing() {
     let (_dir, store) = store();
     let long = text(PART_BYTES + 1000);
     store.insert(TEXTS, 1, "old").unwrap().wait().unwrap();
     let txn = store.write().unwrap();
     let mut texts = txn.table(TEXTS).unwrap();
-    texts.writer(1).unwrap().write_all(long.as_bytes()).unwrap();
+    texts.insert_with(1, |out| out.write_all(long.as_bytes()).and(Err::<(), _>(io::Error::other("cut")))).unwrap_err();
     assert_eq!(texts.get(1).unwrap().unwrap().value(), "old");
     texts.insert(2, &*long).unwrap();
     texts.insert(2, "short").unwrap();
@@ -107,32 +103,16 @@ fn bytes_that_are_no_text_are_refused() {
     let (_dir, store) = store();
     let txn = store.write().unwrap();
     let mut texts = txn.table(TEXTS).unwrap();
-    let mut writer = texts.writer(1).unwrap();
-    writer.write_all(b"half a character: \xe2\x82").unwrap();
-    assert!(matches!(writer.finish(), Err(StoreError::Decode(_))));
-    let mut writer = texts.writer(1).unwrap();
-    let error = writer.write_all(&vec![0xff; PART_BYTES + 1]).unwrap_err();
+    let long = [text(PART_BYTES).as_bytes(), b"12\xe2"].concat();
+    for bytes in [&b"half a character: \xe2\x82"[..], &long] {
+        assert!(matches!(texts.insert_with(1, |out| out.write_all(bytes)), Err(StoreError::Decode(_))));
+    }
+    let error = texts.insert_with(1, |out| out.write_all(&vec![0xff; PART_BYTES + 1])).unwrap_err();
     assert!(error.to_string().contains("UTF-8"), "{error}");
-    assert!(writer.finish().is_err());
-    let mut writer = texts.writer(1).unwrap();
-    writer.write_all(&[text(PART_BYTES).as_bytes(), b"12\xe2"].concat()).unwrap();
-    assert!(matches!(writer.finish(), Err(StoreError::Decode(_))));
     assert!(texts.is_empty().unwrap());
     drop(texts);
     txn.commit().unwrap().wait().unwrap();
     check(&store);
-}
-
-/// A store whose handler collects the lengths of discarded bytes.
-fn watched_store() -> (Store, Arc<Mutex<Vec<u64>>>) {
-    let discarded = Arc::new(Mutex::new(Vec::new()));
-    let shared = discarded.clone();
-    let options = Options::default().on_event(move |event| {
-        if let Event::ValueDiscarded { bytes } = event {
-            shared.lock().push(*bytes);
-        }
-    });
-    (Store::over(crate::Volume::temporary_with(&options).unwrap()).unwrap(), discarded)
 }
 
 fn value(store: &Store, key: u64) -> Option<String> {
@@ -141,7 +121,7 @@ fn value(store: &Store, key: u64) -> Option<String> {
 
 #[test]
 fn a_closure_stores_all_of_its_value_or_nothing() {
-    let (store, discarded) = watched_store();
+    let store = Store::temporary().unwrap();
     for (key, text) in [(1, text(300)), (2, text(PART_BYTES + 1000))] {
         let txn = store.write().unwrap();
         let mut texts = txn.table(TEXTS).unwrap();
@@ -160,64 +140,18 @@ fn a_closure_stores_all_of_its_value_or_nothing() {
         txn.commit().unwrap().wait().unwrap();
         assert!(value(&store, key) == Some(text));
     }
-    assert!(discarded.lock().is_empty());
     check(&store);
 }
 
 #[test]
-#[ignore = "slow: .ci/tests runs it"]
-fn a_dropped_stream_keeps_what_was_flushed_and_reports_the_rest() {
-    const LONG: usize = PART_BYTES + 1000;
-    let (store, discarded) = watched_store();
-    // The writes that are each followed by a flush, and the write after the last flush.
-    let table: [(&[usize], usize); 9] = [
-        (&[], 0),
-        (&[], 30),
-        (&[0], 0),
-        (&[30, 60], 0),
-        (&[30], LONG),
-        (&[LONG], 0),
-        (&[LONG], LONG),
-        (&[30, LONG, 0, 30], 30),
-        (&[LONG, 2 * LONG], 0),
-    ];
-    for (key, (flushed, rest)) in (0..).zip(table) {
-        let txn = store.write().unwrap();
-        let mut texts = txn.table(TEXTS).unwrap();
-        let mut writer = texts.writer(key).unwrap();
-        let pieces: Vec<String> = flushed.iter().map(|len| text(*len).replacen('€', &format!("{len:09}"), 1)).collect();
-        for piece in &pieces {
-            writer.write_all(piece.as_bytes()).unwrap();
-            writer.flush().unwrap();
-        }
-        writer.write_all(&vec![b'x'; rest]).unwrap();
-        drop(writer);
-        drop(texts);
-        txn.commit().unwrap().wait().unwrap();
-        assert!(value(&store, key) == (!pieces.is_empty()).then(|| pieces.concat()), "{flushed:?}, {rest}");
-        assert_eq!(std::mem::take(&mut *discarded.lock()), Vec::from_iter((rest > 0).then_some(rest as u64)));
-    }
-    check(&store);
-}
-
-#[test]
-fn a_flushed_stream_may_outlive_the_commit() {
-    let (store, discarded) = watched_store();
-    for (key, text) in [(1, text(30)), (2, text(PART_BYTES + 1000))] {
-        let txn = store.write().unwrap();
-        let mut texts = txn.table(TEXTS).unwrap();
-        let mut writer = texts.writer(key).unwrap();
-        // The first flush falls within a character.
-        for piece in [&text.as_bytes()[..text.len() - 1], &text.as_bytes()[text.len() - 1..]] {
-            writer.write_all(piece).unwrap();
-            writer.flush().unwrap();
-        }
-        drop(texts);
-        txn.commit().unwrap().wait().unwrap();
-        assert!(value(&store, key) == Some(text));
-        check(&store);
-    }
-    assert!(discarded.lock().is_empty());
+fn a_transaction_whose_stream_has_panicked_commits_nothing() {
+    let store = Store::temporary().unwrap();
+    let txn = store.write().unwrap();
+    txn.table(TEXTS).unwrap().insert(1, "the name of the upload").unwrap();
+    let upload = || txn.table(TEXTS).unwrap().insert_with(2, |out| out.write_all(b"half").map(|()| panic!("cut")));
+    assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(upload)).is_err());
+    assert!(txn.commit().is_err());
+    assert_eq!([value(&store, 1), value(&store, 2)], [None, None]);
 }
 
 #[test]

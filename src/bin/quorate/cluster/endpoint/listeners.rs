@@ -200,9 +200,7 @@ fn bind_or_fetch(
     } else {
         drop(lock);
         let is_unknown = |e: &io::Error| e.kind() == ErrorKind::ConnectionRefused;
-        // Release 0.4.0 names the abstract socket after the directory.
-        let fetched = fetch(of_file).or_else(|e| if is_unknown(&e) { fetch(name) } else { Err(e) });
-        fetched.map_err(|e| if is_unknown(&e) { rustix::io::Errno::ADDRINUSE.into() } else { e })?
+        fetch(of_file).map_err(|e| if is_unknown(&e) { rustix::io::Errno::ADDRINUSE.into() } else { e })?
     };
     Ok((pair, Some((device, inode))))
 }

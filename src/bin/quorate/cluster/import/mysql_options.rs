@@ -101,15 +101,11 @@ pub fn take_over(
         words.clear();
     }
     if !are_its_own && !import.has_server_options {
-        // A rehearsal with other options would not show that the application's queries work. The import itself continues,
-        // because scripts for earlier releases rely on that.
-        if import.is_dry_run {
-            return Err(ClusterError::new(
-                "the old server's options are unknown, so its start cannot be rehearsed. Put them into the setting \
-                 server-options, or set that to --lower-case-table-names=0 if it had none",
-            ));
-        }
-        warn("the old server's options are unknown: add any that it needs to the setting server-options");
+        // With other options, the same queries may give other answers.
+        return Err(ClusterError::new(
+            "the old server's options are unknown, so it cannot be imported. Put them into the setting server-options, or \
+             set that to --lower-case-table-names=0 if it had none",
+        ));
     }
     // Without this option MariaDB starts, but does not find tables that clients spell with capitals. MySQL refuses to start.
     if engine == Engine::Mariadb && (!are_its_own || in_files.is_err()) && has_lower_case_names(data)? {

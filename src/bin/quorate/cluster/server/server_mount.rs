@@ -166,14 +166,11 @@ impl MountPlace {
         Ok(place)
     }
 
-    /// Lets the name that is the same in each run lead to this mount point. An earlier release mounts at that name.
+    /// Lets the name that is the same in each run lead to this mount point.
     fn link(&self) -> Result<(), ClusterError> {
         let link = self.home.join(LINK);
-        for mount in fuse_mounts()?.iter().filter(|mount| mount.at == link) {
-            mount.end(true)?;
-        }
-        // If neither works, the name is free, or the next call tells why it is not.
-        let _ = fs::remove_file(&link).or_else(|_| fs::remove_dir(&link));
+        // If this fails, the name is free, or the next call tells why it is not.
+        let _ = fs::remove_file(&link);
         std::os::unix::fs::symlink(&self.at, &link).map_err(at_path(&link))
     }
 }
@@ -203,7 +200,6 @@ fn clear(home: &Path, is_chosen: impl Fn(&str) -> bool, is_last: bool) -> io::Re
         match &*entry.file_name().to_string_lossy() {
             name if !is_chosen(name) => (),
             name if name.starts_with(LINK) && name != LINK => fs::remove_dir(entry.path())?,
-            LINK => fs::remove_file(entry.path()).or_else(|_| fs::remove_dir(entry.path()))?,
             name if name.ends_with(TEMPORARY) => remove_with_target(&entry.path())?,
             _ if entry.file_type()?.is_dir() => fs::remove_dir_all(entry.path())?,
             _ => fs::remove_file(entry.path())?,
@@ -227,7 +223,6 @@ pub fn sweep() {
             [runtime::parent(), "/tmp".into()].map(|parent| parent.join(home_prefix()).display().to_string());
         let own =
             mounts.iter().filter(|mount| prefixes.iter().any(|prefix| mount.at.to_string_lossy().starts_with(prefix)));
-        // An earlier release takes no lock.
         for home in own.filter(|mount| mount.source.starts_with("quorate-")).filter_map(|mount| mount.at.parent()) {
             let lock = is_own(home).then(|| File::open(home).ok()).flatten();
             let Some(_lock) = lock.filter(|lock| lock.try_lock().is_ok()) else { continue };

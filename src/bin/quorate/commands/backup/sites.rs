@@ -143,7 +143,7 @@ fn choose<'a>(candidates: &[&'a SiteRecord], is_named: bool) -> SuccessorChoice<
         Some(best) if best.is_starting => SuccessorChoice::Starting(best),
         Some(best) => SuccessorChoice::Site(best),
         None if is_named => SuccessorChoice::None,
-        // A standby that has only caught up once, or is of an earlier release, has no record.
+        // A standby that has only caught up once has no record.
         None if running().next().is_some() || candidates.iter().all(|record| record.tier.is_none()) => {
             SuccessorChoice::ByHand
         }

@@ -103,8 +103,7 @@ fn server_after(step: &str, answer: &Value) -> ServerResult {
 pub fn switch(ctx: &Context, path: &VolumePath, bucket: &Bucket, to: Option<&str>) -> Result<Option<Lsn>, CliError> {
     let find = || control::find(|| ctx.open_reader(path)).inspect_err(|e| warn(&e.message)).ok().flatten();
     let status = find().map(|served| served.ask(json!({ "request": "status" }))).transpose()?;
-    // An earlier release has no sites.
-    if status.is_none_or(|status| status["site"].is_null()) {
+    if status.is_none() {
         return Ok(None);
     }
     // Neither a bucket that is away nor a long upload may keep the server stopped.
@@ -129,7 +128,6 @@ pub fn peers(ctx: &Context, path: &VolumePath) -> Vec<String> {
     answer.ok().and_then(|peers| serde_json::from_value(peers).ok()).unwrap_or_default()
 }
 
-/// The answer may come from another release, so nothing in it is taken for granted.
 fn lines(status: &Value) -> Vec<String> {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
     let count = |value: &Value, noun| render::count(value.as_u64().unwrap_or(0), noun);

@@ -385,7 +385,7 @@ fn forward_signals(driver: Sender<DriverMessage>, progress: Arc<ServeProgress>) 
                 SIGHUP => _ = driver.send(DriverMessage::Reload),
                 _ if progress.is_stopped.swap(true, Ordering::SeqCst) => std::process::exit(128 + signal),
                 _ => {
-                    // The unit restarts with this signal, because earlier releases take it for a stop, too.
+                    // The unit restarts with this signal.
                     progress.is_restarted.store(signal == SIGINT && systemd::is_service(), Ordering::SeqCst);
                     let _ = driver.send(DriverMessage::Stop);
                 }

@@ -150,7 +150,7 @@ impl SecretReceiver {
             (None, None) => (),
         }
         match value(FINGERPRINT) {
-            // A primary of an earlier release does not name its key.
+            // No primary has stored the fingerprint yet.
             None => (),
             Some("") if signed::own_fingerprint(&self.directories).is_empty() => (),
             Some("") => differences.push(format!("the primary has no {TOKEN_KEY}: delete it at this site")),

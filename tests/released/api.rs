@@ -1,9 +1,36 @@
-//! Each public item of release 0.2.0. `generate.py` has written this: never change it.
+//! Each public item of release 0.5.0, from `generate.py`. Remove a line only with an upgrade step.
 #![allow(warnings, unsafe_code, clippy::all, clippy::restriction, reason = "it only has to compile")]
 
 /// A type of the program's own.
 #[derive(Debug)]
 struct Own;
+
+// quorate::encryption
+const _: () = { use quorate::encryption::{KeyFault, KeyProvider, KeyUse, Keys, Sealing, Secret}; };
+
+// quorate::errors
+const _: () = { use quorate::errors::{AskError, Branches, CloseError, ColdError, DecodeError, EncodeError, ErrorKind, FollowError, ForkError, ForksLeft, HandOverError, HistoryError, KeyError, NotHere, OpenError, ReadError, RemoteError, ReplaceError, SlotFault, SlotFaults, StoreError, Stuck, StuckKind, SuperFault, Undecodable, WriteError}; };
+
+// quorate::files
+const _: () = { use quorate::files::{File, FileInfo, ReadFile, WriteFile}; };
+
+// quorate::history
+const _: () = { use quorate::history::{Backtrack, Branch, Clock, Fork, HistoryBreak, Moment, PastCheckpoint, Point, Relation, Relative, Snapshot}; };
+
+// quorate::members
+const _: () = { use quorate::members::{Member, MemberHealth, MemberInfo, News, RunningWriter, StoreMember, Via}; };
+
+// quorate::monitoring
+const _: () = { use quorate::monitoring::{Action, Away, AzHealth, BackupHealth, ColdHealth, CommitTimes, Condition, ConditionKind, Debt, Difference, DifferenceKind, Event, FormSpace, Gap, Health, HistoryHealth, Holder, Limit, LogKind, LogRecord, RepairHealth, Rescue, Severity, SlotHealth, Space, SpaceUsage, Upstream, Verification}; };
+
+// quorate::pages
+const _: () = { use quorate::pages::{Cold, Commit, CommitId, EpochNumber, Lsn, Mtr, Options, Page, PageId, Placement, Reader, Slot, Unsettled, View, Volume}; };
+
+// quorate::tables
+const _: () = { use quorate::tables::{Change, ChangeBatch, ChangedFuture, Changes, Extract, Held, HeldEntry, NoWaitStore, Range, RangeKeys, ReadTable, ReadTxn, RunFuture, Store, Table, TableInfo, TableStats, ValueWriter, Watch, WriteTable, WriteTxn}; };
+
+// quorate::values
+const _: () = { use quorate::values::{Argument, AsTableType, AsValue, Countable, Decoder, Encoder, Json, Key, KeyBounds, KeyPrefix, KeyRange, Postcard, StreamValue, Updatable, Value}; };
 
 // quorate::Action
 const _: () = { fn f(x: &quorate::Action) { match x {
@@ -20,9 +47,15 @@ const _: () = { fn f(x: &quorate::Action) { match x {
     quorate::Action::Fenced {  } => {  }
     quorate::Action::HandedOver {  } => {  }
     quorate::Action::TokenRefused {  } => {  }
+    quorate::Action::ForkCreated {  } => {  }
+    quorate::Action::ForkRemoved {  } => {  }
+    quorate::Action::ForkReset {  } => {  }
     _ => {  }
 } } };
 const _: () = { fn f(x: quorate::Action) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } };
+
+// quorate::Argument
+const _: () = { fn f<A>(x: A) -> impl quorate::Argument<Type = A> { x } };
 
 // quorate::AskError
 const _: () = { fn f(x: &quorate::AskError) { match x {
@@ -32,10 +65,15 @@ const _: () = { fn f(x: &quorate::AskError) { match x {
     quorate::AskError::Refused { pid: x0, why: x1 } => { let _: &u32 = x0; let _: &std::string::String = x1; }
     quorate::AskError::Io { pid: x0, source: x1 } => { let _: &u32 = x0; let _: &std::io::Error = x1; }
     quorate::AskError::Key { 0: x0 } => { let _: &quorate::KeyError = x0; }
+    quorate::AskError::Forks { 0: x0 } => { let _: &quorate::ForksLeft = x0; }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::AskError) { let _: quorate::ErrorKind = <quorate::AskError>::kind(a0); } };
 const _: () = { fn f(x: quorate::AskError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 const _: () = { fn f(x: quorate::AskError) -> impl std::convert::From<quorate::KeyError> { x } };
+const _: () = { fn f(x: quorate::AskError) -> impl std::convert::From<quorate::ForksLeft> { x } };
+const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::AskError> { x } };
+const _: () = { fn f(x: quorate::ForkError) -> impl std::convert::From<quorate::AskError> { x } };
 
 // quorate::Away
 const _: () = { fn f(x: &quorate::Away) { match x {
@@ -46,10 +84,10 @@ const _: () = { fn f(x: &quorate::Away) { match x {
     quorate::Away::NotMounted {  } => {  }
     _ => {  }
 } } };
-const _: () = { fn f(x: quorate::Away) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::hash::Hash + std::fmt::Debug { x } };
+const _: () = { fn f(x: quorate::Away) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::hash::Hash + std::fmt::Debug + std::fmt::Display { x } };
 
 // quorate::AzHealth
-const _: () = { fn f(x: &quorate::AzHealth) { let quorate::AzHealth { path: x0, present: x1, file_system: x2, direct_io: x3, volatile: x4, .. } = x; let _: &std::path::PathBuf = x0; let _: &bool = x1; let _: &&'static str = x2; let _: &bool = x3; let _: &bool = x4; } };
+const _: () = { fn f(x: &quorate::AzHealth) { let quorate::AzHealth { path: x0, present: x1, file_system: x2, direct_io: x3, volatile: x4, small_sectors: x5, no_small_blocks: x6, .. } = x; let _: &std::path::PathBuf = x0; let _: &bool = x1; let _: &&'static str = x2; let _: &bool = x3; let _: &bool = x4; let _: &bool = x5; let _: &std::option::Option<&'static str> = x6; } };
 const _: () = { fn f(x: quorate::AzHealth) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::fmt::Debug { x } };
 
 // quorate::Backtrack
@@ -57,7 +95,7 @@ const _: () = { fn f(x: &quorate::Backtrack) { let quorate::Backtrack { lsn: x0,
 const _: () = { fn f(x: quorate::Backtrack) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } };
 
 // quorate::BackupHealth
-const _: () = { fn f(x: &quorate::BackupHealth) { let quorate::BackupHealth { bucket: x0, lag: x1, rpo: x2, shipped: x3, bytes_left: x4, proved: x5, trouble: x6, .. } = x; let _: &std::string::String = x0; let _: &std::time::Duration = x1; let _: &std::time::Duration = x2; let _: &quorate::Lsn = x3; let _: &u64 = x4; let _: &std::option::Option<std::time::SystemTime> = x5; let _: &std::option::Option<std::string::String> = x6; } };
+const _: () = { fn f(x: &quorate::BackupHealth) { let quorate::BackupHealth { bucket: x0, lag: x1, rpo: x2, shipped: x3, bytes_left: x4, proved: x5, trouble: x6, not_deleted: x7, gap_below: x8, is_role_unknown: x9, .. } = x; let _: &std::string::String = x0; let _: &std::time::Duration = x1; let _: &std::time::Duration = x2; let _: &quorate::Lsn = x3; let _: &u64 = x4; let _: &std::option::Option<std::time::SystemTime> = x5; let _: &std::option::Option<std::string::String> = x6; let _: &std::option::Option<std::string::String> = x7; let _: &std::option::Option<quorate::Lsn> = x8; let _: &bool = x9; } };
 const _: () = { fn f(x: quorate::BackupHealth) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::fmt::Debug { x } };
 
 // quorate::Branch
@@ -71,6 +109,18 @@ const _: () = { fn f(x: quorate::Branches) -> impl std::marker::Send + std::mark
 // quorate::Change
 const _: () = { fn f<K: quorate::Value, V: quorate::Value>(x: &quorate::Change<K, V>) { let quorate::Change { key: x0, old: x1, new: x2 } = x; let _: &quorate::Held<K> = x0; let _: &std::option::Option<quorate::Held<V>> = x1; let _: &std::option::Option<quorate::Held<V>> = x2; } };
 const _: () = { fn f<K: quorate::Value, V: quorate::Value>(x: quorate::Change<K, V>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe { x } };
+
+// quorate::ChangeBatch
+const _: () = { fn f<K: quorate::Value, V: quorate::Value>(x: &quorate::ChangeBatch<K, V>) { let quorate::ChangeBatch { changes: x0, lsn: x1, is_partial: x2, .. } = x; let _: &std::vec::Vec<quorate::Change<K, V>> = x0; let _: &quorate::Lsn = x1; let _: &bool = x2; } };
+const _: () = { fn f<K: quorate::Value, V: quorate::Value>(x: quorate::ChangeBatch<K, V>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::fmt::Debug { x } };
+const _: () = { fn f<K: quorate::Value, V: quorate::Value>(x: quorate::ChangeBatch<K, V>) -> impl std::iter::IntoIterator<Item = quorate::Change<K, V>, IntoIter = std::vec::IntoIter<quorate::Change<K, V>>> { x } };
+const _: () = { fn f<'b, K: quorate::Value, V: quorate::Value>(x: &'b quorate::ChangeBatch<K, V>) -> impl std::iter::IntoIterator<Item = &'b quorate::Change<K, V>, IntoIter = std::slice::Iter<'b, quorate::Change<K, V>>> { x } };
+
+// quorate::ChangedFuture
+const _: () = { fn f<'w, K, V>(x: &quorate::ChangedFuture<'w, K, V>) { let quorate::ChangedFuture { .. } = x;  } };
+const _: () = { fn f<'w, K, V>(x: quorate::ChangedFuture<'w, K, V>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(x: quorate::ChangedFuture<'_, K, V>) -> impl std::future::Future<Output = std::result::Result<quorate::ChangeBatch<K, V>, quorate::StoreError>> { x } };
+const _: () = { fn f<K, V>(x: quorate::ChangedFuture<'_, K, V>) -> impl std::fmt::Debug { x } };
 
 // quorate::Changes
 const _: () = { fn f<K, V>(x: &quorate::Changes<K, V>) { let quorate::Changes { .. } = x;  } };
@@ -93,15 +143,46 @@ const _: () = { fn f(x: &quorate::CloseError) { match x {
     quorate::CloseError::Closed {  } => {  }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::CloseError) { let _: quorate::ErrorKind = <quorate::CloseError>::kind(a0); } };
 const _: () = { fn f(x: quorate::CloseError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
-const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::CloseError> { x } };
 const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::CloseError> { x } };
+const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::CloseError> { x } };
+const _: () = { fn f(x: quorate::ForkError) -> impl std::convert::From<quorate::CloseError> { x } };
+const _: () = { fn f(x: std::io::Error) -> impl std::convert::From<quorate::CloseError> { x } };
+
+// quorate::Cold
+const _: () = { fn f(x: &quorate::Cold) { match x {
+    quorate::Cold::Off {  } => {  }
+    quorate::Cold::TwoPlusFour {  } => {  }
+    quorate::Cold::ThreePlusThree {  } => {  }
+    _ => {  }
+} } };
+const _: () = { fn f(a0: quorate::Cold) { let _: u64 = <quorate::Cold>::cost(a0); } };
+const _: () = { fn f(x: quorate::Cold) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::hash::Hash + std::fmt::Debug + std::default::Default + std::fmt::Display { x } };
+const _: () = { fn f(x: quorate::Cold) -> impl std::str::FromStr<Err = quorate::ColdError> { x } };
+
+// quorate::ColdError
+const _: () = { fn f(x: &quorate::ColdError) { match x {
+    quorate::ColdError::Name { 0: x0 } => { let _: &std::string::String = x0; }
+    quorate::ColdError::Temporary {  } => {  }
+    quorate::ColdError::NoHoles { 0: x0 } => { let _: &std::path::PathBuf = x0; }
+    quorate::ColdError::NoRoom { slot: x0, needed: x1, free: x2 } => { let _: &quorate::Slot = x0; let _: &u64 = x1; let _: &u64 = x2; }
+    quorate::ColdError::Stuck { 0: x0 } => { let _: &std::string::String = x0; }
+    quorate::ColdError::Write { 0: x0 } => { let _: &quorate::WriteError = x0; }
+    _ => {  }
+} } };
+const _: () = { fn f(a0: &quorate::ColdError) { let _: quorate::ErrorKind = <quorate::ColdError>::kind(a0); } };
+const _: () = { fn f(x: quorate::ColdError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
+const _: () = { fn f(x: quorate::ColdError) -> impl std::convert::From<quorate::WriteError> { x } };
+
+// quorate::ColdHealth
+const _: () = { fn f(x: &quorate::ColdHealth) { let quorate::ColdHealth { wanted: x0, present: x1, bytes_left: x2, trouble: x3, copy_bytes: x4, fragment_bytes: x5, reserve_bytes: x6, .. } = x; let _: &quorate::Cold = x0; let _: &quorate::Cold = x1; let _: &u64 = x2; let _: &std::option::Option<std::string::String> = x3; let _: &u64 = x4; let _: &u64 = x5; let _: &u64 = x6; } };
+const _: () = { fn f(x: quorate::ColdHealth) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::default::Default { x } };
 
 // quorate::Commit
 const _: () = { fn f(x: &quorate::Commit) { let quorate::Commit { .. } = x;  } };
 const _: () = { fn f(a0: &quorate::Commit) { let _: quorate::Lsn = <quorate::Commit>::lsn(a0); } };
 const _: () = { fn f(a0: &quorate::Commit) { let _: quorate::CommitId = <quorate::Commit>::id(a0); } };
-const _: () = { fn f(a0: &quorate::Commit) { let _: quorate::CommitId = <quorate::Commit>::unknown(a0); } };
 const _: () = { fn f(a0: &quorate::Commit) { let _: std::result::Result<(), quorate::WriteError> = <quorate::Commit>::wait(a0); } };
 const _: () = { fn f(a0: &quorate::Commit, a1: std::time::Duration) { let _: std::result::Result<bool, quorate::WriteError> = <quorate::Commit>::wait_for(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Commit, a1: std::time::Duration) { let _: std::result::Result<(), quorate::WriteError> = <quorate::Commit>::wait_shipped(a0, a1); } };
@@ -116,8 +197,94 @@ const _: () = { fn f(x: quorate::CommitId) -> impl std::marker::Send + std::mark
 const _: () = { fn f(x: &quorate::CommitTimes) { let quorate::CommitTimes { count: x0, buckets: x1, sum: x2, .. } = x; let _: &u64 = x0; let _: &[u64; 20] = x1; let _: &std::time::Duration = x2; } };
 const _: () = { fn f(x: quorate::CommitTimes) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::default::Default { x } };
 
+// quorate::Condition
+const _: () = { fn f(x: &quorate::Condition) { let quorate::Condition { name: x0, severity: x1, since: x2, cause: x3, action: x4, relation: x5, .. } = x; let _: &std::string::String = x0; let _: &quorate::Severity = x1; let _: &std::time::SystemTime = x2; let _: &std::string::String = x3; let _: &std::string::String = x4; let _: &quorate::Relation = x5; } };
+const _: () = { fn f(a0: quorate::ConditionKind, a1: impl std::fmt::Display) { let _: quorate::Condition = <quorate::Condition>::new(a0, a1); } };
+const _: () = { fn f(a0: &quorate::Condition) { let _: std::option::Option<quorate::ConditionKind> = <quorate::Condition>::kind(a0); } };
+const _: () = { fn f(a0: &[quorate::Condition]) { let _: std::string::String = <quorate::Condition>::prometheus(a0); } };
+const _: () = { fn f(x: quorate::Condition) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::fmt::Display { x } };
+
+// quorate::ConditionKind
+const _: () = { fn f(x: &quorate::ConditionKind) { match x {
+    quorate::ConditionKind::VolumeUnreadable {  } => {  }
+    quorate::ConditionKind::NoWriteQuorum {  } => {  }
+    quorate::ConditionKind::NoGoodCopy {  } => {  }
+    quorate::ConditionKind::CopiesDiffer {  } => {  }
+    quorate::ConditionKind::TablesDamaged {  } => {  }
+    quorate::ConditionKind::CopiesDamaged {  } => {  }
+    quorate::ConditionKind::SlotUnavailable {  } => {  }
+    quorate::ConditionKind::DiskFull {  } => {  }
+    quorate::ConditionKind::CopiesIncomplete {  } => {  }
+    quorate::ConditionKind::WriterSilent {  } => {  }
+    quorate::ConditionKind::WriterEnded {  } => {  }
+    quorate::ConditionKind::WriterDied {  } => {  }
+    quorate::ConditionKind::CommitsStalled {  } => {  }
+    quorate::ConditionKind::OutOfSpace {  } => {  }
+    quorate::ConditionKind::LogNearLimit {  } => {  }
+    quorate::ConditionKind::HistoryCutShort {  } => {  }
+    quorate::ConditionKind::LimitReached {  } => {  }
+    quorate::ConditionKind::ThreadPanicked {  } => {  }
+    quorate::ConditionKind::MemberStuck {  } => {  }
+    quorate::ConditionKind::HeirDied {  } => {  }
+    quorate::ConditionKind::MountFull {  } => {  }
+    quorate::ConditionKind::MountNearlyFull {  } => {  }
+    quorate::ConditionKind::VolumeFenced {  } => {  }
+    quorate::ConditionKind::SwitchUnfinished {  } => {  }
+    quorate::ConditionKind::BackupLate {  } => {  }
+    quorate::ConditionKind::BackupFailing {  } => {  }
+    quorate::ConditionKind::BackupStopped {  } => {  }
+    quorate::ConditionKind::BackupNotPruned {  } => {  }
+    quorate::ConditionKind::DrillFailed {  } => {  }
+    quorate::ConditionKind::VerifyFailed {  } => {  }
+    quorate::ConditionKind::StandbyStopped {  } => {  }
+    quorate::ConditionKind::StandbySilent {  } => {  }
+    quorate::ConditionKind::StandbyFailing {  } => {  }
+    quorate::ConditionKind::StandbyBehind {  } => {  }
+    quorate::ConditionKind::RestoreIncomplete {  } => {  }
+    quorate::ConditionKind::RestoreFailing {  } => {  }
+    quorate::ConditionKind::MergeStuck {  } => {  }
+    quorate::ConditionKind::ColdStuck {  } => {  }
+    quorate::ConditionKind::MountStuck {  } => {  }
+    quorate::ConditionKind::ServerDown {  } => {  }
+    quorate::ConditionKind::ReplicaFailing {  } => {  }
+    quorate::ConditionKind::FailOverBlocked {  } => {  }
+    quorate::ConditionKind::PeersStale {  } => {  }
+    quorate::ConditionKind::FilesOutside {  } => {  }
+    quorate::ConditionKind::ForkKeysDiffer {  } => {  }
+    quorate::ConditionKind::BucketAway {  } => {  }
+    quorate::ConditionKind::NoPrimary {  } => {  }
+    quorate::ConditionKind::IndexesOutdated {  } => {  }
+    quorate::ConditionKind::SiteNotReady {  } => {  }
+    quorate::ConditionKind::CheckIncomplete {  } => {  }
+    quorate::ConditionKind::BackupGap {  } => {  }
+    quorate::ConditionKind::SecretsDiffer {  } => {  }
+    _ => {  }
+} } };
+const _: () = { const C: &[quorate::ConditionKind] = <quorate::ConditionKind>::ALL; };
+const _: () = { fn f(a0: quorate::ConditionKind) { let _: &'static str = <quorate::ConditionKind>::name(a0); } };
+const _: () = { fn f(a0: quorate::ConditionKind) { let _: quorate::Severity = <quorate::ConditionKind>::severity(a0); } };
+const _: () = { fn f(a0: quorate::ConditionKind) { let _: &'static str = <quorate::ConditionKind>::action(a0); } };
+const _: () = { fn f(x: quorate::ConditionKind) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::cmp::PartialOrd + std::cmp::Ord + std::hash::Hash + std::fmt::Debug { x } };
+
+// quorate::Countable
+const _: () = { fn f(x: u8) -> impl quorate::Countable { x } };
+const _: () = { fn f(x: u16) -> impl quorate::Countable { x } };
+const _: () = { fn f(x: u32) -> impl quorate::Countable { x } };
+const _: () = { fn f(x: u64) -> impl quorate::Countable { x } };
+const _: () = { fn f(x: i8) -> impl quorate::Countable { x } };
+const _: () = { fn f(x: i16) -> impl quorate::Countable { x } };
+const _: () = { fn f(x: i32) -> impl quorate::Countable { x } };
+const _: () = { fn f(x: i64) -> impl quorate::Countable { x } };
+const _: () = { fn f(x: u128) -> impl quorate::Countable { x } };
+const _: () = { fn f(x: i128) -> impl quorate::Countable { x } };
+
+// quorate::Debt
+const _: () = { fn f(x: &quorate::Debt) { let quorate::Debt { unfreed_bytes: x0, unmerged_bytes: x1, .. } = x; let _: &u64 = x0; let _: &u64 = x1; } };
+const _: () = { fn f(x: quorate::Debt) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::default::Default { x } };
+
 // quorate::DecodeError
 const _: () = { fn f(x: &quorate::DecodeError) { let quorate::DecodeError { .. } = x;  } };
+const _: () = { fn f(a0: &quorate::DecodeError) { let _: quorate::ErrorKind = <quorate::DecodeError>::kind(a0); } };
 const _: () = { fn f(a0: impl std::convert::Into<std::borrow::Cow<'static, str>>) { let _: quorate::DecodeError = <quorate::DecodeError>::new(a0); } };
 const _: () = { fn f(x: quorate::DecodeError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::DecodeError> { x } };
@@ -127,7 +294,7 @@ const _: () = { fn f<'d, 'a>(x: &quorate::Decoder<'d, 'a>) { let quorate::Decode
 const _: () = { fn f<'d, 'a>(x: quorate::Decoder<'d, 'a>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::RefUnwindSafe { x } };
 
 // quorate::Difference
-const _: () = { fn f(x: &quorate::Difference) { let quorate::Difference { slot: x0, file: x1, lsn: x2, end: x3, kind: x4, page: x5, what: x6, .. } = x; let _: &quorate::Slot = x0; let _: &std::string::String = x1; let _: &quorate::Lsn = x2; let _: &quorate::Lsn = x3; let _: &quorate::DifferenceKind = x4; let _: &std::option::Option<quorate::PageId> = x5; let _: &std::string::String = x6; } };
+const _: () = { fn f(x: &quorate::Difference) { let quorate::Difference { slot: x0, file: x1, lsn: x2, end: x3, kind: x4, page: x5, what: x6, unfinished: x7, .. } = x; let _: &quorate::Slot = x0; let _: &std::string::String = x1; let _: &quorate::Lsn = x2; let _: &quorate::Lsn = x3; let _: &quorate::DifferenceKind = x4; let _: &std::option::Option<quorate::PageId> = x5; let _: &std::string::String = x6; let _: &bool = x7; } };
 const _: () = { fn f(x: quorate::Difference) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } };
 
 // quorate::DifferenceKind
@@ -139,13 +306,41 @@ const _: () = { fn f(x: &quorate::DifferenceKind) { match x {
 } } };
 const _: () = { fn f(x: quorate::DifferenceKind) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::fmt::Display { x } };
 
+// quorate::EncodeError
+const _: () = { fn f(x: &quorate::EncodeError) { let quorate::EncodeError { .. } = x;  } };
+const _: () = { fn f(a0: &quorate::EncodeError) { let _: quorate::ErrorKind = <quorate::EncodeError>::kind(a0); } };
+const _: () = { fn f(a0: impl std::convert::Into<std::string::String>) { let _: quorate::EncodeError = <quorate::EncodeError>::new(a0); } };
+const _: () = { fn f(x: quorate::EncodeError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
+const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::EncodeError> { x } };
+
 // quorate::Encoder
 const _: () = { fn f<'e>(x: &quorate::Encoder<'e>) { let quorate::Encoder { .. } = x;  } };
+const _: () = { fn f(a0: quorate::Encoder<'_>, a1: quorate::EncodeError) { let _: () = <quorate::Encoder<'_>>::fail(a0, a1); } };
 const _: () = { fn f<'e>(x: quorate::Encoder<'e>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::RefUnwindSafe { x } };
 
 // quorate::EpochNumber
 const _: () = { fn f(x: &quorate::EpochNumber) { let quorate::EpochNumber { 0: x0 } = x; let _: &u64 = x0; } };
 const _: () = { fn f(x: quorate::EpochNumber) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::cmp::PartialOrd + std::cmp::Ord + std::hash::Hash + std::fmt::Debug + std::fmt::Display { x } };
+
+// quorate::ErrorKind
+const _: () = { fn f(x: &quorate::ErrorKind) { match x {
+    quorate::ErrorKind::Retry {  } => {  }
+    quorate::ErrorKind::Conflict {  } => {  }
+    quorate::ErrorKind::NotWriter {  } => {  }
+    quorate::ErrorKind::Full {  } => {  }
+    quorate::ErrorKind::OutcomeUnknown {  } => {  }
+    quorate::ErrorKind::Invalid {  } => {  }
+    quorate::ErrorKind::Damaged {  } => {  }
+    quorate::ErrorKind::NotFound {  } => {  }
+    quorate::ErrorKind::Reopen {  } => {  }
+    quorate::ErrorKind::Unavailable {  } => {  }
+    quorate::ErrorKind::Other {  } => {  }
+    _ => {  }
+} } };
+const _: () = { fn f(a0: &(dyn std::error::Error + 'static)) { let _: quorate::ErrorKind = <quorate::ErrorKind>::of(a0); } };
+const _: () = { fn f(a0: quorate::ErrorKind) { let _: &'static str = <quorate::ErrorKind>::name(a0); } };
+const _: () = { fn f(x: quorate::ErrorKind) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::hash::Hash + std::fmt::Debug + std::fmt::Display { x } };
+const _: () = { fn f(x: std::io::ErrorKind) -> impl std::convert::From<quorate::ErrorKind> { x } };
 
 // quorate::Event
 const _: () = { fn f(x: &quorate::Event) { match x {
@@ -166,11 +361,14 @@ const _: () = { fn f(x: &quorate::Event) { match x {
     quorate::Event::BackupLate { shipped: x0 } => { let _: &quorate::Lsn = x0; }
     quorate::Event::BackupCaughtUp { shipped: x0 } => { let _: &quorate::Lsn = x0; }
     quorate::Event::BackupFailed {  } => {  }
+    quorate::Event::BackupNotDeleted {  } => {  }
     quorate::Event::BackupHoldEnded { lsn: x0 } => { let _: &quorate::Lsn = x0; }
     quorate::Event::BackupGap { from: x0, to: x1 } => { let _: &quorate::Lsn = x0; let _: &quorate::Lsn = x1; }
     quorate::Event::BackupDrilled { lsn: x0, passed: x1 } => { let _: &quorate::Lsn = x0; let _: &bool = x1; }
     quorate::Event::Fenced { shipped: x0, vdl: x1 } => { let _: &quorate::Lsn = x0; let _: &quorate::Lsn = x1; }
     quorate::Event::Audited { action: x0, epoch: x1, lsn: x2, succeeded: x3, recorded: x4 } => { let _: &quorate::Action = x0; let _: &u64 = x1; let _: &quorate::Lsn = x2; let _: &bool = x3; let _: &bool = x4; }
+    quorate::Event::ConditionBegan { kind: x0 } => { let _: &quorate::ConditionKind = x0; }
+    quorate::Event::ConditionEnded { kind: x0 } => { let _: &quorate::ConditionKind = x0; }
     _ => {  }
 } } };
 const _: () = { fn f(x: quorate::Event) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::fmt::Display { x } };
@@ -180,6 +378,7 @@ const _: () = { fn f<'e, 't, K: quorate::Key, V: quorate::Value, F>(x: &quorate:
 const _: () = { fn f<'e, 't, K: quorate::Key, V: quorate::Value, F>(x: quorate::Extract<'e, 't, K, V, F>) -> impl std::marker::Send where F: std::marker::Send { x } };
 const _: () = { fn f<'e, 't, K: quorate::Key, V: quorate::Value, F>(x: quorate::Extract<'e, 't, K, V, F>) -> impl std::marker::Sync where F: std::marker::Sync { x } };
 const _: () = { fn f<'e, 't, K: quorate::Key, V: quorate::Value, F>(x: quorate::Extract<'e, 't, K, V, F>) -> impl std::marker::Unpin where F: std::marker::Unpin { x } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value, F>(x: quorate::Extract<'_, '_, K, V, F>) -> impl std::iter::DoubleEndedIterator + std::iter::FusedIterator where F: for<'v> std::ops::FnMut(<K as quorate::Value>::SelfType<'v>, <V as quorate::Value>::SelfType<'v>) -> bool { x } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value, F>(x: quorate::Extract<'_, '_, K, V, F>) -> impl std::iter::Iterator<Item = std::result::Result<(quorate::Held<K>, quorate::Held<V>), quorate::StoreError>> where F: for<'v> std::ops::FnMut(<K as quorate::Value>::SelfType<'v>, <V as quorate::Value>::SelfType<'v>) -> bool { x } };
 
 // quorate::File
@@ -206,11 +405,52 @@ const _: () = { fn f(x: &quorate::FollowError) { match x {
     quorate::FollowError::Open { 0: x0 } => { let _: &quorate::OpenError = x0; }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::FollowError) { let _: quorate::ErrorKind = <quorate::FollowError>::kind(a0); } };
 const _: () = { fn f(x: quorate::FollowError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 const _: () = { fn f(x: quorate::FollowError) -> impl std::convert::From<quorate::ReadError> { x } };
 const _: () = { fn f(x: quorate::FollowError) -> impl std::convert::From<quorate::OpenError> { x } };
-const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::FollowError> { x } };
 const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::FollowError> { x } };
+const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::FollowError> { x } };
+
+// quorate::Fork
+const _: () = { fn f(x: &quorate::Fork) { let quorate::Fork { name: x0, lsn: x1, time: x2, held: x3, device_bytes: x4, no_backup: x5, .. } = x; let _: &std::option::Option<std::string::String> = x0; let _: &quorate::Lsn = x1; let _: &std::time::SystemTime = x2; let _: &u64 = x3; let _: &std::option::Option<u64> = x4; let _: &bool = x5; } };
+const _: () = { fn f(x: quorate::Fork) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } };
+
+// quorate::ForkError
+const _: () = { fn f(x: &quorate::ForkError) { match x {
+    quorate::ForkError::Name { 0: x0 } => { let _: &std::string::String = x0; }
+    quorate::ForkError::Exists { 0: x0 } => { let _: &std::string::String = x0; }
+    quorate::ForkError::Missing { 0: x0 } => { let _: &std::string::String = x0; }
+    quorate::ForkError::InUse { 0: x0 } => { let _: &std::string::String = x0; }
+    quorate::ForkError::HasForks { 0: x0 } => { let _: &std::string::String = x0; }
+    quorate::ForkError::KeysChanged {  } => {  }
+    quorate::ForkError::NoDirectories {  } => {  }
+    quorate::ForkError::History { 0: x0 } => { let _: &quorate::HistoryError = x0; }
+    quorate::ForkError::Open { 0: x0 } => { let _: &quorate::OpenError = x0; }
+    quorate::ForkError::Close { 0: x0 } => { let _: &quorate::CloseError = x0; }
+    quorate::ForkError::Ask { 0: x0 } => { let _: &quorate::AskError = x0; }
+    quorate::ForkError::DiskAway { name: x0, path: x1 } => { let _: &std::string::String = x0; let _: &std::path::PathBuf = x1; }
+    quorate::ForkError::ResetUnfinished { name: x0, why: x1 } => { let _: &std::string::String = x0; let _: &std::string::String = x1; }
+    _ => {  }
+} } };
+const _: () = { fn f(a0: &quorate::ForkError) { let _: quorate::ErrorKind = <quorate::ForkError>::kind(a0); } };
+const _: () = { fn f(x: quorate::ForkError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
+const _: () = { fn f(x: quorate::ForkError) -> impl std::convert::From<quorate::HistoryError> { x } };
+const _: () = { fn f(x: quorate::ForkError) -> impl std::convert::From<quorate::OpenError> { x } };
+const _: () = { fn f(x: quorate::ForkError) -> impl std::convert::From<quorate::CloseError> { x } };
+const _: () = { fn f(x: quorate::ForkError) -> impl std::convert::From<quorate::AskError> { x } };
+const _: () = { fn f(x: std::io::Error) -> impl std::convert::From<quorate::ForkError> { x } };
+
+// quorate::ForksLeft
+const _: () = { fn f(x: &quorate::ForksLeft) { let quorate::ForksLeft { forks: x0, .. } = x; let _: &std::vec::Vec<(std::string::String, quorate::ForkError)> = x0; } };
+const _: () = { fn f(a0: &quorate::ForksLeft) { let _: quorate::ErrorKind = <quorate::ForksLeft>::kind(a0); } };
+const _: () = { fn f(x: quorate::ForksLeft) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
+const _: () = { fn f(x: quorate::AskError) -> impl std::convert::From<quorate::ForksLeft> { x } };
+const _: () = { fn f(x: quorate::HistoryError) -> impl std::convert::From<quorate::ForksLeft> { x } };
+
+// quorate::FormSpace
+const _: () = { fn f(x: &quorate::FormSpace) { let quorate::FormSpace { form: x0, bytes: x1, reserve_bytes: x2, .. } = x; let _: &quorate::Cold = x0; let _: &u64 = x1; let _: &u64 = x2; } };
+const _: () = { fn f(x: quorate::FormSpace) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } };
 
 // quorate::Gap
 const _: () = { fn f(x: &quorate::Gap) { let quorate::Gap { from: x0, to: x1 } = x; let _: &quorate::Lsn = x0; let _: &quorate::Lsn = x1; } };
@@ -225,14 +465,17 @@ const _: () = { fn f(x: &quorate::HandOverError) { match x {
     quorate::HandOverError::Write { 0: x0 } => { let _: &quorate::WriteError = x0; }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::HandOverError) { let _: quorate::ErrorKind = <quorate::HandOverError>::kind(a0); } };
 const _: () = { fn f(x: quorate::HandOverError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 const _: () = { fn f(x: quorate::HandOverError) -> impl std::convert::From<quorate::WriteError> { x } };
 
 // quorate::Health
-const _: () = { fn f(x: &quorate::Health) { let quorate::Health { slots: x0, azs: x1, shared_devices: x2, holder: x3, volume: x4, epoch: x5, vcl: x6, vdl: x7, tail: x8, manifest: x9, redo: x10, page_size: x11, block_size: x12, pg_size: x13, io: x14, durability: x15, memory_bytes: x16, memory_bytes_max: x17, space: x18, device_bytes: x19, log_bytes: x20, log_bytes_max: x21, space_waits: x22, checkpointing: x23, history: x24, views: x25, bad_copies: x26, repair: x27, recovery_bytes: x28, rescue: x29, sealing: x30, limits: x31, ended: x32, members: x33, commits: x34, backup: x35, upstream: x36, .. } = x; let _: &std::vec::Vec<quorate::SlotHealth> = x0; let _: &std::vec::Vec<quorate::AzHealth> = x1; let _: &std::vec::Vec<(usize, usize)> = x2; let _: &std::option::Option<quorate::Holder> = x3; let _: &uuid::Uuid = x4; let _: &u64 = x5; let _: &quorate::Lsn = x6; let _: &quorate::Lsn = x7; let _: &quorate::Lsn = x8; let _: &quorate::Lsn = x9; let _: &quorate::Lsn = x10; let _: &u32 = x11; let _: &u32 = x12; let _: &u64 = x13; let _: &&'static str = x14; let _: &&'static str = x15; let _: &u64 = x16; let _: &u64 = x17; let _: &quorate::Space = x18; let _: &u64 = x19; let _: &u64 = x20; let _: &u64 = x21; let _: &u64 = x22; let _: &bool = x23; let _: &quorate::HistoryHealth = x24; let _: &usize = x25; let _: &u64 = x26; let _: &quorate::RepairHealth = x27; let _: &u64 = x28; let _: &std::option::Option<quorate::Rescue> = x29; let _: &std::option::Option<quorate::Sealing> = x30; let _: &std::vec::Vec<quorate::Limit> = x31; let _: &std::option::Option<std::string::String> = x32; let _: &std::vec::Vec<quorate::MemberInfo> = x33; let _: &quorate::CommitTimes = x34; let _: &std::option::Option<quorate::BackupHealth> = x35; let _: &std::option::Option<quorate::Upstream> = x36; } };
-const _: () = { fn f(a0: &quorate::Health) { let _: usize = <quorate::Health>::whole(a0); } };
+const _: () = { fn f(x: &quorate::Health) { let quorate::Health { conditions: x0, slots: x1, azs: x2, shared_devices: x3, holder: x4, volume: x5, epoch: x6, vcl: x7, vdl: x8, tail: x9, manifest: x10, redo: x11, page_size: x12, block_size: x13, pg_size: x14, io: x15, durability: x16, memory_bytes: x17, memory_bytes_max: x18, space: x19, debt: x20, device_bytes: x21, cold: x22, log_bytes: x23, log_bytes_max: x24, space_waits: x25, checkpointing: x26, history: x27, views: x28, bad_copies: x29, repair: x30, recovery_bytes: x31, rescue: x32, sealing: x33, limits: x34, ended: x35, members: x36, commits: x37, backup: x38, synchronous: x39, upstream: x40, caught_up: x41, .. } = x; let _: &std::vec::Vec<quorate::Condition> = x0; let _: &std::vec::Vec<quorate::SlotHealth> = x1; let _: &std::vec::Vec<quorate::AzHealth> = x2; let _: &std::vec::Vec<(usize, usize)> = x3; let _: &std::option::Option<quorate::Holder> = x4; let _: &uuid::Uuid = x5; let _: &u64 = x6; let _: &quorate::Lsn = x7; let _: &quorate::Lsn = x8; let _: &quorate::Lsn = x9; let _: &quorate::Lsn = x10; let _: &quorate::Lsn = x11; let _: &u32 = x12; let _: &u32 = x13; let _: &u64 = x14; let _: &&'static str = x15; let _: &&'static str = x16; let _: &u64 = x17; let _: &u64 = x18; let _: &quorate::Space = x19; let _: &std::option::Option<quorate::Debt> = x20; let _: &u64 = x21; let _: &quorate::ColdHealth = x22; let _: &u64 = x23; let _: &u64 = x24; let _: &u64 = x25; let _: &bool = x26; let _: &quorate::HistoryHealth = x27; let _: &usize = x28; let _: &u64 = x29; let _: &quorate::RepairHealth = x30; let _: &u64 = x31; let _: &std::option::Option<quorate::Rescue> = x32; let _: &std::option::Option<quorate::Sealing> = x33; let _: &std::vec::Vec<quorate::Limit> = x34; let _: &std::option::Option<std::string::String> = x35; let _: &std::vec::Vec<quorate::MemberInfo> = x36; let _: &quorate::CommitTimes = x37; let _: &std::option::Option<quorate::BackupHealth> = x38; let _: &std::option::Option<std::time::Duration> = x39; let _: &std::option::Option<quorate::Upstream> = x40; let _: &std::option::Option<std::time::SystemTime> = x41; } };
 const _: () = { fn f(a0: &quorate::Health) { let _: std::string::String = <quorate::Health>::prometheus(a0); } };
 const _: () = { fn f(a0: &quorate::Health) { let _: () = <quorate::Health>::record_metrics(a0); } };
+const _: () = { fn f(a0: &quorate::Health) { let _: std::option::Option<quorate::Severity> = <quorate::Health>::severity(a0); } };
+const _: () = { fn f(a0: &quorate::Health, a1: quorate::ConditionKind) { let _: std::option::Option<&quorate::Condition> = <quorate::Health>::condition(a0, a1); } };
+const _: () = { fn f(a0: &quorate::Health) { let _: usize = <quorate::Health>::whole(a0); } };
 const _: () = { fn f(x: quorate::Health) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::fmt::Debug { x } };
 
 // quorate::Held
@@ -244,6 +487,15 @@ const _: () = { fn f<T: quorate::Value>(x: quorate::Held<T>) -> impl std::fmt::D
 // quorate::HeldEntry
 const _: () = { type A<K, V> = quorate::HeldEntry<K, V>; };
 
+// quorate::HistoryBreak
+const _: () = { fn f(x: &quorate::HistoryBreak) { match x {
+    quorate::HistoryBreak::Rewind {  } => {  }
+    quorate::HistoryBreak::Promotion {  } => {  }
+    quorate::HistoryBreak::Switch {  } => {  }
+    _ => {  }
+} } };
+const _: () = { fn f(x: quorate::HistoryBreak) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } };
+
 // quorate::HistoryError
 const _: () = { fn f(x: &quorate::HistoryError) { match x {
     quorate::HistoryError::NotKept { what: x0, oldest: x1 } => { let _: &std::string::String = x0; let _: &quorate::Lsn = x1; }
@@ -253,6 +505,7 @@ const _: () = { fn f(x: &quorate::HistoryError) { match x {
     quorate::HistoryError::Exists { 0: x0 } => { let _: &std::string::String = x0; }
     quorate::HistoryError::Name { 0: x0 } => { let _: &std::string::String = x0; }
     quorate::HistoryError::TooMany { 0: x0 } => { let _: &usize = x0; }
+    quorate::HistoryError::TooManyForks { 0: x0 } => { let _: &usize = x0; }
     quorate::HistoryError::GivenBack { 0: x0 } => { let _: &quorate::Lsn = x0; }
     quorate::HistoryError::OtherVolume {  } => {  }
     quorate::HistoryError::Busy {  } => {  }
@@ -261,23 +514,34 @@ const _: () = { fn f(x: &quorate::HistoryError) { match x {
     quorate::HistoryError::Write { 0: x0 } => { let _: &quorate::WriteError = x0; }
     quorate::HistoryError::Create { 0: x0 } => { let _: &quorate::OpenError = x0; }
     quorate::HistoryError::Key { 0: x0 } => { let _: &quorate::KeyError = x0; }
+    quorate::HistoryError::NoRoom { slot: x0, needed: x1, free: x2 } => { let _: &quorate::Slot = x0; let _: &u64 = x1; let _: &u64 = x2; }
+    quorate::HistoryError::Forks { 0: x0 } => { let _: &quorate::ForksLeft = x0; }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::HistoryError) { let _: quorate::ErrorKind = <quorate::HistoryError>::kind(a0); } };
 const _: () = { fn f(x: quorate::HistoryError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 const _: () = { fn f(x: quorate::HistoryError) -> impl std::convert::From<quorate::ReadError> { x } };
 const _: () = { fn f(x: quorate::HistoryError) -> impl std::convert::From<quorate::WriteError> { x } };
 const _: () = { fn f(x: quorate::HistoryError) -> impl std::convert::From<quorate::OpenError> { x } };
 const _: () = { fn f(x: quorate::HistoryError) -> impl std::convert::From<quorate::KeyError> { x } };
-const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::HistoryError> { x } };
+const _: () = { fn f(x: quorate::HistoryError) -> impl std::convert::From<quorate::ForksLeft> { x } };
 const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::HistoryError> { x } };
+const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::HistoryError> { x } };
+const _: () = { fn f(x: quorate::ForkError) -> impl std::convert::From<quorate::HistoryError> { x } };
+const _: () = { fn f(x: std::io::Error) -> impl std::convert::From<quorate::HistoryError> { x } };
 
 // quorate::HistoryHealth
-const _: () = { fn f(x: &quorate::HistoryHealth) { let quorate::HistoryHealth { window: x0, window_bytes: x1, oldest: x2, cut_short: x3, held_by_window: x4, held_by_snapshots: x5, snapshots: x6, .. } = x; let _: &std::option::Option<std::time::Duration> = x0; let _: &u64 = x1; let _: &quorate::Lsn = x2; let _: &bool = x3; let _: &u64 = x4; let _: &u64 = x5; let _: &std::vec::Vec<quorate::Snapshot> = x6; } };
+const _: () = { fn f(x: &quorate::HistoryHealth) { let quorate::HistoryHealth { window: x0, window_bytes: x1, oldest: x2, cut_short: x3, held_by_window: x4, held_by_snapshots: x5, held_by_forks: x6, rewinds: x7, named_forks: x8, snapshots: x9, .. } = x; let _: &std::option::Option<std::time::Duration> = x0; let _: &u64 = x1; let _: &quorate::Lsn = x2; let _: &bool = x3; let _: &u64 = x4; let _: &u64 = x5; let _: &u64 = x6; let _: &usize = x7; let _: &usize = x8; let _: &std::vec::Vec<quorate::Snapshot> = x9; } };
 const _: () = { fn f(x: quorate::HistoryHealth) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::default::Default { x } };
 
 // quorate::Holder
 const _: () = { fn f(x: &quorate::Holder) { let quorate::Holder { pid: x0, epoch: x1, inherited: x2, .. } = x; let _: &u32 = x0; let _: &u64 = x1; let _: &bool = x2; } };
 const _: () = { fn f(x: quorate::Holder) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Display { x } };
+
+// quorate::Json
+const _: () = { fn f<T>(x: &quorate::Json<T>) { let quorate::Json { .. } = x;  } };
+const _: () = { fn f<T>(x: quorate::Json<T>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe { x } };
+const _: () = { fn f<T: serde::ser::Serialize + serde::de::DeserializeOwned + 'static>(x: quorate::Json<T>) -> impl quorate::Value { x } };
 
 // quorate::Key
 const _: () = { fn f(x: ()) -> impl quorate::Key { x } };
@@ -314,6 +578,9 @@ const _: () = { fn f<A: quorate::Key, B: quorate::Key, C: quorate::Key, D: quora
 const _: () = { impl quorate::Key for Own {
 } };
 
+// quorate::KeyBounds
+const _: () = { fn f<'k, K: quorate::Key, B: quorate::AsTableType<'k, K, How>, How, R: std::ops::RangeBounds<B>>(x: R) -> impl quorate::KeyBounds<'k, K, B, How> { x } };
+
 // quorate::KeyError
 const _: () = { fn f(x: &quorate::KeyError) { match x {
     quorate::KeyError::Missing { needed: x0 } => { let _: &std::vec::Vec<std::string::String> = x0; }
@@ -322,14 +589,16 @@ const _: () = { fn f(x: &quorate::KeyError) { match x {
     quorate::KeyError::NotSealed {  } => {  }
     quorate::KeyError::Damaged {  } => {  }
     quorate::KeyError::Limit { 0: x0 } => { let _: &&'static str = x0; }
+    quorate::KeyError::Fork { name: x0, why: x1 } => { let _: &std::string::String = x0; let _: &std::string::String = x1; }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::KeyError) { let _: quorate::ErrorKind = <quorate::KeyError>::kind(a0); } };
 const _: () = { fn f(x: quorate::KeyError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::KeyError> { x } };
-const _: () = { fn f(x: quorate::OpenError) -> impl std::convert::From<quorate::KeyError> { x } };
-const _: () = { fn f(x: quorate::ReadError) -> impl std::convert::From<quorate::KeyError> { x } };
 const _: () = { fn f(x: quorate::AskError) -> impl std::convert::From<quorate::KeyError> { x } };
 const _: () = { fn f(x: quorate::HistoryError) -> impl std::convert::From<quorate::KeyError> { x } };
+const _: () = { fn f(x: quorate::OpenError) -> impl std::convert::From<quorate::KeyError> { x } };
+const _: () = { fn f(x: quorate::ReadError) -> impl std::convert::From<quorate::KeyError> { x } };
 
 // quorate::KeyFault
 const _: () = { fn f(x: &quorate::KeyFault) { match x {
@@ -342,6 +611,10 @@ const _: () = { fn f(x: quorate::KeyFault) -> impl std::marker::Send + std::mark
 // quorate::KeyPrefix
 const _: () = { fn f(x: &[u8]) -> impl quorate::KeyPrefix<std::vec::Vec<u8>> { x } };
 const _: () = { fn f(x: &[u8]) -> impl quorate::KeyPrefix<&'static [u8]> { x } };
+const _: () = { fn f(x: std::vec::Vec<u8>) -> impl quorate::KeyPrefix<std::vec::Vec<u8>> { x } };
+const _: () = { fn f(x: std::vec::Vec<u8>) -> impl quorate::KeyPrefix<&'static [u8]> { x } };
+const _: () = { fn f(x: std::string::String) -> impl quorate::KeyPrefix<std::string::String> { x } };
+const _: () = { fn f(x: std::string::String) -> impl quorate::KeyPrefix<&'static str> { x } };
 const _: () = { fn f(x: &str) -> impl quorate::KeyPrefix<&'static str> { x } };
 const _: () = { fn f(x: &str) -> impl quorate::KeyPrefix<std::string::String> { x } };
 const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>,)) -> impl quorate::KeyPrefix<(A, B)> { x } };
@@ -370,6 +643,14 @@ const _: () = { impl quorate::KeyProvider for Own {
     fn unwrap(self: &Own, _: &quorate::KeyUse, _: &[u8]) -> std::result::Result<quorate::Secret, quorate::KeyFault> { unreachable!() }
 } };
 
+// quorate::KeyRange
+const _: () = { fn f<'k, K: quorate::Key, How, A: quorate::AsValue<'k, K, How>>(x: std::ops::Range<A>) -> impl quorate::KeyRange<K, How> { x } };
+const _: () = { fn f<'k, K: quorate::Key, How, A: quorate::AsValue<'k, K, How>>(x: std::ops::RangeFrom<A>) -> impl quorate::KeyRange<K, How> { x } };
+const _: () = { fn f<'k, K: quorate::Key, How, A: quorate::AsValue<'k, K, How>>(x: std::ops::RangeTo<A>) -> impl quorate::KeyRange<K, How> { x } };
+const _: () = { fn f<'k, K: quorate::Key, How, A: quorate::AsValue<'k, K, How>>(x: std::ops::RangeInclusive<A>) -> impl quorate::KeyRange<K, How> { x } };
+const _: () = { fn f<'k, K: quorate::Key, How, A: quorate::AsValue<'k, K, How>>(x: std::ops::RangeToInclusive<A>) -> impl quorate::KeyRange<K, How> { x } };
+const _: () = { fn f<'k, K: quorate::Key, How, A: quorate::AsValue<'k, K, How>>(x: (std::ops::Bound<A>, std::ops::Bound<A>)) -> impl quorate::KeyRange<K, How> { x } };
+
 // quorate::KeyUse
 const _: () = { fn f(x: &quorate::KeyUse) { let quorate::KeyUse { log: x0, number: x1, .. } = x; let _: &uuid::Uuid = x0; let _: &u32 = x1; } };
 const _: () = { fn f(a0: &quorate::KeyUse) { let _: std::vec::Vec<u8> = <quorate::KeyUse>::to_bytes(a0); } };
@@ -381,6 +662,7 @@ const _: () = { fn f(a0: impl std::convert::Into<std::path::PathBuf>) { let _: q
 const _: () = { fn f(a0: &str) { let _: quorate::Keys = <quorate::Keys>::env(a0); } };
 const _: () = { fn f(a0: quorate::Secret) { let _: quorate::Keys = <quorate::Keys>::secret(a0); } };
 const _: () = { fn f(a0: impl std::convert::AsRef<[u8]>) { let _: quorate::Keys = <quorate::Keys>::passphrase(a0); } };
+const _: () = { fn f(a0: impl std::convert::Into<std::path::PathBuf>) { let _: quorate::Keys = <quorate::Keys>::program(a0); } };
 const _: () = { fn f(a0: impl std::convert::Into<std::path::PathBuf>) { let _: quorate::Keys = <quorate::Keys>::named(a0); } };
 const _: () = { fn f(a0: impl std::convert::AsRef<std::path::Path>) { let _: std::io::Result<quorate::Keys> = <quorate::Keys>::create_file(a0); } };
 const _: () = { fn f(a0: std::sync::Arc<dyn quorate::KeyProvider>) { let _: quorate::Keys = <quorate::Keys>::provider(a0); } };
@@ -427,7 +709,11 @@ const _: () = { fn f(x: quorate::Point) -> impl std::convert::From<quorate::Lsn>
 
 // quorate::Member
 const _: () = { fn f(x: &quorate::Member) { let quorate::Member { .. } = x;  } };
+const _: () = { fn f(a0: &quorate::Member) { let _: std::option::Option<quorate::backup::SiteHealth> = <quorate::Member>::site(a0); } };
 const _: () = { fn f(a0: &quorate::Member) { let _: quorate::View = <quorate::Member>::view(a0); } };
+const _: () = { fn f(a0: &quorate::Member) { let _: quorate::View = <quorate::Member>::last_view(a0); } };
+const _: () = { fn f(a0: &quorate::Member) { let _: std::option::Option<quorate::Unsettled> = <quorate::Member>::unsettled(a0); } };
+const _: () = { fn f(a0: &quorate::Member) { let _: std::result::Result<quorate::View, quorate::OpenError> = <quorate::Member>::view_visible(a0); } };
 const _: () = { fn f(a0: &quorate::Member, a1: quorate::Lsn, a2: std::time::Duration) { let _: std::result::Result<quorate::View, quorate::FollowError> = <quorate::Member>::view_at_least(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::Member, a1: std::time::Duration) { let _: std::result::Result<quorate::View, quorate::FollowError> = <quorate::Member>::view_fresh(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Member, a1: impl std::convert::Into<quorate::Point>) { let _: std::result::Result<quorate::View, quorate::HistoryError> = <quorate::Member>::view_at(a0, a1); } };
@@ -443,11 +729,12 @@ const _: () = { fn f(a0: quorate::Member) { let _: std::result::Result<(), quora
 const _: () = { fn f(x: quorate::Member) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug { x } };
 
 // quorate::MemberHealth
-const _: () = { fn f(x: &quorate::MemberHealth) { let quorate::MemberHealth { via: x0, epoch: x1, seen: x2, bytes_behind: x3, bytes_held: x4, trouble: x5, .. } = x; let _: &quorate::Via = x0; let _: &u64 = x1; let _: &quorate::Lsn = x2; let _: &u64 = x3; let _: &u64 = x4; let _: &std::option::Option<std::string::String> = x5; } };
+const _: () = { fn f(x: &quorate::MemberHealth) { let quorate::MemberHealth { via: x0, epoch: x1, seen: x2, bytes_behind: x3, bytes_held: x4, memory_bytes: x5, trouble: x6, stuck: x7, conditions: x8, .. } = x; let _: &quorate::Via = x0; let _: &u64 = x1; let _: &quorate::Lsn = x2; let _: &u64 = x3; let _: &u64 = x4; let _: &u64 = x5; let _: &std::option::Option<std::string::String> = x6; let _: &std::option::Option<quorate::Stuck> = x7; let _: &std::vec::Vec<quorate::Condition> = x8; } };
 const _: () = { fn f(x: quorate::MemberHealth) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::fmt::Debug { x } };
 
 // quorate::MemberInfo
-const _: () = { fn f(x: &quorate::MemberInfo) { let quorate::MemberInfo { pid: x0, tier: x1, address: x2, bytes_behind: x3, .. } = x; let _: &u32 = x0; let _: &std::option::Option<u8> = x1; let _: &std::string::String = x2; let _: &u64 = x3; } };
+const _: () = { fn f(x: &quorate::MemberInfo) { let quorate::MemberInfo { pid: x0, tier: x1, address: x2, bytes_behind: x3, seen: x4, stuck: x5, .. } = x; let _: &u32 = x0; let _: &std::option::Option<u8> = x1; let _: &std::string::String = x2; let _: &u64 = x3; let _: &quorate::Lsn = x4; let _: &std::option::Option<quorate::Stuck> = x5; } };
+const _: () = { fn f(a0: &quorate::MemberInfo) { let _: bool = <quorate::MemberInfo>::can_take_over(a0); } };
 const _: () = { fn f(x: quorate::MemberInfo) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } };
 
 // quorate::Moment
@@ -473,12 +760,27 @@ const _: () = { fn f(a0: &quorate::News, a1: std::time::Duration) { let _: std::
 const _: () = { fn f(x: quorate::News) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug { x } };
 const _: () = { fn f(x: quorate::News) -> impl std::future::Future<Output = std::result::Result<quorate::Lsn, quorate::FollowError>> { x } };
 
+// quorate::NoWaitStore
+const _: () = { fn f(x: &quorate::NoWaitStore) { let quorate::NoWaitStore { .. } = x;  } };
+const _: () = { fn f(a0: &quorate::NoWaitStore) { let _: &quorate::Store = <quorate::NoWaitStore>::store(a0); } };
+const _: () = { fn f(a0: &quorate::NoWaitStore) { let _: std::result::Result<quorate::ReadTxn, quorate::StoreError> = <quorate::NoWaitStore>::read(a0); } };
+const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value, How>(a0: &quorate::NoWaitStore, a1: quorate::Table<'_, K, V>, a2: impl quorate::AsValue<'k, K, How>) { let _: std::result::Result<std::option::Option<quorate::Held<V>>, quorate::StoreError> = <quorate::NoWaitStore>::get::<K, V, How>(a0, a1, a2); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value, How>(a0: &quorate::NoWaitStore, a1: quorate::Table<'_, K, V>, a2: impl quorate::KeyRange<K, How>) { let _: std::result::Result<quorate::Range<'static, K, V>, quorate::StoreError> = <quorate::NoWaitStore>::range::<K, V, How>(a0, a1, a2); } };
+const _: () = { fn f<'k, 'v, K: quorate::Key, V: quorate::Value, KeyHow, ValueHow>(a0: &quorate::NoWaitStore, a1: quorate::Table<'_, K, V>, a2: impl quorate::AsValue<'k, K, KeyHow>, a3: impl quorate::AsValue<'v, V, ValueHow>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::NoWaitStore>::insert::<K, V, KeyHow, ValueHow>(a0, a1, a2, a3); } };
+const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value, How>(a0: &quorate::NoWaitStore, a1: quorate::Table<'_, K, V>, a2: impl quorate::AsValue<'k, K, How>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::NoWaitStore>::remove::<K, V, How>(a0, a1, a2); } };
+const _: () = { fn f<R>(a0: &quorate::NoWaitStore, a1: impl std::ops::FnMut(&quorate::WriteTxn) -> std::result::Result<R, quorate::StoreError>) { let _: std::result::Result<R, quorate::StoreError> = <quorate::NoWaitStore>::update::<R>(a0, a1); } };
+const _: () = { fn f<R, E: std::convert::From<quorate::StoreError>>(a0: &quorate::NoWaitStore, a1: impl std::ops::FnMut(&quorate::WriteTxn) -> std::result::Result<R, E>) { let _: std::result::Result<R, E> = <quorate::NoWaitStore>::try_update::<R, E>(a0, a1); } };
+const _: () = { fn f(a0: &quorate::NoWaitStore) { let _: quorate::Commit = <quorate::NoWaitStore>::sync(a0); } };
+const _: () = { fn f(x: quorate::NoWaitStore) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug { x } };
+
 // quorate::NotHere
 const _: () = { fn f(x: &quorate::NotHere) { match x {
     quorate::NotHere::Elsewhere { epoch: x0, address: x1 } => { let _: &u64 = x0; let _: &std::string::String = x1; }
     quorate::NotHere::Vacant { since: x0 } => { let _: &std::time::Duration = x0; }
+    quorate::NotHere::NoLease {  } => {  }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::NotHere) { let _: quorate::ErrorKind = <quorate::NotHere>::kind(a0); } };
 const _: () = { fn f(x: quorate::NotHere) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::NotHere> { x } };
 
@@ -490,9 +792,12 @@ const _: () = { fn f(x: &quorate::OpenError) { match x {
     quorate::OpenError::Placement { 0: x0 } => { let _: &std::string::String = x0; }
     quorate::OpenError::Missing { 0: x0 } => { let _: &std::path::PathBuf = x0; }
     quorate::OpenError::NotADirectory { 0: x0 } => { let _: &std::path::PathBuf = x0; }
+    quorate::OpenError::NotMounted { path: x0, named_in: x1 } => { let _: &std::path::PathBuf = x0; let _: &std::path::PathBuf = x1; }
     quorate::OpenError::NotEmpty { 0: x0 } => { let _: &std::path::PathBuf = x0; }
     quorate::OpenError::NoVolume { 0: x0 } => { let _: &std::path::PathBuf = x0; }
     quorate::OpenError::UnfinishedClone { 0: x0 } => { let _: &std::path::PathBuf = x0; }
+    quorate::OpenError::ForksAtRisk { 0: x0 } => { let _: &std::vec::Vec<std::string::String> = x0; }
+    quorate::OpenError::Fork { path: x0, why: x1 } => { let _: &std::path::PathBuf = x0; let _: &std::string::String = x1; }
     quorate::OpenError::FileSystem { path: x0, kind: x1, why: x2 } => { let _: &std::path::PathBuf = x0; let _: &&'static str = x1; let _: &&'static str = x2; }
     quorate::OpenError::Locked { pid: x0, epoch: x1 } => { let _: &u32 = x0; let _: &u64 = x1; }
     quorate::OpenError::LockInherited { pid: x0, epoch: x1 } => { let _: &u32 = x0; let _: &u64 = x1; }
@@ -506,24 +811,34 @@ const _: () = { fn f(x: &quorate::OpenError) { match x {
     quorate::OpenError::OutOfSpace { 0: x0 } => { let _: &std::path::PathBuf = x0; }
     quorate::OpenError::Io { path: x0, source: x1 } => { let _: &std::path::PathBuf = x0; let _: &std::io::Error = x1; }
     quorate::OpenError::Key { 0: x0 } => { let _: &quorate::KeyError = x0; }
+    quorate::OpenError::Undecodable { 0: x0 } => { let _: &quorate::Undecodable = x0; }
+    quorate::OpenError::BackupExists { bucket: x0, volume: x1, .. } => { let _: &std::string::String = x0; let _: &uuid::Uuid = x1; }
+    quorate::OpenError::Failed { step: x0, kind: x1, source: x2, .. } => { let _: &std::string::String = x0; let _: &quorate::ErrorKind = x1; let _: &std::option::Option<std::boxed::Box<dyn std::error::Error + std::marker::Send + std::marker::Sync>> = x2; }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::OpenError) { let _: quorate::ErrorKind = <quorate::OpenError>::kind(a0); } };
 const _: () = { fn f(x: quorate::OpenError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 const _: () = { fn f(x: quorate::OpenError) -> impl std::convert::From<quorate::RemoteError> { x } };
 const _: () = { fn f(x: quorate::OpenError) -> impl std::convert::From<quorate::ReadError> { x } };
 const _: () = { fn f(x: quorate::OpenError) -> impl std::convert::From<quorate::KeyError> { x } };
+const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::OpenError> { x } };
 const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::OpenError> { x } };
 const _: () = { fn f(x: quorate::HistoryError) -> impl std::convert::From<quorate::OpenError> { x } };
+const _: () = { fn f(x: quorate::ForkError) -> impl std::convert::From<quorate::OpenError> { x } };
+const _: () = { fn f(x: std::io::Error) -> impl std::convert::From<quorate::OpenError> { x } };
 const _: () = { fn f(x: quorate::FollowError) -> impl std::convert::From<quorate::OpenError> { x } };
-const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::OpenError> { x } };
 
 // quorate::Options
 const _: () = { fn f(x: &quorate::Options) { let quorate::Options { .. } = x;  } };
 const _: () = { fn f(a0: quorate::Options, a1: u64) { let _: quorate::Options = <quorate::Options>::branch(a0, a1); } };
 const _: () = { fn f(a0: quorate::Options, a1: u32) { let _: quorate::Options = <quorate::Options>::page_size(a0, a1); } };
+const _: () = { fn f(a0: quorate::Options, a1: bool) { let _: quorate::Options = <quorate::Options>::small_blocks(a0, a1); } };
 const _: () = { fn f(a0: quorate::Options, a1: u64) { let _: quorate::Options = <quorate::Options>::pg_size(a0, a1); } };
 const _: () = { fn f(a0: quorate::Options, a1: u64) { let _: quorate::Options = <quorate::Options>::max_bytes(a0, a1); } };
+const _: () = { fn f(a0: quorate::Options, a1: bool) { let _: quorate::Options = <quorate::Options>::eager_reclaim(a0, a1); } };
+const _: () = { fn f(a0: quorate::Options, a1: quorate::Cold) { let _: quorate::Options = <quorate::Options>::cold(a0, a1); } };
 const _: () = { fn f(a0: quorate::Options, a1: u64) { let _: quorate::Options = <quorate::Options>::cache_bytes(a0, a1); } };
+const _: () = { fn f(a0: quorate::Options, a1: u64) { let _: quorate::Options = <quorate::Options>::write_buffer_bytes(a0, a1); } };
 const _: () = { fn f(a0: quorate::Options, a1: std::time::Duration) { let _: quorate::Options = <quorate::Options>::stall_max(a0, a1); } };
 const _: () = { fn f(a0: quorate::Options, a1: std::time::Duration) { let _: quorate::Options = <quorate::Options>::whole_max(a0, a1); } };
 const _: () = { fn f(a0: quorate::Options, a1: std::time::Duration) { let _: quorate::Options = <quorate::Options>::idle_after(a0, a1); } };
@@ -576,6 +891,7 @@ const _: () = { fn f(x: quorate::PastCheckpoint) -> impl std::marker::Send + std
 const _: () = { fn f(x: &quorate::Placement) { let quorate::Placement { .. } = x;  } };
 const _: () = { fn f<P: std::convert::Into<std::path::PathBuf>>(a0: impl std::iter::IntoIterator<Item = P>) { let _: quorate::Placement = <quorate::Placement>::new::<P>(a0); } };
 const _: () = { fn f(a0: &quorate::Placement) { let _: &[std::path::PathBuf] = <quorate::Placement>::paths(a0); } };
+const _: () = { fn f(a0: &quorate::Placement, a1: &str) { let _: std::result::Result<quorate::Placement, quorate::ForkError> = <quorate::Placement>::fork(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Placement) { let _: bool = <quorate::Placement>::is_single(a0); } };
 const _: () = { fn f(x: quorate::Placement) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq { x } };
 const _: () = { fn f(x: quorate::Placement) -> impl std::convert::From<&'static str> { x } };
@@ -594,18 +910,32 @@ const _: () = { fn f(x: &quorate::Point) { match x {
     _ => {  }
 } } };
 const _: () = { fn f(x: quorate::Point) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug { x } };
+const _: () = { fn f(x: quorate::Point) -> impl std::convert::From<&'static quorate::ReadTxn> { x } };
 const _: () = { fn f(x: quorate::Point) -> impl std::convert::From<quorate::Lsn> { x } };
 const _: () = { fn f(x: quorate::Point) -> impl std::convert::From<std::time::SystemTime> { x } };
 const _: () = { fn f(x: quorate::Point) -> impl std::convert::From<&'static str> { x } };
 const _: () = { fn f(x: quorate::Point) -> impl std::convert::From<&'static quorate::View> { x } };
 
+// quorate::Postcard
+const _: () = { fn f<T>(x: &quorate::Postcard<T>) { let quorate::Postcard { .. } = x;  } };
+const _: () = { fn f<T>(x: quorate::Postcard<T>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe { x } };
+const _: () = { fn f<T: serde::ser::Serialize + serde::de::DeserializeOwned + 'static>(x: quorate::Postcard<T>) -> impl quorate::Value { x } };
+
 // quorate::Range
 const _: () = { fn f<'t, K, V>(x: &quorate::Range<'t, K, V>) { let quorate::Range { .. } = x;  } };
-const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::Range<'_, K, V>, a1: impl std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::Range<'_, K, V>>::seek(a0, a1); } };
-const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: quorate::Range<'_, K, V>, a1: impl std::ops::FnMut(<K as quorate::Value>::SelfType<'_>, <V as quorate::Value>::SelfType<'_>) -> bool) { let _: std::result::Result<(), quorate::StoreError> = <quorate::Range<'_, K, V>>::visit(a0, a1); } };
+const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: quorate::Range<'t, K, V>) { let _: quorate::Range<'static, K, V> = <quorate::Range<'t, K, V>>::into_owned(a0); } };
+const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: quorate::Range<'t, K, V>) { let _: quorate::RangeKeys<'t, K, V> = <quorate::Range<'t, K, V>>::keys(a0); } };
+const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::Value, How>(a0: &mut quorate::Range<'t, K, V>, a1: impl quorate::AsValue<'k, K, How>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::Range<'t, K, V>>::seek::<How>(a0, a1); } };
+const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: quorate::Range<'t, K, V>, a1: impl std::ops::FnMut(<K as quorate::Value>::SelfType<'_>, <V as quorate::Value>::SelfType<'_>) -> bool) { let _: std::result::Result<(), quorate::StoreError> = <quorate::Range<'t, K, V>>::visit(a0, a1); } };
 const _: () = { fn f<'t, K, V>(x: quorate::Range<'t, K, V>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } };
-const _: () = { fn f<K: quorate::Key, V: quorate::Value>(x: quorate::Range<'_, K, V>) -> impl std::iter::DoubleEndedIterator { x } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(x: quorate::Range<'_, K, V>) -> impl std::iter::DoubleEndedIterator + std::iter::FusedIterator { x } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(x: quorate::Range<'_, K, V>) -> impl std::iter::Iterator<Item = std::result::Result<(quorate::Held<K>, quorate::Held<V>), quorate::StoreError>> { x } };
+
+// quorate::RangeKeys
+const _: () = { fn f<'t, K, V>(x: &quorate::RangeKeys<'t, K, V>) { let quorate::RangeKeys { .. } = x;  } };
+const _: () = { fn f<'t, K, V>(x: quorate::RangeKeys<'t, K, V>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(x: quorate::RangeKeys<'_, K, V>) -> impl std::iter::DoubleEndedIterator + std::iter::FusedIterator { x } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(x: quorate::RangeKeys<'_, K, V>) -> impl std::iter::Iterator<Item = std::result::Result<quorate::Held<K>, quorate::StoreError>> { x } };
 
 // quorate::ReadError
 const _: () = { fn f(x: &quorate::ReadError) { match x {
@@ -614,6 +944,8 @@ const _: () = { fn f(x: &quorate::ReadError) { match x {
     quorate::ReadError::Lost { page: x0, lsn: x1, slots: x2 } => { let _: &quorate::PageId = x0; let _: &quorate::Lsn = x1; let _: &quorate::SlotFaults = x2; }
     quorate::ReadError::Corrupt { page: x0, lsn: x1, what: x2 } => { let _: &quorate::PageId = x0; let _: &quorate::Lsn = x1; let _: &&'static str = x2; }
     quorate::ReadError::ReadPointGone { 0: x0 } => { let _: &quorate::Lsn = x0; }
+    quorate::ReadError::ParentGone {  } => {  }
+    quorate::ReadError::Stuck { 0: x0 } => { let _: &std::boxed::Box<quorate::Stuck> = x0; }
     quorate::ReadError::OtherVolume {  } => {  }
     quorate::ReadError::NotKnownYet { 0: x0 } => { let _: &quorate::Lsn = x0; }
     quorate::ReadError::Forgotten { 0: x0 } => { let _: &u64 = x0; }
@@ -623,14 +955,16 @@ const _: () = { fn f(x: &quorate::ReadError) { match x {
     quorate::ReadError::Key { 0: x0 } => { let _: &quorate::KeyError = x0; }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::ReadError) { let _: quorate::ErrorKind = <quorate::ReadError>::kind(a0); } };
 const _: () = { fn f(x: quorate::ReadError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 const _: () = { fn f(x: quorate::ReadError) -> impl std::convert::From<quorate::KeyError> { x } };
+const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::ReadError> { x } };
 const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::ReadError> { x } };
+const _: () = { fn f(x: quorate::HistoryError) -> impl std::convert::From<quorate::ReadError> { x } };
+const _: () = { fn f(x: std::io::Error) -> impl std::convert::From<quorate::ReadError> { x } };
+const _: () = { fn f(x: quorate::FollowError) -> impl std::convert::From<quorate::ReadError> { x } };
 const _: () = { fn f(x: quorate::OpenError) -> impl std::convert::From<quorate::ReadError> { x } };
 const _: () = { fn f(x: quorate::WriteError) -> impl std::convert::From<quorate::ReadError> { x } };
-const _: () = { fn f(x: quorate::HistoryError) -> impl std::convert::From<quorate::ReadError> { x } };
-const _: () = { fn f(x: quorate::FollowError) -> impl std::convert::From<quorate::ReadError> { x } };
-const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::ReadError> { x } };
 
 // quorate::ReadFile
 const _: () = { fn f(x: &quorate::ReadFile) { let quorate::ReadFile { .. } = x;  } };
@@ -641,41 +975,60 @@ const _: () = { fn f(x: quorate::ReadFile) -> impl std::marker::Send + std::mark
 
 // quorate::ReadTable
 const _: () = { fn f<K, V>(x: &quorate::ReadTable<K, V>) { let quorate::ReadTable { .. } = x;  } };
-const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>, a1: impl std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>) { let _: std::result::Result<std::option::Option<quorate::Held<V>>, quorate::StoreError> = <quorate::ReadTable<K, V>>::get(a0, a1); } };
-const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>, a1: impl std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>) { let _: std::result::Result<bool, quorate::StoreError> = <quorate::ReadTable<K, V>>::contains(a0, a1); } };
-const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>) { let _: quorate::Range<'_, K, V> = <quorate::ReadTable<K, V>>::iter(a0); } };
-const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value, B: std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>>(a0: &quorate::ReadTable<K, V>, a1: impl std::ops::RangeBounds<B>) { let _: quorate::Range<'_, K, V> = <quorate::ReadTable<K, V>>::range::<B>(a0, a1); } };
-const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>, a1: impl quorate::KeyPrefix<K>) { let _: quorate::Range<'_, K, V> = <quorate::ReadTable<K, V>>::prefix(a0, a1); } };
+const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value, How>(a0: &quorate::ReadTable<K, V>, a1: impl quorate::AsValue<'k, K, How>) { let _: std::result::Result<std::option::Option<quorate::Held<V>>, quorate::StoreError> = <quorate::ReadTable<K, V>>::get::<How>(a0, a1); } };
+const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value, How>(a0: &quorate::ReadTable<K, V>, a1: impl quorate::AsValue<'k, K, How>) { let _: std::result::Result<bool, quorate::StoreError> = <quorate::ReadTable<K, V>>::contains::<How>(a0, a1); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>) { let _: quorate::Range<'static, K, V> = <quorate::ReadTable<K, V>>::iter(a0); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value, How>(a0: &quorate::ReadTable<K, V>, a1: impl quorate::KeyRange<K, How>) { let _: quorate::Range<'static, K, V> = <quorate::ReadTable<K, V>>::iter_in::<How>(a0, a1); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>) { let _: quorate::RangeKeys<'static, K, V> = <quorate::ReadTable<K, V>>::keys(a0); } };
+const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value, B>(a0: &quorate::ReadTable<K, V>, a1: impl quorate::Argument<Type: quorate::KeyBounds<'k, K, B, impl std::marker::Sized>>) { let _: quorate::Range<'static, K, V> = <quorate::ReadTable<K, V>>::range::<B>(a0, a1); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>, a1: impl quorate::KeyPrefix<K>) { let _: quorate::Range<'static, K, V> = <quorate::ReadTable<K, V>>::prefix(a0, a1); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>) { let _: std::result::Result<std::option::Option<quorate::HeldEntry<K, V>>, quorate::StoreError> = <quorate::ReadTable<K, V>>::first(a0); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>) { let _: std::result::Result<std::option::Option<quorate::HeldEntry<K, V>>, quorate::StoreError> = <quorate::ReadTable<K, V>>::last(a0); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>) { let _: std::result::Result<u64, quorate::StoreError> = <quorate::ReadTable<K, V>>::len(a0); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>) { let _: std::result::Result<bool, quorate::StoreError> = <quorate::ReadTable<K, V>>::is_empty(a0); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>, a1: std::time::Duration) { let _: std::result::Result<quorate::TableStats, quorate::StoreError> = <quorate::ReadTable<K, V>>::stats(a0, a1); } };
-const _: () = { fn f<'k, K: quorate::Key, V: quorate::StreamValue>(a0: &quorate::ReadTable<K, V>, a1: impl std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>) { let _: std::result::Result<std::option::Option<quorate::ReadFile>, quorate::StoreError> = <quorate::ReadTable<K, V>>::reader(a0, a1); } };
+const _: () = { fn f<'k, K: quorate::Key, V: quorate::StreamValue, How>(a0: &quorate::ReadTable<K, V>, a1: impl quorate::AsValue<'k, K, How>) { let _: std::result::Result<std::option::Option<quorate::ReadFile>, quorate::StoreError> = <quorate::ReadTable<K, V>>::reader::<How>(a0, a1); } };
 const _: () = { fn f<K, V>(x: quorate::ReadTable<K, V>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(x: quorate::ReadTable<K, V>) -> impl std::iter::IntoIterator<Item = std::result::Result<(quorate::Held<K>, quorate::Held<V>), quorate::StoreError>, IntoIter = quorate::Range<'static, K, V>> { x } };
+const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(x: &'t quorate::ReadTable<K, V>) -> impl std::iter::IntoIterator<Item = std::result::Result<(quorate::Held<K>, quorate::Held<V>), quorate::StoreError>, IntoIter = quorate::Range<'t, K, V>> { x } };
 
 // quorate::ReadTxn
 const _: () = { fn f(x: &quorate::ReadTxn) { let quorate::ReadTxn { .. } = x;  } };
 const _: () = { fn f(a0: &quorate::ReadTxn) { let _: std::result::Result<std::vec::Vec<quorate::FileInfo>, quorate::StoreError> = <quorate::ReadTxn>::files(a0); } };
+const _: () = { fn f(a0: &quorate::ReadTxn, a1: &str) { let _: std::result::Result<std::vec::Vec<std::string::String>, quorate::StoreError> = <quorate::ReadTxn>::file_names(a0, a1); } };
 const _: () = { fn f(a0: &quorate::ReadTxn, a1: std::time::Duration) { let _: std::result::Result<quorate::TableStats, quorate::StoreError> = <quorate::ReadTxn>::file_stats(a0, a1); } };
 const _: () = { fn f(a0: &quorate::ReadTxn, a1: impl std::ops::FnMut(quorate::StoreError)) { let _: std::result::Result<std::vec::Vec<quorate::FileInfo>, quorate::StoreError> = <quorate::ReadTxn>::files_left(a0, a1); } };
 const _: () = { fn f(a0: &quorate::ReadTxn, a1: &str) { let _: std::result::Result<quorate::ReadFile, quorate::StoreError> = <quorate::ReadTxn>::file(a0, a1); } };
 const _: () = { fn f(a0: quorate::View) { let _: std::result::Result<quorate::ReadTxn, quorate::StoreError> = <quorate::ReadTxn>::of(a0); } };
 const _: () = { fn f(a0: &quorate::ReadTxn) { let _: quorate::Lsn = <quorate::ReadTxn>::lsn(a0); } };
+const _: () = { fn f(a0: &quorate::ReadTxn) { let _: std::result::Result<quorate::Debt, quorate::StoreError> = <quorate::ReadTxn>::debt(a0); } };
 const _: () = { fn f(a0: &quorate::ReadTxn) { let _: std::result::Result<std::vec::Vec<quorate::TableInfo>, quorate::StoreError> = <quorate::ReadTxn>::tables(a0); } };
+const _: () = { fn f(a0: &quorate::ReadTxn, a1: impl std::ops::FnMut(quorate::StoreError)) { let _: std::result::Result<quorate::ReadTxn, quorate::StoreError> = <quorate::ReadTxn>::tables_left(a0, a1); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTxn, a1: quorate::Table<'_, K, V>) { let _: std::result::Result<quorate::ReadTable<K, V>, quorate::StoreError> = <quorate::ReadTxn>::table::<K, V>(a0, a1); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTxn, a1: quorate::Table<'_, K, V>) { let _: std::result::Result<quorate::ReadTable<K, V>, quorate::StoreError> = <quorate::ReadTxn>::table_or_empty::<K, V>(a0, a1); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTxn, a1: quorate::Table<'_, K, V>, a2: &quorate::ReadTxn) { let _: std::result::Result<quorate::Changes<K, V>, quorate::StoreError> = <quorate::ReadTxn>::changes::<K, V>(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::ReadTxn) { let _: std::result::Result<(), quorate::StoreError> = <quorate::ReadTxn>::verify(a0); } };
 const _: () = { fn f(x: quorate::ReadTxn) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug { x } };
+const _: () = { fn f(x: quorate::Point) -> impl std::convert::From<&'static quorate::ReadTxn> { x } };
 
 // quorate::Reader
 const _: () = { fn f(x: &quorate::Reader) { let quorate::Reader { .. } = x;  } };
+const _: () = { fn f(a0: &quorate::Reader) { let _: quorate::SpaceUsage = <quorate::Reader>::usage(a0); } };
+const _: () = { fn f(a0: &quorate::Reader, a1: &str, a2: std::option::Option<quorate::Point>, a3: &quorate::Options) { let _: std::result::Result<quorate::Fork, quorate::ForkError> = <quorate::Reader>::reset_fork(a0, a1, a2, a3); } };
+const _: () = { fn f(a0: &quorate::Reader, a1: std::option::Option<quorate::Point>, a2: &quorate::Options) { let _: std::result::Result<quorate::Volume, quorate::ForkError> = <quorate::Reader>::scratch_fork(a0, a1, a2); } };
+const _: () = { fn f(a0: &quorate::Reader, a1: &str, a2: std::option::Option<quorate::Point>, a3: &quorate::Options) { let _: std::result::Result<quorate::Fork, quorate::ForkError> = <quorate::Reader>::create_fork(a0, a1, a2, a3); } };
+const _: () = { fn f(a0: &quorate::Reader, a1: &str, a2: std::option::Option<quorate::Point>, a3: &quorate::Options) { let _: std::result::Result<quorate::Fork, quorate::ForkError> = <quorate::Reader>::create_fork_without_backup(a0, a1, a2, a3); } };
+const _: () = { fn f(a0: &quorate::Reader, a1: &str, a2: &quorate::Options) { let _: std::result::Result<(), quorate::ForkError> = <quorate::Reader>::remove_fork(a0, a1, a2); } };
+const _: () = { fn f(a0: &quorate::Reader) { let _: std::vec::Vec<quorate::Fork> = <quorate::Reader>::forks(a0); } };
+const _: () = { fn f(a0: &quorate::Reader) { let _: bool = <quorate::Reader>::is_fork(a0); } };
 const _: () = { fn f(a0: &quorate::Reader) { let _: std::vec::Vec<quorate::Snapshot> = <quorate::Reader>::snapshots(a0); } };
 const _: () = { fn f(a0: &quorate::Reader) { let _: std::vec::Vec<quorate::PastCheckpoint> = <quorate::Reader>::history(a0); } };
 const _: () = { fn f(a0: &quorate::Reader, a1: impl std::convert::Into<quorate::Point>) { let _: std::result::Result<quorate::Moment, quorate::HistoryError> = <quorate::Reader>::find(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Reader, a1: impl std::convert::Into<quorate::Point>) { let _: std::result::Result<quorate::View, quorate::HistoryError> = <quorate::Reader>::view_at(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Reader) { let _: quorate::View = <quorate::Reader>::view(a0); } };
 const _: () = { fn f(a0: &quorate::Reader) { let _: quorate::View = <quorate::Reader>::view_visible(a0); } };
+const _: () = { fn f(a0: &quorate::Reader) { let _: std::option::Option<quorate::Unsettled> = <quorate::Reader>::unsettled(a0); } };
+const _: () = { fn f(a0: &mut quorate::Reader) { let _: () = <quorate::Reader>::show_visible(a0); } };
 const _: () = { fn f(a0: &quorate::Reader) { let _: std::vec::Vec<(u64, quorate::Lsn)> = <quorate::Reader>::epochs(a0); } };
 const _: () = { fn f(a0: &quorate::Reader) { let _: quorate::Lsn = <quorate::Reader>::settled(a0); } };
 const _: () = { fn f(a0: &quorate::Reader) { let _: quorate::Lsn = <quorate::Reader>::visible(a0); } };
@@ -685,29 +1038,52 @@ const _: () = { fn f(a0: &quorate::Reader, a1: quorate::Lsn, a2: impl std::ops::
 const _: () = { fn f(a0: &quorate::Reader, a1: quorate::Slot, a2: impl std::convert::AsRef<std::path::Path>) { let _: std::result::Result<std::option::Option<std::path::PathBuf>, quorate::ReplaceError> = <quorate::Reader>::replace(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::Reader, a1: usize, a2: impl std::convert::AsRef<std::path::Path>) { let _: std::result::Result<std::option::Option<std::path::PathBuf>, quorate::ReplaceError> = <quorate::Reader>::replace_az(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::Reader) { let _: quorate::Health = <quorate::Reader>::health(a0); } };
+const _: () = { fn f(a0: &quorate::Reader) { let _: quorate::Health = <quorate::Reader>::own_health(a0); } };
 const _: () = { fn f(a0: &quorate::Reader) { let _: std::option::Option<quorate::RunningWriter> = <quorate::Reader>::running_writer(a0); } };
 const _: () = { fn f(x: quorate::Reader) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug { x } };
+
+// quorate::Relation
+const _: () = { fn f(x: &quorate::Relation) { match x {
+    quorate::Relation::Itself {  } => {  }
+    quorate::Relation::Parent { 0: x0 } => { let _: &usize = x0; }
+    quorate::Relation::Fork { 0: x0 } => { let _: &std::string::String = x0; }
+    _ => {  }
+} } };
+const _: () = { fn f(x: quorate::Relation) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::fmt::Display { x } };
+
+// quorate::Relative
+const _: () = { fn f(x: &quorate::Relative) { let quorate::Relative { relation: x0, placement: x1, unfinished: x2, forks_unknown: x3, .. } = x; let _: &quorate::Relation = x0; let _: &quorate::Placement = x1; let _: &std::vec::Vec<std::string::String> = x2; let _: &std::option::Option<quorate::OpenError> = x3; } };
+const _: () = { fn f(x: quorate::Relative) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug { x } };
 
 // quorate::RemoteError
 const _: () = { fn f(x: &quorate::RemoteError) { match x {
     quorate::RemoteError::Url { 0: x0 } => { let _: &std::string::String = x0; }
     quorate::RemoteError::Unavailable { bucket: x0, call: x1, why: x2 } => { let _: &std::string::String = x0; let _: &std::string::String = x1; let _: &std::string::String = x2; }
     quorate::RemoteError::NoBackup { bucket: x0 } => { let _: &std::string::String = x0; }
+    quorate::RemoteError::Vanished { bucket: x0, shipped: x1 } => { let _: &std::string::String = x0; let _: &quorate::Lsn = x1; }
+    quorate::RemoteError::Moved { bucket: x0 } => { let _: &std::string::String = x0; }
     quorate::RemoteError::Seeding { bucket: x0 } => { let _: &std::string::String = x0; }
     quorate::RemoteError::Lost { bucket: x0, object: x1 } => { let _: &std::string::String = x0; let _: &std::string::String = x1; }
     quorate::RemoteError::Damaged { bucket: x0, object: x1, why: x2 } => { let _: &std::string::String = x0; let _: &std::string::String = x1; let _: &std::string::String = x2; }
+    quorate::RemoteError::NewerFormat { bucket: x0, version: x1 } => { let _: &std::string::String = x0; let _: &u32 = x1; }
     quorate::RemoteError::Unfit { bucket: x0, why: x1 } => { let _: &std::string::String = x0; let _: &&'static str = x1; }
     quorate::RemoteError::OtherVolume { bucket: x0, volume: x1 } => { let _: &std::string::String = x0; let _: &uuid::Uuid = x1; }
     quorate::RemoteError::Behind { bucket: x0, shipped: x1, own: x2 } => { let _: &std::string::String = x0; let _: &quorate::Lsn = x1; let _: &quorate::Lsn = x2; }
     quorate::RemoteError::Diverged { bucket: x0, shipped: x1 } => { let _: &std::string::String = x0; let _: &quorate::Lsn = x1; }
     quorate::RemoteError::Ahead { bucket: x0, common: x1 } => { let _: &std::string::String = x0; let _: &quorate::Lsn = x1; }
     quorate::RemoteError::Outbid { bucket: x0, term: x1, by: x2 } => { let _: &std::string::String = x0; let _: &u64 = x1; let _: &std::string::String = x2; }
+    quorate::RemoteError::OtherPromoted { bucket: x0, by: x1 } => { let _: &std::string::String = x0; let _: &std::string::String = x1; }
     quorate::RemoteError::Fenced { bucket: x0, shipped: x1 } => { let _: &std::string::String = x0; let _: &quorate::Lsn = x1; }
+    quorate::RemoteError::Switching { bucket: x0 } => { let _: &std::string::String = x0; }
     quorate::RemoteError::Plain { bucket: x0 } => { let _: &std::string::String = x0; }
     quorate::RemoteError::Late { bucket: x0, shipped: x1, why: x2 } => { let _: &std::string::String = x0; let _: &quorate::Lsn = x1; let _: &std::string::String = x2; }
+    quorate::RemoteError::Undecodable { 0: x0 } => { let _: &quorate::Undecodable = x0; }
+    quorate::RemoteError::Synchronous { bucket: x0, why: x1 } => { let _: &std::string::String = x0; let _: &std::string::String = x1; }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::RemoteError) { let _: quorate::ErrorKind = <quorate::RemoteError>::kind(a0); } };
 const _: () = { fn f(x: quorate::RemoteError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
+const _: () = { fn f(x: quorate::RemoteError) -> impl std::convert::From<quorate::Undecodable> { x } };
 const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::RemoteError> { x } };
 const _: () = { fn f(x: quorate::OpenError) -> impl std::convert::From<quorate::RemoteError> { x } };
 
@@ -729,6 +1105,7 @@ const _: () = { fn f(x: &quorate::ReplaceError) { match x {
     quorate::ReplaceError::Alignment { path: x0, needs: x1, block: x2 } => { let _: &std::path::PathBuf = x0; let _: &u32 = x1; let _: &u32 = x2; }
     quorate::ReplaceError::NotThere { slot: x0, path: x1 } => { let _: &quorate::Slot = x0; let _: &std::path::PathBuf = x1; }
     quorate::ReplaceError::TooFew { slot: x0, live: x1 } => { let _: &quorate::Slot = x0; let _: &std::vec::Vec<quorate::Slot> = x1; }
+    quorate::ReplaceError::HasForks { 0: x0 } => { let _: &std::path::PathBuf = x0; }
     quorate::ReplaceError::Busy { 0: x0 } => { let _: &quorate::Slot = x0; }
     quorate::ReplaceError::ReadOnly { 0: x0 } => { let _: &std::string::String = x0; }
     quorate::ReplaceError::Forked {  } => {  }
@@ -737,17 +1114,18 @@ const _: () = { fn f(x: &quorate::ReplaceError) { match x {
     quorate::ReplaceError::Io { path: x0, source: x1 } => { let _: &std::path::PathBuf = x0; let _: &std::io::Error = x1; }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::ReplaceError) { let _: quorate::ErrorKind = <quorate::ReplaceError>::kind(a0); } };
 const _: () = { fn f(x: quorate::ReplaceError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 
 // quorate::Rescue
 const _: () = { fn f(x: &quorate::Rescue) { let quorate::Rescue { slots: x0, acknowledged: x1, .. } = x; let _: &std::vec::Vec<quorate::Slot> = x0; let _: &quorate::Lsn = x1; } };
 const _: () = { fn f(x: quorate::Rescue) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } };
 
-// quorate::RestorePoint
-const _: () = { fn f(x: quorate::RestorePoint) -> quorate::Point { x } };
-
-// quorate::RestoredState
-const _: () = { fn f(x: quorate::RestoredState) -> quorate::Moment { x } };
+// quorate::RunFuture
+const _: () = { fn f<R>(x: &quorate::RunFuture<R>) { let quorate::RunFuture { .. } = x;  } };
+const _: () = { fn f<R>(x: quorate::RunFuture<R>) -> impl std::marker::Send + std::marker::Sync where R: std::marker::Send { x } };
+const _: () = { fn f<R>(x: quorate::RunFuture<R>) -> impl std::marker::Unpin + std::fmt::Debug { x } };
+const _: () = { fn f<R>(x: quorate::RunFuture<R>) -> impl std::future::Future<Output = std::result::Result<R, quorate::StoreError>> { x } };
 
 // quorate::RunningWriter
 const _: () = { fn f(x: &quorate::RunningWriter) { let quorate::RunningWriter { .. } = x;  } };
@@ -759,25 +1137,36 @@ const _: () = { fn f(a0: &quorate::RunningWriter, a1: std::option::Option<u32>, 
 const _: () = { fn f(a0: &quorate::RunningWriter, a1: &[quorate::Slot], a2: std::time::Duration) { let _: std::result::Result<(), quorate::AskError> = <quorate::RunningWriter>::drill(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::RunningWriter, a1: &str) { let _: std::result::Result<quorate::Snapshot, quorate::AskError> = <quorate::RunningWriter>::snapshot(a0, a1); } };
 const _: () = { fn f(a0: &quorate::RunningWriter, a1: &str) { let _: std::result::Result<(), quorate::AskError> = <quorate::RunningWriter>::delete_snapshot(a0, a1); } };
+const _: () = { fn f(a0: &quorate::RunningWriter) { let _: std::result::Result<(), quorate::AskError> = <quorate::RunningWriter>::forget_rewinds(a0); } };
 const _: () = { fn f(a0: &quorate::RunningWriter, a1: std::time::Duration, a2: u64) { let _: std::result::Result<(), quorate::AskError> = <quorate::RunningWriter>::set_window(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::RunningWriter, a1: impl std::convert::Into<quorate::Point>) { let _: std::result::Result<quorate::Backtrack, quorate::AskError> = <quorate::RunningWriter>::backtrack(a0, a1); } };
-const _: () = { fn f(a0: &quorate::RunningWriter, a1: std::option::Option<quorate::Point>, a2: &quorate::Placement) { let _: std::result::Result<std::option::Option<quorate::Lsn>, quorate::AskError> = <quorate::RunningWriter>::share_to(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::RunningWriter, a1: &quorate::Keys) { let _: std::result::Result<(), quorate::AskError> = <quorate::RunningWriter>::rekey(a0, a1); } };
 const _: () = { fn f(a0: &quorate::RunningWriter, a1: std::time::Duration) { let _: std::result::Result<bool, quorate::AskError> = <quorate::RunningWriter>::reseal(a0, a1); } };
-const _: () = { fn f(a0: &quorate::RunningWriter) { let _: std::result::Result<(), quorate::AskError> = <quorate::RunningWriter>::stop_following(a0); } };
 const _: () = { fn f(a0: &quorate::RunningWriter) { let _: std::result::Result<(), quorate::AskError> = <quorate::RunningWriter>::scrub(a0); } };
+const _: () = { fn f(a0: &quorate::RunningWriter, a1: &str) { let _: std::result::Result<(), quorate::AskError> = <quorate::RunningWriter>::set_upstream(a0, a1); } };
 const _: () = { fn f(a0: &quorate::RunningWriter, a1: std::time::Duration, a2: &mut quorate::Health) { let _: std::result::Result<bool, quorate::AskError> = <quorate::RunningWriter>::wait_repaired(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::RunningWriter, a1: std::time::Duration, a2: &mut quorate::Health) { let _: std::result::Result<bool, quorate::AskError> = <quorate::RunningWriter>::compact(a0, a1, a2); } };
+const _: () = { fn f(a0: &quorate::RunningWriter, a1: quorate::Cold) { let _: std::result::Result<(), quorate::AskError> = <quorate::RunningWriter>::set_cold(a0, a1); } };
+const _: () = { fn f(a0: &quorate::RunningWriter, a1: std::time::Duration, a2: &mut quorate::Health) { let _: std::result::Result<bool, quorate::AskError> = <quorate::RunningWriter>::wait_cold(a0, a1, a2); } };
 const _: () = { fn f(x: quorate::RunningWriter) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::fmt::Debug { x } };
 
 // quorate::Sealing
-const _: () = { fn f(x: &quorate::Sealing) { let quorate::Sealing { data_key: x0, keys: x1, unlocked: x2, old_bytes: x3, plain_bytes: x4, held_bytes: x5, .. } = x; let _: &quorate::KeyUse = x0; let _: &std::vec::Vec<(std::string::String, std::vec::Vec<u8>)> = x1; let _: &bool = x2; let _: &u64 = x3; let _: &u64 = x4; let _: &u64 = x5; } };
+const _: () = { fn f(x: &quorate::Sealing) { let quorate::Sealing { data_key: x0, keys: x1, unlocked: x2, old_bytes: x3, plain_bytes: x4, held_bytes: x5, held_by_forks: x6, held_by_history: x7, .. } = x; let _: &quorate::KeyUse = x0; let _: &std::vec::Vec<(std::string::String, std::vec::Vec<u8>)> = x1; let _: &bool = x2; let _: &u64 = x3; let _: &u64 = x4; let _: &u64 = x5; let _: &std::vec::Vec<std::option::Option<std::string::String>> = x6; let _: &bool = x7; } };
 const _: () = { fn f(x: quorate::Sealing) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } };
 
 // quorate::Secret
 const _: () = { fn f(x: &quorate::Secret) { let quorate::Secret { .. } = x;  } };
 const _: () = { fn f(a0: &[u8; 32]) { let _: quorate::Secret = <quorate::Secret>::new(a0); } };
 const _: () = { fn f(x: quorate::Secret) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::fmt::Debug { x } };
+
+// quorate::Severity
+const _: () = { fn f(x: &quorate::Severity) { match x {
+    quorate::Severity::Notice {  } => {  }
+    quorate::Severity::Warning {  } => {  }
+    quorate::Severity::Critical {  } => {  }
+    _ => {  }
+} } };
+const _: () = { fn f(x: quorate::Severity) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::cmp::PartialOrd + std::cmp::Ord + std::hash::Hash + std::fmt::Debug + std::fmt::Display { x } };
 
 // quorate::Slot
 const _: () = { fn f(x: &quorate::Slot) { let quorate::Slot { 0: x0 } = x; let _: &u8 = x0; } };
@@ -801,8 +1190,10 @@ const _: () = { fn f(x: &quorate::SlotFault) { match x {
     quorate::SlotFault::Claimed {  } => {  }
     quorate::SlotFault::NoCopy {  } => {  }
     quorate::SlotFault::Damaged { 0: x0 } => { let _: &std::string::String = x0; }
+    quorate::SlotFault::TooFewFragments { 0: x0 } => { let _: &usize = x0; }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::SlotFault) { let _: quorate::ErrorKind = <quorate::SlotFault>::kind(a0); } };
 const _: () = { fn f(x: quorate::SlotFault) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 
 // quorate::SlotFaults
@@ -821,23 +1212,52 @@ const _: () = { fn f(x: quorate::Snapshot) -> impl std::marker::Send + std::mark
 const _: () = { fn f(x: &quorate::Space) { let quorate::Space { allocated: x0, live: x1, dead: x2, pinned: x3, moved: x4, given_back: x5, reserve: x6, .. } = x; let _: &u64 = x0; let _: &u64 = x1; let _: &u64 = x2; let _: &u64 = x3; let _: &u64 = x4; let _: &u64 = x5; let _: &u64 = x6; } };
 const _: () = { fn f(x: quorate::Space) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::default::Default { x } };
 
+// quorate::SpaceUsage
+const _: () = { fn f(x: &quorate::SpaceUsage) { let quorate::SpaceUsage { live: x0, history: x1, padding: x2, forms: x3, .. } = x; let _: &std::option::Option<u64> = x0; let _: &std::option::Option<u64> = x1; let _: &u64 = x2; let _: &std::vec::Vec<quorate::FormSpace> = x3; } };
+const _: () = { fn f(x: quorate::SpaceUsage) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } };
+
 // quorate::Store
 const _: () = { fn f(x: &quorate::Store) { let quorate::Store { .. } = x;  } };
+const _: () = { fn f<'k, K: quorate::Key, V: quorate::Countable, How>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl quorate::AsValue<'k, K, How>, a3: i64) { let _: std::result::Result<quorate::Commit, quorate::StoreError> = <quorate::Store>::add::<K, V, How>(a0, a1, a2, a3); } };
 const _: () = { fn f(a0: &quorate::Store, a1: &str) { let _: std::result::Result<quorate::File, quorate::StoreError> = <quorate::Store>::file(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Store, a1: &str, a2: impl std::io::Read) { let _: std::result::Result<(u64, quorate::Commit), quorate::StoreError> = <quorate::Store>::replace_file(a0, a1, a2); } };
+const _: () = { fn f(a0: &quorate::Store, a1: &quorate::Options) { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::Store>::scratch_fork(a0, a1); } };
+const _: () = { fn f(a0: &quorate::Store, a1: &str) { let _: std::result::Result<quorate::Fork, quorate::StoreError> = <quorate::Store>::create_fork(a0, a1); } };
+const _: () = { fn f(a0: &quorate::Store, a1: &str) { let _: std::result::Result<quorate::Fork, quorate::StoreError> = <quorate::Store>::create_fork_without_backup(a0, a1); } };
+const _: () = { fn f(a0: &quorate::Store) { let _: std::vec::Vec<quorate::Fork> = <quorate::Store>::forks(a0); } };
+const _: () = { fn f(a0: &quorate::Store, a1: &str, a2: &quorate::Options) { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::Store>::open_fork(a0, a1, a2); } };
+const _: () = { fn f(a0: &quorate::Store, a1: &str) { let _: std::result::Result<quorate::Fork, quorate::StoreError> = <quorate::Store>::reset_fork(a0, a1); } };
+const _: () = { fn f(a0: &quorate::Store, a1: &str) { let _: std::result::Result<(), quorate::StoreError> = <quorate::Store>::remove_fork(a0, a1); } };
 const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::StoreMember, quorate::StoreError> = <quorate::Store>::join(a0, a1); } };
+const _: () = { fn f(a0: &quorate::Store) { let _: quorate::NoWaitStore = <quorate::Store>::no_wait(a0); } };
+const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::Store>::open_or_create(a0, a1); } };
+const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::StoreMember, quorate::StoreError> = <quorate::Store>::join_or_create(a0, a1); } };
+const _: () = { fn f() { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::Store>::temporary(); } };
+const _: () = { fn f(a0: &quorate::Options) { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::Store>::temporary_with(a0); } };
+const _: () = { fn f<R: std::marker::Send + 'static>(a0: &quorate::Store, a1: impl std::ops::FnOnce(&quorate::Store) -> std::result::Result<R, quorate::StoreError> + std::marker::Send + 'static) { let _: quorate::RunFuture<R> = <quorate::Store>::run::<R>(a0, a1); } };
+const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: quorate::RunFuture<quorate::Store> = <quorate::Store>::open_async(a0, a1); } };
+const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: quorate::RunFuture<quorate::Store> = <quorate::Store>::open_or_create_async(a0, a1); } };
+const _: () = { fn f(a0: quorate::Store) { let _: quorate::RunFuture<()> = <quorate::Store>::close_async(a0); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>) { let _: std::result::Result<quorate::Watch<K, V>, quorate::StoreError> = <quorate::Store>::watch::<K, V>(a0, a1); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value, How>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl quorate::KeyRange<K, How>) { let _: std::result::Result<quorate::Watch<K, V>, quorate::StoreError> = <quorate::Store>::watch_range::<K, V, How>(a0, a1, a2); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl quorate::KeyPrefix<K>) { let _: std::result::Result<quorate::Watch<K, V>, quorate::StoreError> = <quorate::Store>::watch_prefix::<K, V>(a0, a1, a2); } };
 const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::Store>::create(a0, a1); } };
 const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::Store>::open(a0, a1); } };
 const _: () = { fn f(a0: quorate::Volume) { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::Store>::over(a0); } };
+const _: () = { fn f(a0: quorate::Volume) { let _: std::result::Result<std::option::Option<quorate::Store>, quorate::StoreError> = <quorate::Store>::existing(a0); } };
 const _: () = { fn f(a0: &quorate::Store) { let _: &quorate::Volume = <quorate::Store>::volume(a0); } };
 const _: () = { fn f(a0: &quorate::Store) { let _: usize = <quorate::Store>::key_max(a0); } };
 const _: () = { fn f(a0: &quorate::Store) { let _: std::result::Result<quorate::ReadTxn, quorate::StoreError> = <quorate::Store>::read(a0); } };
+const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value, How>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl quorate::AsValue<'k, K, How>) { let _: std::result::Result<std::option::Option<quorate::Held<V>>, quorate::StoreError> = <quorate::Store>::get::<K, V, How>(a0, a1, a2); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value, How>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl quorate::KeyRange<K, How>) { let _: std::result::Result<quorate::Range<'static, K, V>, quorate::StoreError> = <quorate::Store>::range::<K, V, How>(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::Store, a1: impl std::convert::Into<quorate::Point>) { let _: std::result::Result<quorate::ReadTxn, quorate::StoreError> = <quorate::Store>::read_at(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Store) { let _: std::result::Result<quorate::WriteTxn, quorate::StoreError> = <quorate::Store>::write(a0); } };
+const _: () = { fn f(a0: &quorate::Store) { let _: std::result::Result<quorate::WriteTxn, quorate::StoreError> = <quorate::Store>::write_exclusive(a0); } };
 const _: () = { fn f<R>(a0: &quorate::Store, a1: impl std::ops::FnMut(&quorate::WriteTxn) -> std::result::Result<R, quorate::StoreError>) { let _: std::result::Result<(R, quorate::Commit), quorate::StoreError> = <quorate::Store>::update::<R>(a0, a1); } };
-const _: () = { fn f<'k, 'v, K: quorate::Key, V: quorate::Value>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>, a3: impl std::borrow::Borrow<<V as quorate::Value>::SelfType<'v>>) { let _: std::result::Result<quorate::Commit, quorate::StoreError> = <quorate::Store>::insert::<K, V>(a0, a1, a2, a3); } };
-const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>) { let _: std::result::Result<quorate::Commit, quorate::StoreError> = <quorate::Store>::remove::<K, V>(a0, a1, a2); } };
-const _: () = { fn f<'k, 'v, K: quorate::Key, V: quorate::Value>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl std::iter::IntoIterator<Item = (impl std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>, impl std::borrow::Borrow<<V as quorate::Value>::SelfType<'v>>)>) { let _: std::result::Result<quorate::Commit, quorate::StoreError> = <quorate::Store>::load::<K, V>(a0, a1, a2); } };
+const _: () = { fn f<R, E: std::convert::From<quorate::StoreError>>(a0: &quorate::Store, a1: impl std::ops::FnMut(&quorate::WriteTxn) -> std::result::Result<R, E>) { let _: std::result::Result<(R, quorate::Commit), E> = <quorate::Store>::try_update::<R, E>(a0, a1); } };
+const _: () = { fn f<'k, 'v, K: quorate::Key, V: quorate::Value>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl quorate::Argument<Type: quorate::AsTableType<'k, K, impl std::marker::Sized>>, a3: impl quorate::Argument<Type: quorate::AsTableType<'v, V, impl std::marker::Sized>>) { let _: std::result::Result<quorate::Commit, quorate::StoreError> = <quorate::Store>::insert::<K, V>(a0, a1, a2, a3); } };
+const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl quorate::Argument<Type: quorate::AsTableType<'k, K, impl std::marker::Sized>>) { let _: std::result::Result<quorate::Commit, quorate::StoreError> = <quorate::Store>::remove::<K, V>(a0, a1, a2); } };
+const _: () = { fn f<'k, 'v, K: quorate::Key, V: quorate::Value>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl std::iter::IntoIterator<Item = (impl quorate::Argument<Type: quorate::AsTableType<'k, K, impl std::marker::Sized>>, impl quorate::Argument<Type: quorate::AsTableType<'v, V, impl std::marker::Sized>>)>) { let _: std::result::Result<quorate::Commit, quorate::StoreError> = <quorate::Store>::load::<K, V>(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::Store) { let _: std::result::Result<(), quorate::StoreError> = <quorate::Store>::wait_freed(a0); } };
 const _: () = { fn f(a0: quorate::Store) { let _: std::result::Result<(), quorate::StoreError> = <quorate::Store>::close(a0); } };
 const _: () = { fn f(x: quorate::Store) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug { x } };
@@ -849,9 +1269,12 @@ const _: () = { fn f(x: &quorate::StoreError) { match x {
     quorate::StoreError::Read { 0: x0 } => { let _: &quorate::ReadError = x0; }
     quorate::StoreError::Write { 0: x0 } => { let _: &quorate::WriteError = x0; }
     quorate::StoreError::History { 0: x0 } => { let _: &quorate::HistoryError = x0; }
+    quorate::StoreError::Fork { 0: x0 } => { let _: &std::boxed::Box<quorate::ForkError> = x0; }
     quorate::StoreError::Damaged { page: x0, what: x1 } => { let _: &quorate::PageId = x0; let _: &&'static str = x1; }
     quorate::StoreError::Unreached { 0: x0 } => { let _: &quorate::PageId = x0; }
+    quorate::StoreError::SameFile { 0: x0 } => { let _: &std::boxed::Box<[std::string::String; 2]> = x0; }
     quorate::StoreError::Decode { 0: x0 } => { let _: &quorate::DecodeError = x0; }
+    quorate::StoreError::Encode { 0: x0 } => { let _: &quorate::EncodeError = x0; }
     quorate::StoreError::OtherTypes { table: x0, stored: x1, asked: x2 } => { let _: &std::string::String = x0; let _: &[std::string::String; 2] = x1; let _: &[std::string::String; 2] = x2; }
     quorate::StoreError::KeyTooLong { len: x0, most: x1 } => { let _: &usize = x0; let _: &usize = x1; }
     quorate::StoreError::TooLong { len: x0, most: x1 } => { let _: &u64 = x0; let _: &u64 = x1; }
@@ -872,10 +1295,18 @@ const _: () = { fn f(x: &quorate::StoreError) { match x {
     quorate::StoreError::FileIsGone {  } => {  }
     quorate::StoreError::TooManyTables {  } => {  }
     quorate::StoreError::Other { 0: x0 } => { let _: &std::boxed::Box<dyn std::error::Error + std::marker::Send + std::marker::Sync> = x0; }
+    quorate::StoreError::Poisoned {  } => {  }
+    quorate::StoreError::ChangesGone { since: x0 } => { let _: &quorate::Lsn = x0; }
+    quorate::StoreError::NoThread { 0: x0 } => { let _: &std::io::Error = x0; }
+    quorate::StoreError::Busy { waited: x0 } => { let _: &std::time::Duration = x0; }
+    quorate::StoreError::Overflow { table: x0 } => { let _: &std::string::String = x0; }
+    quorate::StoreError::JournalLost { 0: x0 } => { let _: &std::boxed::Box<quorate::StoreError> = x0; }
+    quorate::StoreError::NoSpaceToRemove { why: x0 } => { let _: &&'static str = x0; }
     quorate::StoreError::NotHere { 0: x0 } => { let _: &quorate::NotHere = x0; }
     quorate::StoreError::Follow { 0: x0 } => { let _: &quorate::FollowError = x0; }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::StoreError) { let _: quorate::ErrorKind = <quorate::StoreError>::kind(a0); } };
 const _: () = { fn f(x: quorate::StoreError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::OpenError> { x } };
 const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::CloseError> { x } };
@@ -883,6 +1314,7 @@ const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate:
 const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::WriteError> { x } };
 const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::HistoryError> { x } };
 const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::DecodeError> { x } };
+const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::EncodeError> { x } };
 const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::NotHere> { x } };
 const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::FollowError> { x } };
 const _: () = { fn f(x: quorate::mount::MountError) -> impl std::convert::From<quorate::StoreError> { x } };
@@ -893,10 +1325,15 @@ const _: () = { fn f(x: std::io::Error) -> impl std::convert::From<quorate::Stor
 const _: () = { fn f(x: &quorate::StoreMember) { let quorate::StoreMember { .. } = x;  } };
 const _: () = { fn f(a0: &quorate::StoreMember) { let _: &quorate::Member = <quorate::StoreMember>::member(a0); } };
 const _: () = { fn f(a0: &quorate::StoreMember) { let _: std::result::Result<quorate::ReadTxn, quorate::StoreError> = <quorate::StoreMember>::read(a0); } };
+const _: () = { fn f(a0: &quorate::StoreMember) { let _: std::result::Result<quorate::ReadTxn, quorate::StoreError> = <quorate::StoreMember>::read_visible(a0); } };
 const _: () = { fn f(a0: &quorate::StoreMember, a1: quorate::Lsn, a2: std::time::Duration) { let _: std::result::Result<quorate::ReadTxn, quorate::StoreError> = <quorate::StoreMember>::read_at_least(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::StoreMember, a1: std::time::Duration) { let _: std::result::Result<quorate::ReadTxn, quorate::StoreError> = <quorate::StoreMember>::read_fresh(a0, a1); } };
 const _: () = { fn f(a0: &quorate::StoreMember) { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::StoreMember>::writer(a0); } };
 const _: () = { fn f(a0: &quorate::StoreMember, a1: std::time::Duration) { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::StoreMember>::wait_writer(a0, a1); } };
+const _: () = { fn f<R: std::marker::Send + 'static>(a0: &quorate::StoreMember, a1: impl std::ops::FnOnce(&quorate::StoreMember) -> std::result::Result<R, quorate::StoreError> + std::marker::Send + 'static) { let _: quorate::RunFuture<R> = <quorate::StoreMember>::run::<R>(a0, a1); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::StoreMember, a1: quorate::Table<'_, K, V>) { let _: std::result::Result<quorate::Watch<K, V>, quorate::StoreError> = <quorate::StoreMember>::watch::<K, V>(a0, a1); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value, How>(a0: &quorate::StoreMember, a1: quorate::Table<'_, K, V>, a2: impl quorate::KeyRange<K, How>) { let _: std::result::Result<quorate::Watch<K, V>, quorate::StoreError> = <quorate::StoreMember>::watch_range::<K, V, How>(a0, a1, a2); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::StoreMember, a1: quorate::Table<'_, K, V>, a2: impl quorate::KeyPrefix<K>) { let _: std::result::Result<quorate::Watch<K, V>, quorate::StoreError> = <quorate::StoreMember>::watch_prefix::<K, V>(a0, a1, a2); } };
 const _: () = { fn f(x: quorate::StoreMember) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug { x } };
 
 // quorate::StreamValue
@@ -904,6 +1341,21 @@ const _: () = { fn f(x: &'static [u8]) -> impl quorate::StreamValue { x } };
 const _: () = { fn f(x: std::vec::Vec<u8>) -> impl quorate::StreamValue { x } };
 const _: () = { fn f(x: &'static str) -> impl quorate::StreamValue { x } };
 const _: () = { fn f(x: std::string::String) -> impl quorate::StreamValue { x } };
+
+// quorate::Stuck
+const _: () = { fn f(x: &quorate::Stuck) { let quorate::Stuck { kind: x0, since: x1, seen: x2, cause: x3, .. } = x; let _: &quorate::StuckKind = x0; let _: &std::time::SystemTime = x1; let _: &quorate::Lsn = x2; let _: &std::string::String = x3; } };
+const _: () = { fn f(a0: &quorate::Stuck) { let _: quorate::ErrorKind = <quorate::Stuck>::kind(a0); } };
+const _: () = { fn f(x: quorate::Stuck) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
+
+// quorate::StuckKind
+const _: () = { fn f(x: &quorate::StuckKind) { match x {
+    quorate::StuckKind::LockedOut {  } => {  }
+    quorate::StuckKind::Diverged {  } => {  }
+    quorate::StuckKind::Unreadable {  } => {  }
+    _ => {  }
+} } };
+const _: () = { fn f(a0: quorate::StuckKind) { let _: &'static str = <quorate::StuckKind>::action(a0); } };
+const _: () = { fn f(x: quorate::StuckKind) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } };
 
 // quorate::SuperFault
 const _: () = { fn f(x: &quorate::SuperFault) { match x {
@@ -913,6 +1365,7 @@ const _: () = { fn f(x: &quorate::SuperFault) { match x {
     quorate::SuperFault::Lal { 0: x0 } => { let _: &u64 = x0; }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::SuperFault) { let _: quorate::ErrorKind = <quorate::SuperFault>::kind(a0); } };
 const _: () = { fn f(x: quorate::SuperFault) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 
 // quorate::Table
@@ -932,8 +1385,21 @@ const _: () = { fn f(x: quorate::TableInfo) -> impl std::marker::Send + std::mar
 const _: () = { fn f(x: &quorate::TableStats) { let quorate::TableStats { entries: x0, depth: x1, branch_pages: x2, leaf_pages: x3, overflow_pages: x4, bytes: x5, is_complete: x6, .. } = x; let _: &u64 = x0; let _: &u32 = x1; let _: &u64 = x2; let _: &u64 = x3; let _: &u64 = x4; let _: &u64 = x5; let _: &bool = x6; } };
 const _: () = { fn f(x: quorate::TableStats) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::fmt::Debug + std::cmp::PartialEq + std::cmp::Eq + std::default::Default { x } };
 
-// quorate::Unknown
-const _: () = { fn f(x: quorate::Unknown) -> quorate::CommitId { x } };
+// quorate::Undecodable
+const _: () = { fn f(x: &quorate::Undecodable) { let quorate::Undecodable { .. } = x;  } };
+const _: () = { fn f(a0: &quorate::Undecodable) { let _: quorate::ErrorKind = <quorate::Undecodable>::kind(a0); } };
+const _: () = { fn f(x: quorate::Undecodable) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
+const _: () = { fn f(x: quorate::RemoteError) -> impl std::convert::From<quorate::Undecodable> { x } };
+const _: () = { fn f(x: quorate::WriteError) -> impl std::convert::From<quorate::Undecodable> { x } };
+
+// quorate::Unsettled
+const _: () = { fn f(x: &quorate::Unsettled) { let quorate::Unsettled { settled: x0, visible: x1, slots: x2, is_synchronous: x3, .. } = x; let _: &quorate::Lsn = x0; let _: &quorate::Lsn = x1; let _: &usize = x2; let _: &bool = x3; } };
+const _: () = { fn f(x: quorate::Unsettled) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::fmt::Display { x } };
+
+// quorate::Updatable
+const _: () = { fn f<V: for<'v> quorate::Value<SelfType<'v> = New>, New>(x: V) -> impl quorate::Updatable<New> { x } };
+const _: () = { fn f(x: &'static str) -> impl quorate::Updatable<std::string::String> { x } };
+const _: () = { fn f(x: &'static [u8]) -> impl quorate::Updatable<std::vec::Vec<u8>> { x } };
 
 // quorate::Upstream
 const _: () = { fn f(x: &quorate::Upstream) { let quorate::Upstream { url: x0, follows: x1, trouble: x2, .. } = x; let _: &std::string::String = x0; let _: &bool = x1; let _: &std::option::Option<std::string::String> = x2; } };
@@ -983,7 +1449,6 @@ const _: () = { impl quorate::Value for Own {
 
 // quorate::ValueWriter
 const _: () = { fn f<'w, 't, K: quorate::Key, V: quorate::StreamValue>(x: &quorate::ValueWriter<'w, 't, K, V>) { let quorate::ValueWriter { .. } = x;  } };
-const _: () = { fn f<K: quorate::Key, V: quorate::StreamValue>(a0: quorate::ValueWriter<'_, '_, K, V>) { let _: std::result::Result<u64, quorate::StoreError> = <quorate::ValueWriter<'_, '_, K, V>>::finish(a0); } };
 const _: () = { fn f<'w, 't, K: quorate::Key, V: quorate::StreamValue>(x: quorate::ValueWriter<'w, 't, K, V>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } };
 const _: () = { fn f<K: quorate::Key, V: quorate::StreamValue>(x: quorate::ValueWriter<'_, '_, K, V>) -> impl std::io::Write { x } };
 
@@ -1019,12 +1484,24 @@ const _: () = { fn f(x: quorate::Point) -> impl std::convert::From<&'static quor
 
 // quorate::Volume
 const _: () = { fn f(x: &quorate::Volume) { let quorate::Volume { .. } = x;  } };
-const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: quorate::backup::Bucket, a2: &quorate::Options) { let _: std::result::Result<quorate::backup::Standby, quorate::backup::BackupError> = <quorate::Volume>::follow(a0, a1, a2); } };
-const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::Volume, quorate::OpenError> = <quorate::Volume>::promote_alone(a0, a1); } };
+const _: () = { fn f(a0: &quorate::Volume, a1: quorate::backup::Bucket) { let _: std::result::Result<(), quorate::RemoteError> = <quorate::Volume>::set_upstream(a0, a1); } };
+const _: () = { fn f(a0: &quorate::Volume) { let _: std::vec::Vec<(u64, quorate::HistoryBreak)> = <quorate::Volume>::history_breaks(a0); } };
+const _: () = { fn f(a0: &quorate::Volume, a1: quorate::Cold) { let _: std::result::Result<(), quorate::ColdError> = <quorate::Volume>::set_cold(a0, a1); } };
+const _: () = { fn f(a0: &quorate::Volume, a1: std::time::Duration) { let _: std::result::Result<bool, quorate::ColdError> = <quorate::Volume>::wait_cold(a0, a1); } };
+const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::vec::Vec<quorate::Relative> = <quorate::Volume>::family(a0, a1); } };
+const _: () = { fn f(a0: &quorate::Volume, a1: &str, a2: std::option::Option<quorate::Point>) { let _: std::result::Result<quorate::Fork, quorate::ForkError> = <quorate::Volume>::reset_fork(a0, a1, a2); } };
+const _: () = { fn f(a0: &quorate::Volume, a1: std::option::Option<quorate::Point>, a2: &quorate::Options) { let _: std::result::Result<quorate::Volume, quorate::ForkError> = <quorate::Volume>::scratch_fork(a0, a1, a2); } };
+const _: () = { fn f(a0: &quorate::Volume, a1: &str, a2: std::option::Option<quorate::Point>) { let _: std::result::Result<quorate::Fork, quorate::ForkError> = <quorate::Volume>::create_fork(a0, a1, a2); } };
+const _: () = { fn f(a0: &quorate::Volume, a1: &str, a2: std::option::Option<quorate::Point>) { let _: std::result::Result<quorate::Fork, quorate::ForkError> = <quorate::Volume>::create_fork_without_backup(a0, a1, a2); } };
+const _: () = { fn f(a0: &quorate::Volume, a1: &str, a2: &quorate::Options) { let _: std::result::Result<quorate::Volume, quorate::ForkError> = <quorate::Volume>::open_fork(a0, a1, a2); } };
+const _: () = { fn f(a0: &quorate::Volume, a1: &str) { let _: std::result::Result<(), quorate::ForkError> = <quorate::Volume>::remove_fork(a0, a1); } };
+const _: () = { fn f(a0: &quorate::Volume) { let _: std::vec::Vec<quorate::Fork> = <quorate::Volume>::forks(a0); } };
+const _: () = { fn f(a0: &quorate::Volume) { let _: bool = <quorate::Volume>::is_fork(a0); } };
+const _: () = { fn f(a0: &quorate::Volume) { let _: std::option::Option<std::string::String> = <quorate::Volume>::why_unheld(a0); } };
 const _: () = { fn f(a0: &quorate::Volume, a1: &str) { let _: std::result::Result<quorate::Snapshot, quorate::HistoryError> = <quorate::Volume>::snapshot(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Volume) { let _: std::vec::Vec<quorate::Snapshot> = <quorate::Volume>::snapshots(a0); } };
 const _: () = { fn f(a0: &quorate::Volume, a1: &str) { let _: std::result::Result<(), quorate::HistoryError> = <quorate::Volume>::delete_snapshot(a0, a1); } };
-const _: () = { fn f(a0: &quorate::Volume, a1: &str) { let _: std::result::Result<(), quorate::HistoryError> = <quorate::Volume>::forget(a0, a1); } };
+const _: () = { fn f(a0: &quorate::Volume) { let _: std::result::Result<(), quorate::HistoryError> = <quorate::Volume>::forget_rewinds(a0); } };
 const _: () = { fn f(a0: &quorate::Volume, a1: std::time::Duration, a2: u64) { let _: std::result::Result<(), quorate::HistoryError> = <quorate::Volume>::set_window(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::Volume, a1: impl std::convert::Into<quorate::Point>) { let _: std::result::Result<quorate::Moment, quorate::HistoryError> = <quorate::Volume>::find(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Volume, a1: impl std::convert::Into<quorate::Point>) { let _: std::result::Result<quorate::View, quorate::HistoryError> = <quorate::Volume>::view_at(a0, a1); } };
@@ -1032,6 +1509,12 @@ const _: () = { fn f(a0: &quorate::Volume, a1: impl std::convert::Into<quorate::
 const _: () = { fn f(a0: &quorate::Volume) { let _: std::vec::Vec<quorate::PastCheckpoint> = <quorate::Volume>::history(a0); } };
 const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::Member, quorate::OpenError> = <quorate::Volume>::join(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Volume, a1: std::time::Duration) { let _: std::result::Result<u64, quorate::HandOverError> = <quorate::Volume>::hand_over(a0, a1); } };
+const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::Volume, quorate::OpenError> = <quorate::Volume>::open_or_create(a0, a1); } };
+const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::Member, quorate::OpenError> = <quorate::Volume>::join_or_create(a0, a1); } };
+const _: () = { fn f() { let _: std::result::Result<quorate::Volume, quorate::OpenError> = <quorate::Volume>::temporary(); } };
+const _: () = { fn f(a0: &quorate::Options) { let _: std::result::Result<quorate::Volume, quorate::OpenError> = <quorate::Volume>::temporary_with(a0); } };
+const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: quorate::backup::Bucket, a2: &quorate::Options) { let _: std::result::Result<quorate::backup::Standby, quorate::backup::BackupError> = <quorate::Volume>::follow(a0, a1, a2); } };
+const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::Volume, quorate::OpenError> = <quorate::Volume>::promote_alone(a0, a1); } };
 const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::Volume, quorate::OpenError> = <quorate::Volume>::create(a0, a1); } };
 const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::Volume, quorate::OpenError> = <quorate::Volume>::open(a0, a1); } };
 const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::Volume, quorate::OpenError> = <quorate::Volume>::take_over(a0, a1); } };
@@ -1040,10 +1523,12 @@ const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quora
 const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options, a2: u64) { let _: std::result::Result<std::vec::Vec<std::path::PathBuf>, quorate::OpenError> = <quorate::Volume>::choose_branch(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::Volume) { let _: quorate::Mtr = <quorate::Volume>::begin(a0); } };
 const _: () = { fn f(a0: &quorate::Volume, a1: quorate::PageId) { let _: std::result::Result<quorate::Page, quorate::ReadError> = <quorate::Volume>::read(a0, a1); } };
+const _: () = { fn f(a0: &quorate::Volume) { let _: usize = <quorate::Volume>::page_size(a0); } };
 const _: () = { fn f(a0: &quorate::Volume) { let _: quorate::View = <quorate::Volume>::view(a0); } };
 const _: () = { fn f(a0: &quorate::Volume) { let _: quorate::Commit = <quorate::Volume>::sync(a0); } };
 const _: () = { fn f(a0: &quorate::Volume, a1: quorate::CommitId) { let _: std::result::Result<bool, quorate::ReadError> = <quorate::Volume>::outcome(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Volume) { let _: quorate::Health = <quorate::Volume>::health(a0); } };
+const _: () = { fn f(a0: &quorate::Volume) { let _: quorate::Health = <quorate::Volume>::own_health(a0); } };
 const _: () = { fn f(a0: &quorate::Volume) { let _: () = <quorate::Volume>::scrub(a0); } };
 const _: () = { fn f(a0: &quorate::Volume, a1: bool) { let _: () = <quorate::Volume>::pause_repair(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Volume, a1: std::time::Duration) { let _: bool = <quorate::Volume>::wait_repaired(a0, a1); } };
@@ -1056,10 +1541,20 @@ const _: () = { fn f(a0: &quorate::Volume, a1: &[quorate::Slot], a2: std::time::
 const _: () = { fn f(a0: quorate::Volume) { let _: std::result::Result<(), quorate::CloseError> = <quorate::Volume>::close(a0); } };
 const _: () = { fn f(x: quorate::Volume) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug { x } };
 
+// quorate::Watch
+const _: () = { fn f<K, V>(x: &quorate::Watch<K, V>) { let quorate::Watch { .. } = x;  } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: quorate::Watch<K, V>, a1: impl std::convert::Into<quorate::Point>) { let _: std::result::Result<quorate::Watch<K, V>, quorate::StoreError> = <quorate::Watch<K, V>>::since(a0, a1); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::Watch<K, V>) { let _: quorate::Lsn = <quorate::Watch<K, V>>::lsn(a0); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &mut quorate::Watch<K, V>) { let _: std::result::Result<quorate::ChangeBatch<K, V>, quorate::StoreError> = <quorate::Watch<K, V>>::wait(a0); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &mut quorate::Watch<K, V>, a1: std::time::Duration) { let _: std::result::Result<std::option::Option<quorate::ChangeBatch<K, V>>, quorate::StoreError> = <quorate::Watch<K, V>>::wait_for(a0, a1); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &mut quorate::Watch<K, V>) { let _: quorate::ChangedFuture<'_, K, V> = <quorate::Watch<K, V>>::changed(a0); } };
+const _: () = { fn f<K, V>(x: quorate::Watch<K, V>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug { x } };
+
 // quorate::WriteError
 const _: () = { fn f(x: &quorate::WriteError) { match x {
     quorate::WriteError::Backup { 0: x0 } => { let _: &quorate::RemoteError = x0; }
     quorate::WriteError::NotShipped { 0: x0 } => { let _: &quorate::RemoteError = x0; }
+    quorate::WriteError::Undecodable { 0: x0 } => { let _: &quorate::Undecodable = x0; }
     quorate::WriteError::ImageLength { page: x0, len: x1, page_size: x2 } => { let _: &quorate::PageId = x0; let _: &usize = x1; let _: &u32 = x2; }
     quorate::WriteError::PatchRange { page: x0, offset: x1, len: x2, page_size: x3 } => { let _: &quorate::PageId = x0; let _: &u32 = x1; let _: &usize = x2; let _: &u32 = x3; }
     quorate::WriteError::PatchOrder { page: x0, offset: x1, end: x2 } => { let _: &quorate::PageId = x0; let _: &u32 = x1; let _: &u32 = x2; }
@@ -1071,7 +1566,7 @@ const _: () = { fn f(x: &quorate::WriteError) { match x {
     quorate::WriteError::OutOfSpace { needed: x0 } => { let _: &u64 = x0; }
     quorate::WriteError::VolumeFull { holds: x0, most: x1 } => { let _: &u64 = x0; let _: &u64 = x1; }
     quorate::WriteError::Rewound {  } => {  }
-    quorate::WriteError::Unknown { unknown: x0, why: x1 } => { let _: &quorate::Unknown = x0; let _: &std::string::String = x1; }
+    quorate::WriteError::Unknown { unknown: x0, why: x1 } => { let _: &quorate::CommitId = x0; let _: &std::string::String = x1; }
     quorate::WriteError::ReadOnly { 0: x0 } => { let _: &std::string::String = x0; }
     quorate::WriteError::Read { 0: x0 } => { let _: &quorate::ReadError = x0; }
     quorate::WriteError::Forked {  } => {  }
@@ -1079,12 +1574,16 @@ const _: () = { fn f(x: &quorate::WriteError) { match x {
     quorate::WriteError::Moved {  } => {  }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::WriteError) { let _: quorate::ErrorKind = <quorate::WriteError>::kind(a0); } };
 const _: () = { fn f(x: quorate::WriteError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
+const _: () = { fn f(x: quorate::WriteError) -> impl std::convert::From<quorate::Undecodable> { x } };
 const _: () = { fn f(x: quorate::WriteError) -> impl std::convert::From<quorate::ReadError> { x } };
+const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::WriteError> { x } };
 const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::WriteError> { x } };
 const _: () = { fn f(x: quorate::HistoryError) -> impl std::convert::From<quorate::WriteError> { x } };
+const _: () = { fn f(x: std::io::Error) -> impl std::convert::From<quorate::WriteError> { x } };
 const _: () = { fn f(x: quorate::HandOverError) -> impl std::convert::From<quorate::WriteError> { x } };
-const _: () = { fn f(x: quorate::StoreError) -> impl std::convert::From<quorate::WriteError> { x } };
+const _: () = { fn f(x: quorate::ColdError) -> impl std::convert::From<quorate::WriteError> { x } };
 
 // quorate::WriteFile
 const _: () = { fn f<'t>(x: &quorate::WriteFile<'t>) { let quorate::WriteFile { .. } = x;  } };
@@ -1098,21 +1597,32 @@ const _: () = { fn f<'t>(x: quorate::WriteFile<'t>) -> impl std::marker::Send + 
 
 // quorate::WriteTable
 const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(x: &quorate::WriteTable<'t, K, V>) { let quorate::WriteTable { .. } = x;  } };
-const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::StreamValue>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>) { let _: std::result::Result<quorate::ValueWriter<'_, 't, K, V>, quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::writer(a0, a1); } };
-const _: () = { fn f<'t, 'k, 'v, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>, a2: impl std::borrow::Borrow<<V as quorate::Value>::SelfType<'v>>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::insert(a0, a1, a2); } };
-const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::remove(a0, a1); } };
-const _: () = { fn f<'t, 'k, 'v, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>, a2: impl std::borrow::Borrow<<V as quorate::Value>::SelfType<'v>>) { let _: std::result::Result<std::option::Option<quorate::Held<V>>, quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::replace(a0, a1, a2); } };
-const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>) { let _: std::result::Result<std::option::Option<quorate::Held<V>>, quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::take(a0, a1); } };
-const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::Value, T>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>, a2: impl std::ops::FnOnce(std::option::Option<T>) -> std::option::Option<T>) where V: for<'v> quorate::Value<SelfType<'v> = T> { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::update::<T>(a0, a1, a2); } };
+const _: () = { fn f<'k, K: quorate::Key, V: quorate::Countable, How>(a0: &mut quorate::WriteTable<'_, K, V>, a1: impl quorate::AsValue<'k, K, How>, a2: i64) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'_, K, V>>::add::<How>(a0, a1, a2); } };
+const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::StreamValue, How, R>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::AsValue<'k, K, How>, a2: impl std::ops::FnOnce(&mut quorate::ValueWriter<'_, 't, K, V>) -> std::io::Result<R>) { let _: std::result::Result<R, quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::insert_with::<How, R>(a0, a1, a2); } };
+const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl for<'e> std::ops::FnMut(<K as quorate::Value>::SelfType<'e>, <V as quorate::Value>::SelfType<'e>) -> bool) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::retain(a0, a1); } };
+const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value, How>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::KeyRange<K, How>, a2: impl for<'e> std::ops::FnMut(<K as quorate::Value>::SelfType<'e>, <V as quorate::Value>::SelfType<'e>) -> bool) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::retain_in::<How>(a0, a1, a2); } };
+const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value, F>(a0: &mut quorate::WriteTable<'t, K, V>, a1: F) where F: for<'v> std::ops::FnMut(<K as quorate::Value>::SelfType<'v>, <V as quorate::Value>::SelfType<'v>) -> bool { let _: quorate::Extract<'_, 't, K, V, F> = <quorate::WriteTable<'t, K, V>>::extract::<F>(a0, a1); } };
+const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value, How, F>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::KeyRange<K, How>, a2: F) where F: for<'v> std::ops::FnMut(<K as quorate::Value>::SelfType<'v>, <V as quorate::Value>::SelfType<'v>) -> bool { let _: quorate::Extract<'_, 't, K, V, F> = <quorate::WriteTable<'t, K, V>>::extract_in::<How, F>(a0, a1, a2); } };
+const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &quorate::WriteTable<'t, K, V>) { let _: quorate::Range<'_, K, V> = <quorate::WriteTable<'t, K, V>>::iter(a0); } };
+const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value, How>(a0: &quorate::WriteTable<'t, K, V>, a1: impl quorate::KeyRange<K, How>) { let _: quorate::Range<'_, K, V> = <quorate::WriteTable<'t, K, V>>::iter_in::<How>(a0, a1); } };
+const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &quorate::WriteTable<'t, K, V>) { let _: quorate::RangeKeys<'_, K, V> = <quorate::WriteTable<'t, K, V>>::keys(a0); } };
+const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::Value, B>(a0: &quorate::WriteTable<'t, K, V>, a1: impl quorate::Argument<Type: quorate::KeyBounds<'k, K, B, impl std::marker::Sized>>) { let _: quorate::Range<'_, K, V> = <quorate::WriteTable<'t, K, V>>::range::<B>(a0, a1); } };
+const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &quorate::WriteTable<'t, K, V>, a1: impl quorate::KeyPrefix<K>) { let _: quorate::Range<'_, K, V> = <quorate::WriteTable<'t, K, V>>::prefix(a0, a1); } };
+const _: () = { fn f<'t, 'k, 'v, K: quorate::Key, V: quorate::Value, KeyHow, ValueHow>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::AsValue<'k, K, KeyHow>, a2: impl quorate::AsValue<'v, V, ValueHow>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::insert::<KeyHow, ValueHow>(a0, a1, a2); } };
+const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::Value, How>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::AsValue<'k, K, How>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::remove::<How>(a0, a1); } };
+const _: () = { fn f<'t, 'k, 'v, K: quorate::Key, V: quorate::Value, KeyHow, ValueHow>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::AsValue<'k, K, KeyHow>, a2: impl quorate::AsValue<'v, V, ValueHow>) { let _: std::result::Result<std::option::Option<quorate::Held<V>>, quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::replace::<KeyHow, ValueHow>(a0, a1, a2); } };
+const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::Value, How>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::AsValue<'k, K, How>) { let _: std::result::Result<std::option::Option<quorate::Held<V>>, quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::take::<How>(a0, a1); } };
+const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::Value, T>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::Argument<Type: quorate::AsTableType<'k, K, impl std::marker::Sized>>, a2: impl for<'v> std::ops::FnOnce(std::option::Option<<V as quorate::Value>::SelfType<'v>>) -> std::option::Option<T>) where V: quorate::Updatable<T> { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::update::<T>(a0, a1, a2); } };
 const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>) { let _: std::result::Result<std::option::Option<quorate::HeldEntry<K, V>>, quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::pop_first(a0); } };
 const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>) { let _: std::result::Result<std::option::Option<quorate::HeldEntry<K, V>>, quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::pop_last(a0); } };
-const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl for<'e> std::ops::FnMut(<K as quorate::Value>::SelfType<'e>, <V as quorate::Value>::SelfType<'e>) -> bool) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::retain(a0, a1); } };
-const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value, F>(a0: &mut quorate::WriteTable<'t, K, V>, a1: F) where F: for<'v> std::ops::FnMut(<K as quorate::Value>::SelfType<'v>, <V as quorate::Value>::SelfType<'v>) -> bool { let _: quorate::Extract<'_, 't, K, V, F> = <quorate::WriteTable<'t, K, V>>::extract::<F>(a0, a1); } };
-const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::Value, B: std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl std::ops::RangeBounds<B>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::remove_range::<B>(a0, a1); } };
-const _: () = { fn f<'t, 'k, 'v, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl std::iter::IntoIterator<Item = (impl std::borrow::Borrow<<K as quorate::Value>::SelfType<'k>>, impl std::borrow::Borrow<<V as quorate::Value>::SelfType<'v>>)>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::load(a0, a1); } };
+const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::Value, B>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::Argument<Type: quorate::KeyBounds<'k, K, B, impl std::marker::Sized>>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::remove_range::<B>(a0, a1); } };
+const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::KeyPrefix<K>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::remove_prefix(a0, a1); } };
+const _: () = { fn f<'t, 'k, 'v, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl std::iter::IntoIterator<Item = (impl quorate::Argument<Type: quorate::AsTableType<'k, K, impl std::marker::Sized>>, impl quorate::Argument<Type: quorate::AsTableType<'v, V, impl std::marker::Sized>>)>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::load(a0, a1); } };
+const _: () = { fn f<'t, 'k, 'v, K: quorate::Key, V: quorate::Value, KeyHow, ValueHow, E: std::convert::Into<std::boxed::Box<dyn std::error::Error + std::marker::Send + std::marker::Sync>>>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl std::iter::IntoIterator<Item = std::result::Result<(impl quorate::AsValue<'k, K, KeyHow>, impl quorate::AsValue<'v, V, ValueHow>), E>>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::try_load::<KeyHow, ValueHow, E>(a0, a1); } };
 const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::clear(a0); } };
 const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(x: quorate::WriteTable<'t, K, V>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(x: quorate::WriteTable<'_, K, V>) -> impl std::ops::Deref<Target = quorate::ReadTable<K, V>> { x } };
+const _: () = { fn f<'r, K: quorate::Key, V: quorate::Value>(x: &'r quorate::WriteTable<'_, K, V>) -> impl std::iter::IntoIterator<Item = std::result::Result<(quorate::Held<K>, quorate::Held<V>), quorate::StoreError>, IntoIter = quorate::Range<'r, K, V>> { x } };
 
 // quorate::WriteTxn
 const _: () = { fn f(x: &quorate::WriteTxn) { let quorate::WriteTxn { .. } = x;  } };
@@ -1132,17 +1642,28 @@ const _: () = { fn f(x: &quorate::backup::Archive) { let quorate::backup::Archiv
 const _: () = { fn f(a0: quorate::backup::Bucket, a1: &quorate::Options) { let _: std::result::Result<quorate::backup::Archive, quorate::backup::BackupError> = <quorate::backup::Archive>::open(a0, a1); } };
 const _: () = { fn f(a0: quorate::backup::Bucket, a1: u64, a2: &quorate::Options) { let _: std::result::Result<quorate::backup::Archive, quorate::backup::BackupError> = <quorate::backup::Archive>::open_branch(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::backup::Archive) { let _: std::option::Option<&quorate::RemoteError> = <quorate::backup::Archive>::damage(a0); } };
+const _: () = { fn f(a0: &quorate::backup::Archive) { let _: std::option::Option<u64> = <quorate::backup::Archive>::unfinished(a0); } };
+const _: () = { fn f(a0: &quorate::backup::Archive) { let _: std::time::Duration = <quorate::backup::Archive>::keep(a0); } };
 const _: () = { fn f(a0: &quorate::backup::Archive) { let _: std::result::Result<std::vec::Vec<quorate::Snapshot>, quorate::backup::BackupError> = <quorate::backup::Archive>::snapshots(a0); } };
+const _: () = { fn f(a0: &quorate::backup::Archive) { let _: std::result::Result<std::vec::Vec<quorate::PastCheckpoint>, quorate::backup::BackupError> = <quorate::backup::Archive>::history(a0); } };
+const _: () = { fn f(a0: &quorate::backup::Archive) { let _: std::vec::Vec<(u64, quorate::Lsn)> = <quorate::backup::Archive>::epochs(a0); } };
+const _: () = { fn f(a0: &quorate::backup::Archive) { let _: std::result::Result<std::option::Option<quorate::Sealing>, quorate::backup::BackupError> = <quorate::backup::Archive>::sealing(a0); } };
 const _: () = { fn f(a0: &quorate::backup::Archive, a1: std::option::Option<quorate::Point>) { let _: std::result::Result<quorate::Moment, quorate::backup::BackupError> = <quorate::backup::Archive>::find(a0, a1); } };
 const _: () = { fn f(a0: &quorate::backup::Archive, a1: std::option::Option<quorate::Point>) { let _: std::result::Result<quorate::View, quorate::backup::BackupError> = <quorate::backup::Archive>::view(a0, a1); } };
 const _: () = { fn f(a0: &quorate::backup::Archive) { let _: std::result::Result<quorate::backup::ArchiveStatus, quorate::backup::BackupError> = <quorate::backup::Archive>::status(a0); } };
+const _: () = { fn f(a0: &quorate::backup::Archive, a1: &quorate::Reader) { let _: std::result::Result<(), quorate::backup::BackupError> = <quorate::backup::Archive>::check_volume(a0, a1); } };
 const _: () = { fn f(a0: &quorate::backup::Archive, a1: bool) { let _: std::result::Result<quorate::backup::Checked, quorate::backup::BackupError> = <quorate::backup::Archive>::verify(a0, a1); } };
 const _: () = { fn f(a0: &quorate::backup::Archive, a1: std::option::Option<&quorate::View>) { let _: std::result::Result<u64, quorate::backup::BackupError> = <quorate::backup::Archive>::drill(a0, a1); } };
+const _: () = { fn f(a0: &quorate::backup::Archive, a1: std::option::Option<&quorate::View>) { let _: std::result::Result<quorate::backup::Drilled, quorate::backup::BackupError> = <quorate::backup::Archive>::drill_report(a0, a1); } };
+const _: () = { fn f(a0: &quorate::backup::Archive) { let _: std::result::Result<std::vec::Vec<std::string::String>, quorate::backup::BackupError> = <quorate::backup::Archive>::forks(a0); } };
+const _: () = { fn f(a0: &quorate::backup::Archive) { let _: std::result::Result<std::vec::Vec<std::string::String>, quorate::backup::BackupError> = <quorate::backup::Archive>::forks_left_out(a0); } };
+const _: () = { fn f(a0: &quorate::backup::Archive, a1: &str) { let _: std::result::Result<quorate::backup::Archive, quorate::backup::BackupError> = <quorate::backup::Archive>::fork(a0, a1); } };
 const _: () = { fn f(a0: &quorate::backup::Archive, a1: std::option::Option<quorate::Point>, a2: impl std::convert::Into<quorate::Placement>) { let _: std::result::Result<quorate::Volume, quorate::backup::BackupError> = <quorate::backup::Archive>::restore(a0, a1, a2); } };
+const _: () = { fn f(a0: &quorate::backup::Archive, a1: std::option::Option<quorate::Point>, a2: impl std::convert::Into<quorate::Placement>) { let _: std::result::Result<quorate::backup::Restored, quorate::backup::BackupError> = <quorate::backup::Archive>::restore_report(a0, a1, a2); } };
 const _: () = { fn f(x: quorate::backup::Archive) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug { x } };
 
 // quorate::backup::ArchiveStatus
-const _: () = { fn f(x: &quorate::backup::ArchiveStatus) { let quorate::backup::ArchiveStatus { volume: x0, term: x1, oldest: x2, newest: x3, unbroken_from: x4, encrypted: x5, objects: x6, bytes: x7, proved: x8, branches: x9, audit: x10, .. } = x; let _: &uuid::Uuid = x0; let _: &u64 = x1; let _: &quorate::Moment = x2; let _: &quorate::Moment = x3; let _: &quorate::Lsn = x4; let _: &bool = x5; let _: &u64 = x6; let _: &u64 = x7; let _: &std::option::Option<std::time::SystemTime> = x8; let _: &std::vec::Vec<u64> = x9; let _: &std::option::Option<[u8; 32]> = x10; } };
+const _: () = { fn f(x: &quorate::backup::ArchiveStatus) { let quorate::backup::ArchiveStatus { volume: x0, term: x1, oldest: x2, newest: x3, unbroken_from: x4, encrypted: x5, partly_encrypted: x6, objects: x7, bytes: x8, proved: x9, branches: x10, audit: x11, .. } = x; let _: &uuid::Uuid = x0; let _: &u64 = x1; let _: &quorate::Moment = x2; let _: &quorate::Moment = x3; let _: &quorate::Lsn = x4; let _: &bool = x5; let _: &bool = x6; let _: &u64 = x7; let _: &u64 = x8; let _: &std::option::Option<std::time::SystemTime> = x9; let _: &std::vec::Vec<u64> = x10; let _: &std::option::Option<[u8; 32]> = x11; } };
 const _: () = { fn f(x: quorate::backup::ArchiveStatus) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::fmt::Debug { x } };
 
 // quorate::backup::Audit
@@ -1168,6 +1689,8 @@ const _: () = { fn f(x: quorate::backup::Authority) -> impl std::marker::Send + 
 const _: () = { fn f(x: &quorate::backup::Backup) { let quorate::backup::Backup { .. } = x;  } };
 const _: () = { fn f(a0: quorate::backup::Bucket) { let _: quorate::backup::Backup = <quorate::backup::Backup>::to(a0); } };
 const _: () = { fn f(a0: quorate::backup::Backup, a1: std::time::Duration) { let _: quorate::backup::Backup = <quorate::backup::Backup>::rpo(a0, a1); } };
+const _: () = { fn f(a0: quorate::backup::Backup, a1: std::time::Duration) { let _: quorate::backup::Backup = <quorate::backup::Backup>::synchronous(a0, a1); } };
+const _: () = { fn f(a0: quorate::backup::Backup) { let _: quorate::backup::Backup = <quorate::backup::Backup>::asynchronous(a0); } };
 const _: () = { fn f(a0: quorate::backup::Backup, a1: quorate::backup::Late) { let _: quorate::backup::Backup = <quorate::backup::Backup>::late(a0, a1); } };
 const _: () = { fn f(a0: quorate::backup::Backup, a1: std::time::Duration) { let _: quorate::backup::Backup = <quorate::backup::Backup>::keep(a0, a1); } };
 const _: () = { fn f(a0: quorate::backup::Backup, a1: u64) { let _: quorate::backup::Backup = <quorate::backup::Backup>::hold(a0, a1); } };
@@ -1176,6 +1699,7 @@ const _: () = { fn f(a0: quorate::backup::Backup, a1: std::time::Duration) { let
 const _: () = { fn f(a0: quorate::backup::Backup, a1: bool) { let _: quorate::backup::Backup = <quorate::backup::Backup>::plain(a0, a1); } };
 const _: () = { fn f(a0: quorate::backup::Backup, a1: bool) { let _: quorate::backup::Backup = <quorate::backup::Backup>::adopt(a0, a1); } };
 const _: () = { fn f(a0: quorate::backup::Backup, a1: bool) { let _: quorate::backup::Backup = <quorate::backup::Backup>::anew(a0, a1); } };
+const _: () = { fn f(a0: quorate::backup::Backup, a1: bool) { let _: quorate::backup::Backup = <quorate::backup::Backup>::start_empty(a0, a1); } };
 const _: () = { fn f(x: quorate::backup::Backup) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug { x } };
 
 // quorate::backup::BackupError
@@ -1183,21 +1707,28 @@ const _: () = { fn f(x: &quorate::backup::BackupError) { match x {
     quorate::backup::BackupError::Remote { 0: x0 } => { let _: &quorate::RemoteError = x0; }
     quorate::backup::BackupError::Key { 0: x0 } => { let _: &quorate::KeyError = x0; }
     quorate::backup::BackupError::NotKept { 0: x0 } => { let _: &std::string::String = x0; }
+    quorate::backup::BackupError::Mismatch { 0: x0 } => { let _: &std::string::String = x0; }
     quorate::backup::BackupError::Differs { page: x0, lsn: x1 } => { let _: &quorate::PageId = x0; let _: &quorate::Lsn = x1; }
     quorate::backup::BackupError::Open { 0: x0 } => { let _: &quorate::OpenError = x0; }
     quorate::backup::BackupError::Read { 0: x0 } => { let _: &quorate::ReadError = x0; }
     quorate::backup::BackupError::Write { 0: x0 } => { let _: &quorate::WriteError = x0; }
     quorate::backup::BackupError::History { 0: x0 } => { let _: &quorate::HistoryError = x0; }
     quorate::backup::BackupError::Follow { 0: x0 } => { let _: &quorate::FollowError = x0; }
+    quorate::backup::BackupError::Unsettled { 0: x0 } => { let _: &quorate::Unsettled = x0; }
+    quorate::backup::BackupError::SwitchUnfinished { 0: x0 } => { let _: &std::boxed::Box<quorate::backup::BackupError> = x0; }
     quorate::backup::BackupError::Close { 0: x0 } => { let _: &quorate::CloseError = x0; }
+    quorate::backup::BackupError::Fork { name: x0, cause: x1 } => { let _: &std::string::String = x0; let _: &std::boxed::Box<quorate::backup::BackupError> = x1; }
+    quorate::backup::BackupError::Ask { 0: x0 } => { let _: &quorate::AskError = x0; }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::backup::BackupError) { let _: quorate::ErrorKind = <quorate::backup::BackupError>::kind(a0); } };
 const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::RemoteError> { x } };
 const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::KeyError> { x } };
 const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::WriteError> { x } };
 const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::FollowError> { x } };
 const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::CloseError> { x } };
+const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::AskError> { x } };
 const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::ReadError> { x } };
 const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::OpenError> { x } };
 const _: () = { fn f(x: quorate::backup::BackupError) -> impl std::convert::From<quorate::HistoryError> { x } };
@@ -1215,6 +1746,10 @@ const _: () = { fn f(x: quorate::backup::Bucket) -> impl std::marker::Send + std
 // quorate::backup::Checked
 const _: () = { fn f(x: &quorate::backup::Checked) { let quorate::backup::Checked { pieces: x0, bytes: x1, .. } = x; let _: &u64 = x0; let _: &u64 = x1; } };
 const _: () = { fn f(x: quorate::backup::Checked) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::fmt::Debug + std::default::Default { x } };
+
+// quorate::backup::Drilled
+const _: () = { fn f(x: &quorate::backup::Drilled) { let quorate::backup::Drilled { pages: x0, no_proof: x1, .. } = x; let _: &u64 = x0; let _: &std::option::Option<quorate::RemoteError> = x1; } };
+const _: () = { fn f(x: quorate::backup::Drilled) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::fmt::Debug { x } };
 
 // quorate::backup::Grant
 const _: () = { fn f(x: &quorate::backup::Grant) { let quorate::backup::Grant { subject: x0, rights: x1, state: x2, pages: x3, expires: x4, .. } = x; let _: &std::string::String = x0; let _: &quorate::backup::Rights = x1; let _: &std::option::Option<quorate::Lsn> = x2; let _: &std::ops::Range<quorate::PageId> = x3; let _: &std::time::SystemTime = x4; } };
@@ -1245,6 +1780,10 @@ const _: () = { impl quorate::backup::ObjectStore for Own {
     fn remove(self: &Own, _: &[std::string::String]) -> std::io::Result<()> { unreachable!() }
 } };
 
+// quorate::backup::Restored
+const _: () = { fn f(x: &quorate::backup::Restored) { let quorate::backup::Restored { volume: x0, forks: x1, forks_left_out: x2, .. } = x; let _: &quorate::Volume = x0; let _: &std::vec::Vec<(std::string::String, quorate::Moment)> = x1; let _: &std::vec::Vec<(std::string::String, std::string::String)> = x2; } };
+const _: () = { fn f(x: quorate::backup::Restored) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug { x } };
+
 // quorate::backup::Rights
 const _: () = { fn f(x: &quorate::backup::Rights) { let quorate::backup::Rights { .. } = x;  } };
 const _: () = { const C: quorate::backup::Rights = <quorate::backup::Rights>::READ; };
@@ -1255,6 +1794,41 @@ const _: () = { const C: quorate::backup::Rights = <quorate::backup::Rights>::AD
 const _: () = { fn f(x: quorate::backup::Rights) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } };
 const _: () = { fn f(x: quorate::backup::Rights) -> impl std::ops::BitOr<Output = quorate::backup::Rights> { x } };
 
+// quorate::backup::Site
+const _: () = { fn f(x: &quorate::backup::Site) { let quorate::backup::Site { .. } = x;  } };
+const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: quorate::backup::Bucket, a2: &quorate::Options) { let _: std::result::Result<quorate::backup::Site, quorate::backup::BackupError> = <quorate::backup::Site>::start(a0, a1, a2); } };
+const _: () = { fn f(a0: &quorate::backup::Site, a1: std::option::Option<u8>) { let _: () = <quorate::backup::Site>::set_tier(a0, a1); } };
+const _: () = { fn f(a0: &quorate::backup::Site) { let _: quorate::backup::SiteHealth = <quorate::backup::Site>::health(a0); } };
+const _: () = { fn f(a0: &quorate::backup::Site, a1: std::time::Duration, a2: impl std::ops::Fn(&quorate::backup::SiteHealth) -> bool) { let _: bool = <quorate::backup::Site>::wait(a0, a1, a2); } };
+const _: () = { fn f(a0: &quorate::backup::Site, a1: &quorate::Options) { let _: std::result::Result<quorate::Member, quorate::OpenError> = <quorate::backup::Site>::join(a0, a1); } };
+const _: () = { fn f(x: quorate::backup::Site) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug { x } };
+
+// quorate::backup::SiteHealth
+const _: () = { fn f(x: &quorate::backup::SiteHealth) { let quorate::backup::SiteHealth { role: x0, standby: x1, primary: x2, trouble: x3, .. } = x; let _: &quorate::backup::SiteRole = x0; let _: &std::option::Option<quorate::backup::StandbyHealth> = x1; let _: &std::option::Option<std::string::String> = x2; let _: &std::option::Option<std::string::String> = x3; } };
+const _: () = { fn f(x: quorate::backup::SiteHealth) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::fmt::Debug + std::default::Default { x } };
+
+// quorate::backup::SiteRecord
+const _: () = { fn f(x: &quorate::backup::SiteRecord) { let quorate::backup::SiteRecord { volume: x0, name: x1, is_primary: x2, lsn: x3, tier: x4, error: x5, is_starting: x6, is_silent: x7, has_left: x8, .. } = x; let _: &uuid::Uuid = x0; let _: &std::string::String = x1; let _: &bool = x2; let _: &quorate::Lsn = x3; let _: &std::option::Option<u8> = x4; let _: &std::option::Option<std::string::String> = x5; let _: &bool = x6; let _: &bool = x7; let _: &bool = x8; } };
+const _: () = { fn f(a0: &quorate::backup::SiteRecord) { let _: bool = <quorate::backup::SiteRecord>::is_ready(a0); } };
+const _: () = { fn f(x: quorate::backup::SiteRecord) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::default::Default { x } };
+
+// quorate::backup::SiteRole
+const _: () = { fn f(x: &quorate::backup::SiteRole) { match x {
+    quorate::backup::SiteRole::Primary {  } => {  }
+    quorate::backup::SiteRole::Standby {  } => {  }
+    quorate::backup::SiteRole::Replaced {  } => {  }
+    _ => {  }
+} } };
+const _: () = { fn f(x: quorate::backup::SiteRole) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::default::Default { x } };
+
+// quorate::backup::Sites
+const _: () = { fn f(x: &quorate::backup::Sites) { let quorate::backup::Sites { records: x0, is_paused: x1, .. } = x; let _: &std::vec::Vec<quorate::backup::SiteRecord> = x0; let _: &bool = x1; } };
+const _: () = { fn f(a0: &quorate::backup::Bucket) { let _: std::result::Result<quorate::backup::Sites, quorate::backup::BackupError> = <quorate::backup::Sites>::read(a0); } };
+const _: () = { fn f(a0: &quorate::backup::Sites, a1: &str) { let _: std::result::Result<&quorate::backup::SiteRecord, quorate::backup::BackupError> = <quorate::backup::Sites>::find(a0, a1); } };
+const _: () = { fn f(a0: &quorate::backup::Bucket, a1: &str) { let _: std::result::Result<std::string::String, quorate::backup::BackupError> = <quorate::backup::Sites>::forget(a0, a1); } };
+const _: () = { fn f(a0: &quorate::backup::Bucket, a1: bool) { let _: std::result::Result<(), quorate::backup::BackupError> = <quorate::backup::Sites>::pause(a0, a1); } };
+const _: () = { fn f(x: quorate::backup::Sites) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::default::Default { x } };
+
 // quorate::backup::Standby
 const _: () = { fn f(x: &quorate::backup::Standby) { let quorate::backup::Standby { .. } = x;  } };
 const _: () = { fn f(a0: &quorate::backup::Standby) { let _: quorate::backup::StandbyHealth = <quorate::backup::Standby>::health(a0); } };
@@ -1264,7 +1838,7 @@ const _: () = { fn f(a0: quorate::backup::Standby, a1: std::option::Option<quora
 const _: () = { fn f(x: quorate::backup::Standby) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug { x } };
 
 // quorate::backup::StandbyHealth
-const _: () = { fn f(x: &quorate::backup::StandbyHealth) { let quorate::backup::StandbyHealth { lsn: x0, committed: x1, level: x2, bytes_left: x3, dropped: x4, trouble: x5, stopped: x6, .. } = x; let _: &quorate::Lsn = x0; let _: &std::option::Option<std::time::SystemTime> = x1; let _: &std::option::Option<std::time::SystemTime> = x2; let _: &u64 = x3; let _: &std::option::Option<(quorate::Lsn, quorate::Lsn)> = x4; let _: &std::option::Option<std::string::String> = x5; let _: &bool = x6; } };
+const _: () = { fn f(x: &quorate::backup::StandbyHealth) { let quorate::backup::StandbyHealth { lsn: x0, committed: x1, level: x2, bytes_left: x3, dropped: x4, dropped_in_forks: x5, trouble: x6, stopped: x7, conditions: x8, .. } = x; let _: &quorate::Lsn = x0; let _: &std::option::Option<std::time::SystemTime> = x1; let _: &std::option::Option<std::time::SystemTime> = x2; let _: &u64 = x3; let _: &std::option::Option<(quorate::Lsn, quorate::Lsn)> = x4; let _: &std::vec::Vec<(std::string::String, quorate::Lsn, quorate::Lsn)> = x5; let _: &std::option::Option<std::string::String> = x6; let _: &bool = x7; let _: &std::vec::Vec<quorate::Condition> = x8; } };
 const _: () = { fn f(x: quorate::backup::StandbyHealth) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::fmt::Debug + std::default::Default { x } };
 
 // quorate::backup::Token
@@ -1283,6 +1857,7 @@ const _: () = { fn f(x: &quorate::backup::TokenError) { match x {
     quorate::backup::TokenError::Limit { 0: x0 } => { let _: &&'static str = x0; }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::backup::TokenError) { let _: quorate::ErrorKind = <quorate::backup::TokenError>::kind(a0); } };
 const _: () = { fn f(x: quorate::backup::TokenError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 
 // quorate::backup::Usage
@@ -1293,8 +1868,20 @@ const _: () = { fn f(x: &quorate::backup::Usage) { match x {
 } } };
 const _: () = { fn f(x: quorate::backup::Usage) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::fmt::Debug { x } };
 
+// quorate::backup::force_asynchronous
+const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<(), quorate::backup::BackupError> = quorate::backup::force_asynchronous(a0, a1); } };
+
+// quorate::backup::record_drill
+const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options, a2: std::option::Option<&str>) { let _: std::result::Result<(), quorate::backup::BackupError> = quorate::backup::record_drill(a0, a1, a2); } };
+
+// quorate::backup::record_verify
+const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options, a2: std::option::Option<&str>) { let _: std::result::Result<(), quorate::backup::BackupError> = quorate::backup::record_verify(a0, a1, a2); } };
+
 // quorate::backup::serve
 const _: () = { fn f(a0: &quorate::backup::Bucket, a1: impl std::io::Read + std::io::Write, a2: std::option::Option<&quorate::backup::Authority>) { let _: std::io::Result<()> = quorate::backup::serve(a0, a1, a2); } };
+
+// quorate::backup::set_commit_mode
+const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::backup::Backup, a2: &quorate::Options) { let _: std::result::Result<(), quorate::backup::BackupError> = quorate::backup::set_commit_mode(a0, a1, a2); } };
 
 // quorate::backup::ship
 const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::backup::Backup, a2: &quorate::Options, a3: impl std::ops::Fn() -> bool) { let _: std::result::Result<quorate::Lsn, quorate::backup::BackupError> = quorate::backup::ship(a0, a1, a2, a3); } };
@@ -1305,23 +1892,16 @@ const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quora
 // quorate::backup::switch_over
 const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::backup::Backup, a2: &quorate::Options) { let _: std::result::Result<quorate::Lsn, quorate::backup::BackupError> = quorate::backup::switch_over(a0, a1, a2); } };
 
-// quorate::explore::Bounds
-const _: () = { fn f(x: &quorate::explore::Bounds) { match x {
-    quorate::explore::Bounds::Small {  } => {  }
-    quorate::explore::Bounds::Full {  } => {  }
-} } };
-const _: () = { fn f(x: quorate::explore::Bounds) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } };
-
-// quorate::explore::Report
-const _: () = { fn f(x: &quorate::explore::Report) { let quorate::explore::Report { scenario: x0, bounds: x1, states: x2, moves: x3, depth: x4, whole: x5, exhausted: x6, end: x7, took: x8, broken: x9 } = x; let _: &&'static str = x0; let _: &std::string::String = x1; let _: &usize = x2; let _: &u64 = x3; let _: &usize = x4; let _: &usize = x5; let _: &bool = x6; let _: &&'static str = x7; let _: &std::time::Duration = x8; let _: &std::option::Option<(std::vec::Vec<std::string::String>, std::string::String)> = x9; } };
-const _: () = { fn f(x: quorate::explore::Report) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::fmt::Debug { x } };
-
-// quorate::explore::explore
-const _: () = { fn f(a0: quorate::explore::Bounds, a1: std::option::Option<&str>, a2: std::option::Option<std::time::Duration>, a3: impl std::ops::FnMut(&quorate::explore::Report)) { let _: () = quorate::explore::explore(a0, a1, a2, a3); } };
+// quorate::backup::switch_over_to
+const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::backup::Backup, a2: &quorate::Options, a3: &str) { let _: std::result::Result<quorate::Lsn, quorate::backup::BackupError> = quorate::backup::switch_over_to(a0, a1, a2, a3); } };
 
 // quorate::mount::Mount
 const _: () = { fn f(x: &quorate::mount::Mount) { let quorate::mount::Mount { .. } = x;  } };
 const _: () = { fn f(a0: &quorate::Store, a1: impl std::convert::AsRef<std::path::Path>, a2: impl std::ops::Fn(quorate::mount::Notice) + std::marker::Send + std::marker::Sync + 'static) { let _: std::result::Result<quorate::mount::Mount, quorate::mount::MountError> = <quorate::mount::Mount>::new(a0, a1, a2); } };
+const _: () = { fn f(a0: quorate::mount::Mount) { let _: std::result::Result<quorate::mount::Mount, quorate::mount::MountError> = <quorate::mount::Mount>::queue_writes(a0); } };
+const _: () = { fn f(a0: &quorate::mount::Mount) { let _: () = <quorate::mount::Mount>::keep_stored_files_private(a0); } };
+const _: () = { fn f(a0: &quorate::mount::Mount, a1: impl std::convert::Into<std::path::PathBuf>) { let _: std::io::Result<()> = <quorate::mount::Mount>::keep_temporary_files_apart(a0, a1); } };
+const _: () = { fn f(a0: &quorate::mount::Mount, a1: u64) { let _: bool = <quorate::mount::Mount>::cache_postgres(a0, a1); } };
 const _: () = { fn f(a0: quorate::mount::Mount) { let _: std::result::Result<(), quorate::mount::MountError> = <quorate::mount::Mount>::unmount(a0); } };
 const _: () = { fn f(x: quorate::mount::Mount) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug { x } };
 
@@ -1334,6 +1914,7 @@ const _: () = { fn f(x: &quorate::mount::MountError) { match x {
     quorate::mount::MountError::Unmount { path: x0, source: x1 } => { let _: &std::path::PathBuf = x0; let _: &std::io::Error = x1; }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::mount::MountError) { let _: quorate::ErrorKind = <quorate::mount::MountError>::kind(a0); } };
 const _: () = { fn f(x: quorate::mount::MountError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 const _: () = { fn f(x: quorate::mount::MountError) -> impl std::convert::From<quorate::StoreError> { x } };
 
@@ -1344,12 +1925,21 @@ const _: () = { fn f(x: &quorate::mount::Notice) { match x {
     quorate::mount::Notice::MariaDb {  } => {  }
     quorate::mount::Notice::SplitWrite {  } => {  }
     quorate::mount::Notice::Unmounted {  } => {  }
+    quorate::mount::Notice::NotCommitted { 0: x0 } => { let _: &quorate::StoreError = x0; }
+    quorate::mount::Notice::PartOfPage {  } => {  }
     _ => {  }
 } } };
 const _: () = { fn f(x: quorate::mount::Notice) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::fmt::Display { x } };
 
+// quorate::mount::TEMPORARY_DIRECTORY
+const _: () = { const C: &str = quorate::mount::TEMPORARY_DIRECTORY; };
+
+// quorate::mount::lack_of_space
+const _: () = { fn f(a0: &quorate::Reader, a1: &quorate::Health) { let _: std::result::Result<std::option::Option<quorate::Condition>, quorate::ReadError> = quorate::mount::lack_of_space(a0, a1); } };
+
 // quorate::sim::Failure
 const _: () = { fn f(x: &quorate::sim::Failure) { let quorate::sim::Failure { seed: x0, what: x1, step: x2, faults: x3, trace: x4, .. } = x; let _: &u64 = x0; let _: &std::string::String = x1; let _: &u64 = x2; let _: &u64 = x3; let _: &std::vec::Vec<std::string::String> = x4; } };
+const _: () = { fn f(a0: &quorate::sim::Failure) { let _: quorate::ErrorKind = <quorate::sim::Failure>::kind(a0); } };
 const _: () = { fn f(x: quorate::sim::Failure) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::fmt::Display + std::error::Error + std::clone::Clone + std::fmt::Debug { x } };
 
 // quorate::sim::Fault
@@ -1402,6 +1992,7 @@ const _: () = { fn f(a0: u64) { let _: quorate::sim::Life = <quorate::sim::Life>
 const _: () = { fn f(a0: quorate::sim::Life, a1: u64) { let _: quorate::sim::Life = <quorate::sim::Life>::steps(a0, a1); } };
 const _: () = { fn f(a0: quorate::sim::Life, a1: quorate::sim::Mode) { let _: quorate::sim::Life = <quorate::sim::Life>::mode(a0, a1); } };
 const _: () = { fn f(a0: quorate::sim::Life, a1: u64) { let _: quorate::sim::Life = <quorate::sim::Life>::begin_at(a0, a1); } };
+const _: () = { fn f(a0: quorate::sim::Life, a1: bool) { let _: quorate::sim::Life = <quorate::sim::Life>::cold(a0, a1); } };
 const _: () = { fn f(a0: quorate::sim::Life, a1: bool) { let _: quorate::sim::Life = <quorate::sim::Life>::trace(a0, a1); } };
 const _: () = { fn f(a0: quorate::sim::Life, a1: std::vec::Vec<u64>) { let _: quorate::sim::Life = <quorate::sim::Life>::without(a0, a1); } };
 const _: () = { fn f(a0: &quorate::sim::Life) { let _: u64 = <quorate::sim::Life>::length(a0); } };
@@ -1467,23 +2058,29 @@ const _: () = { fn f(x: &quorate::sqlite::SqliteError) { match x {
     quorate::sqlite::SqliteError::Register { 0: x0 } => { let _: &i32 = x0; }
     quorate::sqlite::SqliteError::StoreClosed {  } => {  }
     quorate::sqlite::SqliteError::NoVolume {  } => {  }
+    quorate::sqlite::SqliteError::OtherVolume {  } => {  }
+    quorate::sqlite::SqliteError::MixedCommit { 0: x0 } => { let _: &std::string::String = x0; }
+    quorate::sqlite::SqliteError::NotAtomic {  } => {  }
     quorate::sqlite::SqliteError::Switch { 0: x0, 1: x1 } => { let _: &&'static str = x0; let _: &std::string::String = x1; }
+    quorate::sqlite::SqliteError::Parameter { name: x0, why: x1, .. } => { let _: &std::string::String = x0; let _: &&'static str = x1; }
     quorate::sqlite::SqliteError::Name {  } => {  }
     quorate::sqlite::SqliteError::Journal { 0: x0 } => { let _: &std::string::String = x0; }
     quorate::sqlite::SqliteError::Wal {  } => {  }
     quorate::sqlite::SqliteError::Rewound {  } => {  }
+    quorate::sqlite::SqliteError::Replaced {  } => {  }
     quorate::sqlite::SqliteError::NotWriter {  } => {  }
+    quorate::sqlite::SqliteError::Writer { is_full: x0, why: x1 } => { let _: &bool = x0; let _: &std::string::String = x1; }
+    quorate::sqlite::SqliteError::InDoubt { 0: x0 } => { let _: &std::string::String = x0; }
     quorate::sqlite::SqliteError::NoLock {  } => {  }
     quorate::sqlite::SqliteError::Aborted {  } => {  }
     quorate::sqlite::SqliteError::Temporary { 0: x0 } => { let _: &std::io::Error = x0; }
+    quorate::sqlite::SqliteError::PlainTemporaryFile {  } => {  }
     _ => {  }
 } } };
+const _: () = { fn f(a0: &quorate::sqlite::SqliteError) { let _: quorate::ErrorKind = <quorate::sqlite::SqliteError>::kind(a0); } };
 const _: () = { fn f(x: quorate::sqlite::SqliteError) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug + std::error::Error + std::fmt::Display { x } };
 const _: () = { fn f(x: quorate::sqlite::SqliteError) -> impl std::convert::From<quorate::StoreError> { x } };
 const _: () = { fn f(x: quorate::sqlite::SqliteError) -> impl std::convert::From<std::io::Error> { x } };
-
-// quorate::sqlite::check_no_journal
-const _: () = { fn f(a0: &quorate::ReadTxn, a1: &str) { let _: std::result::Result<(), quorate::sqlite::SqliteError> = quorate::sqlite::check_no_journal(a0, a1); } };
 
 // quorate::sqlite::last_error
 const _: () = { fn f() { let _: std::option::Option<quorate::sqlite::SqliteError> = quorate::sqlite::last_error(); } };
