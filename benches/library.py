@@ -20,8 +20,9 @@ from pathlib import Path
 
 from measure import LOGS, SLACK, check_disk, handle_signals, say
 from measuring import build, disks, machine, results
-from measuring.comparison import library_page, real_disks, slices, storage
-from measuring.comparison.embedded import PEERS, WORKS, sides
+from measuring.comparison import library_page, real_disks, storage
+from measuring.comparison.drift import Drifted
+from measuring.comparison.embedded import PEERS, WORKS, compare
 from measuring.comparison.storage import Storage
 from measuring.comparison.tables import Row
 from measuring.comparison.works import BTRFS, DEVICES, Work
@@ -127,19 +128,28 @@ def main() -> None:
     chosen = {name: None if name in PEERS else program or programs["quorate-peers"] for name, program in args.engines.items()}
     source = f"Measured with `{shlex.join(['benches/library.py', *sys.argv[1:]])}` on {machine.lines([machine.facts(args.at)])}"
     rows: list[Row] = []
+    refused = []
     for kind in kinds:
         for name in args.only:
             work = replace(WORKS[name], storage=kind)
             sizes = sizes_of(work, args)
             runner = Runner(LOGS / f"library-{name}.log", args.limit or SLACK * work.seconds)
             say(f"{name} on {kind.label}: measuring; the log is {runner.log}")
-            with disks.scratch(args.at.resolve()) as at:
-                measured = slices.compare(Job(runner, at, programs, sizes), work, sides(kind, chosen))
+            try:
+                with disks.scratch(args.at.resolve()) as at:
+                    measured = compare(Job(runner, at, programs, sizes), work, chosen)
+            except Drifted as error:
+                refused.append(f"{name} on {kind.label}")
+                say(f"{refused[-1]}: {error}")
+                continue
             rows.append(Row(**measured, sizes=sizes))
             results.replace(args.out / "results.json", json.dumps([row._asdict() for row in rows]) + "\n")
             for file, text in library_page.page(rows, {kind.label: describe(kind) for kind in kinds}, source).items():
                 results.replace(args.out / file, text)
-    say(f"the page is {args.out / 'README.md'}")
+    if rows:
+        say(f"the page is {args.out / 'README.md'}")
+    if refused:
+        raise Failed(f"these workloads are left out, because their rates drift: {', '.join(refused)}")
 
 
 if __name__ == "__main__":

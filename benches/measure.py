@@ -2,8 +2,8 @@
 """Measures the tables of src/manual/performance.md, and writes them, their charts and the README's figures.
 
 The results of each table are stored in benches/results as soon as it is done. A table that fails keeps its old results, and the
-others continue. Use an idle machine; --list shows how long each table takes. Each row of the table `mirrors` has a name,
-and is measured and stored like a table.
+others continue. Use an idle machine; --list shows how long each table takes. Each row of the tables `library` and `mirrors` has a
+name, and is measured and stored like a table.
 """
 
 import argparse
@@ -40,8 +40,8 @@ from measuring.subject import Job, Sizes, Subject
 SUBJECTS = {
     subject.name: subject
     for subject in [
-        *[equal_safety.LIBRARY, engines.ENGINES, *mirrors.SUBJECTS, engines.LARGE_TABLES, databases.SQLITE, cluster.CLUSTER, failures.MEMBERS],
-        *[failures.REPAIR, failures.BACKUP, failures.SYNCHRONOUS, failures.SLOTS],
+        *[*equal_safety.SUBJECTS, engines.ENGINES, *mirrors.SUBJECTS, engines.LARGE_TABLES, databases.SQLITE, cluster.CLUSTER],
+        *[failures.MEMBERS, failures.REPAIR, failures.BACKUP, failures.SYNCHRONOUS, failures.SLOTS],
         *[volume.ENCRYPTION, volume.OPTIONS, databases.WINDOW],
         *[engines.SUSTAINED, engines.RAM_DISKS, volume.SCALE, volume.CHURN, cluster.ENDPOINT, *cold.SUBJECTS],
         *[store.RUNS, store.WATCHES, small_store.SMALL],
@@ -116,8 +116,8 @@ def show_list(subjects: list[Subject]) -> None:
         sizes = " ".join(f"{name}={default}" for name, (default, _) in subject.sizes.items())
         needs = f"; needs {', '.join(subject.needs)}" if subject.needs else ""
         group = f"; a row of {subject.group}" if subject.group else ""
-        print(f"{subject.name:<17}{subject.seconds:>4} s  {sizes}{group}{needs}")
-    print(f"{'all':<17}{sum(subject.seconds for subject in subjects):>4} s")
+        print(f"{subject.name:<21}{subject.seconds:>4} s  {sizes}{group}{needs}")
+    print(f"{'all':<21}{sum(subject.seconds for subject in subjects):>4} s")
 
 
 def prepare(subjects: list[Subject], finished: dict[str, Path], is_run: bool) -> tuple[list[Subject], dict[str, Path]]:

@@ -1,31 +1,22 @@
-"""The table `library`: the headline workloads of `benches/library.py`, on modeled cloud disks."""
+"""The table `library`: the headline workloads of `benches/library.py`, on modeled cloud disks. Each can be measured alone."""
 
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
-from .comparison import embedded, slices, storage, tables
+from .comparison import embedded, storage, tables
 from .comparison.tables import Figures, Row
-from .comparison.works import BTRFS, DEVICES
-from .disks import scratch
+from .comparison.works import BTRFS, DEVICES, Work
 from .subject import Job, Sizes, Subject, Table, number
 
+GROUP = "library"
 WORKLOADS = ("lone", "threads", "overwrites")
 NAMES = {"rocksdb": "RocksDB"}
 
 
-def measure(job: Job) -> Any:
+def measure(work: Work, job: Job) -> Any:
     engines: dict[str, Any] = {"quorate": job.programs["quorate-peers"]} | dict.fromkeys(embedded.PEERS)
-    measured = []
-    for name in WORKLOADS:
-        work = replace(embedded.WORKS[name], storage=storage.MODELLED)
-        sizes = job.sizes | {"entries": min(job.sizes["entries"], work.sizes["entries"][0])}
-        with scratch(job.at) as at:
-            measured.append(slices.compare(replace(job, at=at, sizes=sizes), work, embedded.sides(work.storage, engines)))
-    return measured
-
-
-def rows_of(results: Any, sizes: Sizes) -> list[Row]:
-    return [Row(**measured, sizes=sizes) for measured in results]
+    return embedded.compare(job, replace(work, storage=storage.MODELLED), engines)
 
 
 def side_name(name: str) -> str:
@@ -33,30 +24,41 @@ def side_name(name: str) -> str:
     return NAMES.get(engine, engine) + on + layout
 
 
-def show(results: Any, sizes: Sizes) -> Table:
+def summary(rows: list[Row]) -> list[Table]:
     def cells(row: Row, name: str, side: Figures) -> list[str]:
         is_ours = side is row.ours
-        ratio = f"log rewritten {tables.rewrites(row, side)}" if is_ours else tables.speed_ratio(row, name)
+        ratio = "-" if is_ours else tables.speed_ratio(row, name)
         latencies = [number(side[quantile]["all"]) for quantile in embedded.QUANTILES]
         written = number(sum(side["written_bytes"]) / sum(side["count"]) / 1e3)
-        return [row.work if is_ours else "", side_name(name), number(tables.rate(side)), ratio, *latencies, written]
+        return [row.work if is_ours else "", side_name(name), number(tables.rate(side)), ratio, *latencies, written, tables.rewrites(row, side)]
 
     text = (
-        f"Sustained durable commits of 100-byte values on three modeled cloud disks. {storage.CLOUD.description()} The store has its "
-        "default blocks. Ratios are quorate's rate to the side's, with 95% confidence intervals. Bytes are summed over the disks."
+        "Sustained durable commits of 100-byte values on three modeled cloud disks. "
+        f"{storage.CLOUD.description()} The store has its default blocks. Ratios are quorate's rate to the side's, with 95% "
+        "confidence intervals. Below 1 quorate is slower. Bytes are per commit, summed over the disks."
     )
-    head = ["Workload", "Side", "Rate, /s", "Ratio", *(f"{name}, ms" for name in embedded.QUANTILES), "KB written"]
-    return Table(text, head, [cells(row, name, side) for row in rows_of(results, sizes) for name, side in row.sides.items()])
+    head = ["Workload", "Side", "Rate, /s", "Ratio", *(f"{name}, ms" for name in embedded.QUANTILES), "KB written", "Log rewritten"]
+    return [Table(text, head, [cells(row, name, side) for row in rows for name, side in row.sides.items()])]
 
 
-LIBRARY = Subject(
-    "library",
-    measure,
-    show,
-    sizes=embedded.LONG | {"entries": (300_000, 2000)},
-    seconds=600,
-    needs=(*DEVICES, *BTRFS, "fuse", "rocksdb"),
-    package="peers",
-    more_packages=("modeldisk",),
-    least={"rewrites": 3, "rounds": 2},
-)
+def show(results: Any, sizes: Sizes) -> Table:
+    return summary([Row(**results, sizes=sizes)])[0]
+
+
+def subject(name: str) -> Subject:
+    work = embedded.WORKS[name]
+    return Subject(
+        f"{GROUP}-{name}",
+        partial(measure, work),
+        show,
+        sizes=work.sizes,
+        seconds=240,
+        needs=(*DEVICES, *BTRFS, "fuse", "rocksdb"),
+        package="peers",
+        more_packages=("modeldisk",),
+        group=GROUP,
+        least={size: work.sizes[size][0] for size in ["age", "rewrites", "rounds"]},
+    )
+
+
+SUBJECTS = [subject(name) for name in WORKLOADS]

@@ -20,7 +20,7 @@ def mirror_of(row: Row, prefix: str = "") -> Figures:
     return row.sides.get(prefix + side.MD) or row.sides[prefix + side.PERFECT]
 
 
-def library(result: Result) -> Table:
+def library(results: list[Result]) -> Table:
     def cell(figures: Figures) -> str:
         return f"{number(tables.rate(figures))} ({tables.p99(figures)})"
 
@@ -29,9 +29,12 @@ def library(result: Result) -> Table:
         on_mirror = [mirror_of(row, f"{name} on ") for name in embedded.PEERS]
         return [row.work[0].upper() + row.work[1:], *map(cell, [row.ours, *on_mirror, on_btrfs])]
 
-    text = "**The library:** sustained durable commits per second, with p99 in ms. The other engines are on a three-way mirror."
+    text = (
+        "**The library:** sustained durable commits per second, with p99 in ms. "
+        "The other engines are tuned, and run on a three-way mirror."
+    )
     head = ["Workload", "quorate", *map(equal_safety.side_name, embedded.PEERS), "Their best on btrfs raid1c3"]
-    return Table(text, head, [cells(row) for row in equal_safety.rows_of(result["results"], result["sizes"])])
+    return Table(text, head, [cells(Row(**result["results"], sizes=result["sizes"])) for result in results])
 
 
 def databases(stored: dict[str, Result]) -> Table:
@@ -52,14 +55,14 @@ def databases(stored: dict[str, Result]) -> Table:
 
 def headline(stored: dict[str, Result]) -> tuple[list[Table], str] | None:
     """Returns the tables, and the text below them. A workload without stored results has no row."""
-    own = equal_safety.LIBRARY.name
-    names = [name for name in [own, *DATABASES] if name in stored]
+    own = [subject.name for subject in equal_safety.SUBJECTS if subject.name in stored]
+    names = own + [name for name in DATABASES if name in stored]
     if not names:
         return None
     below = (
         f"Every side has three cloud disks that are modeled in memory. {storage.CLOUD.description()} Measured by "
-        f"`benches/measure.py --only {own}` and `--only {mirrors.GROUP}` "
+        f"`benches/measure.py --only {equal_safety.GROUP}` and `--only {mirrors.GROUP}` "
         f"on {machine.lines(stored[name]['machine'] for name in names)}"
     )
-    both = [*([library(stored[own])] if own in stored else []), databases(stored)]
+    both = [library([stored[name] for name in own]), databases(stored)]
     return [table for table in both if table.rows], below

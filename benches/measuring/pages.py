@@ -5,7 +5,7 @@ import textwrap
 from collections.abc import Callable
 from pathlib import Path
 
-from . import headline, machine, mirrors, results
+from . import equal_safety, headline, machine, mirrors, results
 from .charts import chart
 from .comparison import tables
 from .engines import metric
@@ -17,6 +17,8 @@ README = "README.md"
 COSTS = f"{results.DIRECTORY}/README.md"
 COLUMNS = 130
 BLOCK = re.compile(r"<!-- table (\w+) -->\n(.*?)<!-- end -->", re.DOTALL)
+# The tables of each group of subjects.
+SUMMARIES = {equal_safety.GROUP: equal_safety.summary, mirrors.GROUP: tables.summary}
 # The subject of each chart, and the metric under each of its titles.
 CHARTS = {
     "src/manual/pictures/chart_commits.svg": (
@@ -54,9 +56,9 @@ def block(subject: Subject, result: results.Result, machines: dict[str, int]) ->
     return "\n\n".join([markdown(table), source([result["command"]], [result], machines)])
 
 
-def mirror_block(stored: list[results.Result], machines: dict[str, int], show: Callable[[list[tables.Row]], list[Table]]) -> str:
-    """Tables of the comparison of databases, with the rows whose results are stored."""
-    command = f"benches/measure.py --only {mirrors.GROUP}"
+def group_block(group: str, stored: list[results.Result], machines: dict[str, int], show: Callable[[list[tables.Row]], list[Table]]) -> str:
+    """Tables of a comparison, with the rows whose results are stored."""
+    command = f"benches/measure.py --only {group}"
     if not stored:
         return f"No results are stored. `{command}` measures them."
     rows = [tables.Row(**result["results"], sizes=result["sizes"]) for result in stored]
@@ -92,13 +94,14 @@ def render(root: Path, subjects: dict[str, Subject]) -> dict[str, str]:
     readme = {}
     if summary := headline.headline(stored):
         readme["headline"] = "\n\n".join([*map(markdown, summary[0]), paragraph(summary[1])])
-    rows = [stored[name] for name, subject in subjects.items() if subject.group == mirrors.GROUP and name in stored]
-    blocks[mirrors.GROUP] = mirror_block(rows, machines, tables.summary)
+    rows = {group: [stored[name] for name in subjects if subjects[name].group == group and name in stored] for group in SUMMARIES}
+    blocks |= {group: group_block(group, rows[group], machines, show) for group, show in SUMMARIES.items()}
     groups = list({subject.group for subject in subjects.values() if subject.group})
     alone = [name for name, subject in subjects.items() if not subject.group]
     files = {PAGE: filled(root / PAGE, ["machines", *groups, *alone], blocks), README: filled(root / README, ["headline"], readme)}
     intro = paragraph(f"These are the details of the comparison in [the performance page](../../{PAGE}), which also lists the machines.")
-    files[COSTS] = f"# Costs of databases\n\n{intro}\n\n{mirror_block(rows, machines, tables.details)}\n"
+    costs = group_block(mirrors.GROUP, rows[mirrors.GROUP], machines, tables.details)
+    files[COSTS] = f"# Costs of databases\n\n{intro}\n\n{costs}\n"
     for path, (name, panels) in CHARTS.items():
         if name in stored:
             files[path] = chart({title: metric(stored[name]["results"], work) for title, work in panels.items()})

@@ -28,6 +28,9 @@ class Database(ABC):
     def start_clients(self) -> None:
         """Called once, before the first slice."""
 
+    def before_slice(self) -> None:
+        """Called while the side is frozen. Neither its time nor its reads count."""
+
     @abstractmethod
     def run(self, seconds: float) -> int:
         """Works for one slice. Returns the number of transactions since the last one."""

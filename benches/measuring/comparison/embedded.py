@@ -2,12 +2,14 @@
 
 import math
 from collections import Counter
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from ..build import ROCKSDB
-from . import devices
+from ..subject import Job
+from . import devices, drift, slices
 from .database import Database
 from .side import Place, Side, mirror_on
 from .storage import Storage
@@ -26,6 +28,14 @@ def sides(kind: Storage, engines: dict[str, Path | None]) -> list[Side]:
         else:
             found += [Side(f"{name} on {layout}", engine=name) for layout in [mirror_on(kind).name, "raid1c3"]]
     return found
+
+
+def compare(job: Job, work: Work, engines: dict[str, Path | None]) -> dict[str, Any]:
+    measured = slices.compare(job, work, sides(work.storage, engines))
+    # Each slice of a load starts with an empty engine, so it has no steady state.
+    if "age" in job.sizes:
+        drift.check(measured["sides"])
+    return measured
 
 
 def quantile_ms(histogram: Counter[int], share: float) -> float:
@@ -51,12 +61,25 @@ class Embedded(Database):
         command = (*place.servers.enter, "env", f"LD_LIBRARY_PATH={ROCKSDB}", program, *arguments)
         self.call = place.stack.enter_context(self.job.runner.dialogue(*command))
         self.own: dict[str, Any] = {"version": self.call("version")}
+        if not self.is_load:
+            # Modeled disks have no limits yet.
+            self.call("age", int(self.job.sizes["age"]) << 20)
         self.last: Counter[int] = Counter()
         self.histograms: list[Counter[int]] = []
         self.sizes_on_disk: list[int] = []
         self.before = self.call("facts")
         if place.side.quorate:
             place.volume = ",".join(str(mount / "peers-data/store") for mount in place.mounts)
+
+    def before_slice(self) -> None:
+        """The other engines rely on the kernel's cache, and some virtual machines evict what a frozen side has not used.
+
+        RocksDB would then read a block of its recycled log in each commit.
+        """
+        for file in [] if self.place.side.quorate else self.place.mounts[0].glob("peers-data/**/*"):
+            with suppress(FileNotFoundError, IsADirectoryError), file.open("rb", buffering=0) as source:
+                while source.read(1 << 20):
+                    pass
 
     def run(self, seconds: float) -> int:
         answer = self.call("run", seconds)
@@ -89,9 +112,17 @@ class Embedded(Database):
 
 # A store has 4 KiB blocks unless its program asks for small ones.
 ANY: SizePairs = {"block": (4096, 4096), "rounds": (4, 2), "mib": (4096, 1024)}
-SHORT: SizePairs = ANY | {"seconds": (8.0, 0.4), "slice": (2.0, 0.2), "warm": (2.0, 0.1)}
+# `age` is in MiB of overwrites. RocksDB needs two write buffers of 64 MiB before each of its logs is a recycled one.
+SHORT: SizePairs = ANY | {"age": (256, 1), "seconds": (8.0, 0.4), "slice": (2.0, 0.2), "warm": (2.0, 0.1)}
 # The store's slices are longer, so that its log is rewritten in a few rounds.
-LONG: SizePairs = SHORT | {"share": (4, 1), "rewrites": (3.0, 3.0), "patience": (1200, 1)}
+LONG: SizePairs = SHORT | {
+    "seconds": (6.0, 0.4),
+    "slice": (1.5, 0.2),
+    "warm": (1.2, 0.1),
+    "share": (6, 1),
+    "rewrites": (3.0, 3.0),
+    "patience": (1200, 1),
+}
 
 
 def work(workload: str, label: str, sizes: SizePairs, entries: int) -> tuple[str, Work]:

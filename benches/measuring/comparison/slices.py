@@ -30,6 +30,7 @@ class Contender:
         self.sizes = place.job.sizes
         self.devices = place.disks.devices
         self.database = work.database(place)
+        self.share = self.sizes.get("share", 1) if place.volume else 1
         self.writes = work.writes
         self.rounds: list[dict[str, float]] = []
         self.logs: list[stopping.Log] = []
@@ -61,12 +62,13 @@ class Contender:
         self.place.servers.freeze()
 
     def warm_up(self) -> None:
+        self.database.before_slice()
         with self.thawed():
             self.place.sync()
             self.place.disks.limit(True)
             self.database.start_clients()
             if "warm" in self.sizes:
-                self.database.run(self.sizes["warm"])
+                self.database.run(self.share * self.sizes["warm"])
         self.mark = self.own_counters()
         self.sample_log()
 
@@ -74,15 +76,15 @@ class Contender:
         if self.place.volume and "rewrites" in self.sizes:
             self.logs.append(volume_log.sample(Path(self.place.volume.split(",")[0], "slot-0")))
             self.place.job.runner.note(f"log of {self.place.side.name}: {self.logs[-1]}")
-            # The reads for the sample are not the side's.
-            self.mark |= {key: value for key, value in self.own_counters().items() if key in ("reads", "read_bytes")}
 
     def run_slice(self) -> None:
-        share = self.sizes.get("share", 1) if self.place.volume else 1
+        self.database.before_slice()
+        # The reads since the last slice are this program's.
+        self.mark |= {key: value for key, value in self.own_counters().items() if key in ("reads", "read_bytes")}
         before = self.mark | self.shared_counters()
         with self.thawed():
             begun = time.monotonic()
-            count = self.database.run(share * self.sizes.get("slice", 0))
+            count = self.database.run(self.share * self.sizes.get("slice", 0))
             seconds = time.monotonic() - begun
             self.database.after_slice()
         self.mark = self.own_counters()

@@ -36,6 +36,11 @@ pub fn run(args: &Args) -> Result<()> {
         let answer = match request.first().and_then(Value::as_str) {
             Some("version") => about::versions(&[kind.name])[kind.name].clone(),
             Some("facts") => session.peer.facts(),
+            Some("age") => {
+                let bytes = request.get(1).and_then(Value::as_u64).context("`age` takes a number of bytes")?;
+                session.age(bytes)?;
+                Value::Null
+            }
             Some("run") => {
                 let seconds = request.get(1).and_then(Value::as_f64).context("`run` takes a number of seconds")?;
                 let (count, histogram) = session.run(Duration::try_from_secs_f64(seconds)?)?;

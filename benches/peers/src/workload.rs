@@ -1,7 +1,7 @@
 //! The workloads of `benches/library.py`. Each goes on where its last slice has ended.
 
 use crate::group::Group;
-use crate::peer::{Kind, PAGE, Peer, SMALL, SMALL_BYTES, Setup};
+use crate::peer::{Kind, PAGE, Peer, SMALL, SMALL_BYTES, Setup, key};
 use crate::pool::Pool;
 use crate::random::Random;
 use crate::sustained::{self, ENTRY_IN_LEAF};
@@ -14,6 +14,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 const THREADS: u64 = 16;
+/// The bytes of keys and values in a transaction of [`Session::age`], for an engine with write buffers.
+const AGING_BATCH: u64 = 64 << 10;
+/// The number of transactions of [`CHANGES`] entries in which [`Session::age`] scatters a B-tree's free pages.
+const AGING_COMMITS: u64 = 400;
 
 /// README.md describes them.
 #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
@@ -87,9 +91,6 @@ impl<'a> Session<'a> {
                 all.chunks((1 << 20) / bytes).try_for_each(|some| peer.commit_batch(some))?;
                 peer.merge()?;
             }
-            // RocksDB recycles a log only at its next flush.
-            peer.commit(SMALL, pool.value(0, bytes))?;
-            peer.merge()?;
         }
         Ok(Session {
             peer,
@@ -101,6 +102,26 @@ impl<'a> Session<'a> {
             end: AtomicU64::new(end),
             records: Records::new(SMALL, entries),
             slices: 0,
+        })
+    }
+
+    /// Overwrites random entries, to bring the engine into its steady state. With `bytes` for several write buffers,
+    /// RocksDB has full logs to recycle, LSM trees compact, and quorate cleans its log. A B-tree has no such work, but
+    /// is faster as long as its free pages are adjacent.
+    pub fn age(&self, bytes: u64) -> Result<()> {
+        let first = self.first.load(Ordering::Relaxed);
+        let entries = self.end.load(Ordering::Relaxed) - first;
+        ensure!(entries > 0, "an empty table cannot be aged");
+        let entry_bytes = (key(first).len() + self.workload.value_bytes()) as u64;
+        let (transactions, changes) = if self.kind.settles {
+            (bytes.div_ceil(AGING_BATCH), AGING_BATCH.div_ceil(entry_bytes))
+        } else {
+            (AGING_COMMITS.min(bytes / AGING_BATCH), CHANGES as u64)
+        };
+        let mut random = Random::new(0);
+        (0..transactions).try_for_each(|_| {
+            let batch = Vec::from_iter((0..changes).map(|_| (first + random.below(entries), self.value(&mut random))));
+            self.peer.commit_batch(&batch)
         })
     }
 
@@ -120,7 +141,7 @@ impl<'a> Session<'a> {
     fn operate(&self, time: Duration) -> Result<Took> {
         let peer = &*self.peer;
         let seed = self.slices;
-        let group = Group::new(peer);
+        let group = Group::gathering(peer);
         let commit =
             |(number, value)| if self.kind.groups { peer.commit(number, value) } else { group.commit(number, value) };
         let new_entry = |random: &mut Random| (self.new_number(), self.value(random));
@@ -205,6 +226,7 @@ mod tests {
                 let place = place::Place::make(&under, name).unwrap();
                 let setup = Setup { is_tuned: true, ..Setup::new(&place.dirs) };
                 let mut session = Session::open(peers::find(name).unwrap(), &setup, &pool, *workload, 200).unwrap();
+                assert_eq!(session.age(1 << 20).is_ok(), *workload != Workload::Load, "{name}, {workload:?}");
                 assert!(session.run(Duration::from_millis(200)).unwrap().0 > 0, "{name}, {workload:?}");
                 assert!(session.check().unwrap() >= 200, "{name}, {workload:?}");
                 session.peer.close().unwrap();
