@@ -219,6 +219,7 @@ impl WriteError {
             Self::ReadOnly(why) => kind_of_read_only(why),
             Self::Undecodable(e) => e.kind(),
             Self::Backup(_) => Retry,
+            Self::BackupRefused(e) => e.kind(),
             Self::Conflict(_) | Self::Rewound => Conflict,
             Self::Moved => NotWriter,
             Self::OutOfPages | Self::OutOfSpace { .. } | Self::VolumeFull { .. } => Full,

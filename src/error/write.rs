@@ -37,6 +37,11 @@ pub enum WriteError {
     /// The commit has waited too long for a backup that is late. It is not in the log.
     #[error("commits are waiting for the backup: {0}")]
     Backup(RemoteError),
+    /// The backup in the options has ended for a reason that waiting does not remove. The commit is not in the log.
+    #[error(
+        "commits are refused, because they would not be backed up: {0}; then open the volume again, or open it without `Options::backup` to commit without a backup"
+    )]
+    BackupRefused(RemoteError),
     /// The commit is in the log, and not in the backup. [`Commit::wait`](crate::Commit::wait) reports whether it is durable.
     #[error("the commit is not in the backup: {0}")]
     NotShipped(RemoteError),

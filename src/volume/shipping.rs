@@ -184,7 +184,12 @@ pub(super) fn begin(volume: &OpenVolume) {
     if w.backup.shipper_result().is_some() {
         return;
     } else if let Some(backup) = w.options.backup.clone() {
-        return own_writer::start(volume, backup);
+        own_writer::start(volume, backup);
+        // A failover does not wait for a bucket to which the volume has already shipped.
+        if w.options.tier.is_none() || w.backup.note().is_none_or(|note| note.term == 0) {
+            w.backup.await_verdict();
+        }
+        return;
     }
     // Track a backup that another process runs only if this writer has a control socket. Without one, the writer would
     // never learn of that backup's progress.

@@ -18,6 +18,7 @@ mod shipping;
 mod standbys;
 mod strays;
 mod streams;
+mod succession;
 mod synchronous;
 mod tap;
 mod transport;

@@ -133,11 +133,12 @@ fn a_volume_with_two_pages_of_another_program_is_no_empty_store() {
 }
 
 #[test]
-fn the_caller_can_start_empty_and_the_backup_stays() {
+fn a_volume_that_starts_empty_beside_a_backup_accepts_no_commit() {
     let site = site_with_backup();
     let options = site.options().backup(site.backup().start_empty(true));
     let volume = Volume::open_or_create(site.dir("new"), &options).unwrap();
-    write(&volume, 8);
+    let refused = super::synchronous::begin_commit(&volume, 8).unwrap_err();
+    assert!(matches!(refused, quorate::WriteError::BackupRefused(RemoteError::OtherVolume { .. })), "{refused}");
     assert_eq!(volume.close().unwrap_err().kind(), ErrorKind::Unavailable);
     assert_eq!(number(&site.archive().view(None).unwrap()), 7);
 }

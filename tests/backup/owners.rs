@@ -110,9 +110,12 @@ fn an_old_image_and_a_restored_copy_take_the_backup_only_when_told_to() {
     assert!(matches!(remote(site.ship("image", &site.backup())), RemoteError::Behind { .. }));
     assert!(matches!(remote(site.ship("restored", &site.backup())), RemoteError::Diverged { .. }));
     assert!(matches!(remote(site.ship("other", &site.backup().adopt(true))), RemoteError::OtherVolume { .. }));
-    let image = site.open("image", site.backup());
+    let image = site.open("image", None);
     fill(&image, 1, 0);
-    let refused = commit(&image, 3).wait_shipped(PATIENCE);
+    write(&image, 3);
+    image.close().unwrap();
+    let image = site.open("image", site.backup());
+    let refused = image.sync().wait_shipped(PATIENCE);
     assert!(matches!(refused, Err(WriteError::NotShipped(RemoteError::Diverged { .. } | RemoteError::Behind { .. }))));
     drop(image);
     assert_eq!(claims(), before);
@@ -129,10 +132,10 @@ fn an_old_image_and_a_restored_copy_take_the_backup_only_when_told_to() {
         standby.health()
     );
     assert_eq!(number(&Volume::open_read_only(site.dir("far"), &site.options()).unwrap().view()), 3);
-    // The volume before goes on, and its backup does not.
+    // The volume before finds out at its next upload, and then accepts no commits.
     assert!(commit(&volume, 4).wait_shipped(2 * SECOND).is_err());
     until(|| volume.health().backup.unwrap().trouble.is_some());
-    write(&volume, 5);
+    until(|| matches!(super::synchronous::begin_commit(&volume, 5), Err(WriteError::BackupRefused(_))));
     assert_eq!(number(&site.archive().view(None).unwrap()), 3);
 }
 

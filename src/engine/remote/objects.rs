@@ -145,6 +145,8 @@ pub enum ClaimPurpose {
     Promote = 1,
     /// A one-time backup has claimed the term. The bucket's previous owner resumes shipping once that backup has ended.
     ShipOnce = 2,
+    /// A restored volume asks whether the owner is alive. An owner answers by claiming the next term at once.
+    Ask = 3,
 }
 
 /// The object by which a process takes the next term.
@@ -196,7 +198,8 @@ impl Claim {
             let volume = uuid(&mut rest)?;
             let [epoch, purpose] = take_numbers(&mut rest)?;
             let by = str::from_utf8(rest).ok().filter(|by| by.len() < 256 && !by.contains(char::is_control))?;
-            let purpose = *[ClaimPurpose::Ship, ClaimPurpose::Promote, ClaimPurpose::ShipOnce].get(purpose as usize)?;
+            let purpose = *[ClaimPurpose::Ship, ClaimPurpose::Promote, ClaimPurpose::ShipOnce, ClaimPurpose::Ask]
+                .get(purpose as usize)?;
             Some(Claim { token, volume, epoch, purpose, by: by.into() })
         };
         fields(unframed(Claim::MAGIC, bytes)?).ok_or("it is not an ownership claim")

@@ -63,6 +63,8 @@ pub struct Claimant<'a> {
     pub term: u64,
     pub shipped: Lsn,
     pub adopt: bool,
+    /// The volume may continue another volume's log if it has all of it.
+    pub succeeds: bool,
     pub anew: bool,
     /// The address up to which log must be shipped before readers switch to the volume's new lineage (I80).
     pub goal: Lsn,
@@ -125,7 +127,7 @@ impl Claimant<'_> {
         let holds = |object: &LogObjectHeader| comparison::holds((&history, durable), object);
         let is_twin = holds(&head) && self.own.has_last_group(&log, &head)? == Some(false);
         seeded_bug!(TwinUnnoticed: is_twin = false);
-        let continues_own_log = holds(&head) && !is_twin && is_mine;
+        let continues_own_log = holds(&head) && !is_twin && (is_mine || self.succeeds);
         if !continues_own_log && !self.adopt {
             // The last group also differs if its object is truncated. Reading the object gives the right error then.
             if is_twin {

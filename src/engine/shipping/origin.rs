@@ -83,6 +83,13 @@ pub trait Origin {
     fn time_to_finish(&self) -> Duration {
         NEVER
     }
+    /// Tells an open that waits for the bucket's verdict how much longer that takes. `None` ends the wait.
+    fn expect_verdict(&self, _after: Option<Duration>) {}
+    /// Whether a restored volume that has the bucket's newest state, at `_state`, may continue that backup without
+    /// being told to adopt it. Only a program's own backup may, and not after a rewind.
+    fn may_continue_from(&self, _state: Lsn) -> bool {
+        false
+    }
     /// Appends padding if necessary, so that there will be log to ship. Returns false if nothing can be appended.
     fn append_filler(&self) -> bool {
         false

@@ -35,7 +35,6 @@ use crate::health::event::Event;
 use crate::health::panics;
 use crossbeam_channel::{Receiver, Sender};
 use std::cell::{Cell, RefCell};
-use std::io::Write;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -77,7 +76,7 @@ pub fn start(volume: &OpenVolume, backup: Backup) {
             return;
         }
         if let Ok(Err(BackupError::Remote(e))) = &result {
-            origin.report_refusal(e);
+            origin.stop_commits(e);
         }
         w.backup.shipper_ended(match result {
             Ok(Ok(_)) if !w.tickets.is_over() => Ok(()),
@@ -194,20 +193,21 @@ struct OwnWriter {
 }
 
 impl OwnWriter {
-    /// Reports that the bucket will never accept this volume's log. Commits still succeed, so without this report a
-    /// program that handles no events would not find out until it closes the volume. The condition stays after the
+    /// Stops commits, because the shipper has ended with an error that no retry removes. The condition stays after the
     /// process has ended.
-    fn report_refusal(&self, error: &RemoteError) {
-        use RemoteError::{Behind, Diverged, NewerFormat, OtherVolume, Unfit};
-        if !matches!(error, Behind { .. } | Diverged { .. } | NewerFormat { .. } | OtherVolume { .. } | Unfit { .. })
-            || !self.files.are_own()
+    fn stop_commits(&self, error: &RemoteError) {
+        use RemoteError::{Fenced, Late, Outbid, Switching, Unavailable, Vanished};
+        // After `Outbid` another process ships this volume. A fenced volume has stopped already, and the other errors
+        // end only a shipper that was told to finish.
+        if matches!(
+            error,
+            Outbid { .. } | Fenced { .. } | Switching { .. } | Unavailable { .. } | Vanished { .. } | Late { .. }
+        ) || !self.files.are_own()
         {
             return;
         }
+        self.writer.backup.refuse_commits(error.clone());
         let cause = format!("commits are not being backed up: {error}");
-        if self.writer.options.on_event.is_none() {
-            drop(writeln!(std::io::stderr(), "quorate: {}", crate::base::printable::printable(&cause)));
-        }
         // Write a backup note if the volume has none, because readers report a backup's conditions only if they find a
         // note. Never overwrite an existing note, which may belong to another bucket.
         if let Some(note) = self.writer.backup.note()
@@ -376,6 +376,14 @@ impl Origin for OwnWriter {
 
     fn is_awaited(&self) -> bool {
         false
+    }
+
+    fn expect_verdict(&self, after: Option<Duration>) {
+        self.writer.backup.expect_verdict(after);
+    }
+
+    fn may_continue_from(&self, state: Lsn) -> bool {
+        self.writer.timeline.retention().last_rewind() < state
     }
 
     fn time_to_finish(&self) -> Duration {

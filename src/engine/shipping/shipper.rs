@@ -11,6 +11,7 @@ mod presence;
 mod promotions;
 mod rivals;
 mod stage;
+mod succession;
 mod synchronous;
 mod term;
 
@@ -76,6 +77,8 @@ pub struct Shipper<'a> {
     since_manifest: u64,
     /// Whether this shipper has ever attached to the bucket successfully.
     was_attached: bool,
+    /// Whether the volume is a restored one that may continue the backup, because the original has not answered.
+    succeeds: bool,
     /// Whether a failure to write the backup note has already been reported.
     has_reported_note_error: bool,
     /// When the shipper last tried to free space in the bucket and found nothing to delete.
@@ -108,6 +111,7 @@ impl<'a> Shipper<'a> {
             age: (0, now),
             since_manifest: 0,
             was_attached: false,
+            succeeds: false,
             has_reported_note_error: false,
             space_sought: None,
             plan: LineagePlan::default(),
@@ -135,6 +139,7 @@ impl<'a> Shipper<'a> {
                 Ok(false) => backoff.reset(),
                 Err(e) => {
                     self.failed(e, order)?;
+                    self.origin.expect_verdict(None);
                     self.pace.is_failing = true;
                     let pause = backoff.advance().min(self.lease().map_or(NEVER, |lease| lease / 12));
                     let until = clock::now() + jittered(pause);

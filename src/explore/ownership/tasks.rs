@@ -164,6 +164,7 @@ impl ModelProcess {
             term: own.term,
             shipped: Lsn::NONE,
             adopt: self.adopts,
+            succeeds: false,
             anew: false,
             goal: self.goal,
         };

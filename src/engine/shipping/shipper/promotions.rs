@@ -1,9 +1,10 @@
-//! How a shipper that uploads nothing learns that a standby was promoted.
+//! How a shipper that uploads nothing learns that a standby was promoted, or that a restored volume asks for it.
 
 use super::Shipper;
+use super::succession::CHECK_EVERY;
 use crate::base::clock;
 use crate::base::time::NEVER;
-use crate::engine::remote::objects::LINEAGES;
+use crate::engine::remote::objects::{ClaimPurpose, LINEAGES};
 use crate::engine::remote::{log, ownership};
 use crate::engine::shipping::BackupResult;
 use std::time::{Duration, Instant};
@@ -23,14 +24,15 @@ impl PromotionWatch {
 }
 
 impl Shipper<'_> {
-    /// Checks the fence if no upload has done so within `rpo`. Returns the time until the next check.
+    /// Checks the fence if no upload has done so within `rpo` or `CHECK_EVERY`. Returns the time until the next check.
     pub(super) fn watch_promotions(&mut self) -> BackupResult<Duration> {
         // Skip the periodic check for a promoted standby in a fork, because a fork is fenced with its root volume. Also
         // skip it if the writer has a lease, because each renewal includes a fence check.
         if self.note.term == 0 || self.lease().is_some() || self.origin.reader().geometry().is_fork {
             return Ok(NEVER);
         }
-        if clock::since(self.promotions.checked) >= self.backup.rpo {
+        let period = self.backup.rpo.min(CHECK_EVERY);
+        if clock::since(self.promotions.checked) >= period {
             let had_failed = std::mem::replace(&mut self.promotions.has_failed, true);
             self.check_next_claim()?;
             self.promotions.has_failed = false;
@@ -39,11 +41,11 @@ impl Shipper<'_> {
                 self.send_note();
             }
         }
-        Ok(self.backup.rpo.saturating_sub(clock::since(self.promotions.checked)))
+        Ok(period.saturating_sub(clock::since(self.promotions.checked)))
     }
 
     /// Reads the next claim in the bucket, and fails if a promoted standby has replaced this volume. The shipper takes
-    /// a new term of its own only if the claim belongs to an unfinished promotion. If shippers did so after every
+    /// a new term of its own only if the claim belongs to an unfinished promotion, or asks for it. If shippers did so after every
     /// claim, idle shippers would keep taking terms from each other.
     fn check_next_claim(&mut self) -> BackupResult<()> {
         let next = self.note.term.max(self.promotions.passed) + 1;
@@ -57,6 +59,8 @@ impl Shipper<'_> {
             } else {
                 self.resume_point()?;
             }
+        } else if claim.purpose == ClaimPurpose::Ask && log::highest(&self.calls, LINEAGES)? < next {
+            self.take_term()?;
         }
         self.promotions.passed = next;
         Ok(())

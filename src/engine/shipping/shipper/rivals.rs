@@ -90,7 +90,8 @@ impl Rivals {
         };
         let is_stale =
             |claim: &Claim| claim.volume == own.volume && claim.epoch < own.first_rival_epoch && !claim.promotes();
-        let Some(claim) = claim.filter(|claim| !is_stale(claim)) else {
+        // A restored volume that asks whether the owner is alive gets its answer at once.
+        let Some(claim) = claim.filter(|claim| !is_stale(claim) && claim.purpose != ClaimPurpose::Ask) else {
             return if refusal.is_some() { RivalStep::Fail } else { RivalStep::Claim };
         };
         let is_promotion = claim.promotes();
@@ -133,7 +134,7 @@ impl Rivals {
 mod tests {
     use super::*;
     use crate::base::lsn::Lsn;
-    use ClaimPurpose::{Promote, Ship, ShipOnce};
+    use ClaimPurpose::{Ask, Promote, Ship, ShipOnce};
 
     #[test]
     fn a_shipper_waits_for_pending_claims_and_ends_after_another_backup() {
@@ -159,6 +160,7 @@ mod tests {
             (Ship, 5, 1, Some(&vanished), 0, RivalStep::Fail),
             (Ship, 5, 2, None, 0, RivalStep::GiveUp { by: "it".into() }),
             (Ship, 4, 2, None, 0, RivalStep::Claim),
+            (Ask, 5, 1, None, 0, RivalStep::Claim),
             (ShipOnce, 5, 2, None, 1, wait(1, false)),
             (ShipOnce, 5, 2, None, 2, RivalStep::Claim),
         ] {

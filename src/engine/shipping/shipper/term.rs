@@ -14,6 +14,7 @@ use crate::engine::remote::ownership::{self, BucketOwner, Claimed};
 use crate::engine::remote::prune;
 use crate::engine::shipping::claimant::{Claimant, ResumePoint};
 use crate::engine::shipping::cutter::Cutter;
+use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::origin::ShipperOrder;
 use crate::engine::shipping::{BackupResult, wall_seconds};
 use crate::error::RemoteError;
@@ -57,7 +58,12 @@ impl Shipper<'_> {
         if self.origin.reader().key_store.list().is_none() && !self.backup.allows_plain() {
             return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
         }
-        let (log, last) = self.resume_point()?;
+        let (log, last) = match self.resume_point() {
+            Err(BackupError::Remote(RemoteError::Diverged { .. })) if self.succeed_original()? => {
+                self.resume_point()?
+            }
+            found => found?,
+        };
         self.note.proved = log::last_restore_test(&self.calls, wall_seconds())?;
         let begun = log.as_ref().map_or_else(wall_seconds, |log| log.lineage.begun);
         self.maintenance.next_test = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
@@ -120,6 +126,7 @@ impl Shipper<'_> {
         }
         self.was_attached = true;
         self.send_note();
+        self.origin.expect_verdict(None);
         Ok(self.stage.position().unwrap_or(position))
     }
 
@@ -149,13 +156,14 @@ impl Shipper<'_> {
         Ok(position)
     }
 
-    fn claimant(&self) -> Claimant<'_> {
+    pub(super) fn claimant(&self) -> Claimant<'_> {
         Claimant {
             calls: &self.calls,
             own: &self.origin,
             term: self.note.term,
             shipped: self.note.shipped,
             adopt: self.backup.adopt,
+            succeeds: self.succeeds,
             anew: self.backup.anew,
             goal: self.cutter.goal,
         }
@@ -244,6 +252,7 @@ impl Shipper<'_> {
         self.note.is_paused = false;
         self.backup.anew = false;
         self.backup.adopt = false;
+        self.succeeds = false;
         // The backup note may report a range of log that was never shipped. Clear that report if the states in the
         // range have expired, or if the new lineage does not cover the range.
         if lineage.horizon >= self.note.gap_below || position.floor < self.note.gap_below {
@@ -272,6 +281,8 @@ impl Shipper<'_> {
             let terms = Terms { claimed: highest, with_lineage: written };
             let claim =
                 if self.rivals.must_read_claim(terms) { ownership::read_claim(&self.calls, highest)? } else { None };
+            // An original that answers late still keeps its backup.
+            self.succeeds &= self.rivals.own_up_to == Some(highest);
             let checked = self.resume_point().map(drop);
             match self.rivals.step(clock::now(), &self.contender(), terms, claim, checked.as_ref().err()) {
                 RivalStep::Claim => return Ok(highest),
@@ -281,7 +292,13 @@ impl Shipper<'_> {
                 }
                 RivalStep::GiveUp { by } => {
                     self.stage.give_up();
-                    return Err(RemoteError::Outbid { bucket: self.calls.name(), term: highest, by }.into());
+                    // A writer must learn whether the other backup ships its log, or that of another instance.
+                    return match checked {
+                        Err(
+                            e @ BackupError::Remote(RemoteError::Diverged { .. } | RemoteError::OtherVolume { .. }),
+                        ) if !self.origin.is_awaited() => Err(e),
+                        _ => Err(RemoteError::Outbid { bucket: self.calls.name(), term: highest, by }.into()),
+                    };
                 }
                 RivalStep::Wait { by, .. } if self.origin.order() == ShipperOrder::Quit => {
                     return Err(RemoteError::Outbid { bucket: self.calls.name(), term: highest, by }.into());

@@ -25,7 +25,7 @@ pub(super) enum AppendVerdict {
 pub(super) enum AppendWait {
     /// The write throttle is on: the log would grow faster than space is reclaimed.
     Credit,
-    /// The backup is late, or a standby is being promoted.
+    /// The backup is late or refused, or a standby is being promoted.
     Backup,
     /// The ring would drop log that a slow slot has not written yet.
     SlowSlot,

@@ -123,6 +123,10 @@ impl Committer {
                 &self.backup,
                 self.replication.slow_slots(),
             ) {
+                if let (AppendWait::Backup, Some(refusal)) = (reason, self.backup.refusal()) {
+                    self.core.check_open()?;
+                    return Err(WriteError::BackupRefused(refusal));
+                }
                 self.wait(reason, turn)?;
                 match admission.after_wait(reason, &self.backup) {
                     AppendVerdict::Go => (),

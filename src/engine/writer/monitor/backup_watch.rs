@@ -28,6 +28,9 @@ use std::time::Duration;
 const MARKS_MAX: usize = 1024;
 #[cfg(feature = "backup")]
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long an open waits for a bucket that does not answer.
+#[cfg(feature = "backup")]
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct BackupWatch {
     mode: CommitMode,
@@ -35,7 +38,7 @@ pub(crate) struct BackupWatch {
     replication: Arc<Replication>,
     checkpointer: Arc<Checkpointer>,
     state: Mutex<WatchState>,
-    /// Set while commits must wait for the backup.
+    /// Set while commits must wait for the backup, or are refused because of it.
     gate: AtomicBool,
     /// The signal that fires when the backup's note is updated, and when a caller needs the shipper.
     bell: Progress,
@@ -61,6 +64,11 @@ struct WatchState {
     /// The number of the current shipper. Shippers with lower numbers must end.
     #[cfg(feature = "backup")]
     shipper_number: u64,
+    /// Why the bucket will never take this volume's log. Commits are refused while this is set.
+    refusal: Option<RemoteError>,
+    /// Until when the open waits for the shipper to find out whether the bucket takes this volume's log.
+    #[cfg(feature = "backup")]
+    open_deadline: Duration,
     /// The time at which the closing writer stops waiting for the shipper.
     close_deadline: Duration,
 }
@@ -144,6 +152,9 @@ impl BackupWatch {
         let wants_checkpoint = note.as_ref().is_some_and(|note| note.wants_checkpoint);
         let fence = state.note.as_ref().filter(|before| before.is_fenced).map(|before| before.is_paused);
         state.hold = note.as_ref().map(|note| (note.position, note.hold));
+        if note.is_none() {
+            state.refusal = None;
+        }
         state.note = note.map(|note| match fence {
             // Once the shipper has reported that the volume is fenced, a later report cannot clear that.
             Some(is_paused) if !note.is_fenced => BackupNote { is_fenced: true, is_paused, ..note },
@@ -163,7 +174,7 @@ impl BackupWatch {
     /// the lease ends.
     pub fn turn(&self, now: Duration) -> Option<Duration> {
         let mut state = self.state.lock();
-        let WatchState { note: Some(note), lag, is_late, .. } = &mut *state else {
+        let WatchState { note: Some(note), lag, is_late, refusal, .. } = &mut *state else {
             self.gate.store(false, Ordering::SeqCst);
             return None;
         };
@@ -171,7 +182,8 @@ impl BackupWatch {
         lag.shipped(note.position);
         let left = lag.at(now).map(|lag| note.rpo.saturating_sub(lag));
         let was_late = std::mem::replace(is_late, left.is_some_and(|left| left.is_zero()));
-        self.gate.store(note.is_paused && !note.is_fenced || *is_late && note.late == Late::Hold, Ordering::SeqCst);
+        let must_wait = note.is_paused && !note.is_fenced || *is_late && note.late == Late::Hold;
+        self.gate.store(must_wait || refusal.is_some(), Ordering::SeqCst);
         let shipped = note.shipped;
         let is_late = *is_late;
         drop(state);
@@ -189,6 +201,11 @@ impl BackupWatch {
 
     pub fn holds_commits(&self) -> bool {
         self.gate.load(Ordering::Relaxed)
+    }
+
+    /// Why commits are refused, if they are.
+    pub fn refusal(&self) -> Option<RemoteError> {
+        self.state.lock().refusal.clone()
     }
 
     /// Whether commits wait for the outcome of a promotion.
@@ -297,8 +314,39 @@ impl BackupWatch {
     pub fn shipper_begins(&self) -> u64 {
         let mut state = self.state.lock();
         state.shipper = Some(None);
+        state.refusal = None;
+        state.open_deadline = self.core.clock.now() + VERDICT_TIMEOUT;
         state.shipper_number += 1;
         state.shipper_number
+    }
+
+    /// Refuses all further commits, because the bucket will never take them.
+    #[cfg(feature = "backup")]
+    pub fn refuse_commits(&self, why: RemoteError) {
+        self.state.lock().refusal = Some(why);
+        self.turn(self.core.clock.now());
+        self.core.progress.moved();
+    }
+
+    /// Waits until a new shipper has found out whether the bucket takes this volume's log, or cannot reach the bucket.
+    #[cfg(feature = "backup")]
+    pub fn await_verdict(&self) {
+        loop {
+            let turn = self.bell.turn();
+            let left = self.state.lock().open_deadline.saturating_sub(self.core.clock.now());
+            if left.is_zero() || !self.has_shipper() {
+                return;
+            }
+            self.bell.wait(turn, left);
+        }
+    }
+
+    /// Announces that the shipper's verdict takes this much longer. `None` means that the open need not wait any more.
+    #[cfg(feature = "backup")]
+    pub fn expect_verdict(&self, after: Option<Duration>) {
+        self.state.lock().open_deadline =
+            after.map_or(Duration::ZERO, |time| self.core.clock.now() + time + VERDICT_TIMEOUT);
+        self.bell.moved();
     }
 
     /// Ends a shipper that has run only for synchronous commit. Another process may go on with the backup.
