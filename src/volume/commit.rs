@@ -204,6 +204,13 @@ impl Commit {
     }
 }
 
+impl super::Volume {
+    /// Waits until the commits in flight are acknowledged or have failed, for at most `stall_max`.
+    pub(crate) fn await_commits(&self) {
+        self.handle.writer.await_commits();
+    }
+}
+
 impl Future for Commit {
     type Output = Result<(), WriteError>;
 

@@ -326,6 +326,16 @@ impl Writer {
         self.checkpointer.rewind(view, lsn, deadline)
     }
 
+    /// Waits until the program's commits are acknowledged or have failed, for at most `stall_max`.
+    ///
+    /// The drop of a program's last handle calls this. That drop does not close the volume while a thread of the
+    /// library is using it, and the program may exit before that thread is done.
+    pub fn await_commits(&self) {
+        if self.reads.is_here() && !self.is_driven() && self.appender.last_commit_us() != 0 {
+            self.replication.wait_decided(self.appender.appended(), self.options.stall_max);
+        }
+    }
+
     /// The end of the last MTR that is completely in the log buffer (*published*).
     pub fn appended(&self) -> Lsn {
         self.appender.appended()

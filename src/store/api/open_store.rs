@@ -2,6 +2,7 @@
 
 use crate::base::clock;
 use crate::base::lsn::PageId;
+use crate::base::time::NEVER;
 use crate::engine::writer::pool::BlockingPool;
 use crate::health::condition::ConditionKind;
 use crate::store::api::file_numbers::FileNumbers;
@@ -23,10 +24,6 @@ use crate::store::tree::edit::{Edit, of_commit};
 use crate::volume::Volume;
 use crossbeam_channel::Receiver;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
-
-/// How long dropping a store waits for its background threads to finish their current step.
-const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The components that all handles of a store share. Each component holds only the other components that it needs, and
 /// none can reach this struct.
@@ -151,8 +148,8 @@ impl OpenStore {
     }
 }
 
-/// An object that all handles of an open store share. When the last handle is dropped, it stops the store's threads, so
-/// that the volume closes at once.
+/// An object that all handles of an open store share. When the last handle is dropped, it waits for the commits in flight
+/// and stops the store's threads, so that the dropping thread is the one that closes the volume.
 pub(crate) struct Handles(Weak<OpenStore>);
 
 impl Handles {
@@ -164,7 +161,8 @@ impl Handles {
 impl Drop for Handles {
     fn drop(&mut self) {
         let Some(store) = self.0.upgrade().filter(|store| store.volume.is_here()) else { return };
-        let deadline = clock::now() + STOP_TIMEOUT;
+        let deadline = clock::now() + store.volume.stall_max().min(NEVER);
+        store.volume.await_commits();
         // Wait for the background threads only until the deadline. A thread that takes longer closes the volume itself
         // when it ends.
         let wait = |ended: Option<Receiver<()>>| {
