@@ -368,3 +368,12 @@ mod as_root {
         assert_eq!((temporary.unwrap(), users(&open(top.path().join("store")).unwrap())), (0, 1));
     }
 }
+
+#[test]
+fn a_second_open_in_one_process_is_told_to_share_the_first_handle() {
+    let dir = dir();
+    let first = Store::create(dir.path(), &Options::default()).unwrap();
+    let refusal = Store::open(dir.path(), &Options::default()).unwrap_err().to_string();
+    assert!(refusal.starts_with("this process already has") && !refusal.contains("stop"), "{refusal}");
+    first.close().unwrap();
+}

@@ -94,8 +94,8 @@ pub enum OpenError {
         /// Which guarantee is missing, and which option allows it anyway.
         why: &'static str,
     },
-    /// Another process has the volume open for writing.
-    #[error("{} has the volume open for writing (epoch {}); to write here, close it there or stop that process; you can still read the volume", describe_holder(*.pid), EpochNumber(*.epoch))]
+    /// Another process, or another handle in this one, has the volume open for writing.
+    #[error("{}", locked(*.pid, EpochNumber(*.epoch)))]
     Locked {
         /// The process; 0 if it cannot be determined, because it runs in another container or on another machine.
         pid: u32,
@@ -212,4 +212,16 @@ pub enum OpenError {
         #[source]
         source: Option<Box<dyn std::error::Error + Send + Sync>>,
     },
+}
+
+fn locked(pid: u32, epoch: EpochNumber) -> String {
+    if pid == std::process::id() {
+        return format!(
+            "this process already has the volume open for writing (epoch {epoch}); share that handle by cloning it, or close it first"
+        );
+    }
+    format!(
+        "{} has the volume open for writing (epoch {epoch}); to write here, close it there or stop that process; you can still read the volume",
+        describe_holder(pid)
+    )
 }
