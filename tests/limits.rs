@@ -162,9 +162,9 @@ fn without_new_threads_volumes_take_turns_and_one_can_close() {
 }
 
 #[test]
-fn without_locked_memory_pages_are_read_in_another_way() {
-    let Some(at) = alone(without_locked_memory_pages_are_read_in_another_way) else { return };
-    limit(Resource::Memlock, 64 << 10);
+fn a_volume_needs_no_locked_memory() {
+    let Some(at) = alone(a_volume_needs_no_locked_memory) else { return };
+    limit(Resource::Memlock, 0);
     let (options, events) = with_events();
     let volume = Volume::create(at.as_path(), &options.cache_bytes(0)).unwrap();
     let mut mtr = volume.begin();
@@ -173,7 +173,6 @@ fn without_locked_memory_pages_are_read_in_another_way() {
         mtr.put(*page, vec![page.0 as u8; 16 << 10]);
     }
     mtr.commit().unwrap().wait().unwrap();
-    // Each thread that reads at the same time needs a ring of its own.
     std::thread::scope(|scope| {
         for _ in 0..40 {
             scope.spawn(|| pages.iter().for_each(|page| assert_eq!(volume.read(*page).unwrap()[9], page.0 as u8)));

@@ -38,6 +38,8 @@ mod encryption;
 mod error_kinds;
 mod forks;
 mod growth;
+#[cfg(target_os = "linux")]
+mod hung_disks;
 mod idle;
 mod kills;
 mod kills_in_rewinds;

@@ -577,8 +577,8 @@ bugs! {
     SettledUnconfirmed,
     /// An interrupted reset replaces a directory that the new fork's writer has rebuilt.
     RebuiltReplaced,
-    /// A fork is created on the mount point of a missing disk.
-    ForkOnMountPoint,
+    /// A fork is made without one disk, and nothing marks that disk's earlier fork as removed.
+    EarlierForkUnmarked,
     /// The mark of a removal counts although two AZs have the fork.
     MarkTrusted,
     /// Any directory that a fork's name leads to counts as that fork's.

@@ -27,6 +27,8 @@ pub struct Options {
     pub(crate) max_bytes: u64,
     pub(crate) reclaim: bool,
     pub(crate) eager_reclaim: bool,
+    /// Whether unavailable slots are brought back.
+    pub(crate) rejoins: bool,
     /// The unit of cleaning: an extent; smaller in simulated volumes, because simulated runs are short.
     pub(crate) reclaim_unit: u64,
     /// See [`EPOCHS_LISTED`]; fewer in simulated volumes.
@@ -124,6 +126,7 @@ impl Default for Options {
             max_bytes: format::EXTENTS_MAX * format::EXTENT,
             reclaim: true,
             eager_reclaim: false,
+            rejoins: true,
             reclaim_unit: format::EXTENT,
             epochs_told: EPOCHS_LISTED,
             reclaim_readers: 8,
@@ -459,7 +462,7 @@ impl Options {
         self
     }
 
-    /// Uses io_uring where the kernel allows it; on by default. Otherwise threads do the same work.
+    /// Writes the log through io_uring where the kernel allows it; on by default. Otherwise threads do the same work.
     pub fn io_uring(mut self, allow: bool) -> Options {
         self.io_uring = allow;
         self

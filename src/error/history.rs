@@ -161,15 +161,15 @@ pub enum ForkError {
     /// The request to the parent's writer failed.
     #[error(transparent)]
     Ask(#[from] AskError),
-    /// A reset needs all disks, because one that is unavailable would keep the old fork.
+    /// A reset needs the disks to which slots of the fork were moved, because one that is unavailable would keep the old fork.
     #[error(
-        "the fork {name:?} can be reset only with all its disks, and {} is unavailable or empty: reconnect or replace the disk, then run `quorate repair`",
+        "the fork {name:?} has a slot in {}, which is unavailable or empty, so it cannot be reset: reconnect or replace the disk, then run `quorate repair`",
         path.printable()
     )]
     DiskAway {
         /// The fork.
         name: String,
-        /// The directory of an AZ, or of a slot that was moved.
+        /// The directory of the slot.
         path: PathBuf,
     },
     /// The fork is the old one or the new one, and its next open for writing deletes the other.

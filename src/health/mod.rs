@@ -404,11 +404,11 @@ pub enum Limit {
     /// The process or the system has no file descriptor left. The volume closes files that it does not need right now, and
     /// waits.
     Files,
-    /// The process may lock no more memory, so page reads run without io_uring.
+    /// The process may lock no more memory, so threads write the log instead of io_uring.
     LockedMemory,
     /// No more threads can be started. The existing threads take on more work.
     Threads,
-    /// The kernel refuses io_uring since the volume was opened. Log writes and page reads run without it.
+    /// The kernel refuses io_uring since the volume was opened. Threads write the log instead.
     IoUring,
     /// inotify has no instance or watch left, or has lost events. Each commit then asks the slots whether another process
     /// has taken over.

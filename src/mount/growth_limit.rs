@@ -8,6 +8,7 @@ use crate::base::locks::Mutex;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::quorum::WRITE_QUORUM;
+use crate::engine::slot::disk_usage::SlotUsage;
 use crate::engine::slot::reserve::COLD_MAX;
 use crate::error::ReadError;
 use crate::health::Health;
@@ -19,7 +20,6 @@ use crate::volume::Volume;
 use crate::volume::reader::Reader;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use fuser::Errno;
-use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -107,11 +107,8 @@ pub fn lack_of_space(reader: &Reader, health: &Health) -> Result<Option<Conditio
 impl Capacity {
     /// Measures the disks of a volume that has `used` pages.
     fn of(health: &Health, used: u64, is_in_memory: bool) -> Capacity {
-        let slots = health.slots.iter().filter_map(|slot| {
-            let disk = rustix::fs::statvfs(&slot.path).ok()?;
-            Some((slot.path.metadata().ok()?.dev(), disk.f_bavail * disk.f_frsize))
-        });
-        let slots: Vec<_> = slots.collect();
+        let usage = SlotUsage::of(health.slots.iter().map(|slot| slot.path.clone()));
+        let slots = Vec::from_iter(usage.into_iter().flatten().map(|slot| (slot.device, slot.free.unwrap_or(0))));
         let reserved = if health.cold.present == Cold::Off { 0 } else { health.cold.reserve_bytes };
         let taken =
             health.space.allocated.max(health.device_bytes.saturating_sub(reserved) / slots.len().max(1) as u64);

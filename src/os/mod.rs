@@ -139,7 +139,7 @@ pub(crate) enum DirectoryChange<'a> {
 #[derive(Clone, Copy)]
 #[cfg_attr(not(all(target_os = "linux", feature = "io-uring")), allow(dead_code, reason = "there is no ring"))]
 pub(crate) enum RingCall {
-    Read { fd: RawFd, offset: u64, to: *mut u8, len: u32, is_registered: bool, may_wait: bool },
+    Read { fd: RawFd, to: *mut u8, len: u32 },
     Write { fd: RawFd, offset: u64, from: *const u8, len: u32, is_durable: bool },
     Flush { fd: RawFd },
 }

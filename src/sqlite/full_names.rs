@@ -5,7 +5,9 @@
 //! A connection with `settled=1` may read another state, and gets a prefix, too.
 
 use crate::config::placement::Placement;
+use crate::engine::slot::placement::{in_time, io_at};
 use crate::error::ForkError;
+use crate::error::OpenError;
 use crate::sqlite::error::SqliteError;
 use crate::store::error::StoreError;
 use arc_swap::ArcSwapOption;
@@ -28,11 +30,12 @@ pub(super) fn directories(volume: Option<&CStr>, fork: Option<&CStr>) -> Result<
     let is_one = Path::new(&volume).is_dir();
     let paths = volume.as_bytes().split(|byte| *byte == b',' && !is_one).map(|path| Path::new(OsStr::from_bytes(path)));
     // The directory of a lost disk has no canonical path.
-    let full = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path)).unwrap_or_else(|_| path.into());
+    let real = |path: &Path| in_time(path, |path| path.canonicalize().map_err(io_at(path)));
+    let full = |path: &Path| real(path).or_else(|_| std::path::absolute(path)).unwrap_or_else(|_| path.into());
     let Some(fork) = fork.map(CStr::to_string_lossy) else { return Ok(paths.map(full).collect()) };
     let refuse = |e| SqliteError::Store(StoreError::Fork(Box::new(e)));
     let paths = Placement::new(paths.map(full)).fork(&fork).map_err(refuse)?.paths().to_vec();
-    let may_exist = paths.iter().any(|az| !matches!(az.try_exists(), Ok(false)));
+    let may_exist = paths.iter().any(|az| !matches!(real(az), Err(OpenError::Missing(_))));
     if may_exist { Ok(paths) } else { Err(refuse(ForkError::Missing(fork.into()))) }
 }
 

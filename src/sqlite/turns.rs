@@ -7,7 +7,7 @@
 //! The turn only keeps processes out of each other's way. The volume's claims decide which one can commit.
 
 use crate::base::clock;
-use crate::engine::disk::limits::start_thread;
+use crate::engine::disk::disk_threads::clean_up;
 use crate::engine::disk::owner;
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::slot::placement::each_az;
@@ -18,7 +18,7 @@ use std::fs::{File, Metadata};
 use std::ops::Range;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -36,8 +36,8 @@ const RENEW_AFTER: Duration = Duration::from_secs(1);
 pub(super) struct TurnFiles {
     azs: [Option<PathBuf>; 3],
     held: Mutex<HeldTurnFiles>,
-    /// Set while a thread is in an AZ, so that threads do not pile up on a disk that hangs.
-    busy_azs: Arc<[AtomicBool; 3]>,
+    /// Held while a thread is in an AZ, so that no two open its file. Closing one would end the locks of the other.
+    busy_azs: Arc<[Mutex<()>; 3]>,
 }
 
 struct HeldTurnFiles {
@@ -122,18 +122,13 @@ impl TurnFiles {
     /// Calls `call` on the AZs that answer in time. It also learns whether the open file is the one in that AZ.
     fn visit<T: Send + 'static>(&self, call: fn(&Path, bool) -> T) -> [Option<T>; 3] {
         let known = locked(&self.held).files.each_ref().map(|file| file.as_ref().map(|(identity, _)| *identity));
-        let free = [0, 1, 2].map(|i| {
-            let az = self.azs[i].as_ref()?;
-            let is_busy = self.busy_azs[i].swap(true, Ordering::SeqCst);
-            if is_busy { None } else { Some(az) }
-        });
+        let free = [0, 1, 2].map(|i| self.azs[i].as_ref().filter(|_| self.busy_azs[i].try_lock().is_ok()));
         let azs = self.azs.clone();
         let busy_azs = self.busy_azs.clone();
         let visit = move |az: &Path| {
             let i = azs.iter().position(|other| other.as_deref() == Some(az))?;
-            let answer = call(az, known[i].is_some() && known[i] == identity(az.join(NAME).metadata()));
-            busy_azs[i].store(false, Ordering::SeqCst);
-            Some(answer)
+            let _busy = busy_azs[i].try_lock().ok()?;
+            Some(call(az, known[i].is_some() && known[i] == identity(az.join(NAME).metadata())))
         };
         with_short_timeout(|| each_az(free, visit)).0.map(Option::flatten)
     }
@@ -149,12 +144,11 @@ impl TurnFiles {
         let mut held = locked(&self.held);
         held.renewed = clock::now();
         held.were_displaced |= answers.iter().all(|answer| matches!(answer, Some(Some(_))));
-        for (file, answer) in held.files.iter_mut().zip(answers) {
+        for ((file, answer), az) in held.files.iter_mut().zip(answers).zip(&self.azs) {
             if let Some(Some(new)) = answer
                 && let Some(old) = std::mem::replace(file, new)
             {
-                // Closing it may hang with its disk.
-                drop(start_thread("quorate-az", 256 << 10, Duration::ZERO, move || drop(old)));
+                clean_up(az.clone().map(|az| (az, move || drop(old))), Duration::ZERO);
             }
         }
     }

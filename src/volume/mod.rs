@@ -592,7 +592,8 @@ impl Volume {
     }
 
     /// Makes everything durable, writes a checkpoint and the clean-shutdown marker, and releases the lock. Clones of this
-    /// handle, MTRs and views that still exist fail with `Closed` from then on.
+    /// handle, MTRs and views that still exist fail with `Closed` from then on. If a write hangs with its disk, the close succeeds
+    /// without the marker after 5 s, and the next open recovers.
     ///
     /// # Errors
     /// [`CloseError::NotDurable`] if the outcome of a commit is not known; [`CloseError::NotClean`] if the next open

@@ -137,9 +137,7 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(
     let mut forks = forks.unwrap_or_default();
     let file = SettingsFile { volume: Some(health.volume) };
     let own = own_slots(health);
-    // Reading the slots' directories directly is safe from hung disks, because this same thread has just succeeded in
-    // reading their sizes.
-    let copies = file.copies(&SideDirs::of_slots(azs.slots()).only_slots(own).in_turn());
+    let copies = file.copies(&SideDirs::of_slots(azs.slots()).only_slots(own));
     let mut facts = SideFacts::default();
     match file.newest(&copies) {
         Ok(Some(newest)) => {

@@ -449,6 +449,40 @@ fn a_dead_az_does_not_stall_commits_and_does_not_prevent_an_open() {
     assert_eq!(reader.view().read(PageId::ROOT).unwrap()[0], 201);
 }
 
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn a_failed_disk_is_unmounted_checked_and_brought_back_while_the_volume_stays_open() {
+    let disks = Disks::new([200, 200, 200]);
+    let volume = Volume::create(disks.at(), &options().cache_bytes(0)).unwrap();
+    volume.create_fork("open", None).unwrap();
+    let fork = volume.open_fork("open", &options()).unwrap();
+    let mut n = 0;
+    let mut work = || {
+        n += 1;
+        for volume in [&volume, &fork] {
+            put(volume, PageId::ROOT, n).unwrap().wait().unwrap();
+            assert_eq!(number(volume, PageId::ROOT), n);
+        }
+        [&volume, &fork].map(|volume| volume.health().whole())
+    };
+    for (az, disk) in disks.mounts.iter().enumerate() {
+        assert_eq!(work(), [6, 6]);
+        assert!(common::run("xfs_io", &["-F", "-x", "-c", "shutdown", disk.path.to_str().unwrap()]));
+        until(|| work() == [4, 4] && rustix::mount::unmount(&disk.path, rustix::mount::UnmountFlags::empty()).is_ok());
+        volume.create_fork(&format!("without-{az}"), None).unwrap();
+        // Status 1 means that errors were corrected.
+        let checked = std::process::Command::new("e2fsck").arg("-fy").arg(disk.image()).output().unwrap();
+        assert!(matches!(checked.status.code(), Some(0 | 1)), "{checked:?}");
+        assert!(disk.mount_again());
+        until_or(|| work() == [6, 6], || format!("{:#?}", [&volume, &fork].map(|volume| volume.health().slots)));
+        let made = volume.open_fork(&format!("without-{az}"), &options()).unwrap();
+        until(|| made.wait_repaired(Duration::from_secs(2)) && made.health().whole() == 6);
+        made.close().unwrap();
+    }
+    fork.close().unwrap();
+    volume.close().unwrap();
+}
+
 /// A reached quota (`EDQUOT`) counts as a full disk. On one AZ it does not stall commits. On all three it is reported
 /// before a commit is accepted. Once the quota is lifted, commits go on.
 #[test]

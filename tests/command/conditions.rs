@@ -216,8 +216,8 @@ fn the_check_names_a_process_that_is_frozen_while_it_changes_a_fork() {
     ok(&["fork", a, "trial"]);
     ok(&["fork", a, "other"]);
     // This is what such a process leaves in a reset.
-    let frozen = fs::File::open(at("a/az-0")).unwrap();
-    frozen.lock().unwrap();
+    let frozen = ["a/az-0", "a/az-1", "a/az-2"].map(|az| fs::File::open(at(az)).unwrap());
+    frozen.iter().for_each(|az| az.lock().unwrap());
     fs::create_dir(at("a/az-0/forks/.new-trial")).unwrap();
     let begun = std::time::Instant::now();
     for (flags, status) in [(&["--check"][..], 1), (&[], 0), (&["--fork", "trial", "--check"], 2)] {
@@ -226,7 +226,7 @@ fn the_check_names_a_process_that_is_frozen_while_it_changes_a_fork() {
         assert!(ran.code == status && words.contains("resetting or removing a fork"), "{flags:?}: {words}");
     }
     assert!(begun.elapsed().as_secs() < 60);
-    frozen.unlock().unwrap();
+    frozen.iter().for_each(|az| az.unlock().unwrap());
     becomes_well(a);
 }
 

@@ -73,6 +73,23 @@ fn a_reset_keeps_the_settings_the_window_and_the_disks() {
 
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
+fn a_fork_that_is_reset_without_a_disk_stays_reset_when_the_disk_returns() {
+    let dir = common::dir();
+    let db = &with_trial(dir.path());
+    let [az, away] = ["db/az-1", "away"].map(|name| dir.path().join(name));
+    fs::rename(&az, &away).unwrap();
+    ok(&["fork", db, "trial", "--reset"]);
+    assert_eq!(in_trial(db), "new");
+    fs::rename(&away, &az).unwrap();
+    assert_eq!(in_trial(db), "new");
+    ok(&["repair", db, "--wait"]);
+    ok(&["verify", db, "--fork", "trial"]);
+    assert_eq!(in_trial(db), "new");
+    assert_healthy(db);
+}
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn a_refused_reset_changes_nothing() {
     let dir = common::dir();
     let db = &with_trial(dir.path());
@@ -82,13 +99,6 @@ fn a_refused_reset_changes_nothing() {
     ok(&["fork", db, "inner", "--fork", "trial"]);
     fails(&reset, 1, &["its own forks"]);
     ok(&["fork", db, "inner", "--fork", "trial", "--remove"]);
-
-    let [az, away] = ["db/az-1", "away"].map(|name| dir.path().join(name));
-    fs::rename(&az, &away).unwrap();
-    fails(&reset, 1, &["az-1", "all its disks"]);
-    fs::create_dir(&az).unwrap();
-    fails(&reset, 1, &["az-1", "all its disks"]);
-    fs::rename(&away, &az).unwrap();
 
     let parent = Store::open(db.as_str(), &Options::default().door(false)).unwrap();
     fails(&reset, 1, &["does not accept requests"]);

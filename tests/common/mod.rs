@@ -355,7 +355,7 @@ impl Mount {
         run("mkfs.ext4", &["-q", "-F", "-m", "0", self.image().to_str().unwrap()])
     }
 
-    fn image(&self) -> PathBuf {
+    pub fn image(&self) -> PathBuf {
         self.path.with_extension("img")
     }
 

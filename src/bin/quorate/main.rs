@@ -130,6 +130,7 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
     let is_export = matches!(cli.command, CliCommand::Sqlite(SqliteArguments { export: Some(_), .. }));
     let only_reads = traits.contains(&OnlyReads) || is_export;
     quorate::shift_wall_clock(cli.global.clock_shift);
+    cli.global.hung_disk.as_deref().map(dev::torture::hung_disk::obey).transpose().map_err(CliError::new)?;
     let ctx = Context::new(cli.global.json, cli.global.threads, cli.global.allow_volatile);
     let mut ctx = ctx.with_branch(cli.global.branch.clone());
     ctx.destroys = cli.global.destroy;

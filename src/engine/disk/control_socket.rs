@@ -5,6 +5,7 @@
 use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::engine::disk::connection::{Kind, receive, send};
+use crate::engine::disk::disk_threads::clean_up;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::owner::Owner;
 use crate::health::panics;
@@ -95,11 +96,19 @@ impl Drop for Listener {
     }
 }
 
+/// AZs, each with the socket that takes the place of its present one.
+type SocketChanges = Vec<(PathBuf, Option<Listener>)>;
+
+/// Closes sockets, and removes their files.
+fn remove(sockets: impl Iterator<Item = Listener>, timeout: Duration) {
+    clean_up(sockets.map(|socket| (socket.az.clone(), move || drop(socket))), timeout);
+}
+
 /// Serves the control sockets of all AZs. Dropping the server stops it, and removes the sockets.
 pub struct ControlServer {
-    /// A pipe to the server's thread. Writing a byte announces `new` sockets, and closing the pipe ends the thread.
+    /// A pipe to the server's thread. Writing a byte announces `new` changes, and closing the pipe ends the thread.
     wake: Option<io::PipeWriter>,
-    new: Arc<Mutex<Vec<Listener>>>,
+    new: Arc<Mutex<SocketChanges>>,
     closed: crossbeam_channel::Receiver<()>,
     thread: std::thread::ThreadId,
 }
@@ -108,12 +117,12 @@ impl ControlServer {
     /// Starts the server. Requests are answered in order, except that a status request is answered at once. The threads
     /// sleep while idle. `admit` gets the connection and the first message of a member.
     pub fn open(
-        sockets: Vec<Listener>,
+        mut sockets: Vec<Listener>,
         answer: impl Fn(&str) -> Result<String, String> + Send + Sync + 'static,
         admit: impl Fn(&OwnedFd, &str) -> Result<(), String> + Send + 'static,
     ) -> io::Result<ControlServer> {
         let (woken, wake) = io::pipe()?;
-        let new = Arc::<Mutex<Vec<Listener>>>::default();
+        let new = Arc::<Mutex<SocketChanges>>::default();
         let taken = new.clone();
         let (open, closed) = crossbeam_channel::bounded::<()>(0);
         let serving = move || {
@@ -121,17 +130,18 @@ impl ControlServer {
             // after the sockets are removed.
             let _open = open;
             let mut requests = RequestQueue { answer: Arc::new(answer), queue: None };
-            serve(sockets, &taken, &woken, &mut |connection, owner| {
+            serve(&mut sockets, &taken, &woken, &mut |connection, owner| {
                 serve_one(connection, owner, &mut requests, &admit)
             });
+            remove(sockets.into_iter(), REMOVAL_TIMEOUT);
         };
         let thread = panics::spawn("quorate-door", Some(STACK), serving)?;
         Ok(ControlServer { wake: Some(wake), new, closed, thread: thread.thread().id() })
     }
 
-    /// Adds a socket to the server, replacing any earlier one in the same AZ.
-    pub fn add(&self, socket: Listener) {
-        self.new.lock().push(socket);
+    /// Replaces the server's socket in an AZ, or removes it.
+    pub fn set(&self, az: &Path, socket: Option<Listener>) {
+        self.new.lock().push((az.into(), socket));
         if let Some(mut wake) = self.wake.as_ref() {
             let _ = wake.write_all(b"+");
         }
@@ -150,18 +160,15 @@ impl Drop for ControlServer {
 }
 
 fn serve(
-    mut sockets: Vec<Listener>,
-    new: &Mutex<Vec<Listener>>,
+    sockets: &mut Vec<Listener>,
+    new: &Mutex<SocketChanges>,
     mut woken: &io::PipeReader,
     serve_one: &mut dyn FnMut(OwnedFd, u32) -> io::Result<()>,
 ) {
     loop {
-        for socket in std::mem::take(&mut *new.lock()) {
-            let same = sockets.iter().position(|old| old.az == socket.az);
-            let old = same.map(|at| sockets.swap_remove(at));
-            sockets.push(socket);
-            // Drop the old control socket on another thread, because removing its file blocks if the disk hangs.
-            drop(start_thread("quorate-az", 256 << 10, Duration::ZERO, move || drop(old)));
+        for (az, socket) in std::mem::take(&mut *new.lock()) {
+            remove(sockets.extract_if(.., |old| old.az == az), Duration::ZERO);
+            sockets.extend(socket);
         }
         let mut all: Vec<PollFd<'_>> = vec![PollFd::new(woken, PollFlags::IN)];
         all.extend(sockets.iter().map(|socket| PollFd::new(&socket.socket, PollFlags::IN)));

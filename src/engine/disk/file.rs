@@ -1,6 +1,7 @@
 //! A slot's directory on a real file system, with direct I/O where the system has it.
 //!
-//! Page reads go through `timed_reads`, and the log writes of an open volume through `slot::real`.
+//! Its calls block for as long as the disk does, unless they say otherwise. The log writes of an open volume go through
+//! `slot::real`.
 
 mod directory;
 pub(crate) mod epoch_lock;
@@ -12,14 +13,15 @@ mod tests;
 
 use crate::base::clock;
 use crate::base::locks::Mutex;
-use crate::base::lsn::{Slot, format};
+use crate::base::lsn::format;
 use crate::engine::disk::buffers::{CHUNK, in_huge_pages, with_buffer, zeros};
 use crate::engine::disk::file::directory::Above;
 use crate::engine::disk::file::open_files::OpenFiles;
+use crate::engine::disk::limits::ProcessLimits;
 use crate::engine::disk::mount::mount_of;
 use crate::engine::disk::owner::Owner;
-use crate::engine::disk::timed_reads::{FileRead, READ_MAX, TimedReads};
-use crate::engine::disk::{ALLOCATION_STEP_MIN, FilePart, SlotDir, SlotDirs, SlotSite};
+use crate::engine::disk::timed_dir::READ_MAX;
+use crate::engine::disk::{ALLOCATION_STEP_MIN, SlotDir, SlotSite};
 use crate::engine::format::file_name::FileName;
 use crate::os::{self, WriteMode};
 use bytes::Bytes;
@@ -52,13 +54,11 @@ pub struct FileDir {
     above: Mutex<Option<Above>>,
     files: Mutex<OpenFiles>,
     pub meter: IoMeter,
-    reads: TimedReads,
+    limits: Arc<ProcessLimits>,
     /// True once the volume is open. Jobs then wait indefinitely for a file descriptor.
     pub waits_for_descriptors: AtomicBool,
     /// When a wait for a file descriptor last timed out.
     descriptor_timed_out_at: Mutex<Option<Instant>>,
-    /// The moving average of a page read's duration, in nanoseconds. Each read has a weight of one eighth.
-    pace: AtomicU64,
     /// A lock shared by the volume's slots, so that they take turns punching. An append needs four slots that are not
     /// blocked.
     pub punching: Arc<Mutex<()>>,
@@ -70,6 +70,8 @@ pub struct FileDir {
     pub shares_flushes: AtomicBool,
     /// True once the directory is closed, after which no file is opened.
     closed: AtomicBool,
+    /// See [`SlotDir::set_failed`].
+    has_failed: AtomicBool,
 }
 
 /// A punch waits this long for another slot's punch to end. After that it goes ahead, because the other slot may hang.
@@ -102,7 +104,7 @@ impl IoMeter {
 
 impl FileDir {
     /// Either the slot's directory or its AZ must exist. In the latter case the first write creates the directory.
-    pub fn new(path: PathBuf, block: usize, buffered: bool, reads: TimedReads) -> FileDir {
+    pub fn new(path: PathBuf, block: usize, buffered: bool, limits: Arc<ProcessLimits>) -> FileDir {
         FileDir {
             path,
             block,
@@ -112,10 +114,9 @@ impl FileDir {
             quota: quota::QuotaMargin::default(),
             held: Mutex::default(),
             above: Mutex::default(),
-            pace: AtomicU64::new(0),
             files: Mutex::default(),
             meter: IoMeter::default(),
-            reads,
+            limits,
             waits_for_descriptors: AtomicBool::new(false),
             descriptor_timed_out_at: Mutex::default(),
             punching: Arc::default(),
@@ -123,6 +124,7 @@ impl FileDir {
             owner: OnceLock::new(),
             shares_flushes: AtomicBool::new(false),
             closed: AtomicBool::new(false),
+            has_failed: AtomicBool::new(false),
         }
     }
 
@@ -130,9 +132,14 @@ impl FileDir {
     /// for calls that still use a file.
     pub fn close(&self, deadline: Instant) {
         self.closed.store(true, Ordering::SeqCst);
-        let mut open: Vec<Arc<OwnedFd>> = self.held.lock().take().into_iter().collect();
-        open.extend(self.files.lock().take_all());
-        self.above.lock().take();
+        self.close_files(deadline);
+    }
+
+    fn close_files(&self, deadline: Instant) {
+        let (held, above) = (self.held.lock().take(), self.above.lock().take());
+        drop(above);
+        let mut open = self.files.lock().take_all();
+        open.extend(held);
         while open.iter().any(|fd| Arc::strong_count(fd) > 1) && clock::now() < deadline {
             clock::sleep(Duration::from_millis(1));
         }
@@ -151,19 +158,22 @@ impl FileDir {
         Ok(())
     }
 
-    /// Builds the block-aligned read that covers `part`, and tags it with the index `i`.
-    fn aligned_read(&self, i: usize, part: &FilePart) -> io::Result<FileRead> {
-        let head = part.offset % self.block as u64;
-        let len = (head as usize + part.len).next_multiple_of(self.block);
-        Ok(FileRead { part: i, fd: self.open_within(part.name, false, READ_MAX)?, offset: part.offset - head, len })
-    }
-
-    /// Extracts the bytes of the file range `part` from the aligned blocks that were read for it.
-    fn bytes_of<'a>(&self, part: &FilePart, blocks: &'a [u8]) -> &'a [u8] {
-        let bytes = blocks.get((part.offset % self.block as u64) as usize..).unwrap_or_default();
-        let bytes = &bytes[..bytes.len().min(part.len)];
-        self.meter.bytes_read.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-        bytes
+    /// Reads the blocks that cover a range in one call, and passes the range's bytes to `f`.
+    fn read_blocks(
+        &self,
+        fd: &OwnedFd,
+        block: usize,
+        offset: u64,
+        len: usize,
+        f: &mut dyn FnMut(&[u8]),
+    ) -> io::Result<()> {
+        let head = (offset % block as u64) as usize;
+        with_buffer((head + len).next_multiple_of(block), |buffer| {
+            let got = rustix::io::pread(fd, &mut *buffer, offset - head as u64)?.saturating_sub(head).min(len);
+            self.meter.bytes_read.fetch_add(got as u64, Ordering::Relaxed);
+            f(&buffer[head..head + got]);
+            Ok(())
+        })
     }
 
     /// Whether direct I/O can write the bytes without copying them to an aligned buffer.
@@ -245,7 +255,8 @@ impl SlotDir for FileDir {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 let above = self.open_above()?;
                 let mount = mount_of(&above.dir, above.names)?;
-                *self.above.lock() = Some(above);
+                let old = self.above.lock().replace(above);
+                drop(old);
                 Ok(site(mount, false))
             }
             dir => Ok(site(mount_of(&*dir?, 0)?, true)),
@@ -263,16 +274,9 @@ impl SlotDir for FileDir {
         let block = if is_sector { format::SMALL_BLOCK as usize } else { self.block };
         let mut bytes = Vec::new();
         while bytes.len() < len_max {
-            let at = offset + bytes.len() as u64;
-            let head = (at % block as u64) as usize;
-            let want = (len_max - bytes.len()).min(CHUNK);
-            let got = with_buffer((head + want).next_multiple_of(block), |aligned| {
-                let got = rustix::io::pread(&fd, &mut *aligned, at - head as u64)?.saturating_sub(head).min(want);
-                bytes.extend_from_slice(&aligned[head..head + got]);
-                Ok(got)
-            })?;
-            self.meter.bytes_read.fetch_add(got as u64, Ordering::Relaxed);
-            if got < want {
+            let (before, want) = (bytes.len(), (len_max - bytes.len()).min(CHUNK));
+            self.read_blocks(&fd, block, offset + before as u64, want, &mut |read| bytes.extend_from_slice(read))?;
+            if bytes.len() < before + want {
                 break;
             }
         }
@@ -280,21 +284,12 @@ impl SlotDir for FileDir {
     }
 
     fn read_with(&self, name: FileName, offset: u64, len: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
-        let begun = clock::now();
-        let mut done = Ok(());
-        self.read_parts(&[FilePart { name, offset, len }], &mut |_, bytes| match bytes {
-            Ok(bytes) => {
-                // Measure the read's duration before calling `f`, whose run time does not depend on the disk.
-                let took = clock::since(begun).as_nanos() as u64;
-                let pace = self.pace.load(Ordering::Relaxed);
-                self.pace.store(if pace == 0 { took } else { pace - pace / 8 + took / 8 }, Ordering::Relaxed);
-                f(bytes);
-            }
-            Err(e) => done = Err(e),
-        });
-        match done {
-            Err(e) if e.raw_os_error().is_some() && self.has_small_sectors(name) => {
-                self.read_sectors(name, offset, len, f)
+        // The wait for a descriptor ends before the reader's own, so that the reader learns the cause.
+        let fd = self.open_within(name, false, READ_MAX / 2)?;
+        match self.read_blocks(&fd, self.block, offset, len, f) {
+            // Read only the sectors that cover the range, because a power cut can tear the next one on all slots.
+            Err(_) if self.lies_on_small_sectors(&fd) => {
+                self.read_blocks(&fd, format::SMALL_BLOCK as usize, offset, len, f)
             }
             done => done,
         }
@@ -305,23 +300,8 @@ impl SlotDir for FileDir {
         fd.is_some_and(|fd| self.lies_on_small_sectors(&fd))
     }
 
-    fn read_parts(&self, parts: &[FilePart], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
-        let mut reads: Vec<FileRead> = Vec::with_capacity(parts.len());
-        for (i, part) in parts.iter().enumerate() {
-            match self.aligned_read(i, part) {
-                Ok(read) => reads.push(read),
-                Err(e) => f(i, Err(e)),
-            }
-        }
-        self.reads.read(&reads, &mut |i, bytes| f(i, bytes.map(|bytes| self.bytes_of(&parts[i], bytes))));
-    }
-
     fn on_files(&self) -> Option<&FileDir> {
         Some(self)
-    }
-
-    fn pace(&self) -> u64 {
-        self.pace.load(Ordering::Relaxed)
     }
 
     fn scan(&self, name: FileName, offset: u64, len_max: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
@@ -331,13 +311,7 @@ impl SlotDir for FileDir {
             return Ok(());
         }
         self.drop_cached(&fd, offset, len_max)?;
-        let head = (offset % self.block as u64) as usize;
-        with_buffer((head + len_max).next_multiple_of(self.block), |buffer| {
-            let got = rustix::io::pread(&fd, &mut *buffer, offset - head as u64)?.saturating_sub(head).min(len_max);
-            self.meter.bytes_read.fetch_add(got as u64, Ordering::Relaxed);
-            f(&buffer[head..head + got]);
-            Ok(())
-        })
+        self.read_blocks(&fd, self.block, offset, len_max, f)
     }
 
     fn read_owned(&self, name: FileName, offset: u64, len_max: usize) -> io::Result<Bytes> {
@@ -406,7 +380,7 @@ impl SlotDir for FileDir {
     }
 
     fn forget_fragments(&self) {
-        self.files.lock().forget_fragments();
+        self.forget_files(|name| matches!(name, FileName::Cold(_)));
     }
 
     fn write_unflushed(&self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -524,14 +498,21 @@ impl SlotDir for FileDir {
     }
 
     fn read_anew(&self) {
-        self.files.lock().forget_all();
+        self.forget_files(|_| true);
     }
 
     fn reopen(&self) {
-        *self.held.lock() = None;
-        *self.above.lock() = None;
+        let old = (self.held.lock().take(), self.above.lock().take());
+        drop(old);
         self.sectors.forget();
         self.read_anew();
+    }
+
+    fn set_failed(&self, has_failed: bool) {
+        self.has_failed.store(has_failed, Ordering::SeqCst);
+        if has_failed {
+            self.close_files(clock::now() + READ_MAX);
+        }
     }
 
     fn follow_replacement(&self) -> bool {
@@ -546,7 +527,7 @@ impl SlotDir for FileDir {
 
     fn remove(&self, name: FileName) -> io::Result<()> {
         self.meter.count_writes(1, 0);
-        self.files.lock().forget(name);
+        self.forget_files(|other| other == name);
         let dir = match self.directory() {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
             other => other?,
@@ -556,26 +537,6 @@ impl SlotDir for FileDir {
             other => Ok(other?),
         }
     }
-}
-
-/// Reads file ranges (`parts`) from several slots in one system call, if the kernel can. Returns the indexes of the
-/// ranges that were passed to `f`.
-pub fn read_together(
-    dirs: &SlotDirs,
-    parts: &[(Slot, FilePart)],
-    f: &mut dyn FnMut(usize, io::Result<&[u8]>),
-) -> Vec<usize> {
-    let dir = |i: usize| dirs[parts[i].0.index()].as_ref()?.on_files();
-    let reads: Vec<FileRead> = (0..parts.len()).filter_map(|i| dir(i)?.aligned_read(i, &parts[i].1).ok()).collect();
-    let mut done = Vec::new();
-    let Some(any) = reads.first().and_then(|read| dir(read.part)) else { return done };
-    any.reads.read_of_several_slots(&reads, &mut |i, blocks| {
-        if let (Some(dir), Ok(blocks)) = (dir(i), blocks) {
-            done.push(i);
-            f(i, Ok(dir.bytes_of(&parts[i].1, blocks)));
-        }
-    });
-    done
 }
 
 /// Whether a range was never written, so that it reads as zeros. False on a file system that cannot tell.

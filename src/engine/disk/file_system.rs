@@ -3,7 +3,6 @@
 
 use crate::os::Locality::{Local, Remote, Volatile};
 use crate::os::file_system::locality;
-use std::path::Path;
 
 /// Whether other machines may write to the file system without causing an event on this machine. That is assumed unless
 /// the file system is known to be local.
@@ -19,14 +18,6 @@ pub(crate) fn needs_permission(kind: &str) -> bool {
 /// Whether the contents of the file system do not survive a restart.
 pub(crate) fn is_volatile(kind: &str) -> bool {
     locality(kind) == Volatile
-}
-
-/// Whether the file system of a directory has less than `free_min` bytes free. One that cannot be written at all is not full.
-pub(crate) fn is_full(directory: &Path, free_min: u64) -> bool {
-    rustix::fs::statvfs(directory).is_ok_and(|disk| {
-        let is_writable = disk.f_blocks > 0 && !disk.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY);
-        is_writable && disk.f_bavail.saturating_mul(disk.f_frsize) < free_min
-    })
 }
 
 #[cfg(test)]

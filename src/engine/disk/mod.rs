@@ -1,14 +1,19 @@
 //! The interface to one slot's directory, [`SlotDir`], and to several at once, [`Fleet`]. The submodules implement them
 //! with system calls.
 //!
+//! Only a slot's workers and the threads of `disk_threads` make a call that may block on a disk. All others read a slot
+//! through a `timed_dir`, and so wait with a deadline.
+//!
 //! The simulator implements both in memory. This module knows files' names and bytes; the protocol is left to the
 //! modules above.
 
 pub(crate) mod alarm;
 pub(crate) mod block_size;
+pub(crate) mod boxed_answer;
 pub(crate) mod buffers;
 pub(crate) mod connection;
 pub(crate) mod control_socket;
+pub(crate) mod disk_threads;
 pub(crate) mod file;
 pub(crate) mod file_system;
 pub(crate) mod limits;
@@ -19,10 +24,9 @@ pub(crate) mod own_ring;
 pub(crate) mod owner;
 pub(crate) mod owning_process;
 pub(crate) mod process_wide;
-pub(crate) mod read_rings;
 pub(crate) mod scratch_file;
 pub(crate) mod short_timeout;
-pub(crate) mod timed_reads;
+pub(crate) mod timed_dir;
 pub(crate) mod unnamed_files;
 pub(crate) mod watch;
 pub(crate) mod watch_thread;
@@ -63,7 +67,7 @@ pub(crate) struct FilePart {
     pub len: usize,
 }
 
-/// One slot's directory. Any call may block indefinitely, and this layer retries none.
+/// One slot's directory. A call on real files may block indefinitely, and this layer retries none.
 pub(crate) trait SlotDir: Send + Sync {
     /// The slot's files. Files with other names are left out.
     fn list(&self) -> io::Result<Vec<FileName>>;
@@ -80,14 +84,13 @@ pub(crate) trait SlotDir: Send + Sync {
     /// Reads at most `len_max` bytes; fewer only at the end of the file. Takes memory only for bytes that exist.
     fn read(&self, name: FileName, offset: u64, len_max: usize) -> io::Result<Vec<u8>>;
 
-    /// Reads at most `len` bytes for a page read, with a timeout, and passes them to `f` without a copy.
+    /// Reads at most `len` bytes for a page read, and passes them to `f`.
     fn read_with(&self, name: FileName, offset: u64, len: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
         f(&self.read(name, offset, len)?);
         Ok(())
     }
 
-    /// Reads several file ranges as [`SlotDir::read_with`] does, in parallel if possible. Passes each range's index and
-    /// bytes to `f`, in any order.
+    /// Reads several file ranges as [`SlotDir::read_with`] does. Passes each range's index and bytes to `f`.
     fn read_parts(&self, parts: &[FilePart], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
         for (i, part) in parts.iter().enumerate() {
             if let Err(e) = self.read_with(part.name, part.offset, part.len, &mut |bytes| f(i, Ok(bytes))) {
@@ -112,8 +115,7 @@ pub(crate) trait SlotDir: Send + Sync {
         self.read(name, offset, len_max).map(std::sync::Arc::new)
     }
 
-    /// Reads at most `len_max` bytes in one call and passes them to `f`, without a time limit. May pass no bytes where
-    /// all are zeros.
+    /// Reads at most `len_max` bytes in one call and passes them to `f`. May pass no bytes where all are zeros.
     fn scan(&self, name: FileName, offset: u64, len_max: usize, f: &mut dyn FnMut(&[u8])) -> io::Result<()> {
         f(&self.read_shared(name, offset, len_max)?);
         Ok(())
@@ -217,24 +219,31 @@ pub(crate) trait SlotDir: Send + Sync {
     /// Opens the files of fragments again before their next use.
     fn forget_fragments(&self) {}
 
+    /// While a slot has failed, its files are open only during a call, so that its disk can be unmounted.
+    fn set_failed(&self, _has_failed: bool) {}
+
+    /// This directory as a `TimedDir`, if it is one.
+    fn timed(&self) -> Option<&timed_dir::TimedDir> {
+        None
+    }
+
     /// This directory as a `FileDir`, if it is on a real file system.
     fn on_files(&self) -> Option<&file::FileDir> {
         None
     }
 }
 
-/// Reads file ranges from several slots as [`SlotDir::read_parts`] does. Ranges of slots without a directory are
-/// skipped.
+/// Reads file ranges from several slots as [`SlotDir::read_parts`] does, in parallel and in any order. Ranges of slots
+/// without a directory are skipped.
 pub(crate) fn read_across(dirs: &SlotDirs, parts: &[(Slot, FilePart)], f: &mut dyn FnMut(usize, io::Result<&[u8]>)) {
+    if timed_dir::read_together(dirs, parts, f) {
+        return;
+    }
     let slots: SlotSet = parts.iter().map(|(slot, _)| *slot).collect();
-    let done = if slots.len() > 1 { file::read_together(dirs, parts, f) } else { Vec::new() };
-    // Read the remaining ranges slot by slot, because a timeout of a combined read would not show which slot hangs.
     for (slot, dir) in slots.iter().filter_map(|slot| Some((slot, dirs[slot.index()].as_ref()?))) {
-        let left = || (0..parts.len()).filter(|i| parts[*i].0 == slot && !done.contains(i));
-        let own: Vec<FilePart> = left().map(|i| parts[i].1).collect();
-        if !own.is_empty() {
-            dir.read_parts(&own, &mut |n, read| f(left().nth(n).unwrap_or(n), read));
-        }
+        let indexes = || (0..parts.len()).filter(|i| parts[*i].0 == slot);
+        let own: Vec<FilePart> = indexes().map(|i| parts[i].1).collect();
+        dir.read_parts(&own, &mut |n, read| f(indexes().nth(n).unwrap_or(n), read));
     }
 }
 
@@ -263,7 +272,7 @@ pub(crate) trait Fleet {
         call: impl Fn(Slot, &dyn SlotDir) -> io::Result<T> + Send + Sync + 'static,
     ) -> [Option<io::Result<T>>; SLOTS];
 
-    /// The slots' directories, for reading records directly.
+    /// The slots' directories, from which any thread may read.
     fn dirs(&self) -> SlotDirs;
 
     /// Signals that the open has finished, so slots that respond again are used again.

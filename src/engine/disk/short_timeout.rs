@@ -50,6 +50,12 @@ impl AnswerDeadline {
         AnswerDeadline { at: asked + ANSWER_MAX, asked, missing: enough, grace: ANSWER_MAX }
     }
 
+    /// A deadline that is the same however many disks have answered.
+    pub fn within(timeout: Duration) -> AnswerDeadline {
+        let usual = AnswerDeadline::new(usize::MAX);
+        AnswerDeadline { at: usual.asked + timeout, ..usual }
+    }
+
     /// A longer deadline than `new` gives, for flushes on disks that may be busy.
     pub fn long(enough: usize) -> AnswerDeadline {
         let usual = AnswerDeadline::new(enough);
@@ -61,6 +67,11 @@ impl AnswerDeadline {
             LONG_TIMEOUT
         };
         AnswerDeadline { at: usual.asked + timeout, grace: LONG_GRACE, ..usual }
+    }
+
+    /// The whole time from the call to the deadline.
+    pub fn timeout(&self) -> Duration {
+        self.at - self.asked
     }
 
     pub fn left(&self) -> Duration {

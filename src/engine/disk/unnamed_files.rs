@@ -2,8 +2,10 @@
 //! Nothing outlives the process, so nothing is flushed.
 
 use crate::base::locks::RwLock;
+use crate::engine::disk::disk_threads::on_disk;
 use crate::engine::disk::memory_files::MemoryFiles;
-use crate::engine::disk::{SlotDir, TemporaryDir};
+use crate::engine::disk::timed_dir::READ_MAX;
+use crate::engine::disk::{ANSWER_MAX, SlotDir, TemporaryDir};
 use crate::engine::format::file_name::FileName;
 use crate::os;
 use crate::os::WriteMode;
@@ -35,9 +37,10 @@ fn unnamed_file(directory: &Path) -> io::Result<File> {
 }
 
 impl UnnamedFiles {
-    /// Fails if this process can make no file in the directory.
+    /// Fails if this process can make no file in the directory, or if its disk hangs.
     pub fn new(directory: &Path) -> io::Result<UnnamedFiles> {
-        let first = (FileName::Segment(0), Arc::new(unnamed_file(directory)?));
+        let own = directory.to_path_buf();
+        let first = (FileName::Segment(0), Arc::new(on_disk(directory, ANSWER_MAX, move || unnamed_file(&own))?));
         Ok(UnnamedFiles {
             directory: directory.into(),
             segments: RwLock::new([first].into()),
@@ -49,7 +52,7 @@ impl UnnamedFiles {
         Ok(self.segments.read().get(&name).ok_or(io::ErrorKind::NotFound)?.clone())
     }
 
-    /// Opens or creates a segment. There is no race, because a single thread creates all files.
+    /// Opens or creates a segment. There is no race, because a single thread creates all files of a slot.
     fn segment_or_new(&self, name: FileName) -> io::Result<Arc<File>> {
         if let Ok(file) = self.segment(name) {
             return Ok(file);
@@ -63,11 +66,13 @@ impl UnnamedFiles {
 impl TemporaryDir for UnnamedFiles {
     fn bytes(&self) -> u64 {
         let segments: Vec<_> = self.segments.read().values().cloned().collect();
-        segments.iter().filter_map(|file| file.metadata().ok()).map(|file| file.blocks() * 512).sum()
+        let sum = move || Ok(segments.iter().flat_map(|file| file.metadata()).map(|file| file.blocks() * 512).sum());
+        on_disk(&self.directory, READ_MAX, sum).unwrap_or(0)
     }
 
     fn clear(&self) {
-        self.segments.write().clear();
+        let segments = std::mem::take(&mut *self.segments.write());
+        drop(segments);
         self.others.clear();
     }
 
@@ -144,7 +149,8 @@ impl SlotDir for UnnamedFiles {
     }
 
     fn remove(&self, name: FileName) -> io::Result<()> {
-        self.segments.write().remove(&name);
+        let segment = self.segments.write().remove(&name);
+        drop(segment);
         self.others.remove(name)
     }
 }

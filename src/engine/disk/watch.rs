@@ -11,8 +11,11 @@
 use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
+use crate::engine::disk::ANSWER_MAX;
+use crate::engine::disk::disk_threads::on_disks;
 use crate::engine::disk::file_system;
 use crate::engine::disk::limits::{ProcessLimits, start_thread};
+use crate::engine::disk::short_timeout::AnswerDeadline;
 use crate::engine::disk::watch_thread::{WatchSubscription, subscribe};
 use crate::engine::format::file_name::FileName;
 use crate::engine::quorum::READ_QUORUM;
@@ -25,8 +28,8 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 /// Watches the slots' directories to detect a newer writer's claim, and slots whose directory or segments disappear.
@@ -62,6 +65,8 @@ enum WatchTrust {
 struct WatchPlan {
     directories: [PathBuf; SLOTS],
     limits: Arc<ProcessLimits>,
+    /// The active watcher, and the watches that the workers of rejoining slots have added to it.
+    added: Mutex<(Weak<Watcher>, [Option<SlotWatch>; SLOTS])>,
     /// Wakes the volume when a slot's directory has changed. An idle volume makes no fence checks, so it would
     /// otherwise not notice the change.
     wake: Box<dyn Fn() + Send + Sync>,
@@ -105,16 +110,22 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const REMOVED_MAX: usize = 4096;
 
 impl DirectoryWatch {
-    /// Begins to watch the slots' directories for claims above `epoch`. Afterwards an opener must read the claims from
+    /// Begins to watch the directories of `slots` for claims above `epoch`. Afterwards an opener must read the claims from
     /// disk once more, because earlier claims cause no event.
     pub fn begin(
         epoch: u64,
+        slots: SlotSet,
         directory: impl Fn(Slot) -> PathBuf,
         limits: Arc<ProcessLimits>,
         wake: impl Fn() + Send + Sync + 'static,
     ) -> DirectoryWatch {
-        let plan = Arc::new(WatchPlan { directories: Slot::ALL.map(directory), limits, wake: Box::new(wake) });
-        let slots = [SlotWatch::default(); SLOTS];
+        let plan = Arc::new(WatchPlan {
+            directories: Slot::ALL.map(directory),
+            limits,
+            added: Mutex::default(),
+            wake: Box::new(wake),
+        });
+        let (asked, slots) = (slots, [SlotWatch::default(); SLOTS]);
         let mut watch = DirectoryWatch {
             events: None,
             next: Arc::default(),
@@ -126,19 +137,30 @@ impl DirectoryWatch {
             seen: ObservedSlots { slots, epoch, overflowed: false, lost: SlotSet::NONE, removed: Vec::new() },
             plan,
         };
-        if let Ok(instance) = WatchInstance::new(&watch.plan) {
+        if let Ok(instance) = WatchInstance::new(&watch.plan, asked) {
             watch.activate(instance);
             watch.trust = WatchTrust::Trusted;
         }
         watch
     }
 
+    /// Returns the first step of [`DirectoryWatch::add`]. It may block, so the slot's worker takes it.
+    pub fn before_add(&self) -> impl Fn(Slot) + Send + Sync + use<> {
+        let plan = self.plan.clone();
+        move |slot| {
+            // Without an active watcher there is nothing to do, because the next watcher will watch all slots.
+            let Some(events) = plan.added.lock().0.upgrade() else { return };
+            let watch = watch_slot(&events, &plan.directories[slot.index()]).ok();
+            let mut added = plan.added.lock();
+            if added.0.ptr_eq(&Arc::downgrade(&events)) {
+                added.1[slot.index()] = watch;
+            }
+        }
+    }
+
     /// Resumes watching a slot's directory after the directory had disappeared.
     pub fn add(&mut self, slot: Slot) {
-        // Without an active file system watcher there is nothing to do, because the next watcher will watch all slots.
-        if let Some(events) = &self.events
-            && let Ok(watch) = watch_slot(events, &self.plan.directories[slot.index()])
-        {
+        if let Some(watch) = self.plan.added.lock().1[slot.index()].take() {
             self.seen.slots[slot.index()] = watch;
         }
     }
@@ -203,7 +225,7 @@ impl DirectoryWatch {
         let next = self.next.clone();
         let is_restarting = self.is_restarting.clone();
         let begin = move || {
-            *next.lock() = WatchInstance::new(&plan).ok();
+            *next.lock() = WatchInstance::new(&plan, SlotSet::ALL).ok();
             is_restarting.store(false, Ordering::SeqCst);
         };
         if start_thread("quorate-watch", 256 << 10, Duration::ZERO, begin).is_err() {
@@ -221,6 +243,7 @@ impl DirectoryWatch {
             }
         }
         self.seen.slots = instance.slots;
+        *self.plan.added.lock() = (Arc::downgrade(&instance.events), Default::default());
         self.events = Some(instance.events);
         self.trust = WatchTrust::Untrusted;
         *self.listener.lock() = instance.listener;
@@ -303,9 +326,9 @@ impl ObservedSlots {
 }
 
 impl WatchInstance {
-    /// Creates a watcher for all slots. Fails if the kernel has no inotify, or is out of instances or watches.
-    fn new(plan: &Arc<WatchPlan>) -> io::Result<WatchInstance> {
-        let instance = WatchInstance::watch_all(plan);
+    /// Creates a watcher for those of the slots that answer. Fails if the kernel has no inotify, or is out of instances or watches.
+    fn new(plan: &Arc<WatchPlan>, asked: SlotSet) -> io::Result<WatchInstance> {
+        let instance = WatchInstance::watch_all(plan, asked);
         match &instance {
             Ok(_) => plan.limits.over(Limit::Inotify),
             Err(_) => plan.limits.met(Limit::Inotify),
@@ -313,11 +336,16 @@ impl WatchInstance {
         instance
     }
 
-    fn watch_all(plan: &Arc<WatchPlan>) -> io::Result<WatchInstance> {
+    fn watch_all(plan: &Arc<WatchPlan>, asked: SlotSet) -> io::Result<WatchInstance> {
         let events = Arc::new(Watcher::new()?);
         let mut slots = [SlotWatch::default(); SLOTS];
-        for (slot, directory) in slots.iter_mut().zip(&plan.directories) {
-            *slot = watch_slot(&events, directory)?;
+        let directories = Slot::ALL.map(|slot| asked.contains(slot).then(|| &plan.directories[slot.index()]));
+        let (own_events, own_plan) = (events.clone(), plan.clone());
+        let watch = move |i: usize| watch_slot(&own_events, &own_plan.directories[i]);
+        for (slot, answer) in
+            slots.iter_mut().zip(on_disks(&directories, AnswerDeadline::within(ANSWER_MAX), watch, |_| true))
+        {
+            *slot = answer.transpose()?.unwrap_or_default();
         }
         let plan = plan.clone();
         Ok(WatchInstance { listener: subscribe(events.clone(), move || (plan.wake)()).ok(), events, slots })
@@ -348,7 +376,7 @@ mod tests {
     use std::fs;
 
     fn begin(epoch: u64, directory: impl Fn(Slot) -> PathBuf) -> DirectoryWatch {
-        DirectoryWatch::begin(epoch, directory, Arc::default(), || ())
+        DirectoryWatch::begin(epoch, SlotSet::ALL, directory, Arc::default(), || ())
     }
 
     #[test]
@@ -395,7 +423,7 @@ mod tests {
         Slot::ALL.iter().for_each(|&s| fs::create_dir(dir(s)).unwrap());
         let (woken, wakes) = crossbeam_channel::unbounded();
         let wake = move || _ = woken.send(std::thread::current().id());
-        let mut watch = DirectoryWatch::begin(5, dir, Arc::default(), wake);
+        let mut watch = DirectoryWatch::begin(5, SlotSet::ALL, dir, Arc::default(), wake);
         let has_woken = || wakes.try_iter().any(|thread| thread == std::thread::current().id());
         assert!(!watch.has_seen_claim() && !has_woken());
         fs::remove_dir(dir(Slot(2))).unwrap();

@@ -17,8 +17,8 @@ struct WorkState {
 
 #[derive(Default)]
 struct WorkStatus {
-    /// The thread whose work is being waited for; `None` until the work begins.
-    thread: Option<ThreadId>,
+    /// The threads whose work is being waited for, as far as it has begun.
+    threads: Vec<ThreadId>,
     has_ended: bool,
 }
 
@@ -32,7 +32,12 @@ pub struct WorkEnd(Arc<WorkState>);
 impl WorkGuard {
     /// Runs `work`, and drops everything that it owns before signaling its end.
     pub fn run(self, work: impl FnOnce()) {
-        self.0.status.lock().thread = Some(std::thread::current().id());
+        Arc::new(self).run_shared(work)
+    }
+
+    /// Like `run`, for one of several threads. The work has ended when all of them have.
+    pub fn run_shared(self: Arc<Self>, work: impl FnOnce()) {
+        self.0.status.lock().threads.push(std::thread::current().id());
         work();
     }
 }
@@ -53,10 +58,14 @@ impl WorkEnd {
     /// Waits until the other thread's work has ended, or until `deadline`, and returns whether it has ended. Returns at
     /// once if called by the working thread itself.
     pub fn wait(&self, deadline: Instant) -> bool {
-        let own = Some(std::thread::current().id());
+        let own = std::thread::current().id();
         let mut status = self.0.status.lock();
         let timeout = deadline.saturating_duration_since(clock::now());
-        self.0.changed.wait_while_for(&mut status, |status| !status.has_ended && status.thread != own, timeout);
+        self.0.changed.wait_while_for(
+            &mut status,
+            |status| !status.has_ended && !status.threads.contains(&own),
+            timeout,
+        );
         status.has_ended
     }
 }

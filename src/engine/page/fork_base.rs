@@ -10,6 +10,7 @@ use crate::base::lsn::{Lsn, PageId};
 use crate::base::page::Page;
 use crate::engine::page::views::{ReadPoint, Reads};
 use crate::engine::seal::keyring::Keyring;
+use crate::engine::slot::fork_places::DirectoryLocks;
 use crate::error::ReadError;
 use std::any::Any;
 use std::ops::Range;
@@ -27,7 +28,7 @@ pub(crate) struct ForkBase {
     /// Why the parent does not retain the fork's base state; `None` if it does.
     pub unheld: Option<String>,
     /// A guard that marks the fork as in use for as long as it is held.
-    _hold: Box<dyn Any + Send + Sync>,
+    hold: Box<dyn Any + Send + Sync>,
 }
 
 impl ForkBase {
@@ -36,11 +37,24 @@ impl ForkBase {
     pub fn new(state: ReadPoint, next_page: u64, hold: impl Any + Send + Sync) -> ForkBase {
         let end = next_page.max(state.reads().base().map_or(1, |base| base.marks().end));
         let page_size = state.reads().pages.reader.page_size().into();
-        ForkBase { state, end, page_size, unheld: None, _hold: Box::new(hold) }
+        ForkBase { state, end, page_size, unheld: None, hold: Box::new(hold) }
     }
 
     pub fn state(&self) -> &ReadPoint {
         &self.state
+    }
+
+    /// Closes the files that this state and its ancestors have open in an AZ whose disk has failed, or uses the AZ again.
+    pub fn set_failed(&self, az: usize, has_failed: bool) {
+        let reads = self.state.reads();
+        let Some(locks) = self.hold.downcast_ref::<DirectoryLocks>() else { return };
+        locks.set_failed(az, has_failed);
+        for dir in reads.pages.reader.source.dirs[2 * az..][..2].iter().flatten() {
+            dir.set_failed(has_failed);
+        }
+        if let Some(base) = reads.base() {
+            base.set_failed(az, has_failed);
+        }
     }
 
     /// The ids of the pages that record which inherited pages the fork has freed.

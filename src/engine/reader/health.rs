@@ -4,13 +4,13 @@ use crate::base::lsn::{Lsn, SLOTS, Slot, format};
 use crate::base::time::micros_of;
 use crate::engine::checkpoint::freed;
 use crate::engine::disk::file::IoMeter;
-use crate::engine::disk::file_system;
 use crate::engine::format::record;
 use crate::engine::format::superblock::Superblock;
 use crate::engine::quorum::epochs::{EpochEntry, extent_count};
 use crate::engine::reader::ReadOnlyVolume;
 use crate::engine::recovery::open::RecoveredState;
-use crate::engine::slot::placement::{az_health, cold_health, device_bytes};
+use crate::engine::slot::disk_usage::{self, SlotUsage};
+use crate::engine::slot::placement::az_health;
 use crate::engine::slot::reserve::REMOVALS_FREE_SPACE_MIN;
 use crate::engine::slot::side::condition_files;
 use crate::engine::slot::{fork_backup, lock_files};
@@ -38,7 +38,7 @@ impl ReadOnlyVolume {
         Space { allocated, live, dead: allocated - live, ..Space::default() }
     }
 
-    fn slot_health(&self, slot: Slot) -> SlotHealth {
+    fn slot_health(&self, slot: Slot, usage: Option<SlotUsage>) -> SlotHealth {
         let r = &self.recovered;
         let fault = r.survey.fault_text(slot);
         let lacks = r.log_end.tail.iter().find(|(b, _)| r.seen.get(b).is_none_or(|s| !s.complete.contains(slot)));
@@ -55,8 +55,7 @@ impl ReadOnlyVolume {
             away: None,
             scl: fault.is_none().then_some(scl),
             // With less free space a writer cannot enlarge its reserve, and may refuse every insert.
-            full: fault.is_none()
-                && real.is_some_and(|(_, azs)| file_system::is_full(&azs.slot(slot), REMOVALS_FREE_SPACE_MIN)),
+            full: fault.is_none() && usage.is_some_and(|usage| usage.is_full(REMOVALS_FREE_SPACE_MIN)),
             fault,
             gaps: self.gaps_of(slot),
             write_calls: count(|m| &m.writes),
@@ -114,7 +113,9 @@ impl ReadOnlyVolume {
             return Health::in_forked_child(geometry.volume, r.choice.decision.number);
         }
         let real = self.real_slots();
-        let slots = Slot::ALL.map(|slot| self.slot_health(slot));
+        let usage = SlotUsage::of(real.into_iter().flat_map(|(_, azs)| azs.slots()));
+        let (device_bytes, cold) = disk_usage::of_volume(&usage, r.survey.cold());
+        let slots = Slot::ALL.map(|slot| self.slot_health(slot, usage.get(slot.index()).copied().flatten()));
         let mut health = Health {
             conditions: Vec::new(),
             caught_up: None,
@@ -140,8 +141,8 @@ impl ReadOnlyVolume {
             memory_bytes_max: 0,
             space: self.space(),
             debt: None,
-            cold: cold_health(real.into_iter().flat_map(|(_, azs)| azs.slots()), self.recovered.survey.cold()),
-            device_bytes: real.map_or(0, |(_, azs)| Slot::ALL.iter().map(|s| device_bytes(&azs.slot(*s))).sum()),
+            cold,
+            device_bytes,
             log_bytes: extent_count(&r.kept(), r.log_end.vcl) * format::EXTENT,
             log_bytes_max: format::EXTENTS_MAX * format::EXTENT,
             space_waits: 0,

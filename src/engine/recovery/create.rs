@@ -1,10 +1,11 @@
-//! Creates a new volume on six blank slots. Its first epoch is 1, and begins at the second block.
+//! Creates a new volume on six blank slots, or a fork on at least four. Its first epoch is 1, and begins at the second block.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot, SlotSet, format};
 use crate::engine::disk::SlotDir;
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::{Durability, Geometry, ScrubMark, Superblock};
+use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::vote::{self, Join};
 use crate::engine::recovery::answers::{succeeded, too_few};
@@ -71,25 +72,18 @@ fn create_as<F: VolumeAccess>(
         dir.create_new(FileName::Claim(1))?;
         superblock_io::write_super(dir, &superblock(slot, &first))
     });
-    if succeeded(&answers) != SlotSet::ALL {
+    let took_part = succeeded(&answers);
+    if geometry.is_fork && took_part.len() < WRITE_QUORUM {
+        return Err(too_few("a new fork needs four slots", answers, None));
+    } else if !geometry.is_fork && took_part != SlotSet::ALL {
         return Err(too_few("a new volume needs all six slots", answers, None));
     }
     // Give up if another process has already opened the new volume.
-    fence_check(fleet, 1, SlotSet::ALL)?;
-    let superblocks: Vec<Option<Superblock>> = Slot::ALL.iter().map(|s| Some(superblock(*s, &history))).collect();
+    fence_check(fleet, 1, took_part)?;
+    let superblocks = Vec::from_iter(Slot::ALL.map(|s| took_part.contains(s).then(|| superblock(s, &history))));
     let survey = Survey::take(fleet)?;
     let choice = vote::choose_decision(&survey.votes()).map_err(|e| survey.quorum_error(e.to_string()))?;
     let recovered = Recovered::new_volume(survey, choice, history.clone(), begin);
     let covering = SlotSet::NONE;
-    Ok(Opened {
-        geometry,
-        number: 1,
-        history,
-        begin,
-        took_part: SlotSet::ALL,
-        superblocks,
-        covering,
-        recovered,
-        sealer: None,
-    })
+    Ok(Opened { geometry, number: 1, history, begin, took_part, superblocks, covering, recovered, sealer: None })
 }

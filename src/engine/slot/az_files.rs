@@ -7,6 +7,7 @@ use crate::engine::disk::control_socket::ControlServer;
 use crate::engine::slot::lock_files::WriterLocks;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::{backup_files, new_disks};
+use std::os::fd::RawFd;
 use std::path::Path;
 use uuid::Uuid;
 
@@ -17,16 +18,41 @@ pub(crate) struct AzFiles {
     pub locks: Mutex<WriterLocks>,
     /// The control socket's server. None if it is disabled, or could not be started.
     pub server: Mutex<Option<ControlServer>>,
+    /// The slots that have failed to rejoin.
+    failed: Mutex<SlotSet>,
 }
 
 impl AzFiles {
     pub fn new(epoch: u64, file_mode: u32, locks: Mutex<WriterLocks>) -> AzFiles {
-        AzFiles { epoch, file_mode, locks, server: Mutex::new(None) }
+        AzFiles { epoch, file_mode, locks, server: Mutex::new(None), failed: Mutex::new(SlotSet::NONE) }
     }
 
-    /// Gives a slot that has rejoined, and its AZ, the files that they lack.
-    pub fn rejoined(&self, azs: &Azs, slot: Slot, volume: Uuid) {
-        self.renew(azs, &azs.paths[slot.az()]);
+    /// Records whether a slot has failed to rejoin. Returns whether both slots of its AZ had failed before, and whether
+    /// both have now.
+    pub fn set_failed(&self, slot: Slot, has_failed: bool) -> (bool, bool) {
+        let mut failed = self.failed.lock();
+        let both = |failed: SlotSet| failed.iter().filter(|other| other.az() == slot.az()).count() == 2;
+        let before = both(*failed);
+        *failed = if has_failed { failed.with(slot) } else { failed.without(slot) };
+        (before, both(*failed))
+    }
+
+    /// Closes the writer's files in an AZ whose slots have failed, so that its disk can be unmounted. `stop_keeping` is
+    /// called with a descriptor of [`WriterLocks::writes`] that is about to be closed.
+    pub fn give_up(&self, az: &Path, stop_keeping: impl FnOnce(RawFd)) {
+        let lock = self.locks.lock().give_up(az);
+        let Some(lock) = lock else { return };
+        if let Some(descriptor) = lock.writes() {
+            stop_keeping(descriptor);
+        }
+        if let Some(server) = &*self.server.lock() {
+            server.set(az, None);
+        }
+    }
+
+    /// Gives a slot that has rejoined, and its AZ, the files that they lack. `had_failed` is true of both slots.
+    pub fn rejoined(&self, azs: &Azs, slot: Slot, volume: Uuid, had_failed: bool) {
+        self.renew(azs, &azs.paths[slot.az()], had_failed);
         let locked = self.locks.lock().azs();
         let sources = Slot::ALL.into_iter().filter(|slot| locked.contains(&azs.paths[slot.az()])).collect();
         // Ignore a failure: a condition reports the missing settings, and a scrub or the next open tries again.
@@ -35,18 +61,18 @@ impl AzFiles {
 
     /// Recreates the writer's files in an AZ whose directory was replaced. Otherwise no process could find the writer
     /// once all three AZs were replaced.
-    fn renew(&self, azs: &Azs, az: &Path) {
+    fn renew(&self, azs: &Azs, az: &Path, had_failed: bool) {
         WriterLocks::renew(&self.locks, az);
         let all = self.locks.lock().azs();
         // Ignore a failure: the other AZs still have the backup note, and the next open or upload tries again.
         drop(backup_files::renew(az, &all, self.file_mode, azs.writer.clone()));
-        if self.server.lock().is_none() || control_socket::is_in(az, self.epoch) {
+        if self.server.lock().is_none() || !had_failed && control_socket::is_in(az, self.epoch) {
             return;
         }
         // Create the socket before taking the server's mutex, because the disk may hang.
         let Ok(socket) = control_socket::listen(az, self.epoch, self.file_mode) else { return };
         if let Some(server) = &*self.server.lock() {
-            server.add(socket);
+            server.set(az, Some(socket));
         }
     }
 }

@@ -6,7 +6,7 @@
 //! because a series of short-lived processes could hide an older write.
 
 use crate::base::clock;
-use crate::base::lsn::{Slot, SlotSet};
+use crate::base::lsn::SlotSet;
 use crate::engine::disk::file::epoch_lock::EpochLock;
 use crate::engine::disk::file_system::is_remote;
 use crate::engine::slot::az_files::AzFiles;
@@ -47,8 +47,13 @@ enum LockEvidence {
 /// one that had the volume open.
 fn lock_evidence(azs: &Azs, previous: u64, own: u64) -> LockEvidence {
     let (answers, _) = each_az(azs.present(), move |az| in_az(az, previous, own));
-    // One AZ's answer is enough, because each writer has a lock file in every AZ.
-    answers.into_iter().flatten().max().unwrap_or(LockEvidence::Unknown)
+    // A writer gives up its lock in one AZ if that disk fails. So one free lock proves nothing, and two do.
+    let count = |evidence| answers.iter().filter(|answer| **answer == Some(evidence)).count();
+    match (count(LockEvidence::InFlight), count(LockEvidence::Ended)) {
+        (1.., _) => LockEvidence::InFlight,
+        (0, 2..) => LockEvidence::Ended,
+        (0, _) => LockEvidence::Unknown,
+    }
 }
 
 /// Whether all writes of earlier writers have ended. This is called during an open, so it waits only briefly.
@@ -85,19 +90,22 @@ fn in_az(az: &Path, previous: u64, own: u64) -> LockEvidence {
     others.map(evidence_of).max().unwrap_or(LockEvidence::Unknown)
 }
 
-/// Whether a writer from an epoch before `own` still has a job running on a slot. Also true if an AZ does not answer.
-/// The writer's lock files would not show this reliably, because they cannot be created on a full disk, and a user can
+/// Whether a writer from an epoch before `own` still has a job running on one of these slots. Also true if two
+/// AZs do not answer. The writer's lock files would not show this reliably, because they cannot be created on a full disk, and a user can
 /// delete them.
-fn has_earlier_job(azs: &Azs, own: u64) -> bool {
+fn has_earlier_job(azs: &Azs, slots: SlotSet, own: u64) -> bool {
+    let paths = Vec::from_iter(slots.iter().map(|slot| azs.slot(slot)));
     let in_az =
-        move |az: &Path| Slot::ALL.iter().any(|slot| EpochLock::is_held_below(&az.join(format!("slot-{slot}")), own));
+        move |az: &Path| paths.iter().any(|slot| slot.parent() == Some(az) && EpochLock::is_held_below(slot, own));
     let (answers, silent) = each_az(azs.present(), in_az);
-    silent != SlotSet::NONE || answers.contains(&Some(true))
+    silent.len() > 2 || answers.contains(&Some(true))
 }
 
 /// The earlier writers of a volume on real disks.
 pub(crate) struct EarlierProcesses {
     pub azs: Azs,
+    /// The slots that have answered the open. A job on another one may hang with its disk, and must not stop reclaiming.
+    pub answering: SlotSet,
     pub previous: u64,
     pub own: u64,
     pub files: Arc<AzFiles>,
@@ -105,7 +113,7 @@ pub(crate) struct EarlierProcesses {
 
 impl EarlierWriters for EarlierProcesses {
     fn are_gone(&self) -> bool {
-        !lock_files::is_held_below(&self.azs, self.own) && !has_earlier_job(&self.azs, self.own)
+        !lock_files::is_held_below(&self.azs, self.own) && !has_earlier_job(&self.azs, self.answering, self.own)
     }
 
     fn have_no_writes(&self) -> bool {
@@ -153,9 +161,11 @@ mod tests {
         );
         second.into_inner().die();
         assert_eq!((lock_evidence(&azs, 2, 3), lock_evidence(&azs, 1, 3)), (ended, LockEvidence::Unknown));
-        // One AZ is enough, and one lock that is held counts more than all others.
+        // Two AZs are enough, and one lock that is held counts more than all others.
         std::fs::remove_file(azs.paths[0].join("lock-2")).unwrap();
         assert_eq!(lock_evidence(&azs, 2, 3), ended);
+        std::fs::remove_file(azs.paths[1].join("lock-2")).unwrap();
+        assert_eq!(lock_evidence(&azs, 2, 3), LockEvidence::Unknown);
         let third = take(3);
         assert_eq!(lock_evidence(&azs, 2, 4), LockEvidence::InFlight);
 

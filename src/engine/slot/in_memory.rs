@@ -1,9 +1,10 @@
-//! The writer's disk of a temporary volume: six slots in memory or in unnamed files, and one thread that does their
-//! log writes and jobs.
+//! The writer's disk of a temporary volume: six slots in memory or in unnamed files, and the threads that do their
+//! log writes and jobs. Each directory has one, so that a hung disk holds up only its own slots.
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::disk::file::IoMeter;
 use crate::engine::disk::limits::{RESOURCE_TIMEOUT, start_thread};
+use crate::engine::disk::timed_dir::TimedDir;
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs, TemporaryDir};
 use crate::engine::format::file_name::FileName;
@@ -35,7 +36,10 @@ impl Fleet for MemorySlots {
     }
 
     fn dirs(&self) -> SlotDirs {
-        self.files.clone().map(|files| Some(files as Arc<dyn SlotDir>))
+        self.files.clone().map(|files| match files.directory() {
+            Some(directory) => Some(Arc::new(TimedDir::new(directory.into(), files.clone())) as Arc<dyn SlotDir>),
+            None => Some(files as _),
+        })
     }
 }
 
@@ -70,34 +74,38 @@ impl MemorySlots {
     }
 }
 
-/// The disk of a temporary volume. Once it is closed or dropped its thread removes all files, and ends.
+/// The disk of a temporary volume. Once it is closed or dropped its threads remove all files, and end.
 pub(crate) struct MemoryDisk {
     slots: Arc<MemorySlots>,
-    /// The queue of log writes and jobs for the in-memory disk's thread; `None` once the disk is closed. The queue
-    /// stays short, because a slot has one write at a time, and few jobs.
-    queue: Option<Sender<MemoryWork>>,
+    /// For each slot, the queue of its thread; empty once the disk is closed. A queue stays short, because a slot has
+    /// one write at a time, and few jobs.
+    queues: Vec<Sender<MemoryWork>>,
     end: WorkEnd,
 }
 
 impl MemoryDisk {
     pub fn start(slots: Arc<MemorySlots>, pg_size: u64) -> io::Result<MemoryDisk> {
-        let (queue, waiting) = channel();
-        let own = slots.clone();
-        let serve = move || {
-            for work in waiting {
-                own.completions.push(own.carry_out(work, pg_size));
-            }
-            for files in &own.files {
-                files.clear();
-            }
-        };
         let (guard, end) = WorkEnd::new();
-        start_thread("quorate-memory", 256 << 10, RESOURCE_TIMEOUT, move || guard.run(serve))?;
-        Ok(MemoryDisk { slots, queue: Some(queue), end })
+        let guard = Arc::new(guard);
+        let mut queues = Vec::new();
+        for of_thread in slots.files.chunk_by(|one, other| one.directory() == other.directory()) {
+            let (queue, waiting) = channel();
+            queues.extend(of_thread.iter().map(|_| queue.clone()));
+            let (own, files, guard) = (slots.clone(), of_thread.to_vec(), guard.clone());
+            let serve = move || {
+                for work in waiting {
+                    own.completions.push(own.carry_out(work, pg_size));
+                }
+                files.iter().for_each(|files| files.clear());
+                drop((own, files));
+            };
+            start_thread("quorate-memory", 256 << 10, RESOURCE_TIMEOUT, move || guard.run_shared(serve))?;
+        }
+        Ok(MemoryDisk { slots, queues, end })
     }
 
-    fn send(&self, work: MemoryWork) {
-        if let Some(queue) = &self.queue {
+    fn send(&self, slot: Slot, work: MemoryWork) {
+        if let Some(queue) = self.queues.get(slot.index()) {
             // Sending fails only if the disk's thread has panicked. Commits then behave as they do on disks that hang.
             let _ = queue.send(work);
         }
@@ -106,13 +114,13 @@ impl MemoryDisk {
 
 impl WriterDisk for MemoryDisk {
     fn write(&mut self, write: LogWrite) {
-        self.send(MemoryWork::Write(write));
+        self.send(write.slot, MemoryWork::Write(write));
     }
 
     fn submit(&mut self) {}
 
     fn job(&mut self, slot: Slot, job: Job) {
-        self.send(MemoryWork::Job(slot, job));
+        self.send(slot, MemoryWork::Job(slot, job));
     }
 
     fn reap(&mut self, done: &mut Vec<Completion>) {
@@ -125,7 +133,7 @@ impl WriterDisk for MemoryDisk {
     }
 
     fn close(&mut self) -> Option<WorkEnd> {
-        self.queue = None;
+        self.queues.clear();
         Some(self.end.clone())
     }
 }

@@ -6,7 +6,7 @@
 use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::SlotSet;
-use crate::engine::disk::limits::start_thread;
+use crate::engine::disk::disk_threads::clean_up;
 use crate::engine::disk::owner;
 use crate::engine::disk::owning_process::OwningProcess;
 use crate::engine::disk::work_end::WorkEnd;
@@ -30,20 +30,33 @@ pub(crate) struct WriterLocks {
     epoch: u64,
     text: LockText,
     is_released: bool,
-    /// Signals the end of the background work of [`WriterLocks::remove_old`].
-    removal: Option<WorkEnd>,
+    /// The ends of the background work of [`WriterLocks::remove_old`].
+    removals: Vec<WorkEnd>,
     owning_process: OwningProcess,
 }
 
 /// The lock in one AZ.
-struct HeldLock {
-    path: PathBuf,
+pub(super) struct HeldLock {
+    az: PathBuf,
+    /// The device and the inode of the lock file.
+    identity: Option<(u64, u64)>,
     file: File,
     /// A second descriptor of the lock file. It holds a record lock (`fcntl`). This process's threads and io_uring keep
     /// the descriptor open, so the record lock lasts until the process's last write has ended. They must not keep
     /// `file` open instead: a process that is killed while a disk hangs would then lock out the next writer. `None`
     /// where record locks are unavailable.
     writes: Option<File>,
+}
+
+impl HeldLock {
+    /// The descriptor that [`WriterLocks::writes`] has listed for this lock.
+    pub fn writes(&self) -> Option<RawFd> {
+        self.writes.as_ref().map(AsRawFd::as_raw_fd)
+    }
+}
+
+fn identity(file: io::Result<Metadata>) -> Option<(u64, u64)> {
+    file.ok().map(|file| (file.dev(), file.ino()))
 }
 
 /// The number of attempts to take a lock, a millisecond apart. If all fail, another opener of the same epoch has the
@@ -76,14 +89,21 @@ impl WriterLocks {
             held.extend(answer?);
         }
         Ok((
-            WriterLocks { held, epoch, text, is_released: false, removal: None, owning_process: OwningProcess::new() },
+            WriterLocks {
+                held,
+                epoch,
+                text,
+                is_released: false,
+                removals: Vec::new(),
+                owning_process: OwningProcess::new(),
+            },
             silent,
         ))
     }
 
     /// Descriptors that must stay open until the last write of this process has ended.
     pub fn writes(&self) -> Vec<RawFd> {
-        self.held.iter().filter_map(|held| held.writes.as_ref().map(AsRawFd::as_raw_fd)).collect()
+        self.held.iter().filter_map(HeldLock::writes).collect()
     }
 
     /// Whether the lock's text says that no write of an earlier process is in flight.
@@ -100,7 +120,7 @@ impl WriterLocks {
                 return;
             }
             let covered = locks.held.iter().filter(|held| held.writes.is_some());
-            let mut azs = covered.filter_map(|held| held.path.parent().map(Path::to_path_buf));
+            let mut azs = covered.map(|held| held.az.clone());
             ([(); 3].map(|()| azs.next()), locks.epoch, locks.text.encode(locks.epoch))
         };
         // Add the word `quiet` to the lock file, which tells the next writer that all log writes of this one have
@@ -116,34 +136,44 @@ impl WriterLocks {
         each_az(paths.each_ref().map(Option::as_ref), rewrite);
     }
 
-    /// Takes the lock in an AZ again if its directory was replaced, by a new disk or by a move. The disk may hang, so
-    /// the mutex `locks` is not held meanwhile.
+    /// Takes the lock in an AZ again if its directory was replaced, by a new disk or by a move, or if its disk
+    /// has failed. Only a slot's worker may call this. The mutex `locks` is not held while it waits for the disk.
     pub fn renew(locks: &Mutex<WriterLocks>, az: &Path) {
         let (epoch, text, held) = {
             let locks = locks.lock();
-            let held = locks.held.iter().find(|held| held.path.parent() == Some(az));
+            let held = locks.held.iter().find(|held| held.az == az);
             // The new lock file must not contain the word `quiet`. If the next writer finds that word in an unlocked
             // file, it concludes that all earlier writes have ended. That could be false here: the io_uring does not
             // keep the new file open, so the file's lock could be released before this process's writes end.
             let mut text = locks.text.clone();
             text.quiet = false;
-            (locks.epoch, text.encode(locks.epoch), held.and_then(|held| held.file.try_clone().ok()))
+            (locks.epoch, text.encode(locks.epoch), held.and_then(|held| held.identity))
         };
-        let identity = |file: io::Result<Metadata>| file.ok().map(|file| (file.dev(), file.ino()));
-        let is_in_place = |file: File| identity(file.metadata()) == identity(fs::metadata(lock_path(az, epoch)));
-        if held.is_some_and(is_in_place) {
+        if held.is_some() && held == identity(fs::metadata(lock_path(az, epoch))) {
             return;
         }
         // Ignore a failure to take the lock file, because the claims alone decide which writer may continue. The worker
         // of the AZ's other slot may have taken the lock, or the disk may be full.
         let Ok(Some(taken)) = take_in(az, epoch, &text) else { return };
+        let taken = HeldLock { writes: None, ..taken };
         let mut locks = locks.lock();
         if locks.is_released {
-            let _ = fs::remove_file(taken.path);
+            drop(locks);
+            let _ = fs::remove_file(lock_path(az, epoch));
             return;
         }
-        locks.held.retain(|held| held.path != taken.path);
-        locks.held.push(HeldLock { writes: None, ..taken });
+        let old = Vec::from_iter(locks.held.extract_if(.., |held| held.az == az));
+        locks.held.push(taken);
+        drop(locks);
+        drop(old);
+    }
+
+    /// Gives up the lock in an AZ whose disk has failed, unless that would leave fewer than two. The caller closes it.
+    pub(super) fn give_up(&mut self, az: &Path) -> Option<HeldLock> {
+        let at = self.held.iter().position(|held| held.az == az).filter(|_| self.held.len() == 3)?;
+        let held = self.held.remove(at);
+        let _ = held.file.unlock();
+        Some(held)
     }
 
     /// Simulates a kill of the process: closes the lock files without removing them.
@@ -154,26 +184,25 @@ impl WriterLocks {
 
     /// The directories of the AZs in which locks are held.
     pub fn azs(&self) -> Vec<PathBuf> {
-        self.held.iter().filter_map(|held| held.path.parent().map(Path::to_path_buf)).collect()
+        self.held.iter().map(|held| held.az.clone()).collect()
     }
 
     /// Starts removing the lock files of epochs below `epoch`, and returns at once. A lock file stays if a process
     /// holds it, if its process has a write in flight, or if it belongs to the epoch `except`.
     pub fn remove_old(&mut self, epoch: u64, except: Option<u64>) {
-        let azs = self.azs();
-        let remove = move || {
-            for az in &azs {
-                remove_unused(az, |number| number < epoch && Some(number) != except);
-            }
+        let removal = |az: PathBuf| {
+            let (guard, end) = WorkEnd::new();
+            let is_old = move |number| number < epoch && Some(number) != except;
+            (end, (az.clone(), move || guard.run(|| remove_unused(&az, is_old))))
         };
-        let (guard, end) = WorkEnd::new();
-        self.removal = Some(end);
-        in_background(move || guard.run(remove));
+        let work: Vec<_>;
+        (self.removals, work) = self.azs().into_iter().map(removal).unzip();
+        clean_up(work, Duration::ZERO);
     }
 
-    /// A handle for waiting until the last [`WriterLocks::remove_old`] has finished.
-    pub fn removal(&self) -> Option<WorkEnd> {
-        self.removal.clone()
+    /// Handles for waiting until the last [`WriterLocks::remove_old`] has finished.
+    pub fn removals(&self) -> Vec<WorkEnd> {
+        self.removals.clone()
     }
 
     /// Releases the locks. Closing the files is not enough, because a child process has a copy of the descriptors
@@ -186,28 +215,21 @@ impl WriterLocks {
             // A forked child shares the locks: unlocking here would take them from its parent.
             return;
         }
+        // Locks are in the kernel's memory, so releasing them waits for no disk.
+        let keeps_files = keep_files && self.text.quiet;
         for lock in &held {
             let _ = lock.file.unlock();
+            lock.writes.iter().filter(|_| keeps_files).for_each(os::lock::unlock);
         }
-        if keep_files && self.text.quiet {
-            for file in held.iter().filter_map(|lock| lock.writes.as_ref()) {
-                os::lock::unlock(file);
+        let epoch = self.epoch;
+        let close = move |lock: HeldLock| {
+            if !keeps_files && fs::remove_file(lock_path(&lock.az, epoch)).is_err() {
+                // The lock file could not be removed, so keep its record lock (`fcntl`). That lock warns the next
+                // process of writes that may still hang.
+                std::mem::forget(lock.writes);
             }
-            return;
-        }
-        // Remove the files in the background, because a hung disk must not block a close.
-        let (send, done) = crossbeam_channel::bounded::<()>(1);
-        in_background(move || {
-            for HeldLock { path, writes, .. } in held {
-                if fs::remove_file(path).is_err() {
-                    // The lock file could not be removed, so keep its record lock (`fcntl`). That lock warns the next
-                    // process of writes that may still hang.
-                    std::mem::forget(writes);
-                }
-            }
-            drop(send);
-        });
-        let _ = done.recv_timeout(REMOVAL_TIMEOUT);
+        };
+        clean_up(held.into_iter().map(|lock| (lock.az.clone(), move || close(lock))), REMOVAL_TIMEOUT);
     }
 }
 
@@ -272,10 +294,11 @@ pub(crate) fn give_way(azs: &Azs, epoch: u64, overruled: u64) -> Result<(), Open
     Ok(())
 }
 
-/// Whether a lock of an epoch below `epoch` is held, or may be, because an AZ does not answer.
+/// Whether a lock of an epoch below `epoch` is held, or may be, because two AZs do not answer. A writer has its
+/// lock in at least two.
 pub(crate) fn is_held_below(azs: &Azs, epoch: u64) -> bool {
     let (held, silent) = each_az(azs.present(), move |az| holder_in(az, |other| other < epoch).is_some());
-    silent != SlotSet::NONE || held.contains(&Some(true))
+    silent.len() > 2 || held.contains(&Some(true))
 }
 
 /// How long ago the lock of `epoch` in an AZ was taken. None if nobody holds the lock, if the holder did not announce a
@@ -360,7 +383,7 @@ fn take_in(az: &Path, epoch: u64, text: &str) -> Result<Option<HeldLock>, OpenEr
                 let _ = file.write_all(text.as_bytes());
             }
             let writes = File::options().read(true).write(true).open(&path).ok().filter(os::lock::lock);
-            Ok(Some(HeldLock { path, file, writes }))
+            Ok(Some(HeldLock { az: az.into(), identity: identity(file.metadata()), file, writes }))
         }
         Err(TryLockError::WouldBlock) => Err(OpenError::Outbid { epoch }),
         Err(TryLockError::Error(source)) => Err(OpenError::Io { path, source }),
@@ -374,13 +397,6 @@ fn open_or_make(path: &Path) -> io::Result<File> {
     match owner::create_file(path, 0o666) {
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => options.open(path),
         made => made,
-    }
-}
-
-/// Runs `call` on its own thread, because a disk may hang. If no thread can be started, runs it on the calling thread.
-fn in_background(call: impl FnOnce() + Send + 'static) {
-    if let Err(not_started) = start_thread("quorate-az", 256 << 10, Duration::ZERO, call) {
-        (not_started.work)();
     }
 }
 

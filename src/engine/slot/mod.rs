@@ -10,15 +10,15 @@
 //! | `cold` | fragments in place of copies: the jobs for a stripe, and their order |
 //! | `side` | small files beside the log: settings, the notes of a backup, conditions, breaks and secrets |
 //! | `forks` | the directories of named forks: creating, resetting and removing them |
-//! | `reserve` | space that a full disk gives back to an open |
+//! | `disk_usage`, `reserve` | the space that slots take; space that a full disk gives back to an open |
 //! | `blank`, `slot_files`, `superblock_io`, `possible_gaps`, `missing`, `read_around` | reading a slot at an open |
 //! | `evidence`, `set_aside` | a slot's evidence of the volume's history; setting a diverged slot aside |
 
 pub(crate) mod access;
 pub(crate) mod az_files;
 pub(crate) mod blank;
-mod boxed_answer;
 pub(crate) mod cold;
+pub(crate) mod disk_usage;
 pub(crate) mod earlier_writes;
 pub(crate) mod evidence;
 pub(crate) mod forks;
@@ -42,7 +42,6 @@ pub(crate) mod reserve;
 pub(crate) mod set_aside;
 pub(crate) mod shared_flush;
 pub(crate) mod side;
-mod side_by_side;
 pub(crate) mod slot_files;
 pub(crate) mod submit_queue;
 pub(crate) mod superblock_io;

@@ -12,7 +12,7 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::slot::left_over::{self, LeftOver};
 use crate::engine::slot::lock_files::lock_files;
 use crate::engine::slot::lock_holder::LockText;
-use crate::engine::slot::placement::{az_paths, each_az, io_at, slot_path};
+use crate::engine::slot::placement::{az_paths, each_az, in_time, io_at, slot_path};
 use crate::error::OpenError;
 use crate::os;
 use std::fs::{self, File, TryLockError};
@@ -81,8 +81,7 @@ fn unmounted(paths: &[PathBuf]) -> Option<MountPoint> {
     let resolve = |point: &MountPoint| MountPoint { path: mount_table::resolved(&point.path), ..point.clone() };
     // Resolve the mount points with a timeout, because one of their disks may hang. After a timeout, the unresolved
     // paths are used.
-    let ([resolved, ..], _) =
-        each_az([Some(&PathBuf::new()), None, None], move |_| written.iter().map(resolve).collect::<Vec<_>>());
+    let resolved = in_time(Path::new("/etc/fstab"), move |_| Ok(written.iter().map(resolve).collect::<Vec<_>>()));
     named.extend(resolved.into_iter().flatten());
     paths.iter().find_map(|path| mount_table::unmounted(path, &named)).cloned()
 }

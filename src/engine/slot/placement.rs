@@ -4,20 +4,21 @@
 
 use crate::base::lsn::{SLOTS, Slot, SlotSet, format};
 use crate::config::placement::Placement;
+use crate::engine::disk::ANSWER_MAX;
 use crate::engine::disk::block_size::StorageStack;
+use crate::engine::disk::disk_threads::{on_disk, on_disks};
+use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::file_system;
 use crate::engine::disk::owner::{self, Owner};
 use crate::engine::disk::short_timeout::AnswerDeadline;
-use crate::engine::format::file_name::{FileName, HAS_FORK, is_system_entry};
+use crate::engine::format::file_name::{HAS_FORK, is_system_entry};
 use crate::engine::format::superblock;
-use crate::engine::format::superblock::ColdSetting;
 use crate::engine::slot::left_over;
 use crate::engine::slot::side::backup_files::BackupFiles;
 use crate::engine::slot::side::dirs::SideDirs;
 use crate::engine::slot::side::successor::SuccessorCheck;
-use crate::engine::slot::side_by_side::side_by_side;
 use crate::error::OpenError;
-use crate::health::{AzHealth, ColdHealth};
+use crate::health::AzHealth;
 use crate::os::{self, DirectIo};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
@@ -93,12 +94,17 @@ impl Azs {
     ) -> Result<Azs, OpenError> {
         let paths = az_paths(placement)?;
         let slots = Slot::ALL.map(|slot| slot_path(&paths, slot));
+        // A new volume needs all disks, so a hung one is refused before any is changed.
+        let real = paths.each_ref().map(|az| in_time(az, |az| Ok(fs::canonicalize(az).ok())));
+        let real = real.into_iter().collect::<Result<Vec<_>, _>>()?;
+        check_different(paths.each_ref(), [0, 1, 2].map(|az| real[az].as_ref()))?;
         let left_over = left_over::may_be_cleared(&slots, clone);
         for path in placement.paths() {
-            must_be_empty(path, if left_over { &slots } else { &[] })?;
+            let left_over = if left_over { slots.to_vec() } else { Vec::new() };
+            in_time(path, move |path| must_be_empty(path, &left_over))?;
         }
         for path in placement.paths() {
-            let found = probe(path, allow_volatile, allow_remote)?;
+            let found = in_time(path, move |path| probe(path, allow_volatile, allow_remote))?;
             // Superblocks are written in units of `superblock::PLACE`, so direct I/O must not need a larger alignment.
             if found.direct.is_some_and(|block| block as usize > superblock::PLACE) {
                 let path = path.clone();
@@ -109,43 +115,38 @@ impl Azs {
         }
         let first = &placement.paths()[0];
         let owner = Owner::of_new_volume(placement.paths()).map_err(io_at(first))?;
-        for path in paths.iter().chain(&slots) {
-            make_dir(path, owner)?;
+        for (az, path) in paths.iter().enumerate() {
+            in_time(path, move |path| make_dir(path, owner).and_then(|()| make_slots(path, az, owner)))?;
         }
-        for path in placement.paths().iter().chain(&paths) {
-            crate::engine::disk::file::sync_dir(path).map_err(io_at(path))?;
+        if placement.is_single() {
+            in_time(first, |path| sync_dir(path).map_err(io_at(path)))?;
         }
         Azs::open(placement, allow_volatile, allow_remote)
     }
 
-    /// If two AZs are writable and no file can be created in the third, treats the third as missing. A full disk counts
+    /// If two AZs are writable and the third hangs or takes no new file, treats the third as missing. A full disk counts
     /// as writable, because files can be deleted there.
-    #[cfg(feature = "backup")]
     pub fn without_unwritable(mut self) -> Azs {
-        let is_refused = |az: &Path| {
+        let is_writable = |az: &Path| {
             os::standard_streams::reserve();
-            os::file::unnamed_in(az).is_err_and(|e| matches!(Errno::from_io_error(&e), Some(Errno::ROFS | Errno::IO)))
+            let is_refusal = |e| matches!(Errno::from_io_error(&e), Some(Errno::ROFS | Errno::IO | Errno::NOENT));
+            !os::file::unnamed_in(az).is_err_and(is_refusal)
         };
-        let refused = each_az(self.present(), is_refused).0;
-        let writable = refused.iter().filter(|answer| **answer == Some(false)).count();
-        if writable == 2
-            && let Some(az) = refused.iter().position(|answer| *answer == Some(true))
-        {
+        let writable = each_az(self.present(), is_writable).0.map(|answer| answer == Some(true));
+        if let [az] = Vec::from_iter((0..3).filter(|az| !writable[*az]))[..] {
             self.probes[az] = None;
         }
         self
     }
 
-    /// Makes the slots' directories in the AZs that are present, for a fork that is being restored or followed.
-    #[cfg(feature = "backup")]
+    /// Makes the slots' directories in the AZs that are present, for a new fork or the copy of one.
     pub fn with_new_slots(self, file_mode: u32) -> Result<Azs, OpenError> {
-        let present: Vec<PathBuf> = self.present().into_iter().flatten().cloned().collect();
-        let owner = Owner::of_new_volume(&present).map_err(io_at(&self.paths[0]))?;
-        for slot in Slot::ALL.into_iter().filter(|slot| self.probes[slot.az()].is_some()) {
-            make_dir(&slot_path(&self.paths, slot), owner)?;
-        }
-        for path in &present {
-            crate::engine::disk::file::sync_dir(path).map_err(io_at(path))?;
+        let present = || (0..3).filter(|az| self.probes[*az].is_some());
+        let owner_of = |az: usize| in_time(&self.paths[az], |az| Owner::of_new_volume(&[az]).map_err(io_at(az)));
+        let owners = present().map(owner_of).collect::<Result<Vec<_>, _>>()?;
+        let owner = Owner::most_common(&owners).unwrap_or(self.owner);
+        for az in present() {
+            in_time(&self.paths[az], move |path| make_slots(path, az, owner))?;
         }
         Ok(Azs { file_mode, owner, ..self })
     }
@@ -154,22 +155,30 @@ impl Azs {
     pub fn open(placement: &Placement, allow_volatile: bool, allow_remote: bool) -> Result<Azs, OpenError> {
         let paths = az_paths(placement)?;
         if placement.is_single() {
-            must_be_directory(&placement.paths()[0])?;
+            in_time(&placement.paths()[0], must_be_directory)?;
         }
         let mut probes = [const { None }; 3];
         let check = move |path: &Path| {
             must_be_directory(path)?;
             let probe = probe(path, allow_volatile, allow_remote)?;
-            Ok((probe, superblock_mode(path), Owner::of_slots_in(path), BackupFiles::load(path)))
+            Ok((
+                fs::canonicalize(path).ok(),
+                probe,
+                superblock_mode(path),
+                Owner::of_slots_in(path),
+                BackupFiles::load(path),
+            ))
         };
         let (answers, silent) = each_az(paths.each_ref().map(Some), check);
+        let real = answers.each_ref().map(|answer| answer.as_ref()?.as_ref().ok()?.0.as_ref());
+        check_different(paths.each_ref(), real)?;
         let mut refused = None;
         let mut modes = Vec::new();
         let mut notes = Vec::new();
         let mut owners = Vec::new();
         for (found, answer) in probes.iter_mut().zip(answers) {
             match answer {
-                Some(Ok((probe, mode, of_slots, files))) => {
+                Some(Ok((_, probe, mode, of_slots, files))) => {
                     owners.extend(of_slots);
                     notes.push(files);
                     *found = Some(probe);
@@ -294,16 +303,25 @@ impl Azs {
 }
 
 /// Calls `call` on the AZs' directories side by side, and waits for at most
-/// [`ANSWER_MAX`](crate::engine::disk::ANSWER_MAX). Also returns the slots of the AZs that did not answer by then.
+/// [`ANSWER_MAX`]. Also returns the slots of the AZs that did not answer by then.
 pub(crate) fn each_az<T: Send + 'static>(
     azs: [Option<&PathBuf>; 3],
     call: impl Fn(&Path) -> T + Send + Sync + 'static,
 ) -> ([Option<T>; 3], SlotSet) {
-    let asked = azs.map(|az| az.is_some());
     let paths = azs.map(|az| az.cloned().unwrap_or_default());
-    let mut answers = side_by_side(&asked, AnswerDeadline::new(2), move |az| call(&paths[az]), |_| true);
-    let silent = Slot::ALL.into_iter().filter(|slot| asked[slot.az()] && answers[slot.az()].is_none()).collect();
+    let mut answers = on_disks(&azs, AnswerDeadline::new(2), move |az| call(&paths[az]), |_| true);
+    let silent =
+        Slot::ALL.into_iter().filter(|slot| azs[slot.az()].is_some() && answers[slot.az()].is_none()).collect();
     (std::array::from_fn(|az| answers[az].take()), silent)
+}
+
+/// Calls `call` on a directory, and waits for at most [`ANSWER_MAX`].
+pub(crate) fn in_time<T: Send + 'static>(
+    directory: &Path,
+    call: impl FnOnce(&Path) -> Result<T, OpenError> + Send + 'static,
+) -> Result<T, OpenError> {
+    let own = directory.to_path_buf();
+    on_disk(directory, ANSWER_MAX, move || Ok(call(&own))).map_err(io_at(directory))?
 }
 
 /// Examines the file system and the disks below a directory. Refuses volatile and remote file systems unless they are
@@ -361,15 +379,7 @@ pub(crate) fn az_paths(placement: &Placement) -> Result<[PathBuf; 3], OpenError>
     match &paths[..] {
         [one] => Ok(["az-0", "az-1", "az-2"].map(|az| one.join(az))),
         [a, b, c] => {
-            let real = |p: &PathBuf| fs::canonicalize(p).unwrap_or_else(|_| p.clone());
-            for (x, y) in [(a, b), (a, c), (b, c)] {
-                if real(x) == real(y) {
-                    let path = x.display();
-                    return Err(OpenError::Placement(format!(
-                        "{path} is given twice: specify three different directories"
-                    )));
-                }
-            }
+            check_different([a, b, c], [Some(a), Some(b), Some(c)])?;
             Ok([a.clone(), b.clone(), c.clone()])
         }
         other => Err(OpenError::Placement(format!(
@@ -377,6 +387,13 @@ pub(crate) fn az_paths(placement: &Placement) -> Result<[PathBuf; 3], OpenError>
             other.len()
         ))),
     }
+}
+
+/// Refuses AZs of which two are the same. `real` has their resolved paths, as far as they are known.
+fn check_different(azs: [&PathBuf; 3], real: [Option<&PathBuf>; 3]) -> Result<(), OpenError> {
+    let is_repeated = |az: &usize| real[*az].is_some() && real[az + 1..].contains(&real[*az]);
+    let Some(path) = (0..3).find(is_repeated).map(|az| azs[az].display()) else { return Ok(()) };
+    Err(OpenError::Placement(format!("{path} is given twice: specify three different directories")))
 }
 
 pub(super) fn slot_path(azs: &[PathBuf; 3], slot: Slot) -> PathBuf {
@@ -419,6 +436,14 @@ fn is_left_over(entry: &fs::DirEntry, left_over: &[PathBuf]) -> bool {
     }
 }
 
+/// Durably makes the directories of the two slots in the AZ with the number `az`.
+fn make_slots(path: &Path, az: usize, owner: Owner) -> Result<(), OpenError> {
+    for slot in Slot::ALL.into_iter().filter(|slot| slot.az() == az) {
+        make_dir(&path.join(format!("slot-{slot}")), owner)?;
+    }
+    sync_dir(path).map_err(io_at(path))
+}
+
 /// Makes a directory of a new volume. The user, or a creation that was cut short, may have made it already.
 fn make_dir(path: &Path, owner: Owner) -> Result<(), OpenError> {
     if path.symlink_metadata().is_err() {
@@ -458,29 +483,6 @@ pub(crate) fn az_health(azs: &Azs) -> Vec<AzHealth> {
         no_small_blocks: probe.as_ref().and_then(|p| p.no_small_blocks),
     };
     azs.paths.iter().zip(&azs.probes).map(health).collect()
-}
-
-/// Bytes that a slot's files take on their device; 0 for a directory that cannot be read.
-pub(crate) fn device_bytes(slot: &Path) -> u64 {
-    use std::os::unix::fs::MetadataExt;
-    let files = fs::read_dir(slot).into_iter().flatten().flatten();
-    files.filter_map(|f| f.metadata().ok()).map(|m| m.blocks() * 512).sum()
-}
-
-/// The space that the files of these slots take, by their kind.
-pub(crate) fn cold_health(slots: impl IntoIterator<Item = PathBuf>, setting: ColdSetting) -> ColdHealth {
-    use std::os::unix::fs::MetadataExt;
-    let mut health = ColdHealth { wanted: setting.wanted, present: setting.present, ..ColdHealth::default() };
-    for file in slots.into_iter().flat_map(fs::read_dir).flatten().flatten() {
-        let sum = match file.file_name().to_str().and_then(FileName::parse) {
-            Some(FileName::Segment(_) | FileName::Tail(_)) => &mut health.copy_bytes,
-            Some(FileName::Cold(_)) => &mut health.fragment_bytes,
-            Some(FileName::Reserve) => &mut health.reserve_bytes,
-            _ => continue,
-        };
-        *sum += file.metadata().map_or(0, |found| found.blocks() * 512);
-    }
-    health
 }
 
 /// Makes an error about the whole volume name the directory that the user gave, and not an AZ that was derived from it.

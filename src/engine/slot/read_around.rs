@@ -104,14 +104,12 @@ fn read_filled(
 mod tests {
     use super::*;
     use crate::engine::disk::file::FileDir;
-    use crate::engine::disk::timed_reads::{self, TimedReads};
     use crate::engine::format::tail_file;
 
     #[test]
     fn a_file_is_read_whole_in_memory_of_about_its_size() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-        let reads = TimedReads::new(&timed_reads::ReadPool::new(false));
-        let dir = FileDir::new(temp.path().to_path_buf(), 4096, false, reads);
+        let dir = FileDir::new(temp.path().to_path_buf(), 4096, false, Default::default());
         let name = FileName::Tail(3);
         assert!(read_whole(&dir, name, tail_file::BYTES_MAX).unwrap().is_empty());
         for len in [4096, 64 << 10, 68 << 10, 1 << 20, 3 << 20] {

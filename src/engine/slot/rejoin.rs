@@ -217,7 +217,6 @@ pub fn join_now(vdl: Lsn, epoch: u64) -> Join {
 mod tests {
     use super::*;
     use crate::engine::disk::file::FileDir;
-    use crate::engine::disk::timed_reads::{ReadPool, TimedReads};
     use crate::engine::quorum::epochs::EpochEntry;
     use crate::{Options, Volume};
 
@@ -226,8 +225,7 @@ mod tests {
     fn groups_of_forgotten_epochs_hinder_no_formatting() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         Volume::create(temp.path(), &Options::default()).unwrap().close().unwrap();
-        let reads = TimedReads::new(&ReadPool::new(true));
-        let dir = FileDir::new(temp.path().join("az-0/slot-0"), 4096, false, reads);
+        let dir = FileDir::new(temp.path().join("az-0/slot-0"), 4096, false, Default::default());
         let newest = Superblock::newest_of(read_super(&dir, FileName::Epoch(1)).unwrap()).unwrap();
         let (names, begin) = (dir.list().unwrap(), Lsn(2 * format::EXTENT));
         for (oldest, may) in [(1, false), (2, true)] {

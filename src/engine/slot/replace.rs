@@ -16,7 +16,7 @@ use crate::engine::disk::owner::{self, Owner};
 use crate::engine::format::file_name::{FileName, is_system_entry};
 use crate::engine::format::superblock::{self, Superblock};
 use crate::engine::slot::fork_places;
-use crate::engine::slot::placement::{Azs, probe};
+use crate::engine::slot::placement::{Azs, in_time, probe};
 use crate::engine::slot::side::new_disks;
 use crate::error::{OpenError, ReplaceError};
 use crate::os;
@@ -31,6 +31,11 @@ const MOVE_ROUNDS_MAX: u32 = 100;
 
 fn io_at(path: &Path) -> impl Fn(io::Error) -> ReplaceError + '_ {
     move |source| ReplaceError::Io { path: path.to_path_buf(), source }
+}
+
+/// Examines a directory of the volume. None if its disk hangs, which may be the reason for the replacement.
+fn ask<T: Send + 'static>(directory: &Path, call: impl FnOnce(&Path) -> Option<T> + Send + 'static) -> Option<T> {
+    in_time(directory, |directory| Ok(call(directory))).ok()?
 }
 
 /// A replacement of a slot's or an AZ's directory that was checked and can be carried out.
@@ -53,10 +58,10 @@ impl Azs {
         }
         let place = self.slot(slot);
         let az = &self.paths[slot.az()];
-        if !az.is_dir() {
+        if ask(az, |az| az.is_dir().then_some(())).is_none() {
             return Err(ReplaceError::NoAz { slot, az: az.clone() });
         }
-        let real = |path: &Path| fs::canonicalize(path).ok();
+        let real = |path: &Path| ask(path, |path| fs::canonicalize(path).ok());
         let target = absolute(directory)?;
         if real(&place).is_some_and(|old| old == target) {
             return Err(ReplaceError::Same { slot, path: target });
@@ -69,7 +74,7 @@ impl Azs {
         }
         // If another volume's disk is mounted as this AZ, it must not be changed.
         let slots = Slot::ALL.into_iter().filter(|s| s.az() == slot.az());
-        if let Some(other) = slots.filter_map(|s| volume_in(&self.slot(s))).find(|id| *id != volume) {
+        if let Some(other) = slots.filter_map(|s| ask(&self.slot(s), volume_in)).find(|id| *id != volume) {
             return Err(ReplaceError::Foreign { az: az.clone(), volume: other });
         }
         if target.is_dir() {
@@ -172,7 +177,10 @@ impl Replacement {
             let above = self.target.parent().unwrap_or(&self.target);
             sync_dir(above).map_err(io_at(above))?;
         }
-        new_disks::carry_over(place, &self.target, self.volume, self.file_mode).map_err(io_at(&self.target))?;
+        // If the old disk hangs, there is nothing to copy.
+        let (target, volume, mode) = (self.target.clone(), self.volume, self.file_mode);
+        let copied = ask(place, move |place| Some(new_disks::carry_over(place, &target, volume, mode)));
+        copied.transpose().map_err(io_at(&self.target))?;
         if link.is_symlink() {
             // Remove the symbolic link that an interrupted replacement of this directory has left behind.
             fs::remove_file(&link).map_err(io_at(&link))?;

@@ -71,6 +71,14 @@ pub struct UringWriter {
     end: WorkEnd,
 }
 
+/// A lock file that is registered with the io_uring.
+#[derive(PartialEq, Eq)]
+enum KeptFile {
+    Open(RawFd),
+    Unwanted,
+    Closed,
+}
+
 /// A log write that was handed to the io_uring's thread.
 struct RingWrite {
     write: LogWrite,
@@ -98,7 +106,9 @@ impl UringWriter {
         if !locks.is_empty() {
             ring.register_files(locks)?;
         }
-        UringWriter::with(ring, pg_size, workers)
+        let writer = UringWriter::with(ring, pg_size, workers)?;
+        *writer.shared.kept.lock() = locks.iter().map(|lock| KeptFile::Open(*lock)).collect();
+        Ok(writer)
     }
 
     fn with(ring: OwnRing, pg_size: u64, workers: Arc<Workers>) -> io::Result<UringWriter> {
@@ -118,6 +128,7 @@ impl UringWriter {
             queue: SubmitQueue::new(ring),
             eventfd,
             successor: Mutex::new(None),
+            kept: Mutex::default(),
             needed: AtomicUsize::new(1),
             vcl: AtomicU64::new(0),
             closed: AtomicBool::new(false),
@@ -129,6 +140,18 @@ impl UringWriter {
         Ok(UringWriter { shared, end })
     }
 
+    /// Returns a function that makes the io_uring close one of the files that it keeps open.
+    pub fn stop_keeping(&self) -> impl Fn(RawFd) + Send + Sync + use<> {
+        let shared = Arc::downgrade(&self.shared);
+        move |file| {
+            let Some(shared) = shared.upgrade() else { return };
+            for kept in shared.kept.lock().iter_mut().filter(|kept| **kept == KeptFile::Open(file)) {
+                *kept = KeptFile::Unwanted;
+            }
+            shared.wake();
+        }
+    }
+
     /// Queues a log write. The next [`UringWriter::submit`] starts it.
     pub fn write(&mut self, write: LogWrite) {
         let (name, offset) = FileName::segment_of(write.from, self.shared.pg_size);
@@ -136,15 +159,13 @@ impl UringWriter {
         if dir.splits_sector(offset, (write.to - write.from) as usize) {
             return self.shared.write_by_worker(write);
         }
-        // Open the file without waiting, because the caller holds the engine's lock.
-        match dir.open_within(name, false, Duration::ZERO) {
-            Ok(fd) => {
+        // Only the slot's worker may open the file, because that can block.
+        match dir.already_open(name) {
+            Some(fd) => {
                 let device = if write.is_over_zeros { dir.flush_device(name, &fd) } else { None };
                 self.shared.queue.hand_over(RingWrite { write, fd, offset, done: 0, begun: clock::now(), device });
             }
-            // If the segment cannot be opened at once, hand the write to the slot's worker, which waits for a free
-            // descriptor or reports the error.
-            Err(_) => self.shared.write_by_worker(write),
+            None => self.shared.write_by_worker(write),
         }
     }
 
@@ -186,6 +207,8 @@ struct RingState {
     eventfd: OwnedFd,
     /// A parked thread that has submitted nothing yet. It takes over the io_uring after the current thread has ended.
     successor: Mutex<Option<Thread>>,
+    /// The registered files, in the order of the io_uring's table.
+    kept: Mutex<Vec<KeptFile>>,
     /// How many writes beyond `vcl` must complete to advance VCL. The io_uring's thread reports completions only when
     /// it has this many, or when its wait times out.
     needed: AtomicUsize,
@@ -298,6 +321,11 @@ impl RingThread {
         let _ = self.ring.ring.set_workers(SLOTS as u32 + 2);
         loop {
             self.ring.begin(self.shared.queue.take());
+            for (i, kept) in self.shared.kept.lock().iter_mut().enumerate() {
+                if *kept == KeptFile::Unwanted && self.ring.ring.unregister_file(i as u32).is_ok() {
+                    *kept = KeptFile::Closed;
+                }
+            }
             let busy = self.ring.in_flight.iter().flatten().count();
             let closing = self.shared.closed.load(Ordering::SeqCst);
             // Wait for a hung write even after the volume is closed, because the kernel would not let this thread end
@@ -460,14 +488,7 @@ impl WriteRing {
         if std::mem::replace(&mut self.reads_eventfd, true) {
             return;
         }
-        let call = RingCall::Read {
-            fd: eventfd.as_raw_fd(),
-            offset: 0,
-            to: self.wakes.as_mut_ptr(),
-            len: 8,
-            is_registered: false,
-            may_wait: true,
-        };
+        let call = RingCall::Read { fd: eventfd.as_raw_fd(), to: self.wakes.as_mut_ptr(), len: 8 };
         // SAFETY: the kernel writes eight bytes to `wakes`, which is boxed and so stays where it is when the ring
         // moves. The ring is not dropped before the read has ended (see `WriteRing`).
         let pushed = unsafe { self.ring.push(WOKEN, call) };

@@ -8,11 +8,12 @@ use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
 use crate::config::options::Options;
+use crate::engine::disk::boxed_answer::BoxedAnswer;
 use crate::engine::disk::file::FileDir;
 use crate::engine::disk::limits::ProcessLimits;
 use crate::engine::disk::owning_process::OwningProcess;
 use crate::engine::disk::short_timeout::AnswerDeadline;
-use crate::engine::disk::timed_reads::{self, TimedReads};
+use crate::engine::disk::timed_dir::TimedDir;
 use crate::engine::disk::work_end::{FILES_CLOSED_MAX, WorkEnd};
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
 use crate::engine::format::file_name::FileName;
@@ -21,9 +22,9 @@ use crate::engine::quorum::mounts::SlotMounts;
 use crate::engine::remote::fallback::BucketFallback;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::access::VolumeAccess;
-use crate::engine::slot::boxed_answer::BoxedAnswer;
-use crate::engine::slot::job::{self, Job, JobOutput};
+use crate::engine::slot::job::{self, Job, JobKind};
 use crate::engine::slot::placement::Azs;
+use crate::engine::slot::reserve::is_out_of_space;
 use crate::engine::slot::task_queue::TaskQueue;
 use crate::engine::slot::writer_disk::{Completion, Completions, LogWrite};
 use crate::error::{OpenError, ReadError};
@@ -34,7 +35,7 @@ use std::sync::mpsc::sync_channel as channel;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-type SlotHook = Box<dyn Fn(Slot) + Send + Sync>;
+type SlotHook = Box<dyn Fn(Slot, bool) + Send + Sync>;
 type SlotCall = Arc<dyn Fn(Slot, &dyn SlotDir) -> io::Result<BoxedAnswer> + Send + Sync>;
 type SlotAnswer = Option<io::Result<BoxedAnswer>>;
 type SlotTask = Box<dyn FnOnce(&Arc<FileDir>) + Send>;
@@ -46,7 +47,7 @@ pub struct Workers {
     /// True once the volume is open. Until then, a slot that has once failed to answer is not asked again.
     opened: AtomicBool,
     limits: Arc<ProcessLimits>,
-    /// Called by a slot's thread when the slot is ready to rejoin.
+    /// Called by a slot's thread with true when the slot is ready to rejoin, and with false when it has failed to.
     pub rejoined: Arc<OnceLock<SlotHook>>,
     owning_process: OwningProcess,
     /// See [`Options::branch`].
@@ -58,6 +59,8 @@ pub struct Workers {
 
 struct Worker {
     dir: Arc<FileDir>,
+    /// The same directory for all other threads.
+    timed: Arc<TimedDir>,
     tasks: TaskQueue,
     /// True if a call on the slot has timed out, and none has ended since. Meanwhile no further calls are sent to the
     /// slot.
@@ -81,16 +84,18 @@ impl Worker {
 
 impl Workers {
     /// Starts a worker for each directory. A drop waits for their tasks only for a limited time, because one may hang.
-    fn start(azs: &Azs, io_uring: bool) -> io::Result<Workers> {
+    fn start(azs: &Azs) -> io::Result<Workers> {
         let mut slots = Vec::with_capacity(SLOTS);
-        let reads = timed_reads::ReadPool::new(io_uring);
+        let limits = Arc::<ProcessLimits>::default();
         let punching = Arc::<Mutex<()>>::default();
         for slot in Slot::ALL {
-            let mut dir = FileDir::new(azs.slot(slot), azs.block() as usize, azs.buffered(), TimedReads::new(&reads));
+            let mut dir = FileDir::new(azs.slot(slot), azs.block() as usize, azs.buffered(), limits.clone());
             dir.punching = punching.clone();
             let file_system = azs.probes[slot.az()].as_ref().map(|probe| probe.device);
-            let tasks = TaskQueue::new(slot, file_system, reads.limits.clone())?;
-            slots.push(Worker { dir: Arc::new(dir), tasks, hangs: Arc::default(), silent: AtomicBool::new(false) });
+            let tasks = TaskQueue::new(slot, file_system, limits.clone())?;
+            let dir = Arc::new(dir);
+            let timed = Arc::new(TimedDir::new(azs.slot(slot), dir.clone()));
+            slots.push(Worker { dir, timed, tasks, hangs: Arc::default(), silent: AtomicBool::new(false) });
         }
         let completions = Arc::new(Completions::default());
         let opened = AtomicBool::new(false);
@@ -98,7 +103,7 @@ impl Workers {
             slots,
             completions,
             opened,
-            limits: reads.limits,
+            limits,
             rejoined: Arc::default(),
             owning_process: OwningProcess::new(),
             branch: None,
@@ -113,6 +118,11 @@ impl Workers {
         for slot in slots.iter() {
             self.slots[slot.index()].silent.store(true, Ordering::SeqCst);
         }
+    }
+
+    /// The slots that have not timed out during the open.
+    pub fn answering(&self) -> SlotSet {
+        Slot::ALL.into_iter().filter(|slot| !self.slots[slot.index()].silent.load(Ordering::SeqCst)).collect()
     }
 
     /// Lets the slots wait indefinitely for a free file descriptor. Only a writer is allowed to call this, because it
@@ -174,6 +184,7 @@ impl Workers {
         }
     }
 
+    /// The slot's directory, on which only a disk's own threads may make a call that blocks.
     pub fn dir(&self, slot: Slot) -> &Arc<FileDir> {
         &self.slots[slot.index()].dir
     }
@@ -184,9 +195,15 @@ impl Workers {
         let rejoined = self.rejoined.clone();
         let kind = job.kind();
         let task: SlotTask = Box::new(move |dir| {
+            let is_rejoin = kind == JobKind::Rejoin;
+            if is_rejoin {
+                dir.set_failed(false);
+            }
             let output = job::run(&**dir, job);
-            if let (Ok(JobOutput::Rejoined(_)), Some(rejoined)) = (&output, rejoined.get()) {
-                rejoined(slot);
+            // A slot whose disk is merely full can still be read.
+            if is_rejoin && !output.as_ref().is_err_and(is_out_of_space) {
+                dir.set_failed(output.is_err());
+                rejoined.get().inspect(|rejoined| rejoined(slot, output.is_ok()));
             }
             completions.push(Completion::Job { slot, kind, output });
         });
@@ -260,7 +277,8 @@ impl Drop for Workers {
         // Wait for the tasks that are still queued or running, because each keeps its slot's files open until it has
         // ended.
         let mut closing = Vec::new();
-        for Worker { dir, tasks, hangs, .. } in self.slots.drain(..) {
+        for Worker { dir, timed, tasks, hangs, .. } in self.slots.drain(..) {
+            drop(timed);
             let (guard, end) = WorkEnd::new();
             // Close the slot's files on its worker thread, because closing a file can hang with the disk.
             let is_sent = tasks.push(Box::new(move || guard.run(|| drop(dir))));
@@ -299,7 +317,7 @@ impl Fleet for Workers {
     }
 
     fn dirs(&self) -> SlotDirs {
-        Slot::ALL.map(|s| Some(self.dir(s).clone() as Arc<dyn SlotDir>))
+        Slot::ALL.map(|s| Some(self.slots[s.index()].timed.clone() as Arc<dyn SlotDir>))
     }
 
     fn finish_open(&self) {
@@ -336,7 +354,7 @@ impl VolumeAccess for Workers {
 
 /// Starts the workers of a volume that is being opened.
 pub(crate) fn start(azs: &Azs, options: &Options) -> Result<Arc<Workers>, OpenError> {
-    let mut workers = Workers::start(azs, options.io_uring).map_err(OpenError::no_thread)?;
+    let mut workers = Workers::start(azs).map_err(OpenError::no_thread)?;
     workers.leave_out(azs.silent);
     for slot in &workers.slots {
         slot.dir.mode.store(azs.file_mode, Ordering::Relaxed);
@@ -356,7 +374,7 @@ mod tests {
 
     #[test]
     fn a_slot_that_was_silent_once_is_left_out_for_the_rest_of_the_open() {
-        let workers = Workers::start(&Azs::none(), false).unwrap();
+        let workers = Workers::start(&Azs::none()).unwrap();
         let answered = |workers: &Workers| -> SlotSet {
             let begun = Instant::now();
             let answers = workers.each(SlotSet::ALL, |_, _| Ok(()));

@@ -1,11 +1,11 @@
 //! Turns erasure coding of cold log on or off, and waits for the conversion. The replicator does the work.
 
 use crate::base::cold::Cold;
-use crate::base::lsn::{Lsn, Slot};
+use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::slot::cold::jobs::slot_without_holes;
-use crate::engine::slot::placement::{cold_health, device_bytes};
+use crate::engine::slot::disk_usage::SlotUsage;
 use crate::engine::writer::checkpoint::Checkpointer;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::replication::Replication;
@@ -13,8 +13,6 @@ use crate::engine::writer::replication::coding::{POLL_INTERVAL, SLOW_SLOTS_MAX};
 use crate::engine::writer::replicator::Replicator;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::ColdError;
-use crate::health::ColdHealth;
-use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -124,30 +122,16 @@ impl OpenVolume {
     fn check_space_for_copies(&self) -> Result<(), ColdError> {
         let log = bytes_in(self.writer.replicator().copies().kept(), Lsn::NONE, self.writer.log_buffer.tail());
         let live = self.writer.replication.live_slots();
-        let device = |slot: Slot| self.slot_path(slot).metadata().ok().map(|found| found.dev());
-        let growth = |slot: Slot| {
-            let files = cold_health([self.slot_path(slot)], Default::default());
-            if files.fragment_bytes == 0 {
-                0
-            } else {
-                (log + files.reserve_bytes).saturating_sub(device_bytes(&self.slot_path(slot)))
-            }
-        };
-        for slot in live.iter() {
-            let Ok(disk) = rustix::fs::statvfs(self.slot_path(slot)) else { continue };
-            let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-            let grows: u64 = live.iter().filter(|other| device(*other) == device(slot)).map(growth).sum();
+        let usage = SlotUsage::of(live.iter().map(|slot| self.slot_path(slot)));
+        let growth =
+            |slot: &SlotUsage| if slot.fragments == 0 { 0 } else { (log + slot.reserve).saturating_sub(slot.all) };
+        for (slot, own) in live.iter().zip(&usage) {
+            let Some(SlotUsage { device, free: Some(free), .. }) = *own else { continue };
+            let grows: u64 = usage.iter().flatten().filter(|other| other.device == device).map(growth).sum();
             if grows > 0 && grows + LEFT_FREE > free {
                 return Err(ColdError::NoRoom { slot, needed: grows + LEFT_FREE, free });
             }
         }
         Ok(())
-    }
-
-    pub fn cold_health(&self) -> ColdHealth {
-        let setting = self.writer.replication.cold();
-        let bytes_left = self.writer.replication.bytes_to_code(Lsn::MAX);
-        let slots = self.azs().into_iter().flat_map(|azs| azs.slots());
-        ColdHealth { bytes_left, trouble: self.writer.replication.coding_problem(), ..cold_health(slots, setting) }
     }
 }

@@ -80,8 +80,8 @@ impl NumberLock {
     }
 
     /// Ends the lock for forked children, too. Dropping it does not.
-    pub fn release(self) {
-        match self.0 {
+    pub fn release(&self) {
+        match &self.0 {
             HeldNumber::Byte(directory) => unlock(directory),
             HeldNumber::File(lock) => lock.release(),
         }

@@ -24,19 +24,12 @@ impl Uring {
         self.0.submitter().register_files(files)
     }
 
-    pub fn unregister_files(&self) -> io::Result<()> {
-        self.0.submitter().unregister_files()
+    pub fn unregister_file(&self, index: u32) -> io::Result<()> {
+        self.0.submitter().register_files_update(index, &[-1]).map(drop)
     }
 
-    /// Pins the memory of all later reads.
-    ///
-    /// # Safety
-    ///
-    /// The buffer must stay mapped for as long as the ring exists.
-    pub unsafe fn register_buffer(&self, buffer: &mut [u8]) -> io::Result<()> {
-        let whole = libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: buffer.len() };
-        // SAFETY: the caller keeps the buffer mapped.
-        unsafe { self.0.submitter().register_buffers(&[whole]) }
+    pub fn unregister_files(&self) -> io::Result<()> {
+        self.0.submitter().unregister_files()
     }
 
     /// Sets the number of the kernel's threads for this thread's writes.
@@ -53,13 +46,7 @@ impl Uring {
     #[inline]
     pub unsafe fn push(&mut self, tag: u64, call: RingCall) -> bool {
         let entry = match call {
-            RingCall::Read { fd, offset, to, len, is_registered, may_wait } => {
-                let flags = if may_wait { 0 } else { libc::RWF_NOWAIT };
-                match is_registered {
-                    true => opcode::ReadFixed::new(Fd(fd), to, len, 0).offset(offset).rw_flags(flags).build(),
-                    false => opcode::Read::new(Fd(fd), to, len).offset(offset).rw_flags(flags).build(),
-                }
-            }
+            RingCall::Read { fd, to, len } => opcode::Read::new(Fd(fd), to, len).build(),
             RingCall::Write { fd, offset, from, len, is_durable } => {
                 let flags = if is_durable { libc::RWF_DSYNC } else { 0 };
                 opcode::Write::new(Fd(fd), from, len).offset(offset).rw_flags(flags).build().flags(Flags::ASYNC)
@@ -70,12 +57,6 @@ impl Uring {
         };
         // SAFETY: the caller keeps the memory and the descriptor valid.
         unsafe { self.0.submission().push(&entry.user_data(tag)) }.is_ok()
-    }
-
-    /// Submits the queue without waiting.
-    #[inline]
-    pub fn submit(&self) -> io::Result<()> {
-        self.0.submit().map(drop)
     }
 
     /// Submits the queue, and waits for so many completions. A signal or the end of the time is not an error.

@@ -84,7 +84,7 @@ impl NumberLock {
         }
     }
 
-    pub fn release(self) {
+    pub fn release(&self) {
         // After an error the file stays until somebody asks for its number.
         let _ = self.file.unlock().and_then(|()| remove_if_free(&self.path));
     }

@@ -17,11 +17,11 @@ impl Uring {
         match self.0 {}
     }
 
-    pub fn unregister_files(&self) -> io::Result<()> {
+    pub fn unregister_file(&self, _: u32) -> io::Result<()> {
         match self.0 {}
     }
 
-    pub unsafe fn register_buffer(&self, _: &mut [u8]) -> io::Result<()> {
+    pub fn unregister_files(&self) -> io::Result<()> {
         match self.0 {}
     }
 
@@ -30,10 +30,6 @@ impl Uring {
     }
 
     pub unsafe fn push(&mut self, _tag: u64, _: RingCall) -> bool {
-        match self.0 {}
-    }
-
-    pub fn submit(&self) -> io::Result<()> {
         match self.0 {}
     }
 

@@ -237,7 +237,7 @@ counterexamples! {
     C158 named_forks::an_interrupted_reset_is_decided_by_a_checkpoint [SettledUnconfirmed "N2"]
     C159 named_forks::a_removal_decides_an_interrupted_reset_first [ResetOutlivesRemoval "N2"]
     C160 named_forks::a_reset_keeps_a_directory_that_was_rebuilt [RebuiltReplaced "N1"]
-    C161 named_forks::a_fork_is_created_only_with_all_disks [ForkOnMountPoint "N1"]
+    C161 named_forks::a_disk_that_returns_with_an_earlier_fork_gets_the_new_one [EarlierForkUnmarked "N1"]
     C162 named_forks::an_old_mark_deletes_no_fork [MarkTrusted "N1"]
     C163 named_forks::a_name_in_another_case_changes_no_fork [NameTrusted "N1"]
     C164 named_forks::directories_are_deleted_only_if_no_pin_names_them [OwnerUnchecked "N1"]

@@ -150,14 +150,16 @@ pub fn a_reset_keeps_a_directory_that_was_rebuilt() -> Passed {
     family.remove_all()
 }
 
-/// A fork is removed and created again while a mount point lacks its disk. That disk comes back with the first fork.
-pub fn a_fork_is_created_only_with_all_disks() -> Passed {
+/// A fork is reset while a mount point lacks its disk. That disk comes back with the first fork.
+pub fn a_disk_that_returns_with_an_earlier_fork_gets_the_new_one() -> Passed {
     let mut family = with_fork(1, FamilyLayout::default())?;
     family.unmount(2, true);
-    family.change(FamilyChange::Remove, "a", None)?;
-    family.change(FamilyChange::Create, "a", None)?;
+    family.change(FamilyChange::Reset, "a", None)?;
+    family.open("a")?;
+    family.write_fork(None)?;
     family.mount();
-    family.open("a").map(drop)
+    family.repair()?;
+    family.remove_all()
 }
 
 /// An AZ has missed the creation of a fork by an earlier release, and still has the mark of the fork before. A scrub runs, first

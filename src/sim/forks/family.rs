@@ -69,7 +69,7 @@ pub struct FamilyLayout {
 pub struct SimFork {
     pub volume: SimVolume,
     superblock: Arc<[u8]>,
-    /// The AZ whose disk was replaced since the fork was last opened.
+    /// The AZ whose disk was replaced or away since the fork was last opened.
     lost_az: Cell<Option<usize>>,
 }
 
@@ -116,6 +116,12 @@ impl SimFork {
     pub fn new(volume: SimVolume) -> SimFork {
         let superblock = volume.world().lock().files[0][&FileName::Epoch(1)].read(0, 2 * PLACE).unwrap().into();
         SimFork { volume, superblock, lost_az: Cell::new(None) }
+    }
+
+    /// Takes the fork's copies in one AZ. Its next writer that reaches the AZ makes them again.
+    pub fn lose(&self, az: usize) {
+        self.volume.lose(slots_of(az));
+        self.lost_az.set(Some(az));
     }
 
     /// Makes the stand-ins of the two slots of the AZ with the number `az`, in the directory `own`.
@@ -345,10 +351,8 @@ impl SimFamily {
         let is_confused = self.files.ignores_case && self.possible.keys().any(|other| may_be_confused(name, other));
         match (change, e) {
             (FamilyChange::Create, ForkError::Exists(_)) => self.possible(name).iter().any(Option::is_some),
-            (FamilyChange::Create, ForkError::Open(OpenError::Missing(_))) => self.away.is_some(),
-            (FamilyChange::Create, ForkError::Open(OpenError::Placement(_))) => self.away.is_some() || is_confused,
+            (FamilyChange::Create, ForkError::Open(OpenError::Placement(_))) => is_confused,
             (FamilyChange::Reset, ForkError::Missing(_)) => self.possible(name).contains(&None),
-            (FamilyChange::Reset, ForkError::DiskAway { .. }) => self.away.is_some(),
             (FamilyChange::Reset | FamilyChange::Remove, ForkError::InUse(_)) => {
                 self.has_writer(name).is_ok_and(|has| has)
             }
@@ -386,9 +390,14 @@ impl SimFamily {
         let Some(id) = self.pinned(name)? else { return Ok(false) };
         let fork = self.forks[&id].clone();
         let place = self.tree().paths(name);
-        if let Some(az) = fork.lost_az.take() {
+        self.finish_removals()?;
+        if let Some(az) = fork.lost_az.get().filter(|az| self.away != Some(*az)) {
+            fork.lost_az.set(None);
             if self.files.kind(&self.azs[az].join(FORKS)).is_err() {
                 self.make_dir(&self.azs[az].join(FORKS));
+            }
+            if self.files.kind(&place[az]).is_ok() {
+                return Err(format!("N1: an earlier fork is in the place of the fork {name}"));
             }
             self.make_dir(&place[az]);
             fork.make_stand_ins(&self.files, az, &place[az]).map_err(broken("script"))?;
@@ -450,8 +459,8 @@ impl SimFamily {
         self.files.remove_tree(&self.azs[az]).unwrap();
         self.make_az(az);
         self.has_lost_links |= az == 2;
-        self.volumes().for_each(|volume| volume.lose(slots_of(az)));
-        self.forks.values().for_each(|fork| fork.lost_az.set(Some(az)));
+        self.parent.lose(slots_of(az));
+        self.forks.values().for_each(|fork| fork.lose(az));
         self.open_parent().map(drop)
     }
 

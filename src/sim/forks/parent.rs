@@ -75,7 +75,7 @@ impl NewFork for SimBuilder<'_> {
 
     /// It takes the steps of `OpenVolume::create_fork`. A crash among them is one between two files of the stand-ins, because
     /// nobody reads more than the superblocks of a fork without a pin.
-    fn build(&mut self, azs: &[PathBuf; 3]) -> Result<Uuid, ForkError> {
+    fn build(&mut self, azs: &[PathBuf; 3], present: [bool; 3]) -> Result<Uuid, ForkError> {
         let mut volume = SimVolume::new(self.seed, Arc::default(), self.pages.clone());
         let (handle, _process) = volume.create(true)?;
         if self.window != Window::default() {
@@ -86,7 +86,10 @@ impl NewFork for SimBuilder<'_> {
         volume.power = self.family.power.clone();
         let fork = self.built.insert(Rc::new(SimFork::new(volume)));
         for (az, own) in azs.iter().enumerate() {
-            fork.make_stand_ins(&self.family.files, az, own).map_err(io_at(own))?;
+            match present[az] {
+                true => fork.make_stand_ins(&self.family.files, az, own).map_err(io_at(own))?,
+                false => fork.lose(az),
+            }
         }
         Ok(fork.volume.id)
     }

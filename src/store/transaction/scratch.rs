@@ -39,10 +39,7 @@ pub(super) struct LoadScratch {
 
 impl LoadScratch {
     pub fn new(volume: &Volume) -> Result<LoadScratch, StoreError> {
-        let file = match &volume.directories_for_scratch()[..] {
-            [first, second, ..] => ScratchFile::new([first, second]).ok(),
-            _ => None,
-        };
+        let file = ScratchFile::new(&volume.directories_for_scratch()).ok();
         let mut key = volume.is_encrypted().then(|| Secret::zeroed(32));
         if let Some(key) = &mut key {
             cipher::draw(key.bytes_mut()).map_err(|e| StoreError::Other(e.into()))?;

@@ -31,7 +31,8 @@ impl<'a> ForkBuilder<'a> {
     pub fn new(parent: ParentHandle<'a>, name: &'a str, at: Option<Point>, no_backup: bool) -> Result<Self, ForkError> {
         parent.place_of(name)?;
         let data_key = parent.key_store().newest_number();
-        let options = parent.options_of_fork(parent.azs()?)?;
+        // A disk that is left out must get no directory, not even by a call that hangs until the fork is in place.
+        let options = Options { rejoins: false, ..parent.options_of_fork(parent.azs()?)? };
         Ok(ForkBuilder { parent, name, at, data_key, options, no_backup, is_reset: false })
     }
 
@@ -69,14 +70,15 @@ impl NewFork for ForkBuilder<'_> {
         }
     }
 
-    fn build(&mut self, azs: &[PathBuf; 3]) -> Result<Uuid, ForkError> {
-        let created = OpenVolume::create_fork(&Placement::from(azs.clone()), &self.options, self.no_backup);
+    fn build(&mut self, azs: &[PathBuf; 3], present: [bool; 3]) -> Result<Uuid, ForkError> {
+        let created = OpenVolume::create_fork(&Placement::from(azs.clone()), present, &self.options, self.no_backup);
         let fork = self.check_keys(created)?;
         fork.copy_fork_list_if_needed();
         fork.close(self.options.stall_max)?;
         let id = fork.writer.geometry.volume;
         if self.is_reset {
-            ForkSwap { tree: ForkTree::of(self.parent.azs()?), name: self.name }.copy_side_files(id)?;
+            let tree = ForkTree { present, ..ForkTree::of(self.parent.azs()?) };
+            ForkSwap { tree, name: self.name }.copy_side_files(id)?;
         }
         Ok(id)
     }

@@ -9,6 +9,7 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::checkpoint::fork_pin::{self, ForkPin};
 use crate::engine::checkpoint::retention::Retention;
+use crate::engine::disk::disk_threads::hangs;
 use crate::engine::recovery::choose::branches;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
@@ -24,6 +25,7 @@ use crate::volume::any_writer::AnyWriter;
 use crate::volume::forks::builder::ForkBuilder;
 use crate::volume::history::Point;
 use crate::volume::reader::Reader;
+use std::io;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -80,9 +82,30 @@ impl<'a> ParentHandle<'a> {
         Ok(change)
     }
 
-    /// The steps that create, reset or remove the fork `name`.
-    pub fn change<'b>(&'b self, name: &'b str) -> Result<ForkChange<'b>, ForkError> {
-        Ok(ForkChange { parent: self, tree: ForkTree::of(self.azs()?), name })
+    /// Runs steps that create, reset or remove the fork `name`. If they fail because one disk hangs or has failed, runs
+    /// them again without that disk, and with `true`.
+    pub fn change<T>(
+        &self,
+        name: &str,
+        mut steps: impl FnMut(ForkChange<'_>, bool) -> Result<T, ForkError>,
+    ) -> Result<T, ForkError> {
+        let azs = self.azs()?;
+        let tree = ForkTree::of(azs);
+        let result = steps(ForkChange { parent: self, tree, name }, false);
+        let Err(error) = &result else { return result };
+        let shares_disk = |az: usize| azs.shared_devices().iter().any(|(one, other)| [*one, *other].contains(&az));
+        let has_failed = |az: usize| match error {
+            ForkError::Open(OpenError::Io { source, .. }) if source.kind() == io::ErrorKind::PermissionDenied => false,
+            ForkError::Open(OpenError::Io { path, .. }) if path.starts_with(&azs.paths[az]) => true,
+            ForkError::Open(OpenError::OutOfSpace(path)) => path.starts_with(&azs.paths[az]) && !shares_disk(az),
+            ForkError::Open(_) | ForkError::ResetUnfinished { .. } => hangs(&azs.paths[az]),
+            _ => false,
+        };
+        let present = [0, 1, 2].map(|az| tree.present[az] && !has_failed(az));
+        if present == tree.present || present.iter().filter(|is_present| **is_present).count() < 2 {
+            return result;
+        }
+        steps(ForkChange { parent: self, tree: ForkTree { present, ..tree }, name }, true)
     }
 
     /// The directories of the fork `name`.
@@ -93,7 +116,7 @@ impl<'a> ParentHandle<'a> {
     pub fn create(self, name: &str, at: Option<Point>, no_backup: bool) -> Result<Fork, ForkError> {
         let mut new = ForkBuilder::new(self, name, at, no_backup || self.is_left_out())?;
         let _locks = self.begin_change()?;
-        self.change(name)?.create(&mut new)?;
+        self.change(name, |change, _| change.create(&mut new))?;
         self.find(name)
     }
 
@@ -102,9 +125,14 @@ impl<'a> ParentHandle<'a> {
         let options = self.options();
         let _locks = self.begin_change()?;
         Volume::end_lingering(&place, options);
+        let removed = self.change(name, |change, is_repeated| match change.remove() {
+            // The first attempt has left only the files on the disk that failed.
+            Err(ForkError::Missing(_)) if is_repeated => Ok(change.tree.mark_removed(name).map(|()| Removed::All)?),
+            removed => removed,
+        })?;
         // If the removal only deleted the fork's files, record it in the audit trail here. Otherwise the parent's
         // writer records the removal when it releases the fork's state.
-        if self.change(name)?.remove()? == Removed::Files {
+        if removed == Removed::Files {
             options.record(Action::ForkRemoved, (0, Lsn::NONE), name, None, |event| options.deliver(event));
         }
         Ok(())

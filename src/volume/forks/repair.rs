@@ -15,8 +15,8 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::reader::open_without_parent;
 use crate::engine::slot::fork_places::{self, DirectoryLocks};
-use crate::engine::slot::fork_swap;
 use crate::engine::slot::placement::Azs;
+use crate::engine::slot::{fork_removal, fork_swap};
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::past::timeline::Timeline;
 use crate::engine::writer::replication::{ForkUpkeep, Replication};
@@ -253,6 +253,9 @@ impl ForkRepair {
 
     /// Checks all forks. The error lists those whose scrub was requested or due, but could not be done.
     fn check_all(&self, mut request: Option<&mut ScrubRequest>) -> Result<WorkLeft, ForksLeft> {
+        // A disk that has come back may hold earlier forks. If they cannot be deleted now, a later check tries again.
+        let parent = Azs::open(&self.at, self.options.allow_volatile, self.options.allow_remote);
+        drop(parent.and_then(|parent| fork_removal::finish(&parent)));
         let mut left = WorkLeft::Nothing(self.options.scrub_period);
         let failures = family::on_forks(&self.at, &self.options, |fork| {
             let own = if self.may_work() { self.check_fork(fork, request.as_deref_mut())? } else { WorkLeft::Retry };

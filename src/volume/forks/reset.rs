@@ -57,7 +57,9 @@ impl Volume {
             ..Options::default()
         };
         let reader = Volume::open_read_only(parent, &of_parent).map_err(ForkError::from);
-        match reader.and_then(|reader| ParentHandle::Reader(&reader, &of_parent).change(&name)?.settle()) {
+        match reader
+            .and_then(|reader| ParentHandle::Reader(&reader, &of_parent).change(&name, |change, _| change.settle()))
+        {
             // An open without a key can leave the fork's interrupted reset unfinished. That is safe, because without a
             // key nothing can be committed to the old fork.
             Err(ForkError::Open(OpenError::Key(_))) if options.keys.is_none() => Ok(()),
@@ -77,7 +79,7 @@ impl Volume {
         let Some((_, name)) = swap::pending(fork) else { return Ok(()) };
         let parent = ParentHandle::Writer(self).azs()?;
         let _locks = DirectoryLocks::of_change(parent)?;
-        ParentHandle::Writer(self).change(&name)?.settle()
+        ParentHandle::Writer(self).change(&name, |change, _| change.settle())
     }
 }
 
@@ -98,7 +100,7 @@ impl ParentHandle<'_> {
         let mut new = ForkBuilder::new(self, name, at, false)?;
         let _locks = self.begin_change()?;
         Volume::end_lingering(&self.place_of(name)?, new.options());
-        self.change(name)?.reset(&mut new)?;
+        self.change(name, |change, _| change.reset(&mut new))?;
         self.find(name).map_err(|e| unfinished(name, &e))
     }
 }

@@ -16,6 +16,7 @@ use crate::engine::format::backup_note::BackupNote;
 use crate::engine::seal::keyring::Keyring;
 #[cfg(feature = "backup")]
 use crate::engine::shipping::commit_mode;
+use crate::engine::slot::placement::each_az;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::refusal::Refusal;
 use crate::error::{ErrorKind, HandOverError, WriteError};
@@ -135,7 +136,12 @@ fn share_to(volume: &Volume, at: Option<Point>, to: Placement) -> Result<Lsn, Re
     // The user who owns the volume's directories may send requests to a writer that runs as root, and must not be able
     // to make it create files with root's rights.
     let me = rustix::process::geteuid().as_raw();
-    if volume.own_health().azs.iter().any(|az| az.path.metadata().is_ok_and(|az| az.uid() != me)) {
+    let is_of_other = move |az: &std::path::Path| az.metadata().is_ok_and(|az| az.uid() != me);
+    if volume
+        .handle
+        .azs()
+        .is_some_and(|azs| each_az(azs.paths.each_ref().map(Some), is_of_other).0.contains(&Some(true)))
+    {
         return Ok(Lsn::NONE);
     }
     let view = match at {

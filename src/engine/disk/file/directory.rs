@@ -38,9 +38,10 @@ impl FileDir {
 
     /// Stores `dir` as the slot's open directory, unless another thread has already stored one.
     fn hold(&self, dir: OwnedFd) -> io::Result<Arc<OwnedFd>> {
+        let dir = Arc::new(dir);
         let mut held = self.held.lock();
         self.check_not_closed()?;
-        Ok(held.get_or_insert(Arc::new(dir)).clone())
+        Ok(if self.has_failed.load(Ordering::SeqCst) { &dir } else { held.get_or_insert_with(|| dir.clone()) }.clone())
     }
 
     pub(super) fn open_directory(&self) -> io::Result<OwnedFd> {

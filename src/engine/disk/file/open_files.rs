@@ -22,10 +22,13 @@ use std::time::Duration;
 /// The maximum number of files kept open per slot. Opening another closes the least recently used one.
 pub(super) const FILES_MAX: usize = 64;
 
-/// The files that are kept open.
+/// The files that are kept open. None is closed under their lock, which a commit needs.
 #[derive(Default)]
 pub(super) struct OpenFiles {
     open: HashMap<FileName, OpenFile, foldhash::fast::FixedState>,
+    /// Files that are no longer kept, and wait to be closed. Each stays until no call uses it, so that a worker of the
+    /// slot closes it and not the thread that writes the log.
+    unkept: Vec<Arc<OwnedFd>>,
     /// A counter that is incremented with each use of a file, for LRU order.
     clock: u64,
     /// Counts how often the cache of open files was cleared. It is cleared whenever a file name may have come to refer
@@ -50,10 +53,14 @@ pub(crate) struct DeviceFlush {
     pub file: Arc<OwnedFd>,
 }
 
+fn is_unused(fd: &Arc<OwnedFd>) -> bool {
+    Arc::strong_count(fd) == 1
+}
+
 impl OpenFile {
     /// True if no call is using the file, and neither commits nor page reads need it.
     fn is_idle(&self, name: FileName) -> bool {
-        matches!(name, FileName::Epoch(_) | FileName::Reserve) && Arc::strong_count(&self.fd) == 1
+        matches!(name, FileName::Epoch(_) | FileName::Reserve) && is_unused(&self.fd)
     }
 }
 
@@ -65,45 +72,60 @@ impl OpenFiles {
         Some(file.fd.clone())
     }
 
-    /// Closes the least recently used file that no call is using. Returns false if there is none.
-    fn close_one(&mut self) -> bool {
-        let unused = self.open.iter().filter(|(_, file)| Arc::strong_count(&file.fd) == 1);
-        let oldest = unused.min_by_key(|(_, file)| file.last_used).map(|(name, _)| *name);
-        let Some(name) = oldest else { return false };
-        self.open.remove(&name).is_some()
+    /// Gives up the least recently used file that `is_meant` accepts. Returns false if there is none.
+    fn give_up_oldest(&mut self, is_meant: impl Fn(&OpenFile) -> bool) -> bool {
+        let oldest = self.open.iter().filter(|(_, file)| is_meant(file)).min_by_key(|(_, file)| file.last_used);
+        let Some(name) = oldest.map(|(name, _)| *name) else { return false };
+        self.give_up(|other, _| other == name);
+        true
+    }
+
+    fn give_up(&mut self, is_meant: impl Fn(FileName, &OpenFile) -> bool) {
+        // A file's `flush_device` may go at once: the file in it is itself either kept or waits to be closed.
+        self.unkept.extend(self.open.extract_if(|name, file| is_meant(*name, file)).map(|(_, file)| file.fd));
     }
 
     /// Removes and returns all open files.
-    pub(super) fn take_all(&mut self) -> impl Iterator<Item = Arc<OwnedFd>> {
+    pub(super) fn take_all(&mut self) -> Vec<Arc<OwnedFd>> {
         self.forgotten += 1;
-        self.open.drain().map(|(_, file)| file.fd)
-    }
-
-    pub(super) fn forget_fragments(&mut self) {
-        self.open.retain(|name, _| !matches!(name, FileName::Cold(_)));
-    }
-
-    pub(super) fn forget_all(&mut self) {
-        self.open.clear();
-        self.forgotten += 1;
-    }
-
-    pub(super) fn forget(&mut self, name: FileName) {
-        self.open.remove(&name);
-        self.forgotten += 1;
+        self.give_up(|_, _| true);
+        std::mem::take(&mut self.unkept)
     }
 }
 
 impl FileDir {
+    /// This makes no call that could hang.
     pub fn has_idle_files(&self) -> bool {
-        self.files.lock().open.iter().any(|(name, file)| file.is_idle(*name))
+        let files = self.files.lock();
+        files.open.iter().any(|(name, file)| file.is_idle(*name)) || files.unkept.iter().any(is_unused)
     }
 
     /// Closes the superblock and reserve files that no call is using. Neither commits nor page reads need them.
     pub fn close_idle_files(&self) {
-        let idle = Vec::from_iter(self.files.lock().open.extract_if(|name, file| file.is_idle(*name)));
-        // Close the files without holding the mutex, because a disk may hang.
-        drop(idle);
+        self.with_files(|files| files.give_up(|name, file| file.is_idle(name)));
+    }
+
+    /// Opens these files again before their next use, because their names may have come to refer to other files.
+    pub(super) fn forget_files(&self, is_meant: impl Fn(FileName) -> bool) {
+        self.with_files(|files| {
+            files.forgotten += 1;
+            files.give_up(|name, _| is_meant(name));
+        });
+    }
+
+    /// Calls `f` under the lock of the open files, and then closes those that are neither kept nor used.
+    fn with_files<T>(&self, f: impl FnOnce(&mut OpenFiles) -> T) -> T {
+        let mut files = self.files.lock();
+        let result = f(&mut files);
+        let unused = Vec::from_iter(files.unkept.extract_if(.., |fd| is_unused(fd)));
+        drop(files);
+        drop(unused);
+        result
+    }
+
+    /// The file's descriptor, if it is open. This makes no call that could hang.
+    pub fn already_open(&self, name: FileName) -> Option<Arc<OwnedFd>> {
+        self.files.lock().get(name)
     }
 
     /// Opens a file for direct reads and writes, or returns the descriptor that is open already.
@@ -112,33 +134,26 @@ impl FileDir {
     }
 
     /// Opens a file as [`FileDir::open`] does. Waits for a free descriptor for at most `timeout`.
-    pub fn open_within(&self, name: FileName, create: bool, timeout: Duration) -> io::Result<Arc<OwnedFd>> {
-        let forgotten = {
-            let mut files = self.files.lock();
-            if let Some(fd) = files.get(name) {
-                return Ok(fd);
-            }
-            files.forgotten
+    pub(super) fn open_within(&self, name: FileName, create: bool, timeout: Duration) -> io::Result<Arc<OwnedFd>> {
+        let forgotten = match self.with_files(|files| files.get(name).ok_or(files.forgotten)) {
+            Ok(fd) => return Ok(fd),
+            Err(forgotten) => forgotten,
         };
         // Open the file without holding the lock, because a disk may hang, and threads that use open files must go on.
         let fd = Arc::new(self.with_descriptor(timeout, || self.open_file(name, create))?);
-        let mut files = self.files.lock();
-        if files.forgotten != forgotten {
-            // Another thread cleared the cache of open files while this one opened the file, so the name may refer to
-            // another file by now. Do not cache this descriptor.
-            return Ok(fd);
-        }
-        if let Some(fd) = files.get(name) {
-            return Ok(fd);
-        }
-        let last_used = files.clock;
-        if files.open.len() >= FILES_MAX
-            && let Some(oldest) = files.open.iter().min_by_key(|(_, file)| file.last_used).map(|(name, _)| *name)
-        {
-            files.open.remove(&oldest);
-        }
-        files.open.insert(name, OpenFile { fd: fd.clone(), last_used, flush_device: None });
-        Ok(fd)
+        Ok(self.with_files(|files| {
+            // If another thread has forgotten files meanwhile, the name may refer to another file by now.
+            if files.forgotten != forgotten || self.has_failed.load(Ordering::SeqCst) {
+                return fd.clone();
+            }
+            files.get(name).unwrap_or_else(|| {
+                if files.open.len() >= FILES_MAX {
+                    files.give_up_oldest(|_| true);
+                }
+                files.open.insert(name, OpenFile { fd: fd.clone(), last_used: files.clock, flush_device: None });
+                fd.clone()
+            })
+        }))
     }
 
     /// Returns the disk flush that makes writes to this file's zeroed blocks durable, if there is one. Other files on
@@ -175,12 +190,12 @@ impl FileDir {
         let begun = clock::now();
         let mut result = open();
         if !result.as_ref().is_err_and(is_out_of_files) {
-            self.reads.limits.over(Limit::Files);
+            self.limits.over(Limit::Files);
             return result;
         }
-        self.reads.limits.met(Limit::Files);
+        self.limits.met(Limit::Files);
         while result.as_ref().is_err_and(is_out_of_files) {
-            if !self.files.lock().close_one() {
+            if !self.with_files(|files| files.give_up_oldest(|file| is_unused(&file.fd))) {
                 if clock::since(begun) >= timeout.min(self.descriptor_timeout()) {
                     *self.descriptor_timed_out_at.lock() = Some(clock::now());
                     break;

@@ -5,8 +5,6 @@ use crate::base::lsn::format::SMALL_BLOCK;
 use crate::engine::disk::block_size::StorageStack;
 use crate::engine::disk::buffers::{CHUNK, with_buffer};
 use crate::engine::disk::file::{FileDir, write_all_at};
-use crate::engine::disk::timed_reads::{FileRead, READ_MAX};
-use crate::engine::format::file_name::FileName;
 use crate::os::{self, DirectIo, WriteMode};
 use rustix::io::Errno;
 use std::io;
@@ -128,24 +126,5 @@ impl FileDir {
             bytes = rest;
         }
         Ok(())
-    }
-
-    /// Reads only the 512-byte sectors that cover the byte range. A larger read could fail on all slots, because a
-    /// power cut can tear the following sector on all of them.
-    pub(super) fn read_sectors(
-        &self,
-        name: FileName,
-        offset: u64,
-        len: usize,
-        f: &mut dyn FnMut(&[u8]),
-    ) -> io::Result<()> {
-        let head = (offset % SMALL_BLOCK) as usize;
-        let fd = self.open_within(name, false, READ_MAX)?;
-        let aligned_len = (head + len).next_multiple_of(SMALL_BLOCK as usize);
-        let mut done = Ok(());
-        self.reads.read(&[FileRead { part: 0, fd, offset: offset - head as u64, len: aligned_len }], &mut |_, read| {
-            done = read.map(|bytes| f(bytes.get(head..bytes.len().min(head + len)).unwrap_or_default()));
-        });
-        done
     }
 }

@@ -2,11 +2,10 @@
 
 use super::open_files::FILES_MAX;
 use super::*;
-use crate::engine::disk::timed_reads;
 
 fn dir() -> (tempfile::TempDir, FileDir) {
     let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-    let dir = FileDir::new(temp.path().to_path_buf(), 4096, false, TimedReads::new(&timed_reads::ReadPool::new(true)));
+    let dir = FileDir::new(temp.path().to_path_buf(), 4096, false, Default::default());
     (temp, dir)
 }
 
@@ -65,7 +64,7 @@ fn write_many_writes_each_range_and_a_hole_reads_as_zeros() {
 #[test]
 fn without_direct_io_a_reopened_file_is_read_from_the_disk() {
     let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-    let dir = FileDir::new(temp.path().to_path_buf(), 4096, true, TimedReads::new(&timed_reads::ReadPool::new(true)));
+    let dir = FileDir::new(temp.path().to_path_buf(), 4096, true, Default::default());
     let name = FileName::Segment(0);
     dir.write_at(name, 0, &[7; 64 << 10]).unwrap();
     // A read cannot tell: even one that may not wait fills the cache, and a fast disk answers before it returns.

@@ -216,6 +216,6 @@ impl VolumeDirs {
             return Err(OpenError::Placement(why.into()).into());
         }
         tree.delete(name, &[])?;
-        Ok(tree.make_copy(name)?)
+        Ok(tree.mounted()?.make(name, name)?)
     }
 }

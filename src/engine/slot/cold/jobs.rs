@@ -382,13 +382,12 @@ fn unless_missing(result: io::Result<()>) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::engine::disk::file::FileDir;
-    use crate::engine::disk::timed_reads::{ReadPool, TimedReads};
 
     #[test]
     fn holes_at_both_ends_of_a_frame_are_read_as_zeros() {
         const CALL: usize = 64 << 10;
         let path = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-        let dir = FileDir::new(path.path().into(), 4096, true, TimedReads::new(&ReadPool::new(true)));
+        let dir = FileDir::new(path.path().into(), 4096, true, Default::default());
         let name = FileName::Segment(0);
         for offset in [FRAME + CALL, 2 * FRAME] {
             dir.write_at(name, offset as u64, &[7; 4096]).unwrap();

@@ -1,10 +1,10 @@
 //! Finds and makes the directories of a volume's named forks, which lie at `<az>/forks/NAME`.
 
 use crate::base::bugs::seeded_bug;
-use crate::base::lsn::Slot;
 use crate::config::placement::{FORKS, is_fork_name};
+use crate::engine::disk::disk_threads::hangs;
 use crate::engine::quorum::READ_QUORUM;
-use crate::engine::slot::forks::files::{DiskFiles, ForkFiles};
+use crate::engine::slot::forks::files::{ForkFiles, slots_in};
 use crate::engine::slot::forks::{identity, links};
 use crate::engine::slot::placement::{Azs, io_at};
 use crate::error::OpenError;
@@ -17,7 +17,8 @@ use uuid::Uuid;
 pub(super) const NEW: &str = ".new-";
 /// The name prefix that a fork's old directory gets when a reset replaces it.
 pub(super) const OLD: &str = ".old-";
-/// The name prefix of the empty file that marks a fork as removed while an AZ was away.
+/// The name prefix of the empty file that marks a fork as removed while an AZ was away. That AZ's directory of this
+/// name is a leftover, whether the name stays free or has a newer fork in the other two.
 pub(super) const REMOVED: &str = ".removed-";
 
 /// The three AZ directories of a volume, which contain the directories of its forks.
@@ -31,7 +32,21 @@ pub(crate) struct ForkTree<'a> {
 
 impl<'a> ForkTree<'a> {
     pub fn of(parent: &'a Azs) -> ForkTree<'a> {
-        ForkTree { files: &DiskFiles, azs: &parent.paths, present: parent.present().map(|az| az.is_some()) }
+        let present = parent.present().map(|az| az.is_some_and(|az| !hangs(az)));
+        ForkTree { files: &parent.paths, azs: &parent.paths, present }
+    }
+
+    /// The AZs whose disks are mounted, in which a new fork is built. Fails unless there are two.
+    pub fn mounted(self) -> Result<ForkTree<'a>, OpenError> {
+        let present = [0, 1, 2].map(|az| self.present[az] && has_slots(self.files, &self.azs[az]));
+        let away = Vec::from_iter((0..3).filter(|az| !present[*az]).map(|az| self.azs[az].display()));
+        let [first, second, ..] = &away[..] else {
+            return Ok(ForkTree { present, ..self });
+        };
+        Err(OpenError::Placement(format!(
+            "{first} and {second} are unavailable or empty, and a new fork needs two of the three disks; mount a disk, \
+             or repair the volume"
+        )))
     }
 
     pub(super) fn in_reach(self) -> impl Iterator<Item = &'a PathBuf> {
@@ -81,10 +96,14 @@ impl<'a> ForkTree<'a> {
         Ok(())
     }
 
-    /// Makes the three directories `entry` for the fork `name`, with links for the slots that belong on other disks.
+    /// Makes the directories `entry` for a new fork `name`, with links for the slots that belong on other disks. An AZ
+    /// that is away may hold an earlier fork of that name, so the others then get the mark of its removal (I96).
     pub fn make(self, entry: &str, name: &str) -> Result<(), OpenError> {
-        if let Some(az) = self.present.iter().position(|is_present| !is_present) {
-            return Err(OpenError::Missing(self.azs[az].clone()));
+        if self.present == [true; 3] {
+            self.unmark(name)?;
+        } else {
+            seeded_bug!(EarlierForkUnmarked: return self.make_in_reach(entry, name));
+            self.mark_removed(name)?;
         }
         self.make_in_reach(entry, name)
     }
@@ -96,23 +115,10 @@ impl<'a> ForkTree<'a> {
         links::make(self, name, &self.paths(entry))
     }
 
-    /// Makes the directories for a fork on a standby. One AZ may be unavailable, because a promotion needs the fork and
-    /// must not wait for that AZ.
-    #[cfg(feature = "backup")]
-    pub fn make_copy(self, name: &str) -> Result<(), OpenError> {
-        let present = [0, 1, 2].map(|az| self.present[az] && has_slots(self.files, &self.azs[az]));
-        if present.iter().filter(|is_present| **is_present).count() != 2 {
-            self.make(name, name)?;
-            return self.unmark(name);
-        }
-        // Keep the files that mark an earlier fork of this name as removed, because the third AZ still has that fork's
-        // directory.
-        ForkTree { present, ..self }.make_in_reach(name, name)
-    }
-
     /// The names in `<az>/forks`, for each reachable AZ.
     fn listings(self) -> Result<Vec<BTreeSet<String>>, OpenError> {
-        self.in_reach().map(|az| entries(self.files, az).map_err(io_at(&az.join(FORKS)))).collect()
+        let listing = |forks: PathBuf| or_no_entries(self.files.names(&forks)).map_err(io_at(&forks));
+        self.in_reach().map(|az| listing(az.join(FORKS))).collect()
     }
 
     /// The names of the forks that have a directory in an AZ that is in reach.
@@ -147,40 +153,38 @@ impl<'a> ForkTree<'a> {
         Ok(())
     }
 
-    /// Splits the directories of the fork `name` into those whose AZ has a `.removed-` file for that name, and all
-    /// others.
-    fn by_mark(self, name: &str) -> Result<(Vec<PathBuf>, Vec<PathBuf>), OpenError> {
-        let marks = self.existing(&format!("{REMOVED}{name}"))?;
-        Ok(self.existing(name)?.into_iter().partition(|own| marks.iter().any(|mark| mark.parent() == own.parent())))
+    /// The identity of the fork `name` in each AZ that marks an earlier fork of that name as removed.
+    fn marked(self, name: &str) -> Result<Vec<Uuid>, OpenError> {
+        let mut found = Vec::new();
+        for mark in self.existing(&format!("{REMOVED}{name}"))? {
+            found.extend(identity::of_fork(self.files, &[mark.with_file_name(name)])?.map(|fork| fork.log));
+        }
+        Ok(found)
     }
 
     /// Finds a leftover directory of an earlier fork named `name`. Such a directory remains in an AZ that was
-    /// unavailable both when the earlier fork was removed and when the fork `id` was created under the same name.
+    /// unavailable when the fork `id` was made under the same name.
     pub fn superseded_by(self, name: &str, id: Uuid) -> Result<Option<PathBuf>, OpenError> {
-        let (marked, unmarked) = self.by_mark(name)?;
-        let [missed] = &unmarked[..] else { return Ok(None) };
-        let is_copied = identity::of_fork(self.files, &marked)?.is_some_and(|found| found.log == id);
-        let is_superseded = is_copied && identity::has_only_other_forks(self.files, missed, id)?;
-        Ok(is_superseded.then(|| missed.clone()))
+        let mut earlier = Vec::new();
+        if self.marked(name)?.contains(&id) {
+            for own in self.existing(name)? {
+                earlier.extend(identity::has_only_other_forks(self.files, &own, id)?.then_some(own));
+            }
+        }
+        Ok(earlier.pop().filter(|_| earlier.is_empty()))
     }
 
-    /// Finds directories that removed forks have left behind, where a newer fork now has the same name (see
-    /// `superseded_by`). The two AZs that record the removal must both hold the same newer fork. Returns the names and
-    /// directories.
-    pub(super) fn superseded(self) -> Result<Vec<(String, PathBuf)>, OpenError> {
+    /// The forks that were made while an AZ was away, and that the two marked AZs agree on, with their names. A fork
+    /// whose reset is unfinished is left out, because two AZs may still hold the old one.
+    pub(super) fn made_without_an_az(self) -> Result<Vec<(String, Uuid)>, OpenError> {
         let listings = self.listings()?;
         let mut found = Vec::new();
         for name in forks_among(&listings) {
-            if !listings.iter().any(|entries| entries.contains(&format!("{REMOVED}{name}"))) {
-                continue;
-            }
-            let (marked, _) = self.by_mark(&name)?;
-            if marked.len() == 2
-                && let Some(current) = identity::of_fork(self.files, &marked[..1])?
-                && identity::of_fork(self.files, &marked[1..])? == Some(current)
-                && let Some(directory) = self.superseded_by(&name, current.log)?
-            {
-                found.push((name, directory));
+            let has = |prefix: &str| listings.iter().any(|entries| entries.contains(&format!("{prefix}{name}")));
+            if has(REMOVED) && !has(NEW) && !has(OLD) {
+                let marked = self.marked(&name)?;
+                let agreed = marked.iter().find(|id| marked.iter().filter(|other| other == id).count() >= 2);
+                found.extend(agreed.map(|id| (name, *id)));
             }
         }
         Ok(found)
@@ -232,19 +236,14 @@ pub(super) fn make_in(files: &dyn ForkFiles, az: &Path, own: &Path) -> Result<()
     files.sync_dir(&forks).map_err(io_at(&forks))
 }
 
-/// The paths at which a directory may have slots.
-pub(super) fn slots_in(az: &Path) -> [PathBuf; 6] {
-    Slot::ALL.map(|slot| az.join(format!("slot-{slot}")))
-}
-
 /// Whether a directory has a slot, which shows that it is an AZ whose disk is mounted.
 pub(super) fn has_slots(files: &dyn ForkFiles, az: &Path) -> bool {
     slots_in(az).iter().any(|slot| files.exists(slot))
 }
 
-/// The names in an AZ's directory of forks.
-pub(super) fn entries(files: &dyn ForkFiles, az: &Path) -> io::Result<BTreeSet<String>> {
-    match files.names(&az.join(FORKS)) {
+/// The names in an AZ's directory of forks, which may be missing.
+pub(super) fn or_no_entries(listed: io::Result<Vec<String>>) -> io::Result<BTreeSet<String>> {
+    match listed {
         Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(BTreeSet::new()),
         listed => listed.map(BTreeSet::from_iter),
     }
@@ -256,8 +255,8 @@ pub(super) fn forks_among(listings: &[BTreeSet<String>]) -> BTreeSet<String> {
     let is_removed = |name: &String| {
         let mark = format!("{REMOVED}{name}");
         let marked: Vec<_> = listings.iter().filter(|entries| entries.contains(&mark)).collect();
-        // A `.removed-` file marks a fork as removed, but it can be out of date: earlier releases may leave it behind
-        // when they create a new fork of the same name. At most one AZ can be unavailable during a removal. So trust
+        // A `.removed-` file marks a fork as removed, but the name may have a newer fork by now.
+        // At most one AZ can be unavailable during a removal. So trust
         // the file only if the fork's directory remains in just one AZ.
         let is_in_one_az = listings.iter().filter(|entries| entries.contains(name)).count() == 1;
         seeded_bug!(MarkTrusted: is_in_one_az = true);

@@ -1,8 +1,12 @@
 //! The file system calls that change the directories of forks, and their implementation on real disks.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Slot;
+use crate::engine::disk::ANSWER_MAX;
+use crate::engine::disk::disk_threads::on_disk;
 use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::owner;
+use crate::engine::format::file_name::FileName;
 use crate::engine::slot::left_over::read_superblock;
 use rustix::fs::{Mode, OFlags};
 use std::fs;
@@ -94,16 +98,24 @@ pub(crate) fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> 
     }
 }
 
-/// The file systems of this machine.
-pub(crate) struct DiskFiles;
+/// Makes a call on `path` through the threads of the AZ that it lies in. A slot on another disk has its own threads.
+fn timed<T: Send + 'static>(
+    azs: &[PathBuf; 3],
+    path: &Path,
+    call: impl FnOnce(PathBuf) -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let own = path.to_path_buf();
+    on_disk(azs.iter().map(PathBuf::as_path).find(|az| path.starts_with(az)).unwrap_or(path), ANSWER_MAX, || call(own))
+}
 
-impl ForkFiles for DiskFiles {
+/// The real disks of a volume's AZs. No call blocks for long.
+impl ForkFiles for [PathBuf; 3] {
     fn names(&self, directory: &Path) -> io::Result<Vec<String>> {
-        fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+        timed(self, directory, |directory| names_in(&directory))
     }
 
     fn kind(&self, path: &Path) -> io::Result<EntryKind> {
-        Ok(match path.symlink_metadata()?.file_type() {
+        Ok(match timed(self, path, fs::symlink_metadata)?.file_type() {
             kind if kind.is_symlink() => EntryKind::Link,
             kind if kind.is_dir() => EntryKind::Directory,
             _ => EntryKind::File,
@@ -111,57 +123,79 @@ impl ForkFiles for DiskFiles {
     }
 
     fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
-        fs::canonicalize(path)
+        timed(self, path, fs::canonicalize)
     }
 
     fn read_link(&self, link: &Path) -> io::Result<PathBuf> {
-        fs::read_link(link)
+        timed(self, link, fs::read_link)
     }
 
     fn read_superblock(&self, file: &Path) -> io::Result<Vec<u8>> {
-        read_superblock(file)
+        timed(self, file, |file| read_superblock(&file))
     }
 
     fn make_dir(&self, path: &Path, like: &Path) -> io::Result<()> {
-        owner::make_dir(path, like)
+        let like = like.to_path_buf();
+        timed(self, path, move |path| owner::make_dir(&path, &like))
     }
 
     fn make_link(&self, target: &Path, link: &Path, like: &Path) -> io::Result<()> {
-        owner::make_link(target, link, like)
+        let (target, like) = (target.to_path_buf(), like.to_path_buf());
+        timed(self, link, move |link| owner::make_link(&target, &link, &like))
     }
 
     fn make_file(&self, directory: &Path, name: &str) -> io::Result<()> {
-        owner::create_file(&directory.join(name), 0o666)?.sync_all()
+        timed(self, &directory.join(name), |path| owner::create_file(&path, 0o666)?.sync_all())
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        let to = to.to_path_buf();
+        timed(self, from, |from| fs::rename(from, to))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        timed(self, path, fs::remove_file)
     }
 
     fn empty_file(&self, path: &Path) -> io::Result<()> {
-        let flags = OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        let file = fs::File::from(rustix::fs::open(path, flags, Mode::empty())?);
-        // Do not truncate a file with several hard links, because another link may be somebody else's file.
-        if file.metadata()?.nlink() > 1 {
-            return fs::remove_file(path);
-        }
-        file.set_len(0)?;
-        file.sync_all()
+        timed(self, path, |path| {
+            let flags = OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+            let file = fs::File::from(rustix::fs::open(&path, flags, Mode::empty())?);
+            // Do not truncate a file with several hard links, because another link may be somebody else's file.
+            if file.metadata()?.nlink() > 1 {
+                return fs::remove_file(path);
+            }
+            file.set_len(0)?;
+            file.sync_all()
+        })
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        fs::remove_dir(path)
+        timed(self, path, fs::remove_dir)
     }
 
     fn remove_tree(&self, path: &Path) -> io::Result<()> {
-        fs::remove_dir_all(path)
+        // Each file of the log gets a call of its own, so that the time of a call does not grow with the fork.
+        for slot in slots_in(path).iter().filter(|slot| self.kind(slot).is_ok_and(|kind| kind == EntryKind::Directory))
+        {
+            for name in self.names(slot)?.iter().filter(|name| FileName::parse(name).and_then(FileName::pg).is_some()) {
+                unless_missing(self.remove_file(&slot.join(name)))?;
+            }
+        }
+        timed(self, path, fs::remove_dir_all)
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        sync_dir(path)
+        timed(self, path, |path| sync_dir(&path))
     }
+}
+
+/// The entries of a directory. This blocks for as long as the disk does.
+pub(super) fn names_in(directory: &Path) -> io::Result<Vec<String>> {
+    fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+}
+
+/// The paths at which a directory may have slots.
+pub(super) fn slots_in(az: &Path) -> [PathBuf; 6] {
+    Slot::ALL.map(|slot| az.join(format!("slot-{slot}")))
 }

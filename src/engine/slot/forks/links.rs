@@ -7,8 +7,8 @@
 use crate::base::lsn::Slot;
 use crate::config::placement::FORKS;
 use crate::engine::format::file_name::FileName;
-use crate::engine::slot::forks::directories::{ForkTree, make_in, slots_in};
-use crate::engine::slot::forks::files::{ForkFiles, unless_missing};
+use crate::engine::slot::forks::directories::{ForkTree, make_in};
+use crate::engine::slot::forks::files::{ForkFiles, slots_in, unless_missing};
 use crate::engine::slot::forks::identity;
 use crate::engine::slot::forks::removal::delete_slot;
 use crate::engine::slot::placement::{io_at, slot_path};
@@ -26,7 +26,7 @@ pub(super) fn make(tree: ForkTree<'_>, name: &str, own: &[PathBuf; 3]) -> Result
     let files = tree.files;
     let former = tree.paths(name);
     let moved_to = |slot: PathBuf| files.link_target(&slot);
-    for slot in Slot::ALL {
+    for slot in Slot::ALL.into_iter().filter(|slot| tree.present[slot.az()]) {
         let link = slot_path(own, slot);
         let link_to = |target: &Path| files.make_link(target, &link, &own[slot.az()]).map_err(io_at(&link));
         if let Some(outer) = moved_to(slot_path(&former, slot)) {

@@ -20,9 +20,9 @@
 //! removed, unless the renames have begun and only need finishing (I95). So no commit goes to a fork that later turns
 //! out to be removed or replaced.
 //!
-//! A change holds an exclusive lock on the parent's AZ directories, which every open of a fork waits for. A creation or
-//! reset needs all three AZs, because a disk that returns may hold an earlier fork of that name. A removal that misses
-//! an AZ leaves marks in the others, and a scrub finishes it (I96).
+//! A change holds an exclusive lock on the parent's AZ directories, which every open of a fork waits for. A change that
+//! misses an AZ leaves marks in the other two. They show that the AZ's directory of that name is a leftover, which is
+//! deleted once the disk is back (I96).
 //!
 //! A name only tells where to look: a file system may ignore case, and a user may move directories. So a directory is
 //! renamed or deleted only if it is listed under exactly its name, and its superblocks show no other owner (I97).

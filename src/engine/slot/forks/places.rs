@@ -4,13 +4,18 @@
 //! process.
 
 use crate::base::clock;
+use crate::base::locks::Mutex;
 use crate::base::lsn::Slot;
 use crate::config::placement::{FORKS, Placement};
+use crate::engine::disk::disk_threads::{clean_up, no_answer};
 use crate::engine::disk::short_timeout::with_short_timeout;
-use crate::engine::slot::forks::directories::{self, ForkTree, forks_among};
-use crate::engine::slot::forks::files::DiskFiles;
+use crate::engine::disk::work_end::FILES_CLOSED_MAX;
+use crate::engine::slot::disk_usage::SlotUsage;
+use crate::engine::slot::forks::directories::{self, ForkTree, REMOVED, forks_among};
+use crate::engine::slot::forks::files::{ForkFiles, names_in, slots_in};
+use crate::engine::slot::forks::removal;
 use crate::engine::slot::lock_files;
-use crate::engine::slot::placement::{Azs, az_paths, device_bytes, each_az, io_at, slot_path};
+use crate::engine::slot::placement::{Azs, az_paths, each_az, in_time, io_at, slot_path};
 use crate::error::OpenError;
 use crate::os::lock::NumberLock;
 use std::collections::BTreeSet;
@@ -25,6 +30,8 @@ use uuid::Uuid;
 const AZS_NEEDED: usize = 2;
 /// How long an open, creation, reset or removal of a fork waits for another process's conflicting lock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
+/// With the locks of two AZs, the third is waited for this long. A call that hangs on its disk may be holding it.
+const LAST_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -39,36 +46,51 @@ fn number_of(id: Uuid) -> i64 {
     (id.as_u64_pair().1 & ((1 << 62) - 1)) as i64
 }
 
-/// Locks on a volume's AZ directories.
+/// Locks on a volume's AZ directories. Two of them are enough to exclude another process.
 pub(crate) struct DirectoryLocks {
-    directories: Vec<File>,
-    uses: Vec<NumberLock>,
+    azs: [PathBuf; 3],
+    directories: [Option<File>; 3],
+    /// The number of the fork that is in use, and its locks.
+    uses: (i64, Mutex<[Option<NumberLock>; 3]>),
     process: u32,
 }
 
 impl DirectoryLocks {
-    fn none() -> DirectoryLocks {
-        DirectoryLocks { directories: Vec::new(), uses: Vec::new(), process: std::process::id() }
+    fn none(parent: [Option<&PathBuf>; 3], number: i64) -> DirectoryLocks {
+        let azs = parent.map(|az| az.cloned().unwrap_or_default());
+        DirectoryLocks {
+            azs,
+            directories: Default::default(),
+            uses: (number, Mutex::default()),
+            process: std::process::id(),
+        }
     }
 
     /// Takes locks in the parent's AZs that show other processes that the fork `id` is in use.
     pub fn of_fork(parent: [Option<&PathBuf>; 3], id: Uuid) -> Result<DirectoryLocks, OpenError> {
         let lock = move |az: &Path| NumberLock::take(az, number_of(id)).map_err(io_at(az));
-        let mut locks = DirectoryLocks::none();
+        let mut locks = DirectoryLocks::none(parent, number_of(id));
         let mut failure = None;
-        for answer in each_az(parent, lock).0.into_iter().flatten() {
-            match answer {
-                Ok(lock) => locks.uses.push(lock),
-                Err(e) => failure = Some(e),
-            }
-        }
+        *locks.uses.1.get_mut() = each_az(parent, lock).0.map(|answer| answer?.map_err(|e| failure = Some(e)).ok());
         // Accept a lock in just one AZ, because a rescue must work with a single AZ. With only one AZ available, no
         // writer can run.
-        if locks.uses.is_empty() {
+        if locks.uses.1.get_mut().iter().all(Option::is_none) {
             let first = parent.into_iter().flatten().next().cloned().unwrap_or_default();
             return Err(failure.unwrap_or(OpenError::Missing(first)));
         }
         Ok(locks)
+    }
+
+    /// Gives up the fork's lock in an AZ whose disk has failed if the other two are held, or takes it again. Only a
+    /// worker of that disk may call this.
+    pub fn set_failed(&self, az: usize, has_failed: bool) {
+        let (number, uses) = &self.uses;
+        let new = if has_failed { None } else { NumberLock::take(&self.azs[az], *number).ok() };
+        let mut uses = uses.lock();
+        let may_go = new.is_some() || has_failed && uses.iter().all(Option::is_some);
+        let old = if may_go { std::mem::replace(&mut uses[az], new) } else { None };
+        drop(uses);
+        old.iter().for_each(NumberLock::release);
     }
 
     /// Takes the exclusive lock for changing the volume's named forks. Waits until no other process changes or opens
@@ -94,24 +116,41 @@ impl DirectoryLocks {
         try_lock: fn(&File) -> Result<(), TryLockError>,
         timeout: Duration,
     ) -> Result<DirectoryLocks, OpenError> {
-        let mut locks = DirectoryLocks::none();
-        let begun = clock::now();
-        for az in parent.into_iter().flatten() {
+        let mut locks = DirectoryLocks::none(parent, 0);
+        let needed = parent.iter().flatten().count().min(AZS_NEEDED);
+        let lock = move |az: &Path| {
             let directory = File::open(az).map_err(io_at(az))?;
-            while let Err(e) = try_lock(&directory) {
-                match e {
-                    TryLockError::WouldBlock if clock::since(begun) < timeout => {
-                        clock::sleep(Duration::from_millis(10))
-                    }
-                    TryLockError::WouldBlock => {
-                        return Err(io_at(az)(io::Error::new(io::ErrorKind::TimedOut, ForksBusy)));
-                    }
-                    TryLockError::Error(e) => return Err(io_at(az)(e)),
+            match try_lock(&directory) {
+                Ok(()) => Ok(directory),
+                Err(TryLockError::WouldBlock) => Err(io_at(az)(io::Error::new(io::ErrorKind::TimedOut, ForksBusy))),
+                Err(TryLockError::Error(e)) => Err(io_at(az)(e)),
+            }
+        };
+        let begun = clock::now();
+        let mut deadline = begun + timeout;
+        loop {
+            let lacking = [0, 1, 2].map(|az| parent[az].filter(|_| locks.directories[az].is_none()));
+            let mut failures = Vec::new();
+            for (az, answer) in each_az(lacking, lock).0.into_iter().enumerate() {
+                match answer.or_else(|| Some(Err(io_at(lacking[az]?)(no_answer())))) {
+                    Some(Ok(directory)) => locks.directories[az] = Some(directory),
+                    Some(Err(e)) => failures.push(e),
+                    None => (),
                 }
             }
-            locks.directories.push(directory);
+            let has_enough = locks.directories.iter().flatten().count() >= needed;
+            let Some(failure) = failures.into_iter().max_by_key(is_busy) else { return Ok(locks) };
+            if !is_busy(&failure) || clock::now() >= deadline {
+                return if has_enough { Ok(locks) } else { Err(failure) };
+            }
+            if has_enough {
+                deadline = deadline.min(clock::now() + LAST_LOCK_TIMEOUT);
+            } else {
+                locks = DirectoryLocks::none(parent, 0);
+            }
+            // The pause varies, so that two processes with one lock each do not meet again.
+            clock::sleep(Duration::from_millis(5 + u64::from(clock::since(begun).subsec_nanos() % 11)));
         }
-        Ok(locks)
     }
 }
 
@@ -121,22 +160,25 @@ impl Drop for DirectoryLocks {
         if self.process != std::process::id() {
             return;
         }
-        for lock in self.uses.drain(..) {
-            lock.release();
+        let mut closing = Vec::new();
+        for (az, path) in self.azs.iter().enumerate() {
+            let (directory, used) = (self.directories[az].take(), self.uses.1.get_mut()[az].take());
+            used.iter().for_each(NumberLock::release);
+            if directory.is_some() || used.is_some() {
+                // The lock of a change lasts until its last call in that AZ has ended. An error is ignored, because
+                // closing the directory also unlocks it.
+                closing.push((path.clone(), move || drop((directory.map(|directory| directory.unlock()), used))));
+            }
         }
-        for directory in &self.directories {
-            // An error is ignored, because closing the directory also unlocks it.
-            let _ = directory.unlock();
-        }
+        clean_up(closing, FILES_CLOSED_MAX);
     }
 }
 
 /// Waits until no process is changing the forks of the volume in these AZs, and fails after `timeout`. No fork can be
 /// opened during a change.
 pub(crate) fn wait_for_change(parent: &[PathBuf; 3], timeout: Duration) -> Result<(), OpenError> {
-    let (readable, _) = with_short_timeout(|| each_az(parent.each_ref().map(Some), |az| fs::read_dir(az).is_ok()));
-    let azs = [0, 1, 2].map(|az| (readable[az] == Some(true)).then(|| &parent[az]));
-    match DirectoryLocks::lock_each(azs, File::try_lock_shared, timeout) {
+    match with_short_timeout(|| DirectoryLocks::lock_each(parent.each_ref().map(Some), File::try_lock_shared, timeout))
+    {
         Err(e) if is_busy(&e) => Err(e),
         // A failing disk is ignored here, and reported by the open that follows.
         _ => Ok(()),
@@ -175,21 +217,27 @@ pub(crate) fn parent_of(fork: &[PathBuf; 3]) -> Option<[PathBuf; 3]> {
 
 /// Durably creates a fork's directory in one AZ of its parent.
 pub(crate) fn make_in(parent: &Path, own: &Path) -> Result<(), OpenError> {
-    directories::make_in(&DiskFiles, parent, own)
+    directories::make_in(&[(); 3].map(|()| parent.to_path_buf()), parent, own)
 }
 
-/// Creates the directory that a fork lacks in one AZ of its parent, because that disk was replaced.
-pub(crate) fn make_missing(fork: &Placement) {
+/// Creates the directory that a fork lacks in one AZ of its parent, because that disk was replaced or was away when the
+/// fork was made. An earlier fork's directory is deleted there first.
+pub(crate) fn make_missing(fork: &Placement, allow_volatile: bool, allow_remote: bool) {
     let Ok(own) = az_paths(fork) else { return };
     let Some(parent) = parent_of(&own) else { return };
+    let is_marked =
+        |own: &Path| own.with_file_name(format!("{REMOVED}{}", own.file_name().unwrap_or_default().display())).exists();
+    // Failures are ignored here. The fork then reports the AZ's two slots as missing.
+    if each_az(own.each_ref().map(Some), is_marked).0.contains(&Some(true)) {
+        let _ = Azs::open(&parent.clone().into(), allow_volatile, allow_remote).and_then(|azs| removal::finish(&azs));
+    }
     let (exists, _) = each_az(own.each_ref().map(Some), Path::is_dir);
     let Some(az) = exists.iter().position(|exists| *exists == Some(false)) else { return };
     // Create the fork's directory only in an AZ that has a slot of the parent. Any other AZ could be a mount point
     // whose disk is not mounted.
-    let has_slots = Slot::ALL.iter().any(|slot| slot.az() == az && slot_path(&parent, *slot).is_dir());
+    let files: &dyn ForkFiles = &parent;
+    let has_slots = Slot::ALL.iter().any(|slot| slot.az() == az && files.is_dir(&slot_path(&parent, *slot)));
     if has_slots && exists.iter().filter(|exists| **exists == Some(true)).count() == AZS_NEEDED {
-        // Ignore a failure to create the fork's directory in this AZ. The fork then reports the AZ's two slots as
-        // missing.
         let _ = make_in(&parent[az], &own[az]);
     }
 }
@@ -197,11 +245,13 @@ pub(crate) fn make_missing(fork: &Placement) {
 /// Refuses to place a new volume inside another volume's directory of forks, where it would be deleted as an unfinished
 /// fork.
 pub(crate) fn check_outside(at: &Placement) -> Result<(), OpenError> {
-    let has_slots = |az: &Path| directories::has_slots(&DiskFiles, az);
+    let has_slots = |az: &Path| slots_in(az).iter().any(|slot| slot.symlink_metadata().is_ok());
+    let is_inside = move |real: PathBuf| {
+        real.ancestors().any(|forks| forks.ends_with(FORKS) && forks.parent().is_some_and(has_slots))
+    };
     for path in at.paths() {
         // A missing directory is skipped here, and reported when the volume is created.
-        let Ok(real) = fs::canonicalize(path) else { continue };
-        if real.ancestors().any(|forks| forks.ends_with(FORKS) && forks.parent().is_some_and(has_slots)) {
+        if in_time(path, move |path| Ok(fs::canonicalize(path).is_ok_and(is_inside)))? {
             return Err(OpenError::Placement(format!(
                 "{}: is inside a volume's forks directory; specify a directory outside that volume",
                 path.display()
@@ -211,8 +261,9 @@ pub(crate) fn check_outside(at: &Placement) -> Result<(), OpenError> {
     Ok(())
 }
 
+/// The names in an AZ's directory of forks. This blocks for as long as the disk does.
 fn entries(az: &Path) -> io::Result<BTreeSet<String>> {
-    directories::entries(&DiskFiles, az)
+    directories::or_no_entries(names_in(&az.join(FORKS)))
 }
 
 /// Checks that the forks are still reachable if the AZ directory `new` replaces `old`. For each fork, including forks
@@ -255,6 +306,16 @@ pub(crate) fn names_at(parent: &[PathBuf; 3]) -> Result<BTreeSet<String>, OpenEr
 
 /// The disk space that all copies of a fork use, in bytes.
 pub(crate) fn bytes_of(parent: &Azs, name: &str) -> u64 {
-    let existing = ForkTree::of(parent).existing(name).unwrap_or_default();
-    existing.iter().flat_map(|own| directories::slots_in(own)).map(|slot| device_bytes(&slot)).sum()
+    let name = name.to_string();
+    let in_az = move |az: &Path| {
+        let own = az.join(FORKS).join(&name);
+        let is_listed = own.exists() && entries(az).is_ok_and(|entries| entries.contains(&name));
+        slots_in(&own)
+            .iter()
+            .filter(|_| is_listed)
+            .flat_map(|slot| SlotUsage::measure(slot))
+            .map(|slot| slot.all)
+            .sum::<u64>()
+    };
+    each_az(parent.present(), in_az).0.into_iter().flatten().sum()
 }

@@ -42,8 +42,8 @@ pub(crate) trait NewFork {
     /// yet.
     fn inherit(&mut self, old: Uuid) -> Result<(), ForkError>;
 
-    /// Durably creates the fork's volume in these empty AZs, and returns its identity.
-    fn build(&mut self, azs: &[PathBuf; 3]) -> Result<Uuid, ForkError>;
+    /// Durably creates the fork's volume in those of these empty AZs that are `present`, and returns its identity.
+    fn build(&mut self, azs: &[PathBuf; 3], present: [bool; 3]) -> Result<Uuid, ForkError>;
 
     /// Makes the parent write a checkpoint that pins the state on which the fork is based. That checkpoint also unpins
     /// any state kept for an earlier fork of the same name.
@@ -85,7 +85,7 @@ impl<'a> ForkChange<'a> {
         Ok(Pins { own, others: all.into_iter().map(|(id, _)| id).filter(|id| Some(*id) != own).collect() })
     }
 
-    pub fn create(self, new: &mut dyn NewFork) -> Result<(), ForkError> {
+    pub fn create(mut self, new: &mut dyn NewFork) -> Result<(), ForkError> {
         let ForkChange { parent, tree, name } = self;
         let pins = self.pins()?;
         // If the parent's history has diverged into branches, do not reuse the directories of an unknown fork. That
@@ -94,7 +94,8 @@ impl<'a> ForkChange<'a> {
             return Err(ForkError::Exists(name.into()));
         }
         tree.check_name(name)?;
-        self.check_all_disks()?;
+        self.tree = self.mounted()?;
+        let tree = self.tree;
         tree.check_owner(name, &pins.others)?;
         self.release_leftover()?;
         tree.delete(name, &pins.others)?;
@@ -111,25 +112,20 @@ impl<'a> ForkChange<'a> {
     /// Creates the fork's directories and volume. Then makes the parent pin the state on which the fork is based.
     fn build_and_pin(self, new: &mut dyn NewFork) -> Result<(), ForkError> {
         self.tree.make(self.name, self.name)?;
-        let id = new.build(&self.tree.paths(self.name))?;
+        let id = new.build(&self.tree.paths(self.name), self.tree.present)?;
         new.hold(id)
     }
 
-    /// Refuses to create a fork while a disk is missing. That disk may hold an earlier fork of this name, or the file
-    /// that marks it as removed.
-    fn check_all_disks(self) -> Result<(), ForkError> {
-        seeded_bug!(ForkOnMountPoint: return Ok(()));
-        if let Some(az) = self.tree.present.iter().position(|is_present| !is_present) {
-            return Err(OpenError::Missing(self.tree.azs[az].clone()).into());
+    /// The AZs in which a new fork is built.
+    fn mounted(self) -> Result<ForkTree<'a>, ForkError> {
+        let tree = self.tree.mounted();
+        if tree.as_ref().is_ok_and(|tree| tree.present == self.tree.present) {
+            return Ok(tree?);
         }
-        if self.tree.az_away().is_some() {
-            // Open the parent for writing. If a disk was replaced, this recreates the parent's slots on it. If a disk
-            // is not mounted, this creates nothing at its mount point.
-            self.parent.release(Uuid::nil())?;
-        }
-        let Some(az) = self.tree.az_away() else { return Ok(()) };
-        let why = "holds no copy of the volume, and a new fork needs all disks; mount the disk, or repair the volume";
-        Err(OpenError::Placement(format!("{}: {why}", az.display())).into())
+        // Open the parent for writing. If a disk was replaced, this recreates the parent's slots on it. If a disk is
+        // not mounted, this creates nothing at its mount point.
+        self.parent.release(Uuid::nil())?;
+        Ok(self.tree.mounted()?)
     }
 
     /// Makes sure that leftover directories of this name never become a fork of the parent. The process that created
@@ -202,12 +198,13 @@ impl<'a> ForkChange<'a> {
         Ok(())
     }
 
-    pub fn reset(self, new: &mut dyn NewFork) -> Result<(), ForkError> {
-        let ForkChange { tree, name, .. } = self;
-        let swap = self.swap();
+    pub fn reset(mut self, new: &mut dyn NewFork) -> Result<(), ForkError> {
         self.settle()?;
         let pins = self.pins()?;
-        let old = pins.own.ok_or_else(|| ForkError::Missing(name.into()))?;
+        let old = pins.own.ok_or_else(|| ForkError::Missing(self.name.into()))?;
+        self.tree = self.mounted()?;
+        let ForkChange { tree, name, .. } = self;
+        let swap = self.swap();
         tree.check_name(name)?;
         tree.check_owner(name, &pins.others)?;
         swap.check_disks()?;
@@ -218,9 +215,8 @@ impl<'a> ForkChange<'a> {
         // will not be refused for another reason.
         self.check_unused(Some(old))?;
         swap.delete_old()?;
-        tree.unmark(name)?;
         new.inherit(old)?;
-        let built = swap.make_new().map_err(ForkError::from).and_then(|azs| new.build(&azs));
+        let built = swap.make_new().map_err(ForkError::from).and_then(|azs| new.build(&azs, tree.present));
         if built.is_err() {
             // Report the error of building the new fork, not that of this cleanup. The fork's next writer deletes
             // anything that is left.

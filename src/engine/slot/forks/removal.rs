@@ -20,7 +20,7 @@ use uuid::Uuid;
 /// Deletes the leftovers of forks that were removed while an AZ was away. Does not wait for other processes.
 pub(crate) fn finish(parent: &Azs) -> Result<(), OpenError> {
     let tree = ForkTree::of(parent);
-    if tree.partly_removed()?.is_empty() && tree.superseded()?.is_empty() {
+    if tree.partly_removed()?.is_empty() && tree.made_without_an_az()?.is_empty() {
         return Ok(());
     }
     let _lock = DirectoryLocks::of_change_at_once(parent)?;
@@ -59,9 +59,7 @@ impl ForkTree<'_> {
         Ok(was_there)
     }
 
-    /// Writes the file that marks a fork as removed in each reachable AZ, even though these AZs have no directory of
-    /// that fork.
-    #[cfg(feature = "backup")]
+    /// Writes the file that marks a fork as removed in each reachable AZ.
     pub fn mark_removed(self, name: &str) -> Result<(), OpenError> {
         let mark = format!("{REMOVED}{name}");
         for az in self.in_reach() {
@@ -103,8 +101,11 @@ impl ForkTree<'_> {
         if self.az_away().is_some() {
             return Ok(());
         }
-        for (name, directory) in self.superseded()? {
-            self.delete_superseded(&name, &directory)?;
+        for (name, id) in self.made_without_an_az()? {
+            match self.superseded_by(&name, id)? {
+                Some(directory) => self.delete_superseded(&name, &directory)?,
+                None => self.unmark(&name)?,
+            }
         }
         for name in &self.partly_removed()? {
             self.delete(name, &[])?;

@@ -12,12 +12,12 @@ use crate::config::placement::{FORKS, Placement, is_fork_name};
 use crate::engine::format::file_name::{FileName, PASSWORD, TLS_KEYS, TOKEN_KEY};
 use crate::engine::format::settings::SettingsRecord;
 use crate::engine::format::superblock::Geometry;
-use crate::engine::slot::forks::directories::{ForkTree, NEW, OLD, slots_in};
-use crate::engine::slot::forks::files::{ForkFiles, unless_missing};
+use crate::engine::slot::forks::directories::{ForkTree, NEW, OLD};
+use crate::engine::slot::forks::files::{ForkFiles, slots_in, unless_missing};
 use crate::engine::slot::forks::places::parent_of;
 use crate::engine::slot::forks::removal::{delete_directories, sync_above};
 use crate::engine::slot::forks::{identity, links};
-use crate::engine::slot::placement::{az_paths, each_az, io_at, slot_path};
+use crate::engine::slot::placement::{az_paths, each_az, in_time, io_at, slot_path};
 use crate::engine::slot::side::dir::DiskDir;
 use crate::engine::slot::side::dirs::SideDirs;
 use crate::engine::slot::side::secret_files::SecretFile;
@@ -159,15 +159,16 @@ impl ForkSwap<'_> {
         self.is_current(id)
     }
 
-    /// Refuses to reset a fork while a disk is missing, because that disk would keep the old fork.
+    /// Refuses to reset a fork while the disk of a slot that was moved is missing, because it would keep the old fork.
     pub(super) fn check_disks(self) -> Result<(), ForkError> {
         let files = self.tree.files;
         let old = self.volume_in(CURRENT)?;
         let slots = Slot::ALL.map(|slot| slot_path(&self.all(CURRENT), slot));
-        let moved = slots.iter().filter_map(|slot| Some(slot.parent()?.join(files.read_link(slot).ok()?)));
+        let in_reach = slots.iter().enumerate().filter(|(slot, _)| self.tree.present[slot / 2]);
+        let moved = in_reach.filter_map(|(_, slot)| Some(slot.parent()?.join(files.read_link(slot).ok()?)));
         let is_own = |slot: &Path| identity::of_slot(files, slot).is_ok_and(|found| found.is_none() || found == old);
         let mut away = moved.filter(|slot| !files.is_dir(slot) || !is_own(slot));
-        match self.tree.az_away().cloned().or_else(|| away.next()) {
+        match away.next() {
             Some(path) => Err(ForkError::DiskAway { name: self.name.into(), path }),
             None => Ok(()),
         }
@@ -177,7 +178,7 @@ impl ForkSwap<'_> {
     /// not on simulated ones.
     pub fn copy_side_files(self, new: Uuid) -> Result<(), OpenError> {
         let old = self.volume_in(CURRENT)?.map(|old| old.volume);
-        let slots = |prefix| SideDirs::of_slots(Slot::ALL.map(|slot| slot_path(&self.all(prefix), slot))).in_turn();
+        let slots = |prefix| SideDirs::of_slots(Slot::ALL.map(|slot| slot_path(&self.all(prefix), slot)));
         let file = SettingsFile { volume: None };
         let copies = file.copies(&slots(CURRENT));
         // Accept even a single copy of the settings, because a reset must also work for a fork that has lost most of
@@ -186,12 +187,16 @@ impl ForkSwap<'_> {
         if let Some(record) = own.max_by_key(|record| record.version) {
             file.write(&slots(NEW), SettingsRecord { volume: new, ..record.clone() })?;
         }
-        for (from, to) in self.all(CURRENT).iter().zip(self.all(NEW)).filter(|(from, _)| from.exists()) {
-            for name in [PASSWORD, TLS_KEYS, TOKEN_KEY] {
-                let found = DiskDir::open(from).and_then(|from| SecretFile(name).try_load(&from));
-                let Some(secret) = found.map_err(io_at(&from.join(name)))? else { continue };
-                DiskDir::open(&to).and_then(|to| SecretFile(name).store(&to, &secret)).map_err(io_at(&to))?;
-            }
+        for from in self.existing(CURRENT)? {
+            let to = from.with_file_name(self.entry(NEW));
+            in_time(&from, move |from| {
+                for name in [PASSWORD, TLS_KEYS, TOKEN_KEY] {
+                    let found = DiskDir::open(from).and_then(|from| SecretFile(name).try_load(&from));
+                    let Some(secret) = found.map_err(io_at(&from.join(name)))? else { continue };
+                    DiskDir::open(&to).and_then(|to| SecretFile(name).store(&to, &secret)).map_err(io_at(&to))?;
+                }
+                Ok(())
+            })?;
         }
         Ok(())
     }

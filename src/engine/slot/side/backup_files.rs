@@ -145,7 +145,7 @@ pub(crate) fn renew(
 ) -> Result<(), OpenError> {
     if !az.join(NOTE).exists() {
         let from = SideDirs::of_azs([0, 1, 2].map(|i| all.get(i)));
-        let to = SideDirs::of_any(&[az.into()]).in_turn().of_writer(writer);
+        let to = SideDirs::of_any(&[az.into()]).of_writer(writer);
         with_short_timeout(|| NoteFile { is_fence: false, mode }.fill(&from, &to))?;
     }
     Ok(())

@@ -287,7 +287,6 @@ mod tests {
     use crate::base::lsn::Lsn;
     use crate::engine::disk::SlotDirs;
     use crate::engine::disk::file::FileDir;
-    use crate::engine::disk::timed_reads::{ReadPool, TimedReads};
     use crate::engine::quorum::epochs::EpochHistory;
 
     #[test]
@@ -295,8 +294,7 @@ mod tests {
         let az = tempfile::tempdir().unwrap();
         let file = az.path().join("condition");
         let mut slots = SlotDirs::default();
-        slots[0] =
-            Some(Arc::new(FileDir::new(az.path().join("slot-0"), 4096, true, TimedReads::new(&ReadPool::new(false)))));
+        slots[0] = Some(Arc::new(FileDir::new(az.path().join("slot-0"), 4096, true, Default::default())));
         let azs = [az.path().into(), PathBuf::new(), PathBuf::new()];
         let check = SuccessorCheck::new(uuid::Uuid::nil(), EpochHistory::first(Lsn(4096)), azs, &slots);
         let dir = DiskDir::open(az.path()).unwrap().of_writer(Some(Arc::new(check)));

@@ -4,8 +4,8 @@
 use super::dir::{DiskDir, SideDir};
 use super::successor::SuccessorCheck;
 use crate::base::lsn::SlotSet;
+use crate::engine::disk::disk_threads::{no_answer, on_disks};
 use crate::engine::disk::short_timeout::AnswerDeadline;
-use crate::engine::slot::side_by_side::side_by_side;
 use crate::error::OpenError;
 use std::io;
 use std::path::PathBuf;
@@ -38,7 +38,8 @@ enum Waiting {
     Usual,
     /// Uses a long timeout, for changes that a user makes while the disks may be busy.
     Long,
-    /// Runs the call on the calling thread, in one directory after the other.
+    /// Runs the call on the calling thread, in one simulated directory after the other.
+    #[cfg(test)]
     InTurn,
 }
 
@@ -87,11 +88,6 @@ impl SideDirs {
         SideDirs { places, needed, needs_slots: false, waiting: Waiting::InTurn, writer: None }
     }
 
-    /// Runs calls on the calling thread, for a caller that waits for these disks anyway.
-    pub fn in_turn(self) -> SideDirs {
-        SideDirs { waiting: Waiting::InTurn, ..self }
-    }
-
     /// Makes each change of a side file first check whether `writer` has been replaced, so that it cannot undo the
     /// newer writer's changes.
     pub fn of_writer(self, writer: Option<Arc<SuccessorCheck>>) -> SideDirs {
@@ -137,12 +133,12 @@ impl SideDirs {
         let deadline = match self.waiting {
             Waiting::Usual => AnswerDeadline::new(self.needed),
             Waiting::Long => AnswerDeadline::long(self.needed),
+            #[cfg(test)]
             Waiting::InTurn => return (0..self.places.len()).map(run).collect(),
         };
-        let asked: Vec<bool> = self.places.iter().map(Option::is_some).collect();
-        let answers = side_by_side(&asked, deadline, run, Result::is_ok);
-        let silent = || Err(io::Error::new(io::ErrorKind::TimedOut, "its disk is not responding"));
-        answers.into_iter().map(|answer| answer.unwrap_or_else(silent)).collect()
+        let paths = Vec::from_iter(self.places.iter().map(|place| place.as_ref().map(SideLocation::path)));
+        let answers = on_disks(&paths, deadline, run, Result::is_ok);
+        answers.into_iter().map(|answer| answer.unwrap_or_else(|| Err(no_answer()))).collect()
     }
 
     /// Runs `change` in each directory, and fails unless it succeeds in enough of them. Returns the results in the

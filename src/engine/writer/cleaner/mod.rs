@@ -8,10 +8,13 @@
 //!
 //! The same steps serve requests for space (`requests`, `compact`, `catch_up`), damaged log (`damage`) and
 //! re-encryption (`reseal`). The cleaner's state (`state`) is only in memory.
+//!
+//! Steps read the log under the lock of that state, so they may wait for a disk. Commits and `health` never wait for
+//! the lock meanwhile: see [`Cleaner::state_between_steps`].
 
-use crate::base::locks::Mutex;
+use crate::base::locks::{Mutex, MutexGuard};
 use crate::base::lsn::{Lsn, format};
-use crate::engine::checkpoint::freed;
+use crate::engine::checkpoint::freed::{self, LogRange};
 use crate::engine::cleaner::allowance::allowance;
 use crate::engine::cleaner::pace::{self, CleaningPace, LogSizes, LogUsage, PaceFacts, UNLIMITED};
 use crate::engine::format::stripe::STRIPE;
@@ -34,7 +37,7 @@ use crate::engine::writer::shared::WriterCore;
 use crate::error::WriteError;
 use crate::health::Space;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 pub(crate) use compact::FreeingFor;
@@ -107,6 +110,17 @@ enum CleanerStep {
     Idle,
 }
 
+/// The parts of the cleaner's state from which [`Space`] is computed.
+#[derive(Clone)]
+struct CleanerFigures {
+    cleaned: Vec<LogRange>,
+    held_by_views: u64,
+    skipped: u64,
+    sizes: LogSizes,
+    relocated_bytes: u64,
+    freed_bytes: u64,
+}
+
 /// The other components of the writer that the cleaner uses.
 pub(crate) struct CleanerPeers {
     pub core: Arc<WriterCore>,
@@ -133,6 +147,10 @@ pub(crate) struct Cleaner {
     relocator: Relocator,
     puncher: Puncher,
     state: Arc<Mutex<CleanerState>>,
+    /// Set while steps run: the figures from before them.
+    stepping: Mutex<Option<CleanerFigures>>,
+    /// A commit has asked for space, and the state does not show that yet.
+    is_space_wanted: AtomicBool,
     /// Slows down appends while reclaiming lags behind.
     throttle: WriteThrottle,
     unfinished: Mutex<Option<compact::Unfinished>>,
@@ -161,6 +179,8 @@ impl Cleaner {
             tail_merge,
             backup,
             state,
+            stepping: Mutex::default(),
+            is_space_wanted: AtomicBool::new(false),
             throttle: WriteThrottle::default(),
             unfinished: Mutex::default(),
             free_step: Mutex::default(),
@@ -192,6 +212,7 @@ impl Cleaner {
             return None;
         }
         let mut state = self.state.lock();
+        self.take_request_for_space(&mut state);
         let punch_in = self.puncher.punch(&mut state, now);
         if now < state.pace.rests_until {
             return punch_in.into_iter().chain([state.pace.rests_until - now]).min();
@@ -216,7 +237,9 @@ impl Cleaner {
             return Some(PAUSE);
         }
         self.update_spared(&mut state, announced, &pace, now);
+        *self.stepping.lock() = Some(self.figures(&state));
         let step = self.take_steps(&mut state, &facts, budget, pace.lag, now);
+        *self.stepping.lock() = None;
         if pace.credit == 0 {
             self.core.progress.moved();
         }
@@ -344,26 +367,48 @@ impl Cleaner {
         allowance(state.estimate.total.live, facts.spare_bytes.unwrap_or(0))
     }
 
+    /// Locks the cleaner's state. While steps run, returns the figures from before them instead.
+    fn state_between_steps(&self) -> Result<MutexGuard<'_, CleanerState>, CleanerFigures> {
+        loop {
+            if let Some(figures) = &*self.stepping.lock() {
+                return Err(figures.clone());
+            }
+            if let Some(state) = self.state.try_lock_for(Duration::from_millis(1)) {
+                return Ok(state);
+            }
+        }
+    }
+
+    fn figures(&self, state: &CleanerState) -> CleanerFigures {
+        CleanerFigures {
+            cleaned: state.queue.waiting().collect(),
+            held_by_views: state.queue.held(),
+            skipped: state.estimate.skipped,
+            sizes: self.sizes(state),
+            relocated_bytes: state.relocated_bytes,
+            freed_bytes: state.freed_bytes,
+        }
+    }
+
     /// Splits the log's size into categories, such as live, dead and pinned bytes.
     pub fn space(&self) -> Space {
         let kept = self.replication.space_facts().kept;
-        let state = self.state.lock();
-        let held_by_views = state.queue.held();
-        let cleaned: u64 = state.queue.waiting().map(|run| freed::bytes_in(&kept, run.from, run.to)).sum();
+        let CleanerFigures { cleaned, held_by_views, skipped, sizes, relocated_bytes, freed_bytes } =
+            self.state_between_steps().map_or_else(|before| before, |state| self.figures(&state));
+        let cleaned: u64 = cleaned.iter().map(|run| freed::bytes_in(&kept, run.from, run.to)).sum();
         let past = self.timeline.retention().retained_bytes();
-        let pinned = cleaned + held_by_views + past.window + past.pins + state.estimate.skipped;
+        let pinned = cleaned + held_by_views + past.window + past.pins + skipped;
         let allocated = freed::bytes_in(&kept, Lsn::NONE, self.core.log_buffer.tail()) + held_by_views;
-        let estimate = state.estimate.total;
-        let dead =
-            estimate.kept.saturating_sub(estimate.live + state.estimate.skipped).min(allocated.saturating_sub(pinned));
+        let estimate = sizes.estimate;
+        let dead = estimate.kept.saturating_sub(estimate.live + skipped).min(allocated.saturating_sub(pinned));
         Space {
             allocated,
             live: allocated.saturating_sub(dead + pinned),
             dead,
             pinned,
-            moved: state.relocated_bytes,
-            given_back: state.freed_bytes,
-            reserve: self.sizes(&state).reserve(),
+            moved: relocated_bytes,
+            given_back: freed_bytes,
+            reserve: sizes.reserve(),
         }
     }
 

@@ -5,6 +5,8 @@ use super::LEAST_DEAD_ASKED;
 use crate::base::lsn::{Lsn, format};
 use crate::engine::cleaner::choice::LEAST_DEAD;
 use crate::engine::writer::cleaner::Cleaner;
+use crate::engine::writer::cleaner::state::CleanerState;
+use std::sync::atomic::Ordering;
 
 /// After a request for space has found nothing to reclaim, further requests are refused until this many more bytes have
 /// been appended or freed.
@@ -24,13 +26,24 @@ impl Cleaner {
     /// Requests space for a commit that has none, unless the last request found nothing and little has changed since.
     pub fn request_free_space(&self) {
         self.views.drop_shared();
+        self.is_space_wanted.store(true, Ordering::SeqCst);
+        match self.state_between_steps() {
+            Ok(mut state) => self.take_request_for_space(&mut state),
+            Err(_) => self.core.background.wake_now(),
+        }
+    }
+
+    /// Enters a commit's request for space into the state, if there is a new one.
+    pub(super) fn take_request_for_space(&self, state: &mut CleanerState) {
+        if !self.is_space_wanted.swap(false, Ordering::SeqCst) {
+            return;
+        }
         if self.puncher.end_member_holds() {
-            self.puncher.punch(&mut self.state.lock(), self.core.clock.now());
+            self.puncher.punch(state, self.core.clock.now());
         }
         let progress = self.appender.progress();
         let low_space = self.replication.space_facts().is_short_of_space;
         let log_min = if low_space { CHECKPOINT_LOG_MIN_LOW_SPACE } else { CHECKPOINT_LOG_MIN };
-        let mut state = self.state.lock();
         state.request.below = Lsn::MAX;
         if state.pace.stuck_at.is_some_and(|at| progress > at) {
             // Pages were freed since the cleaner paused, so end its pause now.
@@ -69,7 +82,8 @@ impl Cleaner {
         if facts.coding.frees_space() {
             return true;
         }
-        let state = self.state.lock();
+        let Ok(mut state) = self.state_between_steps() else { return true };
+        self.take_request_for_space(&mut state);
         self.core.options.reclaim
             && (facts.has_ranges_to_punch
                 || !state.pace.is_stuck() && (state.request.for_space || state.extent.is_some()))

@@ -12,7 +12,7 @@
 //! 7. `Marking`: write the clean mark to at least four slots, and check the fence (I79).
 //!
 //! If the close fails or times out before the mark, the next open recovers as after a crash, and nothing acknowledged
-//! is lost.
+//! is lost. A write that hangs with its disk prevents the mark, but the close still succeeds: all is durable on the others.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
@@ -24,7 +24,7 @@ use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How long a close waits for slots that lag behind the quorum. After that it fails without writing the clean mark.
+/// How long a close waits for slots that lag behind the quorum. After that it ends without writing the clean mark.
 const STRAGGLERS_MAX: Duration = Duration::from_secs(5);
 
 /// How long a close waits for lagging slots to write their superblocks, so that a file copy of a cleanly closed volume
@@ -53,6 +53,8 @@ pub(crate) struct Closing {
     only_drains: bool,
     /// How long the close waits at most for slots with gaps to be repaired.
     whole_max: Duration,
+    /// Whether the last step found everything durable, and only unfinished calls on slots kept the clean mark back.
+    waits_for_slots: bool,
 }
 
 enum ClosePhase {
@@ -95,6 +97,7 @@ impl Closing {
             check: core.tickets.next_check(),
             only_drains: false,
             whole_max: core.options.whole_max,
+            waits_for_slots: false,
         }
     }
 
@@ -107,6 +110,7 @@ impl Closing {
     pub fn step(&mut self, writer: &Writer) -> Option<Result<(), CloseError>> {
         let now = writer.clock.now();
         let late = now >= self.deadline;
+        self.waits_for_slots = false;
         writer.replication.poll();
         if let Some(ended) = writer.tickets.ended() {
             let durable = writer.tickets.vdl() >= writer.appender.appended();
@@ -166,6 +170,7 @@ impl Closing {
                     let next_page = writer.appender.next_page();
                     let mut replicator = writer.replication.lock();
                     if !replicator.closing().is_clean() {
+                        self.waits_for_slots = true;
                         return wait_or_fail(now >= until, "a slot still has writes in progress");
                     }
                     // A slot that is still writing an older superblock would not get the clean mark.
@@ -182,6 +187,7 @@ impl Closing {
                     let waits = replicator.closing().gives_back_space();
                     seeded_bug!(CleanUnderGivingBack: waits = false);
                     if waits {
+                        self.waits_for_slots = true;
                         let why = "a slot is still releasing the space reserved ahead of the log";
                         return wait_or_fail(now >= until, why);
                     }
@@ -265,18 +271,24 @@ impl Writer {
         let mut closing = Closing::begin(self, timeout);
         closing.only_drains = true;
         self.replication.check_fence();
-        self.finish_closing(closing)
+        self.finish_closing(&mut closing)
     }
 
-    /// Closes the volume, within `timeout`.
-    pub fn close(&self, timeout: Duration) -> Result<(), CloseError> {
+    /// Closes the volume, within `timeout`. Returns whether it has the clean mark.
+    pub fn close(&self, timeout: Duration) -> Result<bool, CloseError> {
         // Reclaim space for a limited time. The next writer frees the rest.
         self.cleaner.free_unused(timeout / 2);
         self.cleaner.catch_up(timeout / 2);
-        self.finish_closing(Closing::begin(self, timeout))
+        let mut closing = Closing::begin(self, timeout);
+        match self.finish_closing(&mut closing) {
+            Err(CloseError::NotClean(_)) if closing.waits_for_slots && self.replication.is_still_writer(MARKS_MAX) => {
+                Ok(false)
+            }
+            closed => closed.map(|()| true),
+        }
     }
 
-    fn finish_closing(&self, mut closing: Closing) -> Result<(), CloseError> {
+    fn finish_closing(&self, closing: &mut Closing) -> Result<(), CloseError> {
         let mut steps = 0;
         loop {
             let mut turn = self.progress.turn();

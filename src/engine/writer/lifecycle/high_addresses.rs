@@ -3,7 +3,6 @@
 
 use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, format};
 use crate::engine::disk::file::FileDir;
-use crate::engine::disk::timed_reads::{self, TimedReads};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::Superblock;
 use crate::engine::slot::superblock_io;
@@ -22,7 +21,7 @@ fn slot(at: &Path, slot: Slot) -> std::path::PathBuf {
 }
 
 fn directory(path: std::path::PathBuf) -> FileDir {
-    FileDir::new(path, 4096, false, TimedReads::new(&timed_reads::ReadPool::new(true)))
+    FileDir::new(path, 4096, false, Default::default())
 }
 
 /// Changes a cleanly closed volume as if its log had reached `end`, with a file for each protection group.

@@ -118,7 +118,7 @@ impl OpenVolume {
             return Err(OpenError::Options("a branch can only be read: choose it first to write to it".into()));
         }
         if mode.heir.is_none() {
-            fork_places::make_missing(at);
+            fork_places::make_missing(at, options.allow_volatile, options.allow_remote);
         }
         let mut azs = Azs::open(at, options.allow_volatile, options.allow_remote)?;
         if let Some(fence) = &azs.backup.fence

@@ -168,7 +168,7 @@ impl Replicator {
             fence: FenceChecks::default(),
             acknowledger: Acknowledger::new(commit, &tickets, options.stall_max),
             stall: StallWatch::new(options.stall_max),
-            rejoining: Rejoining::new(),
+            rejoining: Rejoining::new(options.rejoins),
             drill: Drill::default(),
             superblocks: Superblocks::default(),
             space: SpaceAhead::new(quorum.begin()),

@@ -31,6 +31,7 @@ const STEADY_DELAYS: u32 = 10;
 /// For each slot, its recent failures and when it is retried next.
 pub struct Rejoining {
     slots: [SlotRetries; SLOTS],
+    is_allowed: bool,
 }
 
 struct SlotRetries {
@@ -47,7 +48,7 @@ struct SlotRetries {
 }
 
 impl Rejoining {
-    pub fn new() -> Rejoining {
+    pub fn new(is_allowed: bool) -> Rejoining {
         let slot = |_| SlotRetries {
             fault: None,
             backoff: Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX),
@@ -56,7 +57,7 @@ impl Rejoining {
             is_job_outdated: false,
             join_ends: false,
         };
-        Rejoining { slots: Slot::ALL.map(slot) }
+        Rejoining { slots: Slot::ALL.map(slot), is_allowed }
     }
 
     /// Records a slot that `QuorumState` has marked unavailable.
@@ -138,14 +139,15 @@ impl Rejoining {
         let is_idle = !copy.has_job(JobKind::Rejoin) && !copy.has_job(JobKind::WriteSuperblock);
         // While the volume is closing, do not retry a slot whose disk is full.
         let is_given_up = copies.closing && copy.full;
-        let is_due = now >= copy.retry_at && !copies.tickets.is_over();
+        let is_due = self.is_allowed && now >= copy.retry_at && !copies.tickets.is_over();
         is_idle && is_due && !is_given_up && !self.is_in_replacement(slot) && copies.quorum.rejoin_read(slot).is_some()
     }
 
     /// When the next slot tries to rejoin, or to allocate space again. None if no slot waits.
     pub fn due(&self, copies: &CopySet) -> Option<Duration> {
         let waits = |slot: &Slot| {
-            (copies.quorum.rejoin_read(*slot).is_some() || copies[*slot].full) && !self.is_in_replacement(*slot)
+            (self.is_allowed && copies.quorum.rejoin_read(*slot).is_some() || copies[*slot].full)
+                && !self.is_in_replacement(*slot)
         };
         Slot::ALL.into_iter().filter(waits).map(|slot| copies[slot].retry_at).min()
     }

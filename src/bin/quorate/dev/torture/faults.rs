@@ -26,6 +26,7 @@ enum Undoing {
     PutBucketBack(AwayDirectory),
     RemoveFillers(Vec<PathBuf>),
     SetClock,
+    RemoveLink(PathBuf),
 }
 
 pub struct OngoingFault {
@@ -66,6 +67,11 @@ impl TortureRound<'_> {
             InjectedFault::StopStandby => self.stop(Duty::Standby)?,
             InjectedFault::DiskAway => {
                 Undoing::PutBack(AwayDirectory::take(self.directories.az(self.site, az), &disk)?)
+            }
+            InjectedFault::DiskHangs => {
+                let link = self.directories.file(super::hung_disk::LINK);
+                std::os::unix::fs::symlink(&disk, &link).map_err(at_path(&link))?;
+                Undoing::RemoveLink(link)
             }
             InjectedFault::DiskWiped => {
                 AwayDirectory::take(self.directories.az(self.site, az), &disk)?.replace()?;
@@ -119,6 +125,7 @@ impl TortureRound<'_> {
                     bucket.put_back()?;
                 }
                 Undoing::RemoveFillers(disks) => disks.iter().try_for_each(|disk| directories::remove_filler(disk))?,
+                Undoing::RemoveLink(link) => std::fs::remove_file(&link).map_err(at_path(&link))?,
                 Undoing::SetClock => self.shift_clock(0),
             }
         }

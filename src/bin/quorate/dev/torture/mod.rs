@@ -12,6 +12,9 @@ mod directories;
 mod family;
 mod faults;
 mod headway;
+#[allow(dead_code, reason = "only the integration tests tell the kinds of calls apart")]
+mod hung_calls;
+pub mod hung_disk;
 mod ledger;
 mod linearizability;
 mod lists;
@@ -198,7 +201,7 @@ pub fn run(ctx: &Context, arguments: &TortureArguments) -> Result<(), CliError> 
 fn repertoire(arguments: &TortureArguments) -> Result<(Repertoire, Vec<String>), CliError> {
     let cluster = arguments.cluster;
     let widest = RoundFeatures::widest(cluster);
-    let faults = choose(arguments.faults.as_deref(), |fault| fault.fits(&widest), cluster)?;
+    let mut faults = choose(arguments.faults.as_deref(), |fault| fault.fits(&widest), cluster)?;
     let mut operations = choose(arguments.operations.as_deref(), |operation| operation.fits(&widest), cluster)?;
     cluster.map(cluster::prepare).transpose()?;
     let mut untried = Vec::new();
@@ -210,6 +213,10 @@ fn repertoire(arguments: &TortureArguments) -> Result<(Repertoire, Vec<String>),
     untried.extend(can_mount.as_ref().err().map(|lack| format!("full disks, which need {lack}")));
     let fuse = if cluster.is_some() { Ok(()) } else { mount_client::check_fuse(can_mount.is_ok()) };
     untried.extend(fuse.as_ref().err().map(|lack| format!("the mount, which needs {lack}")));
+    if let Some(lack) = faults.contains(&InjectedFault::DiskHangs).then(hung_disk::check).and_then(Result::err) {
+        untried.push(format!("hung disks, which need seccomp ({lack})"));
+        faults.retain(|fault| *fault != InjectedFault::DiskHangs);
+    }
     let can_encrypt = cfg!(feature = "encrypt");
     let can_sql = cfg!(feature = "sqlite");
     untried.extend((!can_encrypt).then(|| "keys, which need the feature `encrypt`".into()));

@@ -22,6 +22,7 @@ pub enum InjectedFault {
     StopBackup,
     StopStandby,
     DiskAway,
+    DiskHangs,
     DiskWiped,
     DiskDamaged,
     DiskFull,
@@ -139,7 +140,7 @@ impl InjectedFault {
         use InjectedFault::*;
         match self {
             KillWriter | StopWriter | DiskAway | DiskWiped | DiskDamaged => true,
-            ClockJump => features.cluster.is_none(),
+            ClockJump | DiskHangs => features.cluster.is_none(),
             KillServer | KillReplica => features.cluster.is_some(),
             KillMember | StopMember => features.heirs || features.reader,
             KillBackup | StopBackup => features.shipping == BackupPlace::Beside,
@@ -161,7 +162,7 @@ impl InjectedFault {
             KillWriter | StopWriter | KillMember | StopMember | ClockJump | KillServer => 0,
             KillBackup | StopBackup => 1,
             KillStandby | StopStandby => 2,
-            DiskAway | DiskWiped | DiskDamaged | DiskFull | AllDisksFull => 3,
+            DiskAway | DiskHangs | DiskWiped | DiskDamaged | DiskFull | AllDisksFull => 3,
             BucketAway | BucketFull | ForeignFiles => 4,
             KillReplica => 5,
         }
@@ -377,8 +378,8 @@ mod tests {
                 pairs.extend(operation.iter().flat_map(|operation| faults.iter().map(|fault| (*fault, *operation))));
             }
         }
-        // Three slots are not combined with the five faults of disks.
-        assert_eq!(pairs.len(), pairs_that_fit(None) - 5);
+        // Three slots are not combined with the six faults of disks.
+        assert_eq!(pairs.len(), pairs_that_fit(None) - 6);
     }
 
     fn pairs_that_fit(cluster: Option<Engine>) -> usize {
@@ -394,7 +395,7 @@ mod tests {
         let pairs =
             episodes.flat_map(|one| one.faults.into_iter().filter_map(move |fault| Some((fault, one.operation?))));
         assert_eq!(pairs.collect::<BTreeSet<_>>().len(), pairs_that_fit(repertoire.cluster));
-        assert_eq!([None, repertoire.cluster].map(pairs_that_fit), [17 * 17, 14 * 13]);
+        assert_eq!([None, repertoire.cluster].map(pairs_that_fit), [18 * 17, 14 * 13]);
     }
 
     #[test]

@@ -107,6 +107,8 @@ pub struct NodeLaunch {
     pub keys: Vec<PathBuf>,
     pub clock_shift: i64,
     pub io_threads: bool,
+    /// A disk will hang in this round.
+    pub may_hang: bool,
     pub logs: PathBuf,
     pub cluster: Option<Arc<TortureCluster>>,
 }
@@ -121,10 +123,13 @@ impl NodeLaunch {
             (self.features.packed, "--pack"),
             (self.features.staggered, "--stagger"),
             (self.features.small_disks, "--allow-volatile"),
-            (self.io_threads, "--threads"),
+            (self.io_threads || self.may_hang, "--threads"),
         ];
         command.args(flags.into_iter().filter_map(|(is_on, flag)| is_on.then_some(flag)));
         command.args((self.clock_shift != 0).then(|| format!("--clock-shift={}", self.clock_shift)));
+        if self.may_hang {
+            command.arg("--hung-disk").arg(self.logs.join(super::hung_disk::LINK));
+        }
         command
     }
 

@@ -9,7 +9,7 @@ use super::faults::OngoingFault;
 use super::headway::Headway;
 use super::mount_client::{MOUNT_POINT, MountThread};
 use super::operations::PastMark;
-use super::plan::{BackupPlace, Episode, Jolt, RoundFeatures};
+use super::plan::{BackupPlace, Episode, InjectedFault, Jolt, RoundFeatures};
 use super::processes::{Downtime, Duty, NodeLaunch, Processes};
 use super::{Breach, Halt, node};
 use crate::cli_error::{CliError, at_path};
@@ -100,6 +100,7 @@ impl<'t> TortureRound<'t> {
             keys: Vec::new(),
             clock_shift: 0,
             io_threads: random.index(4) == 0,
+            may_hang: false,
             logs: directories.file(""),
             cluster: features.cluster.map(|engine| TortureCluster::new(engine, directories)).transpose()?,
         };
@@ -143,6 +144,7 @@ impl<'t> TortureRound<'t> {
         episodes: &[Episode],
         goes_on: impl FnMut(&Episode) -> Result<bool, CliError>,
     ) -> Result<(), Halt> {
+        self.processes.launch.may_hang = episodes.iter().any(|one| one.faults.contains(&InjectedFault::DiskHangs));
         if let Some(cluster) = self.cluster() {
             let play = || {
                 self.start_cluster(&cluster)?;

@@ -62,7 +62,8 @@ impl TortureRound<'_> {
         }
         let features = self.features();
         let of_standbys: &[bool] = match fault {
-            InjectedFault::DiskAway | InjectedFault::KillBackup | InjectedFault::StopBackup => &[false],
+            InjectedFault::DiskAway | InjectedFault::DiskHangs => &[false],
+            InjectedFault::KillBackup | InjectedFault::StopBackup => &[false],
             InjectedFault::StopWriter if !features.heirs => &[false],
             InjectedFault::KillStandby | InjectedFault::StopStandby => &[true],
             InjectedFault::BucketAway if features.standby => &[false, true],
@@ -80,6 +81,20 @@ impl TortureRound<'_> {
                 }
                 self.pass(CHECK_PAUSE)?;
             }
+        }
+        if fault == InjectedFault::DiskHangs { self.expect_checkpoints() } else { Ok(()) }
+    }
+
+    /// Waits until the writer has made two checkpoints, and then commits, while a disk hangs.
+    fn expect_checkpoints(&mut self) -> Result<(), Halt> {
+        let (begun, mut seen) = (Instant::now(), BTreeSet::new());
+        while seen.len() < 3 || self.append(CallKind::Commit).is_err() {
+            if begun.elapsed() > RECOVERY_MAX {
+                return Err(Breach::Heals.of("commits or checkpoints stop while one disk hangs"));
+            }
+            let output = self.ask(&["info".into(), self.volume()])?;
+            seen.extend(output.lines.last().and_then(|facts| facts["manifest"].as_u64()));
+            self.pass(CHECK_PAUSE)?;
         }
         Ok(())
     }

@@ -6,12 +6,12 @@ use crate::base::lsn::{Lsn, Slot, format};
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::cleaner::reseal_space::{ResealPace, ResealWork};
 use crate::engine::quorum::epochs::EpochEntry;
-use crate::engine::slot::placement::{Azs, cold_health};
+use crate::engine::slot::disk_usage::SlotUsage;
+use crate::engine::slot::placement::Azs;
 use crate::engine::slot::reserve;
 use crate::engine::writer::replicator::facts::SpaceFacts;
 use crate::error::HistoryError;
 use crate::health::Away;
-use std::os::unix::fs::MetadataExt;
 
 /// A file system that holds live or full slots.
 struct SlotsFileSystem {
@@ -94,7 +94,7 @@ impl Cleaner {
     /// because the cleaner re-encrypts nothing while slots are full.
     fn disks(&self, azs: &Azs, is_blocked: bool) -> Vec<SlotsFileSystem> {
         let mut disks: Vec<SlotsFileSystem> = Vec::new();
-        for slot in Slot::ALL {
+        for (slot, usage) in Slot::ALL.into_iter().zip(SlotUsage::of(azs.slots())) {
             let replicator = self.replication.lock();
             let allocated_to = match replicator.copies().away(slot) {
                 None if !is_blocked => replicator.quorum().allocated_to(slot),
@@ -103,20 +103,15 @@ impl Cleaner {
             };
             drop(replicator);
             let ahead = allocated_to.0.saturating_sub(self.core.log_buffer.tail().0);
-            let path = azs.slot(slot);
             // Skip a slot whose directory or free space cannot be read: it is about to become unavailable, or its file
             // system reports no size.
-            let (Ok(directory), Ok(space)) = (path.metadata(), rustix::fs::statvfs(&path)) else { continue };
-            match disks.iter_mut().find(|disk| disk.device == directory.dev()) {
+            let Some(SlotUsage { device, free: Some(free), .. }) = usage else { continue };
+            match disks.iter_mut().find(|disk| disk.device == device) {
                 Some(disk) => {
                     disk.slots.push(slot);
                     disk.ahead = disk.ahead.min(ahead);
                 }
-                None if space.f_blocks == 0 => (),
-                None => {
-                    let free = space.f_bavail.saturating_mul(space.f_frsize);
-                    disks.push(SlotsFileSystem { device: directory.dev(), slots: vec![slot], free, ahead });
-                }
+                None => disks.push(SlotsFileSystem { device, slots: vec![slot], free, ahead }),
             }
         }
         disks
@@ -130,7 +125,7 @@ impl Cleaner {
         let for_fragments = if work.has_fragments { reserve::cold_size(bytes_in(kept, Lsn::NONE, tail)) } else { 0 };
         let full_size = reserve::full_size(self.core.log_buffer.written_below(tail));
         let of_slot = |slot: &Slot| {
-            let reserved = cold_health([azs.slot(*slot)], Default::default()).reserve_bytes;
+            let reserved = SlotUsage::of([azs.slot(*slot)])[0].unwrap_or_default().reserve;
             let gaps = self.replication.lock().quorum().gaps(*slot);
             let missing: u64 = gaps.iter().map(|gap| bytes_in(kept, gap.from, gap.to.min(tail))).sum();
             work.space_to_ask_for() + missing + (full_size + for_fragments).saturating_sub(reserved)

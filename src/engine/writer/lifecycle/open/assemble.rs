@@ -1,6 +1,7 @@
 //! Connects an opened volume to real disks, and starts the volume's threads.
 
 use crate::base::locks::Mutex;
+use crate::base::lsn::Slot;
 use crate::config::options::Options;
 use crate::engine::disk::Fleet;
 use crate::engine::disk::limits::{RESOURCE_TIMEOUT, start_thread};
@@ -49,20 +50,24 @@ impl OpenVolume {
         let _ = workers.limits().bell.set(Box::new(ring.clone()));
         // From here on, inotify reports every new claim. Read the claims once more to find any that were made before
         // now.
-        let watch = DirectoryWatch::begin(opened.number, |slot| azs.slot(slot), workers.limits().clone(), ring);
-        let listener = watch.listener.clone();
+        let answering = workers.answering();
+        let watch =
+            DirectoryWatch::begin(opened.number, answering, |slot| azs.slot(slot), workers.limits().clone(), ring);
+        let (listener, watch_again) = (watch.listener.clone(), watch.before_add());
         let claims = workers.each(opened.recovered.survey.claimable(), |_, dir| superblock_io::highest_claim(dir));
         let claims = claims.map(|c| c.and_then(Result::ok).filter(|c| *c > 0));
         if let FenceCheck::Claimed(epoch) = FenceCheck::judge(opened.number, &claims) {
             return Err(OpenError::Outbid { epoch });
         }
-        let check =
-            SuccessorCheck::new(opened.geometry.volume, opened.history.clone(), azs.paths.clone(), &workers.dirs());
+        // The check runs on a thread of the AZ's disk, so it may block.
+        let slots = Slot::ALL.map(|slot| Some(workers.dir(slot).clone() as _));
+        let check = SuccessorCheck::new(opened.geometry.volume, opened.history.clone(), azs.paths.clone(), &slots);
         azs.writer = Some(Arc::new(check));
         let obsolete = opened.obsolete_below();
         let previous = opened.recovered.choice.decision.number;
         let recovery_bytes = opened.recovered.bytes_read;
         let (writes, io) = writes(&workers, &azs, &locks.lock().writes(), options, opened.geometry.pg_size)?;
+        let stop_keeping = if let LogWrites::Uring(uring) = &writes { Some(uring.stop_keeping()) } else { None };
         let disk = Box::new(RealDisk::new(workers.clone(), writes, watch));
         let clock: Arc<dyn VolumeClock> = Arc::new(SystemClock::new());
         let dirs = opened.recovered.survey.own_dirs(&*workers);
@@ -70,7 +75,7 @@ impl OpenVolume {
         let number = parts.epoch;
         let az_files = Arc::new(AzFiles::new(number, azs.file_mode, locks));
         let files = az_files.clone();
-        parts.earlier = Box::new(EarlierProcesses { azs: azs.clone(), previous, own: number, files });
+        parts.earlier = Box::new(EarlierProcesses { azs: azs.clone(), answering, previous, own: number, files });
         let writer = Arc::new(Writer::new(parts, replicator));
         writer.begin_with_base(base);
         writer.backup.hold_at_open(options, azs.backup.note.as_deref());
@@ -124,7 +129,22 @@ impl OpenVolume {
         let files = az_files.clone();
         let places = azs.clone();
         let volume = writer.geometry.volume;
-        let _ = workers.rejoined.set(Box::new(move |slot| files.rejoined(&places, slot, volume)));
+        let reads = Arc::downgrade(&writer.reads);
+        let rejoined = move |slot: Slot, is_ready: bool| {
+            let (had_failed, has_failed) = files.set_failed(slot, !is_ready);
+            if had_failed != has_failed
+                && let Some(base) = reads.upgrade().and_then(|reads| reads.base())
+            {
+                base.set_failed(slot.az(), has_failed);
+            }
+            if is_ready {
+                files.rejoined(&places, slot, volume, had_failed);
+                watch_again(slot);
+            } else if has_failed {
+                files.give_up(&places.paths[slot.az()], |file| stop_keeping.iter().for_each(|stop| stop(file)));
+            }
+        };
+        let _ = workers.rejoined.set(Box::new(rejoined));
         let real = Some(RealParts { azs, workers, az_files, replacing: Mutex::new(()), listener, background });
         Ok(OpenVolume {
             writer,
@@ -154,9 +174,14 @@ fn writes(
 ) -> Result<(LogWrites, &'static str), OpenError> {
     if options.io_uring
         && azs.probes.iter().flatten().all(|probe| crate::os::uring::writes_side_by_side(probe.file_system))
-        && let Ok(uring) = uring::UringWriter::new(pg_size, workers.clone(), locks)
     {
-        return Ok((LogWrites::Uring(Box::new(uring)), "io_uring"));
+        match uring::UringWriter::new(pg_size, workers.clone(), locks) {
+            Ok(uring) => return Ok((LogWrites::Uring(Box::new(uring)), "io_uring")),
+            Err(e) if e.kind() == std::io::ErrorKind::OutOfMemory => {
+                workers.limits().met(crate::health::Limit::LockedMemory)
+            }
+            Err(_) => {}
+        }
     }
     match LogWrites::threads(workers, pg_size) {
         Ok(writes) => Ok((writes, "threads")),

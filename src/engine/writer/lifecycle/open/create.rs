@@ -1,6 +1,7 @@
 //! Creates a volume on real disks, and gives a new volume its first contents.
 
 use crate::base::locks::Mutex;
+use crate::base::lsn::{Slot, SlotSet};
 use crate::base::time::NEVER;
 use crate::config::backup::Backup;
 use crate::config::options::Options;
@@ -13,7 +14,7 @@ use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::lock_files::WriterLocks;
 use crate::engine::slot::new_place::{self, PlaceVerdict};
-use crate::engine::slot::placement::az_paths;
+use crate::engine::slot::placement::{Azs, az_paths};
 use crate::engine::slot::workers::{Workers, start};
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::lifecycle::open::{OpenVolume, existing_backup, new_directories, new_id, refused_cold};
@@ -24,7 +25,11 @@ use crate::error::{KeyError, OpenError, WriteError};
 enum NewVolume {
     Plain,
     Clone,
-    Fork { no_backup: bool },
+    /// A fork, and the AZs in which its directories were made.
+    Fork {
+        no_backup: bool,
+        present: [bool; 3],
+    },
 }
 
 impl OpenVolume {
@@ -53,9 +58,14 @@ impl OpenVolume {
         OpenVolume::create_as(at, options, NewVolume::Clone)
     }
 
-    /// Creates the volume of a named fork. It is not connected to its parent's state until it is opened again.
-    pub fn create_fork(at: &Placement, options: &Options, no_backup: bool) -> Result<OpenVolume, OpenError> {
-        let fork = OpenVolume::create_as(at, options, NewVolume::Fork { no_backup })?;
+    /// Creates the volume of a named fork in the empty AZs that are `present`. It is not connected to its parent's state until it is opened again.
+    pub fn create_fork(
+        at: &Placement,
+        present: [bool; 3],
+        options: &Options,
+        no_backup: bool,
+    ) -> Result<OpenVolume, OpenError> {
+        let fork = OpenVolume::create_as(at, options, NewVolume::Fork { no_backup, present })?;
         fork.append_first_state()?;
         Ok(fork)
     }
@@ -75,7 +85,7 @@ impl OpenVolume {
         }
         let clone = kind == NewVolume::Clone;
         let volume = match kind {
-            NewVolume::Fork { no_backup: true } => fork_pin::left_out(new_id()?),
+            NewVolume::Fork { no_backup: true, .. } => fork_pin::left_out(new_id()?),
             _ => new_id()?,
         };
         let keyring = match &options.keys {
@@ -85,7 +95,10 @@ impl OpenVolume {
             }
             keys => keys.as_ref().map(|keys| Keyring::new(volume, keys)).transpose()?,
         };
-        let (azs, locks) = new_directories(at, options, 1, clone)?;
+        let (azs, locks) = match kind {
+            NewVolume::Fork { present, .. } => fork_directories(at, present, options)?,
+            _ => new_directories(at, options, 1, clone)?,
+        };
         let workers = start(&azs, options)?;
         let geometry = Geometry {
             volume,
@@ -147,4 +160,17 @@ impl OpenVolume {
             }
         }
     }
+}
+
+/// The directories of a new fork, with their slots and locks. The lock of the parent's forks keeps other processes away.
+fn fork_directories(at: &Placement, present: [bool; 3], options: &Options) -> Result<(Azs, WriterLocks), OpenError> {
+    let slots: SlotSet = Slot::ALL.into_iter().filter(|slot| present[slot.az()]).collect();
+    let mut azs = Azs::open(at, options.allow_volatile, options.allow_remote)?.only(slots);
+    // An AZ that is left out may hold an earlier fork, of which nothing must be used.
+    azs.backup = Default::default();
+    azs.silent = azs.silent.union(SlotSet::ALL.minus(slots));
+    let mut azs = azs.with_new_slots(options.file_mode)?;
+    let (locks, silent) = WriterLocks::take(&azs, 1, options.door, &options.address)?;
+    azs.silent = azs.silent.union(silent);
+    Ok((azs, locks))
 }

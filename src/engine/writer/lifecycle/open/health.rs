@@ -1,8 +1,9 @@
 //! Gathers the health of an open volume from its parts and its disks.
 
-use crate::base::lsn::Slot;
+use crate::base::lsn::{Lsn, Slot};
 use crate::engine::disk::file::IoMeter;
-use crate::engine::slot::placement::{az_health, device_bytes};
+use crate::engine::slot::disk_usage::{self, SlotUsage};
+use crate::engine::slot::placement::az_health;
 use crate::engine::snapshots::report;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::health::{DURABILITY, Health, Holder, SlotHealth};
@@ -100,11 +101,13 @@ impl OpenVolume {
             upstream.trouble = writer.replication.fetch_error();
         }
         health.conditions = self.conditions();
-        health.cold = self.cold_health();
-        health.device_bytes = match &self.memory {
-            Some(memory) => memory.slots.files.iter().map(|files| files.bytes()).sum(),
-            None => Slot::ALL.iter().map(|s| device_bytes(&self.slot_path(*s))).sum(),
-        };
+        let usage = SlotUsage::of(self.azs().into_iter().flat_map(|azs| azs.slots()));
+        (health.device_bytes, health.cold) = disk_usage::of_volume(&usage, writer.replication.cold());
+        health.cold.bytes_left = writer.replication.bytes_to_code(Lsn::MAX);
+        health.cold.trouble = writer.replication.coding_problem();
+        if let Some(memory) = &self.memory {
+            health.device_bytes = memory.slots.files.iter().map(|files| files.bytes()).sum();
+        }
         health
     }
 }

@@ -41,13 +41,14 @@ impl OpenVolume {
         }
         let was_open = !self.writer.tickets.is_over();
         let is_gone = self.is_temporary() && self.writer.options.backup.is_none();
-        let result = if is_gone { self.writer.close_for_good(timeout) } else { self.writer.close(timeout) };
+        let result =
+            if is_gone { self.writer.close_for_good(timeout).map(|()| true) } else { self.writer.close(timeout) };
         if let Some(azs) = self.azs() {
             let is_fenced = matches!(self.writer.tickets.ended(), Some(EndReason::Fenced(_)));
             self.writer.conditions.keep_damage(azs, was_open && !is_fenced);
         }
         let shipped = self.writer.backup.finish(timeout).map_err(CloseError::NotShipped);
-        let is_quiet = result.is_ok() && self.writer.replicator().closing().leaves_work();
+        let is_quiet = matches!(result, Ok(true)) && self.writer.replicator().closing().leaves_work();
         // Release the locks only after the slots' running I/O has ended, because another process can then open the
         // volume.
         self.free_disks(|| self.release(is_quiet));
@@ -77,8 +78,10 @@ impl OpenVolume {
             real.workers.close(deadline);
         }
         release();
-        let removal = real.az_files.locks.lock().removal();
-        for end in [writes, removal, self.member_server.end(), Some(real.background.clone())].into_iter().flatten() {
+        let removals = real.az_files.locks.lock().removals();
+        for end in
+            [writes, self.member_server.end(), Some(real.background.clone())].into_iter().flatten().chain(removals)
+        {
             end.wait(deadline);
         }
     }

@@ -73,13 +73,10 @@ impl OpenVolume {
         let max_bytes = if directories.is_empty() { options.max_bytes.min(in_memory) } else { options.max_bytes };
         let options = &options.clone().max_bytes(max_bytes).zero_ahead(false);
         let keyring = options.keys.as_ref().map(|keys| Keyring::new(volume, keys)).transpose()?;
-        let mut files = Slot::ALL.map(|_| Arc::new(MemoryFiles::default()) as Arc<dyn TemporaryDir>);
-        if !directories.is_empty() {
-            for (i, files) in files.iter_mut().enumerate() {
-                let directory = &directories[i * directories.len() / SLOTS];
-                *files = Arc::new(UnnamedFiles::new(directory).map_err(io_at(directory))?);
-            }
-        }
+        let files = match directories {
+            [] => Slot::ALL.map(|_| Arc::new(MemoryFiles::default()) as _),
+            _ => unnamed_slots(directories)?,
+        };
         let key_store = KeyStore::new(options);
         let slots =
             Arc::new(MemorySlots { files, key_store, meters: Default::default(), completions: Default::default() });
@@ -116,4 +113,20 @@ impl OpenVolume {
         start_thread("quorate-bg", 512 << 10, RESOURCE_TIMEOUT, run).map_err(OpenError::no_thread)?;
         handle.begin_new(keyring, options)
     }
+}
+
+/// Spreads six slots over those of the directories that can take files.
+fn unnamed_slots(directories: &[PathBuf]) -> Result<[Arc<dyn TemporaryDir>; SLOTS], OpenError> {
+    let mut slots = Vec::new();
+    for i in 0..SLOTS {
+        let at = i * directories.len() / SLOTS;
+        match UnnamedFiles::new(&directories[at]) {
+            Ok(files) => slots.push(Arc::new(files) as Arc<dyn TemporaryDir>),
+            Err(_) if directories.len() > 2 => {
+                return unnamed_slots(&[&directories[..at], &directories[at + 1..]].concat());
+            }
+            Err(e) => return Err(io_at(&directories[at])(e)),
+        }
+    }
+    Ok(std::array::from_fn(|i| slots[i].clone()))
 }

@@ -5,7 +5,7 @@
 
 use std::any::Any;
 
-pub(super) struct BoxedAnswer(Box<dyn Any + Send>);
+pub(crate) struct BoxedAnswer(Box<dyn Any + Send>);
 
 impl BoxedAnswer {
     pub fn new<T: Send + 'static>(answer: T) -> BoxedAnswer {
