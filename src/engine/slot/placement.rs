@@ -342,7 +342,8 @@ pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Re
     if file_system::needs_permission(kind) && !allow_remote {
         return refuse(
             kind,
-            "write-through, exclusive creation and locks are not known to work there; allow it with `allow_remote`",
+            "write-through, exclusive creation and locks are not known to work there; use a local file system. Only a \
+             program can allow it, with `Options::allow_remote`",
         );
     }
     // The test for direct I/O fails where no file can be created, as on read-only media. Ignore that failure, because
