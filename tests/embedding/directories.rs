@@ -1,4 +1,4 @@
-//! Directories with unusual names, and directories that are deleted under a writer.
+//! Directories with unusual names or stray entries, and directories that are deleted under a writer.
 
 use super::insert;
 use crate::common::{self, dir};
@@ -60,4 +60,31 @@ fn a_path_may_hold_any_bytes() {
     let store = Store::over(archive.restore(None, &restored).unwrap()).unwrap();
     assert_rows(&store.read().unwrap(), 0..4);
     store.close().unwrap();
+}
+
+#[test]
+fn entries_that_other_programs_leave_everywhere_stop_nothing() {
+    fn litter(directory: &std::path::Path) {
+        for path in std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
+            if path.is_dir() && !path.ends_with("@eaDir") {
+                litter(&path);
+            }
+        }
+        std::fs::create_dir_all(directory.join("@eaDir")).unwrap();
+        for name in [".DS_Store", ".gitkeep", ".keep"] {
+            std::fs::write(directory.join(name), "").unwrap();
+        }
+    }
+    let temp = dir();
+    litter(temp.path());
+    let store = Store::open_or_create(temp.path(), &Options::default()).unwrap();
+    insert(&store, 0..2).unwrap();
+    store.create_fork("trial").unwrap();
+    store.close().unwrap();
+    litter(temp.path());
+    let store = Store::open_or_create(temp.path(), &Options::default()).unwrap();
+    store.remove_fork("trial").unwrap();
+    store.create_fork("trial").unwrap();
+    store.close().unwrap();
+    super::assert_stored(temp.path(), 0..2);
 }

@@ -46,10 +46,12 @@ pub fn is_beside_slots(name: &str) -> bool {
         || SECRETS.contains(&name.trim_end_matches(".new"))
 }
 
-/// Whether file systems or file managers create an entry of this name on their own. A directory with only such entries
-/// counts as empty. Trash and snapshot folders are included, because they hold only deleted or past data.
+/// Whether file systems or file managers create an entry of this name on their own, or it only keeps an empty directory
+/// in a repository. A directory with only such entries counts as empty.
+///
+/// Trash and snapshot folders are included, because they hold only deleted or past data.
 pub fn is_system_entry(name: impl AsRef<OsStr>) -> bool {
-    const NAMES: [&str; 18] = [
+    const NAMES: [&str; 21] = [
         "lost+found",
         "aquota.user",
         "aquota.group",
@@ -68,6 +70,9 @@ pub fn is_system_entry(name: impl AsRef<OsStr>) -> bool {
         "desktop.ini",
         "$RECYCLE.BIN",
         "System Volume Information",
+        "@eaDir",
+        ".gitkeep",
+        ".keep",
     ];
     // macOS keeps a file's attributes in `._NAME` where the file system has none.
     let is_known = |name: &str| NAMES.contains(&name) || name.starts_with("._") || name.starts_with(".Trash-");
