@@ -9,7 +9,9 @@ use crate::sqlite::database::{self, HeldCommit};
 use crate::sqlite::error::SqliteError;
 use std::cell::RefCell;
 use std::ffi::OsStr;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::Read;
+use std::mem::ManuallyDrop;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -20,7 +22,8 @@ const JOURNAL_HEADER: u64 = 28;
 /// The last commit to several databases that this thread has begun.
 #[derive(Default)]
 struct JointCommit {
-    super_journal: Vec<u8>,
+    /// A hash of its name, so that nothing is left to free if another VFS deletes it.
+    super_journal: Option<u64>,
     /// The main database is stored, so this VFS will see the deletion.
     is_own: bool,
     /// The databases own their changes, so those of a commit that SQLite gives up do not stay here.
@@ -28,22 +31,31 @@ struct JointCommit {
 }
 
 thread_local! {
-    static JOINT: RefCell<JointCommit> = RefCell::default();
+    /// It has no destructor, so that the destructors of the program's own thread-locals can still commit.
+    static JOINT: ManuallyDrop<RefCell<JointCommit>> = ManuallyDrop::default();
+}
+
+fn hash(name: &[u8]) -> Option<u64> {
+    Some(BuildHasherDefault::<DefaultHasher>::new().hash_one(name))
+}
+
+fn replace(new: JointCommit) -> JointCommit {
+    JOINT.with(|joint| joint.replace(new))
 }
 
 /// SQLite creates a super-journal by this VFS.
 pub(super) fn begin(super_journal: &[u8]) {
-    JOINT.set(JointCommit { super_journal: super_journal.into(), is_own: true, parts: Vec::new() });
+    replace(JointCommit { super_journal: hash(super_journal), is_own: true, parts: Vec::new() });
 }
 
 /// Takes the changes of a database that SQLite syncs.
 pub(super) fn add(super_journal: &[u8], part: &Arc<Mutex<HeldCommit>>) -> Result<(), SqliteError> {
-    let joint = JOINT.take();
-    let is_known = joint.super_journal == super_journal;
+    let joint = replace(JointCommit::default());
+    let is_known = joint.super_journal == hash(super_journal);
     if is_known && joint.is_own {
         let mut joint = joint;
         joint.parts.push(Arc::downgrade(part));
-        JOINT.set(joint);
+        replace(joint);
         return Ok(());
     }
     // Another VFS deletes the super-journal, so only one database may have changes.
@@ -51,18 +63,14 @@ pub(super) fn add(super_journal: &[u8], part: &Arc<Mutex<HeldCommit>>) -> Result
         return Err(SqliteError::NotAtomic);
     }
     check_journals(&std::fs::read(OsStr::from_bytes(super_journal)).map_err(|_| SqliteError::NotAtomic)?)?;
-    JOINT.set(JointCommit { super_journal: super_journal.into(), ..JointCommit::default() });
+    replace(JointCommit { super_journal: hash(super_journal), ..JointCommit::default() });
     database::commit_together(std::slice::from_ref(part))
 }
 
 /// SQLite deletes a file. If that is the super-journal, all changes are committed.
 pub(super) fn delete(name: &[u8]) -> Result<(), SqliteError> {
-    let take = |joint: &RefCell<JointCommit>| {
-        let is_super_journal = joint.borrow().super_journal == name;
-        if is_super_journal { joint.take().parts } else { Vec::new() }
-    };
-    // A thread that is ending may still close a connection, and delete its journal.
-    let parts = JOINT.try_with(take).unwrap_or_default();
+    let is_super_journal = JOINT.with(|joint| joint.borrow().super_journal == hash(name));
+    let parts = if is_super_journal { replace(JointCommit::default()).parts } else { Vec::new() };
     database::commit_together(&parts.iter().filter_map(Weak::upgrade).collect::<Vec<_>>())
 }
 

@@ -143,7 +143,7 @@ impl SqliteError {
 
     /// Keeps the error for [`last_error`]. The error that has aborted a transaction tells more than those after it.
     pub(super) fn keep(self) {
-        // This fails only while the thread exits, when nobody can call `last_error` any more.
+        // This fails only while the thread exits. `last_error` then returns nothing.
         let _ = LAST.try_with(|last| {
             let cause = match last.take() {
                 Some(earlier) if matches!(self, SqliteError::Aborted) => earlier,
@@ -161,5 +161,5 @@ thread_local! {
 /// Takes the last error of a VFS in this thread. SQLite itself says only "disk I/O error" or the like. Its error log
 /// gets each of these errors as text.
 pub fn last_error() -> Option<SqliteError> {
-    LAST.take()
+    LAST.try_with(Cell::take).ok().flatten()
 }

@@ -12,6 +12,7 @@ mod sandboxes;
 mod signals;
 #[cfg(all(feature = "sqlite", feature = "encrypt", target_os = "linux"))]
 mod sqlite_files;
+mod threads;
 
 use crate::common;
 use quorate::{Options, ReadTxn, Store, StoreError, Table, Volume};

@@ -135,3 +135,27 @@ fn no_two_types_have_one_name() {
     places.retain(|name, places| places.len() > 1 && !public.contains(&name.as_str()));
     assert!(places.is_empty(), "{places:#?}");
 }
+
+/// A program may call the library while its thread exits. A thread-local with a destructor may be gone by then.
+#[test]
+fn thread_locals_with_a_destructor_are_used_only_through_try_with() {
+    let plain = ["ManuallyDrop<", "Cell<bool>", "Cell<(Duration, bool)>", "Cell<Option<Bug>>", "Cell<[Option<Instant>"];
+    let only_in_own_threads = ["sim/", "fuzzing/", "mount/"];
+    let mut checked = 0;
+    for source in super::sources("") {
+        if only_in_own_threads.iter().any(|folder| source.name.starts_with(folder)) {
+            continue;
+        }
+        for block in source.code.split("thread_local!").skip(1) {
+            let lines = block.lines().take_while(|line| line.trim() != "}");
+            for (name, kind) in lines.filter_map(|line| line.split_once("static ")?.1.split_once(": ")) {
+                if !plain.iter().any(|plain| kind.starts_with(plain)) {
+                    let uses = |call: &str| source.code.matches(&format!("{name}.{call}")).count();
+                    assert_eq!(uses(""), uses("try_with("), "{name} in {}", source.name);
+                    checked += 1;
+                }
+            }
+        }
+    }
+    assert!(checked > 0);
+}

@@ -14,13 +14,14 @@ pub fn with_buffer<R>(len: usize, f: impl FnOnce(&mut [u8]) -> io::Result<R>) ->
     thread_local!(static BUFFER: std::cell::Cell<Option<memmap2::MmapMut>> = const { std::cell::Cell::new(None) });
     let size = len.next_power_of_two();
     // The buffer is taken out of the thread-local, so a nested call within `f` gets its own.
-    let mut map = match BUFFER.take().filter(|map| map.len() >= len) {
+    let mut map = match BUFFER.try_with(std::cell::Cell::take).ok().flatten().filter(|map| map.len() >= len) {
         Some(map) => map,
         None if size < CHUNK => memmap2::MmapMut::map_anon(size)?,
         None => in_huge_pages(size)?,
     };
     let result = f(&mut map[..len]);
-    BUFFER.set(Some(map));
+    // A thread that is exiting keeps no buffer.
+    let _ = BUFFER.try_with(|buffer| buffer.set(Some(map)));
     result
 }
 

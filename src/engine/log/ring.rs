@@ -199,7 +199,7 @@ pub mod kept {
 
     /// Makes this thread keep released memory maps for reuse.
     pub fn begin() {
-        KEPT.with(|kept| _ = kept.borrow_mut().get_or_insert_default());
+        let _ = KEPT.try_with(|kept| _ = kept.borrow_mut().get_or_insert_default());
     }
 
     pub(super) fn keep(map: MmapRaw) {
