@@ -486,7 +486,7 @@ fn the_longest_durations_are_accepted() {
         .view_max(most, u64::MAX)
         .window(most, u64::MAX)
         .checkpoint_bytes(u64::MAX)
-        .repair_share(u32::MAX);
+        .repair_share(100);
     let (done, is_done) = std::sync::mpsc::channel();
     let path = dir.path().to_path_buf();
     std::thread::spawn(move || {

@@ -89,6 +89,7 @@ impl Archive {
     }
 
     fn of(calls: &Calls, lineage: Lineage, options: &Options) -> BackupResult<Archive> {
+        options.check_limit()?;
         let is_rescue = options.rescue;
         let (log, damage) = Archive::read_log(calls, lineage, is_rescue)?;
         log.check_is_root()?;

@@ -24,6 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The errors of [`ship`](super::ship) and [`Volume::open`]. [`Health::synchronous`](crate::Health::synchronous) reports
 /// which mode the volume has afterwards.
 pub fn set_commit_mode(at: impl Into<Placement>, backup: &Backup, options: &Options) -> Result<(), BackupError> {
+    backup.out_of_range.check()?;
     let at = at.into();
     let before = lease_of(&at, options)?;
     let lease = backup.mode.unwrap_or(before);

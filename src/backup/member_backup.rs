@@ -48,6 +48,7 @@ pub fn ship(
     options: &Options,
     is_done: impl Fn() -> bool,
 ) -> Result<Lsn, BackupError> {
+    backup.out_of_range.check()?;
     let at = at.into();
     let azs = azs_of(&at, options)?;
     check_asynchronous(&azs)?;
@@ -136,6 +137,7 @@ fn check_asynchronous(azs: &Azs) -> BackupResult<()> {
 
 /// Opens the directories of a root volume. Fails for a fork, which has no backup of its own.
 pub(super) fn azs_of(at: &Placement, options: &Options) -> BackupResult<Azs> {
+    options.check_limit()?;
     let azs = Azs::open(at, options.allow_volatile, options.allow_remote)?;
     if VolumeDirs::root(&azs).is_fork() {
         Err(OpenError::of_kind(ErrorKind::Invalid, NO_BACKUP_OF_FORK).into())

@@ -66,6 +66,7 @@ pub fn switch_over_to(
 }
 
 fn switch(at: &Placement, backup: &Backup, options: &Options, successor: Option<Uuid>) -> BackupResult<Lsn> {
+    backup.out_of_range.check()?;
     let is_unfinished = || azs_of(at, options).is_ok_and(|azs| azs.backup.fence.is_some_and(|fence| fence.is_paused));
     // Shipping needs the key, so a missing one must be refused before the commits stop.
     let lease = Volume::open_read_only(at.clone(), &options.clone().caretaker(false))?.inner.health().synchronous;

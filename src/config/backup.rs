@@ -2,8 +2,10 @@
 
 use crate::base::time::NEVER;
 use crate::bucket::Bucket;
+use crate::config::ranges::OutOfRange;
 use std::time::Duration;
 
+const SECOND: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// A lease of so many milliseconds, within its limits.
@@ -45,6 +47,7 @@ pub struct Backup {
     pub(crate) mode: Option<Option<Duration>>,
     /// A promotion in this process has just taken this term.
     pub(crate) promoted: Option<u64>,
+    pub(crate) out_of_range: OutOfRange,
 }
 
 /// The response when a commit is older than the [`rpo`](Backup::rpo) and not yet in the bucket.
@@ -88,18 +91,23 @@ impl Backup {
             final_check: FinalCheck::IfDue,
             mode: None,
             promoted: None,
+            out_of_range: OutOfRange::default(),
         }
     }
 
     /// The recovery point objective: a commit is in the bucket within this time. 10 s by default, and at least 1 s.
-    pub fn rpo(self, time: Duration) -> Backup {
-        Backup { rpo: time.clamp(Duration::from_secs(1), NEVER), ..self }
+    pub fn rpo(mut self, time: Duration) -> Backup {
+        Backup {
+            rpo: self.out_of_range.note("the backup's rpo", time.min(NEVER), SECOND..=NEVER, "at least 1s"),
+            ..self
+        }
     }
 
     /// Switches [synchronous commit](crate::manual::synchronous) on: a commit is acknowledged and becomes visible when four
     /// slots and the bucket have it. A standby site takes over when the primary has been silent for `lease`: 1 s to 1 h, and
     /// typically 6 s. The volume keeps the mode for all later writers.
-    pub fn synchronous(self, lease: Duration) -> Backup {
+    pub fn synchronous(mut self, lease: Duration) -> Backup {
+        let lease = self.out_of_range.note("the backup's lease", lease, SECOND..=3600 * SECOND, "from 1s to 1h");
         Backup { mode: Some(Some(lease_of(lease.as_millis()))), ..self }
     }
 

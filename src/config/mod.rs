@@ -5,3 +5,4 @@ pub(crate) mod backup;
 pub(crate) mod keys;
 pub(crate) mod options;
 pub(crate) mod placement;
+pub(crate) mod ranges;

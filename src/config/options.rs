@@ -8,12 +8,16 @@ use crate::bucket::Bucket;
 use crate::config::audit::Audit;
 use crate::config::backup::Backup;
 use crate::config::keys::Keys;
+use crate::config::ranges::OutOfRange;
 use crate::error::OpenError;
 use crate::health::event::{Action, Event};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Options for creating and opening a volume. Those that are fixed at creation are ignored when a volume is opened.
+///
+/// A value outside of an option's range fails the open with [`OpenError::Options`]. The largest value of a limit, such as
+/// `Duration::MAX`, means no limit.
 ///
 /// ```
 /// use quorate::Options;
@@ -90,6 +94,7 @@ pub struct Options {
     #[cfg(feature = "backup")]
     pub(crate) keeps_acknowledged: bool,
     pub(crate) audit: Option<Audit>,
+    pub(crate) out_of_range: OutOfRange,
 }
 
 /// A callback for events.
@@ -111,6 +116,8 @@ const VOLUME_BYTES_MAX: u64 = format::EXTENTS_MAX * format::EXTENT;
 
 /// Bytes that one job zeroes ahead of the log.
 const ZERO_CHUNK: u64 = 256 << 10;
+
+const SECOND: Duration = Duration::from_secs(1);
 
 /// The most bytes of an address.
 pub(crate) const ADDRESS_MAX: usize = 200;
@@ -173,6 +180,7 @@ impl Default for Options {
             #[cfg(feature = "backup")]
             poll: (Duration::from_secs(1), Duration::from_secs(1)),
             audit: None,
+            out_of_range: OutOfRange::default(),
         }
     }
 }
@@ -233,7 +241,8 @@ impl Options {
     /// # Ok(()) }
     /// ```
     pub fn max_bytes(mut self, bytes: u64) -> Options {
-        self.max_bytes = bytes;
+        self.max_bytes =
+            self.out_of_range.note("max_bytes", bytes, 128 << 20..=u64::MAX, "at least 128 MiB (134217728)");
         self
     }
 
@@ -253,7 +262,7 @@ impl Options {
         self
     }
 
-    /// Memory for cached pages and nodes of the page table, never less than 64 pages. The default is 64 MiB, or an eighth of
+    /// Memory for cached pages and nodes of the page table. A smaller value than 64 pages means 64 pages. The default is 64 MiB, or an eighth of
     /// the process's memory limit if that is less. That limit is the lowest limit among the process's cgroup and its
     /// ancestors, or the machine's memory. Each open volume takes its share.
     pub fn cache_bytes(mut self, bytes: u64) -> Options {
@@ -267,7 +276,8 @@ impl Options {
     /// A larger buffer makes random writes to a large table faster. It also makes an open after a crash and the reading of a
     /// past state slower, and a process that reads alongside the writer needs the same amount.
     pub fn write_buffer_bytes(mut self, bytes: u64) -> Options {
-        self.write_buffer_bytes = Some(bytes.min(2 << 30));
+        let bytes = self.out_of_range.note("write_buffer_bytes", bytes, 0..=2 << 30, "at most 2 GiB (2147483648)");
+        self.write_buffer_bytes = Some(bytes);
         self
     }
 
@@ -279,7 +289,7 @@ impl Options {
     /// disk can take that long. Then they fail with [`WriteError::Unknown`](crate::WriteError::Unknown), and the volume no
     /// longer accepts writes.
     pub fn stall_max(mut self, time: Duration) -> Options {
-        self.stall_max = time.max(Duration::from_secs(1));
+        self.stall_max = self.out_of_range.note("stall_max", time.min(NEVER), SECOND..=NEVER, "at least 1s");
         self
     }
 
@@ -295,13 +305,14 @@ impl Options {
     /// that this commit was durable, so that a later recovery knows it.
     #[doc(alias = "filler_delay")]
     pub fn idle_after(mut self, time: Duration) -> Options {
-        self.idle_after = time;
+        self.idle_after = time.min(NEVER);
         self
     }
 
-    /// The number of bytes of log between checkpoints: 64 MiB by default. An open after a crash reads about as much.
+    /// The number of bytes of log between checkpoints: 64 MiB by default, and at least 1 MiB. An open after a crash reads
+    /// about as much.
     pub fn checkpoint_bytes(mut self, bytes: u64) -> Options {
-        self.checkpoint_bytes = bytes.clamp(format::FRAME, VOLUME_BYTES_MAX);
+        self.checkpoint_bytes = self.at_least_a_mib("checkpoint_bytes", bytes);
         self
     }
 
@@ -323,7 +334,7 @@ impl Options {
     /// # Ok(()) }
     /// ```
     pub fn view_max(mut self, time: Duration, bytes: u64) -> Options {
-        (self.view_time, self.view_bytes) = (time, bytes);
+        (self.view_time, self.view_bytes) = (time.min(NEVER), bytes);
         self
     }
 
@@ -357,11 +368,20 @@ impl Options {
     /// The memory limit for each of three things: changes since the last checkpoint, old versions that open views keep, and
     /// changes that are not in the leaves of the page table yet. When the first reaches the limit a checkpoint begins early;
     /// for the second the oldest views are revoked; for the third checkpoints write more leaves. The default is 64 MiB, or a
-    /// sixteenth of the process's [memory limit](Options::cache_bytes) if that is less.
+    /// sixteenth of the process's [memory limit](Options::cache_bytes) if that is less. The minimum is 1 MiB.
     #[doc(alias = "dirty_bytes_max")]
     pub fn overlay_bytes(mut self, bytes: u64) -> Options {
-        self.overlay_bytes = bytes.clamp(1 << 20, VOLUME_BYTES_MAX);
+        self.overlay_bytes = self.at_least_a_mib("overlay_bytes", bytes);
         self
+    }
+
+    fn at_least_a_mib(&mut self, name: &'static str, bytes: u64) -> u64 {
+        self.out_of_range.note(
+            name,
+            bytes.min(VOLUME_BYTES_MAX),
+            1 << 20..=VOLUME_BYTES_MAX,
+            "at least 1 MiB (1048576)",
+        )
     }
 
     /// Allows directories whose contents do not survive a restart of the machine (tmpfs), for tests and caches.
@@ -426,7 +446,8 @@ impl Options {
     /// A failover candidate takes over from a writer that neither commits nor responds for this long. The default is 300 ms,
     /// and the minimum is 100 ms. A writer that exits is detected immediately.
     pub fn silent_after(mut self, time: Duration) -> Options {
-        self.silent_after = time.clamp(Duration::from_millis(100), NEVER);
+        self.silent_after =
+            self.out_of_range.note("silent_after", time.min(NEVER), SECOND / 10..=NEVER, "at least 100ms");
         self
     }
 
@@ -472,13 +493,14 @@ impl Options {
     /// they run as fast as the disks allow.
     #[doc(alias = "repair_time_percent")]
     pub fn repair_share(mut self, per_cent: u32) -> Options {
-        self.repair_share = per_cent.clamp(1, 100);
+        self.repair_share = self.out_of_range.note("repair_share", per_cent, 1..=100, "from 1 to 100");
         self
     }
 
-    /// How often the scrub compares all six copies of everything, closed forks included: once a week by default.
+    /// How often the scrub compares all six copies of everything, closed forks included: once a week by default, and at
+    /// most once a second.
     pub fn scrub_period(mut self, time: Duration) -> Options {
-        self.scrub_period = time.clamp(Duration::from_secs(1), NEVER);
+        self.scrub_period = self.out_of_range.note("scrub_period", time.min(NEVER), SECOND..=NEVER, "at least 1s");
         self
     }
 
@@ -520,8 +542,10 @@ impl Options {
     /// new arrives. Both are 1 s by default, and at least 10 ms.
     #[cfg(feature = "backup")]
     pub fn poll(mut self, time: Duration, max: Duration) -> Options {
-        let time = time.clamp(Duration::from_millis(10), NEVER);
-        self.poll = (time, max.clamp(time, NEVER));
+        let mut checked =
+            |name, time: Duration| self.out_of_range.note(name, time.min(NEVER), SECOND / 100..=NEVER, "at least 10ms");
+        let (time, max) = (checked("poll", time), checked("poll's maximum", max));
+        self.poll = (time, max.max(time));
         self
     }
 
@@ -597,11 +621,8 @@ impl Options {
         if ![0o600, 0o640, 0o644].contains(&self.file_mode) {
             return refuse(format!("file_mode is {:#o}: it must be 0o600, 0o640 or 0o644", self.file_mode));
         }
-        let max = self.max_bytes;
-        if max < 2 * format::EXTENT {
-            return Err(OpenError::Options(format!("max_bytes is {max}: it must be at least 128 MiB (134217728)")));
-        }
-        Ok(())
+        self.backup.iter().try_for_each(|backup| backup.out_of_range.check())?;
+        self.out_of_range.check()
     }
 
     /// Checks all options, for a creation.

@@ -47,7 +47,7 @@ fn backup_of(options: &Options, note: Option<&BackupNote>) -> RemoteResult<Backu
     let bucket = Bucket::url(&note.bucket).map_err(|e| refuse(&note.bucket, format!("{UNKNOWN} ({e})")))?;
     // Allow uploading unencrypted pages. That is safe: either the user has already allowed such pages in this bucket,
     // or the volume has no unencrypted pages.
-    Ok(Backup::to(bucket).rpo(note.rpo).hold(note.hold).late(note.late).plain(true))
+    Ok(Backup::to(bucket).rpo(note.rpo.max(Duration::from_secs(1))).hold(note.hold).late(note.late).plain(true))
 }
 
 /// If `lineage` shows that a standby has replaced the volume, fences the volume and its forks, and returns an error.

@@ -166,8 +166,8 @@ impl Site {
         }
     }
 
-    /// Sets the site's priority among the standbys, from 0 to 15. Each tier waits one second longer. A site without a
-    /// tier never takes over.
+    /// Sets the site's priority among the standbys, from 0 to 15. Each tier waits one second longer. A higher number
+    /// means 15. A site without a tier never takes over.
     pub fn set_tier(&self, tier: Option<u8>) {
         self.shared.context.reports.lock().tier = tier.map(|tier| tier.min(TIER_MAX));
     }
