@@ -36,6 +36,7 @@ mod empty_commits;
 #[cfg(feature = "encrypt")]
 mod encryption;
 mod error_kinds;
+mod extremes;
 mod forks;
 mod growth;
 #[cfg(target_os = "linux")]

@@ -1,6 +1,7 @@
 //! Properties of the sources that a change must keep. Each module checks one topic, and this file reads the sources.
 
 mod advice;
+mod extremes;
 mod layers;
 mod messages;
 mod os;

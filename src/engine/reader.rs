@@ -131,6 +131,7 @@ pub(crate) fn open_with_root_keys(
     options: &Options,
     root: Option<Arc<Keyring>>,
 ) -> Result<ReadOnlyVolume, OpenError> {
+    options.check_limit()?;
     let mut azs = Azs::open(&parent::place_after_reset(at, options)?, options.allow_volatile, options.allow_remote)?;
     let workers = start(&azs, options)?;
     if let Some(root) = root {
@@ -472,7 +473,7 @@ impl ReadOnlyVolume {
         self.reads.check_here().map_err(|_| ReplaceError::Forked)?;
         let survey = &self.recovered.survey;
         let ReaderSlots::Real { azs, .. } = &self.slots else { return Err(ReplaceError::Simulated) };
-        let slot = Slot(2 * az as u8);
+        let slot = Slot(u8::try_from(az.saturating_mul(2)).unwrap_or(u8::MAX));
         if !Slot::ALL.contains(&slot) {
             return Err(ReplaceError::NoSuchSlot(slot));
         }

@@ -572,12 +572,12 @@ impl Volume {
         self.handle.replace(slot, directory.as_ref())
     }
 
-    /// The directory of a slot. For a temporary volume it is only a name.
-    ///
-    /// # Panics
-    /// If the slot is not one of 0 to 5.
+    /// The directory of a slot. For a temporary volume it is only a name, and so it is for a slot above 5.
     pub fn slot_path(&self, slot: Slot) -> std::path::PathBuf {
-        self.handle.slot_path(slot)
+        match Slot::ALL.contains(&slot) {
+            true => self.handle.slot_path(slot),
+            false => self.handle.slot_path(Slot(0)).with_file_name(format!("slot-{slot}")),
+        }
     }
 
     /// Takes slots out of the quorum for `time`, at most a day, as if their disks had failed. Then they rejoin and are

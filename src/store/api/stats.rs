@@ -60,7 +60,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
         self.note_all_read();
         let begin = clock::now();
         let Some(table) = self.stored else { return Ok(TableStats { is_complete: true, ..TableStats::default() }) };
-        let is_over = |share| clock::since(begin) >= time.mul_f32(share);
+        let is_over = |share| clock::since(begin).as_secs_f32() >= time.as_secs_f32() * share;
         let mut stats = count(&self.pages, table.tree, is_over)?;
         for tree in table.runs(&self.pages)?.iter().flat_map(|run| run.all_trees()) {
             let of_run = count(&self.pages, tree, is_over)?;
