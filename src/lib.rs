@@ -111,6 +111,7 @@ pub use crate::{
     base::states::{
         Backtrack, Branch, Clock, Fork, HistoryBreak, Moment, PastCheckpoint, Relation, Snapshot, Unsettled,
     },
+    base::tagged_lsn::TaggedLsn,
     config::keys::{KeyFault, KeyProvider, Keys},
     error::{
         AskError, Branches, CloseError, ColdError, CommitId, FollowError, ForkError, ForksLeft, HandOverError,

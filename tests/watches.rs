@@ -2,7 +2,8 @@
 
 use crate::common::{self, PATIENCE, let_time_pass, until};
 use quorate::{
-    ChangeBatch, DecodeError, Decoder, Encoder, ErrorKind, Lsn, Options, Store, StoreError, Table, Value, Volume, Watch,
+    ChangeBatch, DecodeError, Decoder, Encoder, ErrorKind, HistoryError, Lsn, Options, Store, StoreError, Table,
+    TaggedLsn, Value, Volume, Watch,
 };
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -190,7 +191,7 @@ fn a_watch_goes_on_after_a_restart_if_the_state_is_kept() {
         match watch().since(lsn) {
             Ok(mut watch) if window > 0 => assert_eq!(now(&mut watch), [(1, Some(1), Some(3))]),
             Err(e @ StoreError::ChangesGone { since }) if window == 0 => {
-                assert_eq!((since, e.kind()), (lsn, ErrorKind::NotFound));
+                assert_eq!((since, e.kind()), (lsn.lsn(), ErrorKind::NotFound));
                 assert!(e.to_string().contains("Options::window"), "{e}");
             }
             other => panic!("{other:?} with a window of {window} s"),
@@ -221,11 +222,103 @@ fn a_watch_does_not_go_on_from_a_state_that_the_log_has_lost() {
     let store = Store::open(older.path(), &options).unwrap();
     let opened = store.read().unwrap().lsn();
     put(&store, 3, 3);
-    let since = |lsn| store.watch(NUMBERS).unwrap().since(lsn);
-    assert_eq!(now(&mut since(kept).unwrap()), [(3, None, Some(3))]);
-    assert_eq!(now(&mut since(opened).unwrap()), [(3, None, Some(3))]);
-    let refused = since(lost);
+    let since = |lsn: quorate::Point| store.watch(NUMBERS).unwrap().since(lsn);
+    assert_eq!(now(&mut since(kept.into()).unwrap()), [(3, None, Some(3))]);
+    assert_eq!(now(&mut since(opened.into()).unwrap()), [(3, None, Some(3))]);
+    let refused = since(lost.into());
     assert!(matches!(refused, Err(StoreError::ChangesGone { since }) if since == lost), "{refused:?}");
+}
+
+/// The directories are put back to an older copy, and then get commits of the same sizes.
+#[test]
+fn a_saved_lsn_resumes_only_in_a_history_that_has_its_state() {
+    let (dir, older) = (common::dir(), common::dir());
+    let options = Options::default().window(Duration::from_secs(3600), 1 << 30);
+    let store = Store::create(dir.path(), &options).unwrap();
+    let shared = saved_after(&store, 1);
+    store.close().unwrap();
+    common::copy(dir.path(), older.path());
+
+    let [(first, of_first), (second, of_second)] = [(&dir, 2), (&older, 3)].map(|(dir, value)| {
+        let store = Store::open(dir.path(), &options).unwrap();
+        let saved = saved_after(&store, value);
+        store.close().unwrap();
+        let store = Store::open(dir.path(), &options).unwrap();
+        put(&store, 1, 9);
+        (store, saved)
+    });
+    for (store, own, value, other) in [(&first, of_first, 2, of_second), (&second, of_second, 3, of_first)] {
+        assert_eq!(resumed(store, shared), Some(vec![(1, Some(1), Some(9))]));
+        assert_eq!(resumed(store, own), Some(vec![(1, Some(value), Some(9))]));
+        assert_eq!(resumed(store, other), None);
+        assert_eq!(store.read_at(Lsn(own)).unwrap().table(NUMBERS).unwrap().get(1).unwrap().unwrap().value(), value);
+        assert!(matches!(store.volume().backtrack(Lsn(other)), Err(HistoryError::OtherHistory(_))));
+        // A plain LSN must be that of a state.
+        let plain = TaggedLsn(own).lsn().0;
+        assert_eq!((resumed(store, plain).is_some(), resumed(store, plain + 8)), (true, None));
+    }
+}
+
+#[test]
+fn a_saved_lsn_survives_a_rewind_but_no_clone_or_fork() {
+    let (dir, other) = (common::dir(), common::dir());
+    let options = Options::default().window(Duration::from_secs(3600), 1 << 30);
+    let store = Store::create(dir.path(), &options).unwrap();
+    let first = saved_after(&store, 1);
+    let clone = Store::over(store.volume().view().clone_to(other.path(), &options).unwrap()).unwrap();
+    store.volume().create_fork("fork", None).unwrap();
+    let second = saved_after(&store, 2);
+    let fork = Store::over(store.volume().open_fork("fork", &options).unwrap()).unwrap();
+    let of_fork = saved_after(&fork, 3);
+    for copy in [&clone, &fork] {
+        (0..20).for_each(|value| put(copy, 1, value));
+        assert_eq!(resumed(copy, second), None);
+    }
+    fork.close().unwrap();
+    store.volume().reset_fork("fork", Some(Lsn(first).into())).unwrap();
+    let fork = Store::over(store.volume().open_fork("fork", &options).unwrap()).unwrap();
+    saved_after(&fork, 4);
+    assert_eq!((resumed(&fork, of_fork), resumed(&store, of_fork)), (None, None));
+
+    store.volume().backtrack(Lsn(first)).unwrap();
+    let rewound = [store.watch(NUMBERS).unwrap().lsn().0, store.read().unwrap().lsn().0];
+    put(&store, 1, 5);
+    assert_eq!(resumed(&store, second), Some(vec![(1, Some(2), Some(5))]));
+    for saved in rewound {
+        assert_eq!(resumed(&store, saved), Some(vec![(1, Some(1), Some(5))]));
+    }
+}
+
+#[test]
+#[cfg(feature = "backup")]
+fn a_saved_lsn_resumes_in_a_restored_volume_only_up_to_the_restored_state() {
+    use quorate::backup::{Archive, Backup, Bucket};
+    let (dir, bucket, new) = (common::dir(), common::dir(), common::dir());
+    let options = Options::default().window(Duration::from_secs(3600), 1 << 30);
+    let bucket = || Bucket::directory(bucket.path()).unwrap();
+    let store = Store::create(dir.path(), &options.clone().backup(Backup::to(bucket()))).unwrap();
+    let [kept, lost] = [1, 2].map(|value| saved_after(&store, value));
+    store.close().unwrap();
+    let restored = Archive::open(bucket(), &options).unwrap().restore(Some(TaggedLsn(kept).lsn().into()), new.path());
+    let store = Store::over(restored.unwrap()).unwrap();
+    let own = saved_after(&store, 3);
+    assert_eq!(resumed(&store, kept), Some(vec![(1, Some(1), Some(3))]));
+    assert_eq!((resumed(&store, own), resumed(&store, lost)), (Some(vec![]), None));
+}
+
+/// Sets key 1, and returns the number that a mirror would then save.
+fn saved_after(store: &Store, value: u64) -> u64 {
+    let mut watch = store.watch(NUMBERS).unwrap();
+    put(store, 1, value);
+    watch.wait().unwrap().lsn.0
+}
+
+/// The changes since a saved number. `None` if the watch tells its user to start over.
+fn resumed(store: &Store, saved: u64) -> Option<Listed> {
+    match store.watch(NUMBERS).unwrap().since(Lsn(saved)) {
+        Err(StoreError::ChangesGone { .. }) => None,
+        watch => Some(now(&mut watch.unwrap())),
+    }
 }
 
 #[test]
@@ -259,7 +352,7 @@ fn a_panic_in_decode_loses_no_change() {
     commit.wait().unwrap();
     PANICS.store(true, Ordering::SeqCst);
     assert!(catch_unwind(AssertUnwindSafe(|| watch.wait())).is_err());
-    assert!((before..commit.lsn()).contains(&watch.lsn()), "it neither goes back nor passes the change");
+    assert!((before.lsn()..commit.lsn()).contains(&watch.lsn()), "it neither goes back nor passes the change");
     let batch = watch.wait_for(Duration::ZERO).unwrap().unwrap();
     assert_eq!(batch.changes[0].new.as_ref().unwrap().value(), 8);
 }

@@ -133,6 +133,7 @@ impl Archive {
                         "its first upload had not finished".into()
                     }
                     Err(BackupError::NotKept(why)) => why,
+                    Err(BackupError::History(e @ crate::error::HistoryError::AmbiguousTime { .. })) => e.to_string(),
                     Err(e) => match e.into_loss() {
                         e if self.is_rescue && e.kind() == ErrorKind::Damaged => e.to_string(),
                         e => return Err(e.of_fork(&name)),

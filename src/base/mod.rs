@@ -15,4 +15,5 @@ pub(crate) mod sort;
 pub mod spans;
 pub(crate) mod states;
 pub(crate) mod sync;
+pub(crate) mod tagged_lsn;
 pub(crate) mod time;

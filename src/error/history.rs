@@ -1,9 +1,11 @@
 //! The errors of snapshots, rewinds, clones and forks.
 
 use crate::base::lsn::{Lsn, Slot};
-use crate::base::printable::PrintablePath;
+use crate::base::printable::{PrintablePath, readable};
+use crate::base::time::{micros_of, utc};
 use crate::error::{AskError, CloseError, ErrorKind, KeyError, OpenError, ReadError, WriteError};
 use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
 
 /// Why a past state could not be named, found or restored.
 #[derive(Debug, thiserror::Error)]
@@ -27,6 +29,29 @@ pub enum HistoryError {
         /// Everything below is durable.
         durable: Lsn,
     },
+    /// Commits around the time were stamped by a wrong clock, so it is not known which of them preceded it.
+    #[error(
+        "the time {} is ambiguous, because the system clock was wrong by about {} near it: it may mean any state from \
+         LSN {from} to LSN {to}; name the state by its LSN or by a snapshot",
+        utc(micros_of(*time)),
+        readable(*by)
+    )]
+    AmbiguousTime {
+        /// The requested time.
+        time: SystemTime,
+        /// How far the clock was off.
+        by: Duration,
+        /// The last retained state that is known to precede the time, or 0.
+        from: Lsn,
+        /// The last state that the time may mean.
+        to: Lsn,
+    },
+    /// A [`TaggedLsn`](crate::TaggedLsn) with this address identifies a state that the volume does not have.
+    #[error(
+        "the saved LSN {0} belongs to another history, such as the one before a restore or a promotion: use a state of \
+         this volume"
+    )]
+    OtherHistory(Lsn),
     /// The volume is mounted. Programs that use its files would keep using cached data from the newer state.
     #[error(
         "the volume is mounted at {}: stop the server and the mount first, or clone the past state instead",

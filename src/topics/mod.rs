@@ -54,6 +54,7 @@ pub mod pages {
     pub use crate::base::lsn::{EpochNumber, Lsn, PageId, Slot};
     pub use crate::base::page::Page;
     pub use crate::base::states::Unsettled;
+    pub use crate::base::tagged_lsn::TaggedLsn;
     pub use crate::error::CommitId;
     pub use crate::volume::mtr::Mtr;
     pub use crate::volume::reader::Reader;

@@ -2,6 +2,7 @@
 
 use crate::base::lsn::Lsn;
 use crate::base::states::{Backtrack, Clock, Moment, PastCheckpoint, Snapshot};
+use crate::base::tagged_lsn::TaggedLsn;
 use crate::config::options::Window;
 use crate::engine::snapshots::find::{FoundState, StateFinder};
 use crate::engine::snapshots::report;
@@ -31,12 +32,10 @@ use std::time::{Duration, SystemTime};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Point {
-    /// The state that ends at this LSN, or at the last MTR before it.
+    /// The state that ends at this LSN, or at the last MTR before it. The number may be that of a [`TaggedLsn`].
     Lsn(Lsn),
-    /// The state after the last MTR that was committed at or before a wall-clock time. An MTR's timestamp counts as
-    /// wrong if an earlier MTR in the log is stamped more than a day later. The search skips such an MTR, unless the
-    /// earlier MTR is stamped after the requested time. [`Moment::clock`] reports whether the order of the times is
-    /// ambiguous.
+    /// The state after the last MTR that was committed at or before a wall-clock time. If a wrong clock has left the
+    /// MTRs around that time out of order, it is refused with [`HistoryError::AmbiguousTime`].
     Time(SystemTime),
     /// A snapshot's state.
     Snapshot(String),
@@ -47,6 +46,12 @@ pub enum Point {
 impl From<Lsn> for Point {
     fn from(lsn: Lsn) -> Point {
         Point::Lsn(lsn)
+    }
+}
+
+impl From<TaggedLsn> for Point {
+    fn from(lsn: TaggedLsn) -> Point {
+        Point::Lsn(Lsn(lsn.0))
     }
 }
 
@@ -71,10 +76,13 @@ impl From<&View> for Point {
 /// Finds the state that `point` names.
 pub(crate) fn find_state(finder: &StateFinder<'_>, point: &Point) -> Result<FoundState, HistoryError> {
     match point {
-        Point::Lsn(lsn) => match finder.past.pins.iter().find(|p| p.lsn == *lsn) {
-            Some(pin) => finder.below(finder.past.base_of(pin), *lsn),
-            None => finder.at(*lsn),
-        },
+        Point::Lsn(lsn) => {
+            let lsn = finder.address(*lsn)?;
+            match finder.past.pins.iter().find(|p| p.lsn == lsn) {
+                Some(pin) => finder.below(finder.past.base_of(pin), lsn),
+                None => finder.at(lsn),
+            }
+        }
         Point::Time(time) => finder.at_time(*time),
         Point::Snapshot(name) => {
             let pin = finder.past.snapshot(name).ok_or_else(|| HistoryError::NoSuchSnapshot(name.clone()))?;
@@ -163,7 +171,7 @@ impl Volume {
     ///
     /// # Errors
     /// [`HistoryError::NotKept`], [`HistoryError::NotYet`] or [`HistoryError::NoSuchSnapshot`] if there is no such
-    /// state.
+    /// state; [`HistoryError::AmbiguousTime`] or [`HistoryError::OtherHistory`] if `point` does not identify one.
     pub fn find(&self, point: impl Into<Point>) -> Result<Moment, HistoryError> {
         let point = point.into();
         Ok(self.handle.writer.views.find(|finder| find_state(finder, &point))?.moment)

@@ -4,6 +4,7 @@ use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::base::states::{Snapshot, Unsettled};
+use crate::base::tagged_lsn::TaggedLsn;
 use crate::base::time::NEVER;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
@@ -188,7 +189,7 @@ impl Member {
     /// # Errors
     /// [`FollowError::Late`] after `timeout`. A member that is stuck fails immediately.
     pub fn view_at_least(&self, lsn: Lsn, timeout: Duration) -> Result<View, FollowError> {
-        self.inner().wait_until(lsn, timeout)?;
+        self.inner().wait_until(TaggedLsn(lsn.0).lsn(), timeout)?;
         Ok(self.view())
     }
 
@@ -279,7 +280,7 @@ impl Member {
     /// Returns a notification for the first state above `after`. Checkpoints and padding records, which change no page,
     /// create new states too.
     pub fn news(&self, after: Lsn) -> News {
-        News::new(self.0.membership.clone(), after)
+        News::new(self.0.membership.clone(), TaggedLsn(after.0).lsn())
     }
 
     /// If this member is a failover candidate and not the writer, preloads the store data that its first commit would

@@ -15,7 +15,7 @@ fn at(offset: &str, args: &[&str]) {
 
 #[test]
 #[ignore = "needs faketime"]
-fn a_clock_that_was_wrong_once_costs_no_state_and_is_told() {
+fn a_clock_that_was_wrong_once_costs_only_the_times_next_to_it() {
     // The writer's and the backup's clock in the third of five hours.
     for wrong in [["+60d", "+60d"], ["-400d", "-400d"], ["+60d", "-3h"], ["-3h", "+60d"]] {
         let dir = common::dir();
@@ -30,15 +30,58 @@ fn a_clock_that_was_wrong_once_costs_no_state_and_is_told() {
         }
         for (source, hour) in [volume, &url].into_iter().flat_map(|source| (1..=5).map(move |hour| (source, hour))) {
             let got = run(&["get", source, "t", "hour", "--at", &format!("{}m ago", (6 - hour) * 60 - 30)]);
-            let is_open = hour == 3 && wrong[0] != "-3h";
-            let is_right = if is_open { got.err.contains("clock") } else { got.out.trim() == hour.to_string() };
-            assert!(got.code == 0 && is_right, "{wrong:?}, hour {hour} of {source}: {} {}", got.out, got.err);
+            // The third commit was made at some time between the second and the fourth.
+            let is_open = (2..=3).contains(&hour) && wrong[0] != "-3h";
+            let is_refused = got.code == 1 && got.err.contains("is ambiguous");
+            let is_right = if is_open { is_refused } else { got.code == 0 && got.out.trim() == hour.to_string() };
+            assert!(is_right, "{wrong:?}, hour {hour} of {source}: {} {}", got.out, got.err);
         }
         let proved = super::json(&ok(&["backup", "status", &url, "--json"]))["proved"].clone();
         let proved: jiff::Timestamp = proved.as_str().unwrap().parse().unwrap();
         let age = UNIX_EPOCH.elapsed().unwrap().as_secs() as i64 - proved.as_second();
         assert!((0..4 * 3600).contains(&age), "{wrong:?}: the last drill was {age} s ago");
     }
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_time_before_a_mistake_is_refused_if_a_slow_clock_would_keep_the_mistake() {
+    // The clocks of the mistake and of the commit after it.
+    for (mistake, next) in [("-20m", "-80m"), ("-80m", "-20m")] {
+        let dir = common::dir();
+        let paths = ["volume", "bucket", "new"].map(|name| dir.path().join(name));
+        let [volume, bucket, new] = paths.each_ref().map(|path| text(path));
+        let url = format!("file://{bucket}");
+        at("-100m", &["create", volume, "--window", "12h"]);
+        for (clock, value) in [("-99m", "old"), ("-90m", "older"), ("-40m", "good"), (mistake, "bad"), (next, "bad")] {
+            at(clock, &["put", volume, "t", "k", value]);
+            ok(&["backup", "run", volume, &url, "--once"]);
+        }
+        at("-10m", &["put", volume, "t", "k", "last"]);
+        ok(&["backup", "run", volume, &url, "--once"]);
+        for command in [
+            &["backtrack", volume, "--to"][..],
+            &["fork", volume, "then", "--at"],
+            &["clone", volume, new, "--at"],
+            &["restore", &url, new, "--at"],
+        ] {
+            super::fails(&[command, &["30m ago"]].concat(), 1, &["is ambiguous"]);
+        }
+        let (reader, then) = (quorate::Volume::open_read_only(volume, &Default::default()).unwrap(), ago(30));
+        let Err(quorate::HistoryError::AmbiguousTime { from, .. }) = reader.view_at(then) else {
+            panic!("it is found")
+        };
+        assert_eq!(ok(&["get", volume, "t", "k", "--at", &from.to_string()]).trim(), "good");
+        for source in [volume, &url] {
+            for (time, value) in [("95m ago", "old"), ("5m ago", "last")] {
+                assert_eq!(ok(&["get", source, "t", "k", "--at", time]).trim(), value, "{source}");
+            }
+        }
+    }
+}
+
+fn ago(minutes: u64) -> std::time::SystemTime {
+    std::time::SystemTime::now() - std::time::Duration::from_secs(60 * minutes)
 }
 
 #[test]
@@ -73,12 +116,11 @@ fn the_stored_bucket_with_a_step_of_the_clock_and_a_stand_in_is_read() {
     let url = concat!("file://", env!("CARGO_MANIFEST_DIR"), "/tests/vectors/bucket_catching_up");
     assert_eq!(super::json(&ok(&["backup", "status", url, "--json"]))["unfinished"], 4);
     ok(&["backup", "verify", url]);
-    for (time, value) in [("2026-01-01T10:30:00Z", "first"), ("2026-01-01T12:10:00Z", "last")] {
+    for time in ["2026-01-01T10:30:00Z", "2026-01-01T12:10:00Z"] {
         let got = run(&["get", url, "t", "k", "--at", time]);
-        assert!(
-            got.out.trim() == value && got.err.contains("set back") && got.err.contains("not caught up"),
-            "{}",
-            got.err
-        );
+        let is_told = ["is ambiguous", "from LSN 20936", "not caught up"].iter().all(|words| got.err.contains(words));
+        assert!(got.code == 1 && is_told, "{}", got.err);
     }
+    assert_eq!(ok(&["get", url, "t", "k", "--at", "20936"]).trim(), "first");
+    assert_eq!(ok(&["get", url, "t", "k"]).trim(), "last");
 }

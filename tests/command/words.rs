@@ -112,7 +112,7 @@ const SLOW_CLOCK: &str = "
     }";
 
 #[test]
-fn whoever_names_a_moment_is_warned_of_a_clock_that_was_set_back() {
+fn every_command_refuses_a_moment_after_a_clock_that_was_set_back() {
     let dir = common::dir();
     let at = |name: &str| text(&dir.path().join(name)).to_string();
     std::fs::write(at("clock.c"), SLOW_CLOCK).unwrap();
@@ -131,8 +131,7 @@ fn whoever_names_a_moment_is_warned_of_a_clock_that_was_set_back() {
         &["clone", v, &at("clone"), "--at"],
     ];
     for args in named {
-        let ran = run(&[args, &["0s ago"]].concat());
-        assert!(ran.code == 0 && ran.err.contains("clock was set back by"), "{args:?}: {}", ran.err);
+        fails(&[args, &["0s ago"]].concat(), 1, &["is ambiguous", "clock was wrong"]);
     }
     fails(&["ls", v, "--at", "9d ago"], 1, &["is not kept", "because the system clock was set back"]);
 }

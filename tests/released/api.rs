@@ -111,7 +111,7 @@ const _: () = { fn f<K: quorate::Value, V: quorate::Value>(x: &quorate::Change<K
 const _: () = { fn f<K: quorate::Value, V: quorate::Value>(x: quorate::Change<K, V>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe { x } };
 
 // quorate::ChangeBatch
-const _: () = { fn f<K: quorate::Value, V: quorate::Value>(x: &quorate::ChangeBatch<K, V>) { let quorate::ChangeBatch { changes: x0, lsn: x1, is_partial: x2, .. } = x; let _: &std::vec::Vec<quorate::Change<K, V>> = x0; let _: &quorate::Lsn = x1; let _: &bool = x2; } };
+const _: () = { fn f<K: quorate::Value, V: quorate::Value>(x: &quorate::ChangeBatch<K, V>) { let quorate::ChangeBatch { changes: x0, lsn: x1, is_partial: x2, .. } = x; let _: &std::vec::Vec<quorate::Change<K, V>> = x0; let _: &quorate::TaggedLsn = x1; let _: &bool = x2; } };
 const _: () = { fn f<K: quorate::Value, V: quorate::Value>(x: quorate::ChangeBatch<K, V>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::fmt::Debug { x } };
 const _: () = { fn f<K: quorate::Value, V: quorate::Value>(x: quorate::ChangeBatch<K, V>) -> impl std::iter::IntoIterator<Item = quorate::Change<K, V>, IntoIter = std::vec::IntoIter<quorate::Change<K, V>>> { x } };
 const _: () = { fn f<'b, K: quorate::Value, V: quorate::Value>(x: &'b quorate::ChangeBatch<K, V>) -> impl std::iter::IntoIterator<Item = &'b quorate::Change<K, V>, IntoIter = std::slice::Iter<'b, quorate::Change<K, V>>> { x } };
@@ -1544,7 +1544,7 @@ const _: () = { fn f(x: quorate::Volume) -> impl std::marker::Send + std::marker
 // quorate::Watch
 const _: () = { fn f<K, V>(x: &quorate::Watch<K, V>) { let quorate::Watch { .. } = x;  } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: quorate::Watch<K, V>, a1: impl std::convert::Into<quorate::Point>) { let _: std::result::Result<quorate::Watch<K, V>, quorate::StoreError> = <quorate::Watch<K, V>>::since(a0, a1); } };
-const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::Watch<K, V>) { let _: quorate::Lsn = <quorate::Watch<K, V>>::lsn(a0); } };
+const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::Watch<K, V>) { let _: quorate::TaggedLsn = <quorate::Watch<K, V>>::lsn(a0); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &mut quorate::Watch<K, V>) { let _: std::result::Result<quorate::ChangeBatch<K, V>, quorate::StoreError> = <quorate::Watch<K, V>>::wait(a0); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &mut quorate::Watch<K, V>, a1: std::time::Duration) { let _: std::result::Result<std::option::Option<quorate::ChangeBatch<K, V>>, quorate::StoreError> = <quorate::Watch<K, V>>::wait_for(a0, a1); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &mut quorate::Watch<K, V>) { let _: quorate::ChangedFuture<'_, K, V> = <quorate::Watch<K, V>>::changed(a0); } };

@@ -30,7 +30,7 @@ fn kills_lose_nothing_and_a_watch_goes_on_from_its_address() {
         assert!(last >= durable);
         let mut watch = store.watch(NOTES).unwrap().since(since).unwrap();
         follow(&mut watch, &mut copy, last);
-        since = watch.lsn();
+        since = quorate::Lsn(watch.lsn().0);
         if round % 2 == 0 {
             store.close().unwrap();
         }

@@ -146,13 +146,6 @@ impl Retention {
         self.bases.get(next).map_or(Lsn::MAX, |next| if next.rewound.is_none() { next.redo } else { next.lsn })
     }
 
-    /// The retained checkpoints from which to search for the state at the time `wall_us`, newest first. The newest
-    /// checkpoint is always included. An older checkpoint is included if a commit after it may have been made at or
-    /// before `wall_us`.
-    pub fn bases_at(&self, wall_us: u64) -> impl Iterator<Item = RestoreBase> + '_ {
-        self.bases.iter().rev().filter(move |b| b.lowest_stamp <= wall_us || b.redo == self.newest_redo()).copied()
-    }
-
     /// Adds a new checkpoint to those from which past states are rebuilt. `stamps` are the lowest and highest commit
     /// timestamps since the previous checkpoint. `cleaned` are ranges of log that the new page table does not
     /// reference.
@@ -920,16 +913,12 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_searched_in_all_bases_that_may_have_it() {
+    fn each_base_has_the_range_of_the_stamps_after_it() {
         let mut past = Retention { window: Window { time_us: u64::MAX, bytes: u64::MAX }, ..Retention::default() };
         // The clock goes back in the third base.
         let stamps = [NO_STAMPS, (10, 20), (21, 30), (15, 22), (23, 40)];
         stamps.iter().enumerate().for_each(|(i, s)| past.checkpoint(base(8 + i as u64 * 64, 0), *s, &[]));
-        let at = |t| past.bases_at(t).map(|b| b.redo.0 / 64).collect::<Vec<_>>();
-        for (t, want) in
-            [(5, vec![4]), (10, vec![4, 0]), (15, vec![4, 2, 0]), (22, vec![4, 2, 1, 0]), (40, vec![4, 3, 2, 1, 0])]
-        {
-            assert_eq!(at(t), want, "{t}");
-        }
+        let ranges: Vec<_> = past.bases.iter().map(|b| (b.lowest_stamp, b.highest_stamp)).collect();
+        assert_eq!(ranges, [&stamps[1..], &[NO_STAMPS]].concat());
     }
 }

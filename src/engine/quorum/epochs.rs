@@ -5,7 +5,9 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, format};
+use crate::base::tagged_lsn::TaggedLsn;
 use std::sync::Arc;
+use uuid::Uuid;
 
 /// The entries of a log's epochs in order of address. It is never empty, and only the last entry is open. A clone
 /// shares the entries.
@@ -94,6 +96,17 @@ impl EpochHistory {
         self.0.windows(2).any(|w| w[0].end < lsn && lsn < w[1].begin)
     }
 
+    /// Tags the state at `lsn` with the log's identity and the epoch that it ends in. Epoch numbers are random, so two
+    /// histories give a state the same tag only if they share it.
+    pub fn tag(&self, log: Uuid, lsn: Lsn) -> TaggedLsn {
+        let entry = self.0.get(self.0.partition_point(|e| e.end < lsn)).filter(|e| e.begin <= lsn);
+        let mut checksum = crc32fast::Hasher::new();
+        checksum.update(log.as_bytes());
+        checksum.update(&entry.map_or(0, |e| e.epoch).to_le_bytes());
+        checksum.update(&lsn.0.to_le_bytes());
+        TaggedLsn::new(lsn, checksum.finalize())
+    }
+
     /// Whether a record of `epoch` at `lsn` belongs to the log.
     pub fn holds(&self, epoch: u64, lsn: Lsn) -> bool {
         self.at(lsn).is_some_and(|e| e.epoch == epoch)
@@ -178,6 +191,19 @@ mod tests {
     /// Epochs 1, 3 and 7.
     fn three_epochs() -> EpochHistory {
         EpochHistory::first(Lsn(4096)).succeed(Lsn(5000), 3, Lsn(8192)).succeed(Lsn(9000), 7, Lsn(12288))
+    }
+
+    #[test]
+    fn two_histories_tag_alike_only_the_states_that_they_share() {
+        let own = three_epochs();
+        let other = own.up_to(Lsn(9000)).succeed(Lsn(8800), 8, Lsn(12288));
+        for (lsn, is_shared) in
+            [(4096, true), (5000, true), (8800, true), (9000, false), (12288, false), (13000, false)]
+        {
+            let [a, b] = [&own, &other].map(|history| history.tag(Uuid::nil(), Lsn(lsn)));
+            assert_eq!(a == b, is_shared, "{lsn}");
+            assert_ne!(a, own.tag(Uuid::max(), Lsn(lsn)));
+        }
     }
 
     #[test]

@@ -36,8 +36,6 @@ pub struct StoredState {
     pub history: EpochHistory,
     /// The log object that has the state's last record.
     pub object: Arc<LogObjectHeader>,
-    /// Any backward step of the wall clock that the search by time has found.
-    pub clock: Clock,
 }
 
 impl StoredState {
@@ -45,7 +43,7 @@ impl StoredState {
         let outline = log.outline(base)?;
         let mut history = object.history.up_to(lsn);
         history.extend_back(outline.as_ref().map_or(&[], |outline| &outline.manifest.history));
-        Ok(StoredState { lsn, base, outline, history, object, clock: Clock::Steady })
+        Ok(StoredState { lsn, base, outline, history, object })
     }
 
     pub fn newest(log: &RemoteLog) -> BackupResult<StoredState> {
@@ -219,7 +217,7 @@ impl StoredStates {
         // Ignore backward jumps of less than a second, because concurrent commits get their timestamps slightly before
         // their log addresses.
         let by = Duration::from_micros(highest.saturating_sub(stamp));
-        let clock = if by.as_secs() > 0 { Clock::WentBack { by, at: state.lsn } } else { state.clock };
+        let clock = if by.as_secs() > 0 { Clock::WentBack { by, at: state.lsn } } else { Clock::Steady };
         Ok(Moment { lsn: state.lsn, time: time_of(stamp), clock })
     }
 

@@ -2,11 +2,12 @@
 //! markers the timestamps rise, so the log objects between them can be searched by binary search.
 
 use crate::base::lsn::Lsn;
+use crate::base::time::{micros_of, wall_now};
 use crate::engine::remote::log_object::LogObjectHeader;
 use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::stored_states::{StoredState, StoredStates};
-use crate::engine::snapshots::stamps::{Stamped, TimeSearch, doubt, outranks};
+use crate::engine::snapshots::stamps::{Stamped, TimeSearch, outranks};
 use crate::error::RemoteError;
 use std::cmp::Reverse;
 
@@ -20,6 +21,7 @@ impl StoredStates {
     /// is incomplete.
     pub fn at_time(&self, wall_us: u64) -> BackupResult<Option<StoredState>> {
         let log = &*self.log;
+        let now = micros_of(wall_now());
         let first = match StoredState::oldest(log) {
             // If the oldest log objects are lost, search without them, because later states do not depend on them.
             Err(BackupError::Remote(RemoteError::Lost { .. })) => None,
@@ -44,7 +46,7 @@ impl StoredStates {
                     log.search_past_losses(from, &last, |object| object.position.stamp > wall_us / 1_000_000)?;
                 let object = later.unwrap_or(last);
                 let commits = self.commits(&object)?;
-                let mut search = TimeSearch::new(wall_us);
+                let mut search = TimeSearch::new(wall_us, now);
                 for commit in &commits {
                     search.saw(*commit);
                 }
@@ -64,9 +66,11 @@ impl StoredStates {
                 before => Some(before?),
             };
         }
-        let Some((found, false)) = best else { return Ok(None) };
+        let Some((_, false)) = best else { return Ok(None) };
         known.sort_unstable_by_key(|(end, stamp)| (*end, Reverse(*stamp)));
         known.dedup_by_key(|(end, _)| *end);
-        Ok(StoredState::at(log, found.0)?.map(|state| StoredState { clock: doubt(&known, found), ..state }))
+        let mut search = TimeSearch::new(wall_us, now);
+        known.into_iter().for_each(|commit| search.saw(commit));
+        search.finish()?.map_or(Ok(None), |(end, _)| StoredState::at(log, end))
     }
 }

@@ -3,7 +3,8 @@
 
 use crate::base::lsn::{Lsn, PageId, format};
 use crate::base::states::{Clock, Moment};
-use crate::base::time::{micros_of, time_of, utc};
+use crate::base::tagged_lsn::TaggedLsn;
+use crate::base::time::{micros_of, time_of, utc, wall_now};
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::checkpoint::retention::{RestoreBase, Retention};
 use crate::engine::format::record::RecordKind;
@@ -14,7 +15,7 @@ use crate::engine::page::overlay::{Layer, PageVersion};
 use crate::engine::page::views::Reads;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::recovery::scan::is_rewind;
-use crate::engine::snapshots::stamps::{Stamped, TimeSearch, outranks, step_back};
+use crate::engine::snapshots::stamps::TimeSearch;
 use crate::error::{HistoryError, ReadError};
 use std::any::Any;
 use std::sync::Arc;
@@ -68,48 +69,54 @@ impl StateFinder<'_> {
     /// The state after the last MTR that was stamped at or before `time`: see [`TimeSearch`].
     pub fn at_time(&self, time: SystemTime) -> Result<FoundState, HistoryError> {
         let wanted = micros_of(time);
-        let mut best: Option<(Stamped, RestoreBase, ClockWatch)> = None;
-        // The lowest timestamp among the commits that the loop has read so far. The loop visits newer checkpoints
-        // first, so all these commits come after the commits of its current checkpoint, `base`.
-        let mut lowest = None;
-        for base in self.past.bases_at(wanted) {
-            if best.as_ref().is_some_and(|(state, ..)| !outranks(base.highest_stamp, state.1)) {
+        let bases = &self.past.bases;
+        // Only the commits of some checkpoints are read. For the others, the lowest and the highest stamp stand in,
+        // until they turn out to lie next to the time.
+        let spans = |b: &RestoreBase| (b.lowest_stamp..b.highest_stamp).contains(&wanted);
+        let mut is_read: Vec<bool> = bases.iter().map(spans).collect();
+        let last_early = bases.iter().rposition(|b| b.lowest_stamp <= wanted);
+        for n in last_early.into_iter().chain(bases.len().checked_sub(1)) {
+            is_read[n] = true;
+        }
+        // Each pass but the last adds a checkpoint to those that are read.
+        loop {
+            let mut search = TimeSearch::new(wanted, micros_of(wall_now()));
+            // The checkpoints of the commit that is found, and of the next one.
+            let mut around = [None; 2];
+            for (n, base) in bases.iter().enumerate() {
+                let end = self.past.end_of(base).min(self.durable);
+                let before = [search.found, search.next];
+                if is_read[n] {
+                    self.each_commit(base.redo, end, |end, stamp| search.saw((end, stamp)))?;
+                } else if base.lowest_stamp <= base.highest_stamp {
+                    search.saw((end, base.lowest_stamp));
+                    search.saw((end, base.highest_stamp));
+                }
+                for (side, commit) in [search.found, search.next].into_iter().enumerate() {
+                    if commit != before[side] {
+                        around[side] = commit.map(|_| n);
+                    }
+                }
+            }
+            if let Some(n) = around.into_iter().flatten().find(|n| !is_read[*n]) {
+                is_read[n] = true;
                 continue;
             }
-            let mut clock = ClockWatch::default();
-            let mut search = TimeSearch::new(wanted);
-            self.each_commit(base.redo, self.past.end_of(&base).min(self.durable), |end, stamp| {
-                clock.saw(end, stamp);
-                search.saw((end, stamp));
-            })?;
-            let lowest_after = lowest;
-            lowest = lowest.into_iter().chain(clock.lowest).min_by_key(|(_, stamp)| *stamp);
-            if let Some(state) = search.found.filter(|own| best.as_ref().is_none_or(|best| outranks(own.1, best.0.1))) {
-                best = Some((state, base, ClockWatch { lowest: lowest_after, ..clock }));
-            }
+            let found = search.finish()?.zip(around[0]);
+            let ((lsn, wall_us), n) = found.ok_or_else(|| self.not_kept(format!("the state of {}", utc(wanted))))?;
+            let moment = Moment { lsn, time: time_of(wall_us), clock: Clock::Steady };
+            return Ok(FoundState { moment, base: bases[n] });
         }
-        let ((lsn, wall_us), base, clock) =
-            best.ok_or_else(|| self.not_kept(format!("the state of {}", utc(wanted))))?;
-        let within = Some(clock.anomaly).filter(|anomaly| *anomaly != Clock::Steady);
-        let clock = within.or_else(|| self.step_before(&base, wall_us)).or_else(|| self.step_after(&base, &clock));
-        Ok(FoundState { moment: Moment { lsn, time: time_of(wall_us), clock: clock.unwrap_or_default() }, base })
     }
 
-    /// Detects whether the wall clock went back before the checkpoint `base`. It did if an earlier checkpoint covers a
-    /// commit with a timestamp later than `stamp`.
-    fn step_before(&self, base: &RestoreBase, stamp: u64) -> Option<Clock> {
-        let before = self.past.bases.iter().take_while(|b| b.redo < base.redo).map(|b| b.highest_stamp);
-        let highest = before.filter(|highest| *highest < u64::MAX && *highest > stamp).max()?;
-        Some(Clock::WentBack { by: Duration::from_micros(highest - stamp), at: base.redo })
-    }
-
-    /// A search by time has found a state. This detects whether the wall clock went back after that state, so that
-    /// later commits may carry earlier timestamps. `clock` has the highest timestamp among the commits of the
-    /// checkpoint `base`, and the lowest timestamp that the search read after those commits.
-    fn step_after(&self, base: &RestoreBase, clock: &ClockWatch) -> Option<Clock> {
-        let later = self.past.bases.iter().filter(|b| b.redo > base.redo).map(|b| (b.redo, b.wall_us));
-        let highest = later.clone().next().map_or(0, |(_, next)| next).max(clock.highest);
-        step_back(highest, later.chain(clock.lowest).min_by_key(|(_, stamp)| *stamp)?)
+    /// The address that `lsn` stands for. If it has a tag, that must be this history's.
+    pub fn address(&self, lsn: Lsn) -> Result<Lsn, HistoryError> {
+        let address = TaggedLsn(lsn.0).lsn();
+        if address == lsn || lsn <= self.durable {
+            return Ok(lsn);
+        }
+        let is_own = self.history.tag(self.reader.geometry().log, address).0 == lsn.0;
+        if is_own { Ok(address) } else { Err(HistoryError::OtherHistory(address)) }
     }
 
     /// Builds the page index of a past state: the page table of its checkpoint, and an overlay with the changes since.
@@ -221,7 +228,6 @@ fn push(layer: &Layer, r: &RecordBrief) {
 #[derive(Default)]
 struct ClockWatch {
     highest: u64,
-    lowest: Option<Stamped>,
     /// The largest backward jump of the wall clock.
     anomaly: Clock,
 }
@@ -230,9 +236,6 @@ impl ClockWatch {
     fn saw(&mut self, at: Lsn, stamp: u64) {
         let by = Duration::from_micros(self.highest.saturating_sub(stamp));
         self.highest = self.highest.max(stamp);
-        if self.lowest.is_none_or(|(_, lowest)| stamp < lowest) {
-            self.lowest = Some((at, stamp));
-        }
         match self.anomaly {
             Clock::WentBack { by: before, .. } if before >= by => (),
             _ if by.is_zero() => (),

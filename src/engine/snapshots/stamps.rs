@@ -1,19 +1,19 @@
-//! Chooses the commit that corresponds to a time, and detects a wall clock that went back. A *stamp* is the time in a
-//! commit's record, in microseconds since 1970.
+//! Chooses the commit that corresponds to a time, or finds that a wrong clock has made the time ambiguous. A *stamp* is
+//! the time in a commit's record, in microseconds since 1970.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
-use crate::base::states::Clock;
+use crate::base::time::time_of;
+use crate::error::HistoryError;
 use std::time::Duration;
 
 /// A commit's end LSN, and its timestamp in microseconds since 1970.
 pub type Stamped = (Lsn, u64);
 
-/// If the wall clock goes back by more than this many microseconds, it is taken to be wrong. A search by time skips the
-/// commits made after such a jump, which would otherwise match all earlier times.
+/// A stamp is taken to be wrong if it is this many microseconds behind an earlier commit's, or ahead of the present.
 const WRONG_CLOCK_STEP_US: u64 = 24 * 3600 * 1_000_000;
-/// The wall clock counts as having gone back only if it did so by at least this much. Threads take their timestamps
-/// before their log addresses, and a log object records only whole seconds.
+/// The wall clock counts as having gone back only if it did so by at least this much. Threads do not take their
+/// timestamps in the order of their log addresses, and a log object records only whole seconds.
 const STEP_MIN_US: u64 = 2_000_000;
 
 /// Whether the clock went far back between two commits, given their timestamps in log order. A search by time then
@@ -22,48 +22,69 @@ pub fn outranks(earlier: u64, later: u64) -> bool {
     earlier > later.saturating_add(WRONG_CLOCK_STEP_US)
 }
 
-/// How far the wall clock went back between two commit timestamps, given in log order. `at` is the end of the later
-/// commit.
-pub fn step_back(earlier: u64, (at, later): Stamped) -> Option<Clock> {
-    let by = earlier.saturating_sub(later);
-    (by >= STEP_MIN_US).then(|| Clock::WentBack { by: Duration::from_micros(by), at })
-}
-
-/// Looks for a backward jump of the clock, which would mean that a search by time may have been wrong to find `state`.
-/// `known` lists commits in log order. There are two signs of a jump. A commit before `state` may have a later
-/// timestamp than `state`. Or the timestamps may decrease somewhere after `state`, to below the timestamp of its next
-/// commit.
-#[cfg(any(test, feature = "backup"))]
-pub fn doubt(known: &[Stamped], state: Stamped) -> Clock {
-    let (before, after) = known.split_at(known.partition_point(|(end, _)| *end <= state.0));
-    let highest = before.iter().map(|(_, stamp)| *stamp).max().unwrap_or(0);
-    let next = after.first().map_or(0, |(_, stamp)| *stamp).max(state.1);
-    let lowest = after.iter().min_by_key(|(_, stamp)| *stamp);
-    step_back(highest, state).or_else(|| step_back(next, *lowest?)).unwrap_or_default()
-}
-
-/// A search for the last commit with a timestamp at or before a given time. It skips commits made after the clock went
-/// far back: see [`outranks`].
+/// A search for the last commit with a timestamp at or before a given time.
+///
+/// A commit with a wrong stamp was made at some time between its neighbors. So the time is ambiguous if the commit that
+/// is found, or the one after it, is out of order. Stamps that are known to be wrong cast no doubt on other commits.
 pub struct TimeSearch {
     wanted: u64,
+    /// Stamps above this lie far in the future.
+    credible_max: u64,
+    /// The highest credible stamp so far.
     highest: u64,
+    /// The highest stamp so far that is not after the requested time.
+    highest_found: u64,
     pub found: Option<Stamped>,
+    /// The commit after `found`.
+    pub next: Option<Stamped>,
+    /// The last state that is known to precede the requested time.
+    certain: Option<Lsn>,
+    /// If the time is ambiguous: the last state that it may mean, and by how much a clock was wrong.
+    doubt: Option<(Lsn, u64)>,
 }
 
 impl TimeSearch {
-    pub fn new(wanted: u64) -> TimeSearch {
-        TimeSearch { wanted, highest: 0, found: None }
+    /// `now` is the present time. If the requested time is later, the present clock is not trusted.
+    pub fn new(wanted: u64, now: u64) -> TimeSearch {
+        let credible_max = if wanted <= now { now.saturating_add(WRONG_CLOCK_STEP_US) } else { u64::MAX };
+        let (found, next, certain, doubt) = Default::default();
+        TimeSearch { wanted, credible_max, highest: 0, highest_found: 0, found, next, certain, doubt }
     }
 
-    /// Considers the log's next commit as a candidate for the requested time.
+    /// Considers the log's next commit.
     pub fn saw(&mut self, (end, stamp): Stamped) {
         seeded_bug!(FirstStamp: if self.found.is_some() {
             return;
         });
-        if stamp <= self.wanted && !outranks(self.highest, stamp) {
-            self.highest = self.highest.max(stamp);
+        let behind = self.highest.saturating_sub(stamp);
+        let is_early = stamp <= self.wanted;
+        let is_credible = stamp <= self.credible_max && !outranks(self.highest_found, stamp);
+        if is_early && is_credible && (behind >= STEP_MIN_US || self.highest <= self.wanted) {
             self.found = Some((end, stamp));
+            self.next = None;
+            self.highest_found = self.highest_found.max(stamp);
+            self.doubt = (behind >= STEP_MIN_US).then_some((end, behind));
+            self.certain = if self.doubt.is_some() { self.certain } else { Some(end) };
+        } else if self.found.is_some() {
+            let (next_end, next_stamp) = *self.next.get_or_insert((end, stamp));
+            if next_end == end && !is_credible {
+                self.doubt = Some((end, stamp.abs_diff(self.wanted)));
+            } else if is_credible && next_stamp.saturating_sub(stamp) >= STEP_MIN_US {
+                self.doubt = self.doubt.or(Some((end, next_stamp - stamp)));
+            } else if let Some((last, _)) = self.doubt.as_mut().filter(|_| is_early) {
+                *last = end;
+            }
         }
+        if is_credible {
+            self.highest = self.highest.max(stamp);
+        }
+    }
+
+    /// The commit that the time means. `None` if all commits are later.
+    pub fn finish(self) -> Result<Option<Stamped>, HistoryError> {
+        let Some((to, by)) = self.doubt else { return Ok(self.found) };
+        let (time, by) = (time_of(self.wanted), Duration::from_micros(by));
+        Err(HistoryError::AmbiguousTime { time, by, from: self.certain.unwrap_or_default(), to })
     }
 }
 
@@ -73,25 +94,47 @@ mod tests {
 
     const HOUR: u64 = WRONG_CLOCK_STEP_US / 24;
 
+    /// The number of the commit that is found, from 1, or the range of the error.
+    fn search(stamps: impl IntoIterator<Item = u64>, wanted: u64) -> Result<u64, (u64, u64)> {
+        let mut search = TimeSearch::new(wanted, 200 * HOUR);
+        (1..).map(Lsn).zip(stamps).for_each(|commit| search.saw(commit));
+        match search.finish() {
+            Ok(found) => Ok(found.unwrap().0.0),
+            Err(HistoryError::AmbiguousTime { from, to, .. }) => Err((from.0, to.0)),
+            Err(e) => panic!("{e}"),
+        }
+    }
+
     #[test]
-    fn a_time_means_the_right_commit_or_leaves_a_doubt() {
-        // The hours of the commits, the hour that is asked for, the commit that is found, and whether there is a doubt.
-        for (hours, wanted, found, has_doubt) in [
-            ([100, 102, 104, 106], 103, 1, false),
-            ([100, 102, 900, 106], 101, 0, false),
-            ([100, 102, 900, 106], 105, 1, true),
-            ([100, 102, 900, 106], 107, 3, true),
-            ([100, 102, 3, 106], 101, 0, true),
-            ([100, 102, 3, 106], 107, 3, false),
-            ([100, 102, 3, 106], 50, 2, true),
-            ([100, 104, 102, 106], 103, 2, true),
+    fn a_time_means_the_right_commit_or_is_refused() {
+        for (hours, wanted, expected) in [
+            ([100, 102, 104, 106], 103, Ok(2)),
+            // The clock was far ahead once.
+            ([100, 102, 900, 106], 101, Ok(1)),
+            ([100, 102, 900, 106], 105, Err((2, 3))),
+            ([100, 102, 900, 106], 107, Ok(4)),
+            // It was far behind once.
+            ([100, 102, 3, 106], 101, Ok(1)),
+            ([100, 102, 3, 106], 103, Err((2, 3))),
+            ([100, 102, 3, 106], 107, Ok(4)),
+            ([100, 102, 3, 106], 50, Err((0, 3))),
+            ([10, 150, 60, 152], 149, Err((1, 3))),
+            // It was slightly wrong, and either side may be the wrong one.
+            ([100, 104, 102, 106], 101, Err((1, 3))),
+            ([100, 104, 102, 106], 103, Err((1, 3))),
+            ([100, 104, 102, 106], 105, Err((2, 3))),
+            ([100, 104, 102, 106], 107, Ok(4)),
+            ([100, 104, 99, 106], 101, Err((1, 3))),
+            ([96, 98, 104, 102], 97, Ok(1)),
         ] {
-            let commits: Vec<Stamped> = (0..).zip(hours).map(|(n, hour)| (Lsn(n), hour * HOUR)).collect();
-            let mut search = TimeSearch::new(wanted * HOUR);
-            commits.iter().for_each(|commit| search.saw(*commit));
-            let state = search.found.unwrap();
-            let is_steady = doubt(&commits, state) == Clock::Steady;
-            assert_eq!((state.0, !is_steady), (Lsn(found), has_doubt), "{hours:?} at {wanted}");
+            assert_eq!(search(hours.map(|hour| hour * HOUR), wanted * HOUR), expected, "{hours:?} at {wanted}");
+        }
+    }
+
+    #[test]
+    fn commits_of_concurrent_threads_leave_no_doubt() {
+        for (wanted, found) in [(15, 1), (25, 1), (35, 3), (45, 4)] {
+            assert_eq!(search([10, 30, 20, 40], wanted), Ok(found), "at {wanted}");
         }
     }
 }

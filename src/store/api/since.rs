@@ -59,11 +59,15 @@ impl EncodedChange {
 }
 
 /// [`find_table`], instantiated for one key type and value type.
-pub(crate) type TableFinder = fn(&ReadTxn, &str) -> Result<Option<StoredTable>, StoreError>;
+pub(crate) type TableFinder = fn(&ReadTxn, &str, &[String; 2]) -> Result<Option<StoredTable>, StoreError>;
 
 /// Looks up a table and checks its types. `None` if there is no such table.
-pub(crate) fn find_table<K: Key, V: Value>(txn: &ReadTxn, name: &str) -> Result<Option<StoredTable>, StoreError> {
-    match txn.table(Table::<K, V>::new(name)) {
+pub(crate) fn find_table<K: Key, V: Value>(
+    txn: &ReadTxn,
+    name: &str,
+    [key, value]: &[String; 2],
+) -> Result<Option<StoredTable>, StoreError> {
+    match txn.table(Table::<K, V>::with_types(name, [key, value])) {
         Ok(ReadTable { stored, .. }) => Ok(stored),
         Err(StoreError::NoSuchTable(_)) => Ok(None),
         Err(e) => Err(e),
@@ -348,7 +352,8 @@ impl ReadTxn {
         table: Table<'_, K, V>,
         older: &ReadTxn,
     ) -> Result<Changes<K, V>, StoreError> {
-        let tables = (find_table::<K, V>(older, table.name())?, find_table::<K, V>(self, table.name())?);
+        let find = |txn| find_table::<K, V>(txn, table.name(), &table.types());
+        let tables = (find(older)?, find(self)?);
         let entries = Comparison::new(older, self).entries(tables, &KeySpan::default())?;
         Ok(Changes { entries, failed: false, types: PhantomData })
     }

@@ -1,7 +1,6 @@
 //! Finds the past state that a user names. If there is none, the error tells which there are.
 
 use crate::cli_error::CliError;
-use crate::context::warn;
 use crate::input::restore_point;
 use crate::output::render;
 use quorate::{Clock, HistoryError, Lsn, Moment, PastCheckpoint, Point, Reader, Snapshot, View, Volume};
@@ -51,7 +50,7 @@ pub struct Found {
     pub description: String,
 }
 
-/// Finds the state that `text` names, and warns if the clock went back around it.
+/// Finds the state that `text` names.
 pub fn find(states: &impl States, text: &str) -> Result<Found, CliError> {
     let (point, description) = restore_point::parse(text, &states.snapshots()).map_err(CliError::usage)?;
     if let Point::Time(wanted) = point
@@ -66,10 +65,6 @@ pub fn find(states: &impl States, text: &str) -> Result<Found, CliError> {
         }
         found => found?,
     };
-    if let Clock::WentBack { by, at } = moment.clock {
-        let by = render::duration(by);
-        warn(format!("the system clock was set back by {by} at LSN {at}: check that this is the state you mean"));
-    }
     Ok(Found { point, moment, description })
 }
 

@@ -10,12 +10,13 @@
 use crate::base::clock;
 use crate::base::locks::{Mutex, MutexGuard};
 use crate::base::lsn::Lsn;
+use crate::base::tagged_lsn::TaggedLsn;
 use crate::base::time::NEVER;
 use crate::engine::disk::limits::{RESOURCE_TIMEOUT, start_thread};
 use crate::engine::writer::tickets::Parked;
 use crate::health::panics;
 use crate::store::api::read::ReadTxn;
-use crate::store::api::watch::position::{WatchPosition, WatchRound, Watched};
+use crate::store::api::watch::position::{WatchPosition, WatchRound, Watched, tagged_lsn};
 use crate::store::api::watch::unread::{EncodedBatch, Unread};
 use crate::store::api::watch::watch_group::WatchGroup;
 use crate::store::error::StoreError;
@@ -142,8 +143,13 @@ impl WatchHub {
         watched: Watched,
         base: Arc<ReadTxn>,
     ) -> Result<Arc<SharedWatch>, StoreError> {
-        let inbox =
-            Inbox { unread: Unread::new(base.lsn()), error: None, is_paused: false, follows_group: false, waker: None };
+        let inbox = Inbox {
+            unread: Unread::new(tagged_lsn(&base)),
+            error: None,
+            is_paused: false,
+            follows_group: false,
+            waker: None,
+        };
         let position = Mutex::new(Some(WatchPosition::new(watched.clone(), base)));
         let mut state = self.state.lock();
         if !state.has_thread {
@@ -313,7 +319,7 @@ impl SharedWatch {
             return None;
         }
         let state = self.hub.group_state.lock().clone()?;
-        inbox.unread.add(Vec::new(), Some(state.lsn()));
+        inbox.unread.add(Vec::new(), Some(tagged_lsn(&state)));
         Some(state)
     }
 
@@ -436,7 +442,7 @@ impl SharedWatch {
         drop(waker);
     }
 
-    pub fn taken(&self) -> Lsn {
+    pub fn taken(&self) -> TaggedLsn {
         self.inbox().unread.taken()
     }
 }

@@ -8,7 +8,7 @@ mod unread;
 mod watch_group;
 
 use crate::base::clock;
-use crate::base::lsn::Lsn;
+use crate::base::tagged_lsn::TaggedLsn;
 use crate::base::time::NEVER;
 use crate::engine::writer::tickets::Parked;
 use crate::error::HistoryError;
@@ -17,7 +17,7 @@ use crate::store::api::member::StoreMember;
 use crate::store::api::read::ReadTxn;
 use crate::store::api::since::{Change, EncodedChange, find_table};
 use crate::store::api::watch::hub::{SharedWatch, ThreadWaker, WatchHub};
-use crate::store::api::watch::position::{Watched, state_at};
+use crate::store::api::watch::position::{Watched, state_at, tagged_lsn};
 use crate::store::api::watch::unread::EncodedBatch;
 use crate::store::error::StoreError;
 use crate::store::tree::diff::KeySpan;
@@ -56,7 +56,7 @@ pub struct Watch<K, V> {
     undecoded: Option<EncodedBatch>,
     /// All changes up to this LSN were returned to the watch's user. The watch thread may already have advanced the
     /// watch further.
-    reported: Lsn,
+    reported: TaggedLsn,
     types: PhantomData<fn() -> (K, V)>,
 }
 
@@ -66,7 +66,7 @@ pub struct ChangeBatch<K: Value, V: Value> {
     /// The changes, in key order. The list can be empty only if the previous batch was partial.
     pub changes: Vec<Change<K, V>>,
     /// All changes up to this state were reported. [`Watch::since`] continues from it.
-    pub lsn: Lsn,
+    pub lsn: TaggedLsn,
     /// Whether the changes exceeded 4 MiB, so that the rest follows in the next batch. If so, this batch may end in the
     /// middle of a commit, and `lsn` has not advanced.
     pub is_partial: bool,
@@ -135,13 +135,13 @@ impl From<&ReadTxn> for Point {
 impl<K: Key, V: Value> Watch<K, V> {
     fn new(hub: &Arc<WatchHub>, table: Table<'_, K, V>, keys: KeySpan) -> Result<Watch<K, V>, StoreError> {
         hub.feed.check_here()?;
-        let watched = Watched { table: table.name().into(), find: find_table::<K, V>, keys };
+        let watched = Watched { table: table.name().into(), types: table.types(), finder: find_table::<K, V>, keys };
         Watch::after(hub, watched, hub.newest()?)
     }
 
     fn after(hub: &Arc<WatchHub>, watched: Watched, base: Arc<ReadTxn>) -> Result<Watch<K, V>, StoreError> {
-        (watched.find)(&base, &watched.table)?;
-        let reported = base.lsn();
+        watched.find(&base)?;
+        let reported = tagged_lsn(&base);
         let subscription = hub.subscribe(watched.clone(), base)?;
         Ok(Watch { subscription, watched, undecoded: None, reported, types: PhantomData })
     }
@@ -150,7 +150,8 @@ impl<K: Key, V: Value> Watch<K, V> {
     /// restart, the name of a snapshot, a time, or a [`ReadTxn`] that is still open.
     ///
     /// # Errors
-    /// [`StoreError::ChangesGone`] if the state of an LSN is not kept, and the other errors of [`Store::read_at`].
+    /// [`StoreError::ChangesGone`] if the state of an LSN is not kept or belongs to another history, and the other
+    /// errors of [`Store::read_at`].
     pub fn since(self, state: impl Into<Point>) -> Result<Watch<K, V>, StoreError> {
         let hub = &self.subscription.hub;
         hub.feed.check_here()?;
@@ -168,7 +169,7 @@ impl<K: Key, V: Value> Watch<K, V> {
 
     /// The LSN up to which all changes were reported. It also advances while no watched key changes, so store it from
     /// time to time even without a batch.
-    pub fn lsn(&self) -> Lsn {
+    pub fn lsn(&self) -> TaggedLsn {
         let is_current = self.undecoded.is_none() && self.subscription.hub.feed.check_here().is_ok();
         if is_current { self.subscription.taken() } else { self.reported }
     }

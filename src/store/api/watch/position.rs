@@ -1,10 +1,12 @@
 //! A watch's position: the state up to which it has found all changes, and how it advances to a newer one.
 
 use crate::base::lsn::Lsn;
+use crate::base::tagged_lsn::TaggedLsn;
 use crate::error::{HistoryError, ReadError};
 use crate::store::api::read::ReadTxn;
 use crate::store::api::since::{ChangedEntries, Comparison, EncodedChange, TableFinder};
 use crate::store::api::watch::unread::Unread;
+use crate::store::buffer::stored_table::StoredTable;
 use crate::store::error::StoreError;
 use crate::store::tree::diff::KeySpan;
 use crate::volume::feed::{Feed, FeedEnd};
@@ -18,8 +20,16 @@ const RETRIES: usize = 3;
 #[derive(Clone)]
 pub(super) struct Watched {
     pub table: String,
-    pub find: TableFinder,
+    pub types: [String; 2],
+    pub finder: TableFinder,
     pub keys: KeySpan,
+}
+
+impl Watched {
+    /// Looks up the table in a state, and checks its types.
+    pub fn find(&self, state: &ReadTxn) -> Result<Option<StoredTable>, StoreError> {
+        (self.finder)(state, &self.table, &self.types)
+    }
 }
 
 /// The data that all watches share in one round of the watch thread: the newest state, and the comparisons of states. Most
@@ -60,7 +70,7 @@ impl<'f> WatchRound<'f> {
     }
 
     fn changes(&mut self, old: &ReadTxn, new: &ReadTxn, watched: &Watched) -> Result<ChangedEntries, StoreError> {
-        let tables = ((watched.find)(old, &watched.table)?, (watched.find)(new, &watched.table)?);
+        let tables = (watched.find(old)?, watched.find(new)?);
         self.comparison(old, new).entries(tables, &watched.keys)
     }
 }
@@ -86,7 +96,7 @@ pub(super) struct WatchStep {
     pub changes: Vec<EncodedChange>,
     /// The LSN up to which the watch has found all changes. `None` if the watch is only partway through the changes
     /// between two states.
-    pub reached: Option<Lsn>,
+    pub reached: Option<TaggedLsn>,
 }
 
 impl From<FeedEnd> for StoreError {
@@ -98,25 +108,41 @@ impl From<FeedEnd> for StoreError {
     }
 }
 
+/// The position of a watch that has reached `state`.
+pub(super) fn tagged_lsn(state: &ReadTxn) -> TaggedLsn {
+    let log = &state.snapshot().view.state().reads().pages.reader;
+    log.history().tag(log.geometry().log, state.lsn())
+}
+
 /// Opens the past state from which a watch starts or resumes.
 pub(super) fn state_at(feed: &Feed, point: &Point) -> Result<ReadTxn, StoreError> {
     let state = feed.at(point).map_err(StoreError::from).and_then(ReadTxn::of);
-    let Point::Lsn(since) = *point else { return state };
+    let Point::Lsn(given) = *point else { return state };
+    let since = TaggedLsn(given.0).lsn();
     match state {
         Err(e) if is_gone(&e) => Err(StoreError::ChangesGone { since }),
-        // The volume has lost the state from which the watch should start. The watch must not start from an earlier
-        // state instead, or its user would keep changes that the volume no longer has.
-        Ok(below) if below.snapshot().view.state().reads().pages.reader.history().is_skipped(since) => {
-            Err(StoreError::ChangesGone { since })
-        }
+        // An LSN without a tag at which no state ends is from another history. The watch must not start from an
+        // earlier state instead, or its user would keep changes that the volume does not have.
+        Ok(below) if since == given && !is_state(&below, since)? => Err(StoreError::ChangesGone { since }),
         state => state,
     }
+}
+
+/// Whether a view can have had the LSN `lsn`. `below` is the newest state at or below it.
+fn is_state(below: &ReadTxn, lsn: Lsn) -> Result<bool, ReadError> {
+    let view = below.snapshot().view.state();
+    let history = view.reads().pages.reader.history();
+    // An open and the checkpoint of a rewind advance the LSN without a commit.
+    let is_open = history.entries().iter().any(|epoch| epoch.begin == lsn);
+    let is_checkpoint = view.map()?.current.sorted(lsn).is_empty() && !history.is_skipped(lsn);
+    Ok(view.lsn() == lsn || is_open || is_checkpoint)
 }
 
 fn is_gone(e: &StoreError) -> bool {
     matches!(
         e,
         StoreError::Read(ReadError::ReadPointGone(_))
+            | StoreError::History(HistoryError::OtherHistory(_))
             | StoreError::History(HistoryError::NotKept { .. } | HistoryError::Read(ReadError::ReadPointGone(_)))
     )
 }
@@ -129,7 +155,7 @@ fn renewed(feed: &Feed, state: &Arc<ReadTxn>) -> Result<Arc<ReadTxn>, StoreError
     }
     let renewed = match feed.after_close(view).map(ReadTxn::of) {
         Some(Ok(reopened)) => reopened,
-        Some(Err(_)) | None => state_at(feed, &Point::Lsn(state.lsn()))?,
+        Some(Err(_)) | None => state_at(feed, &tagged_lsn(state).into())?,
     };
     Ok(Arc::new(renewed))
 }
@@ -188,7 +214,7 @@ impl WatchPosition {
             if target.lsn() == self.base.lsn() {
                 self.base = target;
             }
-            return Ok(WatchStep { changes: Vec::new(), reached: Some(self.base.lsn()) });
+            return Ok(WatchStep { changes: Vec::new(), reached: Some(tagged_lsn(&self.base)) });
         }
         let (mut next, mut entries) = match self.rest.as_mut().and_then(|rest| rest.entries.take()) {
             Some((next, entries)) => (Some(next), entries),
@@ -214,6 +240,6 @@ impl WatchPosition {
         }
         self.rest = None;
         self.base = target;
-        Ok(WatchStep { changes, reached: Some(self.base.lsn()) })
+        Ok(WatchStep { changes, reached: Some(tagged_lsn(&self.base)) })
     }
 }

@@ -57,7 +57,7 @@ fn a_commit_looks_only_at_the_watched_tables_that_it_changes() {
         assert_eq!(work_of(&store, EVENTS, 0..100), (0, 0));
         // The first one exists, and the second one is made.
         for n in [0, 1, 1] {
-            let key = watches[n].lsn().0;
+            let key = watches[n].lsn().lsn().0;
             let (steps, lookups) = work_of(&store, table(n), key..key + 1);
             assert!((1..20).contains(&steps) && lookups < 20, "{steps} steps, {lookups} lookups");
             assert_eq!(keys_of(&mut watches[n]), [key]);

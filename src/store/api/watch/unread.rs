@@ -1,6 +1,6 @@
 //! The changes that a watch has found but its user has not taken yet. This module is pure: it does no I/O.
 
-use crate::base::lsn::Lsn;
+use crate::base::tagged_lsn::TaggedLsn;
 use crate::store::api::since::EncodedChange;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -19,11 +19,11 @@ pub(super) struct Unread {
     changes: ValuesByKey,
     bytes: usize,
     /// The watch has found all changes up to this LSN.
-    found: Lsn,
+    found: TaggedLsn,
     /// Whether the watch has also found some, but not all, of the changes after the LSN `found`.
     is_partial: bool,
     /// The watch's user has taken all changes up to this LSN.
-    taken: Lsn,
+    taken: TaggedLsn,
     /// Whether the last batch that the watch's user took was partial. If so, another batch must follow, even if it is
     /// empty.
     owes_rest: bool,
@@ -32,7 +32,7 @@ pub(super) struct Unread {
 /// A batch of changes, still encoded, that a watch's user takes at once.
 pub(super) struct EncodedBatch {
     pub changes: ValuesByKey,
-    pub lsn: Lsn,
+    pub lsn: TaggedLsn,
     pub is_partial: bool,
 }
 
@@ -41,7 +41,7 @@ fn size(key: &[u8], old: &Option<Bytes>, new: &Option<Bytes>) -> usize {
 }
 
 impl Unread {
-    pub fn new(lsn: Lsn) -> Unread {
+    pub fn new(lsn: TaggedLsn) -> Unread {
         Unread { changes: BTreeMap::new(), bytes: 0, found: lsn, is_partial: false, taken: lsn, owes_rest: false }
     }
 
@@ -60,7 +60,7 @@ impl Unread {
     }
 
     /// Adds changes that the watch has found. If `reached` is given, all changes up to that LSN have then been added.
-    pub fn add(&mut self, changes: Vec<EncodedChange>, reached: Option<Lsn>) {
+    pub fn add(&mut self, changes: Vec<EncodedChange>, reached: Option<TaggedLsn>) {
         if changes.is_empty() && reached.is_none() {
             return;
         }
@@ -98,7 +98,7 @@ impl Unread {
         Some(EncodedBatch { changes: std::mem::take(&mut self.changes), lsn: self.taken, is_partial: self.is_partial })
     }
 
-    pub fn taken(&self) -> Lsn {
+    pub fn taken(&self) -> TaggedLsn {
         self.taken
     }
 }
@@ -114,28 +114,28 @@ mod tests {
 
     #[test]
     fn changes_of_a_key_are_merged_and_those_that_cancel_out_are_dropped() {
-        let mut unread = Unread::new(Lsn(1));
-        unread.add(change(0, 1), Some(Lsn(2)));
-        unread.add(change(1, 2), Some(Lsn(3)));
-        assert_eq!(unread.taken(), Lsn(1));
+        let mut unread = Unread::new(TaggedLsn(1));
+        unread.add(change(0, 1), Some(TaggedLsn(2)));
+        unread.add(change(1, 2), Some(TaggedLsn(3)));
+        assert_eq!(unread.taken(), TaggedLsn(1));
         let batch = unread.take().unwrap();
-        assert_eq!((batch.lsn, &batch.changes[&vec![7]]), (Lsn(3), &(None, Some(Bytes::from(vec![2])))));
-        unread.add(change(2, 0), Some(Lsn(4)));
-        unread.add(change(0, 2), Some(Lsn(5)));
+        assert_eq!((batch.lsn, &batch.changes[&vec![7]]), (TaggedLsn(3), &(None, Some(Bytes::from(vec![2])))));
+        unread.add(change(2, 0), Some(TaggedLsn(4)));
+        unread.add(change(0, 2), Some(TaggedLsn(5)));
         assert!(unread.take().is_none());
-        assert_eq!((unread.taken(), unread.free_space()), (Lsn(5), UNREAD_MAX));
+        assert_eq!((unread.taken(), unread.free_space()), (TaggedLsn(5), UNREAD_MAX));
     }
 
     #[test]
     fn a_partial_batch_keeps_the_lsn_and_is_followed_by_a_complete_one() {
-        let mut unread = Unread::new(Lsn(1));
+        let mut unread = Unread::new(TaggedLsn(1));
         unread.add(change(0, 1), None);
         let batch = unread.take().unwrap();
-        assert_eq!((batch.lsn, batch.is_partial), (Lsn(1), true));
+        assert_eq!((batch.lsn, batch.is_partial), (TaggedLsn(1), true));
         assert!(unread.take().is_none());
-        unread.add(Vec::new(), Some(Lsn(2)));
-        assert_eq!(unread.taken(), Lsn(1));
+        unread.add(Vec::new(), Some(TaggedLsn(2)));
+        assert_eq!(unread.taken(), TaggedLsn(1));
         let batch = unread.take().unwrap();
-        assert_eq!((batch.lsn, batch.is_partial, batch.changes.len()), (Lsn(2), false, 0));
+        assert_eq!((batch.lsn, batch.is_partial, batch.changes.len()), (TaggedLsn(2), false, 0));
     }
 }

@@ -54,7 +54,7 @@ impl<H> WatchGroup<H> {
         if self.members.contains_key(&number) {
             return Ok(());
         }
-        let stored = (watched.find)(state, &watched.table)?.map(|table| table.number);
+        let stored = watched.find(state)?.map(|table| table.number);
         let new = || WatchedTable { number: stored, ranges: RangeIndex::default(), watches: BTreeSet::new() };
         let table = self.tables.entry(watched.table.clone()).or_insert_with(new);
         table.ranges.insert((watched.keys.from.clone(), watched.keys.to.clone()), number);

@@ -15,7 +15,7 @@ use crate::output::progress::wait_until_repaired;
 use crate::output::render;
 use quorate::backup::{Archive, BackupError, Bucket, Drilled, Restored, record_drill, record_verify};
 use quorate::{
-    Clock, Cold, Condition, ConditionKind, ErrorKind, Health, Lsn, Moment, Options, Placement, Point, Reader, View,
+    Cold, Condition, ConditionKind, ErrorKind, Health, Lsn, Moment, Options, Placement, Point, Reader, View,
 };
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -176,10 +176,8 @@ fn point(archive: &Archive, text: Option<&str>) -> Result<Option<Point>, CliErro
             "{description} is in the future: the available states range from {oldest} to {newest}"
         )));
     }
-    if let Clock::WentBack { by, at } = archive.find(Some(point.clone()))?.clock {
-        let by = render::duration(by);
-        warn(format!("the system clock was set back by {by} at LSN {at}: check that this is the state you mean"));
-    }
+    // Refuse the point before the command changes anything.
+    archive.find(Some(point.clone()))?;
     if let Point::Time(time) = point
         && let Some((term, state)) = archive.closer_branch(time)?
     {

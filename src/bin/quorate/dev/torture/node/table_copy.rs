@@ -2,7 +2,7 @@
 
 use super::{NodeStore, lists};
 use crate::context::note;
-use quorate::{Held, Lsn, ReadTxn, StoreError, Watch};
+use quorate::{Held, HistoryError, ReadTxn, StoreError, TaggedLsn, Watch};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -63,27 +63,22 @@ pub fn run(store: &NodeStore, file: &Path, stop: &AtomicBool) -> Result<(), Stri
 impl WatchedCopy {
     /// Goes on from the saved copy, or else reads the table.
     fn begin(store: &NodeStore, file: &Path) -> Result<WatchedCopy, StoreError> {
-        let watch = match store {
-            NodeStore::Opened(store) => store.watch(lists::BALLAST)?,
-            NodeStore::Joined(member, _) => member.watch(lists::BALLAST)?,
+        let watch = || match store {
+            NodeStore::Opened(store) => store.watch(lists::BALLAST),
+            NodeStore::Joined(member, _) => member.watch(lists::BALLAST),
         };
         let saved = std::fs::read(file).ok().and_then(|bytes| serde_json::from_slice::<(u64, Checksums)>(&bytes).ok());
-        // The state may be gone. After a promotion its LSN may even name another one.
-        let is_kept = |(lsn, values): &(u64, Checksums)| {
-            let past = match store {
-                NodeStore::Opened(store) => store.read_at(Lsn(*lsn)),
-                NodeStore::Joined(member, _) => {
-                    member.member().view_at(Lsn(*lsn)).map_err(Into::into).and_then(ReadTxn::of)
+        if let Some((lsn, values)) = saved {
+            match watch()?.since(TaggedLsn(lsn)) {
+                Err(StoreError::ChangesGone { .. } | StoreError::History(HistoryError::NotYet { .. })) => (),
+                resumed => {
+                    note(format_args!("the watch goes on from LSN {}", TaggedLsn(lsn).lsn()));
+                    return Ok(WatchedCopy { watch: resumed?, values });
                 }
-            };
-            past.and_then(|past| checksums(&past)).is_ok_and(|past| past == *values)
-        };
-        if let Some((lsn, values)) = saved.filter(is_kept) {
-            note(format_args!("the watch goes on from LSN {lsn}"));
-            return Ok(WatchedCopy { watch: watch.since(Lsn(lsn))?, values });
+            }
         }
         let txn = store.read()?;
-        Ok(WatchedCopy { values: checksums(&txn)?, watch: watch.since(&txn)? })
+        Ok(WatchedCopy { values: checksums(&txn)?, watch: watch()?.since(&txn)? })
     }
 
     /// Applies the batches of a moment. Then compares the copy with the table, and saves it.
@@ -96,7 +91,7 @@ impl WatchedCopy {
         self.apply(Duration::ZERO)?;
         let lsn = self.watch.lsn();
         if lsn == txn.lsn() && checksums(&txn)? != self.values {
-            return Err(CopyFault::Wrong(format!("the copy that a watch keeps is not the table at LSN {lsn}")));
+            return Err(CopyFault::Wrong(format!("the copy that a watch keeps is not the table at LSN {}", lsn.lsn())));
         }
         let next = file.with_extension(std::process::id().to_string());
         let saved = std::fs::write(&next, serde_json::json!([lsn.0, self.values]).to_string());
