@@ -1,5 +1,7 @@
 //! Tables and files on real disks: kills, lost directories, rewinds beneath open transactions, other programs' volumes.
 
+#[cfg(feature = "serde")]
+mod changed_types;
 mod conflicts;
 mod encoding;
 #[cfg(feature = "redb")]

@@ -2,7 +2,7 @@
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::error::{CloseError, ErrorKind, HistoryError, OpenError, ReadError, WriteError};
-use crate::store::types::{DecodeError, EncodeError, Key, Table, Value};
+use crate::store::types::{DecodeError, EncodeError};
 
 /// Why a call on a table or a file failed. [`kind`](StoreError::kind) indicates how to respond.
 ///
@@ -75,6 +75,19 @@ pub enum StoreError {
         stored: [String; 2],
         /// The key type and value type with which the table was opened.
         asked: [String; 2],
+    },
+    /// The table's `Json` or `Postcard` type has changed, so that stored values would not read as they were meant.
+    #[error(
+        "table {table:?} cannot be read with this type, because `{field}` {change}; use the type that it was written \
+         with, and rewrite the table to change that type"
+    )]
+    ChangedType {
+        /// The table's name.
+        table: String,
+        /// The path of the field or variant, such as `value.address.city`.
+        field: String,
+        /// What has changed about it.
+        change: String,
     },
     /// The key is longer than a quarter of a page.
     #[error(
@@ -170,10 +183,10 @@ pub enum StoreError {
     /// The caller's code has panicked during a change, which may be partly applied. No part of the transaction was written.
     #[error("a panic interrupted a change in this transaction, so it cannot commit: begin a new one")]
     Poisoned,
-    /// The state from which a watch should continue is not kept.
+    /// The state from which a watch should continue is not kept, or belongs to another history.
     #[error(
-        "the changes since LSN {since} cannot be listed, because that state is not kept: read the table again and \
-         watch it from there; `Options::window` or a snapshot keeps such states"
+        "the changes since LSN {since} cannot be listed, because that state is not kept or belongs to another history: \
+         read the table again and watch it from there; `Options::window` or a snapshot keeps such states"
     )]
     ChangesGone {
         /// The LSN of the state that is no longer kept.
@@ -248,6 +261,7 @@ impl StoreError {
             Self::Busy { .. } => ErrorKind::Retry,
             Self::Overflow { .. }
             | Self::OtherTypes { .. }
+            | Self::ChangedType { .. }
             | Self::KeyTooLong { .. }
             | Self::TooLong { .. }
             | Self::NoMemory { .. }
@@ -287,14 +301,6 @@ impl StoreError {
     pub(crate) fn is_damage(&self) -> bool {
         self.kind() == ErrorKind::Damaged || matches!(self, Self::Read(ReadError::Lost { .. }))
     }
-}
-
-/// Fails if a table's stored types differ from the declared ones.
-pub(crate) fn check_types<K: Key, V: Value>(table: &Table<'_, K, V>, stored: &[String; 2]) -> Result<(), StoreError> {
-    if table.has_types(stored) {
-        return Ok(());
-    }
-    Err(StoreError::OtherTypes { table: table.name().into(), stored: stored.clone(), asked: table.types() })
 }
 
 /// The error keeps its kind: [`ErrorKind::of`](crate::ErrorKind::of) finds it again.

@@ -10,7 +10,7 @@ use crate::store::buffer::stored_table::StoredTable;
 use crate::store::catalog::{check_name, is_user_table};
 use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeEnd};
 use crate::store::collections::small_bytes::SmallBytes;
-use crate::store::error::{StoreError, check_types};
+use crate::store::error::StoreError;
 use crate::store::transaction::changes::TableChanges;
 use crate::store::transaction::count;
 use crate::store::transaction::cursor::TxnCursor;
@@ -103,7 +103,15 @@ impl ReadTxn {
     pub fn tables(&self) -> Result<Vec<TableInfo>, StoreError> {
         let Some(catalog) = self.snapshot.catalog()? else { return Ok(Vec::new()) };
         let all = catalog.tables(&self.snapshot)?.into_iter();
-        Ok(TableInfo::all(all.map(|(name, entry)| (name, entry.types))))
+        Ok(TableInfo::all(all.map(|(name, entry)| (name, entry.types.names))))
+    }
+
+    /// The recorded shapes of a table's serde types, for `quorate dump`. Empty if it has none.
+    #[doc(hidden)]
+    #[cfg(feature = "cli")]
+    pub fn shapes(&self, table: &str) -> Result<String, StoreError> {
+        let Some(entry) = self.snapshot.table(table)? else { return Ok(String::new()) };
+        Ok(entry.types.versions(&self.snapshot)?.text())
     }
 
     /// Opens this state for a rescue, skipping the lost pages of the write buffer's journal: see
@@ -131,7 +139,8 @@ impl ReadTxn {
     /// Opens a table that exists. [`table_or_empty`](Self::table_or_empty) also opens one that was never written.
     ///
     /// # Errors
-    /// [`StoreError::NoSuchTable`], or [`StoreError::OtherTypes`] if its keys or values have different types.
+    /// [`StoreError::NoSuchTable`], or [`StoreError::OtherTypes`] or [`StoreError::ChangedType`] if its keys or values
+    /// have different types.
     pub fn table<K: Key, V: Value>(&self, table: Table<'_, K, V>) -> Result<ReadTable<K, V>, StoreError> {
         check_name(table.name())?;
         self.open(table)
@@ -164,7 +173,7 @@ impl ReadTxn {
     ) -> Result<ReadTable<K, V>, StoreError> {
         let name = table.name();
         let Some(entry) = self.snapshot.table(name)? else { return Err(StoreError::NoSuchTable(name.into())) };
-        check_types(&table, &entry.types)?;
+        entry.types.check_read(&table, &self.snapshot)?;
         Ok(ReadTable::new(self.snapshot.clone(), Some(StoredTable::of(name, &entry)), None))
     }
 }

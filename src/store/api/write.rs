@@ -16,11 +16,11 @@ use crate::store::api::Store;
 use crate::store::api::read::{ReadTable, ReadTxn, TableInfo};
 use crate::store::buffer::snapshot::{SeenPages, TxnSnapshot};
 use crate::store::buffer::stored_table::StoredTable;
-use crate::store::catalog::{Catalog, Part, TableEntry, check_name, is_user_table};
+use crate::store::catalog::{Catalog, Part, TableEntry, TableTypes, check_name, is_user_table};
 use crate::store::commit::conflicts::OpenTxn;
 use crate::store::commit::direct::check_versions;
 use crate::store::commit::write_set::{CurrentTable, OpenedTable, WriteSet, reads_of};
-use crate::store::error::{StoreError, check_types};
+use crate::store::error::StoreError;
 use crate::store::locks::turns::HeldTurn;
 use crate::store::transaction::changes::TableChanges;
 use crate::store::transaction::file_changes::FileChanges;
@@ -201,7 +201,7 @@ impl WriteTxn {
     /// Opens a table, creating it if it does not exist. A table can have only one open handle at a time.
     ///
     /// # Errors
-    /// [`StoreError::OtherTypes`], or [`StoreError::TableIsOpen`].
+    /// [`StoreError::OtherTypes`], [`StoreError::ChangedType`], or [`StoreError::TableIsOpen`].
     pub fn table<K: Key, V: Value>(&self, table: Table<'_, K, V>) -> Result<WriteTable<'_, K, V>, StoreError> {
         check_name(table.name())?;
         self.open(table)
@@ -213,16 +213,19 @@ impl WriteTxn {
         table: Table<'_, K, V>,
     ) -> Result<WriteTable<'_, K, V>, StoreError> {
         let name = table.name();
+        let mut new_shapes = None;
+        let pages = self.snapshot();
         let (entry, types, changes) = self.with_table(name, |opened| {
-            if let CurrentTable::Changed(_, types, _) = &opened.now {
-                check_types(&table, types)?;
-            }
+            new_shapes = match &opened.now {
+                CurrentTable::Changed(_, types, _) => types.check_write(&table, &pages)?,
+                _ => TableTypes::of(&table).check_write(&table, &pages)?,
+            };
             Ok(match std::mem::replace(&mut opened.now, CurrentTable::Open) {
                 CurrentTable::Changed(entry, types, changes) => (entry, types, changes),
-                _ if opened.is_fixed => (None, table.types(), TableChanges::default()),
+                _ if opened.is_fixed => (None, TableTypes::of(&table), TableChanges::default()),
                 // Record which keys are read even though the table is new, because another transaction may create the
                 // table first and write those keys.
-                _ => (None, table.types(), TableChanges::noting(&opened.reads)),
+                _ => (None, TableTypes::of(&table), TableChanges::noting(&opened.reads)),
             })
         })?;
         // A tree that this transaction has bulk-loaded does not exist in the state that the transaction began with, so
@@ -230,8 +233,8 @@ impl WriteTxn {
         let loaded = changes.loaded.and_then(|_| self.loaded.lock().clone());
         let is_buffered = loaded.is_none() && is_user_table(name);
         let stored = entry.as_ref().map(|entry| StoredTable { is_buffered, ..StoredTable::of(name, entry) });
-        let read = ReadTable::new(loaded.unwrap_or_else(|| self.snapshot()), stored, Some(changes));
-        Ok(WriteTable { txn: self, name: name.into(), entry, types, read })
+        let read = ReadTable::new(loaded.unwrap_or(pages), stored, Some(changes));
+        Ok(WriteTable { txn: self, name: name.into(), entry, types, new_shapes, read })
     }
 
     /// Removes a table with all its entries, in a time that does not depend on its size. Returns whether the table
@@ -281,14 +284,14 @@ impl WriteTxn {
         // Remember the list of tables, so that the commit reports a conflict if another transaction creates a table.
         *self.listed.lock() = Some(before.clone());
         let mut all: BTreeMap<String, [String; 2]> =
-            before.into_iter().map(|(name, entry)| (name, entry.types)).collect();
+            before.into_iter().map(|(name, entry)| (name, entry.types.names)).collect();
         for (name, table) in &*self.tables.lock() {
             match &table.now {
                 CurrentTable::Missing => drop(all.remove(name)),
                 CurrentTable::Open if is_user_table(name) => return Err(StoreError::TableIsOpen(name.clone())),
                 // Another thread has an internal file table open.
                 CurrentTable::Open => (),
-                CurrentTable::Changed(_, types, _) => drop(all.insert(name.clone(), types.clone())),
+                CurrentTable::Changed(_, types, _) => drop(all.insert(name.clone(), types.names.clone())),
             }
         }
         Ok(TableInfo::all(all))

@@ -10,8 +10,10 @@ pub(crate) mod journals;
 pub(crate) mod old_files;
 pub(crate) mod page_list;
 pub(crate) mod runs;
+mod table_types;
 mod trees;
 
+pub(crate) use table_types::{StoredShapes, TableTypes};
 pub(crate) use trees::TreeEntry;
 
 use crate::base::bugs::seeded_bug;
@@ -51,6 +53,7 @@ const JOURNAL: u8 = 4;
 const TREE: u8 = 5;
 const COMPRESSION: u8 = 6;
 const RUN: u8 = 7;
+const SHAPES: u8 = 8;
 
 /// The counter that holds the last table number that was assigned.
 const TABLES: u8 = 0;
@@ -87,8 +90,7 @@ pub(crate) struct TableEntry {
     /// The table's number, which each page of its tree carries. It is never given to another table.
     pub number: u32,
     pub root: PageId,
-    /// The type names of the table's keys and values.
-    pub types: [String; 2],
+    pub types: TableTypes,
 }
 
 /// An unreferenced part of a tree or block map.
@@ -285,6 +287,7 @@ impl Catalog {
             Some(JOURNAL) => self.decode_journal(key, value).is_ok(),
             Some(TREE) => TreeEntry::decode(value).is_ok(),
             Some(RUN) => self.decode_run(key, value).is_ok(),
+            Some(SHAPES) => decode_key::<(u8, u64, u32)>(key).is_ok(),
             Some(COMPRESSION) => true,
             _ => false,
         }
@@ -354,7 +357,7 @@ impl Catalog {
         &self,
         pages: &mut impl PagesMut,
         name: &str,
-        types: [String; 2],
+        types: TableTypes,
     ) -> Result<TableEntry, StoreError> {
         let number = self.new_number(pages)?;
         let root = pages.alloc()?;
@@ -365,6 +368,7 @@ impl Catalog {
     }
 
     pub fn set_table(&self, pages: &mut impl PagesMut, name: &str, entry: &TableEntry) -> Result<(), StoreError> {
+        self.put_shapes(pages, &entry.types)?;
         self.put(pages, &table_key(name), &entry.encode())
     }
 
@@ -453,13 +457,13 @@ impl TableEntry {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let [key, value] = &self.types;
+        let (key, value) = (&self.types.names[0], &self.types.encode_value_type());
         internal_value::<(u32, u64, &str, &str)>(&(self.number, self.root.0, key, value))
     }
 
     fn decode(bytes: &[u8]) -> Result<TableEntry, StoreError> {
         let (number, root, key, value) = decode_value::<(u32, u64, String, String)>(bytes)?;
-        Ok(TableEntry { number, root: PageId(root), types: [key, value] })
+        Ok(TableEntry { number, root: PageId(root), types: TableTypes::decode(key, value) })
     }
 }
 

@@ -13,6 +13,7 @@
 mod tests;
 
 use crate::base::lsn::PageId;
+use crate::store::catalog::TableTypes;
 use crate::store::catalog::files::{CONTENTS, NAMES, TOP};
 use crate::store::catalog::{Catalog, Part, TableEntry};
 use crate::store::error::StoreError;
@@ -354,8 +355,8 @@ pub(crate) fn migrate(volume: &Volume, batch: usize) -> Result<Catalog, StoreErr
     let mut pending_pages = PendingPages { volume, edit: Edit::new(volume, volume.begin()), batch };
     let files = list(&pending_pages.edit, &mut Err)?;
     let catalog = Catalog::make(&mut pending_pages.edit)?;
-    let names = catalog.make_table(&mut pending_pages.edit, NAMES.name(), NAMES.types())?;
-    let contents = catalog.make_table(&mut pending_pages.edit, CONTENTS.name(), CONTENTS.types())?;
+    let names = catalog.make_table(&mut pending_pages.edit, NAMES.name(), TableTypes::of(&NAMES))?;
+    let contents = catalog.make_table(&mut pending_pages.edit, CONTENTS.name(), TableTypes::of(&CONTENTS))?;
     let mut last = TOP;
     for (path, file) in files {
         let Blocks { len, root } = pending_pages.map(file)?;

@@ -10,7 +10,7 @@ use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::conflicts::OpenTxn;
 use crate::store::commit::write_set::WriteSet;
 use crate::store::commit::{CommitStep, StoreCommitter};
-use crate::store::error::{StoreError, check_types};
+use crate::store::error::StoreError;
 use crate::store::locks::journals::Admission;
 use crate::store::locks::state::CommitState;
 use crate::store::locks::turns::{HeldTurn, TableScope};
@@ -45,7 +45,10 @@ impl StoreCommitter {
             let mut state = self.locks.lock_commits(&mtr)?;
             let known = state.table(&self.volume, table.name()).map_err(|e| unless_rewound(e, &mtr))?;
             let Some(known) = known else { return Ok(None) };
-            check_types(&table, &known.entry.types)?;
+            known.entry.types.check_names(&table)?;
+            if !known.entry.types.is_ready_for::<V>() {
+                return Ok(None);
+            }
             let number = known.entry.number;
             let written = || TableScope::of([table.name()]);
             if !known.can_be_buffered || state.is_busy(written) || !self.locks.turns.allows(None, written) {

@@ -243,8 +243,8 @@ impl StoreCommitter {
             let now = set.catalog.tables(&newest())?;
             if !now
                 .iter()
-                .map(|(name, entry)| (name, &entry.types))
-                .eq(listed.iter().map(|(name, entry)| (name, &entry.types)))
+                .map(|(name, entry)| (name, &entry.types.names))
+                .eq(listed.iter().map(|(name, entry)| (name, &entry.types.names)))
             {
                 return Err(StoreError::Conflict);
             }

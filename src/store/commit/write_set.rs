@@ -10,7 +10,7 @@ use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::stored_table::{StoredTable, value_of};
 use crate::store::catalog::files::{self, CONTENTS};
 use crate::store::catalog::journals::JournalSize;
-use crate::store::catalog::{Catalog, Part, TableEntry, is_user_table};
+use crate::store::catalog::{Catalog, Part, TableEntry, TableTypes, is_user_table};
 use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeEnd};
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::apply;
@@ -61,7 +61,7 @@ pub(crate) enum CurrentTable {
     /// The transaction has the table open, and the `WriteTable` handle holds its changes.
     Open,
     /// The table's catalog entry (None if the transaction creates it), its types, and its changes.
-    Changed(Option<TableEntry>, [String; 2], TableChanges),
+    Changed(Option<TableEntry>, TableTypes, TableChanges),
 }
 
 impl OpenedTable {

@@ -3,9 +3,22 @@
 use super::{DecodeError, Decoder, EncodeError, Encoder, Key, KeyPrefix, Value, encode_prefix, internal_prefix};
 use std::borrow::Cow;
 
+/// Passes on the serde types of a compound type's parts.
+macro_rules! shapes_of {
+    ($($part:ident)*) => {
+        const HAS_SHAPE: bool = $($part::HAS_SHAPE)||*;
+
+        #[cfg(feature = "serde")]
+        fn serde_types() -> Vec<super::serialized::SerdeType> {
+            [$($part::serde_types()),*].into_iter().flatten().collect()
+        }
+    };
+}
+
 /// An `Option` is stored as a 0 for `None`, or as a 1 and the value for `Some`.
 impl<T: Value> Value for Option<T> {
     type SelfType<'a> = Option<T::SelfType<'a>>;
+    shapes_of!(T);
 
     fn type_name() -> Cow<'static, str> {
         format!("Option<{}>", T::type_name()).into()
@@ -27,6 +40,7 @@ impl<T: Key> Key for Option<T> {}
 
 impl<T: Value, const N: usize> Value for [T; N] {
     type SelfType<'a> = [T::SelfType<'a>; N];
+    shapes_of!(T);
 
     fn type_name() -> Cow<'static, str> {
         format!("[{}; {N}]", T::type_name()).into()
@@ -45,6 +59,7 @@ impl<T: Key, const N: usize> Key for [T; N] {}
 
 impl<T: Value> Value for Vec<T> {
     type SelfType<'a> = Vec<T::SelfType<'a>>;
+    shapes_of!(T);
 
     fn type_name() -> Cow<'static, str> {
         format!("[{}]", T::type_name()).into()
@@ -66,6 +81,7 @@ macro_rules! tuple {
         #[allow(non_snake_case, reason = "each part is named like its type")]
         impl<$($first: Value,)* $last: Value> Value for ($($first,)* $last,) {
             type SelfType<'a> = ($($first::SelfType<'a>,)* $last::SelfType<'a>,);
+            shapes_of!($($first)* $last);
 
             fn type_name() -> Cow<'static, str> {
                 let names: &[Cow<'_, str>] = &[$($first::type_name(),)* $last::type_name()];

@@ -8,6 +8,8 @@ mod encoding;
 pub mod named;
 #[cfg(feature = "serde")]
 pub(crate) mod serialized;
+#[cfg(any(feature = "serde", feature = "cli"))]
+pub(crate) mod shape;
 #[cfg(test)]
 mod tests;
 
@@ -93,6 +95,17 @@ pub trait Value: 'static {
 
     /// Reads what [`encode`](Self::encode) has written. Bytes that cannot be a value of the type are an error.
     fn decode<'a>(from: Decoder<'_, 'a>) -> Result<Self::SelfType<'a>, DecodeError>;
+
+    /// Whether the type is `Json` or `Postcard`, or contains one.
+    #[doc(hidden)]
+    const HAS_SHAPE: bool = false;
+
+    /// The serde types in the value, in order.
+    #[doc(hidden)]
+    #[cfg(feature = "serde")]
+    fn serde_types() -> Vec<serialized::SerdeType> {
+        Vec::new()
+    }
 
     /// Writes an array. Only `u8` overrides this, with a faster version.
     #[doc(hidden)]

@@ -1,12 +1,17 @@
 //! Values of any type that serde can write: [`Json`] and [`Postcard`].
 //!
 //! Both encodings write some values that they cannot read, or that they read as other values. So each value is read
-//! back before it is stored, and compared with the original by a fingerprint.
+//! back before it is stored, and compared with the original by a fingerprint. A table also records the shape
+//! of its type, so that a changed type cannot misread the stored values.
 
 mod bounded;
 mod fingerprint;
 #[cfg(test)]
 mod tests;
+mod trace;
+mod walker;
+
+pub use trace::SerdeType;
 
 use super::{DecodeError, Decoder, EncodeError, Encoder, JSON, Value};
 use serde::Serialize;
@@ -48,6 +53,11 @@ pub struct Postcard<T>(PhantomData<fn() -> T>);
 
 impl<T: Serialize + DeserializeOwned + 'static> Value for Json<T> {
     type SelfType<'a> = T;
+    const HAS_SHAPE: bool = true;
+
+    fn serde_types() -> Vec<SerdeType> {
+        vec![SerdeType::of::<T>(SerdeFormat::Json)]
+    }
 
     fn type_name() -> Cow<'static, str> {
         JSON.into()
@@ -64,6 +74,11 @@ impl<T: Serialize + DeserializeOwned + 'static> Value for Json<T> {
 
 impl<T: Serialize + DeserializeOwned + 'static> Value for Postcard<T> {
     type SelfType<'a> = T;
+    const HAS_SHAPE: bool = true;
+
+    fn serde_types() -> Vec<SerdeType> {
+        vec![SerdeType::of::<T>(SerdeFormat::Postcard)]
+    }
 
     fn type_name() -> Cow<'static, str> {
         "quorate::Postcard".into()

@@ -1,5 +1,5 @@
 use super::*;
-use crate::store::error::check_types;
+use crate::store::catalog::TableTypes;
 use proptest::prelude::*;
 use std::fmt::Debug;
 use std::time::{Duration, SystemTime};
@@ -208,9 +208,10 @@ fn an_error_names_the_type_and_the_fault() {
 #[test]
 fn a_table_of_other_types_is_refused() {
     const USERS: Table<u64, &str> = Table::new("users");
-    check_types(&USERS, &["u64", "str"].map(String::from)).unwrap();
-    check_types(&Table::<&[u8], Vec<u8>>::with_types("users", ["u64", "str"]), &USERS.types()).unwrap();
-    let error = check_types(&USERS, &["str", "str"].map(String::from)).unwrap_err().to_string();
+    let stored = |names: [&str; 2]| TableTypes { names: names.map(String::from), shapes: None };
+    stored(["u64", "str"]).check_names(&USERS).unwrap();
+    TableTypes::of(&USERS).check_names(&Table::<&[u8], Vec<u8>>::with_types("users", ["u64", "str"])).unwrap();
+    let error = stored(["str", "str"]).check_names(&USERS).unwrap_err().to_string();
     assert!(
         error.contains("\"users\" has keys of type `str` and values of type `str`, but was opened with `u64`"),
         "{error}"

@@ -11,6 +11,30 @@ const PARTS: Table<u64, (&str, Option<&str>)> =
 const COMPACT: Table<u64, &[u8]> = Table::with_types("compact", ["u64", "quorate::Postcard"]);
 
 #[test]
+#[cfg(feature = "serde")]
+fn a_dump_carries_the_shape_of_its_values() {
+    use quorate::{Postcard, StoreError};
+    let dir = common::dir();
+    let (v, file) = (text(dir.path()), dir.path().join("dump.jsonl"));
+    let store = Store::create(dir.path(), &Options::default()).unwrap();
+    store.insert(Table::<u64, Postcard<u32>>::new("old"), 1, 1001).unwrap().wait().unwrap();
+    store.insert(Table::<u64, Postcard<u64>>::new("wider"), 2, 1).unwrap().wait().unwrap();
+    store.insert(Table::<u64, Postcard<i64>>::new("signed"), 2, -1).unwrap().wait().unwrap();
+    store.close().unwrap();
+    fs::write(&file, ok(&["dump", v, "old"])).unwrap();
+    for table in ["new", "old", "wider"] {
+        ok(&["load", v, table, text(&file)]);
+    }
+    fails(&["load", v, "signed", text(&file)], 1, &["was stored as `u32`, and is now `i64`"]);
+
+    let store = Store::open(dir.path(), &Options::default()).unwrap();
+    for table in ["new", "old", "wider"] {
+        assert_eq!(store.get(Table::<u64, Postcard<u64>>::new(table), 1).unwrap().unwrap().value(), 1001);
+        assert!(matches!(store.get(Table::<u64, Postcard<i64>>::new(table), 1), Err(StoreError::ChangedType { .. })));
+    }
+}
+
+#[test]
 fn json_is_shown_and_taken_as_json() {
     let dir = common::dir();
     let v = text(dir.path());

@@ -351,7 +351,7 @@ pub fn dump(ctx: &Context, arguments: &DumpArguments) -> Result<(), CliError> {
     with_entries(ctx, path, at.as_deref(), |txn| {
         let any = AnyTable::find(txn.tables()?, table).ok_or_else(|| no_table(table))?;
         if any.types != [TEXT, TEXT] {
-            ctx.print_data(types_line([&any.types[0], &any.types[1]]))?;
+            ctx.print_data(types_line([&any.types[0], &any.types[1]], &txn.shapes(table)?))?;
         }
         print_entries(txn, &any, [None, None], None, |key, value| any.line(key, value))
     })

@@ -116,7 +116,8 @@ impl WriteTxn {
         let loaded = table.load_distinct(entries.map_while(|entry| entry.map_err(|e| read = Err(e)).ok()));
         drop(table);
         let error = match read.and(loaded) {
-            Ok(None) => return Ok(()),
+            // Opening the table with its own types records their shapes.
+            Ok(None) => return self.table(to).map(drop),
             Ok(Some(_)) => {
                 import_error(from, format!("two keys are equal as `{key_type}`: choose a type that tells them apart"))
             }

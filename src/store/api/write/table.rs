@@ -6,7 +6,7 @@ use crate::store::api::range::{Range, RangeKeys};
 use crate::store::api::read::{Held, HeldEntry, ReadTable};
 use crate::store::background::merger::MergeDepth;
 use crate::store::buffer::stored_table::StoredTable;
-use crate::store::catalog::{Part, TableEntry};
+use crate::store::catalog::{Part, StoredShapes, TableEntry, TableTypes};
 use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeEnd, key_after, key_range};
 use crate::store::commit::write_set::CurrentTable;
 use crate::store::error::StoreError;
@@ -48,8 +48,9 @@ pub struct WriteTable<'t, K: Key, V: Value> {
     pub(in crate::store) txn: &'t WriteTxn,
     pub(in crate::store) name: String,
     pub(super) entry: Option<TableEntry>,
-    /// The names of the types of its keys and values.
-    pub(super) types: [String; 2],
+    pub(super) types: TableTypes,
+    /// The shapes that the table must record if values are written.
+    pub(super) new_shapes: Option<StoredShapes>,
     pub(super) read: ReadTable<K, V>,
 }
 
@@ -64,6 +65,13 @@ impl<K: Key, V: Value> Deref for WriteTable<'_, K, V> {
 impl<K: Key, V: Value> Drop for WriteTable<'_, K, V> {
     fn drop(&mut self) {
         let changes = self.read.changes.take().map(Arc::unwrap_or_clone).unwrap_or_default();
+        let has_values = || changes.loaded.is_some() || changes.written(&ALL_KEYS).any(|(_, value)| value.is_some());
+        if let Some(shapes) = self.new_shapes.take().filter(|_| self.entry.is_none() || has_values()) {
+            self.types.shapes = Some(shapes);
+            if let Some(entry) = &mut self.entry {
+                entry.types = self.types.clone();
+            }
+        }
         if let Some(table) = self.txn.tables.lock().get_mut(&self.name) {
             table.now = CurrentTable::Changed(self.entry.take(), std::mem::take(&mut self.types), changes);
         }
@@ -71,6 +79,15 @@ impl<K: Key, V: Value> Drop for WriteTable<'_, K, V> {
 }
 
 impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
+    /// Declares that the values to be written have the [shapes](crate::ReadTxn::shapes) of another table, for
+    /// `quorate load`.
+    #[doc(hidden)]
+    #[cfg(feature = "cli")]
+    pub fn add_shapes(&mut self, shapes: &str) -> Result<(), StoreError> {
+        self.new_shapes = Some(self.types.joined(&self.name, shapes, &self.txn.snapshot())?);
+        Ok(())
+    }
+
     pub(in crate::store) fn encoded_key<'k, How>(&self, key: impl AsValue<'k, K, How>) -> Result<Vec<u8>, EncodeError> {
         self.txn.guard(|| key_bytes(&key))
     }

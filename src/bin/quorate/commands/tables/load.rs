@@ -149,6 +149,7 @@ fn write(
     admit: impl Fn(&[u8]) -> Result<(), CliError>,
 ) -> Result<LoadOutcome, CliError> {
     let (mut count, mut failure) = (0, None);
+    let shapes = entries.shapes.take();
     let all = std::iter::from_fn(|| {
         let entry = entries.next()?.and_then(|entry| {
             let line = entry.line;
@@ -160,7 +161,12 @@ fn write(
     });
     let txn = store.write()?;
     let table = Table::<Vec<u8>, Vec<u8>>::with_types(&any.name, [&any.types[0], &any.types[1]]);
-    let loaded = txn.table(table)?.load_distinct(all);
+    let mut table = txn.table(table)?;
+    if let Some(shapes) = shapes {
+        table.add_shapes(&shapes)?;
+    }
+    let loaded = table.load_distinct(all);
+    drop(table);
     crate::interrupt::halt_if_interrupted();
     if let Some(failure) = failure {
         return Err(failure);

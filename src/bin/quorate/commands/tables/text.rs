@@ -56,6 +56,8 @@ pub struct TextEntries<R> {
     next: Option<(u64, String)>,
     /// The types of keys and values, if the text tells them.
     pub types: Option<[String; 2]>,
+    /// The shapes of the values' serde types, if the first line has them.
+    pub shapes: Option<String>,
     /// None for JSON Lines.
     columns: Option<Box<Columns>>,
     has_failed: bool,
@@ -77,8 +79,15 @@ impl<R: Read> TextEntries<R> {
     /// `name` stands for the text in errors, and `encoding` is the one that the user has named.
     pub fn new(name: &str, input: R, encoding: Option<&'static Encoding>) -> Result<TextEntries<R>, CliError> {
         let lines = Lines::new(input, encoding).map_err(|e| CliError::new(format!("{name}: {e}")))?;
-        let mut entries =
-            TextEntries { name: name.into(), lines, next: None, types: None, columns: None, has_failed: false };
+        let mut entries = TextEntries {
+            name: name.into(),
+            lines,
+            next: None,
+            types: None,
+            shapes: None,
+            columns: None,
+            has_failed: false,
+        };
         entries.begin().map_err(|LineFault { line, what }| entries.error(line, &what))?;
         Ok(entries)
     }
@@ -116,7 +125,7 @@ impl<R: Read> TextEntries<R> {
             self.columns = Some(Columns::new(line, text, &mut self.lines)?.into());
             return Ok(());
         }
-        self.types = json::types(&text);
+        (self.types, self.shapes) = json::types(&text).map_or((None, None), |(types, shapes)| (Some(types), shapes));
         self.next = Some((line, text)).filter(|_| self.types.is_none());
         Ok(())
     }

@@ -13,18 +13,20 @@ const EXCERPT_CHARS: usize = 40;
 
 type Fields = BTreeMap<String, Box<RawValue>>;
 
-/// The types of keys and values, if the line tells them.
-pub fn types(line: &str) -> Option<[String; 2]> {
-    let types: BTreeMap<String, String> = serde_json::from_str(line).ok()?;
-    match (types.get("key_type"), types.get("value_type")) {
-        (Some(key), Some(value)) if types.len() == 2 => Some([key.clone(), value.clone()]),
-        _ => None,
-    }
+/// The types of keys and values, and the shapes of the values' serde types, if the line tells them.
+pub fn types(line: &str) -> Option<([String; 2], Option<String>)> {
+    let mut fields: BTreeMap<String, String> = serde_json::from_str(line).ok()?;
+    let types = ([fields.remove("key_type")?, fields.remove("value_type")?], fields.remove("value_shapes"));
+    fields.is_empty().then_some(types)
 }
 
 /// The line from which [`types`] come back.
-pub fn types_line([key, value]: [&str; 2]) -> String {
-    serde_json::json!({ "key_type": key, "value_type": value }).to_string()
+pub fn types_line([key, value]: [&str; 2], shapes: &str) -> String {
+    let mut line = serde_json::json!({ "key_type": key, "value_type": value });
+    if !shapes.is_empty() {
+        line["value_shapes"] = shapes.into();
+    }
+    line.to_string()
 }
 
 /// Whether a line is one JSON object with fields. No table of text has such a line, because it doubles quotes.

@@ -1,0 +1,207 @@
+//! Finds the shape of a type, by asking its `Deserialize` about one part after the other.
+//!
+//! Each part is reached by a walk of its own. So an enum is complete wherever it is nested, and a part that rejects
+//! made-up values, such as a UUID or a URL, hides no other field.
+
+use super::SerdeFormat;
+use super::walker::{AskedType, Guess, PathStep, WalkGoal, Walks};
+use crate::store::types::shape::{ANY, Shape, ShapeChange, ShapeExample, ShapeNode, ShapePart, ShapeVersions};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value as Json;
+use std::collections::{HashMap, VecDeque};
+use std::marker::PhantomData;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+/// The most fields, variants and elements that are examined in one type. Further ones may change unnoticed.
+const PARTS_MAX: usize = 8192;
+/// The most examples of one type.
+const EXAMPLES_MAX: usize = 256;
+
+/// A type inside `Json` or `Postcard`.
+pub struct SerdeType {
+    /// Traces the type. The argument says whether to find its required fields, which takes a value for each of them.
+    trace: fn(bool) -> Shape,
+    reread: fn(&Json) -> Option<Json>,
+}
+
+impl SerdeType {
+    pub(super) fn of<T: Serialize + DeserializeOwned>(format: SerdeFormat) -> SerdeType {
+        let trace: fn(bool) -> Shape = match format {
+            SerdeFormat::Json => |finds_required| Tracer::<T>::trace(true, finds_required),
+            SerdeFormat::Postcard => |_| Tracer::<T>::trace(false, false),
+        };
+        SerdeType { trace, reread: reread::<T> }
+    }
+
+    /// Fails unless `types` read the values of all `versions`. Adds their shapes, and returns whether those are new.
+    pub(crate) fn admit(types: &[SerdeType], versions: &mut ShapeVersions) -> Result<bool, ShapeChange> {
+        let shapes = |finds_required| Vec::from_iter(types.iter().map(|each| (each.trace)(finds_required)));
+        let mut with_own = ShapeVersions(versions.0.clone());
+        let is_new = with_own.add(shapes(false));
+        if with_own.0.len() > 1 {
+            versions.check(&shapes(true))?;
+            for (each, old) in types.iter().zip(versions.0.last().into_iter().flatten()) {
+                old.examples.iter().try_for_each(|example| each.check(example))?;
+            }
+        }
+        *versions = with_own;
+        Ok(is_new)
+    }
+
+    /// Fails if the type ignores a field of the example, and has a new one next to it.
+    fn check(&self, ShapeExample { json, fields }: &ShapeExample) -> Result<(), ShapeChange> {
+        let Some(now) = (self.reread)(json) else { return Ok(()) };
+        for field in fields.iter().filter(|field| is_ignored(self.reread, json, field)) {
+            let object = field.rsplit_once('/').map_or("", |(object, _)| object);
+            let [old, new] = [json, &now].map(|json| json.pointer(object).and_then(Json::as_object));
+            if let Some(added) = old.zip(new).and_then(|(old, new)| new.keys().find(|key| !old.contains_key(*key))) {
+                return Err(ShapeChange::renamed(format!("value{}", field.replace('/', ".")), added));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Reads JSON as a `T`, and writes it again.
+fn reread<T: Serialize + DeserializeOwned>(json: &Json) -> Option<Json> {
+    catch_unwind(AssertUnwindSafe(|| serde_json::to_value(T::deserialize(json).ok()?).ok())).ok()?
+}
+
+/// Whether a type accepts nonsense in place of the field at the JSON pointer `field`.
+fn is_ignored(reread: fn(&Json) -> Option<Json>, json: &Json, field: &str) -> bool {
+    let mut json = json.clone();
+    let Some(value) = json.pointer_mut(field) else { return false };
+    *value = serde_json::json!([[[[[[-0.5]]]]], ""]);
+    reread(&json).is_some()
+}
+
+/// The JSON pointers of the fields of all objects in `json`, whose own pointer is `own`.
+fn fields_in(json: &Json, own: &str) -> Vec<String> {
+    let fields = json.as_object().into_iter().flatten().map(|(key, value)| (pointer(own, key), value));
+    fields.flat_map(|(field, value)| fields_in(value, &field).into_iter().chain([field])).collect()
+}
+
+fn pointer(object: &str, key: &str) -> String {
+    format!("{object}/{}", key.replace('~', "~0").replace('/', "~1"))
+}
+
+struct Tracer<T> {
+    walks: Walks,
+    shape: Shape,
+    /// The node of each type that was met. It ends recursion.
+    known: HashMap<AskedType, usize>,
+    /// The nodes whose parts are not known yet, and a path to each.
+    pending: VecDeque<(usize, AskedType, Vec<PathStep>)>,
+    parts_left: usize,
+    of: PhantomData<T>,
+}
+
+impl<T: Serialize + DeserializeOwned> Tracer<T> {
+    fn trace(is_json: bool, finds_required: bool) -> Shape {
+        let (shape, known, pending, of) = Default::default();
+        let mut tracer = Tracer::<T> { walks: Walks::new(is_json), shape, known, pending, parts_left: PARTS_MAX, of };
+        let root = ShapePart { names: Vec::new(), node: 1, is_required: false };
+        tracer
+            .shape
+            .nodes
+            .push(ShapeNode { kind: if is_json { "Json" } else { "Postcard" }.into(), parts: vec![root] });
+        let asked = tracer.walks.walk::<T>(&[], WalkGoal::Ask).0.asked;
+        tracer.node(asked, Vec::new());
+        while let Some((node, asked, path)) = tracer.pending.pop_front() {
+            let mut parts = tracer.parts(asked, &path);
+            // A struct with `flatten` asks for a map whose keys are names.
+            let is_flat = |key: &ShapePart| asked.kind == "map" && tracer.shape.nodes[key.node].kind == "identifier";
+            if asked.kind == ANY || parts.first().is_some_and(is_flat) {
+                tracer.shape.nodes[node].kind = ANY.into();
+                parts = if is_json { tracer.add_examples(node, asked, &path) } else { Vec::new() };
+            } else if asked.kind == "struct" && finds_required {
+                tracer.find_required(&mut parts, &path);
+            }
+            tracer.shape.nodes[node].parts = parts;
+        }
+        tracer.shape
+    }
+
+    /// The node of the type at the end of `path`.
+    fn node(&mut self, asked: Option<AskedType>, path: Vec<PathStep>) -> usize {
+        let asked = asked.unwrap_or(AskedType { kind: ANY, visitor: "", names: &[], len: 0 });
+        let new = self.shape.nodes.len();
+        let is_variant = asked.visitor.is_empty() && asked.len > 0;
+        let node = if is_variant { new } else { *self.known.entry(asked).or_insert(new) };
+        if node == new {
+            self.shape.nodes.push(ShapeNode { kind: asked.kind.into(), parts: Vec::new() });
+            self.pending.push_back((node, asked, path));
+        }
+        node
+    }
+
+    fn parts(&mut self, asked: AskedType, path: &[PathStep]) -> Vec<ShapePart> {
+        let mut parts: Vec<ShapePart> = Vec::new();
+        let mut previous = None;
+        for n in 0..asked.len {
+            let name = asked.names.get(n).copied();
+            let path = [path, &[PathStep { position: parts.len(), name: name.unwrap_or_default() }]].concat();
+            self.parts_left = self.parts_left.saturating_sub(1);
+            let found =
+                if self.parts_left > 0 { self.walks.walk::<T>(&path, WalkGoal::Ask).0 } else { Default::default() };
+            let names = Vec::from_iter(name.map(String::from));
+            match parts.last_mut().filter(|_| found.identity.is_some() && found.identity == previous) {
+                Some(aliased) => aliased.names.extend(names),
+                None => parts.push(ShapePart { names, node: self.node(found.asked, path), is_required: false }),
+            }
+            previous = found.identity;
+        }
+        parts
+    }
+
+    fn find_required(&mut self, fields: &mut [ShapePart], path: &[PathStep]) {
+        let mut given = Vec::new();
+        while let Some(name) = self.walks.walk::<T>(path, WalkGoal::Fields(given.clone())).0.missing
+            && let Some(field) =
+                fields.iter_mut().find(|field| !field.is_required && field.names.iter().any(|n| n == name))
+        {
+            field.is_required = true;
+            given.push(name);
+        }
+    }
+
+    /// Adds examples of a type that does not list its fields. Returns its variants, if it is an enum with a `tag`.
+    fn add_examples(&mut self, node: usize, asked: AskedType, path: &[PathStep]) -> Vec<ShapePart> {
+        self.add_example(path);
+        let first = self.walks.guesses.get_mut().get(asked.visitor).and_then(|guess| guess.fields.first());
+        let (tag, variants) = first.map_or(("", &[][..]), |(tag, guess)| (*tag, guess.variants));
+        for variants in variants.chunks(1) {
+            let fields = vec![(tag, Guess { variants, ..Guess::default() })];
+            self.walks.guesses.get_mut().insert(asked.visitor, Guess { fields, ..Guess::default() });
+            self.add_example(path);
+        }
+        let part = |name: &&str| ShapePart { names: vec![name.to_string()], node, is_required: false };
+        variants.iter().filter(|_| asked.kind == ANY).map(part).collect()
+    }
+
+    fn add_example(&mut self, path: &[PathStep]) -> Option<()> {
+        if self.shape.examples.len() == EXAMPLES_MAX {
+            return None;
+        }
+        let value = self.walks.walk::<T>(path, WalkGoal::Value).1?;
+        let json = catch_unwind(AssertUnwindSafe(|| serde_json::to_value(value).ok())).ok()??;
+        // Follow the path through the JSON.
+        let (mut node, mut own) = (&self.shape.nodes[1], String::new());
+        for step in path {
+            let (value, part) = (json.pointer(&own)?, node.parts.get(step.position)?);
+            let is_part = |key: &&String| node.kind == "map" || part.names.contains(key);
+            own = match value.as_object() {
+                _ if node.kind == "option" => own,
+                Some(object) => pointer(&own, object.keys().find(is_part)?),
+                None => pointer(&own, &step.position.to_string()),
+            };
+            node = &self.shape.nodes[part.node];
+        }
+        let mut fields = fields_in(json.pointer(&own)?, &own);
+        fields.retain(|field| !is_ignored(reread::<T>, &json, field));
+        fields.sort();
+        self.shape.examples.extend((!fields.is_empty()).then_some(ShapeExample { json, fields }));
+        Some(())
+    }
+}

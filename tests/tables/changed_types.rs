@@ -1,0 +1,273 @@
+//! A table of a serde type opens with another type only if its values still read as they were meant.
+
+use crate::common;
+use quorate::{Json, Options, Postcard, ReadTxn, Store, StoreError, Table, Value};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+macro_rules! types {
+    ($($item:item)*) => {$(#[derive(Serialize, Deserialize)] $item)*};
+}
+
+/// The result of opening a table: `OK`, or the field that the error names.
+const OK: &str = "";
+
+fn field<T>(result: Result<T, StoreError>) -> String {
+    match result {
+        Ok(_) => OK.into(),
+        Err(StoreError::ChangedType { field, .. }) => field,
+        Err(e) => panic!("{e}"),
+    }
+}
+
+fn table<V: Value>() -> Table<'static, u64, V> {
+    Table::new("t")
+}
+
+/// Creates the table with `Old`, and opens it with `New`.
+fn change<Old: Value, New: Value>(store: &Store) -> String {
+    store
+        .update(|txn| txn.remove_table("t").and_then(|_| txn.table(table::<Old>()).map(drop)))
+        .unwrap()
+        .1
+        .wait()
+        .unwrap();
+    field(store.get(table::<New>(), 1))
+}
+
+/// For each row: the old type, the new one, and the results for JSON and for postcard.
+macro_rules! rows {
+    ($($old:ty => $new:ty: $json:expr, $postcard:expr;)*) => {
+        let store = Store::temporary().unwrap();
+        $(
+            let found = [change::<Json<$old>, Json<$new>>(&store), change::<Postcard<$old>, Postcard<$new>>(&store)];
+            assert_eq!(found, [$json, $postcard], "{}", stringify!($old => $new));
+        )*
+    };
+}
+
+types! {
+    struct Old { a: u32, b: Option<String> }
+    struct Wider { a: u64, b: Option<String> }
+    struct Signed { a: i64, b: Option<String> }
+    struct Optional { a: u32, b: Option<String>, c: Option<u8>, #[serde(default)] d: u8 }
+    struct Fewer { a: u32 }
+    struct Unaliased { a: u32, c: Option<String> }
+    struct Aliased { a: u32, #[serde(alias = "b")] c: Option<String> }
+    enum Two { A, B }
+    enum Inserted { A, C, B }
+}
+
+/// Like a UUID or a URL: text that is checked.
+#[derive(Serialize, Deserialize)]
+#[serde(try_from = "String")]
+struct Checked<const LEN: usize>(String);
+
+impl<const LEN: usize> TryFrom<String> for Checked<LEN> {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        if text.len() == LEN { Ok(Checked(text)) } else { Err("it has the wrong length") }
+    }
+}
+
+#[test]
+fn types_change_as_the_manual_says() {
+    types! {
+        struct Renamed { a: u32, b: Option<String> }
+        struct Required { a: u32, b: Option<String>, #[serde(default)] c: u8, d: u8 }
+        struct Replaced { a: u32, c: Option<u8> }
+        struct Relabeled { a: u32, #[serde(rename = "b")] c: Option<String> }
+        struct Skipping { a: u32, #[serde(skip)] _b: Option<String> }
+        struct Range { from: u32, to: u32 }
+        struct Swapped { to: u32, from: u32 }
+        struct Meters(u32);
+        enum Appended { A, B, C(u8) }
+        enum Other { A, X }
+        enum OtherAliased { #[serde(alias = "Z")] A, #[serde(alias = "B")] X }
+    }
+    rows! {
+        Old => Renamed: OK, OK;
+        Old => Relabeled: OK, OK;
+        Old => Optional: OK, "value.d";
+        Old => Required: "value.d", "value.d";
+        Old => Fewer: OK, "value.b";
+        Old => Skipping: OK, "value.b";
+        Old => Replaced: OK, "value.b";
+        Old => Unaliased: "value.b", OK;
+        Old => Aliased: OK, OK;
+        Aliased => Unaliased: "value.b|c", OK;
+        Aliased => Old: "value.b|c", OK;
+        Range => Swapped: OK, "value.from";
+        Range => (u32, u32): "value", OK;
+        Two => Appended: OK, OK;
+        Appended => Two: "value::C", "value::C";
+        Two => Inserted: OK, "value::B";
+        Two => Other: "value::B", OK;
+        Two => OtherAliased: OK, OK;
+        Old => Wider: OK, OK;
+        Wider => Old: OK, "value.a";
+        Old => Signed: OK, "value.a";
+        (String, u32) => (String, i64): OK, "value.1";
+        u8 => u16: OK, "value";
+        i16 => i128: OK, OK;
+        u32 => f64: OK, "value";
+        f32 => f64: OK, "value";
+        f64 => f32: "value", "value";
+        u64 => f64: "value", "value";
+        u32 => Meters: OK, OK;
+        u32 => Option<u32>: OK, "value";
+        Option<u32> => u32: "value", "value";
+        String => u32: "value", "value";
+    }
+}
+
+#[test]
+fn a_change_is_found_wherever_it_is_nested() {
+    types! {
+        enum Outer<T> { First, Second { inner: Option<Vec<T>> }, Third(u8, u8) }
+        enum Tree<T> { Branch(Box<Tree<T>>, Box<Tree<T>>), Leaf(T) }
+        struct List<T> { next: Option<Box<List<T>>>, item: T }
+        struct Pair<A, B> { a: List<A>, b: List<B> }
+        struct Account<T> { id: Checked<36>, home: Checked<77>, address: std::net::IpAddr, balance: T }
+        #[serde(transparent)] struct Nest(Vec<Nest>);
+    }
+    rows! {
+        Outer<Outer<Two>> => Outer<Outer<Inserted>>: OK, "value::Second.inner[]::Second.inner[]::B";
+        Tree<Old> => Tree<Unaliased>: "value::Leaf.b", OK;
+        Tree<u32> => Tree<i32>: OK, "value::Leaf";
+        Pair<u32, u32> => Pair<u32, i32>: OK, "value.b.item";
+        Result<u8, Two> => Result<u8, Inserted>: OK, "value::Err::B";
+        Account<u32> => Account<i32>: OK, "value.balance";
+        (Checked<36>, Tree<u8>, std::time::Duration, u32) => (Checked<36>, Tree<u8>, std::time::Duration, i32): OK, "value.3";
+        BTreeMap<String, Old> => BTreeMap<String, Unaliased>: "value[].b", OK;
+        (Nest, u32) => (Nest, u64): OK, OK;
+    }
+    let store = Store::temporary().unwrap();
+    type Around<T> = (u8, Json<Old>, Option<Vec<[Postcard<T>; 2]>>);
+    assert_eq!(change::<Around<Old>, Around<Wider>>(&store), OK);
+    assert_eq!(change::<Around<Old>, Around<Signed>>(&store), "value.a");
+}
+
+#[test]
+fn json_types_that_list_no_fields_work_and_are_checked_by_examples() {
+    types! {
+        struct Flat<T> { id: Checked<36>, #[serde(flatten)] rest: T, #[serde(flatten)] extra: BTreeMap<String, serde_json::Value> }
+        #[serde(tag = "kind")] enum Tagged<T> { Empty, Other { n: u8, on: bool }, Full { inner: T, at: Checked<20> } }
+        #[serde(tag = "kind")] enum Short { Empty, Other { n: u8, on: bool } }
+        #[serde(untagged)] enum Untagged { Number(u8), Text(String) }
+        struct Holder<T> { free: serde_json::Value, items: Vec<T>, other: Untagged }
+        struct Plain { id: Checked<36>, a: u32, b: Option<String> }
+    }
+    fn json<A: Serialize + DeserializeOwned + 'static, B: Serialize + DeserializeOwned + 'static>() -> String {
+        change::<Json<A>, Json<B>>(&Store::temporary().unwrap())
+    }
+    assert_eq!(json::<Flat<Old>, Flat<Unaliased>>(), "value.b");
+    assert_eq!(json::<Holder<Tagged<Old>>, Holder<Tagged<Unaliased>>>(), "value.items.0.inner.b");
+    assert_eq!(json::<Holder<Old>, Holder<Unaliased>>(), "value.items[].b");
+    assert_eq!(json::<Tagged<Old>, Short>(), "value::Full");
+    let safe = [
+        json::<Flat<Old>, Flat<Aliased>>(),
+        json::<Flat<Old>, Flat<Optional>>(),
+        json::<Flat<Old>, Flat<Fewer>>(),
+        json::<Tagged<Old>, Tagged<Aliased>>(),
+        json::<Short, Tagged<Old>>(),
+        json::<Plain, Flat<Old>>(),
+        json::<Old, serde_json::Value>(),
+    ];
+    assert_eq!(safe, [OK; 7]);
+}
+
+#[test]
+fn every_way_to_a_table_checks_the_shape_that_was_written_last() {
+    let dir = common::dir();
+    let (old, wider) = (table::<Postcard<Old>>(), table::<Postcard<Wider>>());
+    let store = Store::create(dir.path(), &Options::default()).unwrap();
+    store.insert(old, 1, Old { a: 1001, b: None }).unwrap().wait().unwrap();
+    let mut watch = store.watch(old).unwrap();
+    // A type that only reads or removes leaves no trace.
+    store.update(|txn| txn.table(wider)?.get(1)).unwrap().1.wait().unwrap();
+    store.remove(wider, 2).unwrap().wait().unwrap();
+    let before = store.read().unwrap();
+    assert_eq!(field(before.table(old)), OK);
+    store.insert(wider, 2, Wider { a: 1 << 40, b: None }).unwrap().wait().unwrap();
+    assert_eq!(field(watch.wait()), "value.a");
+    assert_eq!(field(store.read().unwrap().changes(old, &before)), "value.a");
+    drop((watch, before));
+    store.update(|txn| txn.rename_table("t", "u").and_then(|()| txn.rename_table("u", "t"))).unwrap().1.wait().unwrap();
+    store.close().unwrap();
+
+    let reader = quorate::Volume::open_read_only(dir.path(), &Options::default()).unwrap();
+    assert_eq!(field(ReadTxn::of(reader.view()).unwrap().table(old)), "value.a");
+    let store = Store::open(dir.path(), &Options::default()).unwrap();
+    let fork = store.scratch_fork(&Options::default()).unwrap();
+    for store in [&store, &fork] {
+        let value = || Old { a: 0, b: None };
+        let refused = [
+            field(store.get(old, 1)),
+            field(store.insert(old, 3, value())),
+            field(store.remove(old, 1)),
+            field(store.load(old, [(3, value())])),
+            field(store.write().unwrap().table(old)),
+            field(store.watch(old)),
+        ];
+        assert_eq!(refused, ["value.a"; 6]);
+        assert_eq!(store.get(wider, 1).unwrap().unwrap().value().a, 1001);
+    }
+    let error = store.get(old, 1).map(drop).unwrap_err().to_string();
+    assert!(error.contains("`value.a` was stored as `u64`, and is now `u32`"), "{error}");
+}
+
+#[test]
+fn a_table_without_a_shape_records_it_with_its_next_value() {
+    let raw = Table::<u64, &[u8]>::with_types("t", ["u64", "quorate::Postcard"]);
+    let (old, signed) = (table::<Postcard<Old>>(), table::<Postcard<Signed>>());
+    for is_load in [false, true] {
+        let store = Store::temporary().unwrap();
+        store.insert(raw, 1, &[7, 0][..]).unwrap().wait().unwrap();
+        assert_eq!([field(store.get(old, 1)), field(store.get(signed, 1))], [OK; 2]);
+        let stale = store.write().unwrap();
+        stale.table(signed).unwrap().insert(3, Signed { a: -1, b: None }).unwrap();
+        let value = Old { a: 8, b: None };
+        if is_load { store.load(old, [(2, value)]) } else { store.insert(old, 2, value) }.unwrap().wait().unwrap();
+        assert!(matches!(stale.commit(), Err(StoreError::Conflict)));
+        store.insert(raw, 4, &[9, 0][..]).unwrap().wait().unwrap();
+        assert_eq!(field(store.get(signed, 1)), "value.a");
+        assert_eq!(
+            store.range(old, ..).unwrap().map(|entry| entry.unwrap().1.value().a).collect::<Vec<_>>(),
+            [7, 8, 9]
+        );
+        store.read().unwrap().verify().unwrap();
+    }
+}
+
+#[test]
+fn all_earlier_shapes_count_and_separate_changes_are_no_rename() {
+    types! {
+        struct Reused { a: u32, b: Option<u8> }
+    }
+    let store = Store::temporary().unwrap();
+    store.insert(table::<Json<Old>>(), 1, Old { a: 1, b: Some("x".into()) }).unwrap().wait().unwrap();
+    assert_eq!(field(store.get(table::<Json<Unaliased>>(), 1)), "value.b");
+    store.insert(table::<Json<Fewer>>(), 2, Fewer { a: 2 }).unwrap().wait().unwrap();
+    assert_eq!(field(store.get(table::<Json<Unaliased>>(), 1)), OK);
+    assert_eq!(field(store.get(table::<Json<Reused>>(), 1)), "value.b");
+}
+
+#[test]
+fn a_shape_may_be_longer_than_a_page() {
+    type Long<T> = (Row<u8>, Row<u16>, Row<u32>, Row<u64>, T);
+    type Row<T> = ([T; 32], [T; 31], [T; 30], [T; 29], [T; 28], [T; 27]);
+    let store = Store::temporary_with(&Options::default().page_size(4096)).unwrap();
+    assert_eq!(change::<Postcard<Long<u32>>, Postcard<Long<i32>>>(&store), "value.4");
+}
+
+#[test]
+fn a_table_with_a_label_can_be_watched() {
+    let labeled = Table::<u64, Json<u8>>::with_types("t", ["u64", "quorate::Json 2"]);
+    let store = Store::temporary().unwrap();
+    let mut watch = store.watch(labeled).unwrap();
+    store.insert(labeled, 1, 7).unwrap().wait().unwrap();
+    assert_eq!(watch.wait().unwrap().changes[0].new.as_ref().unwrap().value(), 7);
+}
