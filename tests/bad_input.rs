@@ -298,7 +298,7 @@ fn missing_directories_files_and_directories_that_are_not_empty() {
         assert!(matches!(create(&full), OpenError::NotEmpty(p) if p == full));
     }
     let single = |at: &PathBuf| Volume::create(at, &options()).unwrap_err();
-    assert!(matches!(single(&missing), OpenError::Missing(p) if p == missing));
+    assert!(matches!(single(&missing.join("below")), OpenError::Missing(p) if p == missing));
     assert!(matches!(single(&file), OpenError::NotADirectory(p) if p == file));
     assert!(matches!(single(&full), OpenError::NotEmpty(p) if p == full));
     assert!([&a, &b, &c].iter().all(|az| fs::read_dir(az).unwrap().next().is_none()), "something was created");

@@ -370,6 +370,16 @@ mod as_root {
 }
 
 #[test]
+fn create_makes_a_single_missing_directory_but_none_for_a_list_of_paths() {
+    let dir = dir();
+    let at = dir.path().join("new");
+    Store::create(&at, &Options::default()).unwrap().close().unwrap();
+    Store::open(&at, &Options::default()).unwrap().close().unwrap();
+    let list = dir.path().join("a,b,c");
+    assert!(matches!(Volume::create(&list, &Options::default()), Err(OpenError::Placement(_))) && !list.exists());
+}
+
+#[test]
 fn a_second_open_in_one_process_is_told_to_share_the_first_handle() {
     let dir = dir();
     let first = Store::create(dir.path(), &Options::default()).unwrap();

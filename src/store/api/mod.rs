@@ -83,7 +83,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// Creates a volume in empty directories, and opens it.
+    /// Creates a volume in empty directories, and opens it. A single directory is created if only its parent exists.
     ///
     /// # Errors
     /// The errors of [`Volume::create`].

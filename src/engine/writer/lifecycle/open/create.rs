@@ -34,7 +34,7 @@ enum NewVolume {
 
 impl OpenVolume {
     pub fn create(at: &Placement, options: &Options) -> Result<OpenVolume, OpenError> {
-        OpenVolume::create_for(at, options, options.backup.as_ref())
+        super::if_missing::in_new_directory(at, || OpenVolume::create_for(at, options, options.backup.as_ref()))
     }
 
     /// Creates a volume that will get `backup`, unless the bucket holds one already.

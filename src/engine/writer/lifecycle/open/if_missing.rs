@@ -29,10 +29,7 @@ pub(crate) fn open_or_create<T>(
     if !new_place::answers(at)? {
         return Err(failed);
     }
-    if let [only] = at.paths() {
-        check_is_no_list(only)?;
-    }
-    new_place::in_new_directory(at, || {
+    in_new_directory(at, || {
         let _turn = CreationTurn::take(at, options.stall_max);
         match new_place::judge(at)? {
             PlaceVerdict::Create => {
@@ -56,6 +53,14 @@ pub(crate) fn open_or_create<T>(
             PlaceVerdict::NotMounted(point) => Err(point.into()),
         }
     })
+}
+
+/// Calls `make`, which creates a volume at `at`. A single missing directory is created first.
+pub(super) fn in_new_directory<T>(at: &Placement, make: impl FnOnce() -> Result<T, OpenError>) -> Result<T, OpenError> {
+    if let [only] = at.paths() {
+        check_is_no_list(only)?;
+    }
+    new_place::in_new_directory(at, make)
 }
 
 /// Whether this error of an open can mean that the volume was never created, or that its creation was interrupted.
