@@ -54,6 +54,7 @@ mod no_wait;
 mod obvious_lines;
 mod old_volumes;
 mod opening;
+mod overwritten;
 mod packing;
 mod panics;
 mod public_api;

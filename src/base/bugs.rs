@@ -391,6 +391,18 @@ bugs! {
     /// A fence check passes over all slots that went on apart, also those of a successor. Test:
     /// `a_successors_slots_are_not_passed_over`.
     SuccessorPassedOver,
+    /// Superblocks count although a copy of the volume has overwritten their log. Test:
+    /// `an_overwritten_volume_opens_as_the_copy`.
+    LeftoversWin,
+    /// Log counts as overwritten although no slot shows that it ever had it. Test:
+    /// `slots_that_were_rolled_back_are_no_copy`.
+    GoneUnproven,
+    /// Log counts as overwritten as soon as one slot lacks it. Test: `one_slot_with_the_log_undoes_a_copy`.
+    GoneOnOneSlot,
+    /// The files of an overwritten history stay in the slots. Test: `an_opener_may_die_while_it_sets_files_aside`.
+    LeftoversStay,
+    /// A writer goes on although its log is on no slot. Test: `a_writer_stops_when_no_slot_has_its_log`.
+    AckAfterLoss,
     /// Superblocks of an earlier format stay beside a log of the newer one. Test:
     /// `an_older_release_refuses_a_newer_log`.
     OldFormatStays,

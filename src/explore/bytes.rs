@@ -131,7 +131,7 @@ fn compare_job(state: &SearchState, m: Move, setting: &Setting) -> bool {
             Job::Rejoin {
                 read: r.writer.rejoin_read(slot).unwrap(),
                 superblock: Box::new(own),
-                stale: false,
+                doubts: Default::default(),
                 kept: Vec::new(),
             }
         }

@@ -115,7 +115,7 @@ pub(crate) struct Peer {
 pub(crate) enum Interest {
     /// Names disappear, or the directory does.
     Removals,
-    /// The same, and names appear.
+    /// The same, and names appear, files are closed after writing, or their attributes are set.
     Names,
     /// Names are made or deleted.
     Entries,
@@ -128,6 +128,15 @@ pub(crate) enum Interest {
 pub(crate) enum DirectoryChange<'a> {
     Added(i32, &'a str),
     Removed(i32, &'a str),
+    /// A file was renamed to this name, and may have replaced another.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "`posix` reports a removal and an addition"))]
+    RenamedTo(i32, &'a str),
+    /// A file that was open for writing was closed.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "`posix` sees only names"))]
+    Closed(i32, &'a str),
+    /// A file's times, mode or owner were set.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "`posix` sees only names"))]
+    AttributesSet(i32, &'a str),
     /// The directory was removed, moved or unmounted.
     Gone(i32),
     /// Changes were lost.

@@ -7,6 +7,8 @@
 //! back or went on with another history, until it is repaired. With two bad slots at most each open must succeed, and
 //! show everything that the history in work has acknowledged. With more an open may be refused, or go on with another
 //! history; but what it shows is one history, and no mixture.
+//!
+//! Now and then a copy of the closed volume is put over the files, and the later ones stay, as after `tar -x` (I100).
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
@@ -29,6 +31,10 @@ struct Restores {
     copies: [Vec<Files>; SLOTS],
     /// All slots at one moment, and what users knew then.
     backup: Option<(Vec<Files>, Outcomes)>,
+    /// All slots of a volume that was closed with six complete copies.
+    archive: Option<Vec<Files>>,
+    /// The archive was put over a volume that was closed in the same way, so the next open must succeed.
+    is_unpacked: bool,
     /// The slots that were put back, or may lack something of the history in work for another reason.
     bad: SlotSet,
     /// An opener has died or given up while more than two slots were bad. It may have left out the last commits.
@@ -63,8 +69,36 @@ impl Sim {
             if self.one_in(2) && !self.repair_all(&mut restores)? {
                 break;
             }
+            if self.one_in(2) {
+                self.archive_or_unpack(&mut restores)?;
+            }
         }
         Ok(step)
+    }
+
+    /// Closes a volume that has six complete copies. Then archives it, or puts the archive over its files.
+    fn archive_or_unpack(&self, restores: &mut Restores) -> Passed {
+        // Without a commit, the history in work has no witness, and another one may win the next open.
+        let has_witness = self.model.borrow().mtrs[restores.chosen_at..].iter().any(|mtr| mtr.acknowledged);
+        if !has_witness || !self.repair_all(restores)? || self.running[0].borrow().is_none() {
+            return Ok(());
+        }
+        self.close_cleanly(0)?;
+        {
+            let w = &mut *self.world.lock();
+            match restores.archive.take() {
+                None => restores.archive = Some(w.files.clone()),
+                Some(archive) => {
+                    w.note(format_args!("an archive is put over all slots"));
+                    for (slot, archived) in Slot::ALL.into_iter().zip(archive) {
+                        let files = w.files[slot.index()].clone().into_iter().chain(archived).collect();
+                        w.replace(slot, files);
+                    }
+                    (restores.bad, restores.doubtful, restores.is_unpacked) = (SlotSet::ALL, true, true);
+                }
+            }
+        }
+        self.open_again(restores)
     }
 
     /// Lets clients and disks work, and copies slots now and then.
@@ -169,7 +203,9 @@ impl Sim {
 
     /// Opens the volume on the slots that are there, and checks which history it goes on with.
     fn open_again(&self, restores: &mut Restores) -> Passed {
-        let away: SlotSet = (0..self.below(3)).map(|_| Slot(self.below(SLOTS) as u8)).collect();
+        let is_unpacked = std::mem::take(&mut restores.is_unpacked);
+        let away_count = if is_unpacked { 0 } else { self.below(3) };
+        let away: SlotSet = (0..away_count).map(|_| Slot(self.below(SLOTS) as u8)).collect();
         for slot in Slot::ALL {
             let condition = if away.contains(slot) { SlotCondition::Gone } else { SlotCondition::Fair };
             self.world.lock().conditions[slot.index()] = condition;
@@ -180,7 +216,7 @@ impl Sim {
         self.world.lock().note(format_args!("away {away:?}, bad {:?}, promised {promised}", restores.bad));
         self.beyond_promise.set(!promised);
         match self.open(0, false) {
-            Err(what) if !promised && what.starts_with("A1") => (),
+            Err(what) if !promised && !is_unpacked && what.starts_with("A1") => (),
             result => result?,
         }
         let model = &mut *self.model.borrow_mut();
@@ -282,5 +318,13 @@ mod tests {
                 panic!("seed {seed}: {}\n{}", f.what, f.trace.join("\n"));
             }
         }
+    }
+
+    #[cfg(quorate_bugs)]
+    #[test]
+    fn runs_notice_that_an_overwritten_volume_does_not_open() {
+        use crate::base::bugs::{Bug, with};
+        let run = |seed| with(Bug::LeftoversWin, || Simulation::new(seed).mode(Mode::Restores).run());
+        assert!((0..100).any(|seed| run(seed).is_err_and(|failure| failure.what.starts_with("A1"))));
     }
 }

@@ -20,6 +20,7 @@ pub(crate) mod limits;
 pub(crate) mod memory_files;
 pub(crate) mod mount;
 pub(crate) mod mount_table;
+pub(crate) mod overwrites;
 pub(crate) mod own_ring;
 pub(crate) mod owner;
 pub(crate) mod owning_process;

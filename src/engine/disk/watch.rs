@@ -1,4 +1,5 @@
-//! Watches the slots' directories: for claims of a successor, and for directories and segments that disappear.
+//! Watches the slots' directories: for claims of a successor, and for directories and segments that disappear or are
+//! overwritten.
 //!
 //! Under Linux this makes a fence check one read of a descriptor, because the kernel reports a claim before the call that created
 //! it returns. A claim is on four slots, so watching any three of the six is enough. With fewer, and on systems that report
@@ -15,6 +16,7 @@ use crate::engine::disk::ANSWER_MAX;
 use crate::engine::disk::disk_threads::on_disks;
 use crate::engine::disk::file_system;
 use crate::engine::disk::limits::{ProcessLimits, start_thread};
+use crate::engine::disk::overwrites::{FileEvent, OverwriteSigns};
 use crate::engine::disk::short_timeout::AnswerDeadline;
 use crate::engine::disk::watch_thread::{WatchSubscription, subscribe};
 use crate::engine::format::file_name::FileName;
@@ -89,6 +91,9 @@ struct ObservedSlots {
     lost: SlotSet,
     /// Log files that have disappeared since the last `take_lost`.
     removed: Vec<(Slot, FileName)>,
+    signs: [OverwriteSigns; SLOTS],
+    /// The lost slots into which another program copies files, until [`DirectoryWatch::take_overwritten`].
+    overwritten: SlotSet,
 }
 
 /// The watches of one slot; none where there is no directory to watch.
@@ -134,7 +139,15 @@ impl DirectoryWatch {
             listener: Arc::default(),
             trust: WatchTrust::Untrusted,
             claimed: None,
-            seen: ObservedSlots { slots, epoch, overflowed: false, lost: SlotSet::NONE, removed: Vec::new() },
+            seen: ObservedSlots {
+                slots,
+                epoch,
+                overflowed: false,
+                lost: SlotSet::NONE,
+                removed: Vec::new(),
+                signs: Default::default(),
+                overwritten: SlotSet::NONE,
+            },
             plan,
         };
         if let Ok(instance) = WatchInstance::new(&watch.plan, asked) {
@@ -163,6 +176,9 @@ impl DirectoryWatch {
         if let Some(watch) = self.plan.added.lock().1[slot.index()].take() {
             self.seen.slots[slot.index()] = watch;
         }
+        // The files that the rejoin has closed are no sign of another program.
+        self.read_events();
+        self.seen.signs[slot.index()].is_away = false;
     }
 
     /// Checks whether a newer writer has claimed a slot, using only the directory events that were reported. Returns
@@ -261,13 +277,21 @@ impl DirectoryWatch {
         let removed = self.seen.removed.drain(..).filter(|(_, name)| needs(*name));
         removed.map(|(slot, _)| slot).chain(std::mem::take(&mut self.seen.lost).iter()).collect()
     }
+
+    /// Whether a slot that [`DirectoryWatch::take_lost`] has just returned is being overwritten by another program.
+    pub fn take_overwritten(&mut self, slot: Slot) -> bool {
+        self.seen.signs[slot.index()].is_away = true;
+        let is_overwritten = self.seen.overwritten.contains(slot);
+        self.seen.overwritten = self.seen.overwritten.without(slot);
+        is_overwritten
+    }
 }
 
 impl ObservedSlots {
     /// Records one directory event. If it names a claim or a superblock of a higher epoch than ours, returns that
     /// epoch.
     fn note(&mut self, change: DirectoryChange<'_>) -> Option<u64> {
-        let name = match change {
+        let (watch, name, event) = match change {
             DirectoryChange::Overflow => {
                 self.overflowed = true;
                 return None;
@@ -278,12 +302,23 @@ impl ObservedSlots {
             }
             DirectoryChange::Removed(watch, name) => {
                 self.note_removed(Some(watch), name);
-                name
+                (watch, name, FileEvent::Removed)
             }
-            DirectoryChange::Added(_, name) => name,
+            DirectoryChange::Added(watch, name) => (watch, name, FileEvent::Created),
+            DirectoryChange::RenamedTo(watch, name) => (watch, name, FileEvent::RenamedTo),
+            DirectoryChange::Closed(watch, name) => (watch, name, FileEvent::Closed),
+            DirectoryChange::AttributesSet(watch, name) => (watch, name, FileEvent::AttributesSet),
         };
-        match FileName::parse(name) {
-            Some(FileName::Claim(n) | FileName::Epoch(n)) if n > self.epoch => Some(n),
+        let name = FileName::parse(name)?;
+        if let Some(slot) = Slot::ALL.into_iter().find(|slot| self.slots[slot.index()].directory == Some(watch))
+            && self.signs[slot.index()].note(event, name, self.epoch, clock::now())
+        {
+            self.lost.insert(slot);
+            self.overwritten.insert(slot);
+        }
+        match (event, name) {
+            (FileEvent::Closed | FileEvent::AttributesSet, _) => None,
+            (_, FileName::Claim(n) | FileName::Epoch(n)) if n > self.epoch => Some(n),
             _ => None,
         }
     }

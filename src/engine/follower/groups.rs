@@ -74,7 +74,7 @@ impl GroupSource {
             }
             self.slot = (self.slot + 1) % SLOTS;
         }
-        let mut tails = self.dirs.iter().flatten().flat_map(|dir| read_tails(&**dir, self.geometry.volume, seed));
+        let mut tails = self.dirs.iter().flatten().flat_map(|dir| read_tails(&**dir, self.geometry.volume, seed, None));
         let found = tails.find_map(|groups| verify(groups.get(&at)?).ok());
         if found.is_some() {
             return Ok(found);

@@ -40,6 +40,8 @@ pub(crate) mod epochs;
 pub(crate) mod gaps;
 /// Recovery's decision: where the log ends.
 pub(crate) mod log_end;
+
+pub(crate) mod lost_log;
 /// Decides whether a blank slot may be formatted, or is blank only because its disk is not mounted.
 pub(crate) mod mounts;
 /// Chooses which superblock's epoch history is valid, and finds the slots that count toward the read quorum.

@@ -2,7 +2,8 @@
 //! takeover are the same steps, because an opener never relies on the previous writer being dead, and never waits for
 //! it. The numbered rules are on the protocol page of the manual, and [`open`] runs the steps in this order:
 //!
-//! 1. [`survey`] reads the superblocks and claims, and [`branches`] excludes diverged slots (I63).
+//! 1. [`survey`] reads the superblocks and claims. [`overwritten`] ignores those that a copy of the volume has
+//!    outdated (I100), and [`branches`] excludes diverged slots (I63).
 //! 2. [`claim`] formats blank slots, and claims a new, higher epoch on at least four slots (I8, I12).
 //! 3. After a second survey, [`recover`] takes the highest decision (I13), and reads the last checkpoint's manifest.
 //!    Then [`scan`] reads the log from the redo point, so recovery time does not depend on the size of the volume. The
@@ -13,6 +14,7 @@
 //!    also lists the log that each slot may lack, judging by file lengths and holes, so that repair need not wait for a
 //!    scrub (I33).
 //! 6. A fence check confirms that no other opener has claimed a higher epoch meanwhile (I9).
+//! 7. [`leftovers`] sets aside the files of an overwritten history (I102).
 //!
 //! With at most three bad slots, no acknowledged commit is lost. The old writer acknowledges only after a clear fence
 //! check (I2), so it either sees the claim and stops, or had the commit on four slots before step 3. That step reads at
@@ -39,9 +41,11 @@ pub(crate) mod create;
 pub(crate) mod decision;
 pub(crate) mod forks_kept;
 mod fragments;
+mod leftovers;
 pub(crate) mod lost_record;
 pub(crate) mod missing;
 pub(crate) mod open;
+pub(crate) mod overwritten;
 pub(crate) mod read_keys;
 pub(crate) mod recover;
 pub(crate) mod redo;

@@ -18,7 +18,7 @@ use crate::engine::recovery::complete_tail::complete_tail;
 use crate::engine::recovery::decision::write_decision;
 use crate::engine::recovery::recover::{FollowedEpoch, recover_any};
 use crate::engine::recovery::survey::Survey;
-use crate::engine::recovery::unlock;
+use crate::engine::recovery::{leftovers, unlock};
 use crate::engine::seal::sealer::Sealer;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::{reserve, superblock_io};
@@ -169,6 +169,7 @@ fn begin_epoch<F: Fleet>(fleet: &F, recovered: Recovered, claimed: SlotSet, numb
     let opened = write_decision(fleet, recovered, took_part, number)?;
     seeded_bug!(DecisionUnfenced: return Ok(opened));
     fence_check(fleet, number, opened.recovered.survey.claimable())?;
+    let opened = leftovers::set_aside(fleet, opened)?;
     let opened = raise_format(fleet, opened)?;
     remove_leftover_epochs(fleet, &opened);
     Ok(opened)

@@ -22,6 +22,7 @@ use crate::error::{OpenError, SlotFault, SlotFaults};
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// Reads the groups of one volume from a set of slots. A group counts as found if any slot has a complete copy.
@@ -32,6 +33,8 @@ pub struct Scanner<'a, F> {
     key_store: Arc<KeyStore>,
     slots: SlotSet,
     source: LogSource,
+    /// Groups of epochs up to this one may be left over from a history that a copy of the volume has overwritten.
+    overwritten_to: u64,
     /// The last bytes that came from fragments, and their address.
     decoded: (Lsn, FrameBytes),
     /// The slots that the scan of the log leaves out, each with its fault.
@@ -81,7 +84,8 @@ impl<'a, F: Fleet> Scanner<'a, F> {
         let absent = survey.faults().0;
         let volume = geometry.volume;
         let seed = geometry.seed();
-        let answers = fleet.each(slots, move |_, dir| read_tails(dir, volume, seed));
+        let overwritten = survey.overwritten.clone();
+        let answers = fleet.each(slots, move |_, dir| read_tails(dir, volume, seed, overwritten.as_ref()));
         let tails = answers.map(|a| a.and_then(Result::ok).unwrap_or_default());
         let last_source = slots.iter().next().unwrap_or(Slot(0));
         Scanner {
@@ -91,6 +95,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
             key_store: survey.key_store.clone(),
             slots,
             source: survey.source(fleet),
+            overwritten_to: survey.overwritten.as_ref().map_or(0, |epochs| *epochs.end()),
             decoded: Default::default(),
             absent,
             frames: HashMap::new(),
@@ -199,7 +204,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
                 };
                 let mut step = block;
                 match group::verify(bytes, at, self.seed, |_| ()) {
-                    Ok(sum) if sum.header.epoch > open.epoch => {
+                    Ok(sum) if sum.header.epoch > open.epoch.max(self.overwritten_to) => {
                         seeded_bug!(NewerEpochIgnored: { at = at + block; continue; });
                         return Err(OpenError::UnknownEpoch { slot, epoch: sum.header.epoch, lsn: at });
                     }
@@ -231,6 +236,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
     pub fn check_no_successor<const N: usize>(&self, epoch: u64, begins: [Lsn; N]) -> Result<(), OpenError> {
         let geometry = self.geometry;
         let seed = self.seed;
+        let epoch = epoch.max(self.overwritten_to);
         let answers = self.fleet.each(self.slots, move |_, dir| {
             Ok(begins.into_iter().find_map(|at| {
                 let (name, offset) = FileName::segment_of(at, geometry.pg_size);
@@ -432,11 +438,16 @@ pub fn is_rewind(fields: &RecordFields) -> bool {
     fields.kind == RecordKind::Manifest && !fields.prev.is_none()
 }
 
-/// The groups of a slot's tail files that verify.
-pub fn read_tails(dir: &dyn SlotDir, volume: uuid::Uuid, seed: u32) -> io::Result<Groups> {
+/// The groups of a slot's tail files that verify. The files of the `ignored` epochs are not read.
+pub fn read_tails(
+    dir: &dyn SlotDir,
+    volume: uuid::Uuid,
+    seed: u32,
+    ignored: Option<&RangeInclusive<u64>>,
+) -> io::Result<Groups> {
     let mut groups = Groups::new();
     for name in dir.list()? {
-        if !matches!(name, FileName::Tail(_)) {
+        if !matches!(name, FileName::Tail(n) if ignored.is_none_or(|epochs| !epochs.contains(&n))) {
             continue;
         }
         let bytes = read_around::read_whole(dir, name, tail_file::BYTES_MAX)?;

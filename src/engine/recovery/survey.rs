@@ -12,6 +12,7 @@ use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::mounts::{BlankSlot, SlotMounts, judge_blank};
 use crate::engine::quorum::vote::{Decision, Join, SlotVote, Votes};
 use crate::engine::recovery::branches::Evidence;
+use crate::engine::recovery::overwritten;
 use crate::engine::remote::fallback::BucketFallback;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::slot::access::VolumeAccess;
@@ -20,6 +21,7 @@ use crate::engine::slot::superblock_io::highest_claim;
 use crate::error::{OpenError, SlotFault, SlotFaults, SuperFault};
 use crate::health::Upstream;
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 use uuid::Uuid;
@@ -35,6 +37,8 @@ pub struct Survey {
     pub mounts: SlotMounts,
     /// The slots that are blank because another disk was mounted over their former directories.
     pub covering: SlotSet,
+    /// The epochs that a copy of the volume has overwritten. Their files are ignored (I100).
+    pub overwritten: Option<RangeInclusive<u64>>,
     /// The AZs, if the volume is a named fork.
     pub fork_azs: Option<[PathBuf; 3]>,
     pub key_store: Arc<KeyStore>,
@@ -83,7 +87,13 @@ impl Survey {
         });
         let files = answers.each_ref().map(|answer| answer.as_ref().and_then(|a| a.as_ref().ok()));
         let sites = files.map(|files| files.map(|f| f.site.clone()).unwrap_or_default());
+        let overwritten = overwritten::find(fleet, files);
         let mut statuses = answers.map(status);
+        for status in &mut statuses {
+            if let (SlotStatus::Ours(files), Some(epochs)) = (status, &overwritten) {
+                files.outdated = files.superblocks.extract_if(.., |s| epochs.contains(&s.number)).collect();
+            }
+        }
         let geometry = |s: &SlotStatus| match s {
             SlotStatus::Ours(files) => files.newest().map(|s| s.geometry),
             _ => None,
@@ -124,6 +134,7 @@ impl Survey {
             claims,
             mounts: [None; SLOTS],
             covering: SlotSet::NONE,
+            overwritten,
             fork_azs: if ours.is_fork { fleet.az_paths() } else { None },
             key_store: fleet.key_store().unwrap_or_default(),
             fallback: fleet.fallback(),

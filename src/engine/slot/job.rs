@@ -15,7 +15,7 @@ use crate::engine::repair::copies::{LogPart, RepairPiece, SlotCopy};
 use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob};
 use crate::engine::slot::frames;
 use crate::engine::slot::punch::free;
-use crate::engine::slot::rejoin::{Rejoined, rejoin};
+use crate::engine::slot::rejoin::{RejoinDoubts, Rejoined, rejoin};
 use crate::engine::slot::reserve::{self, ReserveParts, SpaceNeed};
 use crate::engine::slot::superblock_io::{check_superblock, claim_of, next_version, remove_old_epochs};
 use crate::engine::slot::tail_merge::merge_tail_files;
@@ -41,9 +41,9 @@ pub enum Job {
     WriteSuperblock { superblock: Box<Superblock>, is_complete: bool },
     /// Reads the slot's highest claim for this volume, for a fence check by the writer with this history.
     ReadClaims(Uuid, EpochHistory),
-    /// Gives the slot the newest claim and decision, and reads back the log that was sent to it. A `stale` slot may
-    /// hold an older state than it once had. `kept` lists the log that is not freed.
-    Rejoin { read: RejoinRead, superblock: Box<Superblock>, stale: bool, kept: Vec<EpochEntry> },
+    /// Gives the slot the newest claim and decision, and reads back the log that was sent to it. `kept` lists the
+    /// log that is not freed.
+    Rejoin { read: RejoinRead, superblock: Box<Superblock>, doubts: RejoinDoubts, kept: Vec<EpochEntry> },
     /// Copies tail files into the segments, and punches the `unused` addresses between the previous epoch's end and
     /// this epoch's start. First waits for earlier processes' writes to those segments, and to the segments of
     /// `possible_gaps`.
@@ -184,8 +184,8 @@ fn carry_out(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io:
             JobOutput::SuperblockWritten
         }
         Job::ReadClaims(volume, history) => JobOutput::Claims(claim_of(dir, volume, &history)?),
-        Job::Rejoin { read, superblock, stale, kept } => {
-            JobOutput::Rejoined(Box::new(rejoin(dir, read, *superblock, stale, &kept)?))
+        Job::Rejoin { read, superblock, doubts, kept } => {
+            JobOutput::Rejoined(Box::new(rejoin(dir, read, *superblock, doubts, &kept)?))
         }
         Job::Merge { geometry, history, unused, possible_gaps } => {
             merge_tail_files(dir, &geometry, &history, unused, &possible_gaps)?;

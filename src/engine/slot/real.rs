@@ -110,6 +110,10 @@ impl WriterDisk for RealDisk {
         self.watch.take_lost(needs)
     }
 
+    fn is_overwritten(&mut self, slot: Slot) -> bool {
+        self.watch.take_overwritten(slot)
+    }
+
     fn watch_again(&mut self, slot: Slot) {
         self.watch.add(slot);
     }

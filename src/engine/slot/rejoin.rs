@@ -30,6 +30,8 @@ pub struct Rejoined {
     /// The gaps derived from the slot's own superblock and files. Log missed while the slot was unavailable is not
     /// included.
     pub lacks: Vec<Gap>,
+    /// The part of those gaps that is known to be missing from the slot's files.
+    pub missing: Vec<Gap>,
     /// The segment for the next write is missing, so its space must be allocated again.
     pub no_space: bool,
     /// The mount on which the slot lies.
@@ -37,6 +39,23 @@ pub struct Rejoined {
     /// The slot was formatted on a disk that is mounted over the slot's former directory, and hides that directory.
     pub covers: bool,
 }
+
+/// What may have happened to a slot while it was unavailable.
+#[derive(Clone, Copy, Default)]
+pub struct RejoinDoubts {
+    /// It may hold an older state than it once had.
+    pub is_stale: bool,
+    /// Another program has copied files into it, perhaps between two writes of this writer.
+    pub is_overwritten: bool,
+    /// No other slot is known to have the entire log. If this one lacks some, nothing is written to it, and the job
+    /// fails with [`MissingLog`]. The slot may hold a copy of the volume that the user has put there.
+    pub has_no_source: bool,
+}
+
+/// The log that is missing from a slot's files.
+#[derive(Debug, thiserror::Error)]
+#[error("its files lack log, and no other slot is known to have it")]
+pub struct MissingLog(pub Vec<Gap>);
 
 /// The maximum number of frames that are read to find out whether a slot without a superblock belongs to this volume.
 /// If none of those frames holds a group of this volume, the slot is refused unless it is blank.
@@ -46,19 +65,20 @@ pub const PROBES: usize = 256;
 /// only a few.
 const BLANK_SEGMENTS_MAX: usize = 4;
 
-/// Prepares the slot to rejoin. `superblock` is the newest one, with the join point that a blank slot would get. A
-/// `stale` slot may hold an older state than it once had. `kept` lists the log that is not freed.
+/// Prepares the slot to rejoin. `superblock` is the newest one, with the join point that a blank slot would get.
+/// `kept` lists the log that is not freed.
 ///
 /// The claim is created before the superblock is written (I12, see the protocol page).
 pub fn rejoin(
     dir: &dyn SlotDir,
     read: RejoinRead,
     mut superblock: Superblock,
-    stale: bool,
+    doubts: RejoinDoubts,
     kept: &[EpochEntry],
 ) -> io::Result<Rejoined> {
     let geometry = superblock.geometry;
     let number = superblock.number;
+    let stale = doubts.is_stale;
     dir.reopen();
     let names = dir.list()?;
     let own = own_superblock(dir, &names, &superblock)?;
@@ -76,10 +96,20 @@ pub fn rejoin(
     let mut lacks = possible_gaps::of_slot(own.as_ref(), superblock.slot, &superblock.history, read.from, stale);
     // Look for missing log in the slot's files, because files could have vanished while this writer was not writing to
     // the slot.
+    let mut missing = Vec::new();
     if stale || own.as_ref().is_some_and(|own| own.number < number) {
         let coded = own.as_ref().filter(|own| superblock.cold.trusts(own.cold)).map(|own| own.slot);
-        lacks.extend(missing::missing(dir, kept, read.from, &geometry, coded)?);
+        missing = missing::missing(dir, kept, read.from, &geometry, coded)?;
     }
+    if let Some(own) = own.as_ref().filter(|_| doubts.is_overwritten) {
+        // Log below the newest redo point may have become fragments.
+        let redo = if superblock.cold.is_on() { superblock.redo } else { own.redo };
+        missing.extend(overwritten_log(dir, kept, Gap { from: redo, to: read.from }, &geometry));
+    }
+    if doubts.has_no_source && !missing.is_empty() {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, MissingLog(missing)));
+    }
+    lacks.extend(&missing);
     match own {
         Some(own) => {
             superblock.incarnation = own.incarnation;
@@ -102,7 +132,19 @@ pub fn rejoin(
     write_super(dir, &superblock)?;
     let verified = verify_groups(dir, read, &geometry, number)?;
     let no_space = !names.contains(&FileName::segment_of(verified, geometry.pg_size).0);
-    Ok(Rejoined { verified, join: superblock.join, lacks, no_space, mount, covers })
+    Ok(Rejoined { verified, join: superblock.join, lacks, missing, no_space, mount, covers })
+}
+
+/// Reads the last extent's worth of `recent` log back, and returns what follows the first invalid group. An older copy
+/// of a segment leaves zeros and no hole where the writer had zeroed space, and the writer's last groups may follow
+/// them.
+fn overwritten_log(dir: &dyn SlotDir, kept: &[EpochEntry], recent: Gap, geometry: &Geometry) -> Option<Gap> {
+    let from = recent.from.max(Lsn(recent.to.0.saturating_sub(format::EXTENT)).floor(format::FRAME));
+    kept.iter().find_map(|entry| {
+        let to = entry.end.min(recent.to);
+        let end = missing::verified_end(dir, entry.begin.max(from), to, geometry, entry.epoch);
+        (end < to).then_some(Gap { from: end, to })
+    })
 }
 
 /// The slot's newest superblock that verifies. An error if the files belong to another volume or slot, or have a newer

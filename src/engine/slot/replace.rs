@@ -17,9 +17,10 @@ use crate::engine::format::file_name::{FileName, is_system_entry};
 use crate::engine::format::superblock::{self, Superblock};
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::{Azs, in_time, probe};
+use crate::engine::slot::set_aside::move_to;
 use crate::engine::slot::side::new_disks;
 use crate::error::{OpenError, ReplaceError};
-use crate::os;
+use rustix::fs::CWD;
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, Read};
@@ -187,7 +188,7 @@ impl Replacement {
         }
         self.owner.make_link(&self.target, &link).map_err(io_at(&link))?;
         let put = self.move_aside().and_then(|old| {
-            move_to(&link, place).map_err(io_at(place))?;
+            move_to(CWD, &link, place).map_err(io_at(place))?;
             Ok(old)
         });
         if put.is_err() && place.symlink_metadata().is_ok() {
@@ -227,7 +228,7 @@ fn with_suffix(path: &Path, end: &str) -> PathBuf {
 /// The superblocks are moved first. If the move is interrupted, their absence shows that the old directory is
 /// incomplete.
 fn move_directory(from: &Path, to: &Path) -> io::Result<()> {
-    match move_to(from, to) {
+    match move_to(CWD, from, to) {
         Err(e) if e.kind() == io::ErrorKind::CrossesDevices && !from.is_symlink() => (),
         other => return other,
     }
@@ -260,16 +261,6 @@ fn empty_and_remove(from: &Path, to: &Path, sync: impl Fn() -> io::Result<()>) -
             removed => return removed,
         }
     }
-}
-
-/// Renames a file, but never over an existing one.
-fn move_to(from: &Path, to: &Path) -> io::Result<()> {
-    if os::file::rename_to_new(from, to)? {
-        return Ok(());
-    }
-    // The file system cannot make a rename fail if its target exists. Checking first is enough, because only the
-    // replacement of a directory creates these names.
-    if to.symlink_metadata().is_err() { fs::rename(from, to) } else { Err(io::ErrorKind::AlreadyExists.into()) }
 }
 
 /// The path without links and dots. Its last component need not exist yet.

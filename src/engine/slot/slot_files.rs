@@ -3,7 +3,7 @@
 
 use crate::engine::disk::{SlotDir, SlotSite};
 use crate::engine::format::file_name::FileName;
-use crate::engine::format::superblock::Superblock;
+use crate::engine::format::superblock::{self, Superblock};
 use crate::engine::slot::superblock_io;
 use crate::error::SuperFault;
 use std::io;
@@ -13,6 +13,8 @@ use std::io;
 pub struct SlotFiles {
     /// The superblocks that verify, one for each epoch's file.
     pub superblocks: Vec<Superblock>,
+    /// The superblocks that are ignored, because a copy of the volume has overwritten their log (I100).
+    pub outdated: Vec<Superblock>,
     /// The highest epoch that the slot has a claim for. A superblock counts as a claim, even if it fails verification.
     pub claim: u64,
     /// Epochs of the tail files.
@@ -42,7 +44,7 @@ impl SlotFiles {
 pub fn read_files(dir: &dyn SlotDir) -> io::Result<SlotFiles> {
     let names = dir.list()?;
     let mut files = SlotFiles { site: dir.site()?, ..SlotFiles::default() };
-    for name in names {
+    for name in names.iter().copied() {
         match name {
             FileName::Claim(n) => files.claim = files.claim.max(n),
             FileName::Tail(n) => files.tails.push(n),
@@ -58,6 +60,13 @@ pub fn read_files(dir: &dyn SlotDir) -> io::Result<SlotFiles> {
                     Err(fault) => files.fault = Some(fault),
                 }
             }
+        }
+    }
+    if files.superblocks.is_empty() && !files.is_blank() {
+        // Report a disk that fails its reads, rather than damaged files. `read_super` hides that: it reads around bad
+        // blocks, and the blocks of the file that were never written can be read without the disk.
+        for name in names.into_iter().filter(|name| matches!(name, FileName::Epoch(_))) {
+            dir.read_shared(name, 0, 2 * superblock::PLACE)?;
         }
     }
     Ok(files)

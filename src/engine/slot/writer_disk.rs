@@ -69,6 +69,10 @@ pub(crate) trait WriterDisk: Send {
     fn lost(&mut self, _needs: &dyn Fn(FileName) -> bool) -> SlotSet {
         SlotSet::NONE
     }
+    /// Whether a slot that [`WriterDisk::lost`] has just returned is being overwritten by another program.
+    fn is_overwritten(&mut self, _slot: Slot) -> bool {
+        false
+    }
     /// Watches the directory of a slot that has rejoined.
     fn watch_again(&mut self, _slot: Slot) {}
 }

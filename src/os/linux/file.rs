@@ -200,16 +200,17 @@ pub fn reflink(target: &File, source: &File) -> Result<bool> {
 
 /// Exchanges two names in one step. False if the file system has no such call.
 pub fn exchange(one: &Path, other: &Path) -> Result<bool> {
-    rename(one, other, RenameFlags::EXCHANGE)
+    rename(CWD, one, other, RenameFlags::EXCHANGE)
 }
 
-/// Renames a file, and fails if the new name exists. False if the file system has no such call.
-pub fn rename_to_new(from: &Path, to: &Path) -> Result<bool> {
-    rename(from, to, RenameFlags::NOREPLACE)
+/// Renames a file, and fails if the new name exists. Relative paths begin at `directory`. False if the file system has no
+/// such call.
+pub fn rename_to_new(directory: impl AsFd, from: &Path, to: &Path) -> Result<bool> {
+    rename(directory, from, to, RenameFlags::NOREPLACE)
 }
 
-fn rename(from: &Path, to: &Path, flags: RenameFlags) -> Result<bool> {
-    or_else(rustix::fs::renameat_with(CWD, from, CWD, to, flags).map(|()| true), || Ok(false))
+fn rename(directory: impl AsFd, from: &Path, to: &Path, flags: RenameFlags) -> Result<bool> {
+    or_else(rustix::fs::renameat_with(&directory, from, &directory, to, flags).map(|()| true), || Ok(false))
 }
 
 /// Opens a symbolic link itself, for [`set_owner`]. None if something else is in its place.

@@ -32,7 +32,7 @@ impl Watcher {
         let entries = WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MOVED_TO;
         let flags = match interest {
             Interest::Removals => removals,
-            Interest::Names => removals | entries,
+            Interest::Names => removals | entries | WatchFlags::CLOSE_WRITE | WatchFlags::ATTRIB,
             Interest::Entries => entries,
             Interest::EntriesAndWrites => entries | WatchFlags::CLOSE_WRITE,
         };
@@ -76,6 +76,9 @@ fn change_of<'a>(event: &'a inotify::Event<'_>) -> DirectoryChange<'a> {
         flags if flags.intersects(ReadFlags::DELETE | ReadFlags::MOVED_FROM) => {
             DirectoryChange::Removed(event.wd(), name)
         }
+        flags if flags.contains(ReadFlags::MOVED_TO) => DirectoryChange::RenamedTo(event.wd(), name),
+        flags if flags.contains(ReadFlags::CLOSE_WRITE) => DirectoryChange::Closed(event.wd(), name),
+        flags if flags.contains(ReadFlags::ATTRIB) => DirectoryChange::AttributesSet(event.wd(), name),
         _ => DirectoryChange::Added(event.wd(), name),
     }
 }

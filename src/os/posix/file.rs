@@ -108,7 +108,7 @@ pub fn exchange(_: &Path, _: &Path) -> Result<bool> {
     Ok(false)
 }
 
-pub fn rename_to_new(_from: &Path, _to: &Path) -> Result<bool> {
+pub fn rename_to_new(_directory: impl AsFd, _from: &Path, _to: &Path) -> Result<bool> {
     Ok(false)
 }
 

@@ -16,6 +16,7 @@ mod mounts;
 mod named_forks;
 mod opening;
 mod overtaken;
+mod overwritten;
 mod past_states;
 mod readers;
 mod reclaiming;
@@ -244,6 +245,12 @@ counterexamples! {
     C165 named_forks::a_checkpoint_may_be_the_first_record_of_a_fork [WindowOfNewFork "N1"]
     C166 named_forks::a_fork_gets_no_pin_after_a_key_change [PinUnderFormerKey "N1"]
     C167 named_forks::the_parents_new_key_opens_a_fork_that_a_key_change_has_not_reached [ForkKeyUnrelated "N1"]
+    C170 overwritten::an_overwritten_volume_opens_as_the_copy [LeftoversWin "A1"]
+    C171 overwritten::a_copy_that_has_diverged_opens_too []
+    C172 overwritten::slots_that_were_rolled_back_are_no_copy [GoneUnproven "S1"]
+    C173 overwritten::one_slot_with_the_log_undoes_a_copy [GoneOnOneSlot "S"]
+    C174 overwritten::an_opener_may_die_while_it_sets_files_aside [LeftoversStay "L1"]
+    C175 overwritten::a_writer_stops_when_no_slot_has_its_log [AckAfterLoss "S1"]
 }
 
 #[test]
@@ -254,6 +261,11 @@ fn a_slot_that_was_behind_lists_no_gap_once_it_is_written() {
 #[test]
 fn a_read_tells_damage_from_a_slot_that_is_behind() {
     copies::a_read_tells_damage_from_a_slot_that_is_behind().unwrap();
+}
+
+#[test]
+fn a_disk_that_fails_its_reads_is_reported_as_such() {
+    votes::a_disk_that_fails_its_reads_is_reported_as_such().unwrap();
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock;
-use crate::error::OpenError;
+use crate::error::{OpenError, SlotFault};
 use crate::sim::scenario::{Call, CallFate, Op, Opening, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -250,4 +250,19 @@ pub fn claims_of_another_volume_do_not_count() -> Passed {
     w.kill();
     testbed.replace_files("F", other.copy_files("F"));
     testbed.open("ABCDEF").map(drop)
+}
+
+/// F's disk fails every read. Only the blocks of its superblock's file that were never written can be read, because the
+/// file system knows that they are zeros. The error must blame the disk, and not the files.
+pub fn a_disk_that_fails_its_reads_is_reported_as_such() -> Passed {
+    let testbed = x_on_abcd()?;
+    let mut files = testbed.copy_files("F");
+    let file = files.entry(FileName::Epoch(1)).or_default();
+    [0, superblock::PLACE as u64].into_iter().for_each(|at| file.spoil_at(at));
+    testbed.replace_files("F", files);
+    let Err(OpenError::Quorum { slots, .. }) = testbed.try_read_only("ABF")? else {
+        return Err("script: the open is not refused".into());
+    };
+    let is_failing = slots.0.iter().any(|(s, fault)| *s == slot("F") && matches!(fault, SlotFault::Io(_)));
+    ensure(is_failing, "the disk's error is not reported")
 }

@@ -2,7 +2,7 @@
 //! fence check, or a slot that becomes unavailable or rejoins.
 
 use crate::base::bugs::seeded_bug;
-use crate::base::lsn::{Lsn, Slot};
+use crate::base::lsn::{Lsn, Slot, SlotSet};
 use crate::base::spans;
 use crate::engine::slot::job::{JobKind, JobOutput};
 use crate::engine::slot::rejoin::Rejoined;
@@ -147,6 +147,16 @@ impl Replicator {
             JobKind::Merge | JobKind::Reserve => (),
         }
         self.rejoining.record_error(slot, error, &mut self.copies);
+    }
+
+    /// Takes slots out of the quorum because their files have disappeared or are being overwritten.
+    pub(super) fn slots_lost(&mut self, lost: SlotSet, now: Duration) {
+        for slot in lost.iter() {
+            self.directory_lost(slot, now);
+            if self.copies.disk.is_overwritten(slot) {
+                self.rejoining.overwritten(slot, &mut self.copies);
+            }
+        }
     }
 
     /// Takes a slot out of the quorum because its directory is gone or is being replaced.

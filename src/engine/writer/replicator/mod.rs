@@ -205,17 +205,21 @@ impl Replicator {
         self.copies.now = now;
         loop {
             let mut moved = self.take_completions();
-            if let Some(result) = self.fence.begin(&mut self.copies) {
+            let mut checked = self.fence.begin(&mut self.copies);
+            // The fence check has read the directories' events, so its result waits for the slots that they show lost.
+            let lost = self.copies.lost();
+            if lost != SlotSet::NONE {
+                if self.ends_on_slot_loss {
+                    self.copies.tickets.end(EndReason::Closed);
+                    break;
+                }
+                self.slots_lost(lost, now);
+                let durable = self.copies.quorum.wants_fence_check().unwrap_or(self.copies.quorum.vcl());
+                checked = checked.map(|(next_vcl, result)| (next_vcl.min(durable), result));
+            }
+            if let Some(result) = checked {
                 self.fence_checked(result);
                 moved = true;
-            }
-            let lost = self.copies.lost();
-            if self.ends_on_slot_loss && lost != SlotSet::NONE {
-                self.copies.tickets.end(EndReason::Closed);
-                break;
-            }
-            for slot in lost.iter() {
-                self.directory_lost(slot, now);
             }
             moved |= self.write_log();
             // Repair, erasure coding and superblock updates run only when log writes can make no more progress. They

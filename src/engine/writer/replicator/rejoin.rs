@@ -3,16 +3,21 @@
 //! A slot is *live* or *unavailable*. It becomes unavailable if its I/O fails, its files disappear, or the ring has
 //! dropped log that it still needs. After a delay and a fence check it rejoins at VDL, with a gap below. Once repair
 //! has filled the gap, the slot's join point is removed.
+//!
+//! If acknowledged log turns out to be on no slot, the writer stops instead (I101).
 
 use crate::base::backoff::Backoff;
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::format::superblock::ScrubMark;
+use crate::engine::quorum::gaps::Gaps;
+use crate::engine::quorum::lost_log::{self, SlotLosses};
 use crate::engine::quorum::vote::Join;
 use crate::engine::slot::blank::is_not_mounted;
 use crate::engine::slot::job::{Job, JobKind};
-use crate::engine::slot::rejoin::{self, Rejoined};
+use crate::engine::slot::rejoin::{self, MissingLog, RejoinDoubts, Rejoined};
 use crate::engine::writer::replicator::copy_set::CopySet;
+use crate::engine::writer::tickets::EndReason;
 use crate::error::SlotFault;
 use crate::health::Away;
 use crate::health::event::Event;
@@ -27,6 +32,8 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 const RETRY_DELAY_ABSENT_MAX: Duration = Duration::from_secs(2);
 /// A slot that has stayed live for this many times its retry delay gets the shortest delay again.
 const STEADY_DELAYS: u32 = 10;
+/// How long a slot stays away after another program has last copied a file into it, so that the program can finish.
+const OVERWRITE_PAUSE: Duration = Duration::from_secs(1);
 
 /// For each slot, its recent failures and when it is retried next.
 pub struct Rejoining {
@@ -45,6 +52,10 @@ struct SlotRetries {
     is_job_outdated: bool,
     /// The superblock that is being written removes the slot's join point.
     join_ends: bool,
+    /// Another program has copied files into the slot since it last rejoined.
+    is_overwritten: bool,
+    /// The log that the last rejoin job found missing. None if no job has looked since the slot left.
+    missing: Option<Gaps>,
 }
 
 impl Rejoining {
@@ -56,6 +67,8 @@ impl Rejoining {
             in_replacement: false,
             is_job_outdated: false,
             join_ends: false,
+            is_overwritten: false,
+            missing: None,
         };
         Rejoining { slots: Slot::ALL.map(slot), is_allowed }
     }
@@ -73,8 +86,27 @@ impl Rejoining {
         {
             retries.backoff.reset();
         }
+        retries.missing = None;
         copies.events.push(Event::SlotLeft { slot, why });
         copies.publish_space();
+        self.end_if_log_is_lost(copies);
+    }
+
+    /// Ends the writer if acknowledged log is on no slot any more. Later commits would build on it, and be lost too.
+    fn end_if_log_is_lost(&self, copies: &CopySet) {
+        let losses = Slot::ALL.map(|slot| SlotLosses {
+            found: self.slots[slot.index()].missing.as_ref(),
+            unfilled: copies.quorum.away(slot).is_none().then(|| copies.quorum.past_gaps(slot)),
+        });
+        let lost = lost_log::first_lost(&losses, &copies.kept);
+        seeded_bug!(AckAfterLoss: lost = None::<crate::Lsn>);
+        // A restore that is still running gets its missing log from the bucket.
+        if let Some(at) = lost.filter(|_| copies.upstream().is_none()) {
+            let why = format!(
+                "another program has replaced or removed the volume's files, and no reachable slot has the log at LSN {at} any more"
+            );
+            copies.tickets.end(EndReason::Stalled(why));
+        }
     }
 
     /// Records the error of a slot's write or job, and schedules the slot's next retry.
@@ -113,6 +145,12 @@ impl Rejoining {
     pub fn directory_changed(&mut self, slot: Slot, copies: &mut CopySet, now: Duration) {
         copies[slot].retry_at = now;
         self.slots[slot.index()].is_job_outdated |= copies[slot].has_job(JobKind::Rejoin);
+    }
+
+    /// Records that another program copies files into the slot.
+    pub fn overwritten(&mut self, slot: Slot, copies: &mut CopySet) {
+        self.slots[slot.index()].is_overwritten = true;
+        copies[slot].retry_at = copies.now + OVERWRITE_PAUSE;
     }
 
     /// Keeps the slot from rejoining until `end_replacement`.
@@ -163,9 +201,16 @@ impl Rejoining {
         superblock.join = rejoin::join_now(copies.quorum.vdl(), copies.epoch);
         copies[slot].cold_sent = superblock.cold;
         copies[slot].commit_sent = superblock.commit;
-        let stale = copies[slot].may_be_stale;
+        let retries = &self.slots[slot.index()];
+        let has_source = copies.quorum.live().iter().any(|other| copies.quorum.past_gaps(other).is_empty());
+        let doubts = RejoinDoubts {
+            is_stale: copies[slot].may_be_stale,
+            is_overwritten: retries.is_overwritten,
+            // By the second attempt the other slots have been examined too, and their gaps may well complement these.
+            has_no_source: !has_source && retries.missing.is_none(),
+        };
         let kept = copies.kept.to_vec();
-        copies.give(slot, Job::Rejoin { read, superblock: Box::new(superblock), stale, kept });
+        copies.give(slot, Job::Rejoin { read, superblock: Box::new(superblock), doubts, kept });
     }
 
     /// Makes a slot live again after its rejoin job has succeeded. Returns false if the job must be repeated.
@@ -173,7 +218,9 @@ impl Rejoining {
         let retries = &mut self.slots[slot.index()];
         let is_outdated = std::mem::take(&mut retries.is_job_outdated);
         if is_outdated || !copies.quorum.rejoin(slot, found.verified) {
-            copies[slot].retry_at = copies.now;
+            if !(is_outdated && retries.is_overwritten) {
+                copies[slot].retry_at = copies.now;
+            }
             return false;
         }
         copies.disk.watch_again(slot);
@@ -195,8 +242,11 @@ impl Rejoining {
         copy.may_be_stale = false;
         retries.fault = None;
         retries.rejoined_at = Some(copies.now);
+        retries.is_overwritten = false;
+        retries.missing = Some(found.missing.into());
         let lacks = copies.bytes_lacking(slot);
         copies.events.push(Event::SlotReturned { slot, lacks });
+        self.end_if_log_is_lost(copies);
         true
     }
 
@@ -211,6 +261,10 @@ impl Rejoining {
         }
         if let Some(fault) = error.get_ref().and_then(|fault| fault.downcast_ref::<SlotFault>()) {
             self.report_if_diverged(slot, fault, copies);
+        }
+        if let Some(MissingLog(missing)) = error.get_ref().and_then(|error| error.downcast_ref()) {
+            self.slots[slot.index()].missing = Some(missing.clone().into());
+            self.end_if_log_is_lost(copies);
         }
     }
 
