@@ -86,3 +86,53 @@ fn signals_do_not_extend_the_wait_for_a_stopped_writer() {
     let answer = interrupted(|| answered.recv_timeout(PATIENCE));
     assert!(answer.expect("the request has no time limit").is_err());
 }
+
+/// Waits on a socket with a timeout. The kernel ends such a wait with `EINTR` for a signal, or for work of io_uring.
+fn assert_undisturbed_wait(time: Duration) {
+    let (mut socket, _peer) = std::os::unix::net::UnixStream::pair().unwrap();
+    socket.set_read_timeout(Some(time)).unwrap();
+    assert_eq!(std::io::Read::read(&mut socket, &mut [0]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+}
+
+#[test]
+fn a_close_interrupts_no_thread_that_has_used_the_store() {
+    /// Longer than the kernel takes to tear a ring down.
+    const TEAR_DOWN: Duration = Duration::from_millis(300);
+    let (temp, options) = (dir(), Options::default().cache_bytes(0));
+    let store = Store::create(temp.path(), &options).unwrap();
+    insert(&store, 0..100).unwrap();
+    store.close().unwrap();
+    assert_undisturbed_wait(TEAR_DOWN);
+
+    let store = Store::open(temp.path(), &options).unwrap();
+    let (used, is_closed) = (std::sync::Barrier::new(4), AtomicBool::new(false));
+    let wait_beyond_the_close = || {
+        used.wait();
+        while !is_closed.load(Ordering::Relaxed) {
+            assert_undisturbed_wait(TEAR_DOWN / 4);
+        }
+        assert_undisturbed_wait(TEAR_DOWN);
+    };
+    std::thread::scope(|scope| {
+        let own = store.clone();
+        scope.spawn(move || {
+            insert(&own, 100..110).unwrap();
+            drop(own);
+            wait_beyond_the_close();
+        });
+        let own = store.clone();
+        scope.spawn(move || {
+            assert_rows(&own.read().unwrap(), 0..100);
+            drop(own);
+            wait_beyond_the_close();
+        });
+        scope.spawn(|| {
+            let _closed = Raise(&is_closed);
+            used.wait();
+            store.close().unwrap();
+            assert_stored(temp.path(), 0..110);
+            assert_undisturbed_wait(TEAR_DOWN);
+        });
+        wait_beyond_the_close();
+    });
+}
