@@ -10,6 +10,8 @@ use super::dir::{SideAccess, SideDir, SideWriteMode};
 use super::dirs::{SideDirs, SideError};
 use super::{SideCopy, SideFile, in_half};
 use crate::base::time::wall_now;
+#[cfg(feature = "backup")]
+use crate::engine::disk::disk_threads::clean_up;
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::file_name::CONDITION;
 use crate::engine::slot::forks::places::parent_of;
@@ -23,7 +25,7 @@ use crate::os::process::{has_open, is_stopped};
 use std::fs::{self, File};
 use std::io;
 #[cfg(feature = "backup")]
-use std::os::unix::fs::MetadataExt;
+use std::{os::unix::fs::MetadataExt, path::PathBuf, time::Duration};
 
 /// The conditions of a backup that are kept in files. They are cleared when the backup ends.
 pub(crate) const KEPT: [ConditionKind; 4] = [
@@ -66,12 +68,13 @@ impl ConditionFile {
     /// Writes a condition's file before the condition occurs, and returns the file locked. The condition takes effect
     /// when this process loses the lock.
     #[cfg(feature = "backup")]
-    fn arm(self, dir: &dyn SideDir, cause: &str) -> io::Result<File> {
+    fn arm(self, dir: &dyn SideDir, cause: &str) -> io::Result<ArmedFile> {
+        let az = dir.path().to_path_buf();
         let dir = DiskDir::open(dir.path())?;
         let (file, _) = dir.open_to_write(&self.name(), SideAccess::Mode(self.mode), SideWriteMode::InPlace)?;
         os::lock::share(&file)?;
         write_cause(cause, |bytes| dir.overwrite(&file, bytes, true))?;
-        Ok(file)
+        Ok(ArmedFile { az, id: id_of(file.metadata()?), file })
     }
 }
 
@@ -219,7 +222,31 @@ pub(crate) fn clear(azs: &Azs) -> Result<(), OpenError> {
 pub(crate) struct Armed {
     kind: ConditionKind,
     cause: String,
-    files: Vec<File>,
+    files: Vec<ArmedFile>,
+}
+
+#[cfg(feature = "backup")]
+struct ArmedFile {
+    az: PathBuf,
+    id: (u64, u64),
+    file: File,
+}
+
+#[cfg(feature = "backup")]
+fn id_of(file: fs::Metadata) -> (u64, u64) {
+    (file.dev(), file.ino())
+}
+
+#[cfg(feature = "backup")]
+fn close(files: impl Iterator<Item = ArmedFile>) {
+    clean_up(files.map(|armed| (armed.az, || drop(armed.file))), Duration::from_secs(1));
+}
+
+#[cfg(feature = "backup")]
+impl Drop for Armed {
+    fn drop(&mut self) {
+        close(self.files.drain(..));
+    }
 }
 
 #[cfg(feature = "backup")]
@@ -232,17 +259,21 @@ impl Armed {
     }
 
     /// Writes and locks the condition's file in each new or moved AZ: one that has a slot, but not this process's file.
+    /// Closes the file in an AZ whose disk has failed.
     pub fn renew(&mut self, azs: &Azs) -> Result<(), OpenError> {
         let file = ConditionFile { kind: self.kind, mode: azs.file_mode };
-        let id = |file: fs::Metadata| (file.dev(), file.ino());
-        let own: Vec<_> = self.files.iter().flat_map(File::metadata).map(id).collect();
+        let own = Vec::from_iter(self.files.iter().map(|armed| armed.id));
         let own_id = move |dir: &dyn SideDir| {
-            fs::symlink_metadata(dir.path().join(file.name())).map(id).ok().filter(|id| own.contains(id))
+            fs::symlink_metadata(dir.path().join(file.name())).map(id_of).ok().filter(|id| own.contains(id))
         };
         let is_own = own_id.clone();
-        let lacking =
-            with_short_timeout(|| azs.side_dirs().each(move |dir| Ok(is_own(&**dir).is_none() && dir.has_slots())));
-        if !lacking.into_iter().flatten().any(|lacks| lacks) {
+        let seen = with_short_timeout(|| azs.side_dirs().each(move |dir| Ok((is_own(&**dir), dir.has_slots()))));
+        let seen = Vec::from_iter(seen.into_iter().flatten());
+        let is_in_place = |armed: &mut ArmedFile| seen.iter().any(|(id, _)| *id == Some(armed.id));
+        if seen.iter().filter(|(id, _)| id.is_some()).count() >= 2 {
+            close(self.files.extract_if(.., |armed| !is_in_place(armed)));
+        }
+        if !seen.iter().any(|(id, has_slots)| id.is_none() && *has_slots) {
             return Ok(());
         }
         // Do not reopen a condition's file that this process has locked, because closing either descriptor would unlock
@@ -253,7 +284,7 @@ impl Armed {
             None => file.arm(&**dir, &text).map(|file| (None, Some(file))),
         })?;
         let is_kept = |file| found.iter().flatten().any(|(kept, _)| *kept == Some(file));
-        self.files.retain(|file| file.metadata().map(id).is_ok_and(is_kept));
+        close(self.files.extract_if(.., |armed| !is_kept(armed.id)));
         self.files.extend(found.into_iter().flatten().filter_map(|(_, new)| new));
         Ok(())
     }
@@ -261,7 +292,7 @@ impl Armed {
     /// Clears the condition after an orderly end, or records `failure` as its cause. Changes nothing while another
     /// process has the files locked.
     pub fn end(self, azs: &Azs, failure: Option<String>) -> Result<(), OpenError> {
-        let is_alone = self.files.iter().all(|file| os::lock::is_only_sharer(file).unwrap_or(true));
+        let is_alone = self.files.iter().all(|armed| os::lock::is_only_sharer(&armed.file).unwrap_or(true));
         if is_alone { set(azs, self.kind, failure) } else { Ok(()) }
     }
 }
