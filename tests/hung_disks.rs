@@ -120,7 +120,7 @@ fn goes_on_while(kinds: &'static [FileCallKind]) {
     let options = options.io_uring(!kinds.contains(&Write));
     let store = Store::create(at.clone(), &options.clone().max_bytes(LOG_BYTES)).unwrap();
     let commit = |version: u64| store.insert(VALUES, version % KEYS, &value(version)[..]).unwrap().wait().unwrap();
-    (0..KEYS).for_each(|version| _ = commit(version));
+    (0..KEYS).for_each(commit);
     for name in ["removed", "reset"] {
         store.create_fork(name).unwrap();
     }

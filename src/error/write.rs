@@ -164,7 +164,7 @@ pub enum CloseError {
     )]
     NotDurable(String),
     /// The volume could not be marked as closed, so the next open scans the end of the log.
-    #[error("the close was not clean ({0}); nothing is lost, and the next open will run recovery")]
+    #[error("the close was not clean ({0}), so the next open will run recovery")]
     NotClean(String),
     /// The volume was already closed.
     #[error("the volume is already closed: close only one of its handles")]

@@ -89,9 +89,9 @@ pub enum StoreError {
         /// What has changed about it.
         change: String,
     },
-    /// The key is longer than a quarter of a page.
+    /// A key, or the name of a table or file, is longer than a quarter of a page.
     #[error(
-        "a key is {len} bytes long, but the maximum for this volume's page size is {most}: shorten it, or use its hash as the key"
+        "a key or a name is {len} bytes long, but the maximum for this volume's page size is {most}: shorten it, or use its hash as the key"
     )]
     KeyTooLong {
         /// The key's length in bytes.

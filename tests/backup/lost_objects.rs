@@ -152,6 +152,8 @@ fn headers_are_read_once_and_an_unavailable_bucket_changes_no_finding() {
     let site = Site::new(5);
     let (volume, requests) = site.create_watched(200);
     until(|| requests.header_reads.load(Ordering::SeqCst) >= 200);
+    // A commit can take more than one object, so the first pass may not be over yet.
+    requests.await_pass();
     let before = requests.header_reads.load(Ordering::SeqCst);
     requests.await_pass();
     assert!(requests.header_reads.load(Ordering::SeqCst) < before + 100);

@@ -133,7 +133,7 @@ fn json_values_stay_the_text_that_they_were() {
 
 #[test]
 fn the_first_line_may_tell_the_types() {
-    let line = types_line(["u64", "str"]);
+    let line = types_line(["u64", "str"], "");
     assert_eq!(line, r#"{"key_type":"u64","value_type":"str"}"#);
     let text = format!("\n{line}\n{{\"key\":1,\"value\":2}}\n");
     let entries = TextEntries::new("f", text.as_bytes(), None).unwrap();
