@@ -91,7 +91,7 @@ pub enum StoreError {
     },
     /// A key, or the name of a table or file, is longer than a quarter of a page.
     #[error(
-        "a key or a name is {len} bytes long, but the maximum for this volume's page size is {most}: shorten it, or use its hash as the key"
+        "a key is {len} bytes long, but the maximum for this volume's page size is {most}: shorten it, or use its hash as the key. The names of tables and files are keys, too"
     )]
     KeyTooLong {
         /// The key's length in bytes.

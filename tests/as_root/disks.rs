@@ -468,7 +468,7 @@ fn a_failed_disk_is_unmounted_checked_and_brought_back_while_the_volume_stays_op
     for (az, disk) in disks.mounts.iter().enumerate() {
         assert_eq!(work(), [6, 6]);
         assert!(common::run("xfs_io", &["-F", "-x", "-c", "shutdown", disk.path.to_str().unwrap()]));
-        until(|| work() == [4, 4] && rustix::mount::unmount(&disk.path, rustix::mount::UnmountFlags::empty()).is_ok());
+        until(|| work() == [4, 4] && common::run("umount", &[disk.path.to_str().unwrap()]));
         volume.create_fork(&format!("without-{az}"), None).unwrap();
         // Status 1 means that errors were corrected.
         let checked = std::process::Command::new("e2fsck").arg("-fy").arg(disk.image()).output().unwrap();

@@ -44,6 +44,7 @@ const VERSION: u32 = 1;
 /// The first format versions whose lineages list forks, have a lease, and are closed by every successor (I73).
 const WITH_FORKS: u32 = 2;
 const WITH_LEASE: u32 = 3;
+#[cfg(feature = "backup")]
 const WITH_CLOSING: u32 = 4;
 
 /// The name of a numbered object, such as a claim, a lineage, or the record of a restore test or of a backward jump of
@@ -256,6 +257,7 @@ impl Lineage {
     const MAGIC: &[u8; 8] = b"QUORLINE";
 
     /// Whether a log object belongs to the bucket's log as soon as it is created, without a fence check (F13).
+    #[cfg(feature = "backup")]
     pub fn has_final_uploads(&self) -> bool {
         self.lease.is_some() && self.format >= WITH_CLOSING
     }

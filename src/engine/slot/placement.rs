@@ -126,6 +126,7 @@ impl Azs {
 
     /// If two AZs are writable and the third hangs or takes no new file, treats the third as missing. A full disk counts
     /// as writable, because files can be deleted there.
+    #[cfg(feature = "backup")]
     pub fn without_unwritable(mut self) -> Azs {
         let is_writable = |az: &Path| {
             os::standard_streams::reserve();
