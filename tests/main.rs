@@ -58,6 +58,7 @@ mod overwritten;
 mod packing;
 mod panics;
 mod public_api;
+mod readers;
 mod reclaim;
 #[cfg(feature = "sim")]
 mod regression_seeds;

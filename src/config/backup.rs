@@ -146,6 +146,9 @@ impl Backup {
     /// A process that has claimed the backup but has not started within this time is considered dead: 60 s by default. The
     /// time decides only which process continues, and never what is kept. For the claim of a standby it is at most half of
     /// [`stall_max`](crate::Options::stall_max), because commits wait meanwhile.
+    ///
+    /// A restored volume waits this long, and at most 15 s, for its original to show that it is alive. An idle original
+    /// needs up to its `rpo` for that, and at most 10 s.
     pub fn claim_wait(self, time: Duration) -> Backup {
         Backup { claim_wait: time.min(NEVER), ..self }
     }
@@ -163,6 +166,8 @@ impl Backup {
 
     /// Takes the backup over from another instance of the volume, such as the one from which this one was restored. States
     /// that only the other instance had stay in the bucket as a branch, until `keep` expires.
+    ///
+    /// A restore of the newest state does not need this, unless the original is still running or is synchronous.
     pub fn adopt(self, adopt: bool) -> Backup {
         Backup { adopt, ..self }
     }
@@ -176,7 +181,7 @@ impl Backup {
     /// Allows an empty volume to start although the bucket holds a backup, or cannot be read. Without it that fails, with
     /// [`OpenError::BackupExists`](crate::OpenError::BackupExists) or the bucket's error.
     ///
-    /// A backup that is there stays as it is, so the new volume has none until it is given another bucket.
+    /// A backup that is there stays as it is, and the new volume accepts no commits until it is given another bucket.
     pub fn start_empty(self, allow: bool) -> Backup {
         Backup { start_empty: allow, ..self }
     }

@@ -5,14 +5,15 @@ pub(crate) mod acknowledged;
 mod health;
 mod lost;
 pub(crate) mod parent;
+mod shown;
 mod usage;
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet};
-use crate::base::states::Unsettled;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::checkpoint::retention::Retention;
+use crate::engine::disk::file::reader_holds::LogHold;
 use crate::engine::disk::{Fleet, SlotDir, SlotDirs};
 use crate::engine::format::superblock::Superblock;
 use crate::engine::page::cache::{PageIndex, Pages};
@@ -20,19 +21,19 @@ use crate::engine::page::views::{ReadPoint, Reads};
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::quorum::gaps::Gaps;
 use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM, log_end};
+use crate::engine::reader::shown::ReaderView;
 use crate::engine::recovery::choose::explain;
 use crate::engine::recovery::complete_tail::flush_what_was_read;
 use crate::engine::recovery::missing::missing;
 use crate::engine::recovery::open::{Recovered, fence_check, recover};
 use crate::engine::recovery::redo::redo_map;
-use crate::engine::recovery::unsettled::LastChangeLsns;
 use crate::engine::recovery::{rescue, verify};
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files;
 use crate::engine::slot::workers::{Workers, start};
-use crate::engine::slot::{fork_backup, lock_files, possible_gaps, superblock_io};
+use crate::engine::slot::{fork_backup, possible_gaps, superblock_io};
 use crate::engine::snapshots::find::StateFinder;
 use crate::error::{CommitId, HistoryError, OpenError, ReadError, ReplaceError};
 use crate::health::Gap;
@@ -50,13 +51,13 @@ pub(crate) struct ReadOnlyVolume {
     recovered: Recovered,
     /// No later open can drop log below this address (I27: see the protocol page).
     settled: Lsn,
-    /// The newest state that this reader shows: `settled`, or the end of the log.
-    shown: Lsn,
+    /// The newest state that this reader shows.
+    shown: ReaderView,
     /// True if no later opener can choose a different epoch history.
     decision_settled: bool,
     /// The maximum number of epochs that a manifest lists. Commits of older epochs may have an unknown [`outcome`].
     epochs_told: usize,
-    /// The past states that the volume retains, as of the LSN `shown`.
+    /// The past states that the volume retains, as of `settled` unless the caller has asked for the end of the log.
     past: Retention,
     /// The volume was opened by a rescue, because a normal open failed.
     is_rescue: bool,
@@ -65,6 +66,8 @@ pub(crate) struct ReadOnlyVolume {
     /// The first address at which a search of the slots' gaps found log that cannot be read, if any. It is computed on
     /// first use.
     lost_at: OnceLock<Option<Lsn>>,
+    /// Whether a process holds the writer's lock. It is looked up on first use.
+    has_writer: OnceLock<bool>,
     /// A separate `PageIndex` for reading at the end of the log. It is needed only if a manifest lies between the
     /// settled state and that end.
     visible_map: Option<Arc<PageIndex>>,
@@ -110,9 +113,20 @@ impl VolumeAccess for SequentialSlots {}
 /// The maximum number of attempts to open a volume for reading while new writers keep taking it over.
 const TRIES: usize = 8;
 
-/// Opens the volume at `at` for reading.
+/// Opens the volume at `at` for a program. The reader shows every acknowledged commit, and holds the log of its state
+/// until its last view is dropped.
+pub(crate) fn open_for_program(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, OpenError> {
+    let mut volume = with_parent(open_own_log(at, options, None, true)?, options)?;
+    volume.show_acknowledged();
+    Ok(volume)
+}
+
+/// Opens the volume at `at` for the library's own use. The reader shows the settled state, and holds no log.
 pub(crate) fn open(at: &Placement, options: &Options) -> Result<ReadOnlyVolume, OpenError> {
-    let volume = open_without_parent(at, options)?;
+    with_parent(open_without_parent(at, options)?, options)
+}
+
+fn with_parent(volume: ReadOnlyVolume, options: &Options) -> Result<ReadOnlyVolume, OpenError> {
     if let Some(azs) = volume.azs() {
         volume.reads.base.store(parent::base_of(&volume.geometry(), azs, volume.key_store(), options)?);
     }
@@ -131,12 +145,22 @@ pub(crate) fn open_with_root_keys(
     options: &Options,
     root: Option<Arc<Keyring>>,
 ) -> Result<ReadOnlyVolume, OpenError> {
+    open_own_log(at, options, root, false)
+}
+
+fn open_own_log(
+    at: &Placement,
+    options: &Options,
+    root: Option<Arc<Keyring>>,
+    holds_log: bool,
+) -> Result<ReadOnlyVolume, OpenError> {
     options.check_limit()?;
     let mut azs = Azs::open(&parent::place_after_reset(at, options)?, options.allow_volatile, options.allow_remote)?;
     let workers = start(&azs, options)?;
     if let Some(root) = root {
         workers.key_store.set_root(root);
     }
+    let opening_hold = holds_log.then(|| LogHold::of_everything(&*workers));
     let highest_claims = || {
         let claims = workers.each(SlotSet::ALL, |_, dir| superblock_io::highest_claim(dir));
         claims.map(|c| c.and_then(Result::ok).filter(|c| *c > 0))
@@ -173,6 +197,9 @@ pub(crate) fn open_with_root_keys(
         acknowledged::awaited(&*workers, &azs, &recovered, settled(&*workers, &recovered))
     };
     let missing = missing(&*workers, &recovered, recovered.survey.ours());
+    let end = recovered.log_end.vcl.max(recovered.log_end.end);
+    let hold = holds_log.then(|| LogHold::of_state(&*workers, &recovered.at(settled.0).0.manifest.freed, end));
+    drop(opening_hold);
     workers.finish_open();
     fork_backup::inherit_note(&mut azs, &recovered.survey.geometry);
     let dirs = recovered.survey.own_dirs(&*workers);
@@ -181,6 +208,7 @@ pub(crate) fn open_with_root_keys(
     volume.reads.pages.reader.source.set_read_last(SlotSet::ALL.minus(volume.recovered.survey.ours()));
     volume.note_missing(missing);
     volume.is_rescue = is_rescue;
+    *volume.reads.log_hold.lock() = hold;
     Ok(volume)
 }
 
@@ -250,12 +278,13 @@ impl ReadOnlyVolume {
             slots,
             recovered,
             settled,
-            shown: settled,
+            shown: ReaderView::Settled,
             decision_settled,
             epochs_told,
             past,
             missing: Default::default(),
             lost_at: OnceLock::new(),
+            has_writer: OnceLock::new(),
             is_rescue: false,
             visible_map,
         })
@@ -317,42 +346,6 @@ impl ReadOnlyVolume {
         (self.recovered.choice.decision.number, self.recovered.history.last().epoch, self.decision_settled)
     }
 
-    /// A view of the newest state that this reader shows: the settled state, or the end of the log if that was
-    /// requested.
-    pub fn view(&self) -> ReadPoint {
-        if self.shown > self.settled { self.view_visible() } else { self.reads.view_at(self.settled, Duration::ZERO) }
-    }
-
-    /// Extends views and past states to the end of the log, including unsettled commits.
-    pub fn show_visible(&mut self) {
-        self.shown = self.visible();
-        self.past = self.recovered.at(self.shown).0.past();
-    }
-
-    /// The commits above `settled` that may have been acknowledged.
-    pub fn unsettled(&self) -> Option<Unsettled> {
-        let last = LastChangeLsns::of(&self.recovered);
-        if let Some(unsettled) = last.with_quorum_above(self.settled) {
-            return Some(unsettled);
-        }
-        let unsettled = last.above(self.settled)?;
-        let has_writer = match self.real_slots() {
-            Some((_, azs)) if self.reads.is_here() => {
-                lock_files::holder(&azs.only(self.recovered.survey.ours())).0.is_some()
-            }
-            _ => false,
-        };
-        if has_writer { None } else { Some(unsettled) }
-    }
-
-    /// A view of the entire log, including commits that the next writer may drop.
-    pub fn view_visible(&self) -> ReadPoint {
-        match &self.visible_map {
-            Some(map) => self.reads.view_of(map.clone(), self.visible(), Duration::ZERO),
-            None => self.reads.view_at(self.visible(), Duration::ZERO),
-        }
-    }
-
     /// The retained past states, as of the state that is shown.
     pub(crate) fn past(&self) -> &Retention {
         &self.past
@@ -364,9 +357,9 @@ impl ReadOnlyVolume {
         find: impl FnOnce(&StateFinder<'_>) -> Result<R, HistoryError>,
     ) -> Result<R, HistoryError> {
         self.reads.check_here()?;
-        let past = &self.past;
+        let (durable, past) = self.shown_past();
         let history = &self.recovered.history;
-        find(&StateFinder { reader: &self.reads.pages.reader, history, past, durable: self.shown })
+        find(&StateFinder { reader: &self.reads.pages.reader, history, past, durable })
     }
 
     /// A view of a past state that was found by [`with_state_finder`](ReadOnlyVolume::with_state_finder).
@@ -410,7 +403,7 @@ impl ReadOnlyVolume {
         if self.recovered.survey.key_store.is_locked() {
             return found;
         }
-        let view = self.view();
+        let view = self.view_settled();
         let all = view.each_page(|page| {
             match view.read(page) {
                 Ok(_) => found.pages += 1,

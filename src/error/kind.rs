@@ -202,7 +202,7 @@ impl ReadError {
             Self::Key(e) => e.kind(),
             Self::Lost { slots, .. } => slots.kind_of_read(),
             Self::ReadPointGone(_) => Conflict,
-            Self::NotKnownYet(_) | Self::Forgotten(_) => OutcomeUnknown,
+            Self::NotKnownYet(_) | Self::Forgotten(_) | Self::Unsettled(_) => OutcomeUnknown,
             Self::OtherVolume => Invalid,
             Self::Corrupt { .. } => Damaged,
             Self::NoSuchPage(_) => NotFound,

@@ -54,6 +54,12 @@ pub enum ReadError {
     /// The member cannot follow the log, so its last state may not be the newest.
     #[error(transparent)]
     Stuck(Box<crate::error::Stuck>),
+    /// The state lacks commits that may have been acknowledged, and the next writer may discard them.
+    #[error(
+        "{0}; open the volume for writing, or choose a state: `show_visible` and `view_visible` include these commits, \
+         and `show_settled` and `view_settled` omit them"
+    )]
+    Unsettled(crate::base::states::Unsettled),
     /// The two views belong to different volumes.
     #[error("the views belong to different volumes: compare two states of one volume")]
     OtherVolume,

@@ -90,9 +90,12 @@ impl JoinedDatabase {
 
     fn newest(&self) -> Result<(Option<ReadFile>, Lsn), SqliteError> {
         let member = self.member()?;
-        let is_settled =
-            self.is_settled || member.member().unsettled().is_some_and(|unsettled| unsettled.is_synchronous);
-        let state = if is_settled { member.read() } else { member.read_visible() }?;
+        let state = match member.member().unsettled() {
+            _ if self.is_settled => member.read_settled(),
+            // Only the bucket knows whether these commits were acknowledged, so this fails unless a writer comes.
+            Some(unsettled) if unsettled.is_synchronous => member.read(),
+            _ => member.read_visible(),
+        }?;
         match state.file(&self.path) {
             Err(StoreError::NoSuchFile(_)) if self.may_create => Ok((None, state.lsn())),
             file => Ok((Some(file?), state.lsn())),
@@ -133,7 +136,10 @@ impl JoinedDatabase {
                 Err(StoreError::NotHere(_)) => None,
                 store => Some(store?),
             },
-            Sharing::Turns(connection) => connection.use_store(),
+            Sharing::Turns(connection) => match connection.use_store() {
+                None => connection.settle_synchronous(&self.path)?,
+                store => store,
+            },
         };
         if store.as_ref().zip(writing.as_ref()).is_some_and(|(store, database)| database.is_in(store)) {
             return Ok(());
@@ -231,7 +237,7 @@ impl JoinedDatabase {
             return Ok(());
         }
         let joined = self.member()?;
-        if joined.member().view().lsn() < self.cached.lsn {
+        if joined.member().view_settled().lsn() < self.cached.lsn {
             joined.member().reach_acknowledged().map_err(StoreError::from)?;
         }
         let (file, lsn) = self.newest()?;
@@ -387,11 +393,17 @@ impl DatabaseAccess {
         Ok(DatabaseAccess { writing: Some(Database::open(store, path, may_create)?), joined: None })
     }
 
-    pub fn join(member: StoreMember, path: &str, may_create: bool) -> Result<DatabaseAccess, SqliteError> {
+    pub fn join(
+        member: StoreMember,
+        path: &str,
+        may_create: bool,
+        is_settled: bool,
+    ) -> Result<DatabaseAccess, SqliteError> {
         member.member().reach_acknowledged().map_err(StoreError::from)?;
-        let state = member.read()?;
+        let state = member.read_settled()?;
         check_no_journal(&state, path)?;
         let mut joined = JoinedDatabase::new(Sharing::Member(member), path, may_create);
+        joined.is_settled = is_settled;
         joined.opened = state.lsn();
         joined.newest()?;
         Ok(DatabaseAccess { writing: None, joined: Some(joined) })
@@ -409,20 +421,12 @@ impl DatabaseAccess {
         let mut writing = None;
         joined.begin(&mut writing)?;
         if writing.is_none() {
-            check_no_journal(&joined.member()?.read()?, path)?;
+            check_no_journal(&joined.member()?.read_settled()?, path)?;
         }
         // SQLite has no cache yet.
         joined.cached = FileVersion::NONE;
         joined.lower(ffi::SQLITE_LOCK_NONE);
         Ok(DatabaseAccess { writing, joined: Some(joined) })
-    }
-
-    /// Leaves out commits that the next writer may discard, if `is_settled`.
-    pub fn settled(mut self, is_settled: bool) -> DatabaseAccess {
-        if let Some(joined) = &mut self.joined {
-            joined.is_settled = is_settled;
-        }
-        self
     }
 
     /// The connection of the parent, if this process is a forked child.

@@ -113,7 +113,8 @@ pub(super) fn join(paths: Vec<PathBuf>, switches: [Option<bool>; 2]) -> Result<D
     stores.retain(|(_, store)| store.is_open());
     let mut open = stores.iter().filter(|(at, _)| *at == paths).filter_map(|(_, store)| store.upgrade());
     // A new connection joins again if the member is stuck. So it reads the key again.
-    let fits = |store: &DatabaseSource| matches!(store, DatabaseSource::Member(joined) if joined.read().is_ok());
+    let fits =
+        |store: &DatabaseSource| matches!(store, DatabaseSource::Member(joined) if joined.read_settled().is_ok());
     if let Some(store) = open.find(fits) {
         return Ok(store);
     }

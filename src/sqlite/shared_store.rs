@@ -368,6 +368,18 @@ impl SharedConnection {
         Ok(state.store.insert(store).clone())
     }
 
+    /// Makes this process the writer if a synchronous volume has lost its writer and has unsettled commits. Only a
+    /// writer can settle them, and no read succeeds until then. `None` if another connection has the turn.
+    pub fn settle_synchronous(&mut self, path: &str) -> Result<Option<Store>, SqliteError> {
+        let unsettled = self.member()?.member().unsettled();
+        if !unsettled.is_some_and(|unsettled| unsettled.is_synchronous) || !self.begin_write(path) {
+            return Ok(None);
+        }
+        let store = self.become_writer();
+        self.end_write();
+        store.map(Some)
+    }
+
     pub fn end_write(&mut self) {
         let Some(writer) = self.writer.take() else { return };
         let mut state = locked(&self.shared.state);

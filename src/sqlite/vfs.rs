@@ -162,14 +162,16 @@ impl Vfs {
             DatabaseSource::Store(store) => DatabaseAccess::open(store, path, may_create),
             DatabaseSource::Member(member) => {
                 if let Some(unsettled) = member.member().unsettled() {
-                    let how = if is_settled || unsettled.is_synchronous {
+                    let how = if is_settled {
                         "left out"
+                    } else if unsettled.is_synchronous {
+                        "left out only with settled=1"
                     } else {
                         "included, and settled=1 leaves them out"
                     };
                     self.sqlite.warn(&format!("{unsettled}; they are {how}"));
                 }
-                Ok(DatabaseAccess::join(member, path, may_create)?.settled(is_settled))
+                DatabaseAccess::join(member, path, may_create, is_settled)
             }
         }
     }

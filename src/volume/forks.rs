@@ -181,7 +181,11 @@ impl Reader {
         let base = match self.held_base(azs, id, at.clone(), options) {
             Ok(base) => base,
             Err(why) => {
-                let point = at.unwrap_or_else(|| Point::Lsn(self.view().lsn()));
+                let newest = self.inner.view();
+                let point = match at {
+                    Some(point) => point,
+                    None => newest.check().map(|()| Point::Lsn(newest.lsn())).map_err(HistoryError::from)?,
+                };
                 let mut base = self.inner.base_at(|finder| find_state(finder, &point), ())?;
                 base.unheld = Some(why.to_string());
                 base
@@ -201,9 +205,9 @@ impl Reader {
     fn held_base(&self, azs: &Azs, id: Uuid, at: Option<Point>, options: &Options) -> Result<ForkBase, ForkError> {
         let locks = DirectoryLocks::of_fork(azs.present(), id)?;
         ParentHandle::Reader(self, options).hold(ForkPin { id, name: None }, at, None)?;
-        let newer = Volume::open_read_only(Placement::from(azs.paths.clone()), options)?;
+        let newer = crate::engine::reader::open(&Placement::from(azs.paths.clone()), options)?;
         let lost = || HistoryError::Late("the reachable slots do not confirm that the state is retained".into());
-        Ok(newer.inner.held_base(id, locks).ok_or_else(lost)??)
+        Ok(newer.held_base(id, locks).ok_or_else(lost)??)
     }
 
     /// Like [`Volume::create_fork`]. The request goes to the writer; if there is none, the volume is briefly opened for

@@ -10,8 +10,10 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::control::{self, request::Request};
 use crate::engine::member::{Membership, PromotionSteps};
+use crate::engine::page::views::ReadPoint;
 use crate::engine::snapshots::report;
 use crate::engine::writer::Writer;
+use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{CloseError, CommitId, FollowError, HandOverError, HistoryError, NotHere, OpenError, ReadError};
 use crate::health::members::MemberHealth;
 use crate::volume::Volume;
@@ -63,7 +65,11 @@ struct Joined {
 
 impl Drop for Joined {
     fn drop(&mut self) {
-        self.membership.detach();
+        if let Some(volume) = self.membership.detach() {
+            let writer = volume.writer.clone();
+            drop(volume);
+            writer.await_commits();
+        }
     }
 }
 
@@ -139,11 +145,16 @@ impl Member {
 
     /// The newest acknowledged state that this member knows of. It is never older than an earlier view. If the member
     /// is stuck, each read of the view fails with [`ReadError::Stuck`].
+    ///
+    /// If there are [`unsettled`](Member::unsettled) commits, the call waits up to two seconds for a writer to settle
+    /// them. Otherwise each read of the view fails with [`ReadError::Unsettled`].
     pub fn view(&self) -> View {
-        match self.inner().view() {
-            (state, Some(volume)) => View::of_volume(state, &volume),
-            (state, None) => View::new(state),
-        }
+        view_of(self.inner().view_acknowledged())
+    }
+
+    /// Like [`view`](Member::view), but omits the [`unsettled`](Member::unsettled) commits instead of failing.
+    pub fn view_settled(&self) -> View {
+        view_of(self.inner().view())
     }
 
     /// The last state that this member has reached, even if it is stuck (unable to follow the log). Use it to save
@@ -152,7 +163,7 @@ impl Member {
         View::new(self.inner().last_view())
     }
 
-    /// The commits that [`view`](Member::view) is missing, although they may have been acknowledged. This happens if
+    /// The commits that may have been acknowledged, but that the next writer may discard. This happens if
     /// the member joined after the writer was killed and slots were lost: see [`Reader`].
     pub fn unsettled(&self) -> Option<Unsettled> {
         self.inner().unsettled()
@@ -190,7 +201,7 @@ impl Member {
     /// [`FollowError::Late`] after `timeout`. A member that is stuck fails immediately.
     pub fn view_at_least(&self, lsn: Lsn, timeout: Duration) -> Result<View, FollowError> {
         self.inner().wait_until(TaggedLsn(lsn.0).lsn(), timeout)?;
-        Ok(self.view())
+        Ok(self.view_settled())
     }
 
     /// A view with every commit that any writer has acknowledged before this call. The call lists the slots'
@@ -224,7 +235,7 @@ impl Member {
             // After an error the loop retries, with the next writer if there is one.
             let is_confirmed = match m.writer() {
                 Ok(own) if own.writer.backup.mode().lease().is_none() => true,
-                Ok(handle) => Volume { handle }.confirm().wait_for(left).unwrap_or(false),
+                Ok(handle) => Volume::borrowed(handle).confirm().wait_for(left).unwrap_or(false),
                 Err(_) if m.follower.is_of_standby() => return Err(FollowError::NoBoard),
                 Err(_)
                     if !m.follower.is_synchronous()
@@ -262,7 +273,7 @@ impl Member {
     pub fn snapshots(&self) -> Vec<Snapshot> {
         match self.inner().source() {
             _ if self.inner().stuck().is_some() => Vec::new(),
-            Some(handle) => Volume { handle }.snapshots(),
+            Some(handle) => Volume::borrowed(handle).snapshots(),
             None => {
                 self.inner().follower.with_state_finder(|finder| Ok(report::snapshots(finder.past))).unwrap_or_default()
             }
@@ -303,7 +314,7 @@ impl Member {
     pub fn writer(&self) -> Result<Volume, NotHere> {
         match self.inner().writer() {
             Ok(own) if own.writer.backup.mode().has_lost_lease() => Err(NotHere::NoLease),
-            Ok(handle) => Ok(Volume { handle }),
+            Ok(handle) => Ok(Volume::borrowed(handle)),
             // At a standby site, the process that holds the volume only follows the bucket, so report the primary.
             #[cfg(feature = "backup")]
             Err(NotHere::Elsewhere { epoch, address }) => {
@@ -340,7 +351,7 @@ impl Member {
     /// # Errors
     /// The errors of [`Volume::take_over`].
     pub fn promote(&self) -> Result<Volume, OpenError> {
-        self.inner().promote().map(|handle| Volume { handle })
+        self.inner().promote().map(Volume::borrowed)
     }
 
     /// Whether a commit of any process is in the log. If that is undecided, waits until the next writer has decided it.
@@ -353,7 +364,7 @@ impl Member {
             member.follower.reads.check_open()?;
             member.check_not_stuck()?;
             match member.source() {
-                Some(handle) => Volume { handle }.outcome(commit),
+                Some(handle) => Volume::borrowed(handle).outcome(commit),
                 None => member.follower.outcome(commit),
             }
         };
@@ -420,13 +431,20 @@ impl Member {
     }
 }
 
+fn view_of((state, volume): (ReadPoint, Option<Arc<OpenVolume>>)) -> View {
+    match volume {
+        Some(volume) => View::of_volume(state, &volume),
+        None => View::new(state),
+    }
+}
+
 /// See [`Member::view_at`].
 pub(super) fn view_at(member: &Membership, point: &Point) -> Result<View, HistoryError> {
     let follower = &member.follower;
     let source = member.source();
     member.check_not_stuck()?;
     if let Some(handle) = source {
-        return Volume { handle }.view_at(point.clone());
+        return Volume::borrowed(handle).view_at(point.clone());
     }
     follower.with_state_finder(|finder| {
         let found = find_state(finder, point)?;

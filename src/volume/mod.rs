@@ -52,8 +52,8 @@ use std::sync::{Arc, Weak};
 
 /// An open volume: one log in six copies, and the pages that it describes.
 ///
-/// Clones of this handle share the open volume. Dropping the last one closes it within a second; call
-/// [`close`](Volume::close) to learn whether that succeeded.
+/// Clones of this handle share the open volume. Dropping the last one does what [`close`](Volume::close) does, and so
+/// waits for the commits in flight. Call `close` to learn whether that succeeded.
 ///
 /// Open the volume after the `fork` system call, not before. In a forked child, calls on the parent's handles fail with
 /// [`ReadError::Forked`] or [`WriteError::Forked`](crate::WriteError::Forked), calls that return no error do nothing,
@@ -75,9 +75,27 @@ use std::sync::{Arc, Weak};
 /// # volume.close()?;
 /// # Ok(()) }
 /// ```
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Volume {
     handle: Arc<OpenVolume>,
+    /// Shared by the handle that an open has returned and by its clones. It is dropped after `handle`.
+    _owner: Option<Arc<VolumeOwner>>,
+}
+
+/// Waits for the commits in flight when the program drops its last handle, even if a request of another process keeps
+/// the volume open.
+struct VolumeOwner(Arc<crate::engine::writer::Writer>);
+
+impl Drop for VolumeOwner {
+    fn drop(&mut self) {
+        self.0.await_commits();
+    }
+}
+
+impl std::fmt::Debug for Volume {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Volume").field("handle", &self.handle).finish()
+    }
 }
 
 impl Volume {
@@ -114,13 +132,13 @@ impl Volume {
         })
     }
 
-    /// Opens the volume read-only, alongside a writer or without one. It takes no lock and writes nothing. At least three
-    /// slots must be reachable.
+    /// Opens the volume read-only, alongside a writer or without one. It blocks no writer and writes nothing. At least
+    /// three slots must be reachable.
     ///
     /// # Errors
     /// The same errors as [`Volume::open`], except that the lock is ignored.
     pub fn open_read_only(at: impl Into<Placement>, options: &Options) -> Result<Reader, OpenError> {
-        Ok(Reader { inner: engine::reader::open(&at.into(), options)? })
+        Ok(Reader { inner: engine::reader::open_for_program(&at.into(), options)? })
     }
 
     /// Lists the volume's branches, the current one first. There is more than one after older copies of some slots were put
@@ -312,6 +330,11 @@ impl Volume {
 
     pub(crate) fn stall_max(&self) -> std::time::Duration {
         self.handle.writer.options.stall_max
+    }
+
+    /// A handle of a volume that is already open.
+    fn borrowed(handle: Arc<OpenVolume>) -> Volume {
+        Volume { handle, _owner: None }
     }
 
     /// A view of everything that was appended so far, which may not be durable yet. It includes the caller's own last
@@ -612,6 +635,6 @@ impl From<OpenVolume> for Volume {
         shipping::begin(&handle);
         forks::repair::begin(&handle);
         requests::open_control_socket(&handle);
-        Volume { handle }
+        Volume { _owner: Some(Arc::new(VolumeOwner(handle.writer.clone()))), handle }
     }
 }

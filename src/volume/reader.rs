@@ -10,26 +10,25 @@ use crate::health::verification::{LogRecord, Verification};
 use crate::volume::view::View;
 use std::ops::ControlFlow;
 
-/// A volume that is open read-only. Reading takes no lock and writes nothing.
+/// A volume that is open read-only. It blocks no writer and writes nothing.
 ///
-/// A reader shows the state at the time when it was opened. A commit below [`settled`](Reader::settled) is final. One
-/// between `settled` and [`visible`](Reader::visible) may still be dropped by the next writer, because too few slots
-/// are known to have it.
+/// A reader shows the state at the time when it was opened, with every commit that was acknowledged by then. Writers
+/// keep that state until the reader and its views are dropped, within the limits of their
+/// [`Options::view_max`](crate::Options::view_max), and unless they run out of space.
 ///
-/// **[`view`](Reader::view) can be missing the last acknowledged commits.** Only a later record, or four copies, prove that a
-/// commit is final. If the writer was killed and slots are lost, neither may be left. With three slots this is typical, and
-/// with four or five it can happen. [`unsettled`](Reader::unsettled) reports when this is the case.
-/// [`view_visible`](Reader::view_visible) has every acknowledged commit, as long as three slots are good.
+/// A commit below [`settled`](Reader::settled) is final. If the writer was killed and slots are lost, the last commits
+/// may be [`unsettled`](Reader::unsettled): they are shown, but the next writer drops them if it reads other slots. On a
+/// [synchronous](crate::manual::synchronous) volume only the bucket knows whether they were acknowledged, so reads fail
+/// with [`ReadError::Unsettled`] until you choose a state.
 ///
 /// ```
 /// use quorate::{Options, PageId, Volume};
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR"))?;
 /// # Volume::create(dir.path(), &Options::default())?.close()?;
-/// let mut reader = Volume::open_read_only(dir.path(), &Options::default())?;
+/// let reader = Volume::open_read_only(dir.path(), &Options::default())?;
 /// if let Some(unsettled) = reader.unsettled() {
 ///     eprintln!("{unsettled}");
-///     reader.show_visible();
 /// }
 /// assert_eq!(reader.view().read(PageId::ROOT)?[0], 0);
 /// # Ok(()) }
@@ -39,7 +38,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// A view of the commits that are final. It can be missing acknowledged ones: see [`unsettled`](Reader::unsettled).
+    /// A view with every commit that was acknowledged before the reader was opened.
     pub fn view(&self) -> View {
         View::new(self.inner.view())
     }
@@ -49,16 +48,21 @@ impl Reader {
         View::new(self.inner.view_visible())
     }
 
-    /// The commits above [`settled`](Reader::settled) that may have been acknowledged. If there are none,
-    /// [`view`](Reader::view) has every commit that was acknowledged before the reader was opened.
+    /// The commits above [`settled`](Reader::settled) that may have been acknowledged.
     pub fn unsettled(&self) -> Option<Unsettled> {
         self.inner.unsettled()
     }
 
-    /// Makes this reader include the unsettled commits: from now on [`view`](Reader::view), past states and snapshots
+    /// Makes this reader show the whole log: from now on [`view`](Reader::view), past states and snapshots
     /// reach up to [`visible`](Reader::visible).
     pub fn show_visible(&mut self) {
         self.inner.show_visible();
+    }
+
+    /// Makes this reader omit the unsettled commits: from now on [`view`](Reader::view), past states and snapshots end
+    /// at [`settled`](Reader::settled).
+    pub fn show_settled(&mut self) {
+        self.inner.show_settled();
     }
 
     /// The epochs in the log's history, each with its first address.

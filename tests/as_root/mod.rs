@@ -6,6 +6,7 @@ mod cold;
 mod command;
 mod commit_costs;
 mod disks;
+mod drops;
 mod file_systems;
 #[cfg(feature = "cli")]
 mod full_disks;

@@ -72,6 +72,21 @@ fn a_commit_is_acknowledged_and_shown_only_when_the_bucket_has_it() {
 }
 
 #[test]
+fn a_drop_waits_until_the_bucket_is_back() {
+    let site = Site::new(1);
+    let network = Network::to(&site);
+    let volume = Volume::create(site.dir("a"), &site.options().backup(network.backup(HOUR).rpo(SECOND))).unwrap();
+    network.cut(true);
+    let last = begin_commit(&volume, 5).unwrap();
+    let dropping = std::thread::spawn(|| drop(volume));
+    common::let_time_pass(SECOND * 5 / 2);
+    network.cut(false);
+    dropping.join().unwrap();
+    assert!(last.wait_for(Duration::ZERO).unwrap());
+    assert_eq!(newest(&site), 5);
+}
+
+#[test]
 fn a_read_that_does_not_wait_fails_if_the_bucket_never_gets_its_state() {
     const NUMBERS: quorate::Table<u64, u64> = quorate::Table::new("numbers");
     let site = Site::new(1);

@@ -2,7 +2,7 @@
 
 use super::{fails, ok, run, text};
 use crate::common::{self, until};
-use quorate::{Options, ReadTxn, Store, Table, Volume};
+use quorate::{Options, ReadError, ReadTxn, Store, StoreError, Table, Volume};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ fn last_commit(store: &Store) {
     write.unwrap().1.wait().unwrap();
 }
 
-fn value(txn: Result<ReadTxn, quorate::StoreError>) -> String {
+fn value(txn: Result<ReadTxn, StoreError>) -> String {
     txn.unwrap().table(TABLE).unwrap().get("k").unwrap().unwrap().value().into()
 }
 
@@ -107,6 +107,7 @@ fn with_four_or_five_slots_the_last_commit_is_shown_until_a_writer_settles_it() 
         });
         std::fs::remove_dir_all(at.join("az-2")).unwrap();
         std::fs::rename(&behind, at.join("az-2")).unwrap();
+        assert_eq!(value(ReadTxn::of(Volume::open_read_only(&*at, &Options::default()).unwrap().view())), "new");
         let read = run(&["get", text(&at), "t", "k"]);
         assert!(read.out.trim() == "new" && read.err.contains("not final"), "{lost:?}: {} {}", read.out, read.err);
         Volume::open(&*at, &Options::default()).unwrap().close().unwrap();
@@ -124,12 +125,18 @@ fn nothing_is_said_if_four_slots_have_the_last_commit() {
 }
 
 #[test]
-fn readers_and_members_tell_of_the_last_commit_and_can_show_it() {
+fn a_reader_shows_the_last_commit_and_a_member_refuses_to_hide_it() {
     let dir = common::dir();
     let at = killed(dir.path(), &[0, 1, 2], last_commit);
     let mut reader = Volume::open_read_only(&*at, &Options::default()).unwrap();
     let unsettled = reader.unsettled().unwrap();
     assert_eq!((unsettled.settled, unsettled.visible, unsettled.slots), (reader.settled(), reader.visible(), 3));
+    assert_eq!(value(ReadTxn::of(reader.view())), "new");
+    assert_eq!(value(ReadTxn::of(reader.view_at(reader.visible()).unwrap())), "new");
+    let fork = Store::over(reader.scratch_fork(None, &Options::default()).unwrap()).unwrap();
+    assert_eq!(value(fork.read()), "new");
+    drop(fork);
+    reader.show_settled();
     assert_eq!(value(ReadTxn::of(reader.view())), "old");
     reader.show_visible();
     assert_eq!(value(ReadTxn::of(reader.view())), "new");
@@ -137,12 +144,49 @@ fn readers_and_members_tell_of_the_last_commit_and_can_show_it() {
     let member = Store::join(&*at, &Options::default()).unwrap();
     assert_eq!(member.member().unsettled(), Some(unsettled));
     assert!(member.member().health().trouble.unwrap().contains("view_visible"));
-    assert_eq!([value(member.read()), value(member.read_visible())], ["old", "new"]);
+    let refused = member.read().unwrap_err();
+    assert!(matches!(refused, StoreError::Read(ReadError::Unsettled(it)) if it == unsettled), "{refused}");
+    assert_eq!([value(ReadTxn::of(member.member().view_settled())), value(member.read_visible())], ["old", "new"]);
     std::fs::remove_file(at.join("az-1/slot-2")).unwrap();
     let writer = Store::open(&*at, &Options::default()).unwrap();
     let commit = writer.insert(TABLE, "k", "later").unwrap();
     member.read_at_least(commit.lsn(), common::PATIENCE).unwrap();
-    assert_eq!((member.member().unsettled(), value(member.read_visible())), (None, "later".into()));
+    assert_eq!((member.member().unsettled(), value(member.read())), (None, "later".into()));
+}
+
+/// The writer of a synchronous volume is killed while a commit is on its way to the bucket.
+#[test]
+fn no_read_guesses_whether_a_synchronous_commit_was_acknowledged() {
+    use quorate::backup::{Backup, Bucket};
+    let dir = common::dir();
+    let [running, left, bucket, away] = ["running", "left", "bucket", "away"].map(|name| dir.path().join(name));
+    let backup = Backup::to(Bucket::directory(&bucket).unwrap()).synchronous(Duration::from_secs(3600));
+    let store =
+        Store::open_or_create(&*running, &Options::default().backup(backup).stall_max(common::PATIENCE)).unwrap();
+    store.insert(TABLE, "k", "old").unwrap().wait().unwrap();
+    until(|| {
+        value(ReadTxn::of(Volume::open_read_only(&*running, &Options::default()).unwrap().view_visible())) == "old"
+    });
+    store.volume().snapshot("before").unwrap();
+    std::fs::rename(&bucket, &away).unwrap();
+    std::fs::write(&bucket, "").unwrap();
+    let commit = store.insert(TABLE, "k", "new").unwrap();
+    until(|| store.volume().health().slots.iter().all(|slot| slot.scl >= Some(commit.lsn())));
+    common::copy(&running, &left);
+    std::fs::remove_file(&bucket).unwrap();
+    std::fs::rename(&away, &bucket).unwrap();
+    store.close().unwrap();
+
+    let is_refused = |read| matches!(read, Err(StoreError::Read(ReadError::Unsettled(it))) if it.is_synchronous);
+    let mut reader = Volume::open_read_only(&*left, &Options::default()).unwrap();
+    assert!(is_refused(ReadTxn::of(reader.view())));
+    assert!(is_refused(Store::join(&*left, &Options::default()).unwrap().read()));
+    assert_eq!(value(ReadTxn::of(reader.view_visible())), "new");
+    reader.show_settled();
+    assert_eq!(value(ReadTxn::of(reader.view())), "old");
+    let get = ["get", text(&left), "t", "k"];
+    fails(&get, 1, &["add --visible to include them"]);
+    assert_eq!(["--visible", "--settled"].map(|flag| run(&[&get[..], &[flag]].concat()).out), ["new", "old"]);
 }
 
 #[cfg(feature = "sqlite")]

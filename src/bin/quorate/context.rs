@@ -146,7 +146,14 @@ impl Context {
         Ok(volume)
     }
 
+    /// Opens a reader of the settled state, for facts about the volume.
     pub fn open_reader(&self, path: &VolumePath) -> Result<Reader, CliError> {
+        let mut reader = self.open_newest(path)?;
+        reader.show_settled();
+        Ok(reader)
+    }
+
+    fn open_newest(&self, path: &VolumePath) -> Result<Reader, CliError> {
         let mut options = self.options.clone();
         if let Some(name) = &self.branch {
             options = options.branch(branch_name::find(path, &self.options, name)?.epoch);
@@ -160,7 +167,17 @@ impl Context {
 
     /// Opens a reader whose pages or past states are shown to the user. It warns if they may not be the final ones.
     pub fn open_state(&self, path: &VolumePath) -> Result<Reader, CliError> {
-        Ok(unsettled::choose(self, self.open_reader(path)?))
+        Ok(unsettled::choose(self, self.open_newest(path)?))
+    }
+
+    /// Like `open_state`, to read the data of the state that `at` names, or of the newest one. Fails if that would omit
+    /// commits that may have been acknowledged.
+    pub fn open_data(&self, path: &VolumePath, at: Option<&str>) -> Result<Reader, CliError> {
+        let reader = self.open_newest(path)?;
+        if at.is_none() && self.state == StateChoice::Acknowledged {
+            unsettled::check(&reader)?;
+        }
+        Ok(unsettled::choose(self, reader))
     }
 
     /// Opens a scratch fork of the state that `at` names, or of the newest one, beside a writer or without one.

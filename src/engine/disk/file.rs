@@ -7,6 +7,7 @@ mod directory;
 pub(crate) mod epoch_lock;
 pub(crate) mod open_files;
 mod quota;
+pub(crate) mod reader_holds;
 mod sectors;
 #[cfg(test)]
 mod tests;

@@ -10,6 +10,7 @@ use crate::base::bugs::seeded_bug;
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, SlotSet};
 use crate::config::options::Options;
+use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::checkpoint::retention::Retention;
 use crate::engine::follower::groups::GroupSource;
 use crate::engine::follower::replay::Replay;
@@ -25,8 +26,8 @@ use crate::engine::recovery::unsettled::LastChangeLsns;
 use crate::engine::slot::access::VolumeAccess;
 use crate::engine::snapshots::find::StateFinder;
 use crate::error::{CommitId, FollowError, HistoryError, ReadError};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 pub(crate) struct Follower {
@@ -39,6 +40,8 @@ pub(crate) struct Follower {
     replay: Mutex<Replay>,
     /// The end of the log when the superblocks were last read.
     pub last_changes: Mutex<LastChangeLsns>,
+    /// The page indexes that may be in use, oldest first, each with the ranges that its manifest lists as freed.
+    freed: Mutex<Vec<(Weak<PageIndex>, Arc<FreedRanges>)>>,
     /// The last epoch and its end, if the volume was closed when the superblocks were last read.
     closed: Mutex<Option<(u64, Lsn)>>,
     /// Whether the volume was a standby when the superblocks were last read.
@@ -69,6 +72,7 @@ impl Follower {
         let reader = survey.reader(dirs.clone(), &recovered.history.up_to(Lsn::NONE));
         let replay = Replay::new(GroupSource::new(survey.geometry, dirs), first);
         let shown = replay.state().clone();
+        let first_index = shown.index.clone();
         let pages = Pages::new(reader, None, options.cache_bytes, (*shown.index).clone());
         let follower = Follower {
             reads: Arc::new(Reads::new(pages)),
@@ -76,11 +80,13 @@ impl Follower {
             shown: Mutex::new(shown),
             replay: Mutex::new(replay),
             last_changes: Mutex::default(),
+            freed: Mutex::new(vec![(Arc::downgrade(&first_index), Arc::default())]),
             closed: Mutex::new(None),
             was_standby: false.into(),
             was_synchronous: false.into(),
             options: options.clone(),
         };
+        drop(first_index);
         follower.take_recovered(fleet, recovered)?;
         Ok(follower)
     }
@@ -224,6 +230,15 @@ impl Follower {
         seeded_bug!(HoldBeforeChange: newest = newest.max(self.replay.lock().known_log().from));
         seeded_bug!(HoldOfNewest: return (newest, newest));
         (views.iter().filter_map(|view| view.map()).map(|index| index.redo).fold(newest, Lsn::min), newest)
+    }
+
+    /// The log that the open views at or below `limit` need: that below the returned address, except for the returned
+    /// ranges. `None` if there is no such view.
+    pub fn needed_by_views(&self, limit: Lsn) -> Option<(Arc<FreedRanges>, Lsn)> {
+        let views = self.reads.views.lock().oldest();
+        let end = views.iter().map(|view| view.lsn()).filter(|lsn| *lsn <= limit).max()?;
+        let freed = self.freed.lock().iter().find(|(index, _)| index.strong_count() > 0)?.1.clone();
+        Some((freed, end))
     }
 
     /// Revokes views that are too old, and the oldest views while the overlays that they keep take too much memory.

@@ -8,7 +8,6 @@ use crate::engine::checkpoint::retention::NO_STAMPS;
 use crate::engine::follower::groups::GroupSource;
 use crate::engine::follower::{Follower, Shown};
 use crate::engine::format::record::RecordKind;
-use crate::engine::page::cache::Pages;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::recovery::recover::{KnownLog, decode_manifest};
 use crate::engine::recovery::redo::{index_of, version_of};
@@ -151,7 +150,7 @@ impl Replay {
         }
         while let Some(change) = self.changes.get(self.applied).copied().filter(|change| change.end <= end) {
             if change.kind == RecordKind::Manifest {
-                self.apply_manifest(pages, change)?;
+                self.apply_manifest(follower, change)?;
             } else if !self.has_skipped {
                 let old = self.state.index.current.newest(change.page).filter(|old| pages.is_cached(old.lsn));
                 self.replaced.extend(old.map(|old| (old.lsn, change.lsn)));
@@ -168,7 +167,8 @@ impl Replay {
     }
 
     /// Switches to the page table of the manifest whose address is in `change`.
-    fn apply_manifest(&mut self, pages: &Pages, change: LoggedChange) -> Result<(), ReadError> {
+    fn apply_manifest(&mut self, follower: &Follower, change: LoggedChange) -> Result<(), ReadError> {
+        let pages = &follower.reads.pages;
         let mut manifest = decode_manifest(change.lsn, &pages.record(PageId::ROOT, change.lsn, 4096)?)?;
         if manifest.redo < self.from {
             return Ok(());
@@ -186,6 +186,9 @@ impl Replay {
         self.state.rewound_at = self.state.rewound_at.max(past.last_rewind());
         self.state.index = Arc::new(index);
         self.state.past = Arc::new(past);
+        let mut freed = follower.freed.lock();
+        freed.retain(|(index, _)| index.strong_count() > 0);
+        freed.push((Arc::downgrade(&self.state.index), Arc::new(manifest.freed)));
         self.has_skipped = false;
         Ok(())
     }

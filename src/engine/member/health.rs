@@ -49,7 +49,7 @@ impl Membership {
         if let Some(unsettled) = self.unsettled()
             && health.trouble.is_none()
         {
-            health.trouble = Some(format!("{unsettled}; the member excludes them, and `view_visible` shows them"));
+            health.trouble = Some(format!("{unsettled}; reads fail until then, but `view_visible` shows them"));
         }
         let via = match self.role() {
             MemberRole::Writer(v) => {

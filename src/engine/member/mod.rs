@@ -9,11 +9,12 @@ mod health;
 mod link;
 mod silence;
 mod supervisor;
+mod unsettled;
+mod view_hold;
 
 use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
-use crate::base::states::Unsettled;
 use crate::base::time::NEVER;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
@@ -97,7 +98,10 @@ struct Status {
     /// After a writer is killed, this member reads the slots to find its last commits. This is the epoch of the last
     /// writer for which the member has done so.
     read_after_kill: Option<u64>,
-
+    /// The last epoch that this member has written. It knows exactly which commits of that epoch were acknowledged.
+    own_epoch: Option<u64>,
+    /// The end of the unsettled commits for which a view has already waited in vain.
+    awaited: Lsn,
     /// Why the member last failed to get the shared log tail, or to become the writer.
     error: Option<String>,
     failure: Option<FollowFailure>,
@@ -178,7 +182,15 @@ impl Membership {
         follower.reads.pages.reader.source.on_bad_copy(move || woken.ring());
         let expects_board = options.door && !follower.is_of_standby();
         let role = MemberRole::Vacant(joined);
-        let status = Status { role, expects_board, read_after_kill: None, error: None, failure: None };
+        let status = Status {
+            role,
+            expects_board,
+            read_after_kill: None,
+            own_epoch: None,
+            awaited: Lsn::NONE,
+            error: None,
+            failure: None,
+        };
         let member = Arc::new(Membership {
             supervisor: Mutex::new(Supervisor::new(&options)),
             status: Mutex::new(status),
@@ -381,6 +393,7 @@ impl Membership {
             }
             follower.reach(seen, NEVER)?;
         }
+        self.status.lock().own_epoch = Some(w.epoch);
         Ok(())
     }
 
@@ -586,21 +599,6 @@ impl Membership {
         }
     }
 
-    /// The unsettled commits: they are in the slots' files and may have been acknowledged, but this member does not
-    /// show them (I81). A member with a shared log tail has no unsettled commits, because that tail records exactly
-    /// what was acknowledged, even after its writer has died.
-    pub fn unsettled(&self) -> Option<Unsettled> {
-        self.check_open().ok()?;
-        self.check_not_stuck().ok()?;
-        let (last, seen) = (*self.follower.last_changes.lock(), self.follower.seen());
-        match self.role() {
-            _ if self.follower.board_vdl().is_some() => None,
-            MemberRole::Vacant(_) => last.above(seen),
-            MemberRole::Files(..) => last.with_quorum_above(seen),
-            MemberRole::Writer(_) | MemberRole::Linked(_) => None,
-        }
-    }
-
     pub fn writer(&self) -> Result<Arc<OpenVolume>, NotHere> {
         match self.role() {
             MemberRole::Writer(volume) if volume.writer.check_open().is_ok() => Ok(volume),
@@ -676,6 +674,7 @@ impl Membership {
         let volume = self.writer().ok();
         self.set_role(MemberRole::Vacant(clock::now()));
         self.alarm.ring();
+        self.follower.reads.log_hold.lock().take();
         self.workers.close(clock::now() + FILES_CLOSED_MAX);
         volume
     }

@@ -13,6 +13,7 @@ use crate::engine::format::member_message::MemberMessage;
 use crate::engine::member::directories::{Directories, FoundWriter};
 use crate::engine::member::link::WriterLink;
 use crate::engine::member::silence::Silence;
+use crate::engine::member::view_hold::ViewHold;
 use crate::engine::member::{MemberRole, Membership};
 use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::engine::writer::lifecycle::open::OpenVolume;
@@ -102,13 +103,14 @@ pub(super) fn run(m: &Arc<Membership>) {
 
 fn supervise(m: &Arc<Membership>) {
     let mut conditions = ConditionList::default();
+    let mut hold = ViewHold::default();
     loop {
         let mut supervisor = m.supervisor.lock();
         if m.check_open().is_err() {
             supervisor.unreached = None;
             return m.set_role(MemberRole::Vacant(clock::now()));
         }
-        let next = supervisor.step(m);
+        let next = supervisor.step(m).min(hold.update(m));
         let events = supervisor.directories.events.clone();
         drop(supervisor);
         for event in conditions.update(m.conditions()) {

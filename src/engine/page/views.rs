@@ -6,7 +6,9 @@
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
 use crate::base::page::Page;
+use crate::base::states::Unsettled;
 use crate::engine::checkpoint::page_table;
+use crate::engine::disk::file::reader_holds::LogHold;
 use crate::engine::disk::owning_process::OwningProcess;
 use crate::engine::page::cache::{PREFETCH_MAX, PageHead, PageIndex, Pages};
 use crate::engine::page::fork_base::ForkBase;
@@ -34,6 +36,8 @@ pub(crate) struct ViewState {
     map: Mutex<Option<Arc<PageIndex>>>,
     /// True if the view is registered in [`OpenViews`].
     is_listed: bool,
+    /// The commits that the state lacks, if the view refuses all reads for that reason.
+    lacks: Option<Box<Unsettled>>,
 }
 
 /// In-memory data that a layer above the volume, such as a store, derives from the pages and keeps beside the page
@@ -64,6 +68,8 @@ pub(crate) struct Reads {
     pub structure: Mutex<Option<Arc<dyn SharedStructure>>>,
     /// In a fork: the parent state that the fork started from.
     pub base: ArcSwapOption<ForkBase>,
+    /// Keeps writers in other processes from punching the log that the views need.
+    pub log_hold: Mutex<Option<LogHold>>,
     owning_process: OwningProcess,
     ahead: Arc<Prefetcher>,
 }
@@ -86,6 +92,7 @@ impl Reads {
             stuck: Mutex::new(None),
             structure: Mutex::new(None),
             base: ArcSwapOption::empty(),
+            log_hold: Mutex::new(None),
             owning_process: OwningProcess::new(),
             ahead: Arc::default(),
         }
@@ -155,7 +162,14 @@ impl Reads {
     /// retains no log itself, and is never revoked.
     pub fn kept_state(self: &Arc<Self>, map: PageIndex, lsn: Lsn) -> ReadPoint {
         let map = Mutex::new(Some(Arc::new(map)));
-        ReadPoint(Arc::new(ViewState { reads: self.clone(), lsn, since: Duration::ZERO, map, is_listed: false }))
+        ReadPoint(Arc::new(ViewState {
+            reads: self.clone(),
+            lsn,
+            since: Duration::ZERO,
+            map,
+            is_listed: false,
+            lacks: None,
+        }))
     }
 
     /// Opens a view of the state below `lsn`. `since` is the current time by the volume's clock.
@@ -166,8 +180,14 @@ impl Reads {
     /// Opens a view that reads the records below `lsn` through the page index `map`.
     pub fn view_of(self: &Arc<Self>, map: Arc<PageIndex>, lsn: Lsn, since: Duration) -> ReadPoint {
         let is_here = self.is_here();
-        let pinned =
-            Arc::new(ViewState { reads: self.clone(), lsn, since, map: Mutex::new(Some(map)), is_listed: true });
+        let pinned = Arc::new(ViewState {
+            reads: self.clone(),
+            lsn,
+            since,
+            map: Mutex::new(Some(map)),
+            is_listed: true,
+            lacks: None,
+        });
         if is_here {
             self.views.lock().add(&pinned);
         }
@@ -176,20 +196,28 @@ impl Reads {
 
     /// A view whose reads all fail, because the member cannot follow the log.
     pub fn refusing_view(self: &Arc<Self>, stuck: Stuck) -> ReadPoint {
-        let pinned = ViewState {
-            reads: self.clone(),
-            lsn: stuck.seen,
-            since: Duration::ZERO,
-            map: Mutex::new(None),
-            is_listed: false,
-        };
+        let view = self.view_without_pages(stuck.seen, None);
         *self.stuck.lock() = Some(stuck);
-        ReadPoint(Arc::new(pinned))
+        view
+    }
+
+    /// A view whose reads all fail, because its state lacks commits that may have been acknowledged.
+    pub fn unsettled_view(self: &Arc<Self>, unsettled: Unsettled) -> ReadPoint {
+        self.view_without_pages(unsettled.settled, Some(Box::new(unsettled)))
+    }
+
+    fn view_without_pages(self: &Arc<Self>, lsn: Lsn, lacks: Option<Box<Unsettled>>) -> ReadPoint {
+        let map = Mutex::new(None);
+        ReadPoint(Arc::new(ViewState { reads: self.clone(), lsn, since: Duration::ZERO, map, is_listed: false, lacks }))
     }
 
     #[cold]
-    fn revoked_error(&self, lsn: Lsn) -> ReadError {
-        self.stuck.lock().clone().map_or(ReadError::ReadPointGone(lsn), |stuck| ReadError::Stuck(Box::new(stuck)))
+    fn revoked_error(&self, view: &ViewState) -> ReadError {
+        match (&view.lacks, self.stuck.lock().clone()) {
+            (Some(unsettled), _) => ReadError::Unsettled(**unsettled),
+            (None, Some(stuck)) => ReadError::Stuck(Box::new(stuck)),
+            (None, None) => ReadError::ReadPointGone(view.lsn),
+        }
     }
 
     /// Revokes a view: its reads fail from now on, and the log that only this view needed can be freed.
@@ -482,14 +510,14 @@ impl ReadPoint {
     pub fn check(&self) -> Result<(), ReadError> {
         self.0.reads.check_open()?;
         self.0.reads.pages.reader.key_store.check_key()?;
-        self.check_not_revoked().map_err(|_| self.0.reads.revoked_error(self.0.lsn))
+        self.check_not_revoked().map_err(|_| self.0.reads.revoked_error(&self.0))
     }
 
     /// The overlay and page table through which the view reads, or the reason why the view cannot be read.
     pub fn map(&self) -> Result<Arc<PageIndex>, ReadError> {
         self.0.reads.check_open()?;
         self.0.reads.pages.reader.key_store.check_key()?;
-        self.0.map().ok_or_else(|| self.0.reads.revoked_error(self.0.lsn))
+        self.0.map().ok_or_else(|| self.0.reads.revoked_error(&self.0))
     }
 }
 

@@ -14,6 +14,8 @@ pub struct LastChangeLsns {
     any: Lsn,
     /// The address just past the last page change or manifest that may have reached four slots.
     with_quorum: Lsn,
+    /// The end of the last MTR that may have reached four slots.
+    pub quorum_end: Lsn,
     /// The end of the log.
     end: Lsn,
     /// The number of slots that have a vote.
@@ -35,6 +37,7 @@ impl LastChangeLsns {
         LastChangeLsns {
             any: last_below(log_end.end),
             with_quorum: last_below(quorum_end),
+            quorum_end,
             is_synchronous: recovered.survey.primary_lease().is_some(),
             end: log_end.end,
             voters: voters.len(),

@@ -326,7 +326,9 @@ impl<F: VolumeAccess> Mirror<F> {
         let freed = self.freed.clone();
         let geometry = self.shown.geometry;
         let number = self.shown.number;
-        self.on_live(move |_, dir| punch::free(dir, freed.ranges(), freed.ranges(), &geometry, number))
+        self.on_live(move |_, dir| {
+            punch::free_unless_held(dir, freed.ranges(), freed.ranges(), &geometry, number).map(drop)
+        })
     }
 
     fn kept(&self) -> Vec<EpochEntry> {
@@ -419,9 +421,8 @@ impl<F: VolumeAccess> Mirror<F> {
                 self.shown.manifest = lsn;
                 self.shown.redo = outline.manifest.redo;
                 self.publish()?;
-                // Readers of a standby cannot pin the log that they need, and neither can readers during a restore. So
-                // punch out only the log that the previous manifest has freed. The log that the newest manifest frees
-                // stays for now.
+                // Members of a standby cannot hold the log that they need. So punch out only the log that the previous
+                // manifest has freed. The log that the newest manifest frees stays for now.
                 if self.freed != outline.manifest.freed {
                     self.punch()?;
                 }

@@ -4,7 +4,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, Slot};
-use crate::engine::checkpoint::freed::LogRange;
+use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::disk::SlotDir;
 use crate::engine::disk::file::epoch_lock::EpochLock;
 use crate::engine::format::file_name::FileName;
@@ -14,7 +14,7 @@ use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::repair::copies::{LogPart, RepairPiece, SlotCopy};
 use crate::engine::slot::cold::jobs::{StripeAnswer, StripeJob};
 use crate::engine::slot::frames;
-use crate::engine::slot::punch::free;
+use crate::engine::slot::punch::{free, free_unless_held};
 use crate::engine::slot::rejoin::{RejoinDoubts, Rejoined, rejoin};
 use crate::engine::slot::reserve::{self, ReserveParts, SpaceNeed};
 use crate::engine::slot::superblock_io::{check_superblock, claim_of, next_version, remove_old_epochs};
@@ -63,8 +63,8 @@ pub enum Job {
     /// One slot's share of the work of converting cold log between full copies and fragments.
     Coding(Slot, StripeJob),
     /// Punches the newly freed ranges of log, `runs`. Also removes each segment file that is entirely freed. `all`
-    /// lists every range that has been freed so far.
-    Punch { runs: Vec<LogRange>, all: Vec<LogRange>, geometry: Geometry, epoch: u64 },
+    /// lists every range that has been freed so far. With `spares_readers`, log that readers hold is left.
+    Punch { runs: Vec<LogRange>, all: Vec<LogRange>, geometry: Geometry, epoch: u64, spares_readers: bool },
     /// Checks both copies of this epoch's superblock, and the claim, and repairs them.
     CheckSuperblock(Box<Superblock>),
 }
@@ -135,7 +135,8 @@ pub enum JobOutput {
     Repaired(u64),
     /// Whether the superblock or the claim had to be repaired.
     SuperblockChecked(bool),
-    Punched,
+    /// The ranges that were left, because readers hold them.
+    Punched(FreedRanges),
     Stripe(StripeAnswer),
     Coding(StripeAnswer),
 }
@@ -215,9 +216,12 @@ fn carry_out(dir: &dyn SlotDir, job: Job, find: Option<frames::Find<'_>>) -> io:
         Job::Stripe(slot, job) => JobOutput::Stripe(job.run(slot, dir)?),
         Job::Coding(slot, job) => JobOutput::Coding(job.run(slot, dir)?),
         Job::CheckSuperblock(superblock) => JobOutput::SuperblockChecked(check_superblock(dir, *superblock)?),
-        Job::Punch { runs, all, geometry, epoch } => {
+        Job::Punch { runs, all, geometry, epoch, spares_readers: true } => {
+            JobOutput::Punched(free_unless_held(dir, &runs, &all, &geometry, epoch)?)
+        }
+        Job::Punch { runs, all, geometry, epoch, spares_readers: false } => {
             free(dir, &runs, &all, &geometry, epoch)?;
-            JobOutput::Punched
+            JobOutput::Punched(FreedRanges::default())
         }
     })
 }

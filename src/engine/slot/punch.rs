@@ -3,8 +3,9 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::format;
-use crate::engine::checkpoint::freed::LogRange;
+use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::disk::SlotDir;
+use crate::engine::disk::file::reader_holds::{has_space_for_holds, held_by_readers};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::{Geometry, Superblock};
@@ -18,6 +19,29 @@ pub const PUNCH: u64 = 2 << 20;
 /// One system call punches 1/32 of the bytes that are waiting to be punched, if that is more than [`PUNCH`]. A call
 /// spends most of its time waiting for the file, so a slot with a backlog finishes sooner with fewer, larger calls.
 const PUNCH_PART: u64 = 32;
+
+/// Like [`free`], but leaves the log that readers hold, unless the disk is nearly full. Returns the parts of `runs`
+/// that it has left.
+pub fn free_unless_held(
+    dir: &dyn SlotDir,
+    runs: &[LogRange],
+    all: &[LogRange],
+    geometry: &Geometry,
+    epoch: u64,
+) -> io::Result<FreedRanges> {
+    let without = |ranges: &[LogRange], held: &FreedRanges| -> Vec<LogRange> {
+        ranges.iter().flat_map(|range| held.lacks(*range)).collect()
+    };
+    let left = held_by_readers(dir, runs);
+    if !left.ranges().is_empty() && !has_space_for_holds(dir) {
+        return free(dir, runs, all, geometry, epoch).map(|()| FreedRanges::default());
+    }
+    let unheld = without(runs, &left);
+    if !unheld.is_empty() {
+        free(dir, &unheld, &without(all, &held_by_readers(dir, all)), geometry, epoch)?;
+    }
+    Ok(left)
+}
 
 /// Punches the newly freed ranges `runs` out of the segments that exist. Removes the segments that lie entirely within
 /// `all`, the ranges freed so far.

@@ -13,6 +13,7 @@ use libc::{F_OFD_GETLK, F_OFD_SETLK};
 use rustix::io::Errno;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::fd::AsFd;
 use std::path::Path;
 
@@ -62,6 +63,16 @@ pub fn share_number(directory: impl AsFd, number: u64) {
 /// Whether another open file of the directory has a lock on a number below `limit`.
 pub fn is_number_shared_below(directory: impl AsFd, limit: u64) -> bool {
     limit > 0 && matches!(call(directory, F_OFD_GETLK, RangeLock::Sole, 0, limit as i64), Ok(Some(_)))
+}
+
+/// Takes a shared lock on a range of bytes in an open directory. A file system without such locks gets none.
+pub fn share_range(directory: impl AsFd, range: Range<i64>) {
+    let _ = call(directory, F_OFD_SETLK, RangeLock::Shared, range.start, range.end - range.start);
+}
+
+/// One lock of another open file of the directory that overlaps `range`.
+pub fn shared_range_in(directory: impl AsFd, range: Range<i64>) -> Option<Range<i64>> {
+    call(directory, F_OFD_GETLK, RangeLock::Sole, range.start, range.end - range.start).ok()?
 }
 
 /// A shared lock on a number in a directory. It ends with its process. Here it is a lock on that byte of the directory.

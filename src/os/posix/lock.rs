@@ -6,6 +6,7 @@
 use crate::os::posix::lacks;
 use std::fs::{self, File, TryLockError};
 use std::io;
+use std::ops::Range;
 use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -51,6 +52,13 @@ pub fn share_number(_directory: impl AsFd, _number: u64) {}
 
 pub fn is_number_shared_below(_directory: impl AsFd, _limit: u64) -> bool {
     false
+}
+
+/// No such lock is taken, because `flock` has no ranges. Readers therefore keep no log from being punched.
+pub fn share_range(_directory: impl AsFd, _range: Range<i64>) {}
+
+pub fn shared_range_in(_directory: impl AsFd, _range: Range<i64>) -> Option<Range<i64>> {
+    None
 }
 
 /// Takes the exclusive lock. False if another open file keeps a lock.

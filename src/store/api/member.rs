@@ -63,7 +63,7 @@ impl StoreMember {
         let watches = WatchHub::new(member.feed());
         let joined =
             StoreMember(Arc::new(JoinedStore { member, store: Mutex::default(), watches, pool: run_future::pool() }));
-        joined.read()?;
+        joined.read_settled()?;
         joined.member().follow_structure();
         Ok(joined)
     }
@@ -76,13 +76,22 @@ impl StoreMember {
     /// Begins a read transaction on [`Member::view`].
     ///
     /// # Errors
-    /// The errors of [`ReadTxn::of`], and [`ReadError::Stuck`](crate::ReadError::Stuck).
+    /// The errors of [`ReadTxn::of`], [`ReadError::Stuck`](crate::ReadError::Stuck), and
+    /// [`ReadError::Unsettled`](crate::ReadError::Unsettled).
     pub fn read(&self) -> Result<ReadTxn, StoreError> {
         ReadTxn::of(self.member().view())
     }
 
-    /// Begins a read transaction on [`Member::view_visible`]. Unlike [`read`](StoreMember::read), it sees the last
-    /// acknowledged commits even after the writer was killed and slots were lost.
+    /// Begins a read transaction on [`Member::view_settled`].
+    ///
+    /// # Errors
+    /// The errors of [`ReadTxn::of`], and [`ReadError::Stuck`](crate::ReadError::Stuck).
+    pub fn read_settled(&self) -> Result<ReadTxn, StoreError> {
+        ReadTxn::of(self.member().view_settled())
+    }
+
+    /// Begins a read transaction on [`Member::view_visible`]. Unlike [`read`](StoreMember::read), it shows the last
+    /// commits even after the writer was killed and slots were lost.
     ///
     /// # Errors
     /// The errors of [`Member::view_visible`] and [`ReadTxn::of`].

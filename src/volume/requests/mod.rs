@@ -35,7 +35,7 @@ const REQUEST_WAIT_MAX: Duration = Duration::from_millis(500);
 pub(super) fn open_control_socket(volume: &Arc<OpenVolume>) {
     let weak = Arc::downgrade(volume);
     volume.open_control_socket(move |text| {
-        control::answer(text, |request| perform(Volume { handle: weak.upgrade().ok_or(WriteError::Closed)? }, request))
+        control::answer(text, |request| perform(Volume::borrowed(weak.upgrade().ok_or(WriteError::Closed)?), request))
     });
 }
 

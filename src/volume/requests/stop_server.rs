@@ -35,7 +35,7 @@ pub(super) fn perform(volume: &Volume, hold: Duration) -> Result<(), Refusal> {
     let wait_for_fence = move || {
         let begun = clock::now();
         let is_writer = |handle| {
-            let volume = Volume { handle };
+            let volume = Volume::borrowed(handle);
             volume.notice_successor();
             volume.takes_writes()
         };

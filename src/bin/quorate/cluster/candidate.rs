@@ -150,7 +150,7 @@ impl Candidate {
     fn check(&mut self, server: &Value) -> Result<(), ClusterError> {
         let config = &self.config;
         environment::missing(&config.account.variables).map_or(Ok(()), |why| Err(ClusterError::new(why)))?;
-        let state = ReadTxn::of(self.member.view())?;
+        let state = ReadTxn::of(self.member.view_settled())?;
         let inputs = self.read_inputs(&state, server)?;
         let has_run = match self.of_site {
             Some(_) => server_files::has_server(&state),

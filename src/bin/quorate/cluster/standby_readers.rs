@@ -47,7 +47,7 @@ impl StandbyReaders {
         policy: ClusterPolicy,
         messages: &Sender<DriverMessage>,
     ) -> Result<StandbyReaders, ClusterError> {
-        let state = ReadTxn::of(member.view())?;
+        let state = ReadTxn::of(member.view_settled())?;
         let events = messages.clone();
         config.isolation.forgo();
         // The receiver is gone only while the process ends.

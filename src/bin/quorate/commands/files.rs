@@ -29,7 +29,7 @@ pub fn view(ctx: &Context, path: &VolumePath, at: Option<&str>) -> Result<(View,
     if let Some(url) = path.url() {
         return Ok((crate::commands::backup::view(ctx, url, at)?, None));
     }
-    let reader = ctx.open_state(path)?;
+    let reader = ctx.open_data(path, at)?;
     Ok((past_state::view(&reader, at)?, Some(reader)))
 }
 

@@ -1,7 +1,8 @@
 //! Chooses the state that a command reads while the newest commits are not settled, and says which one it is.
 
+use crate::cli_error::CliError;
 use crate::context::{Context, warn};
-use quorate::{Reader, Unsettled};
+use quorate::{PageId, ReadError, Reader, Unsettled};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The state that the user has asked for.
@@ -16,23 +17,29 @@ pub enum StateChoice {
     Settled,
 }
 
+/// Fails if the reader refuses to show its newest state.
+pub fn check(reader: &Reader) -> Result<(), CliError> {
+    match reader.unsettled().map(|_| reader.view().read(PageId::ROOT)) {
+        Some(Err(ReadError::Unsettled(unsettled))) => {
+            Err(CliError::new(format!("{unsettled}; add --visible to include them, or --settled to omit them")))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Makes the reader show the state that the command line asks for.
 pub fn choose(ctx: &Context, mut reader: Reader) -> Reader {
     let unsettled = reader.unsettled();
-    let shows_visible = match ctx.state {
-        // A rescue has told what it shows.
-        StateChoice::Acknowledged => {
-            unsettled.is_some_and(|it| !it.is_synchronous) && reader.own_health().rescue.is_none()
-        }
-        choice => choice == StateChoice::Visible,
-    };
-    if shows_visible {
-        reader.show_visible();
+    match ctx.state {
+        StateChoice::Visible => reader.show_visible(),
+        StateChoice::Acknowledged if !unsettled.is_some_and(|it| it.is_synchronous) => (),
+        StateChoice::Acknowledged | StateChoice::Settled => reader.show_settled(),
     }
     let (settled, visible) = (reader.settled(), reader.visible());
+    let shows_visible = reader.view().lsn() > settled;
     match unsettled {
         Some(unsettled) => tell(&unsettled, shows_visible),
-        None if shows_visible && visible > settled => {
+        None if shows_visible => {
             warn(format!("the log from LSN {settled} to {visible} is included, but the next writer may discard it"));
         }
         None => (),

@@ -395,6 +395,7 @@ impl Cleaner {
         let kept = self.replication.space_facts().kept;
         let CleanerFigures { cleaned, held_by_views, skipped, sizes, relocated_bytes, freed_bytes } =
             self.state_between_steps().map_or_else(|before| before, |state| self.figures(&state));
+        let held_by_views = held_by_views + self.replication.lock().punching().bytes_held();
         let cleaned: u64 = cleaned.iter().map(|run| freed::bytes_in(&kept, run.from, run.to)).sum();
         let past = self.timeline.retention().retained_bytes();
         let pinned = cleaned + held_by_views + past.window + past.pins + skipped;

@@ -1,13 +1,15 @@
-//! Asks the slots to punch freed log, once no view and no member needs it.
+//! Asks the slots to punch freed log, once no view and no member needs it. Also limits what readers hold.
 
 use super::RETRY_DELAY;
 use crate::base::bugs::seeded_bug;
+use crate::base::lsn::Lsn;
 use crate::engine::writer::cleaner::state::CleanerState;
 use crate::engine::writer::members::Members;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
 use crate::health::event::Event;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// How soon slots that could not punch are asked again.
@@ -20,6 +22,8 @@ pub(super) struct Puncher {
     members: Arc<Members>,
     /// True if the last writer was killed, or left log whose copies must still be compared.
     follows_unclean: bool,
+    /// Whether a request for space was pending at the last call.
+    was_requested: AtomicBool,
 }
 
 impl Puncher {
@@ -29,7 +33,7 @@ impl Puncher {
         members: Arc<Members>,
         follows_unclean: bool,
     ) -> Puncher {
-        Puncher { core, replication, members, follows_unclean }
+        Puncher { core, replication, members, follows_unclean, was_requested: AtomicBool::new(false) }
     }
 
     /// Hands freed ranges to the slots to be punched, unless a view needs them. Returns how long until the next
@@ -51,8 +55,17 @@ impl Puncher {
         }
         let mut replicator = self.replication.lock();
         replicator.punching().add(&runs);
+        // Readers give way to a commit that has no space, and to the removal of log with older keys.
+        let is_needed = state.request.is_for_commit() || state.request.is_resealing;
+        let time_max = if is_needed { Duration::ZERO } else { self.core.options.view_time };
+        if let Some(lsn) = replicator.punching().overrule_readers(now, time_max, self.core.options.view_bytes) {
+            replicator.report(Event::HoldEnded { lsn });
+        }
+        let is_new_request =
+            !self.was_requested.swap(state.request.for_space, Ordering::Relaxed) && state.request.for_space;
+        let retry_in = replicator.punching().retry_held(now, is_new_request);
         if !replicator.punching().is_busy() {
-            return (state.queue.held() > 0).then_some(RETRY_DELAY);
+            return retry_in.or((state.queue.held() > 0).then_some(RETRY_DELAY));
         }
         // A new writer normally punches all freed ranges again, in case an earlier process missed some. After a clean
         // close it puts this off, so that a short-lived process is spared the work.
@@ -79,9 +92,19 @@ impl Puncher {
         views.iter().filter_map(|view| view.map()).map(|map| map.generation).min()
     }
 
+    /// Stops keeping freed log for readers, because a commit has no space. Returns whether any was kept.
+    pub fn end_reader_holds(&self) -> bool {
+        let ended = self.replication.lock().punching().overrule_readers(Duration::ZERO, Duration::ZERO, 0);
+        self.report_end(ended)
+    }
+
     /// Stops keeping freed log for members, because space is short. Returns whether any was kept.
     pub fn end_member_holds(&self) -> bool {
-        let Some(lsn) = self.members.end_holds() else { return false };
+        self.report_end(self.members.end_holds())
+    }
+
+    fn report_end(&self, ended: Option<Lsn>) -> bool {
+        let Some(lsn) = ended else { return false };
         self.replication.lock().report(Event::HoldEnded { lsn });
         true
     }

@@ -38,7 +38,7 @@ impl Cleaner {
         if !self.is_space_wanted.swap(false, Ordering::SeqCst) {
             return;
         }
-        if self.puncher.end_member_holds() {
+        if self.puncher.end_member_holds() | self.puncher.end_reader_holds() {
             self.puncher.punch(state, self.core.clock.now());
         }
         let progress = self.appender.progress();

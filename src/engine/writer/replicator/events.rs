@@ -83,8 +83,8 @@ impl Replicator {
                 copies[slot].merged = true;
                 copies.gave_space_back(slot);
             }
-            JobOutput::Punched => {
-                self.punching.ended(slot, true, copies);
+            JobOutput::Punched(held) => {
+                self.punching.ended(slot, Some(held), copies);
                 self.coding.has_space_again();
             }
             JobOutput::Stripe(answer) => self.repair.stripe_answered(slot, answer, copies),
@@ -111,7 +111,7 @@ impl Replicator {
             // Failing to release preallocated space is harmless: it just stays allocated.
             JobKind::GiveBack => return,
             JobKind::ReadPart => return self.repair.part_read(slot, Lsn::NONE, None, now),
-            JobKind::Punch => return self.punching.ended(slot, false, &mut self.copies),
+            JobKind::Punch => return self.punching.ended(slot, None, &mut self.copies),
             JobKind::Zero => {
                 if !self.zeroing.failed(slot, error, &mut self.copies) {
                     return;

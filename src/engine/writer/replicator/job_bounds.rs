@@ -79,7 +79,7 @@ mod tests {
             is_fork: false,
         };
         let runs = vec![LogRange { from: BEGIN.floor(format::FRAME), to: BEGIN.ceil(format::FRAME) }];
-        check(Job::Punch { all: runs.clone(), runs, geometry, epoch: 1 });
+        check(Job::Punch { all: runs.clone(), runs, geometry, epoch: 1, spares_readers: true });
     }
 
     #[test]

@@ -54,7 +54,9 @@ impl FollowedVolume {
     fn fork(&self, order: ReplicaOrder) -> Result<(Store, ReadTxn), ClusterError> {
         let options = order.fork_options(&self.options);
         let reader = Volume::open_read_only(Placement::new(self.logins.directories()), &options);
-        let reader = reader.map_err(ClusterError::new)?;
+        let mut reader = reader.map_err(ClusterError::new)?;
+        // The replica goes on with the member's states, which are settled.
+        reader.show_settled();
         Ok((Store::over(reader.scratch_fork(None, &options)?)?, ReadTxn::of(reader.view())?))
     }
 }

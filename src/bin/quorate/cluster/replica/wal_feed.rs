@@ -94,10 +94,10 @@ fn feed(
         };
         let begun = Instant::now();
         progress.lock().busy_since.get_or_insert(begun);
-        let state = ReadTxn::of(member.view()).map_err(ClusterError::from)?;
+        let state = ReadTxn::of(member.view_settled()).map_err(ClusterError::from)?;
         cursor.advance(&state, &mut |write| send(input, size, &write))?;
         copied = state.lsn();
-        let busy_since = (member.view().lsn() > copied).then_some(begun);
+        let busy_since = (member.view_settled().lsn() > copied).then_some(begun);
         *progress.lock() = FeedProgress { end: cursor.end, busy_since, failure: None };
         std::thread::sleep(PAUSE);
     }

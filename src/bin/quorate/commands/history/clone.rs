@@ -1,8 +1,7 @@
 //! The command `clone`: makes a new volume with the pages of a past state.
 //!
 //! Only the process that has the origin open for writing can share disk blocks with a clone, because it must keep them
-//! from being reclaimed meanwhile. Where it cannot, the pages are read and copied. The newest state is then read
-//! by a member, because a running writer keeps the log for its members.
+//! from being reclaimed meanwhile. Where it cannot, the pages are read and copied.
 
 use crate::cli_error::CliError;
 use crate::commands::repair::cold::finish_coding;
@@ -12,16 +11,14 @@ use crate::input::common_flags::{PARENT, VOLUME};
 use crate::input::past_state;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::{HistoryError, Lsn, Member, ReadError, Reader, Via, View, Volume};
+use quorate::{HistoryError, Lsn, ReadError, View, Volume};
 use serde_json::json;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The bytes that a modest disk writes in a second.
 const DISK_RATE: u64 = 200 << 20;
 /// A copy of fewer bytes begins without a word.
 const TOLD_MIN: u64 = 64 << 20;
-/// The longest wait for the board of a running writer, and for its newest state.
-const BOARD_MAX: Duration = Duration::from_secs(5);
 
 /// Copy the current state or a past state to a new volume
 #[derive(clap::Args)]
@@ -68,7 +65,7 @@ fn make_clone(ctx: &Context, origin: &VolumePath, target: &VolumePath, at: Optio
         close(volume);
         return cloned;
     }
-    let reader = ctx.open_state(origin)?;
+    let reader = ctx.open_data(origin, at)?;
     let point = at.map(|at| past_state::find(&reader, at)).transpose()?.map(|found| found.point);
     // A writer that cannot be asked is no obstacle, and the copy meets any fault of the target again.
     if let Some(writer) = reader.running_writer().filter(|_| ctx.reads_as_writer())
@@ -76,11 +73,9 @@ fn make_clone(ctx: &Context, origin: &VolumePath, target: &VolumePath, at: Optio
     {
         return Ok(lsn);
     }
-    let held = (point.is_none() && ctx.reads_as_writer()).then(|| held_view(ctx, origin, &reader)).flatten();
-    let view = match (point, &held) {
-        (Some(point), _) => reader.view_at(point)?,
-        (None, Some((view, _member))) => view.clone(),
-        (None, None) => reader.view(),
+    let view = match point {
+        Some(point) => reader.view_at(point)?,
+        None => reader.view(),
     };
     match copy(ctx, &view, reader.own_health().page_size, target) {
         Err(HistoryError::Read(ReadError::ReadPointGone(_))) => Err(CliError::new(
@@ -88,17 +83,6 @@ fn make_clone(ctx: &Context, origin: &VolumePath, target: &VolumePath, at: Optio
         )),
         copied => Ok(copied.map(|()| view.lsn())?),
     }
-}
-
-/// The newest state of a running writer, which keeps it for as long as the member lives. None without a board.
-fn held_view(ctx: &Context, origin: &VolumePath, reader: &Reader) -> Option<(View, Member)> {
-    // A writer that cannot be asked gives no board either.
-    reader.running_writer()?.members().ok()?;
-    let (member, begun) = (Volume::join(origin.0.clone(), &ctx.options).ok()?, Instant::now());
-    while member.health().via != Via::Board && begun.elapsed() < BOARD_MAX {
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    Some((member.view_fresh(BOARD_MAX).ok()?, member))
 }
 
 fn copy(ctx: &Context, view: &View, page_size: u32, target: &VolumePath) -> Result<(), HistoryError> {

@@ -81,7 +81,7 @@ impl NodeStore {
     fn read(&self) -> Result<ReadTxn, StoreError> {
         match self {
             NodeStore::Opened(store) => store.read(),
-            NodeStore::Joined(member, _) => member.read(),
+            NodeStore::Joined(member, _) => ReadTxn::of(member.member().view_settled()),
         }
     }
 }

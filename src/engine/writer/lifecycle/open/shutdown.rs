@@ -6,11 +6,9 @@ use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::members::hand_over::hand_over;
 use crate::engine::writer::tickets::EndReason;
 use crate::error::{CloseError, HandOverError};
+use std::io::Write;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-
-/// How long dropping the last handle may take.
-const DROP_MAX: Duration = Duration::from_secs(1);
 
 impl OpenVolume {
     /// See [`Volume::close`](crate::Volume::close).
@@ -38,6 +36,10 @@ impl OpenVolume {
         if self.member_server.has_heir() {
             self.writer.cleaner.set_free_step(None);
             self.writer.replicator().coding().pause();
+        }
+        // A short timeout cuts the cleanup short, but gives up no commit.
+        if timeout < self.writer.options.stall_max {
+            self.writer.await_commits();
         }
         let was_open = !self.writer.tickets.is_over();
         let is_gone = self.is_temporary() && self.writer.options.backup.is_none();
@@ -148,9 +150,14 @@ impl OpenVolume {
 
 impl Drop for OpenVolume {
     fn drop(&mut self) {
-        // Ignore the result of the close. A caller that needs it calls `close` explicitly.
         if !*self.retired.get_mut() {
-            let _ = self.close(DROP_MAX);
+            // A drop cannot return an error. An event handler has been told why the commits failed.
+            if let Err(error @ CloseError::NotDurable(_)) = self.close(self.writer.options.stall_max)
+                && self.writer.options.on_event.is_none()
+                && !self.writer.is_driven()
+            {
+                drop(writeln!(std::io::stderr(), "quorate: {error}"));
+            }
         } else if self.writer.reads.check_open().is_ok() {
             self.free_disks(|| ());
         }

@@ -222,7 +222,7 @@ impl<'a> StandbySite<'a> {
     /// Takes over what has changed at the primary, and opens or closes the reader endpoint.
     fn review(&mut self, member: &Member, url: &str, readers: &mut Option<StandbyReaders>) -> Result<(), CliError> {
         let ServeProcess { owner, config, ports, volume, inbox, .. } = self.process;
-        let state = ReadTxn::of(member.view())?;
+        let state = ReadTxn::of(member.view_settled())?;
         let adopted = self.adopt(&state, url);
         let policy = owner.policy();
         let access = config.endpoints().filter(|_| config.kind.engine == Engine::Postgres && policy.readers.max > 0);
@@ -265,7 +265,7 @@ impl<'a> StandbySite<'a> {
     /// A site that could not start the server must leave the promotion to others.
     fn check_programs(&self, member: &Member) -> Result<(), CliError> {
         let owner = &self.process.owner;
-        let found = programs_at_standby(owner.kind, &ReadTxn::of(member.view())?, &owner.plan_start());
+        let found = programs_at_standby(owner.kind, &ReadTxn::of(member.view_settled())?, &owner.plan_start());
         found.map(drop).map_err(|e| CliError::new(format!("this site will not promote itself: {e}")))
     }
 
@@ -313,7 +313,7 @@ impl SecretWatch<'_> {
     }
 
     fn check(&mut self, member: &Member) {
-        let view = member.view();
+        let view = member.view_settled();
         let is_encrypted = Sites::seal(&view, "").is_some();
         let shared = || is_encrypted.then(|| self.process.owner.read_sites()?.ok()?.secrets(&view)).flatten();
         let state = ReadTxn::of(view.clone()).map_err(CliError::from);
