@@ -359,7 +359,7 @@ impl ReadOnlyVolume {
         self.reads.check_here()?;
         let (durable, past) = self.shown_past();
         let history = &self.recovered.history;
-        find(&StateFinder { reader: &self.reads.pages.reader, history, past, durable })
+        find(&StateFinder { reader: &self.reads.pages.reader, history, past, durable, unsettled: self.refused() })
     }
 
     /// A view of a past state that was found by [`with_state_finder`](ReadOnlyVolume::with_state_finder).

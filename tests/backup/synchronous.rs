@@ -128,7 +128,7 @@ fn without_the_bucket_the_writer_ends_and_only_force_leaves_the_mode() {
     assert!(matches!(remote(quorate::backup::stop(site.dir("a"), &site.options())), RemoteError::Synchronous { .. }));
 
     force_asynchronous(site.dir("a"), &site.options()).unwrap();
-    write(&Volume::open(site.dir("a"), &options).unwrap(), 2);
+    write(&Volume::open(site.dir("a"), &options.clone().stall_max(3 * SECOND)).unwrap(), 2);
     assert!(health().condition(ConditionKind::BucketAway).is_none());
     site.ship("a", &site.backup()).unwrap();
     let promoted = Volume::follow(site.dir("b"), site.store.bucket(), &site.options()).unwrap().promote(None).unwrap();

@@ -173,14 +173,27 @@ fn no_read_guesses_whether_a_synchronous_commit_was_acknowledged() {
     let commit = store.insert(TABLE, "k", "new").unwrap();
     until(|| store.volume().health().slots.iter().all(|slot| slot.scl >= Some(commit.lsn())));
     common::copy(&running, &left);
+    let is_refused = |read| matches!(read, Err(StoreError::Read(ReadError::Unsettled(it))) if it.is_synchronous);
+    let read_beside = || ReadTxn::of(Volume::open_read_only(&*running, &Options::default()).unwrap().view());
+    assert_eq!(value(read_beside()), "old");
+    // A writer that does not answer may be suspended between an acknowledgement and its record of that.
+    let entries = (0..3).flat_map(|az| std::fs::read_dir(running.join(format!("az-{az}"))).unwrap());
+    for socket in entries.map(|entry| entry.unwrap().path()).filter(|path| path.extension() == Some("door".as_ref())) {
+        std::fs::remove_file(socket).unwrap();
+    }
+    assert!(is_refused(read_beside()));
     std::fs::remove_file(&bucket).unwrap();
     std::fs::rename(&away, &bucket).unwrap();
     store.close().unwrap();
 
-    let is_refused = |read| matches!(read, Err(StoreError::Read(ReadError::Unsettled(it))) if it.is_synchronous);
     let mut reader = Volume::open_read_only(&*left, &Options::default()).unwrap();
     assert!(is_refused(ReadTxn::of(reader.view())));
     assert!(is_refused(Store::join(&*left, &Options::default()).unwrap().read()));
+    let member = Volume::join(&*left, &Options::default()).unwrap();
+    let now = std::time::SystemTime::now();
+    for view in [reader.view_at(now), member.view_at(now)] {
+        assert!(matches!(view, Err(quorate::HistoryError::Read(ReadError::Unsettled(_)))));
+    }
     assert_eq!(value(ReadTxn::of(reader.view_visible())), "new");
     reader.show_settled();
     assert_eq!(value(ReadTxn::of(reader.view())), "old");

@@ -281,6 +281,7 @@ impl Follower {
             history: &history,
             past: &shown.past,
             durable: shown.lsn,
+            unsettled: None,
         })
     }
 

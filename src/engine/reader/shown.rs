@@ -3,14 +3,18 @@
 use crate::base::lsn::Lsn;
 use crate::base::states::Unsettled;
 use crate::engine::checkpoint::retention::Retention;
+use crate::engine::control::{self, request::Request};
 use crate::engine::page::cache::PageIndex;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::reader::ReadOnlyVolume;
 use crate::engine::recovery::redo::redo_map;
 use crate::engine::recovery::unsettled::LastChangeLsns;
 use crate::engine::slot::lock_files;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) enum ReaderView {
     Settled,
@@ -31,7 +35,8 @@ impl ReadOnlyVolume {
     pub(super) fn show_acknowledged(&mut self) {
         // A rescue and a volume that a standby has replaced are known to lack commits.
         let is_replaced = self.azs().is_some_and(|azs| azs.backup.fence.is_some());
-        let Some(unsettled) = self.unsettled().filter(|_| !self.is_rescue) else { return };
+        let unsettled = self.unsettled().or_else(|| self.known_only_to_a_silent_writer());
+        let Some(unsettled) = unsettled.filter(|_| !self.is_rescue) else { return };
         if unsettled.is_synchronous {
             self.shown = if is_replaced { ReaderView::Settled } else { ReaderView::Refused(unsettled) };
             return;
@@ -41,6 +46,19 @@ impl ReadOnlyVolume {
         let lsn = lsn.max(self.settled).min(self.visible());
         let map = Arc::new(redo_map(&self.recovered, lsn, lsn));
         self.shown = ReaderView::Acknowledged { lsn, map, past: Box::new(self.recovered.at(lsn).0.past()) };
+    }
+
+    /// A synchronous writer records its acknowledgements shortly after it has given them, so a suspended one may not have.
+    fn known_only_to_a_silent_writer(&self) -> Option<Unsettled> {
+        let unsettled = LastChangeLsns::of(&self.recovered).awaiting_bucket_above(self.settled)?;
+        let epoch = self.recovered.history.last().epoch;
+        let answers = |az: &PathBuf| control::ask::<String>(az, epoch, &Request::Status, STATUS_TIMEOUT).is_ok();
+        (!self.azs()?.present().into_iter().flatten().any(answers)).then_some(unsettled)
+    }
+
+    /// The commits because of which reads of the newest state fail.
+    pub(super) fn refused(&self) -> Option<Unsettled> {
+        if let ReaderView::Refused(unsettled) = self.shown { Some(unsettled) } else { None }
     }
 
     /// Extends views and past states to the end of the log, including unsettled commits.
@@ -89,7 +107,8 @@ impl ReadOnlyVolume {
     /// The commits above `settled` that may have been acknowledged.
     pub fn unsettled(&self) -> Option<Unsettled> {
         let last = LastChangeLsns::of(&self.recovered);
-        last.with_quorum_above(self.settled).or_else(|| last.above(self.settled).filter(|_| !self.has_writer()))
+        let unsettled = self.refused().or_else(|| last.with_quorum_above(self.settled));
+        unsettled.or_else(|| last.above(self.settled).filter(|_| !self.has_writer()))
     }
 
     /// Whether the volume had a writer when this was first asked, which a program's reader does when it opens.

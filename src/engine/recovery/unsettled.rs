@@ -61,6 +61,12 @@ impl LastChangeLsns {
     pub fn with_quorum_above(&self, shown: Lsn) -> Option<Unsettled> {
         if shown < self.with_quorum && !self.is_synchronous { self.above(shown) } else { None }
     }
+
+    /// The changes beyond `shown` that have four copies on a synchronous volume. Only its writer or its bucket knows whether
+    /// they were acknowledged.
+    pub fn awaiting_bucket_above(&self, shown: Lsn) -> Option<Unsettled> {
+        if shown < self.with_quorum && self.is_synchronous { self.above(shown) } else { None }
+    }
 }
 
 /// The highest VDL that the epoch starting at `begin` can have reached. It assumes that each slot without a vote has

@@ -274,7 +274,13 @@ pub struct OpenState {
 
 impl OpenState {
     pub fn finder(&self) -> StateFinder<'_> {
-        StateFinder { reader: &self.reads.pages.reader, history: &self.history, past: &self.past, durable: self.lsn }
+        StateFinder {
+            reader: &self.reads.pages.reader,
+            history: &self.history,
+            past: &self.past,
+            durable: self.lsn,
+            unsettled: None,
+        }
     }
 
     /// The past state that the volume retains for the fork `id`.

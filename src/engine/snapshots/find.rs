@@ -2,7 +2,7 @@
 //! two checkpoints is read, never the pages. Which states are kept is decided in `checkpoint::retention`.
 
 use crate::base::lsn::{Lsn, PageId, format};
-use crate::base::states::{Clock, Moment};
+use crate::base::states::{Clock, Moment, Unsettled};
 use crate::base::tagged_lsn::TaggedLsn;
 use crate::base::time::{micros_of, time_of, utc, wall_now};
 use crate::engine::checkpoint::manifest::Manifest;
@@ -30,6 +30,8 @@ pub struct StateFinder<'a> {
     pub past: &'a Retention,
     /// The end of the durable log, where a search stops.
     pub durable: Lsn,
+    /// The commits beyond `durable` that may have been acknowledged. They leave a time after the last commit undecided.
+    pub unsettled: Option<Unsettled>,
 }
 
 /// A past state, and its *base*: the checkpoint from which it is reconstructed.
@@ -101,6 +103,9 @@ impl StateFinder<'_> {
             if let Some(n) = around.into_iter().flatten().find(|n| !is_read[*n]) {
                 is_read[n] = true;
                 continue;
+            }
+            if let (Some(unsettled), None) = (self.unsettled, search.next) {
+                return Err(ReadError::Unsettled(unsettled).into());
             }
             let found = search.finish()?.zip(around[0]);
             let ((lsn, wall_us), n) = found.ok_or_else(|| self.not_kept(format!("the state of {}", utc(wanted))))?;

@@ -107,7 +107,13 @@ impl WriterViews {
         };
         let history = self.core.reads.pages.reader.history();
         let found = look(
-            &StateFinder { reader: &self.core.reads.pages.reader, history: &history, past: &past, durable },
+            &StateFinder {
+                reader: &self.core.reads.pages.reader,
+                history: &history,
+                past: &past,
+                durable,
+                unsettled: None,
+            },
             generation,
         );
         drop(held);
