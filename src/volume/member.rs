@@ -9,7 +9,7 @@ use crate::base::time::NEVER;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::control::{self, request::Request};
-use crate::engine::member::{MemberRole, Membership, PromotionSteps};
+use crate::engine::member::{Membership, PromotionSteps};
 use crate::engine::page::views::ReadPoint;
 use crate::engine::snapshots::find::StateFinder;
 use crate::engine::snapshots::report;
@@ -447,7 +447,7 @@ pub(super) fn view_at(member: &Membership, point: &Point) -> Result<View, Histor
     if let Some(handle) = source {
         return Volume::borrowed(handle).view_at(point.clone());
     }
-    let unsettled = member.unsettled().filter(|_| matches!(member.role(), MemberRole::Vacant(_)));
+    let unsettled = member.unsettled().filter(|_| member.is_vacant());
     follower.with_state_finder(|finder| {
         let found = find_state(&StateFinder { unsettled, ..*finder }, point)?;
         Ok(View::new(follower.reads.view_of(Arc::new(finder.map(&found, 0)?), found.moment.lsn, member.now())))

@@ -220,6 +220,11 @@ impl Membership {
         if self.follower.reads.is_here() { self.status.lock().role.clone() } else { MemberRole::Vacant(self.joined) }
     }
 
+    /// Whether the volume has no writer.
+    pub fn is_vacant(&self) -> bool {
+        matches!(self.role(), MemberRole::Vacant(_))
+    }
+
     fn set_role(&self, role: MemberRole) {
         let before = std::mem::replace(&mut self.status.lock().role, role);
         self.announce(Lsn::MAX);
