@@ -168,9 +168,9 @@ impl Reader {
     /// not need this reader.
     ///
     /// The writer is asked to retain the state. If there is no writer, the volume is briefly opened for writing. Where
-    /// neither works, as on a standby, the fork is opened anyway, and [`Volume::why_unheld`] reports the cause. The
-    /// fork's reads then fail with [`ReadError::ParentGone`](crate::ReadError::ParentGone) once a writer has freed what
-    /// they need.
+    /// neither works, as on a standby, the fork is opened anyway, and [`Volume::why_unheld`] reports the cause. The state is
+    /// then kept only like that of a reader. Reads fail with [`ReadError::ParentGone`](crate::ReadError::ParentGone) if a
+    /// writer frees what they need.
     ///
     /// # Errors
     /// The errors of [`Reader::find`]; no file can be created in the volume's directories.

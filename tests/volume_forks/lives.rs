@@ -120,7 +120,7 @@ fn tests_take_fresh_forks_side_by_side_without_a_writer() {
 }
 
 #[test]
-fn a_state_that_cannot_be_held_is_read_until_it_is_freed_and_never_wrongly() {
+fn a_state_that_the_writer_cannot_hold_is_never_read_wrongly() {
     let (_dir, at, parent) = new_volume(&options().door(false));
     let pages = new_pages(&parent, PAGES, 1);
     let fork = Volume::open_read_only(at, &options()).unwrap().scratch_fork(None, &options()).unwrap();
@@ -133,7 +133,8 @@ fn a_state_that_cannot_be_held_is_read_until_it_is_freed_and_never_wrongly() {
             read => assert!(read.unwrap()[..] == [1; PAGE]),
         }
     }
-    assert!(gone > 0);
+    // On Linux the reader's own locks keep the state.
+    assert_eq!(gone == 0, cfg!(all(target_os = "linux", not(quorate_posix))));
 }
 
 #[cfg(feature = "encrypt")]

@@ -188,7 +188,7 @@ impl Context {
         // The fork and its parent have a cache each.
         let fork = reader.scratch_fork(point, &self.options.clone().cache_bytes(cache / 2))?;
         if let Some(why) = fork.why_unheld() {
-            warn(format!("this state is not protected from cleanup, so reads will fail once a writer frees it: {why}"));
+            warn(format!("this state is not protected from cleanup, so reads may fail once a writer frees it: {why}"));
         }
         Ok(fork)
     }

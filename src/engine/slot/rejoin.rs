@@ -55,7 +55,7 @@ pub struct RejoinDoubts {
 /// The log that is missing from a slot's files.
 #[derive(Debug, thiserror::Error)]
 #[error("its files lack log, and no other slot is known to have it")]
-pub struct MissingLog(pub Vec<Gap>);
+pub(crate) struct MissingLog(pub Vec<Gap>);
 
 /// The maximum number of frames that are read to find out whether a slot without a superblock belongs to this volume.
 /// If none of those frames holds a group of this volume, the slot is refused unless it is blank.
