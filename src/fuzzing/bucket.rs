@@ -9,6 +9,9 @@ use crate::sim::SimulatedStore;
 use bytes::Buf;
 use std::io::{self, Read, Write};
 
+/// The offset of an object's format.
+const FORMAT_AT: usize = 12;
+
 /// Decodes objects, and reads the backup that they make. Each `QUOR` in the input begins an object.
 pub fn bucket(data: &[u8]) {
     names(&String::from_utf8_lossy(data));
@@ -56,7 +59,10 @@ fn name_of(object: &[u8], claims: &mut u64) -> Option<String> {
         *claims += 1;
         return Some(numbered(CLAIMS, *claims));
     } else if let Ok(lineage) = Lineage::decode(object) {
-        assert_eq!(lineage.encode().as_deref(), Ok(object));
+        let Ok(encoded) = lineage.encode() else { panic!("a lineage that was decoded cannot be encoded") };
+        // An object of an older format is written in the current one.
+        assert!(encoded == object || encoded[FORMAT_AT] != object[FORMAT_AT]);
+        assert_eq!(Lineage::decode(&encoded).map(|again| again.encode()), Ok(Ok(encoded)));
         return Some(numbered(LINEAGES, lineage.term));
     }
     let mut fields = object.get(24..40)?;

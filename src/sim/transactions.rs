@@ -841,7 +841,7 @@ fn play(seed: u64, steps: u64, closure_time: Duration) -> (History, u64) {
 
 #[test]
 fn transactions_are_serializable_and_outlive_faults() {
-    let (seeds, steps) = if super::is_long() { (60, 1500) } else { (20, 400) };
+    let (seeds, steps) = if super::is_long() { (60, 1500) } else { (39, 400) };
     let variable = |name: &str, or| std::env::var(name).ok().and_then(|s| s.parse().ok()).unwrap_or(or);
     let (from, to, steps) = (variable("SIM_FROM", 0), variable("SIM_TO", seeds), variable("SIM_STEPS", steps));
     let mut counts = BTreeMap::<&str, u64>::new();
@@ -849,7 +849,7 @@ fn transactions_are_serializable_and_outlive_faults() {
         *counts.entry(what).or_default() += times;
     }
     println!("{counts:#?}");
-    // In 20 runs. Fewer runs may miss the rare things.
+    // In each full 20 runs. Fewer runs may miss the rare things.
     let least = [
         ("commits", 1000),
         ("commits after others", 60),

@@ -69,7 +69,9 @@ fn a_table_is_scanned_in_part_and_dropped() {
 fn a_value_that_does_not_fit_its_type_is_shown_in_part() {
     let store = Store::temporary().unwrap();
     let long = format!("Zoë {}", "x".repeat(1000));
-    store.insert(Table::<u64, quorate::Json<Vec<String>>>::new("t"), 1, vec![long]).unwrap().wait().unwrap();
+    // Raw bytes record no shape, so only reading the value shows that it does not fit.
+    let raw = Table::<u64, &str>::with_types("t", ["u64", "quorate::Json"]);
+    store.insert(raw, 1, format!("[\"{long}\"]")).unwrap().wait().unwrap();
     let said = store.get(Table::<u64, quorate::Json<u64>>::new("t"), 1).err().unwrap().to_string();
     assert!(said.contains(r#"`["Zo\xc3\xab xx"#) && said.contains("Changing a type") && said.len() < 400, "{said}");
 }

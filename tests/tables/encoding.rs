@@ -116,6 +116,6 @@ fn serde_values_are_given_and_taken_as_they_are() {
     assert!(is_refused(
         read.table(Table::<u64, Json<User>>::with_types("json", ["u64", "quorate::Json v2"])).map(drop)
     ));
-    let other = read.table(Table::<u64, Json<Vec<u8>>>::new("json")).unwrap();
-    assert!(matches!(other.get(2), Err(StoreError::Decode(_))));
+    let other = read.table(Table::<u64, Json<Vec<u8>>>::new("json"));
+    assert!(matches!(other, Err(StoreError::ChangedType { .. })));
 }
