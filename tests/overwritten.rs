@@ -131,7 +131,7 @@ impl Places {
 
 fn put(store: &Store, key: u64) -> Result<(), StoreError> {
     let ((), commit) = store.update(|txn| txn.table(ROWS)?.insert(key, &b"value"[..]))?;
-    Ok(commit.wait()?)
+    commit.wait()
 }
 
 fn keys(store: &Store) -> Vec<u64> {
@@ -319,6 +319,22 @@ fn a_writer_whose_files_are_replaced_acknowledges_nothing_more() {
             scope.spawn(move || check(program, true));
         }
     });
+}
+
+/// The writer still has all its log in memory, and could continue it in the copy.
+#[test]
+fn a_writer_leaves_a_copy_alone_that_is_moved_to_its_path() {
+    let places = Places::new(Options::default());
+    let before = common::bytes_below(&slot(&places.copy, 3)).into_values();
+    let store = Store::open(&places.store, &places.options).unwrap();
+    put(&store, 1).unwrap();
+    fs::rename(&places.store, places.store.with_file_name("moved")).unwrap();
+    fs::rename(&places.copy, &places.store).unwrap();
+    common::until(|| put(&store, 2).is_err());
+    assert_eq!(put(&store, 3).unwrap_err().kind(), ErrorKind::Reopen);
+    assert!(store.close().is_err());
+    assert!(common::bytes_below(&slot(&places.store, 3)).into_values().eq(before));
+    places.check(&[0]);
 }
 
 #[test]

@@ -159,9 +159,7 @@ pub enum CloseError {
     #[error("the last commits are safe on the disks, but not in the backup: {0}")]
     NotShipped(RemoteError),
     /// A commit's outcome is not known.
-    #[error(
-        "the outcome of the last commits is not known: {0}; acknowledged commits are safe; for the others, reopen the volume and call `Volume::outcome`"
-    )]
+    #[error("the outcome of the last commits is not known: {0}; reopen the volume and call `Volume::outcome`")]
     NotDurable(String),
     /// The volume could not be marked as closed, so the next open scans the end of the log.
     #[error("the close was not clean ({0}), so the next open will run recovery")]

@@ -40,7 +40,7 @@ use std::time::{Duration, Instant};
 
 /// A slot's directory on a real file system.
 pub struct FileDir {
-    path: PathBuf,
+    pub path: PathBuf,
     /// The block size of direct I/O, in bytes.
     block: usize,
     /// True if files are opened without O_DIRECT, which tmpfs refuses (`allow_volatile`).

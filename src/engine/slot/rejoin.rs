@@ -50,6 +50,9 @@ pub struct RejoinDoubts {
     /// No other slot is known to have the entire log. If this one lacks some, nothing is written to it, and the job
     /// fails with [`MissingLog`]. The slot may hold a copy of the volume that the user has put there.
     pub has_no_source: bool,
+    /// No slot is live at its path. If this one lacks the writer's claim, the whole volume may have been replaced by a
+    /// copy. It is then left alone, as if it had none of the log.
+    pub is_alone: bool,
 }
 
 /// The log that is missing from a slot's files.
@@ -81,6 +84,12 @@ pub fn rejoin(
     let stale = doubts.is_stale;
     dir.reopen();
     let names = dir.list()?;
+    if doubts.is_alone && !names.contains(&FileName::Claim(number)) {
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            MissingLog(vec![Gap { from: Lsn::NONE, to: read.end }]),
+        ));
+    }
     let own = own_superblock(dir, &names, &superblock)?;
     // Without a superblock, format the slot only if it is blank or holds a group of this volume. Other files may belong
     // to somebody else.

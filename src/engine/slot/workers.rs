@@ -9,6 +9,7 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
 use crate::config::options::Options;
 use crate::engine::disk::boxed_answer::BoxedAnswer;
+use crate::engine::disk::disk_threads::on_disks;
 use crate::engine::disk::file::FileDir;
 use crate::engine::disk::limits::ProcessLimits;
 use crate::engine::disk::owning_process::OwningProcess;
@@ -33,6 +34,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::sync_channel as channel;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use std::time::Instant;
 
 type SlotHook = Box<dyn Fn(Slot, bool) + Send + Sync>;
@@ -190,11 +192,15 @@ impl Workers {
     }
 
     /// Hands a job to the slot's thread. Its result is reported in the completions.
-    pub fn job(&self, slot: Slot, job: Job) {
+    pub fn job(&self, slot: Slot, mut job: Job) {
         let completions = self.completions.clone();
         let rejoined = self.rejoined.clone();
         let kind = job.kind();
+        let paths = (kind == JobKind::Rejoin).then(|| Slot::ALL.map(|slot| self.dir(slot).path.clone()));
         let task: SlotTask = Box::new(move |dir| {
+            if let (Job::Rejoin { superblock, doubts, .. }, Some(paths)) = (&mut job, paths) {
+                doubts.is_alone |= is_claim_gone(paths, slot, superblock.number);
+            }
             let is_rejoin = kind == JobKind::Rejoin;
             if is_rejoin {
                 dir.set_failed(false);
@@ -365,6 +371,16 @@ pub(crate) fn start(azs: &Azs, options: &Options) -> Result<Arc<Workers>, OpenEr
     workers.key_store = KeyStore::new(options);
     workers.fallback = BucketFallback::new(options);
     Ok(Arc::new(workers))
+}
+
+/// Whether no slot's path leads to the claim of `epoch` any more. If a directory above them was moved, the other slots
+/// still count as live, because their open files work. Must be called by the worker of `own`.
+fn is_claim_gone(directories: [PathBuf; SLOTS], own: Slot, epoch: u64) -> bool {
+    const TIMEOUT: Duration = Duration::from_secs(1);
+    let claims = directories.each_ref().map(|directory| directory.join(FileName::Claim(epoch).to_string()));
+    let is_gone = move |slot: usize| matches!(claims[slot].try_exists(), Ok(false));
+    is_gone(own.index())
+        && on_disks(&directories.map(Some), AnswerDeadline::within(TIMEOUT), is_gone, |_| true) == [Some(true); SLOTS]
 }
 
 #[cfg(test)]

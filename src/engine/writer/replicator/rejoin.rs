@@ -208,6 +208,7 @@ impl Rejoining {
             is_overwritten: retries.is_overwritten,
             // By the second attempt the other slots have been examined too, and their gaps may well complement these.
             has_no_source: !has_source && retries.missing.is_none(),
+            is_alone: copies.quorum.live() == SlotSet::NONE,
         };
         let kept = copies.kept.to_vec();
         copies.give(slot, Job::Rejoin { read, superblock: Box::new(superblock), doubts, kept });
