@@ -60,7 +60,7 @@ types! {
 }
 
 /// Like a UUID or a URL: text that is checked.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(try_from = "String")]
 struct Checked<const LEN: usize>(String);
 
@@ -142,6 +142,8 @@ fn a_change_is_found_wherever_it_is_nested() {
         Account<u32> => Account<i32>: OK, "value.balance";
         (Checked<36>, Tree<u8>, std::time::Duration, u32) => (Checked<36>, Tree<u8>, std::time::Duration, i32): OK, "value.3";
         BTreeMap<String, Old> => BTreeMap<String, Unaliased>: "value[].b", OK;
+        BTreeMap<Checked<99>, Old> => BTreeMap<Checked<99>, Unaliased>: "value[].b", OK;
+        BTreeMap<Checked<99>, Old> => BTreeMap<Checked<99>, Signed>: OK, "value[].a";
         (Nest, u32) => (Nest, u64): OK, OK;
     }
     let store = Store::temporary().unwrap();

@@ -438,6 +438,20 @@ impl<'de> de::MapAccess<'de> for WalkedParts<'_> {
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> WalkResult<S::Value> {
         de::SeqAccess::next_element_seed(self, seed)?.ok_or(WalkEnd::Other)
     }
+
+    fn next_entry_seed<K, V>(&mut self, key: K, value: V) -> WalkResult<Option<(K::Value, V::Value)>>
+    where
+        K: DeserializeSeed<'de>,
+        V: DeserializeSeed<'de>,
+    {
+        // A map's value is reached before its key, which may reject all made-up values.
+        if self.names.is_empty() && self.positions == (0..2) && self.of.part(1).path.is_some() {
+            self.positions.start = 2;
+            let value = value.deserialize(self.of.part(1))?;
+            return Ok(Some((key.deserialize(self.of.part(0))?, value)));
+        }
+        self.next_key_seed(key)?.map(|key| Ok((key, self.next_value_seed(value)?))).transpose()
+    }
 }
 
 struct WalkedVariant<'w>(Walker<'w>, PathStep);
