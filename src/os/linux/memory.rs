@@ -11,15 +11,17 @@ pub fn limit() -> u64 {
     u64::try_from(machine).unwrap_or(u64::MAX).min(of_cgroups(&read).unwrap_or(u64::MAX))
 }
 
-/// Keeps new threads from using up a small limit on address space (`ulimit -v`). glibc reserves 64 MiB of it for the arena
-/// of each thread, which would leave none for the volume's buffers. `MALLOC_ARENA_MAX` overrides this.
+/// Keeps new threads from using up a small limit on address space or data (`ulimit -v` or `-d`). glibc gives each thread an
+/// arena, which reserves 64 MiB of address space and never returns the data that it has once used. `MALLOC_ARENA_MAX`
+/// overrides this.
 pub fn bound_arenas() {
     #[cfg(target_env = "gnu")]
     {
         const SMALL_LIMIT: u64 = 4 << 30;
         const ARENAS: i32 = 2;
-        let limit = rustix::process::getrlimit(rustix::process::Resource::As).current;
-        if limit.is_some_and(|limit| limit < SMALL_LIMIT) && std::env::var_os("MALLOC_ARENA_MAX").is_none() {
+        use rustix::process::{Resource, getrlimit};
+        let is_small = |resource| getrlimit(resource).current.is_some_and(|limit| limit < SMALL_LIMIT);
+        if (is_small(Resource::As) || is_small(Resource::Data)) && std::env::var_os("MALLOC_ARENA_MAX").is_none() {
             // SAFETY: the call takes no pointer, and sets one number under the allocator's lock.
             unsafe { libc::mallopt(libc::M_ARENA_MAX, ARENAS) };
         }
