@@ -10,7 +10,7 @@
 //!     cargo run --release --features sim --example btree -- --seeds 0..200
 
 use quorate::sim::{Failure, Report, Stage};
-use quorate::{Commit, CommitId, Mtr, Page, PageId, ReadError, View, Volume, WriteError};
+use quorate::{CommitId, Mtr, Page, PageCommit, PageId, ReadError, View, Volume, WriteError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::ops::Range;
@@ -123,13 +123,13 @@ impl Map {
         Ok(Map(volume))
     }
 
-    /// Sets the value of `key`. The change is durable once [`Commit::wait`] returns.
-    fn insert(&self, key: &[u8], value: &[u8]) -> Result<Commit, WriteError> {
+    /// Sets the value of `key`. The change is durable once [`PageCommit::wait`] returns.
+    fn insert(&self, key: &[u8], value: &[u8]) -> Result<PageCommit, WriteError> {
         assert!(!key.is_empty() && key.len() <= KEY_MAX && value.len() <= VALUE_MAX);
         self.change(key, Some(value))
     }
 
-    fn remove(&self, key: &[u8]) -> Result<Commit, WriteError> {
+    fn remove(&self, key: &[u8]) -> Result<PageCommit, WriteError> {
         self.change(key, None)
     }
 
@@ -140,7 +140,7 @@ impl Map {
 
     /// Sets or removes `key` in one mini-transaction. Fails with [`WriteError::Conflict`] if another thread has changed
     /// one of the pages since this call read it. The caller can then try again.
-    fn change(&self, key: &[u8], value: Option<&[u8]>) -> Result<Commit, WriteError> {
+    fn change(&self, key: &[u8], value: Option<&[u8]>) -> Result<PageCommit, WriteError> {
         let mut mtr = self.0.begin();
         let page_0 = self.read(&mut mtr, PageId::ROOT)?;
         let old_root = page_id(&page_0);

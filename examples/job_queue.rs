@@ -26,7 +26,7 @@ enum Next {
 
 async fn push(store: &Store, id: u64, text: String) -> Result<(), StoreError> {
     let commit = store.run(move |store| store.insert(QUEUE, (SystemTime::now(), id), text)).await?;
-    Ok(commit.await?)
+    commit.await
 }
 
 /// Leases the first job that is due.
@@ -60,7 +60,7 @@ async fn finish(store: &Store, job: Job, result: String) -> Result<(), StoreErro
         })
     };
     let ((), commit) = store.run(finish).await?;
-    Ok(commit.await?)
+    commit.await
 }
 
 async fn work(store: Store) -> Result<(), StoreError> {

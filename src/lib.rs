@@ -92,11 +92,11 @@ pub use crate::config::options::Options;
 pub use crate::config::placement::Placement;
 pub use crate::error::ErrorKind;
 pub use crate::store::Store;
+pub use crate::store::api::ticket::Commit;
 pub use crate::store::error::StoreError;
 pub use crate::store::types::Table;
 pub use crate::topics::{encryption, errors, files, history, members, monitoring, pages, tables, values};
 pub use crate::volume::Volume;
-pub use crate::volume::commit::Commit;
 
 // These paths are part of the API. They are hidden only because each name is documented under its topic.
 #[cfg(feature = "serde")]
@@ -113,6 +113,7 @@ pub use crate::{
     },
     base::tagged_lsn::TaggedLsn,
     config::keys::{KeyFault, KeyProvider, Keys},
+    config::placement::AsPlacement,
     error::{
         AskError, Branches, CloseError, ColdError, CommitId, FollowError, ForkError, ForksLeft, HandOverError,
         HistoryError, KeyError, NotHere, OpenError, ReadError, RemoteError, ReplaceError, SlotFault, SlotFaults, Stuck,
@@ -128,7 +129,7 @@ pub use crate::{
         RepairHealth, Rescue, Sealing, SlotHealth, Space, SpaceUsage, Upstream,
     },
     store::api::counter::Countable,
-    store::api::file::{FileInfo, ReadFile, WriteFile},
+    store::api::file::{FileInfo, ReadFile},
     store::api::file_handle::File,
     store::api::member::StoreMember,
     store::api::no_wait::NoWaitStore,
@@ -140,10 +141,9 @@ pub use crate::{
     store::api::value_stream::{StreamValue, ValueWriter},
     store::api::watch::{ChangeBatch, ChangedFuture, Watch},
     store::api::write::{Extract, WriteTable, WriteTxn},
-    store::types::{
-        Argument, AsTableType, AsValue, DecodeError, Decoder, EncodeError, Encoder, Key, KeyBounds, KeyPrefix,
-        KeyRange, Updatable, Value,
-    },
+    store::api::write_file::WriteFile,
+    store::types::{AsValue, DecodeError, Decoder, EncodeError, Encoder, Key, KeyPrefix, KeyRange, Updatable, Value},
+    volume::commit::PageCommit,
     volume::family::Relative,
     volume::history::Point,
     volume::member::{Member, News},

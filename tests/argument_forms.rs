@@ -3,8 +3,9 @@
 #![allow(clippy::needless_borrows_for_generic_args, reason = "a reference is one of the forms")]
 
 use crate::common;
-use quorate::{ErrorKind, Options, Store, StoreError, Table, WriteTable};
+use quorate::{ErrorKind, Options, Range, Store, StoreError, Table, WriteTable};
 use std::io::{self, Write};
+use std::ops::{Bound, RangeBounds};
 use std::process::Command;
 
 const NUMBERS: Table<u64, u64> = Table::new("numbers");
@@ -13,61 +14,47 @@ const STRINGS: Table<String, String> = Table::new("texts");
 const SLICES: Table<&[u8], &[u8]> = Table::new("bytes");
 const VECTORS: Table<Vec<u8>, Vec<u8>> = Table::new("bytes");
 
-/// Passes each form to the calls that take `AsValue`. All forms are the two bytes `ab`.
-macro_rules! as_value {
+/// Passes each form to every call that takes a key, a value or a bound. All forms stand for the same key.
+macro_rules! each_call {
     ($store:ident, $table:ident: $($form:expr),*) => {$(
         let db = $store.no_wait();
         db.insert($table, $form, $form)?;
-        assert_eq!(AsRef::<[u8]>::as_ref(&db.get($table, $form)?.unwrap().value()), b"ab");
-        assert_eq!(db.range($table, $form..)?.count(), 1);
-        db.sync().wait()?;
-        assert!($store.get($table, $form)?.is_some() && $store.range($table, ..=$form)?.count() == 1);
+        assert!(db.get($table, $form)?.is_some() && db.contains($table, $form)? && db.range($table, $form..)?.count() == 1);
+        db.load($table, [($form, $form)])?;
         db.remove($table, $form)?;
+        $store.insert($table, $form, $form)?.wait()?;
+        assert!($store.get($table, $form)?.is_some() && $store.range($table, ..=$form)?.count() == 1);
+        let read = $store.read()?.table($table)?;
+        assert_eq!([read.range($form..).count(), read.range(..$form).count(), read.range(..).count()], [1, 0, 1]);
+        $store.remove($table, $form)?.wait()?;
+        assert!(!$store.contains($table, $form)?);
+        $store.load($table, [($form, $form)])?.wait()?;
         db.update(|txn| {
             let mut table = txn.table($table)?;
-            assert!(table.replace($form, $form)?.is_none() && table.take($form)?.is_some());
+            assert!(table.replace($form, $form)?.is_some() && table.take($form)?.is_some());
             table.try_load([Ok::<_, StoreError>(($form, $form))])?;
-            table.insert($form, $form)?;
-            table.insert_with($form, |to| to.write_all(b"ab"))?;
-            assert!(table.contains($form)? && table.reader($form)?.is_some() && table.iter_in($form..).count() == 1);
             table.remove($form)?;
+            table.insert($form, $form)?;
+            assert!(table.contains($form)? && table.range($form..=$form).count() == 1);
+            table.remove_range($form..)?;
             assert!(table.is_empty()?);
             Ok(())
         })?;
     )*};
 }
 
-/// The same for the calls that take `AsTableType`.
-macro_rules! as_table_type {
+/// The same for the calls that only text and bytes have. All forms are the two bytes `ab`.
+macro_rules! each_call_for_text {
     ($store:ident, $table:ident: $($form:expr),*) => {$(
+        each_call!($store, $table: $form);
         $store.insert($table, $form, $form)?.wait()?;
-        assert_eq!(AsRef::<[u8]>::as_ref(&$store.get($table, $form)?.unwrap().value()), b"ab");
-        $store.remove($table, $form)?.wait()?;
-        assert!($store.get($table, $form)?.is_none());
-        $store.load($table, [($form, $form)])?.wait()?;
-        $store.no_wait().update(|txn| {
-            let mut table = txn.table($table)?;
-            table.update($form, |old| old.and(None))?;
-            assert!(table.is_empty()?);
-            table.load([($form, $form)])?;
-            assert!(table.take($form)?.is_some());
-            Ok(())
-        })?;
-    )*};
-}
-
-/// The same for bounds and prefixes.
-macro_rules! as_bound {
-    ($store:ident, $table:ident: $($form:expr),*) => {$(
-        $store.insert($table, $form, $form)?.wait()?;
-        let read = $store.read()?.table($table)?;
-        assert_eq!([read.range($form..).count(), read.range(..$form).count(), read.prefix($form).count()], [1, 0, 1]);
+        assert_eq!($store.get($table, $form)?.unwrap().as_ref(), b"ab");
+        assert_eq!([$store.prefix($table, $form)?.count(), $store.no_wait().prefix($table, $form)?.count()], [1, 1]);
         let txn = $store.write()?;
         let mut table = txn.table($table)?;
-        assert_eq!([table.range($form..).count(), table.prefix($form).count()], [1, 1]);
-        table.remove_range($form..)?;
-        assert!(table.is_empty()?);
-        table.insert($form, $form)?;
+        table.update($form, |old| old.and(None))?;
+        table.insert_with($form, |to| to.write_all(b"ab"))?;
+        assert!(table.reader($form)?.is_some() && table.prefix($form).count() == 1);
         table.remove_prefix($form)?;
         assert!(table.is_empty()?);
     )*};
@@ -77,12 +64,8 @@ macro_rules! as_bound {
 fn each_call_takes_each_form_of_text() -> Result<(), StoreError> {
     let store = Store::temporary()?;
     let text = String::from("ab");
-    as_value!(store, TEXTS: "ab", text.clone(), &text);
-    as_value!(store, STRINGS: "ab", text.clone(), &text);
-    as_table_type!(store, TEXTS: "ab", text.clone(), &text);
-    as_table_type!(store, STRINGS: text.clone(), &text);
-    as_bound!(store, TEXTS: "ab", text.clone());
-    as_bound!(store, STRINGS: text.clone());
+    each_call_for_text!(store, TEXTS: "ab", text.clone(), &text);
+    each_call_for_text!(store, STRINGS: "ab", text.clone(), &text);
     Ok(())
 }
 
@@ -90,42 +73,84 @@ fn each_call_takes_each_form_of_text() -> Result<(), StoreError> {
 fn each_call_takes_each_form_of_bytes() -> Result<(), StoreError> {
     let store = Store::temporary()?;
     let bytes = b"ab".to_vec();
-    as_value!(store, SLICES: &bytes[..], b"ab", bytes.clone(), &bytes);
-    as_value!(store, VECTORS: &bytes[..], b"ab", bytes.clone(), &bytes);
-    as_table_type!(store, SLICES: &bytes[..], b"ab", bytes.clone(), &bytes);
-    as_table_type!(store, VECTORS: bytes.clone(), &bytes);
-    as_bound!(store, SLICES: &bytes[..], bytes.clone());
-    as_bound!(store, VECTORS: bytes.clone());
+    each_call_for_text!(store, SLICES: &bytes[..], b"ab", bytes.clone(), &bytes);
+    each_call_for_text!(store, VECTORS: &bytes[..], b"ab", bytes.clone(), &bytes);
     Ok(())
 }
 
-/// Release 0.4.0 accepts these lines. Each would be ambiguous if its call took the form that [`REFUSED`] has for it.
 #[test]
-fn inferred_types_stay_inferred() -> Result<(), StoreError> {
+fn each_call_takes_each_form_of_a_tuple() -> Result<(), StoreError> {
+    type Borrowed<'a> = (&'a str, u64, &'a [u8]);
+    const BORROWED: Table<Borrowed, Borrowed> = Table::new("tuples");
+    type Owned = (String, u64, Vec<u8>);
+    const OWNED: Table<Owned, Owned> = Table::new("tuples");
     let store = Store::temporary()?;
-    store.insert(STRINGS, &"ab".into(), &"ab".chars().collect())?.wait()?;
-    store.insert(VECTORS, &"ab".into(), &"ab".bytes().collect())?.wait()?;
-    let read = store.read()?;
-    let text = String::from("a");
-    assert_eq!(read.table(SLICES)?.prefix(text.as_ref()).count(), 1);
-    assert_eq!(read.table(TEXTS)?.prefix(text.as_ref()).count(), 1);
-    assert_eq!(read.table(TEXTS)?.range::<&str>(..).count(), 1);
-    assert_eq!(store.range(TEXTS, ..)?.count(), 1);
+    let (text, bytes) = (String::from("a\0"), b"b\0".to_vec());
+    let exact = (text.clone(), 7, bytes.clone());
+    each_call!(store, BORROWED: ("a\0", 7, &bytes[..]), (&text, 7, b"b\0"), ("a\0", &7, &bytes), exact.clone());
+    each_call!(store, OWNED: &exact, (&text, 7, bytes.clone()), (text.clone(), 7, b"b\0"));
+    store.insert(OWNED, &exact, &exact)?.wait()?;
+    assert_eq!(store.get(BORROWED, (&text, 7, b"b\0"))?.unwrap().value(), ("a\0", 7, &bytes[..]));
+    store.insert(BORROWED, (&text, 7, b"b\0"), (&text, &7, &bytes))?.wait()?;
+    assert_eq!(store.get(OWNED, &exact)?.unwrap().value(), exact);
+    Ok(())
+}
+
+#[test]
+fn any_range_of_the_key_type_is_taken() -> Result<(), StoreError> {
+    fn count(store: &Store, keys: impl RangeBounds<u64>) -> Result<usize, StoreError> {
+        Ok(store.range(NUMBERS, keys)?.count())
+    }
+    let store = Store::temporary()?;
+    store.load(NUMBERS, (0..10).map(|n| (n, n)))?.wait()?;
+    assert_eq!(
+        [count(&store, ..)?, count(&store, &2..&5)?, count(&store, (Bound::Excluded(7), Bound::Unbounded))?],
+        [10, 3, 2]
+    );
+    assert_eq!(store.read()?.table(NUMBERS)?.range::<u64>(..).count(), 10);
+    store.update(|txn| txn.table(NUMBERS)?.remove_range(..))?.1.wait()?;
+    assert_eq!(count(&store, ..)?, 0);
+    store.no_wait().add(NUMBERS, &1, 2)?;
+    assert_eq!(store.get(NUMBERS, 1)?.unwrap().value(), 2);
+    Ok(())
+}
+
+#[test]
+fn a_range_can_have_the_first_columns_as_its_bounds() -> Result<(), StoreError> {
+    type Key<'a> = (u8, &'a str, u8);
+    const CELLS: Table<Key, ()> = Table::new("cells");
+    let texts = ["", "a", "a\0", "ab", "b"];
+    let all: Vec<Key> =
+        [0, 1, 255].into_iter().flat_map(|n| texts.map(|text| [(n, text, 0), (n, text, 255)])).flatten().collect();
+    let store = Store::temporary()?;
+    store.load(CELLS, all.iter().map(|key| (key, ())))?.wait()?;
+    let is = |found: Range<Key<'static>, ()>, is_within: &dyn Fn(&Key) -> bool| {
+        let keys: Vec<_> = found.keys().map(Result::unwrap).collect();
+        keys.iter().map(|key| key.value()).eq(all.iter().copied().filter(is_within))
+    };
+    fn bounds<T: Copy>(values: &[T]) -> Vec<(Bound<T>, Bound<T>)> {
+        let of_values = values.iter().flat_map(|value| [Bound::Included(*value), Bound::Excluded(*value)]);
+        let ends: Vec<_> = of_values.chain([Bound::Unbounded]).collect();
+        ends.iter().flat_map(|from| ends.iter().map(|to| (*from, *to))).collect()
+    }
+    for range in bounds(&[(0u8,), (1,), (7,), (255,)]) {
+        assert!(is(store.range(CELLS, range)?, &|key| range.contains(&(key.0,))), "{range:?}");
+    }
+    for range in bounds(&[(0u8, "b"), (1, ""), (1, "a"), (1, "a\0"), (255, "ab")]) {
+        assert!(is(store.range(CELLS, range)?, &|key| range.contains(&(key.0, key.1))), "{range:?}");
+    }
+    assert_eq!(store.range(CELLS, (1, &String::from("a"))..=(1, &String::from("ab")))?.count(), 6);
+    assert_eq!(store.range(CELLS, (1,)..)?.count(), 20);
     Ok(())
 }
 
 /// A line that does not compile, and a part of the compiler's message.
-const REFUSED: [(&str, &str); 10] = [
-    (r#"store.insert(Table::<String, u8>::new("t"), "a", 1)"#, "declare the table with `&str`"),
-    (r#"store.remove(Table::<Vec<u8>, u8>::new("t"), b"a")"#, "`no_wait().remove`"),
-    (r#"store.range(Table::<u64, u8>::new("t"), keys)"#, "call a table's `range`"),
-    (r#"table.prefix(b"ab")"#, "`as_slice()`"),
-    (r#"table.prefix(&vec![1u8])"#, "`as_slice()`"),
-    ("table.range(..)", "call `iter_in`"),
-    (r#"table.range("a".."b")"#, "read the range with `iter_in`"),
-    ("table.range(&vec![1u8]..)", "call `iter_in`"),
-    ("quorate::ReadTable::range(&table, ..)", "call `iter_in`"),
-    ("table.remove_range(..)", "call `clear`"),
+const REFUSED: [(&str, &str); 5] = [
+    (r#"store.insert(Table::<String, u8>::new("t"), 7u8, 1)"#, "pass a `String`"),
+    (r#"store.range(Table::<u8, u8>::new("t"), keys)"#, "`(keys.start_bound(), keys.end_bound())`"),
+    (r#"store.prefix(Table::<(u8, u8), u8>::new("t"), 7u8)"#, "pass the first columns as a tuple"),
+    (r#"table.range("a".."b")"#, "is not a range of keys"),
+    ("Store::open(7u8, &Options::default())", "pass a path"),
 ];
 
 #[test]

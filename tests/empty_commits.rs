@@ -1,7 +1,7 @@
 //! Commits that change no byte. The writer acknowledges them without a write, and a writer that was taken over does not.
 
 use crate::common::{self, PATIENCE, block_on, until};
-use quorate::{Commit, Options, PageId, Store, StoreError, Table, Volume, WriteError};
+use quorate::{Options, PageCommit, PageId, Store, StoreError, Table, Volume, WriteError};
 use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
@@ -27,7 +27,7 @@ fn yes(answer: bool) -> Answer {
     if answer { Ok(()) } else { Err("no".into()) }
 }
 
-fn polled(commit: &Commit) -> Result<(), WriteError> {
+fn polled(commit: &PageCommit) -> Result<(), WriteError> {
     let mut is_durable = Ok(false);
     until(|| {
         is_durable = commit.wait_for(Duration::ZERO);
@@ -132,7 +132,7 @@ fn the_error_leaves_no_outcome_in_doubt() {
     new.insert(ROLES, "ada", "admin").unwrap().wait().unwrap();
     let taken = old.update(|txn| txn.table(ROLES)?.take("ada"));
     let refused = taken.map_err(|e| e.to_string()).and_then(|(_, commit)| match commit.wait() {
-        Err(WriteError::ReadOnly(why)) => Err::<(), _>(why),
+        Err(quorate::StoreError::Write(WriteError::ReadOnly(why))) => Err::<(), _>(why),
         other => panic!("{other:?}"),
     });
     assert!(refused.unwrap_err().contains("taken over"));
@@ -145,7 +145,7 @@ fn a_blind_removal_of_a_writer_that_was_taken_over_has_not_survived() {
     let old = filled(dir.path());
     let new = Store::over(Volume::take_over(dir.path(), &quiet()).unwrap()).unwrap();
     new.insert(ROLES, "ada", "admin").unwrap().wait().unwrap();
-    match old.remove(ROLES, "ada").and_then(|commit| Ok(commit.wait()?)) {
+    match old.remove(ROLES, "ada").and_then(|commit| commit.wait()) {
         Err(StoreError::Write(WriteError::Unknown { unknown, .. })) => assert!(!new.volume().outcome(unknown).unwrap()),
         other => assert!(matches!(other, Err(StoreError::Write(WriteError::ReadOnly(_)))), "{other:?}"),
     }

@@ -15,7 +15,7 @@ const NOTES: Table<u64, &str> = Table::new("notes");
 const INNER_WORDS: [&str; 6] = ["MTR", "VDL", "VCL", "CPL", "SCL", "LAL"];
 
 fn put(store: &Store, key: u64, value: &str) -> Result<(), StoreError> {
-    Ok(store.insert(NOTES, key, value)?.wait()?)
+    store.insert(NOTES, key, value)?.wait()
 }
 
 fn has(store: &Store, key: u64) -> bool {
@@ -116,7 +116,7 @@ fn a_writer_without_four_copies_is_not_full_and_must_be_opened_again() {
     let begun = std::time::Instant::now();
     let value = "long".repeat(1 << 14);
     let insert_and_wait = |key| match store.insert(NOTES, key, &*value) {
-        Ok(commit) => commit.wait().err().map(|error| (error.into(), ErrorKind::OutcomeUnknown)),
+        Ok(commit) => commit.wait().err().map(|error| (error, ErrorKind::OutcomeUnknown)),
         Err(refusal) => Some((refusal, ErrorKind::Reopen)),
     };
     let failure = (0..).take_while(|_| begun.elapsed() < PATIENCE).find_map(insert_and_wait);

@@ -2,7 +2,7 @@
 #![allow(unsafe_code, reason = "the standard library cannot fork")]
 
 use crate::common::{Child, PATIENCE, dir, holds_within, in_own_process, let_time_pass, patch, rounds, say, until};
-use quorate::{Commit, OpenError, Options, PageId, Point, Reader, Slot, Store, Table, Volume};
+use quorate::{OpenError, Options, PageCommit, PageId, Point, Reader, Slot, Store, Table, Volume};
 use rustix::process::Signal;
 use std::io::{PipeWriter, Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -45,7 +45,7 @@ fn in_child(work: impl FnOnce(&mut PipeWriter)) -> (i32, Option<String>) {
 }
 
 /// Tells the answer of each call on the parent's handles in the child.
-fn call_all(volume: &Volume, reader: &Reader, commit: &Commit, mut tell: impl FnMut(&str, String)) {
+fn call_all(volume: &Volume, reader: &Reader, commit: &PageCommit, mut tell: impl FnMut(&str, String)) {
     let root = PageId::ROOT;
     tell("read", format!("{:?}", volume.read(root).map_err(|e| e.to_string())));
     let mut mtr = volume.begin();

@@ -48,7 +48,7 @@ fn create(at: &Path, io_uring: bool) {
 /// Commits MTR `n` of a thread. It writes `n` to the thread's first two pages and to the shared page. Every fifth MTR
 /// also replaces the thread's third page. Every seventh allocates a page, stores its id in the first page, and frees
 /// the page that was allocated before.
-fn commit(volume: &Volume, thread: u64, n: u64, extra: &mut u64) -> quorate::Commit {
+fn commit(volume: &Volume, thread: u64, n: u64, extra: &mut u64) -> quorate::PageCommit {
     let mut mtr = volume.begin();
     let now = n.to_le_bytes();
     mtr.patch(own(thread, 0), 0, &now);

@@ -44,6 +44,7 @@ mod hung_disks;
 mod idle;
 mod kills;
 mod kills_in_rewinds;
+mod large_transactions;
 #[cfg(target_os = "linux")]
 mod late_calls;
 mod limits;
@@ -55,6 +56,7 @@ mod obvious_lines;
 mod old_volumes;
 mod opening;
 mod overwritten;
+mod own_writes;
 mod packing;
 mod panics;
 mod public_api;

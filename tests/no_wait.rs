@@ -85,9 +85,14 @@ mod as_root {
         assert_eq!([0, 1, 2].map(|key| number(&db, key)), [None, Some(10), Some(20)]);
         assert_eq!(db.range(NUMBERS, 2..).unwrap().count(), 1);
         assert!(earlier.table(NUMBERS).unwrap().contains(0).unwrap());
-        assert!(store.get(NUMBERS, 1).unwrap().is_none() && !db.sync().wait_for(Duration::ZERO).unwrap());
+        // A thread that has written nothing does not wait, and reads only what is durable.
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                assert!(store.get(NUMBERS, 1).unwrap().is_none());
+                assert!(matches!(db.sync().wait_for(Duration::ZERO), Err(quorate::StoreError::Pending { .. })));
+            });
+        });
         disk.thaw();
-        db.sync().wait().unwrap();
         assert!(store.get(NUMBERS, 2).unwrap().is_some());
         store.close().unwrap();
     }

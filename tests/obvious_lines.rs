@@ -77,7 +77,7 @@ fn text_is_passed_as_it_is_at_hand() -> Result<(), StoreError> {
     assert_eq!(std::io::read_to_string(strings.reader("a")?.unwrap()).unwrap(), "1");
     assert_eq!(store.get(STRINGS, "b\0")?.unwrap().value(), "two");
     assert_eq!(store.get(TEXTS, &b)?.unwrap().value(), "two");
-    assert_eq!(shown(strings.iter_in("a".."c").keys()), r#""a" "b\0""#);
+    assert_eq!(shown(strings.range("a".."c").keys()), r#""a" "b\0""#);
     assert_eq!(shown(strings.range(b.clone()..).keys()), r#""b\0" "c\0""#);
     assert_eq!(shown(store.range(STRINGS, ..="a")?.keys()), r#""a""#);
     assert_eq!(shown(store.range(TEXTS, &b..)?.keys().rev()), r#""c\0" "b\0""#);
@@ -90,7 +90,7 @@ fn bytes_are_passed_as_they_are_at_hand() -> Result<(), StoreError> {
     let txn = store.write()?;
     txn.table(VECTORS)?.insert(b"a", &[1u8, 2][..])?;
     txn.table(SLICES)?.insert(vec![b'b'], b"xy")?;
-    assert_eq!(txn.table(VECTORS)?.iter_in(&b"b"[..]..).count(), 1);
+    assert_eq!(txn.table(VECTORS)?.range(&b"b"[..]..).count(), 1);
     txn.commit()?.wait()?;
     assert_eq!(store.get(SLICES, b"a")?.unwrap().value(), [1, 2]);
     assert_eq!(store.get(VECTORS, &b"b"[..])?.unwrap().value(), b"xy");
@@ -132,7 +132,7 @@ fn ranges_have_all_their_forms() -> Result<(), StoreError> {
     assert_eq!(numbers(store.range(NUMBERS, (Bound::Excluded(3), Bound::Unbounded))?), [4]);
     assert_eq!(numbers(store.range(NUMBERS, (Bound::Included(3), Bound::Excluded(1)))?), [0; 0]);
     let table = store.read()?.table(NUMBERS)?;
-    assert_eq!((table.iter_in(..).count(), table.range(..2).count(), any(&table, 3..)), (5, 2, 2));
+    assert_eq!((table.range(..).count(), table.range(..2).count(), any(&table, 3..)), (5, 2, 2));
     assert_eq!(numbers(&table), numbers(table.iter()));
     Ok(())
 }
@@ -240,11 +240,11 @@ fn conflicts_run_a_closure_with_its_own_error_type_again() -> Result<(), ShopErr
             let seen = table.get(1)?.unwrap().value();
             runs += 1;
             if runs == 1 {
-                store.insert(NUMBERS, 1, 50)?.wait().map_err(StoreError::from)?;
+                store.insert(NUMBERS, 1, 50)?.wait()?;
             }
             Ok::<_, ShopError>(if loads { table.load([(2, seen)]) } else { table.insert(2, seen) }?)
         })?;
-        commit.wait().map_err(StoreError::from)?;
+        commit.wait()?;
         assert_eq!((runs, store.get(NUMBERS, 2)?.unwrap().value()), (2, 50));
     }
     Ok(())

@@ -3,7 +3,7 @@
 use crate::common::{
     Child, PATIENCE, Random, azs, bytes_below, dir, in_own_process, let_time_pass, make_azs, rounds, say,
 };
-use quorate::{OpenError, Options, Placement, Store, StoreError, Table, Volume};
+use quorate::{AsPlacement, OpenError, Options, Placement, Store, StoreError, Table, Volume};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Barrier;
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 const USERS: Table<u64, &str> = Table::new("users");
 
-fn open(at: impl Into<Placement>) -> Result<Store, StoreError> {
+fn open<How>(at: impl AsPlacement<How>) -> Result<Store, StoreError> {
     Store::open_or_create(at, &Options::default())
 }
 
@@ -20,7 +20,7 @@ fn users(store: &Store) -> u64 {
 }
 
 /// Leaves a closed store with one user.
-fn fill(at: impl Into<Placement>, options: &Options) {
+fn fill<How>(at: impl AsPlacement<How>, options: &Options) {
     let store = Store::open_or_create(at, options).unwrap();
     assert_eq!(users(&store), 0);
     store.insert(USERS, 7, "Ada").unwrap().wait().unwrap();
@@ -310,7 +310,7 @@ mod as_root {
             let first = Store::open_or_create(top.path().join("store"), &options).map(drop);
             let has_space = run("mount", &["-o", "remount,size=64m", disk]);
             let second = Store::open_or_create(top.path().join("store"), &options.stall_max(PATIENCE));
-            let written = second.and_then(|store| Ok(store.insert(USERS, 7, "Ada")?.wait()?));
+            let written = second.and_then(|store| store.insert(USERS, 7, "Ada")?.wait());
             assert!(run("umount", &["--lazy", disk]));
             assert!(first.is_err() && has_space && written.is_ok(), "{kib} KiB: {first:?}, then {written:?}");
         }

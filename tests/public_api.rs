@@ -3,9 +3,9 @@
 
 use crate::common;
 use quorate::{
-    Away, Clock, CloseError, Commit, CommitId, DifferenceKind, Event, Gap, HistoryError, LogKind, Lsn, OpenError,
-    Options, PageId, Placement, Point, ReadError, ReplaceError, Slot, SlotFault, SlotFaults, SuperFault, View, Volume,
-    WriteError,
+    Away, Clock, CloseError, CommitId, DifferenceKind, Event, Gap, HistoryError, LogKind, Lsn, OpenError, Options,
+    PageCommit, PageId, Placement, Point, ReadError, ReplaceError, Slot, SlotFault, SlotFaults, SuperFault, View,
+    Volume, WriteError,
 };
 use std::error::Error;
 use std::ops::ControlFlow;
@@ -24,7 +24,7 @@ fn options() -> Options {
 }
 
 /// Commits one patch of the root page.
-fn patch(volume: &Volume, text: &[u8]) -> Commit {
+fn patch(volume: &Volume, text: &[u8]) -> PageCommit {
     let mut mtr = volume.begin();
     mtr.patch(PageId::ROOT, 0, text);
     mtr.commit().unwrap()

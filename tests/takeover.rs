@@ -26,7 +26,7 @@ fn state(read: impl Fn(PageId) -> Result<quorate::Page, ReadError>) -> u64 {
     number(&a, 0)
 }
 
-fn step(volume: &Volume, n: u64) -> Result<quorate::Commit, WriteError> {
+fn step(volume: &Volume, n: u64) -> Result<quorate::PageCommit, WriteError> {
     let mut mtr = volume.begin();
     mtr.patch(PageId(0), 0, &n.to_le_bytes()).patch(PageId(1), 4088, &n.to_le_bytes());
     mtr.commit()

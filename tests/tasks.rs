@@ -121,9 +121,9 @@ async fn write_while_stalled(store: &Store, mend: impl FnOnce()) {
     let mut watch = store.run(|store| store.watch(USERS)).await.unwrap();
     let watcher = tokio::spawn(async move { watch.changed().await.map(|batch| batch.changes.len()) });
     let insert = store.run(|store| store.insert(USERS, "Ada", "user"));
-    let commit = tokio::spawn(async { Ok::<(), StoreError>(insert.await?.await?) });
+    let commit = tokio::spawn(async { insert.await?.await });
     let sync = tokio::spawn(store.volume().sync());
-    let blocked = tokio::spawn(store.run(|store| Ok(store.insert(BLOBS, 0, &vec![7; 200_000][..])?.wait()?)));
+    let blocked = tokio::spawn(store.run(|store| store.insert(BLOBS, 0, &vec![7; 200_000][..])?.wait()));
     for _ in 0..50 {
         let_tasks_run(TICK).await;
     }

@@ -41,14 +41,13 @@ fn it_has_tables_files_snapshots_and_rewinds() {
 fn tickets_resolve_although_it_is_closed_or_dropped_at_once() {
     for round in 0..20 {
         let store = Store::temporary().unwrap();
-        let tickets = [store.insert(USERS, 7, "Ada").unwrap(), store.volume().sync()];
+        let tickets = [store.insert(USERS, 7, "Ada").unwrap(), store.sync()];
         if round % 2 == 0 {
             store.close().unwrap();
             tickets.iter().for_each(|ticket| ticket.wait().unwrap());
         } else {
             drop(store);
-            // A drop waits for a second only, which a busy machine may exceed.
-            assert!(tickets.iter().all(|ticket| !matches!(ticket.wait_for(PATIENCE), Ok(false))));
+            assert!(tickets.iter().all(|ticket| ticket.wait_for(Duration::ZERO).is_ok()));
         }
     }
 }

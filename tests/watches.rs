@@ -406,7 +406,7 @@ fn a_commit_that_is_not_durable_is_not_reported() {
         std::fs::rename(az, dir.path().join(format!("away-{n}"))).unwrap();
     }
     until(|| store.volume().health().slots.iter().filter(|s| s.away.is_some()).count() == 4);
-    assert!(store.insert(NUMBERS, 1, 1).and_then(|commit| Ok(commit.wait()?)).is_err());
+    assert!(store.insert(NUMBERS, 1, 1).and_then(|commit| commit.wait()).is_err());
     assert!(store.volume().sync().wait().is_err());
     assert!(matches!(awaited(&mut watch), Err(StoreError::Write(quorate::WriteError::ReadOnly(_)))));
 }

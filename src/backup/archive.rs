@@ -78,6 +78,7 @@ impl Archive {
     ///
     /// # Errors
     /// [`BackupError::NotKept`] if the bucket has no such branch.
+    #[doc(hidden)]
     pub fn open_branch(bucket: Bucket, term: u64, options: &Options) -> Result<Archive, BackupError> {
         let calls = Calls(bucket);
         if !has_branch(&calls, term)? {
@@ -162,6 +163,7 @@ impl Archive {
     }
 
     /// The epochs up to the newest state, each with its first address.
+    #[doc(hidden)]
     pub fn epochs(&self) -> Vec<(u64, Lsn)> {
         self.states.newest.history.entries().iter().map(|entry| (entry.epoch, entry.begin)).collect()
     }

@@ -36,6 +36,7 @@ impl Archive {
     ///
     /// # Errors
     /// The errors of the bucket, and of keys.
+    #[doc(hidden)]
     pub fn forks_left_out(&self) -> Result<Vec<String>, BackupError> {
         let list = &self.states.log.lineage.forks;
         let mut held: Vec<(Uuid, String)> = match self.states.open(&self.states.newest) {

@@ -24,6 +24,7 @@ pub enum Cold {
 
 impl Cold {
     /// The total bytes stored per byte of cold log: 6, 3 or 2.
+    #[doc(hidden)]
     pub fn cost(self) -> u64 {
         6 / u64::from(self.number().max(1))
     }

@@ -56,25 +56,20 @@ impl Placement {
     }
 
     /// Whether there is only one path.
+    #[doc(hidden)]
     pub fn is_single(&self) -> bool {
         self.paths.len() == 1
     }
 }
 
-impl From<&str> for Placement {
-    fn from(path: &str) -> Placement {
-        Placement::new([path])
+impl<P: AsRef<Path> + ?Sized> From<&P> for Placement {
+    fn from(path: &P) -> Placement {
+        Placement::new([path.as_ref()])
     }
 }
 
 impl From<String> for Placement {
     fn from(path: String) -> Placement {
-        Placement::new([path])
-    }
-}
-
-impl From<&Path> for Placement {
-    fn from(path: &Path) -> Placement {
         Placement::new([path])
     }
 }
@@ -85,14 +80,40 @@ impl From<PathBuf> for Placement {
     }
 }
 
-impl From<&PathBuf> for Placement {
-    fn from(path: &PathBuf) -> Placement {
-        Placement::new([path.clone()])
-    }
-}
-
 impl<P: Into<PathBuf>> From<[P; 3]> for Placement {
     fn from(paths: [P; 3]) -> Placement {
         Placement::new(paths)
+    }
+}
+
+/// The directories of a store: any `AsRef<Path>`, an array of three of them, or a [`Placement`]. The compiler infers `How`.
+#[diagnostic::on_unimplemented(note = "pass a path, an array of three paths, or a `Placement`")]
+pub trait AsPlacement<How> {
+    /// The directories.
+    #[doc(hidden)]
+    fn into_placement(self) -> Placement;
+}
+
+impl<P: AsRef<Path>> AsPlacement<PathBuf> for P {
+    fn into_placement(self) -> Placement {
+        Placement::from(&self)
+    }
+}
+
+impl<P: AsRef<Path>> AsPlacement<Placement> for [P; 3] {
+    fn into_placement(self) -> Placement {
+        Placement::new(self.iter().map(P::as_ref))
+    }
+}
+
+impl AsPlacement<Placement> for Placement {
+    fn into_placement(self) -> Placement {
+        self
+    }
+}
+
+impl AsPlacement<Placement> for &Placement {
+    fn into_placement(self) -> Placement {
+        self.clone()
     }
 }

@@ -61,6 +61,7 @@ pub struct MemberInfo {
 
 impl MemberInfo {
     /// Whether it is a failover candidate, and not stuck.
+    #[doc(hidden)]
     pub fn can_take_over(&self) -> bool {
         self.tier.is_some() && self.stuck.is_none()
     }

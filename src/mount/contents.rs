@@ -6,7 +6,7 @@ use crate::mount::file_system::{FileSystem, WriteTimes};
 use crate::mount::write_queue::{PendingWrite, len_after};
 use crate::store::error::StoreError;
 use crate::store::raw::{BlockMap, FileChange, RawFile};
-use crate::volume::commit::Commit;
+use crate::volume::commit::PageCommit;
 use crate::volume::view::View;
 use fuser::Errno;
 use std::ops::Range;
@@ -77,7 +77,7 @@ impl FileSystem {
     }
 
     /// Begins the write to the disks once enough log waits for it.
-    pub(super) fn send_if_due(&self, commit: &Commit) {
+    pub(super) fn send_if_due(&self, commit: &PageCommit) {
         if commit.lsn().0 >= self.sent.load(Ordering::Relaxed) + UNSENT_MAX {
             self.sent.store(commit.lsn().0, Ordering::Relaxed);
             commit.send();

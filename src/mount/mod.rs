@@ -132,6 +132,7 @@ impl Mount {
     /// 0644 and 0755. Files that a mount has created or changed keep their own modes.
     ///
     /// Call it before another process can reach the mount, because the kernel caches modes.
+    #[doc(hidden)]
     pub fn keep_stored_files_private(&self) {
         self.files.stored.umask.store(0o077, std::sync::atomic::Ordering::Relaxed);
     }

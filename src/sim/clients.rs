@@ -9,7 +9,7 @@ use crate::error::{ReadError, WriteError};
 use crate::sim::dir::do_job;
 use crate::sim::model::{Image, ModelMtr, PageEffect, PageImages};
 use crate::sim::run::{EXTENT_EDGE, PAGE, Passed, ReservedMtr, Running, Sim};
-use crate::volume::commit::Commit;
+use crate::volume::commit::PageCommit;
 use crate::volume::mtr::Mtr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -202,7 +202,7 @@ impl Sim {
         let Some(running) = slot.as_mut().filter(|r| r.empty.is_none()) else { return };
         let (begun, _) = self.world.lock().fence_checks(running.process);
         let writer = running.shared.clone();
-        let commit = if self.one_in(2) { Mtr::new(writer).append().ok() } else { Some(Commit::of_all(writer)) };
+        let commit = if self.one_in(2) { Mtr::new(writer).append().ok() } else { Some(PageCommit::of_all(writer)) };
         running.empty = commit.map(|commit| (commit, begun));
     }
 

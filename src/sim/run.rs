@@ -23,7 +23,7 @@ use crate::sim::past_states::RewindInProgress;
 use crate::sim::profile::{Profile, StepKind};
 use crate::sim::world::{Counts, Disks, Files, World};
 use crate::sim::{Failure, Mode, Report, Simulation};
-use crate::volume::commit::Commit;
+use crate::volume::commit::PageCommit;
 use crate::volume::mtr::Mtr;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -436,7 +436,7 @@ pub struct Running {
     /// It turned read-only after a stall, and that was checked.
     pub stalled: bool,
     /// A commit without changes that a client waits for, and the number of fence checks that had begun before it.
-    pub empty: Option<(Commit, u64)>,
+    pub empty: Option<(PageCommit, u64)>,
     /// The rewind that is under way.
     pub rewind: Option<RewindInProgress>,
     /// The clone that is being made of it.

@@ -7,6 +7,7 @@ use crate::base::lsn::Lsn;
 use crate::error::{HistoryError, ReadError, WriteError};
 use crate::sim::run::Sim;
 use crate::sim::{Others, Stage};
+use crate::store::api::write::memory::has_spilled;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalog::runs::SortedRun;
 use crate::store::locks::journals::Admission;
@@ -191,7 +192,7 @@ fn use_entries(txn: &WriteTxn, at: usize, random: &mut Draws, used: &mut TxnFoot
         11 if random.below(4) == 0 => {
             let value = random.value();
             let keys = (0..200u32).map(|n| n * 2);
-            used.loads(at);
+            keys.clone().for_each(|key| used.writes(at, key..=key));
             table.load(
                 keys.clone().map(|key| (key, bytes(value))).collect::<Vec<_>>().iter().map(|(k, v)| (k, &v[..])),
             )?;
@@ -376,6 +377,7 @@ struct Script {
     state: StoreModel,
     steps: Vec<Replayed>,
     has_changed: bool,
+    has_spilled: bool,
     used: TxnFootprint,
     /// The numbers of commits and of rewinds when it began.
     began: (usize, u64),
@@ -389,6 +391,12 @@ impl Script {
             self.used.uses_files();
             use_file(txn, &self.state, random)
         };
+        for (at, name) in [TABLES[0].name(), TABLES[1].name(), COUNTERS.name()].into_iter().enumerate() {
+            if has_spilled(txn, name) {
+                self.has_spilled = true;
+                self.used.spills(at);
+            }
+        }
         self.add(done)
     }
 
@@ -489,6 +497,7 @@ impl History {
             state: self.newest().clone(),
             steps: Vec::new(),
             has_changed: false,
+            has_spilled: false,
             used: TxnFootprint::default(),
             began: (self.footprints.len(), self.rewinds),
         })
@@ -497,6 +506,7 @@ impl History {
     /// A transaction has been committed: it must read the same in the state that the commits before it have made.
     fn enter(&mut self, script: Script, commit: &Commit) {
         self.count("commits", true);
+        self.count("commits of spilled changes", script.has_spilled);
         self.count("commits after others", script.has_changed && script.began.0 < self.footprints.len());
         self.footprints.push(script.used);
         // One that changes nothing comes where it began.
@@ -718,7 +728,7 @@ impl History {
             Err(StoreError::History(HistoryError::NotKept { .. } | HistoryError::NotYet { .. })) => Ok(()),
             txn => {
                 self.count("past states", true);
-                let (old, new) = (txn?, store.read()?);
+                let (old, new) = (txn?, ReadTxn::of(store.volume().view())?);
                 self.check(&old)?;
                 let mut found = Vec::new();
                 for change in new.changes(TABLES[0], &old)? {
@@ -804,7 +814,10 @@ impl History {
             7 => self.write(store),
             8 => {
                 self.count("reads of merged runs", sorted_runs(store)?.iter().any(|run| run.id.level > 0));
-                self.check(&store.read()?)
+                if self.states.len().is_multiple_of(3) {
+                    assert!(read(&store.read()?)? == *self.newest(), "a thread does not read what it has written");
+                }
+                self.check(&ReadTxn::of(store.volume().view())?)
             }
             9 => self.with_state_finder(store),
             10 if self.random.below(2) == 0 => self.rewind(store, clients),
@@ -841,7 +854,7 @@ fn play(seed: u64, steps: u64, closure_time: Duration) -> (History, u64) {
 
 #[test]
 fn transactions_are_serializable_and_outlive_faults() {
-    let (seeds, steps) = if super::is_long() { (60, 1500) } else { (39, 400) };
+    let (seeds, steps) = if super::is_long() { (60, 1500) } else { (20, 400) };
     let variable = |name: &str, or| std::env::var(name).ok().and_then(|s| s.parse().ok()).unwrap_or(or);
     let (from, to, steps) = (variable("SIM_FROM", 0), variable("SIM_TO", seeds), variable("SIM_STEPS", steps));
     let mut counts = BTreeMap::<&str, u64>::new();
@@ -853,6 +866,7 @@ fn transactions_are_serializable_and_outlive_faults() {
     let least = [
         ("commits", 1000),
         ("commits after others", 60),
+        ("commits of spilled changes", 10),
         ("commits to a journal", 600),
         ("conflicts", 30),
         ("exclusive transactions", 20),

@@ -100,7 +100,7 @@ pub enum StoreError {
         most: usize,
     },
     /// A file or value would exceed the maximum length.
-    #[error("{len} bytes exceeds the maximum size of a file or value ({most}): split it")]
+    #[error("{len} bytes exceeds the maximum size of a file or value ({most}): check the offset and the length")]
     TooLong {
         /// The length that the file or value would have.
         len: u64,
@@ -120,9 +120,11 @@ pub enum StoreError {
          each time"
     )]
     Conflict,
-    /// The transaction changes more than one commit can hold. Nothing was written.
+    /// The parts of a transaction that must stay in memory exceed a quarter of the process's memory limit. These are its
+    /// lists of tables, files and removed ranges. Nothing was written.
     #[error(
-        "the transaction changes more than {most} bytes of pages: split it, or load the entries with `Store::load`"
+        "the transaction needs more than {most} bytes of memory for its tables, files and removed ranges: raise the \
+         memory limit of the process"
     )]
     TooLarge {
         /// The limit, in bytes.
@@ -142,8 +144,9 @@ pub enum StoreError {
     /// There is no such table.
     #[error("there is no table {0:?}: check the name, or write to it first")]
     NoSuchTable(String),
-    /// The transaction already has this table open.
-    #[error("table {0:?} is already open in this transaction: drop the first handle before you open it again")]
+    /// Another handle of the table is in the way: it has written and this one tries to, it has another serde type, or the
+    /// table is to be removed or renamed.
+    #[error("table {0:?} is in use by another handle of this transaction: drop that handle first")]
     TableIsOpen(String),
     /// The target of a rename exists.
     #[error("table {0:?} already exists: remove it first, or choose another name")]
@@ -180,8 +183,8 @@ pub enum StoreError {
     /// The closure of an update has failed with an error of its own.
     #[error(transparent)]
     Other(Box<dyn std::error::Error + Send + Sync>),
-    /// The caller's code has panicked during a change, which may be partly applied. No part of the transaction was written.
-    #[error("a panic interrupted a change in this transaction, so it cannot commit: begin a new one")]
+    /// A change may be partly applied, because the caller's code has panicked or a write to a file has failed. No part of the transaction was written.
+    #[error("a panic or a failed write interrupted a change in this transaction, so it cannot commit: begin a new one")]
     Poisoned,
     /// The state from which a watch should continue is not kept, or belongs to another history.
     #[error(
@@ -202,6 +205,15 @@ pub enum StoreError {
     )]
     Busy {
         /// How long the call waited without progress.
+        waited: std::time::Duration,
+    },
+    /// The commit was not acknowledged within the time of [`Commit::wait_for`](crate::Commit::wait_for). It goes on.
+    #[error(
+        "the commit was not acknowledged within {}, and may still succeed: wait again, and check the disks",
+        crate::base::printable::readable(*.waited)
+    )]
+    Pending {
+        /// How long the call waited.
         waited: std::time::Duration,
     },
     /// A counter's type cannot hold its sum. The failed call or commit has written nothing.
@@ -259,6 +271,7 @@ impl StoreError {
             }
             Self::NoThread(_) => ErrorKind::Unavailable,
             Self::Busy { .. } => ErrorKind::Retry,
+            Self::Pending { .. } => ErrorKind::OutcomeUnknown,
             Self::Overflow { .. }
             | Self::OtherTypes { .. }
             | Self::ChangedType { .. }

@@ -6,6 +6,7 @@ pub mod tables {
     //! A [`Store`] holds tables, which are ordered maps from keys to values. Read them through a [`ReadTxn`], change them through a
     //! [`WriteTxn`], and follow their changes with a [`Watch`]. See [the guide to tables](crate::manual::tables).
 
+    pub use crate::config::placement::AsPlacement;
     pub use crate::store::api::no_wait::NoWaitStore;
     pub use crate::store::api::range::{Range, RangeKeys};
     pub use crate::store::api::read::{Held, HeldEntry, ReadTable, ReadTxn, TableInfo};
@@ -16,7 +17,7 @@ pub mod tables {
     pub use crate::store::api::watch::{ChangeBatch, ChangedFuture, Watch};
     pub use crate::store::api::write::{Extract, WriteTable, WriteTxn};
     #[doc(no_inline)]
-    pub use crate::{Store, Table};
+    pub use crate::{Commit, Store, Table};
 }
 
 pub mod values {
@@ -29,9 +30,7 @@ pub mod values {
     pub use crate::store::api::value_stream::StreamValue;
     #[cfg(feature = "serde")]
     pub use crate::store::types::serialized::{Json, Postcard};
-    pub use crate::store::types::{
-        Argument, AsTableType, AsValue, Decoder, Encoder, Key, KeyBounds, KeyPrefix, KeyRange, Updatable, Value,
-    };
+    pub use crate::store::types::{AsValue, Decoder, Encoder, Key, KeyPrefix, KeyRange, Updatable, Value};
 }
 
 pub mod files {
@@ -40,8 +39,9 @@ pub mod files {
     //! A [`File`] commits each write separately. [`ReadFile`] and [`WriteFile`] belong to a transaction, so files and tables can change
     //! together. See [the guide to files](crate::manual::files).
 
-    pub use crate::store::api::file::{FileInfo, ReadFile, WriteFile};
+    pub use crate::store::api::file::{FileInfo, ReadFile};
     pub use crate::store::api::file_handle::File;
+    pub use crate::store::api::write_file::WriteFile;
 }
 
 pub mod pages {
@@ -56,11 +56,12 @@ pub mod pages {
     pub use crate::base::states::Unsettled;
     pub use crate::base::tagged_lsn::TaggedLsn;
     pub use crate::error::CommitId;
+    pub use crate::volume::commit::PageCommit;
     pub use crate::volume::mtr::Mtr;
     pub use crate::volume::reader::Reader;
     pub use crate::volume::view::View;
     #[doc(no_inline)]
-    pub use crate::{Commit, Options, Placement, Volume};
+    pub use crate::{Options, Placement, Volume};
 }
 
 pub mod history {

@@ -11,6 +11,7 @@ impl Volume {
     ///
     /// A break is recorded just after its event, so it can be missing after a crash or on full disks.
     /// [`history`](Volume::history) still shows such a rewind. Forks, clones and restored volumes begin without breaks.
+    #[doc(hidden)]
     pub fn history_breaks(&self) -> Vec<(u64, HistoryBreak)> {
         self.handle.azs().map(|azs| break_files::read(azs, self.handle.writer.geometry.volume)).unwrap_or_default()
     }

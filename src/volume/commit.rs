@@ -1,4 +1,4 @@
-//! `Commit`, the handle for the outcome of a commit: wait for it, await it on any async runtime, or drop it.
+//! `PageCommit`, the handle for the outcome of a commit: wait for it, await it on any async runtime, or drop it.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;
@@ -34,7 +34,7 @@ use std::time::Duration;
 /// # Ok(()) }
 /// ```
 #[must_use = "a commit is acknowledged when its ticket resolves"]
-pub struct Commit {
+pub struct PageCommit {
     writer: Arc<Writer>,
     awaited: Awaited,
     /// Whether the commit changed nothing. If waiting for such a commit fails, no change is in doubt.
@@ -43,18 +43,18 @@ pub struct Commit {
     marks: spans::Marks,
 }
 
-impl Commit {
-    /// The `Commit` for the MTR that the caller has just appended, which ends at `end`.
-    pub(crate) fn new(writer: Arc<Writer>, end: Lsn) -> Commit {
-        Commit { writer, awaited: end.into(), is_empty: false, key: None, marks: spans::Marks::of_append() }
+impl PageCommit {
+    /// The `PageCommit` for the MTR that the caller has just appended, which ends at `end`.
+    pub(crate) fn new(writer: Arc<Writer>, end: Lsn) -> PageCommit {
+        PageCommit { writer, awaited: end.into(), is_empty: false, key: None, marks: spans::Marks::of_append() }
     }
 
-    /// A `Commit` that waits for everything that was appended so far.
-    pub(crate) fn of_all(writer: Arc<Writer>) -> Commit {
+    /// A `PageCommit` that waits for everything that was appended so far.
+    pub(crate) fn of_all(writer: Arc<Writer>) -> PageCommit {
         // If this handle has closed the volume, no other writer took over before the close. So the handle's own commits
         // need no further fence check.
         let is_closed = writer.reads.is_here() && writer.tickets.ended() == Some(EndReason::Closed);
-        let mut commit = Commit::empty(writer);
+        let mut commit = PageCommit::empty(writer);
         commit.is_empty = false;
         if is_closed {
             commit.awaited.check = 0;
@@ -62,27 +62,27 @@ impl Commit {
         commit
     }
 
-    /// A `Commit` that changes nothing in the newest state.
-    pub(crate) fn empty(writer: Arc<Writer>) -> Commit {
+    /// A `PageCommit` that changes nothing in the newest state.
+    pub(crate) fn empty(writer: Arc<Writer>) -> PageCommit {
         // Read the number of the next fence check before reading the end of the log. If a later MTR is acknowledged,
-        // its fence check then also completes this `Commit`.
+        // its fence check then also completes this `PageCommit`.
         let check = writer.tickets.next_check();
         let awaited = Awaited { end: writer.appended(), check, is_confirmed: true };
         seeded_bug!(ConfirmationSkipped: awaited = Awaited { is_confirmed: false, ..awaited });
-        Commit { writer, awaited, is_empty: true, key: None, marks: spans::Marks::of_append() }
+        PageCommit { writer, awaited, is_empty: true, key: None, marks: spans::Marks::of_append() }
     }
 
     /// Like `empty`, but waits only for the log below `end`.
-    pub(crate) fn empty_at(writer: Arc<Writer>, end: Lsn) -> Commit {
-        let mut commit = Commit::empty(writer);
+    pub(crate) fn empty_at(writer: Arc<Writer>, end: Lsn) -> PageCommit {
+        let mut commit = PageCommit::empty(writer);
         commit.awaited.end = end;
         commit
     }
 
-    /// Makes the `Commit` promise only durability, like `fsync`. If the bucket already has all the writes, waiting for
+    /// Makes the `PageCommit` promise only durability, like `fsync`. If the bucket already has all the writes, waiting for
     /// the commit then sends no request to the bucket.
     #[cfg(any(feature = "sqlite", feature = "mount"))]
-    pub(crate) fn only_durable(mut self) -> Commit {
+    pub(crate) fn only_durable(mut self) -> PageCommit {
         self.awaited.is_confirmed = false;
         self
     }
@@ -110,7 +110,7 @@ impl Commit {
     /// Limits the speed of a background task. This commit is the task's latest MTR, and is stored in `in_flight`. If
     /// `pace` is full speed, the call starts writing this MTR and waits for the previous one. Otherwise this MTR is
     /// written together with the next commit.
-    pub(crate) fn follow(self, in_flight: &mut Option<Commit>, pace: Pace) -> Result<(), WriteError> {
+    pub(crate) fn follow(self, in_flight: &mut Option<PageCommit>, pace: Pace) -> Result<(), WriteError> {
         if pace != Pace::FullSpeed {
             *in_flight = Some(self);
             return Ok(());
@@ -139,7 +139,7 @@ impl Commit {
     /// Waits until the commit is acknowledged or `timeout` has passed. Returns whether it is acknowledged.
     ///
     /// # Errors
-    /// The errors of [`Commit::wait`].
+    /// The errors of [`PageCommit::wait`].
     pub fn wait_for(&self, timeout: Duration) -> Result<bool, WriteError> {
         self.check_here()?;
         if !timeout.is_zero() && !self.writer.tickets.has_reached(self.awaited) && !is_background_thread() {
@@ -168,7 +168,7 @@ impl Commit {
     /// backup in this process ships it immediately.
     ///
     /// # Errors
-    /// The errors of [`Commit::wait`]. [`WriteError::NotShipped`] after `timeout`, or if the backup has ended.
+    /// The errors of [`PageCommit::wait`]. [`WriteError::NotShipped`] after `timeout`, or if the backup has ended.
     pub fn wait_shipped(&self, timeout: Duration) -> Result<(), WriteError> {
         let begun = clock::now();
         // A commit that is not acknowledged within the timeout cannot be shipped within it either.
@@ -211,7 +211,7 @@ impl super::Volume {
     }
 }
 
-impl Future for Commit {
+impl Future for PageCommit {
     type Output = Result<(), WriteError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -235,7 +235,7 @@ impl Future for Commit {
     }
 }
 
-impl Drop for Commit {
+impl Drop for PageCommit {
     fn drop(&mut self) {
         if let Some(key) = self.key.take()
             && self.writer.reads.is_here()
@@ -245,9 +245,9 @@ impl Drop for Commit {
     }
 }
 
-impl std::fmt::Debug for Commit {
+impl std::fmt::Debug for PageCommit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let status = self.check_here().map(|()| self.writer.tickets.status(self.awaited));
-        f.debug_struct("Commit").field("lsn", &self.lsn()).field("status", &status).finish()
+        f.debug_struct("PageCommit").field("lsn", &self.lsn()).field("status", &status).finish()
     }
 }

@@ -136,6 +136,7 @@ impl Volume {
     }
 
     /// Whether this volume is a fork of another one.
+    #[doc(hidden)]
     pub fn is_fork(&self) -> bool {
         self.handle.writer.geometry.is_fork
     }
@@ -253,6 +254,7 @@ impl Reader {
     }
 
     /// Whether this volume is a fork of another one.
+    #[doc(hidden)]
     pub fn is_fork(&self) -> bool {
         self.inner.geometry().is_fork
     }

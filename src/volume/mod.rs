@@ -43,7 +43,7 @@ use crate::engine::writer::past::views::{SharedView, SharedViewState};
 use crate::error::{CloseError, CommitId, HistoryError, OpenError, ReadError, ReplaceError, WriteError};
 use crate::health::Health;
 use crate::health::event::Action;
-use crate::volume::commit::Commit;
+use crate::volume::commit::PageCommit;
 use crate::volume::mtr::Mtr;
 use crate::volume::reader::Reader;
 use crate::volume::view::View;
@@ -343,20 +343,25 @@ impl Volume {
         View::of_volume(self.handle.writer.newest_view(), &self.handle)
     }
 
-    /// A `Commit` that succeeds once everything appended so far is durable, if no other writer has taken over.
-    pub fn sync(&self) -> Commit {
-        Commit::of_all(self.handle.writer.clone())
+    /// A `PageCommit` that succeeds once everything appended so far is durable, if no other writer has taken over.
+    pub fn sync(&self) -> PageCommit {
+        PageCommit::of_all(self.handle.writer.clone())
     }
 
-    /// The `Commit` of a transaction that has changed nothing.
-    pub(crate) fn commit_nothing(&self) -> Commit {
-        Commit::empty(self.handle.writer.clone())
+    /// The `PageCommit` of a transaction that has changed nothing.
+    pub(crate) fn commit_nothing(&self) -> PageCommit {
+        PageCommit::empty(self.handle.writer.clone())
     }
 
-    /// A `Commit` that succeeds if no other writer has taken over. It waits for no other commit.
-    pub(crate) fn confirm(&self) -> Commit {
+    /// The ticket of an earlier commit, which ends at `end`.
+    pub(crate) fn commit_at(&self, end: Lsn) -> PageCommit {
+        PageCommit::new(self.handle.writer.clone(), end)
+    }
+
+    /// A `PageCommit` that succeeds if no other writer has taken over. It waits for no other commit.
+    pub(crate) fn confirm(&self) -> PageCommit {
         let writer = &self.handle.writer;
-        Commit::empty_at(writer.clone(), writer.tickets.vdl())
+        PageCommit::empty_at(writer.clone(), writer.tickets.vdl())
     }
 
     /// Whether this handle has stopped writing, or another process has begun to take over. Does not wait for a disk.
@@ -413,6 +418,7 @@ impl Volume {
     }
 
     /// Like [`health`](Self::health), but without the conditions of parents and forks, and without the debt.
+    #[doc(hidden)]
     pub fn own_health(&self) -> Health {
         self.notice_successor();
         let mut health = self.handle.health();
@@ -597,6 +603,7 @@ impl Volume {
     }
 
     /// The directory of a slot. For a temporary volume it is only a name, and so it is for a slot above 5.
+    #[doc(hidden)]
     pub fn slot_path(&self, slot: Slot) -> std::path::PathBuf {
         match Slot::ALL.contains(&slot) {
             true => self.handle.slot_path(slot),

@@ -14,7 +14,7 @@ use crate::engine::writer::append::prepare::reserved_space;
 use crate::engine::writer::cleaner::rewrite::RECORD_OVERHEAD_ESTIMATE;
 use crate::engine::writer::cleaner::{Cleaner, FreeingFor};
 use crate::error::{ReadError, WriteError};
-use crate::volume::commit::Commit;
+use crate::volume::commit::PageCommit;
 use bytes::{Bytes, BytesMut};
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -433,18 +433,18 @@ impl Mtr {
     /// The error of the first invalid call; [`WriteError::Conflict`] if an expected page has changed;
     /// [`WriteError::OutOfSpace`] and others if the volume cannot take the MTR. After an error no part of the MTR is in the
     /// log.
-    pub fn commit(self) -> Result<Commit, WriteError> {
+    pub fn commit(self) -> Result<PageCommit, WriteError> {
         let commit = self.append()?;
         commit.send();
         Ok(commit)
     }
 
     /// Like [`commit`](Mtr::commit), but starts no disk write, for a caller that holds its own lock. After releasing
-    /// that lock, call [`Commit::send`] or wait for the commit.
+    /// that lock, call [`PageCommit::send`] or wait for the commit.
     ///
     /// # Errors
     /// The errors of [`commit`](Mtr::commit).
-    pub(crate) fn append(mut self) -> Result<Commit, WriteError> {
+    pub(crate) fn append(mut self) -> Result<PageCommit, WriteError> {
         spans::mark(At::Begun);
         self.writer.check_open()?;
         self.content()?;
@@ -453,11 +453,11 @@ impl Mtr {
             if !self.content.expected.is_empty() {
                 self.writer.appender.check_expected(&self.content)?;
             }
-            return Ok(Commit::empty(self.writer.clone()));
+            return Ok(PageCommit::empty(self.writer.clone()));
         }
         let end = self.writer.append_unsent(&self.content)?;
         self.appended();
-        Ok(Commit::new(self.writer.clone(), end))
+        Ok(PageCommit::new(self.writer.clone(), end))
     }
 
     /// Updates the page allocator once the MTR is in the log. The pages that the MTR allocated are now in use, and the

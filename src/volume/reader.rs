@@ -66,6 +66,7 @@ impl Reader {
     }
 
     /// The epochs in the log's history, each with its first address.
+    #[doc(hidden)]
     pub fn epochs(&self) -> Vec<(u64, Lsn)> {
         self.inner.epochs()
     }
@@ -162,6 +163,7 @@ impl Reader {
 
     /// Like [`health`](Self::health), but without the conditions of parents and forks, and without the check for a
     /// promoted standby.
+    #[doc(hidden)]
     pub fn own_health(&self) -> Health {
         let mut health = self.health_of_log();
         // Skip this in a forked child process, which can be recognized by a health report without slots.

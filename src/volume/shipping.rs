@@ -93,7 +93,7 @@ impl Volume {
     pub(crate) fn prove_ownership(&self) -> Result<(), crate::engine::shipping::error::BackupError> {
         let w = &self.handle.writer;
         let end = w.checkpointer.wait(w.history_deadline(), || Ok(w.appender.append_padding(0)))?;
-        Ok(super::commit::Commit::new(w.clone(), end).wait_shipped(w.options.stall_max)?)
+        Ok(super::commit::PageCommit::new(w.clone(), end).wait_shipped(w.options.stall_max)?)
     }
 }
 

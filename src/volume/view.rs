@@ -82,6 +82,7 @@ impl View {
     ///
     /// # Errors
     /// The errors of [`View::read`].
+    #[doc(hidden)]
     pub fn page_count(&self) -> Result<u64, ReadError> {
         self.state.page_count()
     }

@@ -31,7 +31,7 @@ impl Disks {
 }
 
 /// Commits a page filled with `n`.
-fn put(volume: &Volume, page: PageId, n: u64) -> Result<quorate::Commit, WriteError> {
+fn put(volume: &Volume, page: PageId, n: u64) -> Result<quorate::PageCommit, WriteError> {
     let mut mtr = volume.begin();
     let mut image = vec![n as u8; PAGE];
     image[..8].copy_from_slice(&n.to_le_bytes());

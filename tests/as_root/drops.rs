@@ -1,16 +1,18 @@
 //! The drop of a program's last handle waits for the commits in flight.
 
 use crate::common::{self, Mount, PATIENCE, let_time_pass};
-use quorate::{Commit, Options, PageId, Store, Table, Volume};
+use quorate::{Options, PageCommit, PageId, Store, Table, Volume};
 use std::sync::Barrier;
 use std::time::{Duration, Instant};
 
 const TABLE: Table<u64, &[u8]> = Table::new("table");
 
+/// Tells whether a commit is acknowledged by now.
+type IsDurable = Box<dyn FnOnce() -> bool>;
 /// Makes a commit, and drops the handles that it has captured.
-type LastCommit = Box<dyn FnOnce() -> Commit + Send>;
+type LastCommit = Box<dyn FnOnce() -> IsDurable + Send>;
 
-fn patch(volume: &Volume) -> Commit {
+fn patch(volume: &Volume) -> PageCommit {
     let mut mtr = volume.begin();
     mtr.patch(PageId::ROOT, 0, b"last");
     mtr.commit().unwrap()
@@ -22,8 +24,14 @@ fn used(store: Store) -> Store {
     store
 }
 
-fn insert(store: &Store) -> Commit {
-    store.insert(TABLE, 1, &[1][..]).unwrap()
+fn insert(store: &Store) -> IsDurable {
+    let commit = store.insert(TABLE, 1, &[1][..]).unwrap();
+    Box::new(move || commit.wait_for(Duration::ZERO).is_ok())
+}
+
+fn last_patch(volume: &Volume) -> IsDurable {
+    let commit = patch(volume);
+    Box::new(move || commit.wait_for(Duration::ZERO).unwrap())
 }
 
 #[test]
@@ -48,14 +56,14 @@ fn each_kind_of_handle_outlasts_a_pause_of_its_disks() {
     let asker = Volume::open_read_only(at("asked"), &options).unwrap().running_writer().unwrap();
     let last_commits: [LastCommit; 5] = [
         Box::new(move || insert(&store)),
-        Box::new(move || patch(&volume)),
+        Box::new(move || last_patch(&volume)),
         Box::new(move || insert(&fork)),
         Box::new(move || insert(&member.writer().unwrap())),
         Box::new(move || {
             // The request keeps the volume open beyond the drop.
             std::thread::spawn(move || asker.snapshot("requested"));
             let_time_pass(Duration::from_millis(500));
-            patch(&asked)
+            last_patch(&asked)
         }),
     ];
     let started = Barrier::new(last_commits.len() + 1);
@@ -64,15 +72,14 @@ fn each_kind_of_handle_outlasts_a_pause_of_its_disks() {
         let outcomes = last_commits.map(|commit| {
             scope.spawn(|| {
                 started.wait();
-                commit().wait_for(Duration::ZERO)
+                commit()()
             })
         });
         started.wait();
         let_time_pass(Duration::from_secs(4));
         disk.thaw();
         for (number, outcome) in outcomes.into_iter().enumerate() {
-            let outcome = outcome.join().unwrap();
-            assert!(matches!(outcome, Ok(true)), "{number}: {outcome:?}");
+            assert!(outcome.join().unwrap(), "{number}");
         }
     });
 }
@@ -86,7 +93,7 @@ fn a_drop_gives_up_after_the_stall_limit() {
         Store::open_or_create(disk.path.join("db"), &Options::default().stall_max(Duration::from_secs(2))).unwrap(),
     );
     disk.freeze();
-    let (commit, begun) = (insert(&store), Instant::now());
+    let (commit, begun) = (store.insert(TABLE, 1, &[1][..]).unwrap(), Instant::now());
     drop(store);
     let took = begun.elapsed();
     disk.thaw();

@@ -63,7 +63,7 @@ impl Cache {
     fn remove(&self, mut numbers: impl Iterator<Item = u64>) -> Result<(), StoreError> {
         let txn = self.store.write()?;
         numbers.try_for_each(|n| txn.table(CACHE)?.remove(key(n)))?;
-        Ok(txn.commit()?.wait()?)
+        txn.commit()?.wait()
     }
 
     /// The number of the entries that are to be removed.

@@ -135,7 +135,7 @@ fn write(volume: &Volume, number: u64) {
     drop(commit(volume, number));
 }
 
-fn commit(volume: &Volume, number: u64) -> quorate::Commit {
+fn commit(volume: &Volume, number: u64) -> quorate::PageCommit {
     let mut mtr = volume.begin();
     mtr.patch(PageId::ROOT, 0, &number.to_le_bytes());
     let commit = mtr.commit().unwrap();

@@ -3,7 +3,7 @@
 use super::tap::{Request, refused, tap};
 use super::*;
 use quorate::backup::{Bucket, force_asynchronous, set_commit_mode};
-use quorate::{Commit, ConditionKind, FollowError, OpenError, WriteError};
+use quorate::{ConditionKind, FollowError, OpenError, PageCommit, WriteError};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const MOMENT: Duration = Duration::from_millis(100);
@@ -34,7 +34,7 @@ impl Network {
     }
 }
 
-pub fn begin_commit(volume: &Volume, number: u64) -> Result<Commit, WriteError> {
+pub fn begin_commit(volume: &Volume, number: u64) -> Result<PageCommit, WriteError> {
     let mut mtr = volume.begin();
     mtr.patch(PageId::ROOT, 0, &number.to_le_bytes());
     mtr.commit()

@@ -29,7 +29,7 @@ fn row(key: u64) -> Vec<u8> {
 
 /// Commits each row durably.
 fn insert(store: &Store, mut keys: Range<u64>) -> Result<(), StoreError> {
-    keys.try_for_each(|key| Ok(store.insert(ROWS, key, &row(key)[..])?.wait()?))
+    keys.try_for_each(|key| store.insert(ROWS, key, &row(key)[..])?.wait())
 }
 
 #[track_caller]

@@ -67,7 +67,7 @@ fn an_option_is_refused_by_its_name_or_works() {
                 row(call, || match Store::temporary_with(&set(Options::default(), x)) {
                     Ok(store) => {
                         assert!(is_allowed, "it is accepted");
-                        let inserted = store.insert(ROWS, 2, &b"value"[..]).and_then(|commit| Ok(commit.wait()?));
+                        let inserted = store.insert(ROWS, 2, &b"value"[..]).and_then(|commit| commit.wait());
                         // A transaction may outlive its view.
                         assert!(inserted.is_ok() || call == "Options::view_max" && !x.is_long(), "{inserted:?}");
                         store.close().unwrap();

@@ -39,9 +39,16 @@ fn offsets_and_lengths_of_files() {
         || Store::temporary().unwrap(),
         |store, x| {
             let (at, end) = (x.number, x.number.checked_add(2));
+            row("Commit::wait_for Commit::wait_shipped", || {
+                let commit = store.insert(ROWS, 1, 1).unwrap();
+                let waited = commit.wait_for(x.duration);
+                assert!(waited.is_ok() || !x.is_long() && matches!(waited, Err(StoreError::Pending { .. })));
+                assert!(commit.wait_shipped(x.brief()).is_err());
+            });
             row("WriteFile::write_at WriteFile::read_at WriteFile::set_len", || {
                 let txn = store.write().unwrap();
                 let (mut file, mut out) = (txn.file("within").unwrap(), [0; 2]);
+                seeks(&mut file, 0, x);
                 assert_eq!(file.read_at(at, &mut out).unwrap(), 0);
                 if fits(file.write_at(at, b"ab"), end) {
                     assert_eq!((file.read_at(at, &mut out).unwrap(), &out), (2, b"ab"));
@@ -108,14 +115,16 @@ fn numbers_and_times_of_tables() {
             let stats = store.read().unwrap().table(ROWS).unwrap().stats(x.duration).unwrap();
             assert!(if stats.is_complete { stats.entries == 3000 } else { stats.entries <= 3000 && !x.is_long() });
         });
-        row("Store::add WriteTable::add", || {
+        row("Store::add NoWaitStore::add WriteTable::add", || {
             let amount = x.number as i64;
             for start in [0, 1, u64::MAX] {
                 store.insert(ROWS, 1, start).unwrap().wait().unwrap();
                 let mut expected = start;
-                for added in
-                    [store.add(ROWS, 1, amount).is_ok(), store.update(|txn| txn.table(ROWS)?.add(1, amount)).is_ok()]
-                {
+                for added in [
+                    store.add(ROWS, 1, amount).is_ok(),
+                    store.no_wait().add(ROWS, 1, amount).is_ok(),
+                    store.update(|txn| txn.table(ROWS)?.add(1, amount)).is_ok(),
+                ] {
                     assert_eq!(added, expected.checked_add_signed(amount).is_some());
                     expected = expected.checked_add_signed(amount).unwrap_or(expected);
                 }

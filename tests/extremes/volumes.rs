@@ -79,7 +79,7 @@ fn waits_and_slots_of_a_writer() {
     };
     sweep(waits_and_slots_of_a_writer, Extreme::few, fixture, |(writer, volume, _), x| {
         let in_time = |is_done: bool| assert!(is_done || !x.is_long());
-        row("Commit::wait_for Commit::wait_shipped", || {
+        row("PageCommit::wait_for PageCommit::wait_shipped", || {
             let mut mtr = volume.begin();
             mtr.patch(PageId::ROOT, 0, b"ab");
             let commit = mtr.commit().unwrap();

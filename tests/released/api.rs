@@ -24,13 +24,13 @@ const _: () = { use quorate::members::{Member, MemberHealth, MemberInfo, News, R
 const _: () = { use quorate::monitoring::{Action, Away, AzHealth, BackupHealth, ColdHealth, CommitTimes, Condition, ConditionKind, Debt, Difference, DifferenceKind, Event, FormSpace, Gap, Health, HistoryHealth, Holder, Limit, LogKind, LogRecord, RepairHealth, Rescue, Severity, SlotHealth, Space, SpaceUsage, Upstream, Verification}; };
 
 // quorate::pages
-const _: () = { use quorate::pages::{Cold, Commit, CommitId, EpochNumber, Lsn, Mtr, Options, Page, PageId, Placement, Reader, Slot, Unsettled, View, Volume}; };
+const _: () = { use quorate::pages::{Cold, CommitId, EpochNumber, Lsn, Mtr, Options, Page, PageId, Placement, Reader, Slot, Unsettled, View, Volume}; };
 
 // quorate::tables
 const _: () = { use quorate::tables::{Change, ChangeBatch, ChangedFuture, Changes, Extract, Held, HeldEntry, NoWaitStore, Range, RangeKeys, ReadTable, ReadTxn, RunFuture, Store, Table, TableInfo, TableStats, ValueWriter, Watch, WriteTable, WriteTxn}; };
 
 // quorate::values
-const _: () = { use quorate::values::{Argument, AsTableType, AsValue, Countable, Decoder, Encoder, Json, Key, KeyBounds, KeyPrefix, KeyRange, Postcard, StreamValue, Updatable, Value}; };
+const _: () = { use quorate::values::{AsValue, Countable, Decoder, Encoder, Json, Key, KeyPrefix, KeyRange, Postcard, StreamValue, Updatable, Value}; };
 
 // quorate::Action
 const _: () = { fn f(x: &quorate::Action) { match x {
@@ -53,9 +53,6 @@ const _: () = { fn f(x: &quorate::Action) { match x {
     _ => {  }
 } } };
 const _: () = { fn f(x: quorate::Action) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::marker::Copy + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } };
-
-// quorate::Argument
-const _: () = { fn f<A>(x: A) -> impl quorate::Argument<Type = A> { x } };
 
 // quorate::AskError
 const _: () = { fn f(x: &quorate::AskError) { match x {
@@ -183,11 +180,11 @@ const _: () = { fn f(x: quorate::ColdHealth) -> impl std::marker::Send + std::ma
 const _: () = { fn f(x: &quorate::Commit) { let quorate::Commit { .. } = x;  } };
 const _: () = { fn f(a0: &quorate::Commit) { let _: quorate::Lsn = <quorate::Commit>::lsn(a0); } };
 const _: () = { fn f(a0: &quorate::Commit) { let _: quorate::CommitId = <quorate::Commit>::id(a0); } };
-const _: () = { fn f(a0: &quorate::Commit) { let _: std::result::Result<(), quorate::WriteError> = <quorate::Commit>::wait(a0); } };
-const _: () = { fn f(a0: &quorate::Commit, a1: std::time::Duration) { let _: std::result::Result<bool, quorate::WriteError> = <quorate::Commit>::wait_for(a0, a1); } };
-const _: () = { fn f(a0: &quorate::Commit, a1: std::time::Duration) { let _: std::result::Result<(), quorate::WriteError> = <quorate::Commit>::wait_shipped(a0, a1); } };
+const _: () = { fn f(a0: &quorate::PageCommit) { let _: std::result::Result<(), quorate::WriteError> = <quorate::PageCommit>::wait(a0); } };
+const _: () = { fn f(a0: &quorate::PageCommit, a1: std::time::Duration) { let _: std::result::Result<bool, quorate::WriteError> = <quorate::PageCommit>::wait_for(a0, a1); } };
+const _: () = { fn f(a0: &quorate::PageCommit, a1: std::time::Duration) { let _: std::result::Result<(), quorate::WriteError> = <quorate::PageCommit>::wait_shipped(a0, a1); } };
 const _: () = { fn f(x: quorate::Commit) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug { x } };
-const _: () = { fn f(x: quorate::Commit) -> impl std::future::Future<Output = std::result::Result<(), quorate::WriteError>> { x } };
+const _: () = { fn f(x: quorate::PageCommit) -> impl std::future::Future<Output = std::result::Result<(), quorate::WriteError>> { x } };
 
 // quorate::CommitId
 const _: () = { fn f(x: &quorate::CommitId) { let quorate::CommitId { lsn: x0, epoch: x1 } = x; let _: &quorate::Lsn = x0; let _: &u64 = x1; } };
@@ -578,9 +575,6 @@ const _: () = { fn f<A: quorate::Key, B: quorate::Key, C: quorate::Key, D: quora
 const _: () = { impl quorate::Key for Own {
 } };
 
-// quorate::KeyBounds
-const _: () = { fn f<'k, K: quorate::Key, B: quorate::AsTableType<'k, K, How>, How, R: std::ops::RangeBounds<B>>(x: R) -> impl quorate::KeyBounds<'k, K, B, How> { x } };
-
 // quorate::KeyError
 const _: () = { fn f(x: &quorate::KeyError) { match x {
     quorate::KeyError::Missing { needed: x0 } => { let _: &std::vec::Vec<std::string::String> = x0; }
@@ -609,29 +603,6 @@ const _: () = { fn f(x: &quorate::KeyFault) { match x {
 const _: () = { fn f(x: quorate::KeyFault) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::UnwindSafe + std::panic::RefUnwindSafe + std::clone::Clone + std::cmp::PartialEq + std::cmp::Eq + std::fmt::Debug { x } };
 
 // quorate::KeyPrefix
-const _: () = { fn f(x: &[u8]) -> impl quorate::KeyPrefix<std::vec::Vec<u8>> { x } };
-const _: () = { fn f(x: &[u8]) -> impl quorate::KeyPrefix<&'static [u8]> { x } };
-const _: () = { fn f(x: std::vec::Vec<u8>) -> impl quorate::KeyPrefix<std::vec::Vec<u8>> { x } };
-const _: () = { fn f(x: std::vec::Vec<u8>) -> impl quorate::KeyPrefix<&'static [u8]> { x } };
-const _: () = { fn f(x: std::string::String) -> impl quorate::KeyPrefix<std::string::String> { x } };
-const _: () = { fn f(x: std::string::String) -> impl quorate::KeyPrefix<&'static str> { x } };
-const _: () = { fn f(x: &str) -> impl quorate::KeyPrefix<&'static str> { x } };
-const _: () = { fn f(x: &str) -> impl quorate::KeyPrefix<std::string::String> { x } };
-const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>,)) -> impl quorate::KeyPrefix<(A, B)> { x } };
-const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key, C: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>,)) -> impl quorate::KeyPrefix<(A, B, C)> { x } };
-const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key, C: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>, <B as quorate::Value>::SelfType<'a>)) -> impl quorate::KeyPrefix<(A, B, C)> { x } };
-const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key, C: quorate::Key, D: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>,)) -> impl quorate::KeyPrefix<(A, B, C, D)> { x } };
-const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key, C: quorate::Key, D: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>, <B as quorate::Value>::SelfType<'a>)) -> impl quorate::KeyPrefix<(A, B, C, D)> { x } };
-const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key, C: quorate::Key, D: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>, <B as quorate::Value>::SelfType<'a>, <C as quorate::Value>::SelfType<'a>)) -> impl quorate::KeyPrefix<(A, B, C, D)> { x } };
-const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key, C: quorate::Key, D: quorate::Key, E: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>,)) -> impl quorate::KeyPrefix<(A, B, C, D, E)> { x } };
-const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key, C: quorate::Key, D: quorate::Key, E: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>, <B as quorate::Value>::SelfType<'a>)) -> impl quorate::KeyPrefix<(A, B, C, D, E)> { x } };
-const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key, C: quorate::Key, D: quorate::Key, E: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>, <B as quorate::Value>::SelfType<'a>, <C as quorate::Value>::SelfType<'a>)) -> impl quorate::KeyPrefix<(A, B, C, D, E)> { x } };
-const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key, C: quorate::Key, D: quorate::Key, E: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>, <B as quorate::Value>::SelfType<'a>, <C as quorate::Value>::SelfType<'a>, <D as quorate::Value>::SelfType<'a>)) -> impl quorate::KeyPrefix<(A, B, C, D, E)> { x } };
-const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key, C: quorate::Key, D: quorate::Key, E: quorate::Key, F: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>,)) -> impl quorate::KeyPrefix<(A, B, C, D, E, F)> { x } };
-const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key, C: quorate::Key, D: quorate::Key, E: quorate::Key, F: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>, <B as quorate::Value>::SelfType<'a>)) -> impl quorate::KeyPrefix<(A, B, C, D, E, F)> { x } };
-const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key, C: quorate::Key, D: quorate::Key, E: quorate::Key, F: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>, <B as quorate::Value>::SelfType<'a>, <C as quorate::Value>::SelfType<'a>)) -> impl quorate::KeyPrefix<(A, B, C, D, E, F)> { x } };
-const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key, C: quorate::Key, D: quorate::Key, E: quorate::Key, F: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>, <B as quorate::Value>::SelfType<'a>, <C as quorate::Value>::SelfType<'a>, <D as quorate::Value>::SelfType<'a>)) -> impl quorate::KeyPrefix<(A, B, C, D, E, F)> { x } };
-const _: () = { fn f<'a, A: quorate::Key, B: quorate::Key, C: quorate::Key, D: quorate::Key, E: quorate::Key, F: quorate::Key>(x: (<A as quorate::Value>::SelfType<'a>, <B as quorate::Value>::SelfType<'a>, <C as quorate::Value>::SelfType<'a>, <D as quorate::Value>::SelfType<'a>, <E as quorate::Value>::SelfType<'a>)) -> impl quorate::KeyPrefix<(A, B, C, D, E, F)> { x } };
 
 // quorate::KeyProvider
 const _: () = { fn f(a0: &Own) { let _: std::string::String = <Own as quorate::KeyProvider>::id(a0); } };
@@ -644,12 +615,6 @@ const _: () = { impl quorate::KeyProvider for Own {
 } };
 
 // quorate::KeyRange
-const _: () = { fn f<'k, K: quorate::Key, How, A: quorate::AsValue<'k, K, How>>(x: std::ops::Range<A>) -> impl quorate::KeyRange<K, How> { x } };
-const _: () = { fn f<'k, K: quorate::Key, How, A: quorate::AsValue<'k, K, How>>(x: std::ops::RangeFrom<A>) -> impl quorate::KeyRange<K, How> { x } };
-const _: () = { fn f<'k, K: quorate::Key, How, A: quorate::AsValue<'k, K, How>>(x: std::ops::RangeTo<A>) -> impl quorate::KeyRange<K, How> { x } };
-const _: () = { fn f<'k, K: quorate::Key, How, A: quorate::AsValue<'k, K, How>>(x: std::ops::RangeInclusive<A>) -> impl quorate::KeyRange<K, How> { x } };
-const _: () = { fn f<'k, K: quorate::Key, How, A: quorate::AsValue<'k, K, How>>(x: std::ops::RangeToInclusive<A>) -> impl quorate::KeyRange<K, How> { x } };
-const _: () = { fn f<'k, K: quorate::Key, How, A: quorate::AsValue<'k, K, How>>(x: (std::ops::Bound<A>, std::ops::Bound<A>)) -> impl quorate::KeyRange<K, How> { x } };
 
 // quorate::KeyUse
 const _: () = { fn f(x: &quorate::KeyUse) { let quorate::KeyUse { log: x0, number: x1, .. } = x; let _: &uuid::Uuid = x0; let _: &u32 = x1; } };
@@ -750,7 +715,7 @@ const _: () = { fn f(a0: &mut quorate::Mtr, a1: quorate::PageId, a2: u32, a3: &[
 const _: () = { fn f(a0: &mut quorate::Mtr, a1: quorate::PageId, a2: &[(u32, &[u8])]) { let _: &mut quorate::Mtr = <quorate::Mtr>::patch_ranges(a0, a1, a2); } };
 const _: () = { fn f(a0: &mut quorate::Mtr, a1: quorate::PageId) { let _: &mut quorate::Mtr = <quorate::Mtr>::free(a0, a1); } };
 const _: () = { fn f(a0: &mut quorate::Mtr, a1: &quorate::Page) { let _: &mut quorate::Mtr = <quorate::Mtr>::expect(a0, a1); } };
-const _: () = { fn f(a0: quorate::Mtr) { let _: std::result::Result<quorate::Commit, quorate::WriteError> = <quorate::Mtr>::commit(a0); } };
+const _: () = { fn f(a0: quorate::Mtr) { let _: std::result::Result<quorate::PageCommit, quorate::WriteError> = <quorate::Mtr>::commit(a0); } };
 const _: () = { fn f(x: quorate::Mtr) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::fmt::Debug { x } };
 
 // quorate::News
@@ -978,10 +943,7 @@ const _: () = { fn f<K, V>(x: &quorate::ReadTable<K, V>) { let quorate::ReadTabl
 const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value, How>(a0: &quorate::ReadTable<K, V>, a1: impl quorate::AsValue<'k, K, How>) { let _: std::result::Result<std::option::Option<quorate::Held<V>>, quorate::StoreError> = <quorate::ReadTable<K, V>>::get::<How>(a0, a1); } };
 const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value, How>(a0: &quorate::ReadTable<K, V>, a1: impl quorate::AsValue<'k, K, How>) { let _: std::result::Result<bool, quorate::StoreError> = <quorate::ReadTable<K, V>>::contains::<How>(a0, a1); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>) { let _: quorate::Range<'static, K, V> = <quorate::ReadTable<K, V>>::iter(a0); } };
-const _: () = { fn f<K: quorate::Key, V: quorate::Value, How>(a0: &quorate::ReadTable<K, V>, a1: impl quorate::KeyRange<K, How>) { let _: quorate::Range<'static, K, V> = <quorate::ReadTable<K, V>>::iter_in::<How>(a0, a1); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>) { let _: quorate::RangeKeys<'static, K, V> = <quorate::ReadTable<K, V>>::keys(a0); } };
-const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value, B>(a0: &quorate::ReadTable<K, V>, a1: impl quorate::Argument<Type: quorate::KeyBounds<'k, K, B, impl std::marker::Sized>>) { let _: quorate::Range<'static, K, V> = <quorate::ReadTable<K, V>>::range::<B>(a0, a1); } };
-const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>, a1: impl quorate::KeyPrefix<K>) { let _: quorate::Range<'static, K, V> = <quorate::ReadTable<K, V>>::prefix(a0, a1); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>) { let _: std::result::Result<std::option::Option<quorate::HeldEntry<K, V>>, quorate::StoreError> = <quorate::ReadTable<K, V>>::first(a0); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>) { let _: std::result::Result<std::option::Option<quorate::HeldEntry<K, V>>, quorate::StoreError> = <quorate::ReadTable<K, V>>::last(a0); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::ReadTable<K, V>) { let _: std::result::Result<u64, quorate::StoreError> = <quorate::ReadTable<K, V>>::len(a0); } };
@@ -1228,21 +1190,13 @@ const _: () = { fn f(a0: &quorate::Store) { let _: std::vec::Vec<quorate::Fork> 
 const _: () = { fn f(a0: &quorate::Store, a1: &str, a2: &quorate::Options) { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::Store>::open_fork(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::Store, a1: &str) { let _: std::result::Result<quorate::Fork, quorate::StoreError> = <quorate::Store>::reset_fork(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Store, a1: &str) { let _: std::result::Result<(), quorate::StoreError> = <quorate::Store>::remove_fork(a0, a1); } };
-const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::StoreMember, quorate::StoreError> = <quorate::Store>::join(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Store) { let _: quorate::NoWaitStore = <quorate::Store>::no_wait(a0); } };
-const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::Store>::open_or_create(a0, a1); } };
-const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::StoreMember, quorate::StoreError> = <quorate::Store>::join_or_create(a0, a1); } };
 const _: () = { fn f() { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::Store>::temporary(); } };
 const _: () = { fn f(a0: &quorate::Options) { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::Store>::temporary_with(a0); } };
 const _: () = { fn f<R: std::marker::Send + 'static>(a0: &quorate::Store, a1: impl std::ops::FnOnce(&quorate::Store) -> std::result::Result<R, quorate::StoreError> + std::marker::Send + 'static) { let _: quorate::RunFuture<R> = <quorate::Store>::run::<R>(a0, a1); } };
-const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: quorate::RunFuture<quorate::Store> = <quorate::Store>::open_async(a0, a1); } };
-const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: quorate::RunFuture<quorate::Store> = <quorate::Store>::open_or_create_async(a0, a1); } };
 const _: () = { fn f(a0: quorate::Store) { let _: quorate::RunFuture<()> = <quorate::Store>::close_async(a0); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>) { let _: std::result::Result<quorate::Watch<K, V>, quorate::StoreError> = <quorate::Store>::watch::<K, V>(a0, a1); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value, How>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl quorate::KeyRange<K, How>) { let _: std::result::Result<quorate::Watch<K, V>, quorate::StoreError> = <quorate::Store>::watch_range::<K, V, How>(a0, a1, a2); } };
-const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl quorate::KeyPrefix<K>) { let _: std::result::Result<quorate::Watch<K, V>, quorate::StoreError> = <quorate::Store>::watch_prefix::<K, V>(a0, a1, a2); } };
-const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::Store>::create(a0, a1); } };
-const _: () = { fn f(a0: impl std::convert::Into<quorate::Placement>, a1: &quorate::Options) { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::Store>::open(a0, a1); } };
 const _: () = { fn f(a0: quorate::Volume) { let _: std::result::Result<quorate::Store, quorate::StoreError> = <quorate::Store>::over(a0); } };
 const _: () = { fn f(a0: quorate::Volume) { let _: std::result::Result<std::option::Option<quorate::Store>, quorate::StoreError> = <quorate::Store>::existing(a0); } };
 const _: () = { fn f(a0: &quorate::Store) { let _: &quorate::Volume = <quorate::Store>::volume(a0); } };
@@ -1255,9 +1209,6 @@ const _: () = { fn f(a0: &quorate::Store) { let _: std::result::Result<quorate::
 const _: () = { fn f(a0: &quorate::Store) { let _: std::result::Result<quorate::WriteTxn, quorate::StoreError> = <quorate::Store>::write_exclusive(a0); } };
 const _: () = { fn f<R>(a0: &quorate::Store, a1: impl std::ops::FnMut(&quorate::WriteTxn) -> std::result::Result<R, quorate::StoreError>) { let _: std::result::Result<(R, quorate::Commit), quorate::StoreError> = <quorate::Store>::update::<R>(a0, a1); } };
 const _: () = { fn f<R, E: std::convert::From<quorate::StoreError>>(a0: &quorate::Store, a1: impl std::ops::FnMut(&quorate::WriteTxn) -> std::result::Result<R, E>) { let _: std::result::Result<(R, quorate::Commit), E> = <quorate::Store>::try_update::<R, E>(a0, a1); } };
-const _: () = { fn f<'k, 'v, K: quorate::Key, V: quorate::Value>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl quorate::Argument<Type: quorate::AsTableType<'k, K, impl std::marker::Sized>>, a3: impl quorate::Argument<Type: quorate::AsTableType<'v, V, impl std::marker::Sized>>) { let _: std::result::Result<quorate::Commit, quorate::StoreError> = <quorate::Store>::insert::<K, V>(a0, a1, a2, a3); } };
-const _: () = { fn f<'k, K: quorate::Key, V: quorate::Value>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl quorate::Argument<Type: quorate::AsTableType<'k, K, impl std::marker::Sized>>) { let _: std::result::Result<quorate::Commit, quorate::StoreError> = <quorate::Store>::remove::<K, V>(a0, a1, a2); } };
-const _: () = { fn f<'k, 'v, K: quorate::Key, V: quorate::Value>(a0: &quorate::Store, a1: quorate::Table<'_, K, V>, a2: impl std::iter::IntoIterator<Item = (impl quorate::Argument<Type: quorate::AsTableType<'k, K, impl std::marker::Sized>>, impl quorate::Argument<Type: quorate::AsTableType<'v, V, impl std::marker::Sized>>)>) { let _: std::result::Result<quorate::Commit, quorate::StoreError> = <quorate::Store>::load::<K, V>(a0, a1, a2); } };
 const _: () = { fn f(a0: &quorate::Store) { let _: std::result::Result<(), quorate::StoreError> = <quorate::Store>::wait_freed(a0); } };
 const _: () = { fn f(a0: quorate::Store) { let _: std::result::Result<(), quorate::StoreError> = <quorate::Store>::close(a0); } };
 const _: () = { fn f(x: quorate::Store) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug { x } };
@@ -1333,7 +1284,6 @@ const _: () = { fn f(a0: &quorate::StoreMember, a1: std::time::Duration) { let _
 const _: () = { fn f<R: std::marker::Send + 'static>(a0: &quorate::StoreMember, a1: impl std::ops::FnOnce(&quorate::StoreMember) -> std::result::Result<R, quorate::StoreError> + std::marker::Send + 'static) { let _: quorate::RunFuture<R> = <quorate::StoreMember>::run::<R>(a0, a1); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::StoreMember, a1: quorate::Table<'_, K, V>) { let _: std::result::Result<quorate::Watch<K, V>, quorate::StoreError> = <quorate::StoreMember>::watch::<K, V>(a0, a1); } };
 const _: () = { fn f<K: quorate::Key, V: quorate::Value, How>(a0: &quorate::StoreMember, a1: quorate::Table<'_, K, V>, a2: impl quorate::KeyRange<K, How>) { let _: std::result::Result<quorate::Watch<K, V>, quorate::StoreError> = <quorate::StoreMember>::watch_range::<K, V, How>(a0, a1, a2); } };
-const _: () = { fn f<K: quorate::Key, V: quorate::Value>(a0: &quorate::StoreMember, a1: quorate::Table<'_, K, V>, a2: impl quorate::KeyPrefix<K>) { let _: std::result::Result<quorate::Watch<K, V>, quorate::StoreError> = <quorate::StoreMember>::watch_prefix::<K, V>(a0, a1, a2); } };
 const _: () = { fn f(x: quorate::StoreMember) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin + std::clone::Clone + std::fmt::Debug { x } };
 
 // quorate::StreamValue
@@ -1525,7 +1475,7 @@ const _: () = { fn f(a0: &quorate::Volume) { let _: quorate::Mtr = <quorate::Vol
 const _: () = { fn f(a0: &quorate::Volume, a1: quorate::PageId) { let _: std::result::Result<quorate::Page, quorate::ReadError> = <quorate::Volume>::read(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Volume) { let _: usize = <quorate::Volume>::page_size(a0); } };
 const _: () = { fn f(a0: &quorate::Volume) { let _: quorate::View = <quorate::Volume>::view(a0); } };
-const _: () = { fn f(a0: &quorate::Volume) { let _: quorate::Commit = <quorate::Volume>::sync(a0); } };
+const _: () = { fn f(a0: &quorate::Volume) { let _: quorate::PageCommit = <quorate::Volume>::sync(a0); } };
 const _: () = { fn f(a0: &quorate::Volume, a1: quorate::CommitId) { let _: std::result::Result<bool, quorate::ReadError> = <quorate::Volume>::outcome(a0, a1); } };
 const _: () = { fn f(a0: &quorate::Volume) { let _: quorate::Health = <quorate::Volume>::health(a0); } };
 const _: () = { fn f(a0: &quorate::Volume) { let _: quorate::Health = <quorate::Volume>::own_health(a0); } };
@@ -1604,20 +1554,13 @@ const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value, How>(a0: &mut quora
 const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value, F>(a0: &mut quorate::WriteTable<'t, K, V>, a1: F) where F: for<'v> std::ops::FnMut(<K as quorate::Value>::SelfType<'v>, <V as quorate::Value>::SelfType<'v>) -> bool { let _: quorate::Extract<'_, 't, K, V, F> = <quorate::WriteTable<'t, K, V>>::extract::<F>(a0, a1); } };
 const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value, How, F>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::KeyRange<K, How>, a2: F) where F: for<'v> std::ops::FnMut(<K as quorate::Value>::SelfType<'v>, <V as quorate::Value>::SelfType<'v>) -> bool { let _: quorate::Extract<'_, 't, K, V, F> = <quorate::WriteTable<'t, K, V>>::extract_in::<How, F>(a0, a1, a2); } };
 const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &quorate::WriteTable<'t, K, V>) { let _: quorate::Range<'_, K, V> = <quorate::WriteTable<'t, K, V>>::iter(a0); } };
-const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value, How>(a0: &quorate::WriteTable<'t, K, V>, a1: impl quorate::KeyRange<K, How>) { let _: quorate::Range<'_, K, V> = <quorate::WriteTable<'t, K, V>>::iter_in::<How>(a0, a1); } };
 const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &quorate::WriteTable<'t, K, V>) { let _: quorate::RangeKeys<'_, K, V> = <quorate::WriteTable<'t, K, V>>::keys(a0); } };
-const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::Value, B>(a0: &quorate::WriteTable<'t, K, V>, a1: impl quorate::Argument<Type: quorate::KeyBounds<'k, K, B, impl std::marker::Sized>>) { let _: quorate::Range<'_, K, V> = <quorate::WriteTable<'t, K, V>>::range::<B>(a0, a1); } };
-const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &quorate::WriteTable<'t, K, V>, a1: impl quorate::KeyPrefix<K>) { let _: quorate::Range<'_, K, V> = <quorate::WriteTable<'t, K, V>>::prefix(a0, a1); } };
 const _: () = { fn f<'t, 'k, 'v, K: quorate::Key, V: quorate::Value, KeyHow, ValueHow>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::AsValue<'k, K, KeyHow>, a2: impl quorate::AsValue<'v, V, ValueHow>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::insert::<KeyHow, ValueHow>(a0, a1, a2); } };
 const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::Value, How>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::AsValue<'k, K, How>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::remove::<How>(a0, a1); } };
 const _: () = { fn f<'t, 'k, 'v, K: quorate::Key, V: quorate::Value, KeyHow, ValueHow>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::AsValue<'k, K, KeyHow>, a2: impl quorate::AsValue<'v, V, ValueHow>) { let _: std::result::Result<std::option::Option<quorate::Held<V>>, quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::replace::<KeyHow, ValueHow>(a0, a1, a2); } };
 const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::Value, How>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::AsValue<'k, K, How>) { let _: std::result::Result<std::option::Option<quorate::Held<V>>, quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::take::<How>(a0, a1); } };
-const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::Value, T>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::Argument<Type: quorate::AsTableType<'k, K, impl std::marker::Sized>>, a2: impl for<'v> std::ops::FnOnce(std::option::Option<<V as quorate::Value>::SelfType<'v>>) -> std::option::Option<T>) where V: quorate::Updatable<T> { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::update::<T>(a0, a1, a2); } };
 const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>) { let _: std::result::Result<std::option::Option<quorate::HeldEntry<K, V>>, quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::pop_first(a0); } };
 const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>) { let _: std::result::Result<std::option::Option<quorate::HeldEntry<K, V>>, quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::pop_last(a0); } };
-const _: () = { fn f<'t, 'k, K: quorate::Key, V: quorate::Value, B>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::Argument<Type: quorate::KeyBounds<'k, K, B, impl std::marker::Sized>>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::remove_range::<B>(a0, a1); } };
-const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl quorate::KeyPrefix<K>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::remove_prefix(a0, a1); } };
-const _: () = { fn f<'t, 'k, 'v, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl std::iter::IntoIterator<Item = (impl quorate::Argument<Type: quorate::AsTableType<'k, K, impl std::marker::Sized>>, impl quorate::Argument<Type: quorate::AsTableType<'v, V, impl std::marker::Sized>>)>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::load(a0, a1); } };
 const _: () = { fn f<'t, 'k, 'v, K: quorate::Key, V: quorate::Value, KeyHow, ValueHow, E: std::convert::Into<std::boxed::Box<dyn std::error::Error + std::marker::Send + std::marker::Sync>>>(a0: &mut quorate::WriteTable<'t, K, V>, a1: impl std::iter::IntoIterator<Item = std::result::Result<(impl quorate::AsValue<'k, K, KeyHow>, impl quorate::AsValue<'v, V, ValueHow>), E>>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::try_load::<KeyHow, ValueHow, E>(a0, a1); } };
 const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(a0: &mut quorate::WriteTable<'t, K, V>) { let _: std::result::Result<(), quorate::StoreError> = <quorate::WriteTable<'t, K, V>>::clear(a0); } };
 const _: () = { fn f<'t, K: quorate::Key, V: quorate::Value>(x: quorate::WriteTable<'t, K, V>) -> impl std::marker::Send + std::marker::Sync + std::marker::Unpin { x } };

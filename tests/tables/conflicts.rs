@@ -406,7 +406,7 @@ fn large_commit_beside(store: &Store, share: f64, meanwhile: impl FnOnce()) -> R
     let delay = begun.elapsed().mul_f64(share);
     let txn = large(store);
     std::thread::scope(|scope| {
-        let commit = scope.spawn(|| Ok(txn.commit()?.wait().map(drop)?));
+        let commit = scope.spawn(|| txn.commit()?.wait().map(drop));
         let_time_pass(delay);
         drop(store.add(OTHER, 0, 1).unwrap());
         meanwhile();

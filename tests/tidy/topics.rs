@@ -21,6 +21,20 @@ fn each_name_of_the_root_is_in_exactly_one_topic() {
     assert_eq!(at_root.len(), in_topics.len(), "a name is in two topics");
 }
 
+#[test]
+fn a_user_of_tables_meets_at_most_forty_types() {
+    let names = |text: &str| {
+        let words = text.split(|c: char| !c.is_alphanumeric()).filter(|word| word.starts_with(char::is_uppercase));
+        BTreeSet::from_iter(words.map(String::from))
+    };
+    let library = sources("");
+    let code = |name: &str| &library.iter().find(|source| source.name == name).unwrap().code;
+    let at_root = code("lib.rs").lines().filter(|line| line.starts_with("pub use crate::") && line.ends_with(';'));
+    let mut met = names(&at_root.filter(|line| !line.contains('{')).collect::<String>());
+    met.extend(names(code("topics/mod.rs").split("pub mod files").next().unwrap()));
+    assert!((30..=40).contains(&met.len()), "{met:?}");
+}
+
 /// This passes if it compiles.
 #[test]
 #[allow(unused_imports, reason = "the imports overlap on purpose")]

@@ -114,7 +114,7 @@ mod as_root {
                     store.insert(NOTES, 1, "beside")?.wait()?;
                 }
                 write(&txn, &value)?;
-                Ok::<_, StoreError>(txn.commit()?.wait()?)
+                txn.commit()?.wait()
             };
             if let Err(e) = replace() {
                 assert!(is_beside_commit && e.kind() == ErrorKind::Full, "{round}: {e}");

@@ -172,7 +172,7 @@ mod as_root {
             let batch = |store: &Store, from: u64| {
                 let written = store
                     .update(|txn| (from..from + 100).try_for_each(|key| txn.table(NOTES)?.insert(key, value(key))));
-                Ok::<_, StoreError>(written?.1.wait()?)
+                written?.1.wait()
             };
             let end = (0..100_000).step_by(100).find(|from| batch(&store, *from).is_err()).unwrap();
             store.wait_freed().unwrap();

@@ -186,7 +186,7 @@ mod as_root {
         parent.insert(NOTES, 1, "parent").unwrap().wait().unwrap();
         let fill = || {
             let fork = parent.scratch_fork(&options().pack(false)).unwrap();
-            let store = |n| fork.replace_file(&format!("{n}"), &vec![7; 1 << 20][..])?.1.wait().map_err(Into::into);
+            let store = |n| fork.replace_file(&format!("{n}"), &vec![7; 1 << 20][..])?.1.wait();
             let (count, refusal): (_, quorate::StoreError) = (0..128).find_map(|n| Some((n, store(n).err()?))).unwrap();
             assert_eq!((refusal.kind(), note(&fork, 1).unwrap()), (ErrorKind::Full, "parent".into()), "{refusal}");
             parent.insert(NOTES, 2, "room").unwrap().wait().unwrap();

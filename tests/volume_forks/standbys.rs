@@ -2,7 +2,7 @@
 
 use crate::common::{self, PATIENCE};
 use quorate::backup::{Backup, BackupError, Bucket, switch_over};
-use quorate::{Commit, Event, Keys, OpenError, Options, PageId, Placement, Secret, Volume};
+use quorate::{Event, Keys, OpenError, Options, PageCommit, PageId, Placement, Secret, Volume};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +21,7 @@ fn place(dir: &Path, name: &str) -> Placement {
     Placement::from(dir.join(name))
 }
 
-fn write(volume: &Volume, byte: u8) -> Commit {
+fn write(volume: &Volume, byte: u8) -> PageCommit {
     let mut mtr = volume.begin();
     mtr.patch(PageId::ROOT, 0, &[byte]);
     let commit = mtr.commit().unwrap();

@@ -39,7 +39,7 @@ impl ModelledStore {
                     rows.insert(key, value.into());
                     drop(self.store.insert(ROWS, key, value).unwrap());
                 }
-                self.store.volume().sync()
+                self.store.sync()
             }
             3 => {
                 rows.insert(key, bytes.clone());

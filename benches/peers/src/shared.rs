@@ -5,9 +5,9 @@
 pub mod group_commit;
 #[path = "../../../src/bin/quorate/dev/bench/floor/log.rs"]
 pub mod log;
-#[path = "../../../src/bin/quorate/dev/bench/floor/uring.rs"]
-pub mod uring;
 #[path = "../../../src/bin/quorate/dev/statistics.rs"]
 pub mod statistics;
 #[path = "../../../src/bin/quorate/dev/tied_child.rs"]
 pub mod tied_child;
+#[path = "../../../src/bin/quorate/dev/bench/floor/uring.rs"]
+pub mod uring;

@@ -48,7 +48,7 @@ fn with_heir(test: impl FnOnce(&Volume, &Membership)) {
     test(&volume, &linked(dir.path().into()).0);
 }
 
-fn append(volume: &Volume) -> Result<crate::Commit, WriteError> {
+fn append(volume: &Volume) -> Result<crate::PageCommit, WriteError> {
     let mut mtr = volume.begin();
     mtr.patch(PageId::ROOT, 0, b"x");
     mtr.commit()

@@ -6,7 +6,7 @@ use crate::engine::format::file_name::FileName;
 use crate::error::OpenError;
 use crate::sim::counterexamples::votes::{decides_only_on, x_on_a};
 use crate::sim::scenario::{Call, CallFate, Op, Opening, Passed, Testbed, ensure, slot};
-use crate::volume::commit::Commit;
+use crate::volume::commit::PageCommit;
 use crate::volume::mtr::Mtr;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub fn an_overtaken_writer_acknowledges_nothing() -> Passed {
 }
 
 /// Whether the ticket of a commit is acknowledged now.
-fn is_acknowledged(commit: &Commit) -> bool {
+fn is_acknowledged(commit: &PageCommit) -> bool {
     commit.wait_for(Duration::ZERO).is_ok_and(|is_done| is_done)
 }
 

@@ -228,7 +228,7 @@ pub fn a_state_has_no_later_entries_of_its_journal() -> Passed {
 fn replace_a_buffered_value(store: &Store) -> Result<(), StoreError> {
     fill(store)?;
     buffer(store, &[1])?;
-    Ok(store.insert(TABLE, 1, LONG)?.wait()?)
+    store.insert(TABLE, 1, LONG)?.wait()
 }
 
 pub fn a_direct_commit_hides_buffered_keys() -> Passed {

@@ -4,7 +4,7 @@
 //! answer is a finding.
 
 use super::machine::{SiteMachine, writer_of};
-use crate::{Commit, Lsn, ReadTxn, Store, Table, View, Volume};
+use crate::{Commit, Lsn, PageCommit, ReadTxn, Store, StoreError, Table, View, Volume};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ struct TrackedCommit {
 
 struct EmptyCommit {
     machine: &'static str,
-    ticket: Commit,
+    ticket: PageCommit,
     /// The acknowledged commits that its writer lacked when it began.
     missed: CommitNumbers,
 }
@@ -129,9 +129,9 @@ impl Checker {
 
     fn poll_tickets(&mut self) {
         self.tickets.retain(|(number, ticket)| {
-            let result = ticket.wait_for(Duration::ZERO).ok();
-            self.ledger[*number].is_acknowledged = result == Some(true);
-            result == Some(false)
+            let result = ticket.wait_for(Duration::ZERO);
+            self.ledger[*number].is_acknowledged = result.is_ok();
+            matches!(result, Err(StoreError::Pending { .. }))
         });
         for empty in std::mem::take(&mut self.empty_commits) {
             match empty.ticket.wait_for(Duration::ZERO) {

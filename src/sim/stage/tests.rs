@@ -150,7 +150,7 @@ fn each_call_fails_after_a_kill() {
 type Done<T> = Result<T, Box<dyn Error>>;
 
 /// Writes a count to page 0 without waiting for the commit.
-fn put(volume: &Volume, value: u64) -> Result<crate::Commit, crate::WriteError> {
+fn put(volume: &Volume, value: u64) -> Result<crate::PageCommit, crate::WriteError> {
     let mut mtr = volume.begin();
     mtr.patch(PageId::ROOT, 0, &value.to_le_bytes());
     mtr.commit()

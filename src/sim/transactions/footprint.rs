@@ -10,7 +10,7 @@ enum UsedPart {
     Keys(usize, RangeInclusive<u32>),
     /// Opening a table reads this, and removing it writes this.
     Name(usize),
-    /// Making, loading and removing a table write this. The last two also read it.
+    /// Making and removing a table write this. Removing also reads it.
     Tree(usize),
     /// Conflicts of files go by pages, which the model does not know.
     Files,
@@ -58,9 +58,15 @@ impl TxnFootprint {
         self.written.push(UsedPart::Tree(table));
     }
 
-    pub fn loads(&mut self, table: usize) {
-        self.read.extend([UsedPart::Tree(table), UsedPart::Keys(table, ALL)]);
-        self.written.extend([UsedPart::Tree(table), UsedPart::Keys(table, ALL)]);
+    /// Spilled keys count as written together with all keys between them.
+    pub fn spills(&mut self, table: usize) {
+        let written = self.written.iter().filter_map(|part| match part {
+            UsedPart::Keys(own, keys) if *own == table => Some((*keys.start(), *keys.end())),
+            _ => None,
+        });
+        if let Some((first, last)) = written.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))) {
+            self.writes(table, first..=last);
+        }
     }
 
     pub fn removes(&mut self, table: usize) {

@@ -1,11 +1,11 @@
 //! Counters: values that many transactions can increment without a conflict.
 
 use crate::store::api::Store;
+use crate::store::api::ticket::Commit;
 use crate::store::api::write::WriteTable;
 use crate::store::error::StoreError;
 use crate::store::transaction::addition::Addition;
 use crate::store::types::{AsValue, Key, Table, Value, decode_value, internal_value, key_bytes};
-use crate::volume::commit::Commit;
 
 /// The integer types, which [`WriteTable::add`] can increment and decrement.
 pub trait Countable: Value {
@@ -47,23 +47,7 @@ impl<K: Key, V: Countable> WriteTable<'_, K, V> {
     }
 
     fn add_encoded(&mut self, key: Vec<u8>, amount: i64) -> Result<(), StoreError> {
-        let addition = Addition { amount: amount.into(), add_to: V::add_to };
-        let sum = addition.sum(&self.name, &self.pages, self.get_unnoted(&key)?);
-        // If the sum overflows, the error tells the caller something about the stored value, so record a read of the
-        // key.
-        if sum.is_err() {
-            self.note_read(&key);
-        }
-        let sum = sum?;
-        let changes = self.changes_mut();
-        let is_blind = changes.loaded.is_none() && changes.depends_on_stored(&key);
-        let earlier = changes.added.get(&key).map_or(0, |earlier| earlier.amount);
-        self.set(key.clone(), Some(sum))?;
-        if is_blind {
-            let all = Addition { amount: earlier + addition.amount, ..addition };
-            self.changes_mut().added.insert(key, all);
-        }
-        Ok(())
+        self.untyped()?.add(key, Addition { amount: amount.into(), add_to: V::add_to })
     }
 }
 

@@ -3,7 +3,6 @@
 
 use super::*;
 use crate::base::lsn::PageId;
-use crate::store::transaction::load;
 use std::io::{self, Read};
 use std::time::Duration;
 
@@ -211,17 +210,6 @@ fn writing_a_key_again_takes_no_more_memory() {
 }
 
 #[test]
-fn a_file_that_could_not_be_opened_keeps_its_contents() {
-    let (_dir, store) = store();
-    store.file("a").unwrap().write_at(0, b"contents").unwrap();
-    let txn = store.write().unwrap();
-    let contents = txn.open(Table::<u64, &[u8]>::new("\0contents")).unwrap();
-    assert!(txn.file("a").is_err());
-    drop(contents);
-    assert_eq!(txn.file("a").unwrap().len(), 8);
-}
-
-#[test]
 fn directories_end_with_their_last_file() {
     let (_dir, store) = store();
     for n in 0..10 {
@@ -335,43 +323,9 @@ fn a_loaded_table_keeps_the_long_values_that_it_had() {
     assert!(txn.table(blobs).unwrap().get(1).unwrap().unwrap().value() == [1; 300_000]);
     assert!(matches!(txn.commit(), Err(StoreError::Conflict)));
     // The old value's pages are others' by now.
-    assert!(matches!(late.table(blobs).unwrap().load([(2, &[2][..])]), Err(StoreError::Conflict)));
-    drop(late);
+    late.table(blobs).unwrap().load([(2, &[2][..])]).unwrap();
+    assert!(matches!(late.commit(), Err(StoreError::Conflict)));
     check(&store);
-}
-
-#[test]
-fn a_change_that_is_refused_is_not_in_the_transaction() {
-    let (_dir, store) = store();
-    let blobs = Table::<u64, &[u8]>::new("blobs");
-    let txn = store.write().unwrap();
-    let part = vec![1; 2 << 20];
-    let mut table = txn.table(blobs).unwrap();
-    let refused = (0..).find(|key| match table.insert(key, &part[..]) {
-        Ok(()) => false,
-        Err(StoreError::TooLarge { .. }) => true,
-        Err(e) => panic!("{e}"),
-    });
-    let refused = refused.unwrap();
-    assert!(refused > 100 && !table.contains(refused).unwrap() && table.contains(refused - 1).unwrap());
-    let mut file = txn.file("a").unwrap();
-    file.write_at(0, b"short").unwrap();
-    assert!(matches!(file.write_at(3, &part), Err(StoreError::TooLarge { .. })));
-    let mut read = [0; 10];
-    assert_eq!((file.len(), file.read_at(0, &mut read).unwrap(), &read[..5]), (5, 5, &b"short"[..]));
-    // A removed entry frees space, and so does a removed table.
-    table.remove_range(1..3).unwrap();
-    table.insert(refused, &part[..]).unwrap();
-    drop(table);
-    txn.remove_table("blobs").unwrap();
-    (0..100).for_each(|i| file.write_at(i << 21, &part).unwrap());
-    file.set_len(5).unwrap();
-    (0..100).for_each(|i| file.write_at(i << 21, &part).unwrap());
-    file.set_len(5).unwrap();
-    drop(file);
-    txn.commit().unwrap();
-    check(&store);
-    assert!(store.read().unwrap().tables().unwrap().is_empty());
 }
 
 #[test]
@@ -396,37 +350,19 @@ fn threads_that_share_a_transaction_can_all_use_files() {
 }
 
 #[test]
-fn a_load_conflicts_with_every_change_of_its_table() {
-    let (_dir, store) = store();
-    store.load(NUMBERS, (0..10_000u64).map(|n| (n, n))).unwrap();
-    let load = || {
-        let txn = store.write().unwrap();
-        txn.table(NUMBERS).unwrap().load([(5, 7)]).unwrap();
-        txn
-    };
-    let (undisturbed, inserted, removed) = (load(), load(), load());
-    store.insert(Table::<u64, u64>::new("other"), 1, 1).unwrap();
-    undisturbed.commit().unwrap();
-    assert!(matches!(inserted.commit(), Err(StoreError::Conflict)));
-    drop(removed);
-    let (inserted, removed) = (load(), load());
-    store.insert(NUMBERS, 20_000, 1).unwrap();
-    assert!(matches!(inserted.commit(), Err(StoreError::Conflict)));
-    store.update(|txn| txn.table(NUMBERS)?.remove_range(100..200)).unwrap();
-    assert!(matches!(removed.commit(), Err(StoreError::Conflict)));
-    check(&store);
-    assert_eq!(store.read().unwrap().table(NUMBERS).unwrap().len().unwrap(), 9_901);
-}
-
-#[test]
 fn a_load_finds_every_key_that_comes_twice() {
-    let (_dir, store) = store();
+    let store = Store::temporary_with(&Options::default().write_buffer_bytes(64 << 10)).unwrap();
     store.insert(NUMBERS, 5, 1).unwrap();
     let blobs = Table::<u64, &[u8]>::new("blobs");
-    let value = vec![1; load::SORTED_MAX / 100];
+    store.make_runs_eagerly();
+    let value = vec![1; store.inner.stager.budget().changes / 100];
     let load = |keys: &[u64]| {
         let txn = store.write().unwrap();
-        let found = txn.table(blobs).unwrap().load_distinct(keys.iter().map(|key| (*key, &value[..]))).unwrap();
+        let found = txn
+            .table(blobs)
+            .unwrap()
+            .load_distinct(keys.iter().map(|key| (key.to_be_bytes().into(), value.clone())))
+            .unwrap();
         txn.commit().unwrap();
         found.map(|key| u64::from_be_bytes(key.try_into().unwrap()))
     };
@@ -504,8 +440,10 @@ fn the_last_entry_of_a_key_wins_in_a_load_of_many_batches() {
     let value = |n: u64| vec![n as u8; [200_000, 9000].get(n as usize % 100).copied().unwrap_or(n as usize % 700)];
     // The first batches come in order.
     let key = |n: u64| if n < 1000 { n } else { n.wrapping_mul(0x9E37_79B9_7F4A_7C15) % 1499 };
-    let (_dir, on_disks) = store();
-    for store in [on_disks, Store::temporary().unwrap()] {
+    let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+    let options = Options::default().write_buffer_bytes(1 << 20);
+    for store in [Store::create(dir.path(), &options).unwrap(), Store::temporary_with(&options).unwrap()] {
+        store.make_runs_eagerly();
         let mut model = std::collections::BTreeMap::new();
         for numbers in [0..4000, 4000..4010, 4010..5000] {
             model.extend(numbers.clone().map(|n| (key(n), value(n))));

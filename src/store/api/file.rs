@@ -1,9 +1,12 @@
 //! Files: named sequences of bytes, arranged in directories by their paths.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::PageId;
 use crate::store::api::read::{ReadTable, ReadTxn};
 use crate::store::api::stats::TableStats;
+use crate::store::api::write::memory::FILE_BYTES;
 use crate::store::api::write::{WriteTable, WriteTxn};
+use crate::store::api::write_file::WriteFile;
 use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
 use crate::store::catalog::Part;
 use crate::store::catalog::attributes::{ATTRIBUTES, Attributes};
@@ -18,7 +21,8 @@ use crate::store::tree::rescue::{self, OnLoss};
 use crate::store::types::{decode_key, decode_value, internal_key};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Read, SeekFrom};
+use std::io::{self, SeekFrom};
+use std::sync::Arc;
 use std::time::Duration;
 
 type NamesTable = ReadTable<(u64, &'static str), u64>;
@@ -90,13 +94,15 @@ fn list_tables(names: &NamesTable, contents: &ContentsTable) -> Result<Vec<FileI
         let entries = names.prefix((directory,));
         entries.map(|entry| entry.map(|(key, number)| (key.value().1.into(), number.value()))).collect()
     };
-    list(below, |number| Ok(contents.get_stored(&internal_key::<u64>(&number))?.map(|stored| blocks_of(stored).len)))
+    list(below, |number| {
+        Ok(contents.reader.get_stored(&internal_key::<u64>(&number))?.map(|stored| blocks_of(stored).len))
+    })
 }
 
 /// The entries of a file table, except those in unreadable pages, whose errors are passed to `lost`.
 fn readable_entries<K, V>(table: &ReadTable<K, V>, lost: OnLoss<'_>) -> Result<Vec<rescue::OwnedEntry>, StoreError> {
-    let Some(stored) = table.stored else { return Ok(Vec::new()) };
-    rescue::readable_entries(&table.pages, stored.tree, lost)
+    let Some(stored) = table.reader.stored else { return Ok(Vec::new()) };
+    rescue::readable_entries(&table.reader.pages, stored.tree, lost)
 }
 
 /// Like `list_tables`, but skips entries in unreadable pages, and passes their errors to `lost`.
@@ -104,7 +110,7 @@ fn list_readable(names: &NamesTable, contents: &ContentsTable, lost: OnLoss<'_>)
     let mut below = BTreeMap::<u64, Vec<(String, u64)>>::new();
     for (key, number) in readable_entries(names, lost)? {
         let (directory, name) = decode_key::<(u64, String)>(&key)?;
-        below.entry(directory).or_default().push((name, decode_value::<u64>(&fetch(&names.pages, number)?)?));
+        below.entry(directory).or_default().push((name, decode_value::<u64>(&fetch(&names.reader.pages, number)?)?));
     }
     let mut lens = BTreeMap::new();
     for (key, stored) in readable_entries(contents, lost)? {
@@ -172,6 +178,7 @@ impl ReadTxn {
     ///
     /// # Errors
     /// Nothing can be found.
+    #[doc(hidden)]
     pub fn files_left(&self, mut lost: impl FnMut(StoreError)) -> Result<Vec<FileInfo>, StoreError> {
         let lost: OnLoss<'_> = &mut |e| {
             lost(e);
@@ -199,12 +206,13 @@ impl ReadTxn {
             return Ok(ReadFile { pages: self.snapshot().clone(), bytes: FileBytes::Old(file), position: 0 });
         };
         let number = find(&names, path)?.ok_or_else(missing)?;
-        let stored = contents.get_stored(&internal_key::<u64>(&number))?.ok_or_else(missing)?;
-        Ok(ReadFile { pages: contents.pages.clone(), bytes: FileBytes::Blocks(blocks_of(stored)), position: 0 })
+        let stored = contents.reader.get_stored(&internal_key::<u64>(&number))?.ok_or_else(missing)?;
+        Ok(ReadFile { pages: contents.reader.pages.clone(), bytes: FileBytes::Blocks(blocks_of(stored)), position: 0 })
     }
 }
 
 /// Where a `ReadFile`'s contents are stored.
+#[derive(Clone)]
 enum FileBytes {
     Blocks(Blocks),
     /// A short value that is held in memory.
@@ -214,6 +222,7 @@ enum FileBytes {
 }
 
 /// The bytes of a file, or of a value ([`ReadTable::reader`]), in a state that does not change.
+#[derive(Clone)]
 pub struct ReadFile {
     pages: TxnSnapshot,
     bytes: FileBytes,
@@ -229,7 +238,7 @@ impl ReadFile {
         let (pages, bytes) = match value {
             Stored::Inline(bytes) => (state(), FileBytes::Inline(bytes)),
             Stored::Overflow { len, root } => (state(), FileBytes::Blocks(Blocks { len, root })),
-            Stored::Staged(staged) => (TxnSnapshot::of_staged(staged.owner.view()), FileBytes::Blocks(staged.blocks)),
+            Stored::Staged(staged) => (TxnSnapshot::of_staged(staged.view()), FileBytes::Blocks(staged.blocks)),
         };
         ReadFile { pages, bytes, position: 0 }
     }
@@ -277,6 +286,12 @@ impl ReadFile {
             }
             FileBytes::Old(file) => file.read_at(&self.pages, offset, out),
         }
+    }
+}
+
+impl std::fmt::Debug for ReadFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ReadFile").field("len", &self.len()).field("position", &self.position).finish_non_exhaustive()
     }
 }
 
@@ -370,20 +385,28 @@ impl WriteTxn {
     /// Opens a file by its number, creating it if it does not exist. `path` is only used in errors.
     pub(in crate::store) fn file_by_number(&self, number: u64, path: &str) -> Result<WriteFile<'_>, StoreError> {
         let mut contents = self.contents()?;
-        let changes = self.files.lock().get_mut(&number).map(Option::take);
-        let changes = match changes {
-            Some(None) => return Err(StoreError::FileIsOpen(path.into())),
-            Some(Some(changes)) => changes,
-            None => match contents.get_stored(&internal_key::<u64>(&number))? {
-                Some(stored) => FileChanges::new(blocks_of(stored)),
-                None => {
+        self.check_closed(number, path)?;
+        let known = self.files.lock().get(&number).cloned();
+        let changes = match known {
+            Some(changes) => changes,
+            None => {
+                let stored = contents.reader.get_stored(&internal_key::<u64>(&number))?;
+                if stored.is_none() {
                     contents.insert(number, &[][..])?;
-                    FileChanges::new(Blocks::EMPTY)
                 }
-            },
+                self.memory.change(0, FILE_BYTES);
+                let changes = Arc::new(Mutex::new(FileChanges::new(stored.map_or(Blocks::EMPTY, blocks_of))));
+                self.files.lock().insert(number, changes.clone());
+                changes
+            }
         };
-        self.files.lock().insert(number, None);
-        Ok(WriteFile { txn: self, number, changes })
+        Ok(WriteFile { txn: self, number, changes, position: 0 })
+    }
+
+    /// Fails if a file has a handle.
+    fn check_closed(&self, number: u64, path: &str) -> Result<(), StoreError> {
+        let is_open = self.files.lock().get(&number).is_some_and(|changes| Arc::strong_count(changes) > 1);
+        if is_open { Err(StoreError::FileIsOpen(path.into())) } else { Ok(()) }
     }
 
     /// Removes a file. Returns whether there was one.
@@ -399,9 +422,7 @@ impl WriteTxn {
         if !contents.contains(number)? {
             return Ok(false);
         }
-        if matches!(self.files.lock().get(&number), Some(None)) {
-            return Err(StoreError::FileIsOpen(path.into()));
-        }
+        self.check_closed(number, path)?;
         if self.remove_link(number)? {
             names.remove((directory, name))?;
             drop((names, contents));
@@ -410,12 +431,15 @@ impl WriteTxn {
             }
             return Ok(true);
         }
-        let changes = self.files.lock().remove(&number).flatten();
-        self.take_memory(-changes.as_ref().map_or(0, |changes| changes.memory(self.page_size())))?;
-        let staged = changes.iter().flat_map(FileChanges::staged);
-        let page_size = self.page_size();
-        self.unused.lock().extend(staged.filter_map(|blocks| Part::overflow(page_size, blocks.len, blocks.root)));
         contents.remove(number)?;
+        if let Some(changes) = self.files.lock().remove(&number) {
+            let changes = changes.lock();
+            let page_size = self.page_size();
+            self.memory.change(FILE_BYTES + changes.memory(page_size), 0);
+            self.unused
+                .lock()
+                .extend(changes.staged().filter_map(|blocks| Part::overflow(page_size, blocks.len, blocks.root)));
+        }
         drop((names, contents));
         self.remove_names(path)?;
         Ok(true)
@@ -496,105 +520,10 @@ impl WriteTxn {
         let changed = self.files.lock();
         for file in &mut all {
             let number = find(&names, &file.path)?;
-            if let Some(Some(changes)) = number.and_then(|number| changed.get(&number)) {
-                file.len = changes.len();
+            if let Some(changes) = number.and_then(|number| changed.get(&number)) {
+                file.len = changes.lock().len();
             }
         }
         Ok(all)
-    }
-}
-
-/// A file within a transaction. It reads the transaction's own changes.
-pub struct WriteFile<'t> {
-    txn: &'t WriteTxn,
-    pub(in crate::store) number: u64,
-    pub(super) changes: FileChanges,
-}
-
-impl WriteFile<'_> {
-    /// Returns the state of the volume from which this file's contents must be read.
-    fn pages(&self) -> TxnSnapshot {
-        // If staged contents have replaced the file, read them from a newer state: the transaction's own state does not
-        // have their pages.
-        if self.changes.is_new() { self.txn.staged_pages() } else { self.txn.all_pages() }
-    }
-
-    /// The file's length in bytes.
-    pub fn len(&self) -> u64 {
-        self.changes.len()
-    }
-
-    /// Whether the file is empty.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// Reads from `offset` and returns the number of bytes read. A short read means that the end of the file was reached.
-    ///
-    /// # Errors
-    /// The volume cannot be read.
-    pub fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<usize, StoreError> {
-        self.changes.read_at(&self.pages(), offset, out)
-    }
-
-    /// Writes from `offset` on. The file grows as needed; bytes that were never written are zeros.
-    ///
-    /// # Errors
-    /// [`StoreError::TooLarge`] if the transaction takes too much memory, or the volume cannot be read.
-    pub fn write_at(&mut self, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
-        let pages = self.pages();
-        self.changes.write_at(&pages, offset, bytes, |memory| self.txn.take_memory(memory))
-    }
-
-    /// Applies a change to the file that needs no additional memory, and updates how much memory the transaction counts
-    /// as used.
-    fn shrink(&mut self, change: impl FnOnce(&mut FileChanges) -> Result<(), StoreError>) -> Result<(), StoreError> {
-        let page_size = self.txn.page_size();
-        let before = self.changes.memory(page_size);
-        change(&mut self.changes)?;
-        self.txn.take_memory(self.changes.memory(page_size) - before)
-    }
-
-    /// Replaces the contents with everything read from `from`, and returns the new length. The contents may be of any
-    /// length, because they are written ahead of the commit, in bounded memory.
-    ///
-    /// # Errors
-    /// [`StoreError::Other`] if `from` fails, or the volume cannot be written.
-    pub fn replace(&mut self, from: impl io::Read) -> Result<u64, StoreError> {
-        self.txn.guard(|| self.replace_by(from))
-    }
-
-    fn replace_by(&mut self, mut from: impl io::Read) -> Result<u64, StoreError> {
-        let mut begin = Vec::new();
-        from.by_ref().take(SHORT_FILE_BYTES).read_to_end(&mut begin).map_err(StoreError::of_source)?;
-        if (begin.len() as u64) < SHORT_FILE_BYTES {
-            self.set_len(0)?;
-            self.write_at(0, &begin)?;
-            return Ok(self.len());
-        }
-        let mut staged = self.txn.begin_staging()?;
-        let contents = staged.contents(begin.as_slice().chain(from))?;
-        self.txn.keep(staged);
-        self.shrink(|changes| {
-            changes.replace(contents);
-            Ok(())
-        })?;
-        Ok(contents.len)
-    }
-
-    /// Truncates the file, or extends it with zeros that take no space.
-    ///
-    /// # Errors
-    /// [`StoreError::TooLong`].
-    pub fn set_len(&mut self, len: u64) -> Result<(), StoreError> {
-        let page_size = self.txn.page_size();
-        self.shrink(|changes| changes.set_len(page_size, len))
-    }
-}
-
-impl Drop for WriteFile<'_> {
-    fn drop(&mut self) {
-        let changes = std::mem::replace(&mut self.changes, FileChanges::new(Blocks::EMPTY));
-        self.txn.files.lock().insert(self.number, Some(changes));
     }
 }

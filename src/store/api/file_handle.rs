@@ -2,17 +2,19 @@
 
 use crate::store::api::Store;
 use crate::store::api::file::{ReadFile, SHORT_FILE_BYTES, seek_position};
+use crate::store::api::ticket::Commit;
 use crate::store::api::write::WriteTxn;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::catalog::Catalog;
 use crate::store::catalog::attributes::ATTRIBUTES;
 use crate::store::catalog::files::{CONTENTS, NAMES, change, contents_of};
+use crate::store::commit::large_edit::LargeEdit;
 use crate::store::error::StoreError;
 use crate::store::locks::turns::{TableScope, TurnKind};
+use crate::store::transaction::staged::PART_BYTES;
 use crate::store::tree::Stored;
-use crate::store::tree::blocks::{Blocks, Detached};
+use crate::store::tree::blocks::Blocks;
 use crate::store::tree::edit::Edit;
-use crate::volume::commit::Commit;
 use std::collections::BTreeMap;
 use std::io::{self, Read, SeekFrom};
 use std::time::Duration;
@@ -90,7 +92,7 @@ impl Store {
         let tables = TableScope::of([NAMES.name(), CONTENTS.name(), ATTRIBUTES.name()]);
         let txn = WriteTxn::begin(self, Some(inner.locks.take_turn(tables, TurnKind::Reserved(RESERVATION_TIMEOUT))?))?;
         txn.keep(staged);
-        txn.file(path)?.changes.replace(contents);
+        txn.file(path)?.change(|changes| changes.replace(contents));
         Ok((contents.len, txn.commit()?))
     }
 }
@@ -130,16 +132,13 @@ impl File {
 
     fn commit(
         &self,
-        with: impl Fn(&mut Edit, &mut Blocks) -> Result<Vec<Detached>, StoreError>,
+        with: impl Fn(&Catalog, &mut Edit, &mut LargeEdit) -> Result<(), StoreError>,
     ) -> Result<Commit, StoreError> {
         let inner = &self.store.inner;
         let catalog = inner.catalog()?;
-        let apply = |edit: &mut Edit| change(&catalog, edit, self.number, &with);
-        Ok(inner.committer.send(inner.committer.change_files(
-            (catalog, &inner.volume.begin()),
-            &BTreeMap::new(),
-            apply,
-        )?))
+        let mut apply = |edit: &mut Edit, large: &mut LargeEdit| with(&catalog, edit, large);
+        let commit = inner.committer.change_files((catalog, &inner.volume.begin()), &BTreeMap::new(), &mut apply)?;
+        Ok(inner.own_commit(inner.committer.send(commit)))
     }
 
     /// Writes atomically at `offset`. The file grows as needed; bytes that were never written are zeros. The ticket resolves
@@ -148,11 +147,19 @@ impl File {
     /// # Errors
     /// [`StoreError::FileIsGone`], [`StoreError::TooLong`], or the volume cannot be written.
     pub fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<Commit, StoreError> {
-        self.commit(|edit, blocks| {
-            if !bytes.is_empty() {
-                blocks.write_at(edit, offset, bytes)?;
+        self.commit(|catalog, edit, large| {
+            let mut at = offset;
+            if bytes.is_empty() {
+                contents_of(catalog, edit, self.number)?;
             }
-            Ok(Vec::new())
+            for part in bytes.chunks(PART_BYTES) {
+                change(catalog, edit, self.number, |edit, blocks| {
+                    blocks.write_at(edit, at, part).map(|()| Vec::new())
+                })?;
+                at += part.len() as u64;
+                large.stage_if_due(edit)?;
+            }
+            Ok(())
         })
     }
 
@@ -161,7 +168,7 @@ impl File {
     /// # Errors
     /// The errors of [`write_at`](File::write_at).
     pub fn set_len(&self, len: u64) -> Result<Commit, StoreError> {
-        self.commit(|edit, blocks| blocks.set_len(edit, len))
+        self.commit(|catalog, edit, _| change(catalog, edit, self.number, |edit, blocks| blocks.set_len(edit, len)))
     }
 
     /// Waits until everything that was written is durable.
@@ -169,7 +176,7 @@ impl File {
     /// # Errors
     /// The errors of [`Commit::wait`].
     pub fn sync(&self) -> Result<(), StoreError> {
-        Ok(self.store.volume().sync().wait()?)
+        self.store.sync().wait()
     }
 }
 

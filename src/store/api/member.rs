@@ -3,13 +3,12 @@
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::config::options::Options;
-use crate::config::placement::Placement;
+use crate::config::placement::AsPlacement;
 use crate::engine::writer::pool::BlockingPool;
 use crate::store::api::read::ReadTxn;
 use crate::store::api::watch::hub::WatchHub;
-use crate::store::api::{Store, run_future};
+use crate::store::api::{Store, run_future, ticket};
 use crate::store::error::StoreError;
-use crate::volume::Volume;
 use crate::volume::member::Member;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,12 +48,12 @@ impl std::fmt::Debug for JoinedStore {
 }
 
 impl Store {
-    /// Joins a store alongside other processes. See [`Volume::join`].
+    /// Joins a store alongside other processes. See [`Volume::join`](crate::Volume::join).
     ///
     /// # Errors
     /// The errors of `Volume::join`, and [`StoreError::NoStore`].
-    pub fn join(at: impl Into<Placement>, options: &Options) -> Result<StoreMember, StoreError> {
-        StoreMember::over(super::opening::open_with(Volume::join, at.into(), options)?)
+    pub fn join<How>(at: impl AsPlacement<How>, options: &Options) -> Result<StoreMember, StoreError> {
+        super::opening::join(at.into_placement(), options)
     }
 }
 
@@ -73,12 +72,17 @@ impl StoreMember {
         &self.0.member
     }
 
-    /// Begins a read transaction on [`Member::view`].
+    /// Begins a read transaction on [`Member::view`]. Like [`Store::read`], it shows what the calling thread has written.
     ///
     /// # Errors
     /// The errors of [`ReadTxn::of`], [`ReadError::Stuck`](crate::ReadError::Stuck), and
     /// [`ReadError::Unsettled`](crate::ReadError::Unsettled).
     pub fn read(&self) -> Result<ReadTxn, StoreError> {
+        // In a forked child process the lock may be held forever.
+        if ticket::has_own_commits() && self.0.pool.is_here() {
+            let store = self.0.store.lock().clone();
+            store.map_or(Ok(()), |store| store.inner.await_own_commits())?;
+        }
         ReadTxn::of(self.member().view())
     }
 

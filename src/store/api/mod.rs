@@ -7,12 +7,15 @@ pub(crate) mod file;
 pub(crate) mod file_handle;
 mod file_numbers;
 mod forks;
+#[cfg(test)]
+mod large_tests;
 pub(crate) mod member;
 pub(crate) mod no_wait;
 pub(crate) mod open_store;
 mod opening;
 pub(crate) mod range;
 pub(crate) mod read;
+mod reader;
 #[cfg(feature = "redb")]
 mod redb;
 pub(crate) mod run_future;
@@ -20,32 +23,32 @@ pub(crate) mod since;
 pub(crate) mod stats;
 #[cfg(test)]
 mod tests;
+pub(crate) mod ticket;
 pub(crate) mod value_stream;
 mod verify;
 pub(crate) mod watch;
 pub(crate) mod write;
+pub(crate) mod write_file;
 
 use crate::base::clock;
 use crate::config::options::Options;
-use crate::config::placement::Placement;
+use crate::config::placement::AsPlacement;
 use crate::store::api::open_store::{Handles, OpenStore};
 use crate::store::api::range::Range;
 use crate::store::api::read::{Held, ReadTxn};
+use crate::store::api::ticket::Commit;
 use crate::store::api::write::WriteTxn;
 use crate::store::background::merger::MergeDepth;
 use crate::store::buffer::registry::BufferRegistry;
 use crate::store::buffer::snapshot::TxnSnapshot;
-use crate::store::catalog::{Catalog, check_name};
+use crate::store::catalog::{Catalog, TableTypes, check_name};
 use crate::store::commit::retries::Retries;
 use crate::store::error::StoreError;
 use crate::store::locks::turns::{TableScope, TurnKind};
 use crate::store::tree::edit::Edit;
 use crate::store::tree::node;
-use crate::store::types::{
-    Argument, AsTableType, AsValue, Key, KeyRange, Table, Value, table_key_bytes, table_value_bytes,
-};
+use crate::store::types::{AsValue, Key, KeyPrefix, KeyRange, Table, Value, key_bytes, value_bytes};
 use crate::volume::Volume;
-use crate::volume::commit::Commit;
 use crate::volume::history::Point;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -82,21 +85,37 @@ pub struct Store {
     pub(crate) inner: Arc<OpenStore>,
 }
 
+/// How a run of a transaction's closure has ended.
+enum Attempt {
+    Succeeded,
+    HasConflict,
+    Failed,
+}
+
 impl Store {
     /// Creates a volume in empty directories, and opens it. A single directory is created if only its parent exists.
     ///
     /// # Errors
     /// The errors of [`Volume::create`].
-    pub fn create(at: impl Into<Placement>, options: &Options) -> Result<Store, StoreError> {
-        Store::over(Volume::create(at, options)?)
+    pub fn create<How>(at: impl AsPlacement<How>, options: &Options) -> Result<Store, StoreError> {
+        opening::create(at.into_placement(), options)
     }
 
     /// Opens a store.
     ///
     /// # Errors
     /// The errors of [`Volume::open`], or [`StoreError::NoStore`] if the volume holds another program's pages.
-    pub fn open(at: impl Into<Placement>, options: &Options) -> Result<Store, StoreError> {
-        Store::over(opening::open_with(Volume::open, at.into(), options)?)
+    pub fn open<How>(at: impl AsPlacement<How>, options: &Options) -> Result<Store, StoreError> {
+        opening::open(at.into_placement(), options)
+    }
+
+    /// Reads a store without locking or changing it, even while another process writes. The transaction shows every commit
+    /// that was acknowledged before this call. To follow later ones, call this again, or [`join`](Store::join) the store.
+    ///
+    /// # Errors
+    /// The errors of [`Volume::open_read_only`], or [`StoreError::NoStore`].
+    pub fn open_read_only<How>(at: impl AsPlacement<How>, options: &Options) -> Result<ReadTxn, StoreError> {
+        opening::open_read_only(at.into_placement(), options)
     }
 
     /// Opens the store in a volume that is already open. The caller must not change the volume's pages. A second call
@@ -151,18 +170,21 @@ impl Store {
         node::key_max(self.volume().page_size())
     }
 
-    /// Reads the newest durable state. [`no_wait`](Store::no_wait) also reads commits that are not durable yet.
+    /// Reads the newest durable state.
+    ///
+    /// A thread reads what it has written: if it has made a commit and not waited for it, this call waits until that commit
+    /// is durable. Other threads do not wait. [`no_wait`](Store::no_wait) also reads commits that are not durable yet.
     ///
     /// # Errors
-    /// The catalog cannot be read.
+    /// The catalog cannot be read, or the errors of [`Commit::wait`] for the thread's own commit.
     pub fn read(&self) -> Result<ReadTxn, StoreError> {
+        self.inner.await_own_commits()?;
         Ok(ReadTxn { snapshot: self.inner.volume.shared_state(TxnSnapshot::of_tables)? })
     }
 
     /// The value of a key in the newest durable state. A table that was never written is empty.
     ///
-    /// To read your own write, [wait](Commit::wait) for it first, or use [`no_wait`](Store::no_wait). For several keys of one
-    /// state, call [`read`](Store::read).
+    /// For several keys of one state, call [`read`](Store::read).
     ///
     /// # Errors
     /// [`StoreError::OtherTypes`], or the table cannot be read.
@@ -184,7 +206,37 @@ impl Store {
         table: Table<'_, K, V>,
         keys: impl KeyRange<K, How>,
     ) -> Result<Range<'static, K, V>, StoreError> {
-        Ok(self.read()?.table_or_empty(table)?.iter_in(keys))
+        Ok(self.read()?.table_or_empty(table)?.range(keys))
+    }
+
+    /// The entries whose keys begin with `prefix`, in the newest durable state.
+    ///
+    /// # Errors
+    /// The errors of [`range`](Store::range).
+    pub fn prefix<K: Key, V: Value, How>(
+        &self,
+        table: Table<'_, K, V>,
+        prefix: impl KeyPrefix<K, How>,
+    ) -> Result<Range<'static, K, V>, StoreError> {
+        Ok(self.read()?.table_or_empty(table)?.prefix(prefix))
+    }
+
+    /// Whether a key has an entry in the newest durable state.
+    ///
+    /// # Errors
+    /// The errors of [`get`](Store::get).
+    pub fn contains<'k, K: Key, V: Value, How>(
+        &self,
+        table: Table<'_, K, V>,
+        key: impl AsValue<'k, K, How>,
+    ) -> Result<bool, StoreError> {
+        self.read()?.table_or_empty(table)?.contains(key)
+    }
+
+    /// A ticket that resolves when all commits so far are acknowledged. Commits are written even without this call.
+    #[doc(alias = "flush", alias = "persist")]
+    pub fn sync(&self) -> Commit {
+        self.inner.ticket(self.volume().sync())
     }
 
     /// Reads a past state, identified by a time, a snapshot or an LSN.
@@ -219,7 +271,6 @@ impl Store {
     /// let mut orders = txn.table(ORDERS)?;
     /// let next = orders.last()?.map_or(1, |(last, _)| last.value() + 1);
     /// orders.insert(next, "tea")?;
-    /// drop(orders);
     /// txn.commit()?.wait()?;
     /// # Ok(()) }
     /// ```
@@ -280,24 +331,38 @@ impl Store {
         mut transaction: impl FnMut(&WriteTxn) -> Result<R, E>,
         is_conflict: impl Fn(&E) -> bool,
     ) -> Result<(R, Commit), E> {
+        let mut result = None;
+        let commit = self.retry_untyped(&mut |txn| match result.insert(transaction(txn)) {
+            Ok(_) => Attempt::Succeeded,
+            Err(e) if is_conflict(e) => Attempt::HasConflict,
+            Err(_) => Attempt::Failed,
+        })?;
+        let Some(result) = result else { unreachable!("the closure has run") };
+        result.map(|result| (result, commit.unwrap_or_else(|| unreachable!("a result was committed"))))
+    }
+
+    /// Runs `attempt` until its transaction commits. Returns None if it fails.
+    fn retry_untyped(&self, attempt: &mut dyn FnMut(&WriteTxn) -> Attempt) -> Result<Option<Commit>, StoreError> {
         let mut retries = Retries::default();
         loop {
             let reserve = |(tables, time)| self.inner.locks.take_turn(tables, TurnKind::Reserved(time));
             let turn = retries.reservation.clone().map(reserve).transpose()?;
             let begun = clock::now();
             let txn = WriteTxn::begin(self, turn)?;
-            let result = transaction(&txn);
+            let outcome = attempt(&txn);
             let took = clock::since(begun);
-            let set = match result {
-                Err(e) if is_conflict(&e) || txn.has_met_conflict() => txn.into_write_set().0,
-                Err(e) => return Err(e),
-                Ok(result) => match txn.commit_keeping_set() {
-                    (Err(StoreError::Conflict), set) => set,
-                    (commit, _) => return Ok((result, commit?)),
-                },
+            let used = match outcome {
+                Attempt::Failed => return Ok(None),
+                Attempt::HasConflict => txn.into_write_set().0.used_tables(),
+                Attempt::Succeeded => {
+                    let mut used = None;
+                    let commit = txn.commit_noting(&mut used);
+                    let Some(used) = used else { return commit.map(Some) };
+                    used
+                }
             };
-            if !retries.after_conflict(took, set.used_tables()) {
-                return Err(StoreError::Conflict.into());
+            if !retries.after_conflict(took, used) {
+                return Err(StoreError::Conflict);
             }
         }
     }
@@ -310,15 +375,11 @@ impl Store {
         value: Option<Bytes>,
     ) -> Result<Commit, StoreError> {
         check_name(table.name())?;
-        if let Some(commit) = self.inner.committer.commit_entry(table, &key, value.as_deref())? {
-            return Ok(commit);
+        let is_ready = |types: &TableTypes| types.check_names(&table).map(|()| types.is_ready_for::<V>());
+        if let Some(commit) = self.inner.committer.commit_entry((table.name(), &is_ready), &key, value.as_deref())? {
+            return Ok(self.inner.own_commit(commit));
         }
-        let ((), commit) = self.update(|txn| match &value {
-            Some(value) => txn.table(table)?.put(key.clone(), value.clone()),
-            // A key longer than the maximum cannot exist, so there is nothing to remove.
-            None if key.len() > self.key_max() => txn.table(table).map(drop),
-            None => txn.table(table)?.set(key.clone(), None),
-        })?;
+        let ((), commit) = self.update(|txn| txn.table(table)?.untyped()?.change_entry(&key, value.clone()))?;
         Ok(commit)
     }
 
@@ -326,26 +387,26 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError::OtherTypes`], [`StoreError::KeyTooLong`], [`StoreError::Encode`], or the volume cannot be written.
-    pub fn insert<'k, 'v, K: Key, V: Value>(
+    pub fn insert<'k, 'v, K: Key, V: Value, KeyHow, ValueHow>(
         &self,
         table: Table<'_, K, V>,
-        key: impl Argument<Type: AsTableType<'k, K, impl Sized>>,
-        value: impl Argument<Type: AsTableType<'v, V, impl Sized>>,
+        key: impl AsValue<'k, K, KeyHow>,
+        value: impl AsValue<'v, V, ValueHow>,
     ) -> Result<Commit, StoreError> {
-        let key = table_key_bytes(&key)?;
-        self.change(table, key, Some(table_value_bytes(&value)?.into()))
+        let key = key_bytes(&key)?;
+        self.change(table, key, Some(value_bytes(&value)?.into()))
     }
 
     /// Removes one entry, if it exists.
     ///
     /// # Errors
     /// [`StoreError::OtherTypes`], or the volume cannot be written.
-    pub fn remove<'k, K: Key, V: Value>(
+    pub fn remove<'k, K: Key, V: Value, How>(
         &self,
         table: Table<'_, K, V>,
-        key: impl Argument<Type: AsTableType<'k, K, impl Sized>>,
+        key: impl AsValue<'k, K, How>,
     ) -> Result<Commit, StoreError> {
-        self.change(table, table_key_bytes(&key)?, None)
+        self.change(table, key_bytes(&key)?, None)
     }
 
     /// Writes many entries atomically, in any order: see [`WriteTable::load`](crate::WriteTable::load).
@@ -362,17 +423,11 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// The errors of [`WriteTable::load`](crate::WriteTable::load), and [`StoreError::Conflict`] if the table was changed
-    /// meanwhile.
-    pub fn load<'k, 'v, K: Key, V: Value>(
+    /// The errors of [`WriteTable::load`](crate::WriteTable::load) and [`WriteTxn::commit`].
+    pub fn load<'k, 'v, K: Key, V: Value, KeyHow, ValueHow>(
         &self,
         table: Table<'_, K, V>,
-        entries: impl IntoIterator<
-            Item = (
-                impl Argument<Type: AsTableType<'k, K, impl Sized>>,
-                impl Argument<Type: AsTableType<'v, V, impl Sized>>,
-            ),
-        >,
+        entries: impl IntoIterator<Item = (impl AsValue<'k, K, KeyHow>, impl AsValue<'v, V, ValueHow>)>,
     ) -> Result<Commit, StoreError> {
         let txn = self.write()?;
         txn.table(table)?.load(entries)?;
@@ -392,7 +447,7 @@ impl Store {
         merged
     }
 
-    /// Allows sorted runs in small tables until the store is closed, for the torture test.
+    /// Allows sorted runs in small tables, and spills small transactions, until the store is closed, for the torture test.
     #[doc(hidden)]
     pub fn make_runs_eagerly(&self) {
         self.inner.merger.is_eager.store(true, std::sync::atomic::Ordering::Relaxed);

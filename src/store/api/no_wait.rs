@@ -1,13 +1,14 @@
 //! A handle of a store whose reads and writes do not wait for the disks.
 
 use crate::store::api::Store;
+use crate::store::api::counter::Countable;
 use crate::store::api::range::Range;
 use crate::store::api::read::{Held, ReadTxn};
+use crate::store::api::ticket::Commit;
 use crate::store::api::write::WriteTxn;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::error::StoreError;
-use crate::store::types::{AsValue, Key, KeyRange, Table, Value, key_bytes, value_bytes};
-use crate::volume::commit::Commit;
+use crate::store::types::{AsValue, Key, KeyPrefix, KeyRange, Table, Value};
 
 /// A handle of a [`Store`] whose writes return no ticket, and whose reads see every commit at once, durable or not.
 ///
@@ -79,7 +80,31 @@ impl NoWaitStore {
         table: Table<'_, K, V>,
         keys: impl KeyRange<K, How>,
     ) -> Result<Range<'static, K, V>, StoreError> {
-        Ok(self.read()?.table_or_empty(table)?.iter_in(keys))
+        Ok(self.read()?.table_or_empty(table)?.range(keys))
+    }
+
+    /// Like [`Store::prefix`], in the newest state.
+    ///
+    /// # Errors
+    /// The errors of [`range`](Self::range).
+    pub fn prefix<K: Key, V: Value, How>(
+        &self,
+        table: Table<'_, K, V>,
+        prefix: impl KeyPrefix<K, How>,
+    ) -> Result<Range<'static, K, V>, StoreError> {
+        Ok(self.read()?.table_or_empty(table)?.prefix(prefix))
+    }
+
+    /// Like [`Store::contains`], in the newest state.
+    ///
+    /// # Errors
+    /// The errors of [`get`](Self::get).
+    pub fn contains<'k, K: Key, V: Value, How>(
+        &self,
+        table: Table<'_, K, V>,
+        key: impl AsValue<'k, K, How>,
+    ) -> Result<bool, StoreError> {
+        self.read()?.table_or_empty(table)?.contains(key)
     }
 
     /// Like [`Store::insert`], without a ticket.
@@ -92,7 +117,7 @@ impl NoWaitStore {
         key: impl AsValue<'k, K, KeyHow>,
         value: impl AsValue<'v, V, ValueHow>,
     ) -> Result<(), StoreError> {
-        self.0.change(table, key_bytes(&key)?, Some(value_bytes(&value)?.into())).map(drop)
+        self.0.insert(table, key, value).map(drop)
     }
 
     /// Like [`Store::remove`], without a ticket.
@@ -104,7 +129,32 @@ impl NoWaitStore {
         table: Table<'_, K, V>,
         key: impl AsValue<'k, K, How>,
     ) -> Result<(), StoreError> {
-        self.0.change(table, key_bytes(&key)?, None).map(drop)
+        self.0.remove(table, key).map(drop)
+    }
+
+    /// Like [`Store::add`], without a ticket.
+    ///
+    /// # Errors
+    /// The errors of [`Store::add`].
+    pub fn add<'k, K: Key, V: Countable, How>(
+        &self,
+        table: Table<'_, K, V>,
+        key: impl AsValue<'k, K, How>,
+        amount: i64,
+    ) -> Result<(), StoreError> {
+        self.0.add(table, key, amount).map(drop)
+    }
+
+    /// Like [`Store::load`], without a ticket.
+    ///
+    /// # Errors
+    /// The errors of [`Store::load`].
+    pub fn load<'k, 'v, K: Key, V: Value, KeyHow, ValueHow>(
+        &self,
+        table: Table<'_, K, V>,
+        entries: impl IntoIterator<Item = (impl AsValue<'k, K, KeyHow>, impl AsValue<'v, V, ValueHow>)>,
+    ) -> Result<(), StoreError> {
+        self.0.load(table, entries).map(drop)
     }
 
     /// Like [`Store::update`], without a ticket.
@@ -129,6 +179,6 @@ impl NoWaitStore {
     /// A ticket that resolves when all commits so far are acknowledged. Commits are written even without this call.
     #[doc(alias = "flush", alias = "persist")]
     pub fn sync(&self) -> Commit {
-        self.0.volume().sync()
+        self.0.sync()
     }
 }

@@ -23,6 +23,7 @@ use crate::store::transaction::staged::{BATCH_BYTES, Stager};
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::volume::Volume;
 use crossbeam_channel::Receiver;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 /// The components that all handles of a store share. Each component holds only the other components that it needs, and
@@ -31,6 +32,8 @@ use std::sync::{Arc, Weak};
 /// The fields are dropped in order. `locks` is the last field that holds the volume, so the volume closes when `locks`
 /// is dropped.
 pub(crate) struct OpenStore {
+    /// Tells the stores of this process apart. Later ones have higher ids, and none has 0.
+    pub(super) id: u64,
     pub volume: Volume,
     pub committer: StoreCommitter,
     pub stager: Arc<Stager>,
@@ -89,7 +92,9 @@ impl OpenStore {
             merger.clone(),
             payer.clone(),
         ));
+        static NEXT_ID: AtomicU64 = AtomicU64::new(1);
         OpenStore {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             committer: StoreCommitter::new(
                 volume.clone(),
                 locks.clone(),

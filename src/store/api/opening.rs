@@ -1,7 +1,7 @@
 //! Convenient ways to open a store: create it if it is missing, or keep it in memory.
 
 use crate::config::options::Options;
-use crate::config::placement::Placement;
+use crate::config::placement::{AsPlacement, Placement};
 use crate::error::OpenError;
 use crate::store::api::Store;
 use crate::store::api::member::StoreMember;
@@ -12,8 +12,34 @@ use crate::volume::Volume;
 use crate::volume::shipping::check_first_backup;
 use crate::volume::view::View;
 
+// The public calls are generic over the directories. These are not, so programs need not compile them.
+
+pub(super) fn create(at: Placement, options: &Options) -> Result<Store, StoreError> {
+    Store::over(Volume::create(at, options)?)
+}
+
+pub(super) fn open(at: Placement, options: &Options) -> Result<Store, StoreError> {
+    Store::over(open_with(Volume::open, at, options)?)
+}
+
+fn open_or_create(at: Placement, options: &Options) -> Result<Store, StoreError> {
+    Store::over(open_with(Volume::open_or_create, at, options)?)
+}
+
+pub(super) fn open_read_only(at: Placement, options: &Options) -> Result<ReadTxn, StoreError> {
+    ReadTxn::of(Volume::open_read_only(at, options)?.view())
+}
+
+pub(super) fn join(at: Placement, options: &Options) -> Result<StoreMember, StoreError> {
+    StoreMember::over(open_with(Volume::join, at, options)?)
+}
+
+fn join_or_create(at: Placement, options: &Options) -> Result<StoreMember, StoreError> {
+    StoreMember::over(open_with(Volume::join_or_create, at, options)?)
+}
+
 /// Opens or joins the volume of a store. Fails if the store is empty and its bucket may already hold a backup.
-pub(super) fn open_with<V>(
+fn open_with<V>(
     open: impl FnOnce(Placement, &Options) -> Result<V, OpenError>,
     at: Placement,
     options: &Options,
@@ -61,8 +87,8 @@ impl Store {
     ///
     /// # Errors
     /// The errors of [`Volume::open_or_create`], or [`StoreError::NoStore`] if the volume holds another program's pages.
-    pub fn open_or_create(at: impl Into<Placement>, options: &Options) -> Result<Store, StoreError> {
-        Store::over(open_with(Volume::open_or_create, at.into(), options)?)
+    pub fn open_or_create<How>(at: impl AsPlacement<How>, options: &Options) -> Result<Store, StoreError> {
+        open_or_create(at.into_placement(), options)
     }
 
     /// [Joins](Store::join) a store, and creates it first where [`open_or_create`](Store::open_or_create) would. Any number
@@ -70,8 +96,8 @@ impl Store {
     ///
     /// # Errors
     /// The errors of [`Volume::join_or_create`], and [`StoreError::NoStore`].
-    pub fn join_or_create(at: impl Into<Placement>, options: &Options) -> Result<StoreMember, StoreError> {
-        StoreMember::over(open_with(Volume::join_or_create, at.into(), options)?)
+    pub fn join_or_create<How>(at: impl AsPlacement<How>, options: &Options) -> Result<StoreMember, StoreError> {
+        join_or_create(at.into_placement(), options)
     }
 
     /// An empty store in memory, for tests. It is gone once it is closed or dropped, or the process exits.

@@ -1,59 +1,91 @@
 //! Iterators over the entries of a table.
 
 use crate::store::api::read::{Held, HeldEntry, ReadTable};
+use crate::store::api::reader::TableReader;
 use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
-use crate::store::collections::ranges::{RangeEnd, key_range};
+use crate::store::collections::ranges::{ByteRange, RangeEnd};
+use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
 use crate::store::transaction::changes::TableChanges;
 use crate::store::transaction::cursor::TxnCursor;
 use crate::store::tree::Stored;
 use crate::store::tree::node::CellValue;
 use crate::store::tree::range::SharedEntry;
-use crate::store::types::{AsValue, EncodeError, EncodedBounds, Key, KeyPrefix, Value, decode, key_bytes, prefix_end};
+use crate::store::types::{AsValue, EncodeError, Key, Value, decode, key_bytes};
 use bytes::Bytes;
-use std::borrow::Cow;
 use std::iter::FusedIterator;
 use std::marker::PhantomData;
-use std::ops::Bound;
 use std::sync::Arc;
 
-/// An iterator's position in a table. The cursor yields nothing after an error, which would otherwise repeat forever.
-pub(super) struct EntryCursor {
+/// A closure that is given the bytes of a key and of its value, and returns whether to go on.
+type EntryVisitor<'e> = &'e mut dyn FnMut(&[u8], &[u8]) -> Result<bool, StoreError>;
+
+/// An iterator without its types. It yields nothing after an error, which would otherwise repeat forever.
+struct EntryCursor {
+    pages: TxnSnapshot,
+    /// The transaction's changes when the cursor was created.
+    changes: Option<Arc<TableChanges>>,
     entries: TxnCursor,
     /// The error from creating the cursor, until the iterator has returned it.
     error: Option<Box<StoreError>>,
 }
 
 impl EntryCursor {
-    pub fn new<K: Key, V: Value>(table: &ReadTable<K, V>, bounds: Result<EncodedBounds, EncodeError>) -> EntryCursor {
-        match bounds.map_err(StoreError::from).and_then(|bounds| table.cursor(key_range(bounds))) {
-            Ok(entries) => EntryCursor { entries, error: None },
-            Err(e) => EntryCursor { entries: TxnCursor::default(), error: Some(e.into()) },
-        }
+    fn new(table: &TableReader, keys: Result<ByteRange, EncodeError>) -> EntryCursor {
+        let changes = table.current();
+        let new = |keys| TxnCursor::new(table.stored, &table.pages, changes.as_deref(), keys);
+        let (entries, error) = match keys.map_err(StoreError::from).and_then(new) {
+            Ok(entries) => (entries, None),
+            Err(e) => (TxnCursor::default(), Some(e.into())),
+        };
+        EntryCursor { pages: table.pages.clone(), changes, entries, error }
     }
 
     /// Ends the iteration.
     #[cold]
-    pub fn stop(&mut self) {
+    fn stop(&mut self) {
         self.entries = TxnCursor::default();
     }
 
-    /// Advances one end of the cursor, and returns the result of `read` for the entry there.
+    fn pin(&mut self) {
+        self.changes = self.changes.take().map(TableChanges::pinned);
+    }
+
+    /// Advances one end of the cursor.
     #[inline]
-    pub fn step<T>(
-        &mut self,
-        end: RangeEnd,
-        pages: &TxnSnapshot,
-        changes: Option<&TableChanges>,
-        read: impl FnOnce(SharedEntry) -> Result<T, StoreError>,
-    ) -> Option<Result<T, StoreError>> {
-        let found = self.entries.next(end, pages, changes);
-        let Some(found) = found.transpose() else { return self.error.take().map(|e| Err(*e)) };
-        let result = found.and_then(read);
-        if result.is_err() {
-            self.stop();
+    fn step(&mut self, end: RangeEnd) -> Result<Option<SharedEntry>, StoreError> {
+        match self.entries.next(end, &self.pages, self.changes.as_deref())? {
+            None => self.error.take().map_or(Ok(None), |e| Err(*e)),
+            found => Ok(found),
         }
-        Some(result)
+    }
+
+    fn entry(&mut self, end: RangeEnd) -> Result<Option<(SmallBytes, Bytes)>, StoreError> {
+        self.step(end)?.map(|(key, value)| Ok((key, fetch(&self.pages, value)?))).transpose()
+    }
+
+    fn key(&mut self, end: RangeEnd) -> Result<Option<SmallBytes>, StoreError> {
+        Ok(self.step(end)?.map(|(key, _)| key))
+    }
+
+    fn seek(&mut self, key: &[u8]) -> Result<(), StoreError> {
+        self.entries.seek(key, self.changes.as_deref())
+    }
+
+    fn visit(mut self, each: EntryVisitor<'_>) -> Result<(), StoreError> {
+        if self.error.is_none()
+            && self.changes.as_deref().is_none_or(TableChanges::is_empty)
+            && !self.entries.has_peeked()
+        {
+            return self.entries.visit_unchanged(&self.pages, |key, value| match value {
+                CellValue::Inline(value) => each(key, value),
+                CellValue::Overflow { len, root } => each(key, &fetch(&self.pages, Stored::Overflow { len, root })?),
+            });
+        }
+        while let Some((key, value)) = self.entry(RangeEnd::Front)?
+            && each(&key, &value)?
+        {}
+        Ok(())
     }
 }
 
@@ -61,48 +93,22 @@ impl EntryCursor {
 ///
 /// A range from a [`ReadTable`] borrows nothing, so a function can return it as `Range<'static, K, V>`.
 pub struct Range<'t, K, V> {
-    pages: Cow<'t, TxnSnapshot>,
-    changes: Cow<'t, Option<Arc<TableChanges>>>,
-    /// A state that contains the transaction's staged long values. An iterator needs this state if it no longer borrows
-    /// its table, because after the transaction has ended, the newest state may lack those values.
-    staged: Option<TxnSnapshot>,
     cursor: EntryCursor,
+    /// Without the borrow of a transaction, the changes must be [pinned](TableChanges::pinned).
+    table: PhantomData<&'t ()>,
     types: PhantomData<fn() -> (K, V)>,
 }
 
 impl<'t, K: Key, V: Value> Range<'t, K, V> {
-    pub(super) fn within(table: &'t ReadTable<K, V>, bounds: Result<EncodedBounds, EncodeError>) -> Range<'t, K, V> {
-        Range {
-            pages: Cow::Borrowed(&table.pages),
-            changes: Cow::Borrowed(&table.changes),
-            staged: None,
-            cursor: EntryCursor::new(table, bounds),
-            types: PhantomData,
-        }
-    }
-
-    pub(super) fn all(table: &'t ReadTable<K, V>) -> Range<'t, K, V> {
-        Range::within(table, Ok((Bound::Unbounded, Bound::Unbounded)))
-    }
-
-    pub(super) fn with_prefix(table: &'t ReadTable<K, V>, prefix: impl KeyPrefix<K>) -> Range<'t, K, V> {
-        let bounds = prefix.try_encode().map(|from| {
-            let to = prefix_end(from.clone()).map_or(Bound::Unbounded, Bound::Excluded);
-            (Bound::Included(from), to)
-        });
-        Range::within(table, bounds)
+    pub(super) fn within(table: &ReadTable<K, V>, keys: Result<ByteRange, EncodeError>) -> Range<'t, K, V> {
+        Range { cursor: EntryCursor::new(&table.reader, keys), table: PhantomData, types: PhantomData }
     }
 
     /// Ends the borrow of a [`WriteTable`](crate::WriteTable), so that the table can change during the iteration. The
-    /// iterator shows the entries as they were at this call.
-    pub fn into_owned(self) -> Range<'static, K, V> {
-        Range {
-            staged: self.staged.or_else(|| self.changes.as_deref()?.staged_pages()),
-            pages: Cow::Owned(self.pages.into_owned()),
-            changes: Cow::Owned(self.changes.into_owned()),
-            cursor: self.cursor,
-            types: PhantomData,
-        }
+    /// iterator shows the entries as they were when it was created.
+    pub fn into_owned(mut self) -> Range<'static, K, V> {
+        self.cursor.pin();
+        Range { cursor: self.cursor, table: PhantomData, types: PhantomData }
     }
 
     /// Iterates over the keys only. Long values are not read.
@@ -115,7 +121,7 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn seek<'k, How>(&mut self, key: impl AsValue<'k, K, How>) -> Result<(), StoreError> {
-        self.cursor.entries.seek(&key_bytes(&key)?, self.changes.as_deref())
+        self.cursor.seek(&key_bytes(&key)?)
     }
 
     /// Calls `each` with the entries in order, as long as it returns true. This is the fastest way to read many
@@ -140,56 +146,35 @@ impl<'t, K: Key, V: Value> Range<'t, K, V> {
     /// # Errors
     /// The table cannot be read, or an entry does not match its types.
     pub fn visit(self, mut each: impl FnMut(K::SelfType<'_>, V::SelfType<'_>) -> bool) -> Result<(), StoreError> {
-        let EntryCursor { mut entries, error } = self.cursor;
-        if let Some(e) = error {
-            return Err(*e);
+        self.cursor.visit(&mut |key, value| Ok(each(decode::<K>(key, true)?, decode::<V>(value, false)?)))
+    }
+
+    /// Ends the iteration if `item` is an error.
+    #[inline]
+    pub(super) fn checked<T>(&mut self, item: Option<Result<T, StoreError>>) -> Option<Result<T, StoreError>> {
+        if let Some(Err(_)) = item {
+            self.cursor.stop();
         }
-        let pages = &*self.pages;
-        let changes = self.changes.as_deref();
-        let mut each = |key: &[u8], value: &[u8]| Ok(each(decode::<K>(key, true)?, decode::<V>(value, false)?));
-        if changes.is_none_or(TableChanges::is_empty) && !entries.has_peeked() {
-            return entries.visit_unchanged(pages, |key, value| match value {
-                CellValue::Inline(value) => each(key, value),
-                CellValue::Overflow { len, root } => each(key, &fetch(pages, Stored::Overflow { len, root })?),
-            });
-        }
-        while let Some((key, value)) = entries.next(RangeEnd::Front, pages, changes)?
-            && each(&key, &fetch_with_staged(pages, self.staged.as_ref(), value)?)?
-        {}
-        Ok(())
+        item
     }
 
     #[inline]
-    fn entry(&mut self, end: RangeEnd) -> Option<Result<HeldEntry<K, V>, StoreError>> {
-        let pages = &*self.pages;
-        self.cursor.step(end, pages, self.changes.as_deref(), |entry| match &self.staged {
-            None => hold(pages, entry),
-            staged => {
-                Ok((Held::of_key(entry.0)?, Held::of_bytes(fetch_with_staged(pages, staged.as_ref(), entry.1)?)?))
-            }
-        })
+    pub(super) fn entry(&mut self, end: RangeEnd) -> Option<Result<HeldEntry<K, V>, StoreError>> {
+        let hold = |(key, value)| Ok((Held::of_key(key)?, Held::of_bytes(value)?));
+        let entry = self.cursor.entry(end).transpose().map(|entry| entry.and_then(hold));
+        self.checked(entry)
     }
 
     fn key(&mut self, end: RangeEnd) -> Option<Result<Held<K>, StoreError>> {
-        self.cursor.step(end, &self.pages, self.changes.as_deref(), |(key, _)| Held::of_key(key))
+        let key = self.cursor.key(end).transpose().map(|key| key.and_then(Held::of_key));
+        self.checked(key)
     }
 }
 
-/// Reads a value's bytes. A staged value is read from the state `staged`, if one is given.
-fn fetch_with_staged(pages: &TxnSnapshot, staged: Option<&TxnSnapshot>, value: Stored) -> Result<Bytes, StoreError> {
-    match (value, staged) {
-        (Stored::Staged(value), Some(staged)) => value.blocks.read_all(staged),
-        (value, _) => fetch(pages, value),
+impl<K, V> std::fmt::Debug for Range<'_, K, V> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Range").finish_non_exhaustive()
     }
-}
-
-/// Reads an entry's value, and checks the types.
-#[inline]
-pub(super) fn hold<K: Key, V: Value>(
-    pages: &TxnSnapshot,
-    (key, value): SharedEntry,
-) -> Result<HeldEntry<K, V>, StoreError> {
-    Ok((Held::of_key(key)?, Held::of_value(pages, value)?))
 }
 
 impl<K: Key, V: Value> Iterator for Range<'_, K, V> {
@@ -209,6 +194,7 @@ impl<K: Key, V: Value> DoubleEndedIterator for Range<'_, K, V> {
 impl<K: Key, V: Value> FusedIterator for Range<'_, K, V> {}
 
 /// A double-ended iterator over a table's keys: see [`Range::keys`]. Iteration ends after an error.
+#[derive(Debug)]
 pub struct RangeKeys<'t, K, V>(Range<'t, K, V>);
 
 impl<K: Key, V: Value> Iterator for RangeKeys<'_, K, V> {

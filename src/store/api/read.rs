@@ -3,25 +3,22 @@
 use crate::base::lsn::Lsn;
 use crate::health::Debt;
 use crate::store::api::range::{Range, RangeKeys};
+use crate::store::api::reader::TableReader;
+use crate::store::api::value_stream::StreamValue;
 use crate::store::buffer::damaged_journal::readable_layer;
 use crate::store::buffer::layers::BufferLayers;
-use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
+use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::stored_table::StoredTable;
 use crate::store::catalog::{check_name, is_user_table};
-use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeEnd};
+use crate::store::collections::ranges::ALL_KEYS;
 use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
-use crate::store::transaction::changes::TableChanges;
-use crate::store::transaction::count;
-use crate::store::transaction::cursor::TxnCursor;
-use crate::store::tree::Stored;
 use crate::store::types::{
-    Argument, AsValue, DecodeError, Key, KeyBounds, KeyPrefix, KeyRange, Table, Value, decode, key_bytes,
+    AsValue, DecodeError, Key, KeyPrefix, KeyRange, Table, Value, decode, key_bytes, prefix_range,
 };
 use crate::volume::view::View;
 use bytes::Bytes;
 use std::marker::PhantomData;
-use std::sync::Arc;
 
 /// A read transaction: a consistent view of all tables and files, unaffected by later commits. Reads never wait for writes.
 ///
@@ -36,6 +33,7 @@ use std::sync::Arc;
 /// assert_eq!(txn.table(USERS)?.get(7)?.unwrap().value(), "Ada");
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+#[derive(Clone)]
 pub struct ReadTxn {
     pub(super) snapshot: TxnSnapshot,
 }
@@ -161,7 +159,7 @@ impl ReadTxn {
         table: Table<'_, K, V>,
     ) -> Result<ReadTable<K, V>, StoreError> {
         match self.open(table) {
-            Err(StoreError::NoSuchTable(_)) => Ok(ReadTable::new(self.snapshot.clone(), None, None)),
+            Err(StoreError::NoSuchTable(_)) => Ok(self.table_of(None)),
             opened => opened,
         }
     }
@@ -174,7 +172,11 @@ impl ReadTxn {
         let name = table.name();
         let Some(entry) = self.snapshot.table(name)? else { return Err(StoreError::NoSuchTable(name.into())) };
         entry.types.check_read(&table, &self.snapshot)?;
-        Ok(ReadTable::new(self.snapshot.clone(), Some(StoredTable::of(name, &entry)), None))
+        Ok(self.table_of(Some(StoredTable::of(name, &entry))))
+    }
+
+    fn table_of<K, V>(&self, stored: Option<StoredTable>) -> ReadTable<K, V> {
+        ReadTable::new(TableReader { pages: self.snapshot.clone(), stored, changes: None })
     }
 }
 
@@ -202,13 +204,27 @@ impl std::fmt::Debug for ReadTxn {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub struct ReadTable<K, V> {
-    pub(in crate::store) pages: TxnSnapshot,
-    /// The table as it is stored in the volume. `None` if this transaction has created the table, or it was never
-    /// written.
-    pub(in crate::store) stored: Option<StoredTable>,
-    /// A write transaction's changes to the table, or `None` for a reader. Shared with iterators, and copied on write.
-    pub(in crate::store) changes: Option<Arc<TableChanges>>,
+    pub(in crate::store) reader: TableReader,
     types: PhantomData<fn() -> (K, V)>,
+}
+
+impl<K, V> ReadTable<K, V> {
+    pub(in crate::store) fn new(reader: TableReader) -> ReadTable<K, V> {
+        ReadTable { reader, types: PhantomData }
+    }
+}
+
+/// The clone of a [`WriteTable`](crate::WriteTable) shows the entries as they were at this call.
+impl<K, V> Clone for ReadTable<K, V> {
+    fn clone(&self) -> ReadTable<K, V> {
+        ReadTable::new(self.reader.clone())
+    }
+}
+
+impl<K: Key, V: Value> std::fmt::Debug for ReadTable<K, V> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "ReadTable<{}, {}>", K::type_name(), V::type_name())
+    }
 }
 
 /// A key or a value that was read. If it is in a cached page, it keeps that page in memory, and copies nothing.
@@ -234,10 +250,6 @@ impl<T: Value> Held<T> {
     /// Holds the bytes of a value, after checking that they decode as `T`.
     pub(in crate::store) fn of_bytes(value: Bytes) -> Result<Held<T>, StoreError> {
         Held::new(SmallBytes::Long(value), false)
-    }
-
-    pub(super) fn of_value(pages: &TxnSnapshot, value: Stored) -> Result<Held<T>, StoreError> {
-        Held::of_bytes(fetch(pages, value)?)
     }
 
     pub(in crate::store) fn bytes(&self) -> &[u8] {
@@ -271,54 +283,34 @@ where
     }
 }
 
+impl<T: Value> Clone for Held<T> {
+    fn clone(&self) -> Held<T> {
+        Held { bytes: self.bytes.clone(), is_key: self.is_key, types: PhantomData }
+    }
+}
+
+impl<T: Value> PartialEq for Held<T>
+where
+    for<'a> T::SelfType<'a>: PartialEq,
+{
+    fn eq(&self, other: &Held<T>) -> bool {
+        self.value() == other.value()
+    }
+}
+
+impl<T: Value> Eq for Held<T> where for<'a> T::SelfType<'a>: Eq {}
+
+/// The bytes of text or of a byte string, without a copy. So `Bytes::from_owner` takes a `Held`.
+impl<T: StreamValue> AsRef<[u8]> for Held<T> {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 /// An entry: its key and its value.
 pub type HeldEntry<K, V> = (Held<K>, Held<V>);
 
 impl<K: Key, V: Value> ReadTable<K, V> {
-    pub(in crate::store) fn new(
-        pages: TxnSnapshot,
-        stored: Option<StoredTable>,
-        changes: Option<TableChanges>,
-    ) -> ReadTable<K, V> {
-        ReadTable { pages, stored, changes: changes.map(Arc::new), types: PhantomData }
-    }
-
-    /// Adds a key to the transaction's read set, unless the transaction's own changes determine its value.
-    pub(super) fn note_read(&self, key: &[u8]) {
-        if let Some(changes) = &self.changes
-            && let Some(reads) = &changes.reads
-            && changes.depends_on_stored(key)
-        {
-            reads.note_key(key);
-        }
-    }
-
-    /// Adds the whole table to the transaction's read set.
-    pub(super) fn note_all_read(&self) {
-        if let Some(changes) = &self.changes
-            && let Some(reads) = &changes.reads
-        {
-            reads.note_all();
-        }
-    }
-
-    pub(super) fn get_unnoted(&self, key: &[u8]) -> Result<Option<Stored>, StoreError> {
-        match (self.changes.as_ref().and_then(|changes| changes.get(key)), self.stored) {
-            (Some(value), _) => Ok(value),
-            (None, Some(table)) => table.get(&self.pages, key),
-            (None, None) => Ok(None),
-        }
-    }
-
-    pub(in crate::store) fn get_stored(&self, key: &[u8]) -> Result<Option<Stored>, StoreError> {
-        self.note_read(key);
-        self.get_unnoted(key)
-    }
-
-    pub(super) fn cursor(&self, keys: ByteRange) -> Result<TxnCursor, StoreError> {
-        TxnCursor::new(self.stored, &self.pages, self.changes.as_deref(), keys)
-    }
-
     /// The value of a key.
     ///
     /// # Errors
@@ -328,8 +320,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     }
 
     pub(in crate::store) fn get_encoded(&self, key: &[u8]) -> Result<Option<Held<V>>, StoreError> {
-        let value = self.get_stored(key)?;
-        value.map(|value| Held::of_value(&self.pages, value)).transpose()
+        self.reader.get(key)?.map(Held::of_bytes).transpose()
     }
 
     /// Whether there is an entry with this key.
@@ -337,19 +328,14 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn contains<'k, How>(&self, key: impl AsValue<'k, K, How>) -> Result<bool, StoreError> {
-        Ok(self.get_stored(&key_bytes(&key)?)?.is_some())
+        self.reader.contains(&key_bytes(&key)?)
     }
 
     /// All entries, in key order.
     ///
     /// The iterator borrows nothing, so a function can return it. It holds the table's state until it is dropped.
     pub fn iter(&self) -> Range<'static, K, V> {
-        Range::all(self).into_owned()
-    }
-
-    /// The entries within any [`KeyRange`], in order.
-    pub fn iter_in<How>(&self, keys: impl KeyRange<K, How>) -> Range<'static, K, V> {
-        Range::within(self, KeyRange::encode_range(&keys)).into_owned()
+        Range::within(self, Ok(ALL_KEYS)).into_owned()
     }
 
     /// All keys, in order. Long values are not read.
@@ -358,19 +344,13 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     }
 
     /// The entries whose keys are in a range, in order. The iterator is double-ended: `rev` starts with the last entry.
-    ///
-    /// This method takes any `RangeBounds`. For `..` and `&a..&b`, from which the compiler cannot infer `B`, call
-    /// [`iter_in`](Self::iter_in).
-    pub fn range<'k, B>(
-        &self,
-        keys: impl Argument<Type: KeyBounds<'k, K, B, impl Sized>>, // For `..` and references, call `iter_in`.
-    ) -> Range<'static, K, V> {
-        Range::within(self, KeyBounds::encode_range(Argument::itself(&keys))).into_owned()
+    pub fn range<How>(&self, keys: impl KeyRange<K, How>) -> Range<'static, K, V> {
+        Range::within(self, KeyRange::encode_range(&keys)).into_owned()
     }
 
-    /// The entries whose keys begin with `prefix`: the leading elements of a tuple, or the beginning of text or bytes.
-    pub fn prefix(&self, prefix: impl KeyPrefix<K>) -> Range<'static, K, V> {
-        Range::with_prefix(self, prefix).into_owned()
+    /// The entries whose keys begin with `prefix`: the first columns of a tuple, or the beginning of text or bytes.
+    pub fn prefix<How>(&self, prefix: impl KeyPrefix<K, How>) -> Range<'static, K, V> {
+        Range::within(self, prefix_range(&prefix)).into_owned()
     }
 
     /// The entry with the lowest key.
@@ -378,7 +358,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn first(&self) -> Result<Option<HeldEntry<K, V>>, StoreError> {
-        Range::all(self).next().transpose()
+        Range::within(self, Ok(ALL_KEYS)).next().transpose()
     }
 
     /// The entry with the highest key.
@@ -386,7 +366,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn last(&self) -> Result<Option<HeldEntry<K, V>>, StoreError> {
-        Range::all(self).next_back().transpose()
+        Range::within(self, Ok(ALL_KEYS)).next_back().transpose()
     }
 
     /// The number of entries. The store keeps a count, so it reads only the leaves of recently written keys. During
@@ -395,8 +375,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn len(&self) -> Result<u64, StoreError> {
-        self.note_all_read();
-        count::len(&self.pages, self.stored, self.changes.as_deref())
+        self.reader.len()
     }
 
     /// Whether the table has no entries.
@@ -404,7 +383,7 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn is_empty(&self) -> Result<bool, StoreError> {
-        Ok(self.cursor(ALL_KEYS)?.next(RangeEnd::Front, &self.pages, self.changes.as_deref())?.is_none())
+        self.reader.is_empty()
     }
 }
 
@@ -422,6 +401,6 @@ impl<'t, K: Key, V: Value> IntoIterator for &'t ReadTable<K, V> {
     type IntoIter = Range<'t, K, V>;
 
     fn into_iter(self) -> Range<'t, K, V> {
-        Range::all(self)
+        Range::within(self, Ok(ALL_KEYS))
     }
 }

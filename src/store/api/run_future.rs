@@ -2,11 +2,12 @@
 
 use crate::base::locks::Mutex;
 use crate::config::options::Options;
-use crate::config::placement::Placement;
+use crate::config::placement::{AsPlacement, Placement};
 use crate::engine::writer::pool::{BlockingPool, PoolJob};
 use crate::error::WriteError;
 use crate::store::api::Store;
 use crate::store::api::member::StoreMember;
+use crate::store::api::write::WriteTxn;
 use crate::store::error::StoreError;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
@@ -58,6 +59,52 @@ impl Store {
         RunFuture::new(&self.inner.pool, &self._handles, self.clone(), work)
     }
 
+    /// Runs [`update`](Store::update) on another thread, like [`run`](Store::run), and resolves once its commit is
+    /// acknowledged.
+    ///
+    /// ```
+    /// # use quorate::{Store, Table};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), quorate::StoreError> {
+    /// # let store = Store::temporary()?;
+    /// const USERS: Table<u64, &str> = Table::new("users");
+    /// let old = store.update_async(|txn| txn.table(USERS)?.replace(7, "Ada")).await?;
+    /// assert!(old.is_none());
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The errors of `update`, `run` and [`Commit::wait`](crate::Commit::wait).
+    pub fn update_async<R, F>(&self, transaction: F) -> impl Future<Output = Result<R, StoreError>> + Send + use<R, F>
+    where
+        R: Send + 'static,
+        F: FnMut(&WriteTxn) -> Result<R, StoreError> + Send + 'static,
+    {
+        let updated = self.run(|store| store.update(transaction));
+        async {
+            let (result, commit) = updated.await?;
+            commit.await.map(|()| result)
+        }
+    }
+
+    /// Like [`update_async`](Store::update_async), for a closure that fails with an error type of your own.
+    ///
+    /// # Errors
+    /// The errors of [`try_update`](Store::try_update), `run` and [`Commit::wait`](crate::Commit::wait).
+    pub fn try_update_async<R, E, F>(&self, transaction: F) -> impl Future<Output = Result<R, E>> + Send + use<R, E, F>
+    where
+        R: Send + 'static,
+        E: From<StoreError> + Send + 'static,
+        F: FnMut(&WriteTxn) -> Result<R, E> + Send + 'static,
+    {
+        let updated = self.run(|store| Ok(store.try_update(transaction)));
+        async {
+            let (result, commit) = updated.await??;
+            commit.await?;
+            Ok(result)
+        }
+    }
+
     /// Runs [`open`](Store::open) on its own thread, so that the task that awaits it never blocks.
     ///
     /// If the future is dropped, an open that has begun continues, and then the store is closed again. The store is
@@ -65,8 +112,8 @@ impl Store {
     ///
     /// # Errors
     /// The errors of `open`, and [`StoreError::NoThread`].
-    pub fn open_async(at: impl Into<Placement>, options: &Options) -> RunFuture<Store> {
-        open_on_thread(Store::open, at.into(), options.clone())
+    pub fn open_async<How>(at: impl AsPlacement<How>, options: &Options) -> RunFuture<Store> {
+        open_on_thread(Store::open, at.into_placement(), options.clone())
     }
 
     /// Runs [`open_or_create`](Store::open_or_create) on its own thread, like [`open_async`](Store::open_async).
@@ -84,8 +131,8 @@ impl Store {
     ///
     /// # Errors
     /// The errors of `open_or_create`, and [`StoreError::NoThread`].
-    pub fn open_or_create_async(at: impl Into<Placement>, options: &Options) -> RunFuture<Store> {
-        open_on_thread(Store::open_or_create, at.into(), options.clone())
+    pub fn open_or_create_async<How>(at: impl AsPlacement<How>, options: &Options) -> RunFuture<Store> {
+        open_on_thread(Store::open_or_create, at.into_placement(), options.clone())
     }
 
     /// Runs [`close`](Store::close) on its own thread, so that the task that awaits it never blocks.

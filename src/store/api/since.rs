@@ -2,7 +2,7 @@
 
 use crate::base::lsn::PageId;
 use crate::error::ReadError;
-use crate::store::api::read::{Held, ReadTable, ReadTxn};
+use crate::store::api::read::{Held, ReadTxn};
 use crate::store::buffer::layers::BufferLayers;
 use crate::store::buffer::runs;
 use crate::store::buffer::snapshot::{TxnSnapshot, fetch};
@@ -34,6 +34,28 @@ pub struct Change<K: Value, V: Value> {
     pub old: Option<Held<V>>,
     /// The new value, or `None` if the entry was removed.
     pub new: Option<Held<V>>,
+}
+
+impl<K: Value, V: Value> Clone for Change<K, V> {
+    fn clone(&self) -> Change<K, V> {
+        Change { key: self.key.clone(), old: self.old.clone(), new: self.new.clone() }
+    }
+}
+
+impl<K: Value, V: Value> std::fmt::Debug for Change<K, V>
+where
+    Held<K>: std::fmt::Debug,
+    Held<V>: std::fmt::Debug,
+{
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Change").field("key", &self.key).field("old", &self.old).field("new", &self.new).finish()
+    }
+}
+
+impl<K, V> std::fmt::Debug for Changes<K, V> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Changes").finish_non_exhaustive()
+    }
 }
 
 /// The entries of a table that differ between two states, in key order: see [`ReadTxn::changes`]. Iteration ends after an
@@ -68,7 +90,7 @@ pub(crate) fn find_table<K: Key, V: Value>(
     [key, value]: &[String; 2],
 ) -> Result<Option<StoredTable>, StoreError> {
     match txn.table(Table::<K, V>::with_types(name, [key, value])) {
-        Ok(ReadTable { stored, .. }) => Ok(stored),
+        Ok(table) => Ok(table.reader.stored),
         Err(StoreError::NoSuchTable(_)) => Ok(None),
         Err(e) => Err(e),
     }
@@ -326,7 +348,7 @@ impl ReadTxn {
     /// The entries of a table that were added, changed or removed between an older state and this one.
     ///
     /// Only the leaves of keys that were written or merged are read, and the branches above them, unless the table was
-    /// loaded or recreated in between. To wait for changes, use [`Store::watch`](crate::Store::watch).
+    /// recreated in between. To wait for changes, use [`Store::watch`](crate::Store::watch).
     ///
     /// ```
     /// # use quorate::{Store, Table};

@@ -3,6 +3,7 @@
 use crate::base::clock;
 use crate::base::lsn::PageId;
 use crate::store::api::read::ReadTable;
+use crate::store::api::reader::TableReader;
 use crate::store::collections::ranges::ALL_KEYS;
 use crate::store::error::StoreError;
 use crate::store::transaction::count::buffered_growth;
@@ -57,6 +58,12 @@ impl<K: Key, V: Value> ReadTable<K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn stats(&self, time: Duration) -> Result<TableStats, StoreError> {
+        self.reader.stats(time)
+    }
+}
+
+impl TableReader {
+    fn stats(&self, time: Duration) -> Result<TableStats, StoreError> {
         self.note_all_read();
         let begin = clock::now();
         let Some(table) = self.stored else { return Ok(TableStats { is_complete: true, ..TableStats::default() }) };

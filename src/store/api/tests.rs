@@ -40,7 +40,10 @@ fn a_transaction_reads_its_own_changes_and_others_see_all_or_none() {
         table.update(9, |old| old.map(|old| old + 1)).unwrap();
         table.remove_range(20..90).unwrap();
         table.insert(50, 50).unwrap();
-        assert!(matches!(txn.table(NUMBERS), Err(StoreError::TableIsOpen(_))));
+        let mut second = txn.table(NUMBERS).unwrap();
+        assert_eq!(second.get(50).unwrap().map(|v| v.value()), Some(50));
+        assert!(matches!(second.insert(1, 1), Err(StoreError::TableIsOpen(_))));
+        assert!(matches!(txn.remove_table("numbers"), Err(StoreError::TableIsOpen(_))));
         let last: Vec<u64> = table.range(10..).rev().take(3).map(|entry| entry.unwrap().0.value()).collect();
         assert_eq!(last, [99, 98, 97]);
         assert_eq!(table.pop_first().unwrap().map(|e| e.1.value()), Some(0));

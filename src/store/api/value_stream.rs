@@ -1,17 +1,13 @@
 //! Streams for text and byte values that are too large to hold in memory.
 
-use crate::base::locks::Mutex;
 use crate::store::api::file::ReadFile;
 use crate::store::api::read::ReadTable;
 use crate::store::api::write::WriteTable;
 use crate::store::error::StoreError;
 use crate::store::transaction::staged::{PART_BYTES, StagedPages};
 use crate::store::tree::blocks::Blocks;
-use crate::store::tree::edit::Edit;
-use crate::store::tree::staged_value::{PageOwner, StagedPagesView};
 use crate::store::types::{AsValue, Key, Value, decode_value, key_bytes};
 use std::io::{self, Write};
-use std::sync::Arc;
 
 #[cfg(test)]
 mod tests;
@@ -45,8 +41,8 @@ impl<K: Key, V: StreamValue> ReadTable<K, V> {
     /// # Errors
     /// The table cannot be read.
     pub fn reader<'k, How>(&self, key: impl AsValue<'k, K, How>) -> Result<Option<ReadFile>, StoreError> {
-        let value = self.get_stored(&key_bytes(&key)?)?;
-        Ok(value.map(|value| ReadFile::of_value(&self.pages, value)))
+        let value = self.reader.get_stored(&key_bytes(&key)?)?;
+        Ok(value.map(|value| ReadFile::of_value(&self.reader.pages, value)))
     }
 }
 
@@ -84,7 +80,7 @@ impl<'t, K: Key, V: StreamValue> WriteTable<'t, K, V> {
     ) -> Result<R, StoreError> {
         let txn = self.txn;
         let key = self.encoded_key(key)?;
-        self.check_key(&key)?;
+        self.untyped()?.check_key(&key)?;
         let mut writer = ValueWriter { table: self, key, staged: None, part: Vec::new(), failure: None };
         let result = txn.guard(|| write(&mut writer)).map_err(StoreError::of_source)?;
         writer.finish()?;
@@ -103,16 +99,6 @@ pub struct ValueWriter<'w, 't, K: Key, V: StreamValue> {
     part: Vec<u8>,
     /// The kind and message of the first error. They are kept because a dropped `BufWriter` swallows errors.
     failure: Option<(io::ErrorKind, String)>,
-}
-
-impl PageOwner for Arc<Mutex<StagedPages>> {
-    fn view(&self) -> StagedPagesView {
-        self.lock().view()
-    }
-
-    fn hand_over(&self, commit: &mut Edit) -> Result<(), StoreError> {
-        self.lock().hand_over(commit)
-    }
 }
 
 impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
@@ -141,7 +127,7 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
         let len = self.valid_len()?;
         let (staged, blocks) = match &mut self.staged {
             Some(staged) => staged,
-            None => self.staged.insert((self.table.begin_staging()?, Blocks::EMPTY)),
+            None => self.staged.insert((self.table.untyped()?.begin_staging()?, Blocks::EMPTY)),
         };
         staged.append(blocks, &self.part[..len])?;
         self.part.drain(..len);
@@ -160,11 +146,13 @@ impl<K: Key, V: StreamValue> ValueWriter<'_, '_, K, V> {
     /// Stores the value under its key. After an error the key has its old value.
     fn finish(mut self) -> Result<(), StoreError> {
         self.change(|writer| Ok(decode_value::<V>(&writer.part).map(drop)?))?;
-        let Some((mut staged, mut blocks)) = self.staged else { return self.table.put(self.key, self.part.into()) };
+        let Some((mut staged, mut blocks)) = self.staged else {
+            return self.table.untyped()?.put(self.key, self.part.into());
+        };
         if !self.part.is_empty() {
             staged.append(&mut blocks, &self.part)?;
         }
-        self.table.set_staged(self.key, Arc::new(Mutex::new(staged)), blocks)
+        self.table.untyped()?.set_staged(self.key, staged, blocks)
     }
 }
 
@@ -177,6 +165,12 @@ fn complete_characters<V: StreamValue>(bytes: &[u8]) -> &[u8] {
         return &bytes[..e.valid_up_to()];
     }
     bytes
+}
+
+impl<K: Key, V: StreamValue> std::fmt::Debug for ValueWriter<'_, '_, K, V> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ValueWriter").field("table", &self.table).finish_non_exhaustive()
+    }
 }
 
 impl<K: Key, V: StreamValue> Write for ValueWriter<'_, '_, K, V> {

@@ -1,46 +1,56 @@
 //! Transactions that change tables.
 //!
 //! A transaction reads a fixed state, the newest one when it began. It records the keys and ranges that it reads, and
-//! keeps its changes in memory. It can commit if no other commit has written one of these keys since it began. So
+//! keeps its changes to itself. It can commit if no other commit has written one of these keys since it began. So
 //! transactions are serializable in commit order, and writing a key without reading it never conflicts.
 
 mod extract;
+pub(crate) mod memory;
 mod table;
+mod writer;
 
 pub use extract::Extract;
 pub use table::WriteTable;
 
 use crate::base::locks::{Mutex, ReentrantMutex};
-use crate::base::lsn::PageId;
 use crate::store::api::Store;
 use crate::store::api::read::{ReadTable, ReadTxn, TableInfo};
+use crate::store::api::reader::{SharedChanges, TableReader};
+use crate::store::api::ticket::Commit;
 use crate::store::buffer::snapshot::{SeenPages, TxnSnapshot};
 use crate::store::buffer::stored_table::StoredTable;
-use crate::store::catalog::{Catalog, Part, TableEntry, TableTypes, check_name, is_user_table};
+use crate::store::catalog::{Catalog, Part, StoredShapes, TableEntry, TableTypes, check_name};
 use crate::store::commit::conflicts::OpenTxn;
-use crate::store::commit::direct::check_versions;
-use crate::store::commit::write_set::{CurrentTable, OpenedTable, WriteSet, reads_of};
+use crate::store::commit::write_set::{CurrentTable, OpenedTable, WriteSet};
 use crate::store::error::StoreError;
-use crate::store::locks::turns::HeldTurn;
+use crate::store::locks::turns::{HeldTurn, TableScope};
 use crate::store::transaction::changes::TableChanges;
 use crate::store::transaction::file_changes::FileChanges;
 use crate::store::transaction::reads::TableReads;
+use crate::store::transaction::spilled::Spiller;
 use crate::store::transaction::staged::{RefusalGuard, StagedPages};
-use crate::store::tree::edit::{Edit, of_commit, unless_rewound};
+use crate::store::transaction::staged_blocks::SharedStagedPages;
+use crate::store::tree::blocks::Blocks;
 use crate::store::types::{Key, Table, Value};
-use crate::volume::commit::Commit;
 use crate::volume::mtr::Mtr;
+use memory::{TABLE_BYTES, TxnMemory};
+use std::any::TypeId;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use writer::WriteAccess;
 
-/// The maximum memory for a transaction's changes, in bytes.
-const CHANGES_MAX: isize = 256 << 20;
+type SharedTable = CurrentTable<Arc<SharedChanges>>;
+
+/// Checks a table's stored types against its declaration. Returns them, or the declared ones for a new table, and the
+/// shapes that the table lacks.
+type TypeCheck<'c> =
+    &'c dyn Fn(Option<&TableTypes>, &TxnSnapshot) -> Result<(Option<TableTypes>, Option<StoredShapes>), StoreError>;
 
 /// A write transaction: changes to tables and files that become visible together or not at all.
 ///
-/// Dropping it aborts the transaction. See [`Store::write`] and [`Store::update`].
+/// It can be larger than memory. Dropping it aborts the transaction. See [`Store::write`] and [`Store::update`].
 ///
 /// The transaction cannot commit after a panic in code that one of its changes has called: a closure, an iterator, a
 /// reader, or the encoding of a key or value.
@@ -68,11 +78,11 @@ pub struct WriteTxn {
     seen: SeenPages,
     catalog: Catalog,
     mtr: Mtr,
-    tables: Mutex<BTreeMap<String, OpenedTable>>,
+    tables: Mutex<BTreeMap<String, OpenedTable<Arc<SharedChanges>>>>,
     /// The catalog's list of tables, if the transaction has read it.
     listed: Mutex<Option<Vec<(String, TableEntry)>>>,
-    /// The changes of each opened file, by its number. `None` while a `WriteFile` holds them.
-    pub(super) files: Mutex<BTreeMap<u64, Option<FileChanges>>>,
+    /// The changes of each opened file, by its number. A `WriteFile` shares them.
+    pub(super) files: Mutex<BTreeMap<u64, Arc<Mutex<FileChanges>>>>,
     /// Lets only one of the threads that share the transaction use the internal tables of file names and contents at a
     /// time.
     pub(super) names_lock: ReentrantMutex<()>,
@@ -80,19 +90,14 @@ pub struct WriteTxn {
     read_set_bytes: Arc<AtomicUsize>,
     /// Trees and long values that the commit makes unreachable, and that must then be freed.
     pub(super) unused: Mutex<Vec<Part>>,
-    /// The transaction's staged pages. Each bulk load has its own set of them, so a failed load leaves nothing behind.
-    staged: Mutex<Vec<StagedPages>>,
-    /// A newer state that contains the trees that the transaction has bulk-loaded. What the transaction read before is
-    /// unchanged in that state.
-    loaded: Mutex<Option<TxnSnapshot>>,
-    /// The memory that the changes occupy.
-    bytes: AtomicIsize,
+    /// The staged pages of files. Each stream has its own set of them, so a failed one leaves nothing behind.
+    pub(super) staged: Mutex<Vec<SharedStagedPages>>,
+    pub(super) memory: TxnMemory,
+    spiller: OnceLock<Arc<Spiller>>,
     /// See [`WriteTxn::frees_space`].
     frees_space: AtomicBool,
     /// See [`WriteTxn::guard`].
     is_poisoned: AtomicBool,
-    /// See [`WriteTxn::has_met_conflict`].
-    has_met_conflict: AtomicBool,
     /// Reclaims space on drop if staging found the volume full. Declared last, so that it is dropped after the views
     /// and the staged pages.
     refusal_guard: OnceLock<RefusalGuard>,
@@ -129,11 +134,10 @@ impl WriteTxn {
             read_set_bytes: Arc::default(),
             unused: Mutex::default(),
             staged: Mutex::default(),
-            loaded: Mutex::default(),
-            bytes: AtomicIsize::new(0),
+            memory: TxnMemory::default(),
+            spiller: OnceLock::new(),
             frees_space: AtomicBool::new(false),
             is_poisoned: AtomicBool::new(false),
-            has_met_conflict: AtomicBool::new(false),
             refusal_guard: OnceLock::new(),
         })
     }
@@ -147,36 +151,40 @@ impl WriteTxn {
         result
     }
 
+    /// Keeps the transaction from committing if a change has failed halfway.
+    pub(super) fn poison_if(&self, is_partial: bool) {
+        self.is_poisoned.fetch_or(is_partial, Ordering::Relaxed);
+    }
+
     fn snapshot(&self) -> TxnSnapshot {
         self.snapshot.lock().clone()
     }
 
-    fn look_up(&self, name: &str) -> Result<OpenedTable, StoreError> {
+    fn look_up(&self, name: &str) -> Result<OpenedTable<Arc<SharedChanges>>, StoreError> {
         let before = self.snapshot.lock().table(name)?.map(Cow::into_owned);
         let reads = Arc::new(TableReads::new(&self.read_set_bytes));
         let now = match &before {
             Some(entry) => {
-                CurrentTable::Changed(Some(entry.clone()), entry.types.clone(), TableChanges::noting(&reads))
+                let changes = SharedChanges::new(Arc::new(TableChanges::noting(&reads)));
+                CurrentTable::Changed(Some(entry.clone()), entry.types.clone(), changes)
             }
             None => CurrentTable::Missing,
         };
+        self.memory.change(0, TABLE_BYTES + name.len());
         Ok(OpenedTable { before, now, reads, is_fixed: false })
     }
 
-    /// Calls `with` on the transaction's reads and changes for the table `name`. Fails if a handle has the table open.
+    /// Calls `with` on the transaction's reads and changes for the table `name`.
     fn with_table<R>(
         &self,
         name: &str,
-        with: impl FnOnce(&mut OpenedTable) -> Result<R, StoreError>,
+        with: impl FnOnce(&mut OpenedTable<Arc<SharedChanges>>) -> Result<R, StoreError>,
     ) -> Result<R, StoreError> {
+        self.make_room()?;
         let mut tables = self.tables.lock();
-        if !tables.contains_key(name) {
-            tables.insert(name.into(), self.look_up(name)?);
-        }
         match tables.get_mut(name) {
-            Some(OpenedTable { now: CurrentTable::Open, .. }) => Err(StoreError::TableIsOpen(name.into())),
             Some(table) => with(table),
-            None => unreachable!("it was just put there"),
+            None => with(tables.entry(name.into()).or_insert(self.look_up(name)?)),
         }
     }
 
@@ -185,11 +193,21 @@ impl WriteTxn {
     fn with<R>(
         &self,
         name: &str,
-        with: impl FnOnce(&mut CurrentTable) -> Result<R, StoreError>,
+        with: impl FnOnce(&mut SharedTable) -> Result<R, StoreError>,
     ) -> Result<R, StoreError> {
         self.with_table(name, |table| {
             table.is_fixed = true;
             with(&mut table.now)
+        })
+    }
+
+    /// Takes a table away from its name. Fails if it has a handle.
+    fn take_table(&self, name: &str) -> Result<SharedTable, StoreError> {
+        self.with(name, |now| match now {
+            CurrentTable::Changed(_, _, shared) if Arc::strong_count(shared) > 1 => {
+                Err(StoreError::TableIsOpen(name.into()))
+            }
+            now => Ok(std::mem::replace(now, CurrentTable::Missing)),
         })
     }
 
@@ -198,7 +216,10 @@ impl WriteTxn {
         self.with(name, |now| Ok(!matches!(now, CurrentTable::Missing)))
     }
 
-    /// Opens a table, creating it if it does not exist. A table can have only one open handle at a time.
+    /// Opens a table, creating it if it does not exist.
+    ///
+    /// A table can have several handles, which all read the transaction's changes. Only one of them can write, until it is
+    /// dropped.
     ///
     /// # Errors
     /// [`StoreError::OtherTypes`], [`StoreError::ChangedType`], or [`StoreError::TableIsOpen`].
@@ -212,29 +233,70 @@ impl WriteTxn {
         &self,
         table: Table<'_, K, V>,
     ) -> Result<WriteTable<'_, K, V>, StoreError> {
-        let name = table.name();
-        let mut new_shapes = None;
+        let check = |stored: Option<&TableTypes>, pages: &TxnSnapshot| match stored {
+            Some(types) => Ok((None, types.check_write(&table, pages)?)),
+            None => {
+                let types = TableTypes::of(&table);
+                Ok((Some(TableTypes { shapes: types.check_write(&table, pages)?, ..types }), None))
+            }
+        };
+        let (reader, access) = self.open_untyped(table.name(), &check, V::HAS_SHAPE.then(TypeId::of::<V>))?;
+        Ok(WriteTable { txn: self, access, read: ReadTable::new(reader) })
+    }
+
+    /// `shaped_as` identifies the type of the values if it contains a serde type.
+    fn open_untyped(
+        &self,
+        name: &str,
+        check: TypeCheck<'_>,
+        shaped_as: Option<TypeId>,
+    ) -> Result<(TableReader, WriteAccess), StoreError> {
         let pages = self.snapshot();
-        let (entry, types, changes) = self.with_table(name, |opened| {
-            new_shapes = match &opened.now {
-                CurrentTable::Changed(_, types, _) => types.check_write(&table, &pages)?,
-                _ => TableTypes::of(&table).check_write(&table, &pages)?,
-            };
-            Ok(match std::mem::replace(&mut opened.now, CurrentTable::Open) {
-                CurrentTable::Changed(entry, types, changes) => (entry, types, changes),
-                _ if opened.is_fixed => (None, TableTypes::of(&table), TableChanges::default()),
+        self.with_table(name, |opened| {
+            let stored = if let CurrentTable::Changed(_, types, _) = &opened.now { Some(types) } else { None };
+            let (new_types, new_shapes) = check(stored, &pages)?;
+            if let Some(types) = new_types {
                 // Record which keys are read even though the table is new, because another transaction may create the
                 // table first and write those keys.
-                _ => (None, TableTypes::of(&table), TableChanges::noting(&opened.reads)),
-            })
-        })?;
-        // A tree that this transaction has bulk-loaded does not exist in the state that the transaction began with, so
-        // read it from a newer state.
-        let loaded = changes.loaded.and_then(|_| self.loaded.lock().clone());
-        let is_buffered = loaded.is_none() && is_user_table(name);
-        let stored = entry.as_ref().map(|entry| StoredTable { is_buffered, ..StoredTable::of(name, entry) });
-        let read = ReadTable::new(loaded.unwrap_or(pages), stored, Some(changes));
-        Ok(WriteTable { txn: self, name: name.into(), entry, types, new_shapes, read })
+                let changes =
+                    if opened.is_fixed { TableChanges::default() } else { TableChanges::noting(&opened.reads) };
+                opened.now = CurrentTable::Changed(None, types, SharedChanges::new(Arc::new(changes)));
+            }
+            let CurrentTable::Changed(entry, _, shared) = &opened.now else { unreachable!("it was just created") };
+            if shaped_as.is_some() {
+                // The types of two handles are checked against the table, but not against each other.
+                let mut other = shared.shaped_as.lock();
+                if Arc::strong_count(shared) > 1 && other.is_some() && *other != shaped_as {
+                    return Err(StoreError::TableIsOpen(name.into()));
+                }
+                *other = shaped_as;
+            }
+            let stored = entry.as_ref().map(|entry| StoredTable::of(name, entry));
+            Ok((
+                TableReader { pages, stored, changes: Some(shared.clone()) },
+                WriteAccess::new(name, new_shapes, shared.clone()),
+            ))
+        })
+    }
+
+    /// Sets the shapes of an open table.
+    fn record_shapes(&self, name: &str, shapes: StoredShapes) {
+        if let Some(OpenedTable { now: CurrentTable::Changed(entry, types, _), .. }) = self.tables.lock().get_mut(name)
+        {
+            types.shapes = Some(shapes);
+            if let Some(entry) = entry {
+                entry.types = types.clone();
+            }
+        }
+    }
+
+    /// The shapes that an open table must have once it holds values of the shapes in `text`.
+    #[cfg(feature = "cli")]
+    fn joined_shapes(&self, name: &str, text: &str) -> Result<StoredShapes, StoreError> {
+        self.with_table(name, |opened| match &opened.now {
+            CurrentTable::Changed(_, types, _) => types.joined(name, text, &self.snapshot()),
+            CurrentTable::Missing => Err(StoreError::NoSuchTable(name.into())),
+        })
     }
 
     /// Removes a table with all its entries, in a time that does not depend on its size. Returns whether the table
@@ -244,12 +306,8 @@ impl WriteTxn {
     /// [`StoreError::TableIsOpen`].
     pub fn remove_table(&self, name: &str) -> Result<bool, StoreError> {
         check_name(name)?;
-        let removed = self.with(name, |now| Ok(std::mem::replace(now, CurrentTable::Missing)))?;
-        let CurrentTable::Changed(entry, _, changes) = removed else { return Ok(false) };
-        // A tree that this transaction has loaded is not in the catalog, so list it for freeing.
-        let loaded = if changes.loaded.is_some() { entry } else { None };
-        self.unused.lock().extend(loaded.map(|entry| Part::Tree(entry.root)));
-        self.take_memory(-(changes.bytes() as isize))?;
+        let CurrentTable::Changed(_, _, changes) = self.take_table(name)? else { return Ok(false) };
+        self.memory.change(changes.lock().bytes(), 0);
         Ok(true)
     }
 
@@ -265,20 +323,20 @@ impl WriteTxn {
             _ if from == to => Ok(()),
             _ => Err(StoreError::TableExists(to.into())),
         })?;
-        let moved = self.with(from, |now| match now {
-            CurrentTable::Missing => Err(StoreError::NoSuchTable(from.into())),
-            now => Ok(std::mem::replace(now, CurrentTable::Missing)),
-        })?;
-        self.with(to, |now| {
-            *now = moved;
-            Ok(())
-        })
+        let moved = self.take_table(from)?;
+        if matches!(moved, CurrentTable::Missing) {
+            return Err(StoreError::NoSuchTable(from.into()));
+        }
+        if let Some(table) = self.tables.lock().get_mut(to) {
+            table.now = moved;
+        }
+        Ok(())
     }
 
     /// All tables as the transaction sees them, sorted by name.
     ///
     /// # Errors
-    /// The catalog cannot be read, or a table is open.
+    /// The catalog cannot be read.
     pub fn tables(&self) -> Result<Vec<TableInfo>, StoreError> {
         let before = self.catalog.tables(&self.snapshot())?;
         // Remember the list of tables, so that the commit reports a conflict if another transaction creates a table.
@@ -288,9 +346,6 @@ impl WriteTxn {
         for (name, table) in &*self.tables.lock() {
             match &table.now {
                 CurrentTable::Missing => drop(all.remove(name)),
-                CurrentTable::Open if is_user_table(name) => return Err(StoreError::TableIsOpen(name.clone())),
-                // Another thread has an internal file table open.
-                CurrentTable::Open => (),
                 CurrentTable::Changed(_, types, _) => drop(all.insert(name.clone(), types.names.clone())),
             }
         }
@@ -301,25 +356,29 @@ impl WriteTxn {
     ///
     /// # Errors
     /// [`StoreError::Conflict`] if another transaction has changed what this one read: nothing was written, and it can be run
-    /// again. [`StoreError::TooLarge`] if one commit cannot hold it. [`StoreError::Poisoned`] after a panic in a change.
+    /// again. [`StoreError::Poisoned`] after a panic in a change. Or the volume cannot be written.
     pub fn commit(self) -> Result<Commit, StoreError> {
-        self.commit_keeping_set().0
+        self.commit_noting(&mut None)
     }
 
-    /// Like `commit`, but also returns the write set, which tells which tables the transaction used.
-    pub(super) fn commit_keeping_set(self) -> (Result<Commit, StoreError>, WriteSet) {
-        let is_poisoned = self.is_poisoned.load(Ordering::Relaxed);
+    /// Ends the transaction without writing anything, as dropping it does.
+    #[doc(alias = "rollback")]
+    pub fn abort(self) {}
+
+    /// Like `commit`, but after a conflict it sets `used` to the tables that the transaction used.
+    pub(super) fn commit_noting(self, used: &mut Option<TableScope>) -> Result<Commit, StoreError> {
+        if self.is_poisoned.load(Ordering::Relaxed) {
+            return Err(StoreError::Poisoned);
+        }
         let store = self.store.clone();
         let (mut set, turn) = self.into_write_set();
-        let commit = if is_poisoned {
-            Err(StoreError::Poisoned)
-        } else if set.is_empty() {
+        if set.is_empty() {
             // A read-only transaction writes nothing. Its ticket resolves once the state that it read is durable.
-            Ok(store.inner.volume.commit_nothing())
-        } else {
-            store.inner.committer.commit(&mut set, turn)
-        };
-        (commit, set)
+            return Ok(store.inner.ticket(store.inner.volume.commit_nothing()));
+        }
+        let commit = store.inner.committer.commit(&mut set, turn);
+        *used = matches!(commit, Err(StoreError::Conflict)).then(|| set.used_tables());
+        Ok(store.inner.own_commit(commit?))
     }
 
     /// Ends the transaction's views, which would keep a full volume from freeing space for the commit.
@@ -327,47 +386,32 @@ impl WriteTxn {
         if let Some(guard) = self.refusal_guard.into_inner() {
             guard.dismiss();
         }
+        let mut tables = BTreeMap::new();
+        for (name, OpenedTable { before, now, reads, is_fixed }) in self.tables.into_inner() {
+            let now = match now {
+                CurrentTable::Changed(entry, types, shared) => {
+                    CurrentTable::Changed(entry, types, shared.lock().clone())
+                }
+                CurrentTable::Missing => CurrentTable::Missing,
+            };
+            tables.insert(name, OpenedTable { before, now, reads, is_fixed });
+        }
+        let take = |file: Arc<Mutex<_>>| std::mem::replace(&mut *file.lock(), FileChanges::new(Blocks::EMPTY));
         let set = WriteSet {
             open: self.open,
             began: self.snapshot.into_inner().view.lsn(),
             mtr: self.mtr,
             catalog: self.catalog,
             seen: std::mem::take(&mut *self.seen.lock()),
-            tables: self.tables.into_inner(),
+            tables,
             listed: self.listed.into_inner(),
-            files: self.files.into_inner(),
+            files: self.files.into_inner().into_iter().map(|(number, file)| (number, take(file))).collect(),
             unused: self.unused.into_inner(),
             staged: self.staged.into_inner(),
+            staged_changes: BTreeMap::new(),
             frees_space: self.frees_space.into_inner(),
         };
         (set, self.turn)
-    }
-
-    /// Allocates a number for a new table, in a separate commit.
-    fn new_table_number(&self) -> Result<u32, StoreError> {
-        let inner = &self.store.inner;
-        let _trees = inner.locks.lock_trees()?;
-        let mut edit = Edit::new(&inner.volume, self.mtr.again());
-        let number = self.catalog.new_number(&mut edit).map_err(|e| unless_rewound(e, &self.mtr))?;
-        drop(edit.finish().commit().map_err(of_commit)?);
-        Ok(number)
-    }
-
-    /// Returns the newest state, or fails if another transaction has changed what this transaction has read. After such
-    /// a change, a bulk-loaded tree may be invalid: it refers to the old tree's long values, and their pages may have
-    /// been reused.
-    fn newest_unchanged(&self) -> Result<TxnSnapshot, StoreError> {
-        let inner = &self.store.inner;
-        let newest = TxnSnapshot::of_tables(inner.volume.newest())?;
-        let tables = self.tables.lock();
-        let state = inner.locks.lock_commits(&self.mtr)?;
-        let has_conflict = inner.committer.conflicts.any_since(self.snapshot().view.lsn(), reads_of(&tables));
-        drop(state);
-        let checked =
-            if has_conflict { Err(StoreError::Conflict) } else { check_versions(&self.mtr, &self.seen.lock()) };
-        self.has_met_conflict.fetch_or(matches!(checked, Err(StoreError::Conflict)), Ordering::Relaxed);
-        checked?;
-        Ok(newest)
     }
 
     /// Moves the transaction to the newest state, so that its old view pins no freed log. This happens only if no other
@@ -387,22 +431,16 @@ impl WriteTxn {
         Some(newest)
     }
 
-    /// Whether any method of this transaction has returned a conflict error. The user's code may have wrapped that
-    /// error in one of its own.
-    pub(super) fn has_met_conflict(&self) -> bool {
-        self.has_met_conflict.load(Ordering::Relaxed)
-    }
-
-    /// Whether the catalog referred to the tree with this root when the transaction began.
-    fn was_in_catalog(&self, root: PageId) -> bool {
-        self.tables.lock().values().any(|table| table.before.as_ref().is_some_and(|entry| entry.root == root))
+    /// Writes the changes that leave memory.
+    fn spiller(&self) -> &Arc<Spiller> {
+        let stager = &self.store.inner.stager;
+        self.refusal_guard.get_or_init(|| stager.guard());
+        self.spiller.get_or_init(|| Arc::new(Spiller::new(stager.of_txn(self.catalog, &self.mtr))))
     }
 
     /// Starts a new set of staged pages. These pages are freed again unless the caller passes the set to `keep`.
     pub(super) fn begin_staging(&self) -> Result<StagedPages, StoreError> {
-        let inner = &self.store.inner;
-        self.refusal_guard.get_or_init(|| inner.stager.guard());
-        inner.stager.begin_with_space(self.catalog, &self.mtr)
+        self.spiller().stager.begin()
     }
 
     /// Marks the transaction as one that lets a later commit free pages, so that a full volume should accept it.
@@ -412,8 +450,10 @@ impl WriteTxn {
     }
 
     /// Keeps staged pages from being freed until the transaction commits or is dropped.
-    pub(super) fn keep(&self, staged: StagedPages) {
-        self.staged.lock().push(staged);
+    pub(super) fn keep(&self, staged: StagedPages) -> SharedStagedPages {
+        let staged = Arc::new(Mutex::new(staged));
+        self.staged.lock().push(staged.clone());
+        staged
     }
 
     /// A state that contains the staged pages.
@@ -434,16 +474,6 @@ impl WriteTxn {
 
     pub(super) fn page_size(&self) -> usize {
         self.store.volume().page_size()
-    }
-
-    /// Charges memory to the transaction's limit, or releases some if `bytes` is negative.
-    pub(super) fn take_memory(&self, bytes: isize) -> Result<(), StoreError> {
-        let take = |before: isize| {
-            let all = before.saturating_add(bytes);
-            (bytes <= 0 || all <= CHANGES_MAX).then_some(all)
-        };
-        let taken = self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
-        taken.map(drop).map_err(|_| StoreError::TooLarge { most: CHANGES_MAX as u64 })
     }
 }
 

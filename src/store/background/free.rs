@@ -485,7 +485,7 @@ pub(crate) mod tests {
             },
             &|store| {
                 store.write().unwrap().file("abandoned").unwrap().replace(&value[..]).unwrap();
-                store.volume().sync()
+                store.sync()
             },
         ];
         for (kind, change) in changes.into_iter().enumerate() {

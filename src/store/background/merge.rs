@@ -32,7 +32,7 @@ use crate::store::tree::merge::{KeyChange, TreeEffects};
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::{Stored, Tree};
 use crate::volume::Volume;
-use crate::volume::commit::Commit;
+use crate::volume::commit::PageCommit;
 use crate::volume::mtr::Mtr;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -93,7 +93,7 @@ pub(crate) struct JournalMerge {
     /// The journal entries that the search for replaced long values has already checked. It runs on a full volume.
     checked: BufferLayers,
     /// The commit of the previous merge step. The next step is prepared while this commit is written to the disks.
-    in_flight: Option<Commit>,
+    in_flight: Option<PageCommit>,
 }
 
 /// The result of a merge step.
@@ -585,7 +585,7 @@ impl MergeWorker {
 
     /// Merges the journal's next keys. If a page is damaged, retries with a single leaf. If that fails too, marks that
     /// leaf's keys to be moved to a newer journal.
-    fn merge_keys(&self, merge: &mut JournalMerge) -> Result<Option<Commit>, StoreError> {
+    fn merge_keys(&self, merge: &mut JournalMerge) -> Result<Option<PageCommit>, StoreError> {
         let mut count = 1;
         let mut merge_leaves = |merge: &mut JournalMerge, leaves_max| {
             let pages = TxnSnapshot::new(self.volume.newest());
@@ -617,7 +617,7 @@ impl MergeWorker {
         Ok(None)
     }
 
-    fn append_step(&self, merge: &mut JournalMerge, count: usize, leaves: usize) -> Result<Commit, StoreError> {
+    fn append_step(&self, merge: &mut JournalMerge, count: usize, leaves: usize) -> Result<PageCommit, StoreError> {
         // Hold the tree lock, so that no commit writes newer values to the trees before these older entries are
         // applied.
         let trees = self.locks.lock_trees()?;
@@ -674,7 +674,7 @@ impl MergeWorker {
     }
 
     /// Removes the journal. Entries that could not be merged are carried over to the open journal.
-    fn end_merge(&self, merge: &mut JournalMerge) -> Result<Option<Commit>, StoreError> {
+    fn end_merge(&self, merge: &mut JournalMerge) -> Result<Option<PageCommit>, StoreError> {
         let _trees = self.locks.lock_trees()?;
         let mut state = self.locks.lock_commits(&merge.mtr)?;
         let journals = state.journals(&self.volume)?;

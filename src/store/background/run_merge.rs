@@ -26,7 +26,7 @@ use crate::store::tree::node::OUT_OF_ORDER;
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::union::{TreeUnion, UnionChange};
 use crate::volume::Volume;
-use crate::volume::commit::Commit;
+use crate::volume::commit::PageCommit;
 use crate::volume::mtr::Mtr;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -131,7 +131,7 @@ struct RunSchedule {
     /// How many entries the merges of sorted runs must copy before the merging of journals may continue.
     owed: usize,
     /// The commit of the previous merge step. The next step is prepared while this commit is written to the disks.
-    in_flight: Option<Commit>,
+    in_flight: Option<PageCommit>,
 }
 
 /// Performs the steps of run merges, on whichever thread holds the merge step lock.
@@ -356,7 +356,7 @@ impl RunMerger {
         Ok(commit.wait()?)
     }
 
-    fn append(&self, mut edit: Edit) -> Result<Commit, StoreError> {
+    fn append(&self, mut edit: Edit) -> Result<PageCommit, StoreError> {
         let must_free = edit.must_free;
         if must_free {
             edit.mtr().detaches();

@@ -3,11 +3,9 @@
 //! An entry is written once per level of runs, and the tree is rewritten only when it can grow by a fixed share. So n
 //! inserts cost O(n log n).
 
-use crate::store::catalog::runs::{RUN_LEVEL_MAX, SortedRun, SortedRunId};
+use crate::store::catalog::runs::{RUN_LEVEL_MAX, RUNS_MAX, SortedRun, SortedRunId};
 use std::ops::RangeInclusive;
 
-/// Once a table has this many sorted runs, merging a journal adds no further run to it.
-const RUNS_MAX: usize = 48;
 /// A table's sorted runs are merged into its tree once the table has received no new run from this many journal merges
 /// in a row.
 const JOURNALS_WITHOUT_RUN: u64 = 2;

@@ -101,8 +101,21 @@ pub(crate) fn append(
     (table, id): (u32, SortedRunId),
     changes: &[KeyChange<'_>],
 ) -> Result<(), StoreError> {
-    let Some((first, _)) = changes.first() else { return Ok(()) };
+    if changes.is_empty() {
+        return Ok(());
+    }
     let mut run = catalog.run_or_new(pages, table, id)?;
+    append_to(pages, &mut run, changes)?;
+    catalog.set_run(pages, &run)
+}
+
+/// Like [`append`], but leaves the catalog unchanged.
+pub(crate) fn append_to(
+    pages: &mut impl PagesMut,
+    run: &mut SortedRun,
+    changes: &[KeyChange<'_>],
+) -> Result<(), StoreError> {
+    let Some((first, _)) = changes.first() else { return Ok(()) };
     if run.filters.first_from(pages, first)?.is_some() {
         return Err(node::OUT_OF_ORDER.at(run.filters.root));
     }
@@ -113,7 +126,7 @@ pub(crate) fn append(
             Some(removed) => removed,
             None => {
                 let root = pages.alloc()?;
-                Tree::format(pages, root, table)?
+                Tree::format(pages, root, run.table)?
             }
         };
         run.removed = Some(removed);
@@ -133,7 +146,7 @@ pub(crate) fn append(
     let bytes: usize = changes.iter().map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len)).sum();
     run.entries = run.entries.saturating_add(changes.len() as u64);
     run.bytes = run.bytes.saturating_add(bytes as u64);
-    catalog.set_run(pages, &run)
+    Ok(())
 }
 
 fn insert_all(pages: &mut impl PagesMut, tree: Tree, inserts: &[KeyChange<'_>]) -> Result<(), StoreError> {

@@ -23,8 +23,10 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock, Weak};
 
-/// The maximum number of page reads that a transaction records. The records take about 200 MB.
-const SEEN_MAX: usize = 4 << 20;
+/// The maximum number of page reads that a transaction records. A record takes about 50 bytes.
+fn seen_max() -> usize {
+    (crate::base::memory::limit() / 8 / 50) as usize
+}
 /// The maximum number of branch pages that a state caches.
 const BRANCHES_MAX: usize = 128;
 /// The maximum number of tables whose metadata a state caches.
@@ -263,8 +265,8 @@ impl ReadPages for TxnSnapshot {
         if let Some(seen) = &self.seen {
             let mut seen = seen.lock();
             seen.insert(page, read.lsn());
-            if seen.len() > SEEN_MAX {
-                return Err(StoreError::ReadTooMuch { most: SEEN_MAX });
+            if seen.len() > seen_max() {
+                return Err(StoreError::ReadTooMuch { most: seen_max() });
             }
         }
         Ok(read.into_bytes())
@@ -291,6 +293,6 @@ pub(crate) fn fetch(pages: &impl ReadPages, value: Stored) -> Result<Bytes, Stor
     match value {
         Stored::Inline(bytes) => Ok(bytes),
         Stored::Overflow { len, root } => Blocks { len, root }.read_all(pages),
-        Stored::Staged(staged) => staged.blocks.read_all(&TxnSnapshot::of_staged(staged.owner.view())),
+        Stored::Staged(staged) => staged.blocks.read_all(&TxnSnapshot::of_staged(staged.view())),
     }
 }

@@ -11,7 +11,8 @@ use crate::store::catalog::{TableEntry, is_user_table};
 use crate::store::collections::ranges::{self, ByteRange, RangeEnd};
 use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
-use crate::store::tree::node::CellValue;
+use crate::store::tree::node::{CellValue, Node};
+use crate::store::tree::pages::ReadPages;
 use crate::store::tree::range::SharedEntry;
 use crate::store::tree::union::TreeUnion;
 use crate::store::tree::{Stored, Tree};
@@ -30,7 +31,7 @@ pub(crate) struct StoredTable {
     pub number: u32,
     pub tree: Tree,
     /// Whether reads of the table must consult the write buffer. False for the store's internal tables, so that files
-    /// never depend on a journal, and for a tree that a transaction has bulk-loaded.
+    /// never depend on a journal.
     pub is_buffered: bool,
 }
 
@@ -107,6 +108,13 @@ impl StoredTable {
         Ok(self.runs(pages)?.is_empty() && cursor.is_none_or(|mut cursor| cursor.peek(RangeEnd::Front).is_none()))
     }
 
+    /// Whether the table has no entries in any place.
+    pub fn is_blank(&self, pages: &TxnSnapshot) -> Result<bool, StoreError> {
+        let root = pages.read(self.tree.root)?;
+        let root = Node::open(&root).map_err(|damage| damage.at(self.tree.root))?;
+        Ok(root.is_leaf() && root.is_empty() && self.is_merged(pages)?)
+    }
+
     pub fn cursor(&self, pages: &TxnSnapshot, keys: &ByteRange) -> Result<TableCursor, StoreError> {
         let runs = self.runs(pages)?;
         self.note_waste(pages, runs.len() as u64 * RunWaste::OF_RANGE);
@@ -163,6 +171,11 @@ impl<V> Peeked<V> {
             Ordering::Greater => self.0[end as usize] = lower,
         }
         None
+    }
+
+    /// Keeps an entry that was taken from one end, for the next call.
+    pub fn put_back(&mut self, end: RangeEnd, entry: (SmallBytes, V)) {
+        self.0[end as usize] = Some(entry);
     }
 
     pub fn cut(&mut self, end: RangeEnd, key: &[u8]) {

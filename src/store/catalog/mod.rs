@@ -352,14 +352,14 @@ impl Catalog {
         u32::try_from(self.increment_counter(pages, TABLES)?).map_err(|_| StoreError::TooManyTables)
     }
 
-    /// Makes an empty table.
+    /// Makes an empty table, with a [new number](Self::new_number).
     pub fn make_table(
         &self,
         pages: &mut impl PagesMut,
         name: &str,
+        number: u32,
         types: TableTypes,
     ) -> Result<TableEntry, StoreError> {
-        let number = self.new_number(pages)?;
         let root = pages.alloc()?;
         Tree::format(pages, root, number)?;
         let entry = TableEntry { number, root, types };

@@ -355,8 +355,12 @@ pub(crate) fn migrate(volume: &Volume, batch: usize) -> Result<Catalog, StoreErr
     let mut pending_pages = PendingPages { volume, edit: Edit::new(volume, volume.begin()), batch };
     let files = list(&pending_pages.edit, &mut Err)?;
     let catalog = Catalog::make(&mut pending_pages.edit)?;
-    let names = catalog.make_table(&mut pending_pages.edit, NAMES.name(), TableTypes::of(&NAMES))?;
-    let contents = catalog.make_table(&mut pending_pages.edit, CONTENTS.name(), TableTypes::of(&CONTENTS))?;
+    let mut make_table = |name, types| {
+        let number = catalog.new_number(&mut pending_pages.edit)?;
+        catalog.make_table(&mut pending_pages.edit, name, number, types)
+    };
+    let names = make_table(NAMES.name(), TableTypes::of(&NAMES))?;
+    let contents = make_table(CONTENTS.name(), TableTypes::of(&CONTENTS))?;
     let mut last = TOP;
     for (path, file) in files {
         let Blocks { len, root } = pending_pages.map(file)?;

@@ -13,3 +13,10 @@ pub(crate) fn listed(page: &[u8]) -> (Option<PageId>, Vec<PageId>) {
     let next = ids.next().filter(|id| *id != PageId::ROOT);
     (next, ids.take_while(|id| *id != PageId::ROOT).collect())
 }
+
+/// Writes a chain of a single page, which lists `ids`.
+pub(crate) fn write(page: &mut [u8], ids: &[PageId]) {
+    for (place, id) in page[IDS_AT..].as_chunks_mut().0.iter_mut().zip(ids) {
+        *place = id.0.to_le_bytes();
+    }
+}

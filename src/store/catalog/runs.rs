@@ -1,6 +1,6 @@
 //! The catalog's entries for the sorted runs of tables.
 
-use super::{Catalog, MARK, Part, ROOT_AT, RUN, RUNS_MARK, marks_runs};
+use super::{Catalog, JOURNALS, MARK, Part, ROOT_AT, RUN, RUNS_MARK, marks_runs};
 use crate::base::lsn::PageId;
 use crate::store::error::StoreError;
 use crate::store::tree::Tree;
@@ -9,15 +9,18 @@ use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::tree::range::TreeCursor;
 use crate::store::types::{decode_key, decode_value, internal_key, internal_prefix, internal_value};
 
+/// A table with this many sorted runs gets no further one.
+pub(crate) const RUNS_MAX: usize = 48;
 /// The highest level of a run.
 pub(crate) const RUN_LEVEL_MAX: u8 = 32;
 
 /// Identifies a run within its table. Of the runs that have a key, the one with the highest id determines its value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct SortedRunId {
-    /// The number of the newest journal whose entries the run contains.
+    /// The number of the newest journal whose entries the run contains. A run that a commit adds takes a number from
+    /// the same sequence.
     pub journal: u64,
-    /// 0 for a run written from a journal. Otherwise one more than the highest level of its source runs.
+    /// 0 for a run written from a journal or by a commit. Otherwise one more than the highest level of its source runs.
     pub level: u8,
 }
 
@@ -40,6 +43,15 @@ pub(crate) struct SortedRun {
 }
 
 impl SortedRun {
+    /// Makes an empty run, which the catalog does not list yet.
+    pub fn create(pages: &mut impl PagesMut, table: u32, id: SortedRunId) -> Result<SortedRun, StoreError> {
+        let mut new_tree = || {
+            let root = pages.alloc()?;
+            Tree::format(pages, root, table)
+        };
+        Ok(SortedRun { table, id, tree: new_tree()?, removed: None, filters: new_tree()?, entries: 0, bytes: 0 })
+    }
+
     /// The trees that hold the run's keys: inserts, and removals if any.
     pub fn key_trees(&self) -> impl Iterator<Item = Tree> + use<> {
         [self.tree].into_iter().chain(self.removed)
@@ -110,14 +122,16 @@ impl Catalog {
     /// The run with this id, or a new one that the caller must [set](Self::set_run).
     pub fn run_or_new(&self, pages: &mut impl PagesMut, table: u32, id: SortedRunId) -> Result<SortedRun, StoreError> {
         let key = key(table, id);
-        if let Some(value) = self.get(pages, &key)? {
-            return self.decode_run(&key, &value);
+        match self.get(pages, &key)? {
+            Some(value) => self.decode_run(&key, &value),
+            None => SortedRun::create(pages, table, id),
         }
-        let mut new_tree = || {
-            let root = pages.alloc()?;
-            Tree::format(pages, root, table)
-        };
-        Ok(SortedRun { table, id, tree: new_tree()?, removed: None, filters: new_tree()?, entries: 0, bytes: 0 })
+    }
+
+    /// The id for a run that a commit adds. It is above that of every run so far, and of any that the existing journals
+    /// will become.
+    pub fn new_run_id(&self, pages: &mut impl PagesMut) -> Result<SortedRunId, StoreError> {
+        Ok(SortedRunId { journal: self.increment_counter(pages, JOURNALS)?, level: 0 })
     }
 
     /// Writes a sorted run's catalog entry, and records in page 0 that the store has runs.

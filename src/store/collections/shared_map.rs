@@ -3,14 +3,25 @@
 //! Cloning takes constant time, and a later change copies only the nodes on the path to its key. So an iterator can
 //! keep a snapshot of a transaction's changes while the transaction continues.
 
-use std::convert::Infallible;
+use crate::store::collections::ranges::first_word;
 use std::ops::Bound;
 use std::sync::Arc;
 
 /// A node with this many entries is split. Nodes are never merged, only removed when they are empty.
 const NODE_ENTRIES_MAX: usize = if cfg!(test) { 4 } else { 32 };
 
-type MapEntry<V> = (Vec<u8>, V);
+/// A key with its first word, which decides most comparisons without a read of the key's own memory.
+type MapKey<B = Vec<u8>> = (u64, B);
+type MapEntry<V> = (MapKey, V);
+
+fn borrowed(key: &[u8]) -> MapKey<&[u8]> {
+    (first_word(key), key)
+}
+
+/// The same key, to be compared with other borrowed ones.
+fn of_entry<V>(((head, key), _): &MapEntry<V>) -> MapKey<&[u8]> {
+    (*head, key)
+}
 
 /// A copy-on-write B+ tree.
 #[derive(Clone, Debug)]
@@ -29,21 +40,21 @@ enum MapNode<V> {
 
 /// The predicate `low` is true for all keys up to some boundary, and false for the higher keys. Returns the index of
 /// the child node that contains this boundary.
-fn child_at<C>(children: &[MapEntry<C>], low: impl Fn(&[u8]) -> bool) -> usize {
-    children[1..].partition_point(|(first, _)| low(first))
+fn child_at<C>(children: &[MapEntry<C>], low: impl Fn(MapKey<&[u8]>) -> bool) -> usize {
+    children[1..].partition_point(|child| low(of_entry(child)))
 }
 
-fn search<V>(entries: &[MapEntry<V>], key: &[u8]) -> Result<usize, usize> {
-    entries.binary_search_by(|(own, _)| own[..].cmp(key))
+fn search<V>(entries: &[MapEntry<V>], key: MapKey<&[u8]>) -> Result<usize, usize> {
+    entries.binary_search_by(|entry| of_entry(entry).cmp(&key))
 }
 
 impl<V> MapNode<V> {
     /// Finds the first entry whose key does not satisfy the predicate `low`. Returns it and the entries after it in its
     /// leaf.
-    fn above(&self, low: &impl Fn(&[u8]) -> bool) -> Option<&[MapEntry<V>]> {
+    fn above(&self, low: &impl Fn(MapKey<&[u8]>) -> bool) -> Option<&[MapEntry<V>]> {
         match self {
             MapNode::Leaf(entries) => {
-                Some(&entries[entries.partition_point(|(key, _)| low(key))..]).filter(|rest| !rest.is_empty())
+                Some(&entries[entries.partition_point(|entry| low(of_entry(entry)))..]).filter(|rest| !rest.is_empty())
             }
             MapNode::Branch(children) => {
                 children[child_at(children, low)..].iter().find_map(|(_, child)| child.above(low))
@@ -52,10 +63,10 @@ impl<V> MapNode<V> {
     }
 
     /// Finds the last entry whose key satisfies the predicate `low`. Returns it and the entries before it in its leaf.
-    fn below(&self, low: &impl Fn(&[u8]) -> bool) -> Option<&[MapEntry<V>]> {
+    fn below(&self, low: &impl Fn(MapKey<&[u8]>) -> bool) -> Option<&[MapEntry<V>]> {
         match self {
             MapNode::Leaf(entries) => {
-                Some(&entries[..entries.partition_point(|(key, _)| low(key))]).filter(|rest| !rest.is_empty())
+                Some(&entries[..entries.partition_point(|entry| low(of_entry(entry)))]).filter(|rest| !rest.is_empty())
             }
             MapNode::Branch(children) => {
                 children[..=child_at(children, low)].iter().rev().find_map(|(_, child)| child.below(low))
@@ -87,36 +98,30 @@ impl<V> MapNode<V> {
 }
 
 impl<V: Clone> MapNode<V> {
-    /// Inserts an entry, and returns whether its key is new. The node may be full afterwards.
-    fn insert<E>(
-        &mut self,
-        new: MapEntry<V>,
-        allow: impl FnOnce(&[u8], Option<&V>) -> Result<(), E>,
-    ) -> Result<bool, E> {
+    /// Inserts an entry, and returns the value that it replaces. The node may be full afterwards.
+    fn insert(&mut self, new: MapEntry<V>) -> Option<V> {
         match self {
-            MapNode::Leaf(entries) => {
-                let place = search(entries, &new.0);
-                allow(&new.0, place.ok().map(|at| &entries[at].1))?;
-                match place {
-                    Ok(at) => entries[at] = new,
-                    Err(at) => entries.insert(at, new),
+            MapNode::Leaf(entries) => match search(entries, of_entry(&new)) {
+                Ok(at) => Some(std::mem::replace(&mut entries[at], new).1),
+                Err(at) => {
+                    entries.insert(at, new);
+                    None
                 }
-                Ok(place.is_err())
-            }
+            },
             MapNode::Branch(children) => {
-                let at = child_at(children, |first| first <= &new.0[..]);
+                let at = child_at(children, |first| first <= of_entry(&new));
                 let child = Arc::make_mut(&mut children[at].1);
-                let is_new = child.insert(new, allow)?;
+                let old = child.insert(new);
                 if let Some(upper) = child.split() {
                     children.insert(at + 1, upper);
                 }
-                Ok(is_new)
+                old
             }
         }
     }
 
     /// Removes a key. The node may be empty afterwards.
-    fn remove(&mut self, key: &[u8]) {
+    fn remove(&mut self, key: MapKey<&[u8]>) {
         match self {
             MapNode::Leaf(entries) => {
                 if let Ok(at) = search(entries, key) {
@@ -153,6 +158,7 @@ impl<V> SharedMap<V> {
     #[inline]
     pub fn get(&self, key: &[u8]) -> Option<&V> {
         let mut node = self.root.as_deref()?;
+        let key = borrowed(key);
         loop {
             match node {
                 MapNode::Leaf(entries) => return search(entries, key).ok().map(|at| &entries[at].1),
@@ -167,46 +173,39 @@ impl<V> SharedMap<V> {
 
     /// The entries within two bounds, in order.
     pub fn range(&self, (from, to): (Bound<&[u8]>, Bound<&[u8]>)) -> MapEntries<'_, V> {
-        let is_before = |key: &[u8]| match from {
+        let (from, to) = (from.map(borrowed), to.map(borrowed));
+        let is_before = |key: MapKey<&[u8]>| match from {
             Bound::Unbounded => false,
             Bound::Included(from) => key < from,
             Bound::Excluded(from) => key <= from,
         };
-        let is_within_end = |key: &[u8]| match to {
+        let is_within_end = |key: MapKey<&[u8]>| match to {
             Bound::Unbounded => true,
             Bound::Included(to) => key <= to,
             Bound::Excluded(to) => key < to,
         };
         MapEntries(self.root.as_deref().and_then(|root| {
-            let front = root.above(&is_before).filter(|front| is_within_end(&front[0].0))?;
+            let front = root.above(&is_before).filter(|front| is_within_end(of_entry(&front[0])))?;
             Some(LeafEnds { root, front, back: root.below(&is_within_end)? })
         }))
     }
 }
 
 impl<V: Clone> SharedMap<V> {
-    pub fn insert(&mut self, key: Vec<u8>, value: V) {
-        let Ok(()) = self.insert_if(key, value, |_, _| Ok::<_, Infallible>(()));
-    }
-
-    /// Inserts an entry if `allow`, which is given the key and its old value, succeeds. Otherwise the map is unchanged.
-    pub fn insert_if<E>(
-        &mut self,
-        key: Vec<u8>,
-        value: V,
-        allow: impl FnOnce(&[u8], Option<&V>) -> Result<(), E>,
-    ) -> Result<(), E> {
+    /// Inserts an entry, and returns the value that it replaces.
+    pub fn insert(&mut self, key: Vec<u8>, value: V) -> Option<V> {
+        let key = (first_word(&key), key);
         let Some(root) = &mut self.root else {
-            allow(&key, None)?;
             *self = SharedMap { root: Some(Arc::new(MapNode::Leaf(vec![(key, value)]))), len: 1 };
-            return Ok(());
+            return None;
         };
         let node = Arc::make_mut(root);
-        self.len += usize::from(node.insert((key, value), allow)?);
+        let old = node.insert((key, value));
+        self.len += usize::from(old.is_none());
         if let Some(upper) = node.split() {
-            *root = Arc::new(MapNode::Branch(vec![(Vec::new(), root.clone()), upper]));
+            *root = Arc::new(MapNode::Branch(vec![(MapKey::default(), root.clone()), upper]));
         }
-        Ok(())
+        old
     }
 
     pub fn remove(&mut self, key: &[u8]) {
@@ -215,7 +214,7 @@ impl<V: Clone> SharedMap<V> {
         }
         self.len -= 1;
         match &mut self.root {
-            Some(root) if self.len > 0 => Arc::make_mut(root).remove(key),
+            Some(root) if self.len > 0 => Arc::make_mut(root).remove(borrowed(key)),
             _ => self.root = None,
         }
     }
@@ -240,10 +239,10 @@ impl<'m, V> Iterator for MapEntries<'m, V> {
         let (entry, rest) = ends.front.split_first()?;
         match rest {
             _ if std::ptr::eq(entry, ends.back.last()?) => self.0 = None,
-            [] => ends.front = ends.root.above(&|key| key <= &entry.0[..])?,
+            [] => ends.front = ends.root.above(&|key| key <= of_entry(entry))?,
             _ => ends.front = rest,
         }
-        Some((&entry.0, &entry.1))
+        Some((&entry.0.1, &entry.1))
     }
 }
 
@@ -253,10 +252,10 @@ impl<V> DoubleEndedIterator for MapEntries<'_, V> {
         let (entry, rest) = ends.back.split_last()?;
         match rest {
             _ if std::ptr::eq(entry, ends.front.first()?) => self.0 = None,
-            [] => ends.back = ends.root.below(&|key| key < &entry.0[..])?,
+            [] => ends.back = ends.root.below(&|key| key < of_entry(entry))?,
             _ => ends.back = rest,
         }
-        Some((&entry.0, &entry.1))
+        Some((&entry.0.1, &entry.1))
     }
 }
 
@@ -281,14 +280,7 @@ mod tests {
             let mut clones = Vec::new();
             for (kind, a, b, bits) in steps {
                 match kind {
-                    0..4 => {
-                        map.insert(vec![a], b);
-                        model.insert(vec![a], b);
-                    }
-                    4 => {
-                        let refused = map.insert_if(vec![a], b, |key, old| Err((key.to_vec(), old.copied())));
-                        prop_assert_eq!(refused, Err((vec![a], model.get(&[a][..]).copied())));
-                    }
+                    0..5 => prop_assert_eq!(map.insert(vec![a], b), model.insert(vec![a], b)),
                     5 | 6 => (a..=a + if kind == 5 { 0 } else { b / 8 }).for_each(|key| {
                         map.remove(&[key]);
                         model.remove(&[key][..]);

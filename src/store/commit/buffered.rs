@@ -5,6 +5,7 @@ use crate::base::locks::MutexGuard;
 use crate::base::lsn::{Lsn, PageId};
 use crate::store::buffer::journal::{JournalBatch, JournalEntry, JournalKind};
 use crate::store::buffer::pace;
+use crate::store::catalog::TableTypes;
 use crate::store::catalog::journals::JournalSize;
 use crate::store::collections::written_keys::WrittenKeys;
 use crate::store::commit::conflicts::OpenTxn;
@@ -15,10 +16,11 @@ use crate::store::locks::journals::Admission;
 use crate::store::locks::state::CommitState;
 use crate::store::locks::turns::{HeldTurn, TableScope};
 use crate::store::tree::edit::{of_commit, unless_rewound};
-use crate::store::types::{Key, Table, Value};
-use crate::volume::commit::Commit;
+use crate::volume::commit::PageCommit;
 use crate::volume::mtr::Mtr;
 use std::collections::BTreeMap;
+
+type TypesCheck<'c> = &'c dyn Fn(&TableTypes) -> Result<bool, StoreError>;
 
 /// The parts of a commit to a journal: its entries, the versions of the pages that it read, and its transaction.
 struct JournalCommit<'c> {
@@ -30,27 +32,26 @@ struct JournalCommit<'c> {
 
 impl StoreCommitter {
     /// Commits one entry directly to a journal. Returns None if that is not possible, and the caller must use a
-    /// transaction.
-    pub fn commit_entry<K: Key, V: Value>(
+    /// transaction. `is_ready` checks the table's types, and tells whether they need no change for this entry.
+    pub fn commit_entry(
         &self,
-        table: Table<'_, K, V>,
+        (table, is_ready): (&str, TypesCheck<'_>),
         key: &[u8],
         value: Option<&[u8]>,
-    ) -> Result<Option<Commit>, StoreError> {
+    ) -> Result<Option<PageCommit>, StoreError> {
         if !JournalEntry::change(0, key, value).fits(self.volume.page_size()) {
             return Ok(None);
         }
         let mtr = self.volume.begin();
         loop {
             let mut state = self.locks.lock_commits(&mtr)?;
-            let known = state.table(&self.volume, table.name()).map_err(|e| unless_rewound(e, &mtr))?;
+            let known = state.table(&self.volume, table).map_err(|e| unless_rewound(e, &mtr))?;
             let Some(known) = known else { return Ok(None) };
-            known.entry.types.check_names(&table)?;
-            if !known.entry.types.is_ready_for::<V>() {
+            if !is_ready(&known.entry.types)? {
                 return Ok(None);
             }
             let number = known.entry.number;
-            let written = || TableScope::of([table.name()]);
+            let written = || TableScope::of([table]);
             if !known.can_be_buffered || state.is_busy(written) || !self.locks.turns.allows(None, written) {
                 return Ok(None);
             }

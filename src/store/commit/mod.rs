@@ -3,25 +3,27 @@
 //! Transactions are optimistic. Each reads from a view, records the keys and ranges that it reads, and buffers its
 //! changes. The result is a `WriteSet`, which `StoreCommitter::commit` processes in these steps:
 //!
-//! 1. **Lock.** Take the commit lock, after the tree lock for a direct commit. If another transaction has reserved one
+//! 1. **Stage.** Without a lock, write the large changes of each table to new pages, as a whole tree if the table is
+//!    empty, or else as a sorted run (`stage`).
+//! 2. **Lock.** Take the commit lock, after the tree lock for a direct commit. If another transaction has reserved one
 //!    of the tables, queue behind it and start over.
-//! 2. **Check.** Fail with `Conflict` if a commit since the transaction's view wrote a key or range that it read, or
+//! 3. **Check.** Fail with `Conflict` if a commit since the transaction's view wrote a key or range that it read, or
 //!    removed or renamed a table that it uses. For files, the append compares page versions. Additions to counters are
 //!    recomputed from the newest values, so they do not conflict.
-//! 3. **Append.** A small commit that only changes entries goes to the open journal (`buffered`). Files, long values,
+//! 4. **Append.** A small commit that only changes entries goes to the open journal (`buffered`). Files, long values,
 //!    range removals, new tables, large commits and nearly full volumes use a *direct* commit, which changes the trees
 //!    and, in the same MTR, hides older buffered entries of its keys. If there are too many, it merges them first.
-//! 4. **Record** the written keys for the transactions that are still open (`conflicts`).
-//! 5. **Send.** Release the locks, start the disk write, and pay any debt that is due.
+//! 5. **Record** the written keys for the transactions that are still open (`conflicts`).
+//! 6. **Send.** Release the locks, start the disk write, and pay any debt that is due.
 //!
-//! Commits are serializable because steps 2 to 4 run under the commit lock, so the log has them in the order in which
+//! Commits are serializable because steps 3 to 5 run under the commit lock, so the log has them in the order in which
 //! they were checked. A long direct commit releases that lock while it changes the trees, but commits to the tables
 //! that it uses wait until it ends. A transaction registers before it takes its view, so no later commit goes
 //! unrecorded. If the recorded keys exceed their memory, whole tables count as written: this can cause a false
 //! conflict, but hides none.
 //!
 //! A commit takes effect in one MTR, so it is atomic (S3). One that is too large first writes its pages under new ids,
-//! and a final small MTR updates the roots. The catalog lists the staged pages until then, so a crash leaks nothing. A
+//! and a final small MTR updates the roots (`large_edit`). The catalog lists the staged pages until then, so a crash leaks nothing. A
 //! commit may depend on an earlier one that is not yet durable, because the log cannot keep it without that one (S4).
 //!
 //! On a full volume, a commit frees space and retries. A removal may also use the reserve (`removal`).
@@ -30,9 +32,11 @@ mod apply;
 mod buffered;
 pub(crate) mod conflicts;
 pub(crate) mod direct;
+pub(crate) mod large_edit;
 mod last_changes;
 mod removal;
 pub(crate) mod retries;
+mod stage;
 pub(crate) mod write_set;
 
 use crate::store::background::debt::DebtPayer;
@@ -49,7 +53,7 @@ use crate::store::locks::turns::{HeldTurn, TurnKind};
 use crate::store::transaction::staged::Stager;
 use crate::store::tree::edit::unless_rewound;
 use crate::volume::Volume;
-use crate::volume::commit::Commit;
+use crate::volume::commit::PageCommit;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,6 +68,8 @@ const MERGE_RESERVATION: Duration = Duration::from_secs(60);
 /// How many times a commit on a full volume may be retried without progress. Progress means that the volume is emptier
 /// than at every earlier try.
 const RETRIES_WITHOUT_GAIN_MAX: usize = 8;
+/// A retry counts once more for each this many keys of the commit, because it writes them all again.
+const KEYS_PER_RETRY: usize = 20_000;
 
 /// Makes the commits of transactions and of files.
 pub(crate) struct StoreCommitter {
@@ -82,7 +88,7 @@ pub(crate) struct StoreCommitter {
 
 /// The result of one attempt to commit.
 enum CommitStep {
-    Done(Commit),
+    Done(PageCommit),
     /// The commit has released its locks to wait, so it must repeat all its checks.
     Retry,
     /// Another transaction has reserved one of the commit's tables, so the commit must queue behind it.
@@ -105,11 +111,11 @@ struct SpaceRetries {
 impl SpaceRetries {
     /// Returns whether to retry a commit that found the volume full. `fill` says how full the volume is now: see
     /// [`Shrinker::fill`].
-    fn should_retry(&mut self, fill: i64) -> bool {
+    fn should_retry(&mut self, fill: i64, keys: usize) -> bool {
         if self.lowest_fill.is_none_or(|lowest| fill < lowest) {
             self.lowest_fill = Some(fill);
         } else {
-            self.retries_without_gain += 1;
+            self.retries_without_gain += 1 + keys / KEYS_PER_RETRY;
         }
         self.retries_without_gain <= RETRIES_WITHOUT_GAIN_MAX
     }
@@ -140,7 +146,7 @@ impl StoreCommitter {
     }
 
     /// Commits a transaction. `turn` is the reservation of tables that the transaction has held since it began, if any.
-    pub fn commit(&self, set: &mut WriteSet, mut turn: Option<HeldTurn>) -> Result<Commit, StoreError> {
+    pub fn commit(&self, set: &mut WriteSet, mut turn: Option<HeldTurn>) -> Result<PageCommit, StoreError> {
         // Extend the transaction's reservation of its tables. This cannot cause a deadlock, because the transaction
         // runs no more of the user's code.
         if let Some(turn) = &turn {
@@ -182,7 +188,8 @@ impl StoreCommitter {
                     turn = Some(self.locks.take_turn(set.written_tables(), TurnKind::Commit)?);
                 }
                 Ok(CommitStep::NeedsMerge) if merges == MERGES_MAX => {
-                    return Err(StoreError::TooLarge { most: HIDING_MAX.into() });
+                    // Other commits keep buffering the same keys, although the tables are reserved.
+                    return Err(StoreError::Conflict);
                 }
                 Ok(CommitStep::NeedsMerge) => {
                     // If one merge of the journals was not enough, other commits have buffered the same keys again
@@ -200,7 +207,7 @@ impl StoreCommitter {
                 Err(e)
                     if e.is_full()
                         && self.merger.try_gain_space(steps)
-                        && retries.should_retry(self.shrinker.fill()) => {}
+                        && retries.should_retry(self.shrinker.fill(), set.len()) => {}
                 Err(e) if e.is_full() && set.is_removal() => {
                     // The volume is still full. As a last resort, apply the removals in the journals directly to the
                     // trees' leaves, so that those journals can be freed.
@@ -217,7 +224,7 @@ impl StoreCommitter {
 
     /// Starts writing the commit to the disks, and then does any freeing and merging that the commit must do to limit
     /// the debt. The caller holds no lock.
-    pub fn send(&self, commit: Commit) -> Commit {
+    pub fn send(&self, commit: PageCommit) -> PageCommit {
         commit.send();
         if self.payer.is_due() {
             self.payer.pay_if_due();

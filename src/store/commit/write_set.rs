@@ -10,18 +10,20 @@ use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::buffer::stored_table::{StoredTable, value_of};
 use crate::store::catalog::files::{self, CONTENTS};
 use crate::store::catalog::journals::JournalSize;
+use crate::store::catalog::runs::SortedRunId;
 use crate::store::catalog::{Catalog, Part, TableEntry, TableTypes, is_user_table};
 use crate::store::collections::ranges::{ALL_KEYS, ByteRange, RangeEnd};
 use crate::store::collections::written_keys::WrittenKeys;
-use crate::store::commit::apply;
+use crate::store::commit::apply::TableEdit;
 use crate::store::commit::conflicts::OpenTxn;
-use crate::store::commit::direct::ChangedTrees;
+use crate::store::commit::large_edit::LargeEdit;
 use crate::store::error::StoreError;
 use crate::store::locks::turns::TableScope;
 use crate::store::transaction::changes::TableChanges;
 use crate::store::transaction::file_changes::FileChanges;
 use crate::store::transaction::reads::{KeysRead, TableReads};
-use crate::store::transaction::staged::StagedPages;
+use crate::store::transaction::staged_blocks::SharedStagedPages;
+use crate::store::transaction::staged_changes::StagedChanges;
 use crate::store::tree::Stored;
 use crate::store::tree::edit::Edit;
 use crate::volume::mtr::Mtr;
@@ -42,11 +44,11 @@ const REMOVAL_WRITTEN_BYTES_MAX: usize = 1024;
 /// A transaction reserves the list of all tables by reserving a table of this name. No real table has this name.
 const LIST_OF_TABLES: &str = "\0";
 
-/// A table name that a transaction has looked up.
-pub(crate) struct OpenedTable {
+/// A table name that a transaction has looked up. `C` holds the table's changes.
+pub(crate) struct OpenedTable<C = Arc<TableChanges>> {
     /// The catalog entry that this table name had when the transaction began.
     pub before: Option<TableEntry>,
-    pub now: CurrentTable,
+    pub now: CurrentTable<C>,
     /// The keys that were read from the table that had this name.
     pub reads: Arc<TableReads>,
     /// Whether the transaction removed or renamed the table, or asked whether it exists. If so, any change to the
@@ -55,13 +57,10 @@ pub(crate) struct OpenedTable {
 }
 
 /// The table that a name currently refers to within a transaction.
-#[expect(clippy::large_enum_variant, reason = "nearly all are the large one")]
-pub(crate) enum CurrentTable {
+pub(crate) enum CurrentTable<C = Arc<TableChanges>> {
     Missing,
-    /// The transaction has the table open, and the `WriteTable` handle holds its changes.
-    Open,
     /// The table's catalog entry (None if the transaction creates it), its types, and its changes.
-    Changed(Option<TableEntry>, TableTypes, TableChanges),
+    Changed(Option<TableEntry>, TableTypes, C),
 }
 
 impl OpenedTable {
@@ -69,7 +68,6 @@ impl OpenedTable {
         match &self.now {
             CurrentTable::Missing => self.before.is_none(),
             CurrentTable::Changed(entry, _, changes) => changes.is_empty() && entry.is_some() && *entry == self.before,
-            CurrentTable::Open => false,
         }
     }
 
@@ -87,34 +85,24 @@ impl OpenedTable {
     /// the name, or the commit creates the table.
     fn stored(&self) -> Option<(&TableEntry, &TableChanges)> {
         match &self.now {
-            CurrentTable::Changed(Some(entry), _, changes) => Some((entry, changes)),
+            CurrentTable::Changed(Some(entry), _, changes) => Some((entry, &**changes)),
             _ => None,
         }
     }
 
-    /// The table's number, and a range that covers all keys that the transaction's bulk loads have changed. None if
-    /// nothing was loaded, or if the table's catalog entry must stay unchanged (`is_fixed`).
-    fn loaded_keys(&self) -> Option<(u32, &ByteRange)> {
-        let (entry, changes) = self.stored()?;
-        if self.is_fixed {
-            return None;
-        }
-        Some((entry.number, changes.loaded_keys.as_ref()?))
-    }
-
     /// Replaces the transaction's copy of the table's catalog entry with the entry in the newest state. Returns false
-    /// on a conflict. If another transaction has bulk loaded or created the table, that is a conflict only if it
+    /// on a conflict. If another transaction has created the table or moved its root, that is a conflict only if it
     /// changed keys that this transaction read.
     pub fn rebase(&mut self, newest: Option<&TableEntry>) -> bool {
         if self.before.as_ref() == newest {
             return true;
         }
-        let (Some(newest), CurrentTable::Changed(entry, types, changes)) = (newest, &mut self.now) else {
+        let (Some(newest), CurrentTable::Changed(entry, types, _)) = (newest, &mut self.now) else {
             return false;
         };
         let is_same =
             self.before.as_ref().is_none_or(|before| before.number == newest.number) && *types == newest.types;
-        if self.is_fixed || changes.loaded.is_some() || !is_same {
+        if self.is_fixed || !is_same {
             return false;
         }
         *entry = Some(newest.clone());
@@ -124,7 +112,7 @@ impl OpenedTable {
 }
 
 /// The keys that were read, by the numbers of their tables.
-pub(crate) fn reads_of(tables: &BTreeMap<String, OpenedTable>) -> BTreeMap<u32, MutexGuard<'_, KeysRead>> {
+pub(super) fn reads_of(tables: &BTreeMap<String, OpenedTable>) -> BTreeMap<u32, MutexGuard<'_, KeysRead>> {
     tables.values().filter_map(|table| Some((table.before.as_ref()?.number, table.reads.settled()))).collect()
 }
 
@@ -140,18 +128,20 @@ pub(crate) struct WriteSet {
     pub tables: BTreeMap<String, OpenedTable>,
     /// The list of all tables, if the transaction asked for it.
     pub listed: Option<Vec<(String, TableEntry)>>,
-    pub files: BTreeMap<u64, Option<FileChanges>>,
+    pub files: BTreeMap<u64, FileChanges>,
     /// The trees, long values and other parts that the commit leaves unreferenced, to be freed later.
     pub unused: Vec<Part>,
-    /// Pages that were written ahead of the commit.
-    pub staged: Vec<StagedPages>,
+    /// Pages of files that were written ahead of the commit.
+    pub staged: Vec<SharedStagedPages>,
+    /// The changes of tables that were written ahead of the commit, by the tables' names.
+    pub staged_changes: BTreeMap<String, StagedChanges>,
     /// Whether a full volume should accept this commit, because it enables a later commit to free pages.
     pub frees_space: bool,
 }
 
 impl WriteSet {
     fn changes_files(&self) -> bool {
-        self.files.values().flatten().any(|changes| !changes.is_unchanged())
+        self.files.values().any(|changes| !changes.is_unchanged())
     }
 
     pub fn is_empty(&self) -> bool {
@@ -179,16 +169,16 @@ impl WriteSet {
             .tables
             .iter()
             .filter_map(|(name, table)| table.stored().map(|(entry, changes)| (&name[..], entry, changes)));
-        stored.filter(|(name, _, changes)| is_user_table(name) && (!changes.is_empty() || changes.loaded.is_some()))
+        stored.filter(|(name, _, changes)| is_user_table(name) && !changes.is_empty())
     }
 
-    /// The number of keys and ranges that the commit writes.
+    /// The number of keys and ranges that the commit writes, and of the files that it has opened.
     pub fn len(&self) -> usize {
         let lens = self.tables.values().map(|table| match &table.now {
             CurrentTable::Changed(_, _, changes) => changes.len(),
             _ => 0,
         });
-        lens.sum()
+        lens.sum::<usize>() + self.files.len()
     }
 
     pub fn creates_user_table(&self) -> bool {
@@ -220,7 +210,10 @@ impl WriteSet {
         let mut removed = 0;
         let mut written = 0;
         for (_, _, changes) in self.changed_tables() {
-            removed += changes.removed().len();
+            if changes.spilled().is_some_and(|spilled| spilled.has_values()) {
+                return false;
+            }
+            removed += changes.removed().len() + changes.spilled().map_or(0, |spilled| spilled.entries() as usize);
             for (key, value) in changes.written(&ALL_KEYS) {
                 match value {
                     None => removed += 1,
@@ -235,8 +228,8 @@ impl WriteSet {
         removed > 0 && written <= limit && self.changes_only_entries(true)
     }
 
-    /// Adds an entry to `batch` for each written key. Returns None if a value is too long for a journal, or `fits`
-    /// rejects the batch.
+    /// Adds an entry to `batch` for each written key. Returns None if keys were spilled, a value is too long for a
+    /// journal, or `fits` rejects the batch.
     #[inline]
     pub fn with_written(
         &self,
@@ -245,6 +238,9 @@ impl WriteSet {
         fits: impl Fn(&JournalBatch) -> bool,
     ) -> Option<JournalBatch> {
         for (_, table, changes) in self.changed_tables() {
+            if changes.spilled().is_some() {
+                return None;
+            }
             for (key, value) in changes.written(&ALL_KEYS) {
                 let entry = match value {
                     None => JournalEntry::change(table.number, key, None),
@@ -272,7 +268,10 @@ impl WriteSet {
         seeded_bug!(StaleSum: return Ok(()));
         for (name, table) in &mut self.tables {
             let CurrentTable::Changed(Some(entry), _, changes) = &mut table.now else { continue };
-            changes.recompute_sums(|key, addition| {
+            if changes.added.is_empty() {
+                continue;
+            }
+            Arc::make_mut(changes).recompute_sums(|key, addition| {
                 let old = match layers.find(entry.number, key) {
                     Some(buffered) => value_of(buffered),
                     None => StoredTable::of(name, entry).get_unbuffered(pages, key)?,
@@ -285,30 +284,29 @@ impl WriteSet {
 
     /// When a commit changes keys directly in the trees, their values in the write buffer become obsolete. Returns the
     /// `Hide` and `HideRange` journal entries that invalidate those values. None if the entries exceed `limit` bytes.
-    pub fn hiding(&self, layers: &Arc<BufferLayers>, limit: u32) -> Option<JournalBatch> {
+    pub fn hiding(&self, layers: &Arc<BufferLayers>, limit: u32) -> Result<Option<JournalBatch>, StoreError> {
         let mut batch = JournalBatch::default();
-        seeded_bug!(BufferedKeyStays: return Some(batch));
+        seeded_bug!(BufferedKeyStays: return Ok(Some(batch)));
         for (_, entry, changes) in self.changed_tables() {
             let table = entry.number;
-            if changes.loaded.is_some() {
-                hide_range(&mut batch, layers, table, &ALL_KEYS);
-                continue;
-            }
             for (from, to) in changes.removed().iter() {
                 hide_range(&mut batch, layers, table, &(from.clone(), to.clone()));
             }
-            let keys = changes
-                .written(&ALL_KEYS)
-                .map(|(key, _)| key)
-                .filter(|key| changes.removed().containing(key).is_none());
-            for key in keys.filter(|key| layers.find(table, key).is_some()) {
-                batch.push(JournalEntry { kind: JournalKind::Hide, table, key, value: &[] });
-                if batch.size().bytes > limit {
-                    return None;
+            let mut hide = |key: &[u8]| {
+                if changes.removed().containing(key).is_none() {
+                    batch.push(JournalEntry { kind: JournalKind::Hide, table, key, value: &[] });
                 }
+                batch.size().bytes <= limit
+            };
+            if changes.spilled().is_none() {
+                let keys = changes.written(&ALL_KEYS).map(|(key, _)| key);
+                keys.filter(|key| layers.find(table, key).is_some()).all(|key| hide(key));
+            } else if let Some(buffered) = &mut BufferCursor::new(layers, table, &ALL_KEYS) {
+                // There may be far more spilled keys than buffered ones.
+                buffered.visit(|entry| Ok::<_, StoreError>(changes.get(entry.key)?.is_none() || hide(entry.key)))?;
             }
         }
-        (batch.size().bytes <= limit).then_some(batch)
+        Ok((batch.size().bytes <= limit).then_some(batch))
     }
 
     /// Whether the commit's range removals cover at least a page's worth of buffered entries, or all buffered entries
@@ -337,9 +335,7 @@ impl WriteSet {
     pub fn add_written(&self, written: &mut WrittenKeys, made: &BTreeMap<String, u32>) {
         for (name, table) in &self.tables {
             let entry = table.stored().map(|(entry, _)| entry);
-            if let Some((number, keys)) = table.loaded_keys() {
-                written.add_range(number, keys.clone());
-            } else if table.changes_its_entry() {
+            if table.changes_its_entry() {
                 for entry in table.before.iter().chain(entry) {
                     written.add_range(entry.number, ALL_KEYS);
                 }
@@ -349,6 +345,9 @@ impl WriteSet {
             for (from, to) in changes.removed().iter() {
                 written.add_range(number, (from.clone(), to.clone()));
             }
+            for keys in changes.spilled().into_iter().flat_map(|spilled| spilled.key_ranges()) {
+                written.add_range(number, keys.clone());
+            }
             for (key, _) in changes.written(&ALL_KEYS) {
                 written.add_key(number, key);
             }
@@ -356,19 +355,23 @@ impl WriteSet {
     }
 
     /// Applies all changes to the newest trees. Each table must have been [rebased](OpenedTable::rebase) on the newest
-    /// state. `made` gets the numbers of new tables.
-    pub fn apply(&self, edit: &mut Edit, made: &mut BTreeMap<String, u32>) -> Result<ChangedTrees, StoreError> {
+    /// state. `made` gets the numbers of new tables. The staged sorted runs get the id `run_id`.
+    pub fn apply(
+        &self,
+        (edit, large): (&mut Edit, &mut LargeEdit),
+        made: &mut BTreeMap<String, u32>,
+        run_id: Option<SortedRunId>,
+    ) -> Result<(), StoreError> {
         let catalog = &self.catalog;
-        self.detach_old_tables(edit)?;
-        let mut trees = ChangedTrees::new();
+        self.detach_old_tables(edit, large)?;
         for (name, table) in self.tables.iter().filter(|(_, table)| !table.is_unchanged()) {
+            let staged = self.staged_changes.get(name);
             let (entry, changes) = match &table.now {
                 CurrentTable::Missing => continue,
-                CurrentTable::Open => return Err(StoreError::TableIsOpen(name.clone())),
                 CurrentTable::Changed(None, types, changes) => {
-                    let entry = catalog.make_table(edit, name, types.clone())?;
-                    made.insert(name.clone(), entry.number);
-                    (entry, changes)
+                    let number = staged.map_or_else(|| catalog.new_number(edit), |staged| Ok(staged.table))?;
+                    made.insert(name.clone(), number);
+                    (catalog.make_table(edit, name, number, types.clone())?, changes)
                 }
                 CurrentTable::Changed(Some(entry), _, changes) => {
                     if table.before.as_ref() != Some(entry) {
@@ -377,29 +380,34 @@ impl WriteSet {
                     (entry.clone(), changes)
                 }
             };
-            apply::apply(catalog, edit, &entry, is_user_table(name), changes)?;
-            trees.insert(entry.number, entry.tree());
+            TableEdit::begin(*catalog, (edit, large), &entry, is_user_table(name))?.apply(changes, staged, run_id)?;
+            if is_user_table(name) {
+                large.end_table(edit, name, &entry)?;
+            }
         }
         if self.frees_space {
             edit.mtr().detaches();
         }
-        for (number, changes) in &self.files {
-            let Some(changes) = changes.as_ref().filter(|changes| !changes.is_unchanged()) else { continue };
+        if self.changes_files() {
+            large.begin_files(edit)?;
+        }
+        for (number, changes) in self.files.iter().filter(|(_, changes)| !changes.is_unchanged()) {
             files::change(catalog, edit, *number, |edit, blocks| changes.apply(edit, blocks))?;
+            large.stage_if_due(edit)?;
         }
         for staged in &self.staged {
-            staged.end(edit)?;
+            staged.lock().end(edit)?;
+            large.stage_if_due(edit)?;
         }
-        Ok(trees)
+        Ok(())
     }
 
     /// Deletes the names of removed tables from the catalog, and marks their trees to be freed. Their buffered entries
     /// are dropped later, when a merge finds that the table has no tree.
-    fn detach_old_tables(&self, edit: &mut Edit) -> Result<(), StoreError> {
+    fn detach_old_tables(&self, edit: &mut Edit, large: &mut LargeEdit) -> Result<(), StoreError> {
         let catalog = &self.catalog;
-        let kept = || self.tables.values().filter_map(OpenedTable::stored).map(|(entry, _)| entry);
-        let roots: BTreeSet<PageId> = kept().map(|entry| entry.root).collect();
-        let numbers: BTreeSet<u32> = kept().map(|entry| entry.number).collect();
+        let kept = self.tables.values().filter_map(OpenedTable::stored);
+        let numbers: BTreeSet<u32> = kept.map(|(entry, _)| entry.number).collect();
         for (name, table) in &self.tables {
             let Some(before) = &table.before else { continue };
             if table.stored().is_none_or(|(entry, _)| entry.root != before.root) {
@@ -407,13 +415,13 @@ impl WriteSet {
             }
             if !numbers.contains(&before.number) {
                 catalog.remove_tree_entry(edit, before.number)?;
-            }
-            if !roots.contains(&before.root) && !self.unused.contains(&Part::TreeAlone(before.root)) {
                 catalog.detach(edit, Part::Tree(before.root))?;
             }
+            large.stage_if_due(edit)?;
         }
         for part in &self.unused {
             catalog.detach(edit, *part)?;
+            large.stage_if_due(edit)?;
         }
         Ok(())
     }

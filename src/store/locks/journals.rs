@@ -16,7 +16,7 @@ use crate::store::catalog::journals::{Journal, JournalSize};
 use crate::store::error::StoreError;
 use crate::store::tree::edit::{Edit, of_commit};
 use crate::volume::Volume;
-use crate::volume::commit::Commit;
+use crate::volume::commit::PageCommit;
 use crate::volume::mtr::Mtr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -314,7 +314,7 @@ impl Journals {
         volume: &Volume,
         base: (Catalog, &Mtr),
         batch: &JournalBatch,
-    ) -> Result<Option<Commit>, StoreError> {
+    ) -> Result<Option<PageCommit>, StoreError> {
         // Never reopen the oldest journal, because its merge may be in progress.
         if let (None, [_, .., last]) = (&self.open, &self.closed[..])
             && last.size().plus(batch.size()).fits(last.buffer.journal.limits)
@@ -360,7 +360,7 @@ impl Journals {
     }
 
     /// Adds the entries of `batch` to the open journal, which must have space for them, and appends the MTR to the log.
-    pub fn append(&mut self, mtr: Mtr, page_size: usize, batch: &JournalBatch) -> Result<Commit, WriteError> {
+    pub fn append(&mut self, mtr: Mtr, page_size: usize, batch: &JournalBatch) -> Result<PageCommit, WriteError> {
         if let Some(open) = &mut self.open
             && !batch.is_empty()
         {
@@ -373,7 +373,7 @@ impl Journals {
 
 impl OpenJournal {
     #[inline]
-    fn append(&mut self, mut mtr: Mtr, page_size: usize, batch: &JournalBatch) -> Result<Commit, WriteError> {
+    fn append(&mut self, mut mtr: Mtr, page_size: usize, batch: &JournalBatch) -> Result<PageCommit, WriteError> {
         let end = self.end.write(&mut mtr, page_size, batch)?;
         // Lock the write buffer before appending the commit to the log. A reader whose view includes the commit then
         // waits until the buffer has the commit's entries.

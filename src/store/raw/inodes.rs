@@ -34,7 +34,7 @@ impl StoredInode {
         attributes: &ReadTable<u64, AttributeFields>,
         number: u64,
     ) -> Result<StoredInode, StoreError> {
-        let len = contents.get_stored(&internal_key::<u64>(&number))?.map(|stored| blocks_of(stored).len);
+        let len = contents.reader.get_stored(&internal_key::<u64>(&number))?.map(|stored| blocks_of(stored).len);
         let attributes = attributes.get(number)?.map(|record| Attributes::of(record.value()));
         Ok(StoredInode { len, attributes })
     }

@@ -20,7 +20,7 @@ use crate::store::tree::blocks::{Blocks, Detached, LEN_MAX};
 use crate::store::tree::edit::Edit;
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::volume::Volume;
-use crate::volume::commit::Commit;
+use crate::volume::commit::PageCommit;
 use crate::volume::mtr::Mtr;
 use crate::volume::view::View;
 use std::collections::BTreeMap;
@@ -98,15 +98,15 @@ impl RawFiles {
         Ok(RawFile { state, blocks })
     }
 
-    /// Appends one commit with changes to files, by their numbers. The write to the disks begins with [`Commit::send`], with a
+    /// Appends one commit with changes to files, by their numbers. The write to the disks begins with [`PageCommit::send`], with a
     /// later commit, with a wait, or after 20 ms.
-    pub fn append(&self, changes: &[(u64, FileChange<'_>)]) -> Result<Commit, StoreError> {
+    pub fn append(&self, changes: &[(u64, FileChange<'_>)]) -> Result<PageCommit, StoreError> {
         self.append_like(&self.opened, changes, false)
     }
 
     /// Like `append`, for queued changes for which log space was set aside. Changes to a file that was removed
     /// meanwhile are dropped.
-    pub fn append_queued(&self, changes: &[(u64, FileChange<'_>)]) -> Result<Commit, StoreError> {
+    pub fn append_queued(&self, changes: &[(u64, FileChange<'_>)]) -> Result<PageCommit, StoreError> {
         let mut mtr = self.opened.again();
         mtr.uses_set_aside();
         self.append_like(&mtr, changes, true)
@@ -117,8 +117,8 @@ impl RawFiles {
         mtr: &Mtr,
         changes: &[(u64, FileChange<'_>)],
         skips_removed: bool,
-    ) -> Result<Commit, StoreError> {
-        self.store.inner.committer.change_files((self.catalog, mtr), &BTreeMap::new(), |edit| {
+    ) -> Result<PageCommit, StoreError> {
+        self.store.inner.committer.change_files((self.catalog, mtr), &BTreeMap::new(), &mut |edit, _| {
             for of_file in changes.chunk_by(|a, b| a.0 == b.0) {
                 let changed = files::change(&self.catalog, edit, of_file[0].0, |edit, map| {
                     let mut detached = Vec::new();

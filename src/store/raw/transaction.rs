@@ -2,6 +2,7 @@
 //!
 //! A file's first block is its *header*. Each commit gives the header a new version, by which others notice the commit.
 
+use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
 use crate::store::api::Store;
 use crate::store::api::file::ReadFile;
@@ -11,14 +12,16 @@ use crate::store::error::StoreError;
 use crate::store::raw::{BlockMap, RawFile, RawFiles};
 use crate::store::transaction::file_changes::FileChanges;
 use crate::store::transaction::staged::RefusalGuard;
+use crate::store::transaction::staged_blocks::SharedStagedPages;
 use crate::store::tree::blocks::Blocks;
 use crate::store::tree::pages::ReadPages;
-use crate::volume::commit::Commit;
+use crate::volume::commit::PageCommit;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Changed blocks are staged once they take this much memory, or a sixteenth of the memory limit. The value is lower in
 /// tests, so that small transactions stage blocks too.
-const MEMORY_MAX: isize = if cfg!(test) { 128 << 10 } else { 16 << 20 };
+const MEMORY_MAX: u64 = if cfg!(test) { 128 << 10 } else { 16 << 20 };
 
 /// A handle to a single file, for running transactions on that file.
 pub(crate) struct VersionedFile {
@@ -32,6 +35,7 @@ pub(crate) struct VersionedFile {
 pub(crate) struct FileTxn {
     base: RawFile,
     changes: FileChanges,
+    staged: Option<SharedStagedPages>,
     /// If the volume was too full to stage blocks, this guard reclaims space when it is dropped. It is set once blocks
     /// have been staged. The transaction's view and changes would keep the guard from reclaiming space, so it is
     /// declared after them and is dropped last.
@@ -141,7 +145,7 @@ impl VersionedFile {
             self.files.file(view, self.number)?
         };
         self.last = (lsn, base.map());
-        Ok(FileTxn { changes: FileChanges::new(base.blocks), base, refusal_guard: None })
+        Ok(FileTxn { changes: FileChanges::new(base.blocks), base, staged: None, refusal_guard: None })
     }
 }
 
@@ -175,15 +179,19 @@ impl FileTxn {
     /// Writes from `offset` on. After an error the transaction must be rolled back.
     pub fn write_at(&mut self, file: &VersionedFile, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
         let memory = self.changes.memory(self.base.state.page_size());
-        if memory >= crate::base::memory::share(MEMORY_MAX as u64, 16) as isize {
+        if memory >= crate::base::memory::share(MEMORY_MAX, 16) as usize {
             let RawFiles { store, catalog, opened } = &file.files;
             if self.refusal_guard.is_none() {
                 store.inner.stager.reclaim_if_short(|| self.renew_view(file));
                 self.refusal_guard = Some(store.inner.stager.guard());
             }
-            self.changes.spill(|| store.inner.stager.begin_with_space(*catalog, opened))?;
+            let staged = match &mut self.staged {
+                Some(staged) => staged,
+                none => none.insert(Arc::new(Mutex::new(store.inner.stager.of_txn(*catalog, opened).begin()?))),
+            };
+            self.changes.spill(staged)?;
         }
-        self.changes.write_at(&self.base.state, offset, bytes, |_| Ok(()))
+        self.changes.write_at(&self.base.state, offset, bytes)
     }
 
     /// Moves the transaction to the newest durable state, if the file is unchanged in that state. Otherwise the
@@ -204,6 +212,7 @@ impl FileTxn {
 
     pub fn roll_back(&mut self) {
         self.changes = FileChanges::new(self.base.blocks);
+        self.staged = None;
     }
 }
 
@@ -212,11 +221,11 @@ impl FileTxn {
 pub(crate) fn commit(
     first: &VersionedFile,
     parts: Vec<(FileTxn, &VersionedFile)>,
-) -> Result<(Commit, Vec<FileVersion>), StoreError> {
+) -> Result<(PageCommit, Vec<FileVersion>), StoreError> {
     let mut seen = BTreeMap::new();
     let mut changed = Vec::new();
     // Drop the views here. They would keep a full volume from freeing space for the commit.
-    for (FileTxn { base: RawFile { state, blocks: base }, changes, refusal_guard }, file) in parts {
+    for (FileTxn { base: RawFile { state, blocks: base }, changes, staged, refusal_guard }, file) in parts {
         if let Some(guard) = refusal_guard {
             guard.dismiss();
         }
@@ -224,17 +233,20 @@ pub(crate) fn commit(
         if let Some(header) = base.page(&state, 0)? {
             seen.insert(header, state.view.read(header)?.lsn());
         }
-        changed.push((file.number, base, changes));
+        changed.push((file.number, base, changes, staged));
     }
     let RawFiles { store, catalog, opened } = &first.files;
     let committer = &store.inner.committer;
     let mut after = Vec::new();
-    let commit = committer.change_files((*catalog, opened), &seen, |edit| {
+    let commit = committer.change_files((*catalog, opened), &seen, &mut |edit, _| {
         after.clear();
-        for (number, base, changes) in &changed {
+        for (number, base, changes, staged) in &changed {
             files::change(catalog, edit, *number, |edit, blocks| {
                 if blocks != base {
                     return Err(StoreError::Conflict);
+                }
+                if let Some(staged) = staged {
+                    staged.lock().end(edit)?;
                 }
                 let detached = changes.apply(edit, blocks)?;
                 let header = blocks.page(edit, 0)?;

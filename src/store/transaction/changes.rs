@@ -1,40 +1,48 @@
 //! The changes that a transaction makes to a table, before they are stored.
+//!
+//! A key's value comes from the first of these that affects it: the written keys in memory, the spilled runs, the removed
+//! ranges, the stored table.
 
 use crate::base::locks::Mutex;
 use crate::store::buffer::snapshot::TxnSnapshot;
 use crate::store::collections::ranges::{self, ByteRange, RangeEnd, RangeSet};
 use crate::store::collections::shared_map::{MapEntries, SharedMap};
+use crate::store::error::StoreError;
 use crate::store::transaction::addition::Addition;
+use crate::store::transaction::load::Loaded;
 use crate::store::transaction::reads::TableReads;
+use crate::store::transaction::spilled::{SpilledRuns, Spiller};
 use crate::store::transaction::staged::Stager;
 use crate::store::tree::Stored;
+use crate::store::tree::staged_value::{StagedPagesView, StagedValue};
+use bytes::Bytes;
 use std::sync::{Arc, Weak};
 
 /// The memory of an entry in addition to its key and value, in bytes.
-const OVERHEAD: usize = 64;
+const OVERHEAD: usize = 160;
+/// A table that spills keeps at most this many additions. If it has more, the range of their keys counts as read.
+const ADDITIONS_MAX: usize = if cfg!(test) { 8 } else { 4096 };
+/// The maximum number of ranges that are remembered to be empty.
+const GAPS_MAX: usize = 4096;
 
-/// Keys that were written, and ranges that were removed whole. A clone takes constant time.
+/// Keys that were written, and ranges that were removed whole. A clone copies no entry.
 #[derive(Clone, Default)]
 pub(crate) struct TableChanges {
     /// The key ranges that the transaction has removed. Keys in them may have been written again since.
     removed: RangeSet,
-    /// The value of each key that was written. None: the key was removed.
+    /// The value of each key that was written since the last spill. None: the key was removed.
     written: SharedMap<Option<Stored>>,
+    /// The keys that were written earlier. Never empty.
+    spilled: Option<Box<SpilledRuns>>,
     /// The keys to whose stored value the transaction adds an amount without reading it. The commit recomputes their
     /// values from the newest state.
     pub added: SharedMap<Addition>,
     /// The approximate memory that the changes take.
     bytes: usize,
-    /// The store's `Stager`, once the transaction has staged a value for this table.
-    pub stager: Weak<Stager>,
-    /// The number of rewinds when the values were staged.
-    pub timeline: u64,
-    /// If the transaction has bulk-loaded the table, the number of entries in the loaded tree. These changes apply on
-    /// top of that tree.
-    pub loaded: Option<u64>,
-    /// A key range that covers every key changed by the transaction's bulk loads. It also covers every key that the
-    /// transaction changed before those loads.
-    pub loaded_keys: Option<ByteRange>,
+    /// If the changes may refer to staged pages: the store's `Stager`, and the number of rewinds before the transaction.
+    pub staged_by: Option<(Weak<Stager>, u64)>,
+    /// The state from which staged values are read, if that is not the newest one.
+    pinned: Option<Box<StagedPagesView>>,
     /// Records the keys that are read from the table. None if no other transaction can change it.
     pub reads: Option<Arc<TableReads>>,
     facts: CachedFacts,
@@ -64,10 +72,7 @@ fn size(key: &[u8], other: Option<&[u8]>) -> usize {
 
 /// The bytes of a value that are in memory.
 fn in_memory(value: Option<&Stored>) -> Option<&[u8]> {
-    match value {
-        Some(Stored::Inline(bytes)) => Some(bytes),
-        _ => None,
-    }
+    value?.inline()
 }
 
 impl TableChanges {
@@ -76,24 +81,18 @@ impl TableChanges {
         TableChanges { reads: Some(reads.clone()), ..TableChanges::default() }
     }
 
-    /// Returns the transaction's changes to the table after a bulk load of the range `keys`. The result has no pending
-    /// writes, because the loaded tree includes the earlier ones. It records only the tree's number of entries, and the
-    /// range of keys that were affected.
-    pub fn after_load(&self, entries: u64, keys: ByteRange) -> TableChanges {
-        let written = self.written.iter().take(1).chain(self.written.iter().next_back());
-        let written = written.map(|(key, _)| (key.clone(), Some(ranges::key_after(key))));
-        let removed = self.removed.iter().map(|(from, to)| (from.clone(), to.clone()));
-        let loaded_keys = written.chain(removed).chain(self.loaded_keys.clone()).fold(keys, ranges::covering_range);
-        TableChanges { loaded: Some(entries), loaded_keys: Some(loaded_keys), ..TableChanges::default() }
-    }
-
-    /// The number of written keys and removed ranges.
+    /// The number of written keys and removed ranges. A spilled key may count several times.
     pub fn len(&self) -> usize {
-        self.written.len() + self.removed.len()
+        self.written.len() + self.removed.len() + self.spilled().map_or(0, |spilled| spilled.entries() as usize)
     }
 
     pub fn is_empty(&self) -> bool {
-        self.removed.is_empty() && self.written.is_empty()
+        self.removed.is_empty() && self.written.is_empty() && self.spilled.is_none()
+    }
+
+    /// Whether all stored entries are removed.
+    pub fn is_cleared(&self) -> bool {
+        self.removed.iter().next().is_some_and(|(from, to)| from.is_empty() && to.is_none())
     }
 
     /// The approximate memory that the changes take.
@@ -101,47 +100,149 @@ impl TableChanges {
         self.bytes
     }
 
-    /// A state that contains the staged values, if there are any.
-    pub fn staged_pages(&self) -> Option<TxnSnapshot> {
-        self.stager.upgrade().map(|stager| stager.pages(self.timeline))
+    /// The approximate length of all written keys and values, except staged values.
+    pub fn all_bytes(&self) -> u64 {
+        let in_memory = self.bytes.saturating_sub((self.written.len() + self.removed.len()) * OVERHEAD);
+        in_memory as u64 + self.spilled().map_or(0, SpilledRuns::bytes)
+    }
+
+    pub fn spilled(&self) -> Option<&SpilledRuns> {
+        self.spilled.as_deref()
+    }
+
+    /// Returns changes that can still be read after their transaction has ended. The newest state may then lack their
+    /// staged pages.
+    pub fn pinned(self: Arc<Self>) -> Arc<TableChanges> {
+        let view = self.staged_by.as_ref().and_then(|(stager, timeline)| Some(stager.upgrade()?.view(*timeline)));
+        let Some(view) = view else { return self };
+        let mut pinned = TableChanges { staged_by: None, ..Arc::unwrap_or_clone(self) };
+        if let Some(spilled) = &mut pinned.spilled {
+            spilled.pinned = Some(TxnSnapshot::of_staged(view.clone()));
+        }
+        pinned.pinned = Some(Box::new(view));
+        Arc::new(pinned)
+    }
+
+    /// A copy of one of the [written](Self::written) values, for a reader.
+    pub fn readable(&self, value: &Option<Stored>) -> Option<Stored> {
+        match (value, &self.pinned) {
+            (Some(Stored::Staged(staged)), Some(view)) => {
+                let pinned = Some((**view).clone());
+                Some(Stored::Staged(Arc::new(StagedValue {
+                    owner: staged.owner.clone(),
+                    blocks: staged.blocks,
+                    pinned,
+                })))
+            }
+            _ => value.clone(),
+        }
     }
 
     /// A key's value after the changes. None if the changes do not affect the key, so that the stored table determines
     /// it.
-    pub fn get(&self, key: &[u8]) -> Option<Option<Stored>> {
-        let written = self.written.get(key).cloned();
-        written.or_else(|| self.removed.containing(key).map(|_| None))
+    pub fn get(&self, key: &[u8]) -> Result<Option<Option<Stored>>, StoreError> {
+        let written = match (self.written.get(key), &self.spilled) {
+            (Some(value), _) => Some(self.readable(value)),
+            (None, Some(spilled)) => spilled.get(key)?,
+            (None, None) => None,
+        };
+        Ok(written.or_else(|| self.removed.containing(key).map(|_| None)))
     }
 
-    /// Whether the transaction needs the key's stored value to know its current one: it has not written or removed the
-    /// key, or has only added an amount to it.
-    pub fn depends_on_stored(&self, key: &[u8]) -> bool {
-        self.added.get(key).is_some() || self.written.get(key).is_none() && self.removed.containing(key).is_none()
+    /// Writes a value, or removes the key.
+    pub fn set(&mut self, key: Vec<u8>, value: Option<Stored>) {
+        let facts = self.facts.0.get_mut();
+        facts.len = None;
+        if value.is_some() {
+            facts.gaps.remove(&key);
+        }
+        self.added.remove(&key);
+        let without_value = size(&key, None);
+        self.bytes += size(&key, in_memory(value.as_ref()));
+        if let Some(old) = self.written.insert(key, value) {
+            self.bytes = self.bytes.saturating_sub(without_value + in_memory(old.as_ref()).map_or(0, <[u8]>::len));
+        }
     }
 
-    /// Writes a value, or removes the key. `take_memory` is called with the change in memory use, which may be
-    /// negative. If it fails, nothing changes.
-    pub fn set<E>(
-        &mut self,
-        key: Vec<u8>,
-        value: Option<Stored>,
-        take_memory: impl FnOnce(isize) -> Result<(), E>,
-    ) -> Result<(), E> {
-        let has_value = value.is_some();
-        let len = in_memory(value.as_ref()).map_or(0, <[u8]>::len);
-        self.written.insert_if(key, value, |key, old| {
-            let old = old.map_or(0, |old| size(key, in_memory(old.as_ref())));
-            let growth = (size(key, None) + len) as isize - old as isize;
-            take_memory(growth)?;
-            self.bytes = self.bytes.saturating_add_signed(growth);
-            let facts = self.facts.0.get_mut();
-            facts.len = None;
-            if has_value {
-                facts.gaps.remove(key);
+    /// Removes a key from the written keys in memory.
+    fn forget(&mut self, key: &[u8]) {
+        let bytes = self.written.get(key).map_or(0, |old| size(key, in_memory(old.as_ref())));
+        self.bytes = self.bytes.saturating_sub(bytes);
+        self.written.remove(key);
+        self.added.remove(key);
+    }
+
+    /// Whether a written key must stay in memory, because the commit has work to do for it: the commit takes over the
+    /// pages of a staged value, and recomputes a sum.
+    pub fn stays_in_memory(&self, key: &[u8], value: Option<&Stored>) -> bool {
+        matches!(value, Some(Stored::Staged(_))) || self.added.get(key).is_some()
+    }
+
+    /// Moves the written keys from memory to a run. The table reads the same afterwards, even after an error.
+    pub fn spill(&mut self, spiller: &Arc<Spiller>) -> Result<(), StoreError> {
+        if self.added.len() > ADDITIONS_MAX {
+            let added = std::mem::take(&mut self.added);
+            if let Some((reads, ((first, _), (last, _)))) =
+                self.reads.as_ref().zip(added.iter().next().zip(added.iter().next_back()))
+            {
+                reads.note_range(&(first.clone(), Some(ranges::key_after(last))));
             }
-            self.added.remove(key);
+        }
+        let spilled = || self.written.iter().filter(|(key, value)| !self.stays_in_memory(key, value.as_ref()));
+        if spilled().next().is_none() {
+            return Ok(());
+        }
+        let mut kept = SharedMap::default();
+        let mut bytes = 0;
+        let run = spiller.write_run(self.written.len() as u64, |run| {
+            bytes = 0;
+            for (key, value) in self.written.iter() {
+                if self.stays_in_memory(key, value.as_ref()) {
+                    kept.insert(key.clone(), value.clone());
+                } else {
+                    bytes += size(key, in_memory(value.as_ref()));
+                    run.push(key, in_memory(value.as_ref()))?;
+                }
+            }
             Ok(())
+        })?;
+        self.written = kept;
+        self.bytes = self.bytes.saturating_sub(bytes);
+        self.with_spilled(spiller, |spilled| {
+            spilled.push(run);
+            spilled.merge_if_due(&mut None)
         })
+    }
+
+    /// Calls `add`, which adds at least one run.
+    fn with_spilled<R>(&mut self, spiller: &Arc<Spiller>, add: impl FnOnce(&mut SpilledRuns) -> R) -> R {
+        let spilled = self.spilled.get_or_insert_with(|| Box::new(SpilledRuns::new(spiller.clone())));
+        let result = add(spilled);
+        if spilled.has_staged_pages() {
+            self.staged_by = Some(spiller.stager.weak());
+        }
+        result
+    }
+
+    /// Writes all entries of a load, or after an error none.
+    pub fn load(&mut self, spiller: &Arc<Spiller>, Loaded { batch, runs, .. }: Loaded) -> Result<(), StoreError> {
+        if !runs.is_empty() {
+            self.spill(spiller)?;
+            if let Some(spilled) = &mut self.spilled {
+                spilled.merge_if_due(&mut None)?;
+            }
+            let mut replaced = Vec::new();
+            for (key, _) in self.written.iter() {
+                replaced.extend(runs.get(key)?.map(|_| key.clone()));
+            }
+            replaced.iter().for_each(|key| self.forget(key));
+            self.facts = CachedFacts::default();
+            self.with_spilled(spiller, |spilled| spilled.extend(runs));
+        }
+        for (key, value) in batch.iter() {
+            self.set(key.to_vec(), value.inline().map(|bytes| Stored::Inline(Bytes::copy_from_slice(bytes))));
+        }
+        Ok(())
     }
 
     /// Recomputes, with `sum`, the value of each key to which the transaction adds an amount.
@@ -152,27 +253,22 @@ impl TableChanges {
         Ok(())
     }
 
-    /// The change in memory use that `remove_range` would cause, which may be negative.
-    pub fn range_growth(&self, range: &ByteRange) -> isize {
-        if ranges::is_empty(range) {
-            return 0;
-        }
-        let gone: usize = self.written(range).map(|(key, value)| size(key, in_memory(value.as_ref()))).sum();
-        let (old, joined) = self.removed.joined(range);
-        let ranges: usize = old.iter().map(|(from, to)| size(from, to.as_deref())).sum();
-        size(&joined.0, joined.1.as_deref()) as isize - (gone + ranges) as isize
-    }
-
     /// Removes all entries of a range.
     pub fn remove_range(&mut self, range: &ByteRange) {
-        self.bytes = self.bytes.saturating_add_signed(self.range_growth(range));
+        if ranges::is_empty(range) {
+            return;
+        }
+        let (old, joined) = self.removed.joined(range);
+        let old: usize = old.iter().map(|(from, to)| size(from, to.as_deref())).sum();
+        self.bytes = (self.bytes + size(&joined.0, joined.1.as_deref())).saturating_sub(old);
         self.removed.insert(range);
         self.facts.0.get_mut().len = None;
         let keys: Vec<Vec<u8>> = self.written(range).map(|(key, _)| key.clone()).collect();
-        for key in keys {
-            self.written.remove(&key);
-            self.added.remove(&key);
-        }
+        keys.iter().for_each(|key| self.forget(key));
+        self.spilled.take_if(|spilled| {
+            spilled.remove_range(range);
+            spilled.is_empty()
+        });
     }
 
     /// The ranges that were removed whole. Keys in them may have been written since.
@@ -180,9 +276,39 @@ impl TableChanges {
         &self.removed
     }
 
-    /// The keys of a range that were written, with their values, in order.
+    /// The written keys of a range that are in memory, with their values, in order.
     pub fn written(&self, range: &ByteRange) -> MapEntries<'_, Option<Stored>> {
         self.written.range(ranges::bounds(range))
+    }
+
+    /// Calls `each` with all written keys of a range and their values, in order, until it returns false. A spilled key
+    /// whose range was removed later may be among them, without a value.
+    pub fn visit(
+        &self,
+        range: &ByteRange,
+        mut each: impl FnMut(&[u8], Option<&Stored>) -> Result<bool, StoreError>,
+    ) -> Result<(), StoreError> {
+        let mut written = self.written(range).peekable();
+        let mut spilled = self.spilled().map(|runs| (runs, runs.cursor(range)));
+        loop {
+            let next = match &mut spilled {
+                Some((runs, cursor)) => runs.next(cursor, RangeEnd::Front)?,
+                None => None,
+            };
+            let mut is_replaced = false;
+            while let Some((key, value)) =
+                written.next_if(|(key, _)| next.as_ref().is_none_or(|next| key[..] <= *next.0))
+            {
+                is_replaced = next.as_ref().is_some_and(|next| key[..] == *next.0);
+                if !each(key, value.as_ref())? {
+                    return Ok(());
+                }
+            }
+            match next {
+                Some((key, value)) if is_replaced || each(&key, value.as_ref())? => (),
+                _ => return Ok(()),
+            }
+        }
     }
 
     /// The cached number of entries after the changes, if it is still valid.
@@ -196,7 +322,11 @@ impl TableChanges {
 
     /// Records that a range has no entries after the changes.
     pub fn note_gap(&self, range: &ByteRange) {
-        self.facts.0.lock().gaps.insert(range);
+        let gaps = &mut self.facts.0.lock().gaps;
+        if gaps.len() >= GAPS_MAX {
+            *gaps = RangeSet::default();
+        }
+        gaps.insert(range);
     }
 
     /// A range known to be empty that covers one end of `range`.
@@ -208,7 +338,6 @@ impl TableChanges {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bytes::Bytes;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
@@ -221,11 +350,11 @@ mod tests {
             for (kind, a, b) in steps {
                 match kind {
                     0 => {
-                        changes.set(vec![a], Some(Stored::Inline(Bytes::copy_from_slice(&[b]))), |_| Ok::<_, ()>(())).unwrap();
+                        changes.set(vec![a], Some(Stored::Inline(Bytes::copy_from_slice(&[b]))));
                         model.insert(a, Some(b));
                     }
                     1 => {
-                        changes.set(vec![a], None, |_| Ok::<_, ()>(())).unwrap();
+                        changes.set(vec![a], None);
                         model.insert(a, None);
                     }
                     _ => {
@@ -236,7 +365,7 @@ mod tests {
                     }
                 }
                 for key in 0..40 {
-                    let value = changes.get(&[key]).map(|value| in_memory(value.as_ref()).map(|bytes| bytes[0]));
+                    let value = changes.get(&[key]).unwrap().map(|value| in_memory(value.as_ref()).map(|bytes| bytes[0]));
                     prop_assert_eq!(value, model.get(&key).copied());
                 }
                 let ranges: Vec<_> = changes.removed().iter().collect();

@@ -153,19 +153,14 @@ impl UnknownKeys {
     }
 }
 
-/// Counts the stored entries in a range. `loaded` is the count of a tree that the catalog does not have yet.
-fn of_stored(
-    pages: &TxnSnapshot,
-    table: StoredTable,
-    keys: &ByteRange,
-    loaded: Option<u64>,
-) -> Result<u64, StoreError> {
+/// Counts the stored entries in a range.
+fn of_stored(pages: &TxnSnapshot, table: StoredTable, keys: &ByteRange) -> Result<u64, StoreError> {
     let with_buffer =
         |in_tree: u64| Ok(in_tree.saturating_add_signed(buffered_growth(pages, table, keys, || false)?.unwrap_or(0)));
-    match (*keys == ALL_KEYS, loaded) {
-        (true, Some(loaded)) => Ok(loaded),
-        (true, None) => pages.len_of(table.number, || with_buffer(of_tree(pages, table)?)),
-        (false, _) => with_buffer(of_leaves(pages, table.tree, keys)?),
+    if *keys == ALL_KEYS {
+        pages.len_of(table.number, || with_buffer(of_tree(pages, table)?))
+    } else {
+        with_buffer(of_leaves(pages, table.tree, keys)?)
     }
 }
 
@@ -175,9 +170,8 @@ pub(crate) fn len(
     table: Option<StoredTable>,
     changes: Option<&TableChanges>,
 ) -> Result<u64, StoreError> {
-    let loaded = changes.and_then(|changes| changes.loaded);
     let stored = |keys: &ByteRange| match table {
-        Some(table) => of_stored(pages, table, keys, loaded),
+        Some(table) => of_stored(pages, table, keys),
         None => Ok(0),
     };
     let Some(changes) = changes else { return stored(&ALL_KEYS) };
@@ -202,13 +196,14 @@ fn written_growth(
     keys: &ByteRange,
 ) -> Result<i64, StoreError> {
     let mut growth = 0;
-    for (key, value) in changes.written(keys) {
+    changes.visit(keys, |key, value| {
         let was_there = match table {
             Some(table) if changes.removed().containing(key).is_none() => table.get(pages, key)?.is_some(),
             _ => false,
         };
         growth += i64::from(value.is_some()) - i64::from(was_there);
-    }
+        Ok(true)
+    })?;
     Ok(growth)
 }
 
@@ -221,6 +216,6 @@ pub(crate) fn within(
     keys: &ByteRange,
 ) -> Result<u64, StoreError> {
     let parts = changes.removed().uncovered_parts(keys);
-    let stored = parts.iter().filter_map(|part| Some(of_stored(pages, table?, part, changes.loaded)));
+    let stored = parts.iter().filter_map(|part| Some(of_stored(pages, table?, part)));
     Ok(stored.sum::<Result<u64, _>>()?.saturating_add_signed(written_growth(pages, table, changes, keys)?))
 }

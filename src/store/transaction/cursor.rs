@@ -9,13 +9,13 @@ use crate::store::transaction::changes::TableChanges;
 use crate::store::transaction::reads::{SharedSpan, TableReads};
 use crate::store::tree::Stored;
 use crate::store::tree::node::CellValue;
+use crate::store::tree::union::TreeUnion;
 
 /// Once a cursor has skipped this many removed keys in a row, the transaction remembers their range. Later cursors jump
 /// over the range, so removing all keys of a table from one end takes linear time.
 const GAP_MIN: u64 = 8;
 
-/// A double-ended cursor over a table with a transaction's changes. Between calls, the transaction may remove entries
-/// that were returned. The default cursor is empty.
+/// A double-ended cursor over a table with a transaction's changes. The default cursor is empty.
 #[derive(Default)]
 pub(crate) struct TxnCursor {
     stored: StoredEntries,
@@ -26,33 +26,59 @@ pub(crate) struct TxnCursor {
     before: ByteRange,
 }
 
-/// The stored entries outside the ranges that the transaction has removed.
+/// The entries below the changes in memory: the spilled ones, and the stored ones outside the removed ranges.
 #[derive(Default)]
 struct StoredEntries {
     cursor: TableCursor,
+    spilled: Option<Box<SpilledEntries>>,
     peeked: Peeked<Option<Stored>>,
     /// The number of removed keys and empty ranges that the cursor has skipped.
     skipped: u64,
 }
 
+/// The merge of the spilled entries with the stored ones, and the entries that it has read ahead from each.
+struct SpilledEntries {
+    cursor: TreeUnion,
+    of_spilled: Peeked<Option<Stored>>,
+    of_stored: Peeked<Option<Stored>>,
+}
+
+/// Returns the table's next stored key, even if that key is removed. Skipping removed keys here could read further than
+/// necessary, because a key that the transaction has written may come first.
+fn next_stored(cursor: &mut TableCursor, end: RangeEnd, pages: &TxnSnapshot, changes: &TableChanges) -> NextKey {
+    let Some((key, value)) = cursor.next_key(end, pages)? else { return Ok(None) };
+    let Some((from, to)) = changes.removed().containing(&key) else { return Ok(Some((key, value))) };
+    let edge = if end == RangeEnd::Front { to.as_ref() } else { Some(from) };
+    match edge {
+        Some(edge) => cursor.cut(end, edge)?,
+        None => *cursor = TableCursor::default(),
+    }
+    Ok(Some((key, None)))
+}
+
 impl StoredEntries {
-    /// Returns the table's next stored key, even if that key is removed. Skipping removed keys here could read further
-    /// than necessary, because a key that the transaction has written may come first.
+    /// Returns the next key, even if it is removed.
     fn next(&mut self, end: RangeEnd, pages: &TxnSnapshot, changes: &TableChanges) -> NextKey {
         self.peeked.take_or(end, || {
-            let Some((key, value)) = self.cursor.next_key(end, pages)? else { return Ok(None) };
-            let Some((from, to)) = changes.removed().containing(&key) else { return Ok(Some((key, value))) };
-            let edge = if end == RangeEnd::Front { to.as_ref() } else { Some(from) };
-            match edge {
-                Some(edge) => self.cursor.cut(end, edge)?,
-                None => self.cursor = TableCursor::default(),
-            }
-            Ok(Some((key, None)))
+            let mut stored = || next_stored(&mut self.cursor, end, pages, changes);
+            let Some((spilled, runs)) = self.spilled.as_deref_mut().zip(changes.spilled()) else { return stored() };
+            let old = spilled.of_stored.take_or(end, stored)?;
+            let Some(new) = spilled.of_spilled.take_or(end, || runs.next(&mut spilled.cursor, end))? else {
+                return Ok(old);
+            };
+            let Some(old) = spilled.of_stored.if_before(end, old, &new.0) else { return Ok(Some(new)) };
+            spilled.of_spilled.put_back(end, new);
+            Ok(Some(old))
         })
     }
 
     fn cut(&mut self, end: RangeEnd, key: &[u8]) -> Result<(), StoreError> {
         self.peeked.cut(end, key);
+        if let Some(spilled) = &mut self.spilled {
+            spilled.of_spilled.cut(end, key);
+            spilled.of_stored.cut(end, key);
+            spilled.cursor.cut(end, key)?;
+        }
         self.cursor.cut(end, key)
     }
 }
@@ -68,8 +94,8 @@ fn pass(left: &mut ByteRange, end: RangeEnd, key: &[u8]) {
 }
 
 impl TxnCursor {
-    /// A cursor over `keys`. `table` is None for a new table. In a write transaction, every call must get its
-    /// `changes`.
+    /// A cursor over `keys`. `table` is None for a new table. In a write transaction, every call must get the
+    /// same `changes`.
     pub fn new(
         table: Option<StoredTable>,
         pages: &TxnSnapshot,
@@ -80,8 +106,16 @@ impl TxnCursor {
             Some(table) => table.cursor(pages, &keys)?,
             None => TableCursor::default(),
         };
+        let spilled = changes.and_then(TableChanges::spilled).map(|runs| {
+            let cursor = runs.cursor(&keys);
+            Box::new(SpilledEntries { cursor, of_spilled: Peeked::default(), of_stored: Peeked::default() })
+        });
         let span = changes.map(|changes| TableReads::span(changes.reads.as_deref(), keys));
-        Ok(TxnCursor { stored: StoredEntries { cursor, ..Default::default() }, span, before: ranges::ALL_KEYS })
+        Ok(TxnCursor {
+            stored: StoredEntries { cursor, spilled, ..Default::default() },
+            span,
+            before: ranges::ALL_KEYS,
+        })
     }
 
     /// Whether the cursor has read a stored entry ahead, and has not returned it because a key that the transaction
@@ -170,9 +204,10 @@ fn find(
         } else {
             let old = stored.next(end, pages, changes)?;
             let first = match end.next(&mut changes.written(left)) {
-                Some((key, value)) => {
-                    stored.peeked.if_before(end, old, key).or_else(|| Some((key.clone().into(), value.clone())))
-                }
+                Some((key, value)) => stored
+                    .peeked
+                    .if_before(end, old, key)
+                    .or_else(|| Some((key.clone().into(), changes.readable(value)))),
                 None => old,
             };
             match first {

@@ -1,9 +1,7 @@
 //! The changes that a transaction makes to a file, before they are in the file's block map.
 
 use crate::store::error::StoreError;
-use crate::store::transaction::spill::Spill;
-#[cfg(feature = "sqlite")]
-use crate::store::transaction::staged::StagedPages;
+use crate::store::transaction::staged_blocks::{SharedStagedPages, StagedBlocks};
 use crate::store::tree::blocks::{Blocks, Detached, LEN_MAX};
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use std::collections::BTreeMap;
@@ -18,7 +16,7 @@ pub(crate) struct FileChanges {
     /// The blocks that the transaction has written and still holds in memory. Each is a whole block.
     written: BTreeMap<u64, Vec<u8>>,
     /// Blocks that were written earlier, and were moved from memory to staged pages.
-    spill: Option<Spill>,
+    spill: Option<StagedBlocks>,
     /// Whether the transaction has replaced the whole file. If so, `base` holds the new contents, in staged pages.
     is_new: bool,
     /// Contents that the transaction staged for this file, and then replaced again.
@@ -46,7 +44,8 @@ impl FileChanges {
 
     /// All contents that the transaction has staged for this file, including replaced ones.
     pub fn staged(&self) -> impl Iterator<Item = Blocks> {
-        self.unused.iter().copied().chain(self.is_new.then_some(self.base))
+        let blocks = self.spill.iter().flat_map(StagedBlocks::maps);
+        self.unused.iter().copied().chain(self.is_new.then_some(self.base)).chain(blocks)
     }
 
     pub fn len(&self) -> u64 {
@@ -90,14 +89,9 @@ impl FileChanges {
         Ok(bytes)
     }
 
-    /// Writes the blocks that are in memory ahead of the commit. After an error the changes must be dropped.
-    #[cfg(feature = "sqlite")]
-    pub fn spill(&mut self, begin: impl FnOnce() -> Result<StagedPages, StoreError>) -> Result<(), StoreError> {
-        let spill = match &mut self.spill {
-            Some(spill) => spill,
-            none => none.insert(Spill::new(begin()?)),
-        };
-        spill.write(std::mem::take(&mut self.written), self.len)
+    /// Moves the blocks that are in memory to staged pages. The file reads the same afterwards, even after an error.
+    pub fn spill(&mut self, staged: &SharedStagedPages) -> Result<(), StoreError> {
+        self.spill.get_or_insert_with(|| StagedBlocks::new(staged.clone())).write(&mut self.written, self.len)
     }
 
     /// Reads from `offset` on, and returns the number of bytes read.
@@ -116,19 +110,12 @@ impl FileChanges {
     }
 
     /// The memory that the blocks take.
-    pub fn memory(&self, page_size: usize) -> isize {
-        (self.written.len() * page_size) as isize
+    pub fn memory(&self, page_size: usize) -> usize {
+        self.written.len() * page_size
     }
 
-    /// Writes `bytes` at `offset`, either completely or not at all. Calls `take` with the additional memory that the
-    /// write needs.
-    pub fn write_at(
-        &mut self,
-        pages: &impl ReadPages,
-        offset: u64,
-        bytes: &[u8],
-        take: impl FnOnce(isize) -> Result<(), StoreError>,
-    ) -> Result<(), StoreError> {
+    /// Writes `bytes` at `offset`, either completely or not at all.
+    pub fn write_at(&mut self, pages: &impl ReadPages, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
         let end = offset.saturating_add(bytes.len() as u64);
         if end > LEN_MAX {
             return Err(StoreError::TooLong { len: end, most: LEN_MAX });
@@ -147,8 +134,6 @@ impl FileChanges {
                 old.insert(block, self.block(pages, block)?);
             }
         }
-        let new = last - first + 1 - self.written.range(first..=last).count() as u64;
-        take((new * size) as isize)?;
         let mut done = 0;
         while done < bytes.len() {
             let at = offset + done as u64;
@@ -234,17 +219,7 @@ mod tests {
                         model.resize(at as usize, 0);
                     }
                     _ => {
-                        // One that is refused changes nothing.
-                        let refused = |_| Err(StoreError::Conflict);
-                        let result = changes.write_at(&pages, at, &vec![99; len], refused);
-                        prop_assert_eq!(result.is_err(), len > 0);
-                        let (before, mut taken) = (changes.memory(SIZE), 0);
-                        let take = |more| {
-                            taken = more;
-                            Ok(())
-                        };
-                        changes.write_at(&pages, at, &vec![i as u8 + 1; len], take).unwrap();
-                        prop_assert_eq!(changes.memory(SIZE), before + taken);
+                        changes.write_at(&pages, at, &vec![i as u8 + 1; len]).unwrap();
                         if len > 0 {
                             model.resize(model.len().max(at as usize + len), 0);
                             model[at as usize..at as usize + len].fill(i as u8 + 1);

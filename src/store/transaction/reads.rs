@@ -9,8 +9,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The maximum memory for a transaction's read set. Beyond it, each table that it reads counts as read completely.
-const READS_MAX: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
+/// The maximum memory for a transaction's read set, capped at a sixteenth of the memory limit. Beyond it, each table
+/// that the transaction reads counts as read completely.
+const READS_MAX: u64 = if cfg!(test) { 1 << 20 } else { 64 << 20 };
 /// The memory of a key or range in addition to its bytes.
 const OVERHEAD: usize = 64;
 
@@ -86,7 +87,8 @@ impl TableReads {
     /// Adds `bytes` to the memory used for recording the transaction's reads. Returns false if the whole table now
     /// counts as read, so that single keys need not be recorded.
     fn has_capacity(&self, read: &mut KeysRead, bytes: usize) -> bool {
-        if !read.is_all && self.memory.fetch_add(OVERHEAD + bytes, Ordering::Relaxed) > READS_MAX {
+        let limit = crate::base::memory::share(READS_MAX, 16) as usize;
+        if !read.is_all && self.memory.fetch_add(OVERHEAD + bytes, Ordering::Relaxed) > limit {
             read.note_all();
         }
         !read.is_all
@@ -98,6 +100,10 @@ impl TableReads {
         if !read.keys.contains(key) && self.has_capacity(&mut read, key.len()) {
             read.keys.insert(key.to_vec());
         }
+    }
+
+    pub fn note_range(&self, range: &ByteRange) {
+        self.keys.lock().ranges.insert(range);
     }
 
     pub fn note_all(&self) {

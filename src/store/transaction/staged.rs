@@ -15,6 +15,7 @@ use crate::store::catalog::page_list::IDS_AT;
 use crate::store::catalog::{Catalog, Part};
 use crate::store::error::StoreError;
 use crate::store::locks::StoreLocks;
+use crate::store::transaction::budget::TxnBudget;
 use crate::store::tree::blocks::Blocks;
 use crate::store::tree::edit::{Edit, of_commit, unless_rewound};
 use crate::store::tree::pages::{PagesMut, ReadPages};
@@ -22,14 +23,16 @@ use crate::store::tree::staged_value::{PageOwner, StagedPagesView};
 use crate::volume::Volume;
 use crate::volume::mtr::Mtr;
 use std::io::Read;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 /// The maximum bytes of staged pages in one MTR.
 pub(crate) const BATCH_BYTES: usize = 4 << 20;
 /// The maximum bytes of a file or value in one MTR. Longer values are staged ahead of their commit.
 pub(crate) const PART_BYTES: usize = BATCH_BYTES / 2;
 
+/// A `StagedWriter` starts a new MTR once the current one has changed this many bytes of pages.
+const STEP_BYTES: usize = 1 << 20;
 /// With less free space than this, obsolete log is reclaimed before a bulk load or a streamed value starts to stage
 /// pages.
 const SPACE_WANTED: u64 = 64 << 20;
@@ -48,6 +51,8 @@ pub(crate) struct Stager {
     reclaimed_at: Mutex<Option<u64>>,
     /// The number of times that staging pages has failed because the volume was full.
     refusals: AtomicU64,
+    /// Each transaction that takes a share of the budget holds a clone of this.
+    sharers: Arc<()>,
 }
 
 impl Stager {
@@ -68,7 +73,32 @@ impl Stager {
             payer,
             reclaimed_at: Mutex::default(),
             refusals: AtomicU64::default(),
+            sharers: Arc::default(),
         }
+    }
+
+    pub fn budget(&self) -> TxnBudget {
+        let write_buffer = self.volume.write_buffer_bytes();
+        if self.volume.is_driven() || self.merger.is_eager.load(Ordering::Relaxed) {
+            TxnBudget::tiny(write_buffer, self.volume.page_size())
+        } else {
+            TxnBudget::of(write_buffer, crate::base::memory::limit())
+        }
+    }
+
+    /// Counts the caller among those that share the budget, until the result is dropped.
+    pub fn share_budget(&self) -> Arc<()> {
+        self.sharers.clone()
+    }
+
+    /// The number of large transactions and loads, or 1 if there is none.
+    pub fn sharers(&self) -> usize {
+        (Arc::strong_count(&self.sharers) - 1).max(1)
+    }
+
+    /// The stager for a transaction that began with the MTR `like`.
+    pub fn of_txn(self: &Arc<Self>, catalog: Catalog, like: &Mtr) -> TxnStager {
+        TxnStager { stager: self.lifetime.pin(self), catalog, mtr: like.again() }
     }
 
     /// Reclaims space if the volume is nearly full, before an unknown number of pages is staged. `renew_view` should
@@ -117,16 +147,10 @@ impl Stager {
         TxnSnapshot::of_staged(self.view(timeline))
     }
 
-    fn view(&self, timeline: u64) -> StagedPagesView {
+    pub fn view(&self, timeline: u64) -> StagedPagesView {
         // Take the view before reading the number of rewinds, so that a rewind between the two is detected.
         let view = self.volume.newest();
         StagedPagesView { view, is_rewound: self.volume.begin().timeline() != timeline }
-    }
-
-    /// Like [`begin`](Self::begin), but first makes space if the volume is full.
-    pub fn begin_with_space(self: &Arc<Self>, catalog: Catalog, like: &Mtr) -> Result<StagedPages, StoreError> {
-        self.freeing.free_before_growing();
-        self.merger.retry_while_full(|| self.begin(catalog, || like.again()))
     }
 
     /// Starts a set of staged pages. The caller holds no lock, and `mtr` is called under the tree lock.
@@ -146,6 +170,97 @@ impl Stager {
         catalog.begin_staging(&mut edit, first).map_err(|e| unless_rewound(e, &staged.mtr))?;
         self.append(edit.finish())?;
         Ok(staged)
+    }
+}
+
+/// Stages pages for one transaction. It fails after a rewind. Its callers hold no lock.
+pub(crate) struct TxnStager {
+    stager: PinnedComponent<Stager>,
+    catalog: Catalog,
+    mtr: Mtr,
+}
+
+impl TxnStager {
+    pub fn volume(&self) -> &Volume {
+        &self.stager.volume
+    }
+
+    pub fn budget(&self) -> TxnBudget {
+        self.stager.budget()
+    }
+
+    pub fn share_budget(&self) -> Arc<()> {
+        self.stager.share_budget()
+    }
+
+    /// The caller's part of the memory for changes.
+    pub fn share(&self) -> usize {
+        self.budget().changes / self.stager.sharers()
+    }
+
+    /// The store's stager, and the number of rewinds before the transaction.
+    pub fn weak(&self) -> (Weak<Stager>, u64) {
+        (Arc::downgrade(&self.stager), self.mtr.timeline())
+    }
+
+    /// A state that contains all pages staged so far.
+    pub fn pages(&self) -> TxnSnapshot {
+        self.stager.pages(self.mtr.timeline())
+    }
+
+    /// Starts a set of staged pages, after making space if the volume is full.
+    pub fn begin(&self) -> Result<StagedPages, StoreError> {
+        self.stager.freeing.free_before_growing();
+        self.stager.merger.retry_while_full(|| self.stager.begin(self.catalog, || self.mtr.again()))
+    }
+
+    pub fn writer(&self) -> Result<StagedWriter, StoreError> {
+        let staged = self.begin()?;
+        Ok(StagedWriter { edit: staged.edit(), staged })
+    }
+
+    /// Allocates a number for a new table, in a separate commit.
+    pub fn new_table_number(&self) -> Result<u32, StoreError> {
+        let _trees = self.stager.locks.lock_trees()?;
+        let mut edit = Edit::new(self.volume(), self.mtr.again());
+        let number = self.catalog.new_number(&mut edit).map_err(|e| unless_rewound(e, &self.mtr))?;
+        self.stager.append(edit.finish())?;
+        Ok(number)
+    }
+}
+
+/// Writes any number of staged pages, in MTRs of moderate size. After an error it must be dropped.
+pub(crate) struct StagedWriter {
+    edit: Edit,
+    staged: StagedPages,
+}
+
+impl StagedWriter {
+    /// The edit in which to create or change up to [`PART_BYTES`] of pages.
+    pub fn edit(&mut self) -> Result<&mut Edit, StoreError> {
+        if self.edit.changed_bytes() >= STEP_BYTES {
+            let full = std::mem::replace(&mut self.edit, self.staged.edit());
+            self.staged.append_edit(full)?;
+            self.staged.stager.payer.pay_if_due();
+        }
+        Ok(&mut self.edit)
+    }
+
+    pub fn long_value(&mut self, bytes: &[u8]) -> Result<Blocks, StoreError> {
+        let mut blocks = Blocks::EMPTY;
+        for part in bytes.chunks(PART_BYTES) {
+            blocks.write_at(self.edit()?, blocks.len, part)?;
+        }
+        Ok(blocks)
+    }
+
+    pub fn finish(mut self) -> Result<StagedPages, StoreError> {
+        self.staged.append_edit(self.edit)?;
+        Ok(self.staged)
+    }
+
+    pub fn page_size(&self) -> usize {
+        self.staged.page_size()
     }
 }
 
@@ -197,34 +312,41 @@ impl StagedPages {
         self.stager.volume.page_size()
     }
 
+    fn edit(&self) -> Edit {
+        Edit::new(&self.stager.volume, self.mtr.again())
+    }
+
+    /// Lists the new pages of an edit, and appends it as an MTR. After an error the set is unchanged.
+    fn append_edit(&mut self, mut edit: Edit) -> Result<(), StoreError> {
+        let before = (self.last, self.used);
+        let (new, _) = edit.new_and_changed();
+        let listed = new.into_iter().try_for_each(|page| self.add_to_list(&mut edit, page));
+        let appended =
+            listed.map_err(|e| unless_rewound(e, &self.mtr)).and_then(|()| self.stager.append(edit.finish()));
+        if appended.is_err() {
+            (self.last, self.used) = before;
+        }
+        appended
+    }
+
     /// Writes all new pages of a commit ahead of it.
     pub fn write(&mut self, commit: &mut Edit) -> Result<(), StoreError> {
-        for batch in commit.take_new().chunks((BATCH_BYTES / commit.page_size()).max(1)) {
-            let mut edit = Edit::new(&self.stager.volume, commit.mtr().again());
-            for (page, _) in batch {
-                self.add_to_list(&mut edit, *page)?;
+        loop {
+            let mut edit = self.edit();
+            if !commit.move_new(&mut edit, (BATCH_BYTES / self.page_size()).max(1)) {
+                return Ok(());
             }
-            let mut mtr = edit.finish();
-            for (page, image) in batch {
-                commit.mtr().move_allocated(*page, &mut mtr);
-                mtr.put(*page, image.clone());
-            }
-            self.stager.append(mtr)?;
+            self.append_edit(edit)?;
         }
-        Ok(())
     }
 
     /// Calls `make` to create staged pages or change those staged before, and appends the result as an MTR of its own.
     /// `make` must change at most [`BATCH_BYTES`] bytes of pages. The caller holds no lock.
     pub fn make<R>(&mut self, make: impl FnOnce(&mut Edit) -> Result<R, StoreError>) -> Result<R, StoreError> {
         self.mtr.check_timeline()?;
-        let mut edit = Edit::new(&self.stager.volume, self.mtr.again());
+        let mut edit = self.edit();
         let made = make(&mut edit).map_err(|e| unless_rewound(e, &self.mtr))?;
-        let (new, _) = edit.new_and_changed();
-        for page in new {
-            self.add_to_list(&mut edit, page).map_err(|e| unless_rewound(e, &self.mtr))?;
-        }
-        self.stager.append(edit.finish())?;
+        self.append_edit(edit)?;
         self.stager.payer.pay_if_due();
         Ok(made)
     }
@@ -246,11 +368,10 @@ impl StagedPages {
 
     /// Appends `part`, of at most [`PART_BYTES`] bytes, to `contents`. The caller holds no lock.
     pub fn append(&mut self, contents: &mut Blocks, part: &[u8]) -> Result<(), StoreError> {
-        let before = (*contents, self.last, self.used);
+        let before = *contents;
         self.stager.merger.clone().retry_while_full(|| {
-            (*contents, self.last, self.used) = before;
-            let at = contents.len;
-            self.make(|edit| contents.write_at(edit, at, part))
+            *contents = before;
+            self.make(|edit| contents.write_at(edit, before.len, part))
         })
     }
 

@@ -2,6 +2,7 @@
 //! would take most of the time of a bulk load.
 
 use crate::base::lsn::PageId;
+use crate::store::collections::ranges::first_word;
 use crate::store::tree::node::CellValue;
 
 /// A list of entries, in arrival order until it is sorted.
@@ -37,15 +38,12 @@ impl EntrySpan {
 
 impl EntryBatch {
     pub fn push(&mut self, key: &[u8], value: CellValue<'_>) {
-        let head = key.first_chunk().copied();
-        let head = head.unwrap_or_else(|| std::array::from_fn(|i| key.get(i).copied().unwrap_or(0)));
         let (inline, value_len, root) = match value {
             CellValue::Inline(bytes) => (bytes, bytes.len() as u64, None),
             CellValue::Overflow { len, root } => (&[][..], len, Some(root)),
         };
-        let head = u64::from_be_bytes(head);
         let at = self.bytes.len();
-        self.spans.push(EntrySpan { head, at, key_len: key.len(), value_len, root });
+        self.spans.push(EntrySpan { head: first_word(key), at, key_len: key.len(), value_len, root });
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(inline);
     }
@@ -68,16 +66,16 @@ impl EntryBatch {
         self.spans.iter().map(|span| (span.key(&self.bytes), span.value(&self.bytes)))
     }
 
-    /// Sorts the entries by their keys. If several entries have the same key, the last one stays, and the others are
-    /// passed to `replaced`.
-    pub fn sort(&mut self, mut replaced: impl FnMut(&[u8], CellValue<'_>)) {
+    /// Sorts the entries by their keys. If several entries have the same key, the last one stays, and the key is
+    /// passed to `repeated`.
+    pub fn sort(&mut self, mut repeated: impl FnMut(&[u8])) {
         let bytes = &self.bytes;
         let order = |a: &EntrySpan, b: &EntrySpan| a.head.cmp(&b.head).then_with(|| a.key(bytes).cmp(b.key(bytes)));
         self.spans.sort_by(order);
         self.spans.dedup_by(|later, earlier| {
             let is_same = order(later, earlier).is_eq();
             if is_same {
-                replaced(earlier.key(bytes), earlier.value(bytes));
+                repeated(earlier.key(bytes));
                 std::mem::swap(later, earlier);
             }
             is_same

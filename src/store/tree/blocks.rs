@@ -225,7 +225,7 @@ impl Blocks {
             return Ok(());
         }
         while !blocks.is_empty() {
-            let (map, _) = self.page_at_level(pages, block, 1)?;
+            let map = self.page_at_level(pages, block, 1)?;
             let from = block % fanout(size);
             let (now, later) = blocks.split_at(blocks.len().min((fanout(size) - from) as usize));
             let map = pages.edit(map)?;
@@ -237,48 +237,27 @@ impl Blocks {
         Ok(())
     }
 
-    /// Returns the page at level `lowest` on the path to `block`, with its parent map page and index there. Allocates
-    /// pages for holes on the way.
-    fn page_at_level(
-        &mut self,
-        pages: &mut impl PagesMut,
-        block: u64,
-        lowest: u32,
-    ) -> Result<(PageId, Option<(PageId, u64)>), StoreError> {
+    /// Returns the page at level `lowest` on the path to `block`, ready to be changed. Allocates pages for holes on the
+    /// way.
+    fn page_at_level(&mut self, pages: &mut impl PagesMut, block: u64, lowest: u32) -> Result<PageId, StoreError> {
         let size = pages.page_size();
-        if self.root == HOLE {
-            self.root = pages.alloc()?;
-        }
+        self.root = writable(pages, self.root)?;
         let mut id = self.root;
-        let mut parent = None;
         for level in (lowest..levels(size, self.len)).rev() {
             let i = block / blocks_below(size, level) % fanout(size);
-            let mut below = id_at(&pages.read(id)?, i);
-            if below == HOLE {
-                below = pages.alloc()?;
+            let old = id_at(&pages.read(id)?, i);
+            let below = writable(pages, old)?;
+            if below != old {
                 set_id(pages.edit(id)?, i, below);
             }
-            parent = Some((id, i));
             id = below;
         }
-        Ok((id, parent))
+        Ok(id)
     }
 
     /// Returns the page to which a block must be written, and allocates one if the block is a hole.
     pub fn block_to_write(&mut self, pages: &mut impl PagesMut, block: u64) -> Result<PageId, StoreError> {
-        let (id, parent) = self.page_at_level(pages, block, 0)?;
-        if !pages.must_move(id) {
-            return Ok(id);
-        }
-        let old = pages.read(id)?;
-        let new = pages.alloc()?;
-        pages.edit(new)?.copy_from_slice(&old);
-        pages.free(id)?;
-        match parent {
-            Some((parent, i)) => set_id(pages.edit(parent)?, i, new),
-            None => self.root = new,
-        }
-        Ok(new)
+        self.page_at_level(pages, block, 0)
     }
 
     /// Sets the length of the file or value. Returns the parts of its block map that are no longer in use.
@@ -313,6 +292,9 @@ impl Blocks {
         }
         // On each level of the block map, split the page that spans the new end of the file or value. The front part
         // stays, and the rest is detached.
+        if self.root != HOLE && pages.must_move(self.root) {
+            self.root = moved(pages, self.root)?;
+        }
         let mut id = self.root;
         let last = (len - 1) / size as u64;
         for level in (1..=old).rev() {
@@ -328,7 +310,11 @@ impl Blocks {
                 pages.edit(id)?[tail_start..].fill(0);
                 detached.push(Detached { level, root: other });
             }
-            id = id_at(&map, i);
+            let parent = std::mem::replace(&mut id, id_at(&map, i));
+            if id != HOLE && pages.must_move(id) {
+                id = moved(pages, id)?;
+                set_id(pages.edit(parent)?, i, id);
+            }
         }
         let within = (len % size as u64) as usize;
         if id != HOLE && within > 0 {
@@ -345,6 +331,25 @@ impl Blocks {
         self.len = len;
         Ok(detached)
     }
+}
+
+/// The page that takes the changes to a page of a block map: a new one for a hole, a copy if the page must move, or else
+/// the page itself.
+fn writable(pages: &mut impl PagesMut, page: PageId) -> Result<PageId, StoreError> {
+    match page {
+        HOLE => pages.alloc(),
+        _ if pages.must_move(page) => moved(pages, page),
+        _ => Ok(page),
+    }
+}
+
+/// Copies a page to a new one, and frees it.
+pub(crate) fn moved(pages: &mut impl PagesMut, page: PageId) -> Result<PageId, StoreError> {
+    let old = pages.read(page)?;
+    let new = pages.alloc()?;
+    pages.edit(new)?.copy_from_slice(&old);
+    pages.free(page)?;
+    Ok(new)
 }
 
 /// Performs [`Blocks::swap_in`] on two subtrees at the same position. Returns their new roots.

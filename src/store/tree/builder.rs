@@ -10,7 +10,6 @@ use crate::store::tree::{Tree, node};
 /// Makes a tree of entries in ascending order of their keys. Each page is written once, when it is nine tenths full:
 /// full pages would be split by the first inserts. One page of each level is in memory.
 pub(crate) struct Builder {
-    tree: Tree,
     table: u32,
     /// The page at each level that is being filled, from the leaves up.
     levels: Vec<Level>,
@@ -31,9 +30,13 @@ struct Level {
 }
 
 impl Builder {
-    /// Starts building `tree`. Its root page must exist, and is written last.
-    pub fn new(tree: Tree, table: u32) -> Builder {
-        Builder { tree, table, levels: vec![Level::default()], entries: 0 }
+    pub fn new(table: u32) -> Builder {
+        Builder { table, levels: vec![Level::default()], entries: 0 }
+    }
+
+    /// The highest key so far.
+    pub fn last(&self) -> Option<&[u8]> {
+        self.levels[0].entries.iter().next_back().map(|(key, _)| key)
     }
 
     /// Adds an entry. Its key must be above the last one.
@@ -42,13 +45,11 @@ impl Builder {
         if key.len() > key_len_max {
             return Err(StoreError::KeyTooLong { len: key.len(), most: key_len_max });
         }
-        let leaf = &self.levels[0];
-        let last = leaf.entries.iter().next_back();
-        if let Some((last, _)) = last {
+        if let Some(last) = self.last() {
             if last >= key {
-                return Err(node::OUT_OF_ORDER.at(self.tree.root));
+                return Err(node::OUT_OF_ORDER.at(PageId::ROOT));
             }
-            if leaf.is_full_with(pages.page_size(), key, value) {
+            if self.levels[0].is_full_with(pages.page_size(), key, value) {
                 let separator = node::separator(last, key).to_vec();
                 self.write(pages, 0)?;
                 self.levels[0].separator = separator;
@@ -66,8 +67,9 @@ impl Builder {
             self.write(pages, level)?;
             level += 1;
         }
-        self.levels[level].write(pages, self.tree.root, self.table, level)?;
-        Ok(self.tree)
+        let root = pages.alloc()?;
+        self.levels[level].write(pages, root, self.table, level)?;
+        Ok(Tree { root })
     }
 
     /// Writes the page that is being filled at `level`, and adds it to its parent.

@@ -2,7 +2,7 @@
 
 use crate::base::lsn::PageId;
 use crate::error::ReadError;
-use crate::store::collections::ranges::key_range;
+use crate::store::collections::ranges::ByteRange;
 use crate::store::error::StoreError;
 use crate::store::tree::node::{CellValue, Damage, Node, NodeEntry};
 use crate::store::tree::pages::ReadPages;
@@ -10,7 +10,6 @@ use crate::store::tree::{Stored, Tree, node, open};
 use bytes::Bytes;
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, VecDeque};
-use std::ops::Bound;
 use std::sync::Arc;
 
 /// A key whose value differs between two states.
@@ -31,8 +30,7 @@ pub(crate) struct KeySpan {
 }
 
 impl KeySpan {
-    pub fn of(bounds: (Bound<Vec<u8>>, Bound<Vec<u8>>)) -> KeySpan {
-        let (from, to) = key_range(bounds);
+    pub fn of((from, to): ByteRange) -> KeySpan {
         KeySpan { from, to }
     }
 }

@@ -15,9 +15,6 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The maximum memory that changed pages take.
-const MEMORY_MAX: usize = 256 << 20;
-
 /// Uncommitted page changes on top of a volume's newest state. Nothing else may change those pages meanwhile. Dropping
 /// the edit discards the changes.
 pub(crate) struct Edit {
@@ -86,15 +83,29 @@ impl Edit {
         Edit { is_staging: true, ..Edit::new(volume, mtr) }
     }
 
-    /// Removes the newly allocated pages from this set of page changes, and returns them with their contents. Changes
-    /// to existing pages stay.
-    pub fn take_new(&mut self) -> Vec<(PageId, Bytes)> {
-        let new = self.changed.extract_if(.., |_, changed| matches!(changed, PageChange::New(_)));
-        let new = new.filter_map(|(page, changed)| match changed {
-            PageChange::New(now) => Some((page, Bytes::from_owner(SharedPage(now)))),
-            _ => None,
-        });
-        new.collect()
+    /// Moves up to `count` of the newly allocated pages to another edit. Returns whether there were any.
+    pub fn move_new(&mut self, to: &mut Edit, count: usize) -> bool {
+        let mut has_moved = false;
+        for (page, new) in self.changed.extract_if(.., |_, changed| matches!(changed, PageChange::New(_))).take(count) {
+            self.mtr.move_allocated(page, &mut to.mtr);
+            to.changed.insert(page, new);
+            has_moved = true;
+        }
+        has_moved
+    }
+
+    /// Takes back the freeing of all but `kept` pages, and returns these pages. The caller must have them freed in another
+    /// way.
+    pub fn take_freed_beyond(&mut self, kept: usize) -> Vec<PageId> {
+        let freed = self.changed.iter().filter(|(_, changed)| matches!(changed, PageChange::Freed));
+        let taken: Vec<_> = freed.map(|(page, _)| *page).skip(kept).collect();
+        taken.iter().for_each(|page| drop(self.changed.remove(page)));
+        taken
+    }
+
+    /// Whether the edit has changed a page that existed before it.
+    pub fn has_changed(&self, page: PageId) -> bool {
+        matches!(self.changed.get(&page), Some(PageChange::Old { .. }))
     }
 
     /// The pages that are new, and those that existed before and are changed.
@@ -178,10 +189,8 @@ impl Edit {
     }
 
     fn check_memory(&self) -> Result<(), StoreError> {
-        if self.changed_bytes() < MEMORY_MAX {
-            return Ok(());
-        }
-        Err(StoreError::TooLarge { most: MEMORY_MAX as u64 })
+        let most = crate::base::memory::limit() / 4;
+        if (self.changed_bytes() as u64) < most { Ok(()) } else { Err(StoreError::TooLarge { most }) }
     }
 }
 

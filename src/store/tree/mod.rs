@@ -73,6 +73,11 @@ pub(crate) enum Stored {
 }
 
 impl Stored {
+    /// The bytes of an inline value.
+    pub fn inline(&self) -> Option<&[u8]> {
+        if let Stored::Inline(bytes) = self { Some(bytes) } else { None }
+    }
+
     /// The block map of a value that is not inline.
     pub fn blocks(&self) -> Option<Blocks> {
         match self {

@@ -101,7 +101,12 @@ pub(crate) enum CellValue<'a> {
     Overflow { len: u64, root: PageId },
 }
 
-impl CellValue<'_> {
+impl<'a> CellValue<'a> {
+    /// The bytes of an inline value.
+    pub fn inline(self) -> Option<&'a [u8]> {
+        if let CellValue::Inline(bytes) = self { Some(bytes) } else { None }
+    }
+
     /// The number of bytes that the value takes in its tree page.
     pub fn size(&self) -> usize {
         match self {

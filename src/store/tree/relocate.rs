@@ -5,7 +5,7 @@ use crate::store::error::StoreError;
 use crate::store::tree::diff::key_below;
 use crate::store::tree::merge::LeafPath;
 use crate::store::tree::pages::PagesMut;
-use crate::store::tree::{Tree, node, open};
+use crate::store::tree::{Tree, blocks, node, open};
 use std::collections::BTreeSet;
 
 impl Tree {
@@ -15,13 +15,12 @@ impl Tree {
         &self,
         pages: &mut impl PagesMut,
         changed: &[PageId],
-        new: BTreeSet<PageId>,
+        new: &BTreeSet<PageId>,
     ) -> Result<(), StoreError> {
         let table = open(&pages.read(self.root)?, self.root, None)?.place().table;
-        // These pages need no new id: the new pages, the root, and the pages that were already moved. A moved page is
+        // These pages need no new id: the root, and the pages that were already moved. A moved page is
         // listed under both its old and its new id.
-        let mut moved = new;
-        moved.insert(self.root);
+        let mut moved = BTreeSet::from([self.root]);
         for changed in changed {
             if moved.contains(changed) {
                 continue;
@@ -38,11 +37,8 @@ impl Tree {
             let mut parent = self.root;
             for (step, page) in path.iter().zip(below) {
                 let mut now = page;
-                if !moved.contains(&page) {
-                    let bytes = pages.read(page)?;
-                    now = pages.alloc()?;
-                    pages.edit(now)?.copy_from_slice(&bytes);
-                    pages.free(page)?;
+                if !moved.contains(&page) && !new.contains(&page) {
+                    now = blocks::moved(pages, page)?;
                     node::set_child(pages.edit(parent)?, step.child, now).map_err(|damage| damage.at(parent))?;
                     moved.extend([page, now]);
                 }

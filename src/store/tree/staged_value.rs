@@ -4,14 +4,25 @@ use crate::store::error::StoreError;
 use crate::store::tree::blocks::Blocks;
 use crate::store::tree::edit::Edit;
 use crate::volume::view::View;
+use std::sync::Arc;
 
 /// A value that is written ahead of its commit. If it is dropped before the commit, its pages are freed.
 pub(crate) struct StagedValue {
-    pub owner: Box<dyn PageOwner>,
+    pub owner: Arc<dyn PageOwner>,
     pub blocks: Blocks,
+    /// The state from which the value is read, if that is not the newest one.
+    pub pinned: Option<StagedPagesView>,
+}
+
+impl StagedValue {
+    /// A state that contains the value's pages.
+    pub fn view(&self) -> StagedPagesView {
+        self.pinned.clone().unwrap_or_else(|| self.owner.view())
+    }
 }
 
 /// The newest state, taken to read staged pages.
+#[derive(Clone)]
 pub(crate) struct StagedPagesView {
     pub view: View,
     /// Whether a rewind has removed the staged pages. Their ids may then have been reused.

@@ -181,12 +181,12 @@ fn diff(tree: Tree, old: &MemoryPages, old_model: &Model, new: &MemoryPages, new
 
 /// Makes a new tree of the same entries.
 fn build(size: usize, model: &Model) {
-    let (mut pages, tree) = new(size);
-    let mut builder = Builder::new(tree, TABLE);
+    let mut pages = MemoryPages::new(size);
+    let mut builder = Builder::new(TABLE);
     for (key, value) in model {
         builder.push(&mut pages, key, value.as_value()).unwrap();
     }
-    builder.finish(&mut pages).unwrap();
+    let tree = builder.finish(&mut pages).unwrap();
     compare(&pages, tree, model);
 }
 
@@ -257,12 +257,12 @@ proptest! {
 
 /// A tree of the keys from 0 on, as numbers of 8 bytes, with values of 100 bytes.
 fn numbers(size: usize, count: u64) -> (MemoryPages, Tree) {
-    let (mut pages, tree) = new(size);
-    let mut builder = Builder::new(tree, TABLE);
+    let mut pages = MemoryPages::new(size);
+    let mut builder = Builder::new(TABLE);
     for n in 0..count {
         builder.push(&mut pages, &n.to_be_bytes(), CellValue::Inline(&[n as u8; 100])).unwrap();
     }
-    builder.finish(&mut pages).unwrap();
+    let tree = builder.finish(&mut pages).unwrap();
     (pages, tree)
 }
 
@@ -358,7 +358,7 @@ fn changes_within_a_range_are_found_without_reading_those_outside() {
     assert!(changed.len() > 500);
     let (old, new) = (Counted(&mut old, 0.into()), Counted(&mut new, 0.into()));
     let key = |n: u64| n.to_be_bytes().to_vec();
-    let keys = KeySpan::of((Bound::Excluded(key(9_000)), Bound::Included(key(9_020))));
+    let keys = KeySpan::of((key(9_001), Some(key(9_021))));
     let mut diff = Diff::within(tree, &new, changed.into(), &keys).unwrap();
     let found: Vec<_> = std::iter::from_fn(|| diff.next(&old, &new).unwrap()).map(|change| change.key).collect();
     assert_eq!(found, [key(9_010), key(9_020)]);
@@ -439,7 +439,7 @@ fn wrong_input_is_refused() {
     let key_len_max = key_max(4096);
     let error = tree.insert(&mut pages, &vec![0; key_len_max + 1], CellValue::Inline(b"")).unwrap_err();
     assert!(matches!(error, StoreError::KeyTooLong { len, most: m } if len == key_len_max + 1 && m == key_len_max));
-    let mut builder = Builder::new(tree, TABLE);
+    let mut builder = Builder::new(TABLE);
     assert!(matches!(
         builder.push(&mut pages, &vec![0; key_len_max + 1], CellValue::Inline(b"")),
         Err(StoreError::KeyTooLong { .. })

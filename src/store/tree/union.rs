@@ -36,7 +36,8 @@ pub(crate) struct ManyTrees {
     /// first eight bytes of that entry's key, and the tree's index in `parts`. The last item is the tree whose entry is
     /// returned next.
     queue: Vec<(u64, usize)>,
-    /// The indexes of the trees that are not in `queue`, except those known to have no entries left.
+    /// The indexes of the trees that are not in `queue`, except those known to have no entries left. After an entry
+    /// was returned, these are the trees that have its key, and the last one gave its value.
     unread: Vec<usize>,
     /// Counts the removed keys that are passed over.
     skipped: Option<Arc<AtomicU64>>,
@@ -124,6 +125,16 @@ impl ManyTrees {
 }
 
 impl TreeUnion {
+    /// The index of the tree that the last entry came from.
+    pub fn last_tree(&self) -> usize {
+        if let TreeUnion::Many(trees) = self { trees.unread.last().copied().unwrap_or(0) } else { 0 }
+    }
+
+    /// Whether several trees have the key of the last entry.
+    pub fn was_repeated(&self) -> bool {
+        matches!(self, TreeUnion::Many(trees) if trees.unread.len() > 1)
+    }
+
     pub fn new(mut trees: impl Iterator<Item = UnionTree>, keys: &ByteRange) -> TreeUnion {
         let (from, to) = ranges::bounds(keys);
         let part = |tree| {

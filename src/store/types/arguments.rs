@@ -1,24 +1,23 @@
 //! The types that calls take for keys, values and ranges of keys.
 //!
 //! Rust refuses two implementations of a trait that a later `Borrow` in `std` could make overlap. The parameter `How`
-//! keeps them apart, and the compiler infers it.
-//!
-//! Some calls of earlier releases took `impl Borrow`. Two things that their callers may have written must still compile:
-//!
-//! - The call's type parameters, as in `insert::<K, V>`. So `How` must have no name there, which [`Argument`] allows.
-//! - A reference whose type is inferred, as in `&name.into()` for a `String`. A second form that is a reference would make
-//!   that ambiguous, so [`AsTableType`] and [`KeyPrefix`](super::KeyPrefix) have none where one was accepted alone.
+//! keeps them apart. Exactly one of them fits each argument, so the compiler infers it.
 
-use super::encoding::{encode_key_by, encode_value_by};
-use super::{EncodeError, Encoder, Key, Value};
+use super::encoding::{encode_key_by, encode_prefix_by, encode_value_by};
+use super::{EncodeError, Encoder, Key, Value, prefix_end};
+use crate::store::collections::ranges::{ByteRange, key_range};
 use std::borrow::Borrow;
+use std::marker::PhantomData;
 use std::ops::{self, Bound, RangeBounds};
 
 /// The argument is the table's type, or a reference to it.
 pub enum Exact {}
 
-/// The argument is text or bytes, but not of the table's own type.
-pub enum Converted {}
+/// The argument is text or bytes of another type than the table's, or a tuple with such a part.
+pub struct Converted<Parts = ()>(PhantomData<Parts>);
+
+/// The argument has the first columns of a tuple.
+pub struct FirstColumns<Parts>(PhantomData<Parts>);
 
 /// An argument that can be passed as a key or a value of type `T`.
 ///
@@ -27,8 +26,9 @@ pub enum Converted {}
 /// | any type | that type, or a reference to it |
 /// | `&str` or `String` | `&str`, `String`, `&String` |
 /// | `&[u8]` or `Vec<u8>` | `&[u8]`, `Vec<u8>`, `&Vec<u8>`, `&[u8; N]` |
+/// | a tuple of up to six types | a tuple of such arguments |
 ///
-/// The elements of a tuple have exactly the table's types. The compiler infers `How`.
+/// The compiler infers `How`.
 #[diagnostic::on_unimplemented(
     message = "the table has keys or values of the type `{T}`, and `{Self}` is not one",
     label = "pass a `{T}`, or a reference to one"
@@ -46,52 +46,10 @@ impl<'a, T: Value, A: Borrow<T::SelfType<'a>>> AsValue<'a, T, Exact> for A {
     }
 }
 
-/// Like [`AsValue`], but a table that is declared with `String` or `Vec<u8>` takes only that type, or a reference to it.
-///
-/// `&str` and `&[u8]` are stored like `String` and `Vec<u8>`, and a table that is declared with them takes every form.
-#[diagnostic::on_unimplemented(
-    message = "the table has keys or values of the type `{T}`, and this call does not take `{Self}` for one",
-    label = "pass a `{T}`, or a reference to one",
-    note = "for other forms of text and bytes, declare the table with `&str` or `&[u8]`, which reads the same data",
-    note = "or call `no_wait().insert`, `no_wait().remove`, or a table's `insert`, `try_load` or `iter_in`"
-)]
-pub trait AsTableType<'a, T: Value, How> {
-    /// Writes the argument as `T` would.
-    #[doc(hidden)]
-    fn encode_argument(argument: &Self, to: Encoder<'_>);
-}
-
-impl<'a, T: Value, A: Borrow<T::SelfType<'a>>> AsTableType<'a, T, Exact> for A {
-    #[inline]
-    fn encode_argument(argument: &A, to: Encoder<'_>) {
-        T::encode(argument.borrow(), to);
-    }
-}
-
-/// A helper trait that every type implements. Read `impl Argument<Type: Bound>` as `impl Bound`. The detour is needed
-/// because Rust allows a nested `impl` within `Bound` only in this form.
-pub trait Argument {
-    /// Always `Self`.
-    type Type;
-
-    /// Returns `argument` unchanged, as a `Self::Type`.
-    #[doc(hidden)]
-    fn itself(argument: &Self) -> &Self::Type;
-}
-
-impl<A> Argument for A {
-    type Type = A;
-
-    #[inline]
-    fn itself(argument: &A) -> &A {
-        argument
-    }
-}
-
-/// Implements `Converted` arguments. Each line has the trait, the table's type, and the other accepted types.
+/// Implements `Converted` arguments. Each line has the table's type, and the other accepted types.
 macro_rules! converted {
-    ($($form:ident for $table:ty: $($(const $len:ident in)? $argument:ty),*;)*) => {$($(
-        impl<$(const $len: usize)?> $form<'_, $table, Converted> for $argument {
+    ($($table:ty: $($(const $len:ident in)? $argument:ty),*;)*) => {$($(
+        impl<$(const $len: usize)?> AsValue<'_, $table, Converted> for $argument {
             fn encode_argument(argument: &Self, to: Encoder<'_>) {
                 to.variable(argument.as_ref());
             }
@@ -100,29 +58,103 @@ macro_rules! converted {
 }
 
 converted! {
-    AsValue for String: &str;
-    AsValue for Vec<u8>: &[u8], const N in &[u8; N];
-    AsValue for &'static str: String, &String;
-    AsValue for &'static [u8]: Vec<u8>, &Vec<u8>, const N in &[u8; N];
-    AsTableType for &'static str: String, &String;
-    AsTableType for &'static [u8]: Vec<u8>, &Vec<u8>, const N in &[u8; N];
+    String: &str;
+    Vec<u8>: &[u8], const N in &[u8; N];
+    &'static str: String, &String;
+    &'static [u8]: Vec<u8>, &Vec<u8>, const N in &[u8; N];
 }
 
-/// [`key_bytes`] for [`AsTableType`].
-#[inline]
-pub(crate) fn table_key_bytes<'k, K: Key, How>(
-    key: &impl Argument<Type: AsTableType<'k, K, How>>,
-) -> Result<Vec<u8>, EncodeError> {
-    encode_key_by::<K>(|to| AsTableType::encode_argument(Argument::itself(key), to))
+/// The arguments for `T`, other than `T` itself.
+pub trait OtherForm<'a, T: Value, How>: AsValue<'a, T, How> {}
+
+impl<'a, T: Value> OtherForm<'a, T, Exact> for &T::SelfType<'a> {}
+impl<'a, T: Value, A: AsValue<'a, T, Converted<Parts>>, Parts> OtherForm<'a, T, Converted<Parts>> for A {}
+
+/// Implements `AsValue` for tuples of other arguments than the table's types. There is one implementation for each
+/// position of the first such part. A part is listed with its index, its type in the table, its argument and its `How`.
+macro_rules! converted_tuples {
+    ([$($before:tt)*]) => {};
+    (
+        [$(($b:tt $B:ident $_x:ident $_h:ident))*] ($i:tt $T:ident $X:ident $H:ident)
+        $(($a:tt $A:ident $Y:ident $G:ident))*
+    ) => {
+        #[doc(hidden)]
+        #[diagnostic::do_not_recommend]
+        impl<'a, $($B: Value,)* $T: Value, $X: OtherForm<'a, $T, $H>, $H, $($A: Value, $Y: AsValue<'a, $A, $G>, $G,)*>
+            AsValue<'a, ($($B,)* $T, $($A,)*), Converted<($H, $($G,)*)>> for ($($B::SelfType<'a>,)* $X, $($Y,)*)
+        {
+            fn encode_argument(argument: &Self, mut to: Encoder<'_>) {
+                let last = [$($b,)* $i, $($a,)*].len() - 1;
+                $($B::encode(&argument.$b, to.item(false));)*
+                $X::encode_argument(&argument.$i, to.item($i == last));
+                $($Y::encode_argument(&argument.$a, to.item($a == last));)*
+            }
+        }
+        converted_tuples!([$(($b $B $_x $_h))* ($i $T $X $H)] $(($a $A $Y $G))*);
+    };
 }
 
-/// [`value_bytes`] for [`AsTableType`].
-#[inline]
-pub(crate) fn table_value_bytes<'v, V: Value, How>(
-    value: &impl Argument<Type: AsTableType<'v, V, How>>,
-) -> Result<Vec<u8>, EncodeError> {
-    encode_value_by::<V>(|to| AsTableType::encode_argument(Argument::itself(value), to))
+/// A prefix of keys of type `K`: the beginning of text or bytes, or the first columns of a tuple, as a tuple.
+///
+/// Keys `(&str, u64, bool)` can begin with `("Ada",)`, and with `("Ada", 7)`. The compiler infers `How`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a prefix of keys of the type `{K}`",
+    note = "for keys that are tuples, pass the first columns as a tuple, as in `(\"Ada\",)`"
+)]
+pub trait KeyPrefix<K: Key, How> {
+    /// The encoded prefix, with which exactly the matching keys begin.
+    #[doc(hidden)]
+    fn encode_prefix(prefix: &Self) -> Result<Vec<u8>, EncodeError>;
 }
+
+/// Implements `KeyPrefix` for text and bytes. Each line has the key type, and what its prefixes must refer to.
+macro_rules! prefixes {
+    ($($key:ty: $prefix:ty;)*) => {$(
+        impl<P: AsRef<$prefix>> KeyPrefix<$key, Exact> for P {
+            fn encode_prefix(prefix: &P) -> Result<Vec<u8>, EncodeError> {
+                Ok(prefix.as_ref().into())
+            }
+        }
+    )*};
+}
+
+prefixes! {
+    &'static str: str;
+    String: str;
+    &'static [u8]: [u8];
+    Vec<u8>: [u8];
+}
+
+/// Implements `KeyPrefix` for each number of first columns. The parts are listed as for `converted_tuples`.
+macro_rules! tuple_prefixes {
+    ([$($first:tt)*] $last:tt) => {};
+    ([$(($i:tt $T:ident $X:ident $H:ident))*] ($j:tt $U:ident $Y:ident $G:ident) $(($_a:tt $A:ident $_y:ident $_g:ident))+) => {
+        #[doc(hidden)]
+        impl<'a, $($T: Key, $X: AsValue<'a, $T, $H>, $H,)* $U: Key, $Y: AsValue<'a, $U, $G>, $G, $($A: Key,)+>
+            KeyPrefix<($($T,)* $U, $($A,)+), FirstColumns<($($H,)* $G,)>> for ($($X,)* $Y,)
+        {
+            fn encode_prefix(prefix: &Self) -> Result<Vec<u8>, EncodeError> {
+                encode_prefix_by::<($($T,)* $U,)>(|mut to| {
+                    $($X::encode_argument(&prefix.$i, to.item(false));)*
+                    $Y::encode_argument(&prefix.$j, to.item(false));
+                })
+            }
+        }
+        tuple_prefixes!([$(($i $T $X $H))* ($j $U $Y $G)] $(($_a $A $_y $_g))+);
+    };
+}
+
+/// Calls both macros for the tuples of each length.
+macro_rules! tuples {
+    ([$($done:tt)*]) => {};
+    ([$($done:tt)*] $next:tt $($rest:tt)*) => {
+        converted_tuples!([] $($done)* $next);
+        tuple_prefixes!([] $($done)* $next);
+        tuples!([$($done)* $next] $($rest)*);
+    };
+}
+
+tuples!([] (0 A XA HA) (1 B XB HB) (2 C XC HC) (3 D XD HD) (4 E XE HE) (5 F XF HF));
 
 /// Encodes an argument as a key.
 #[inline]
@@ -136,12 +168,31 @@ pub(crate) fn value_bytes<'v, V: Value, How, A: AsValue<'v, V, How>>(value: &A) 
     encode_value_by::<V>(|to| A::encode_argument(value, to))
 }
 
-/// The bounds of a range of keys, as bytes.
-pub(crate) type EncodedBounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
+/// The range of the keys that begin with a prefix.
+pub(crate) fn prefix_range<K: Key, How>(prefix: &impl KeyPrefix<K, How>) -> Result<ByteRange, EncodeError> {
+    let from = KeyPrefix::encode_prefix(prefix)?;
+    Ok((from.clone(), prefix_end(from)))
+}
+
+/// A range of keys of type `K`: `..`, `1..5`, `"a"..`, `..=&key`, a pair of [`Bound`]s, or any other [`RangeBounds`] of `K`.
+///
+/// The bounds can be any of the arguments that [`AsValue`] lists. For keys that are tuples they can also be the first
+/// columns: `("a",)..=("c",)` has all keys whose first column is from `"a"` to `"c"`. The compiler infers `How`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a range of keys of the type `{K}`",
+    note = "pass a generic `RangeBounds` of another type as `(keys.start_bound(), keys.end_bound())`"
+)]
+pub trait KeyRange<K: Key, How> {
+    /// Encodes the key range.
+    #[doc(hidden)]
+    fn encode_range(keys: &Self) -> Result<ByteRange, EncodeError>;
+}
+
+type EncodedBounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 
 fn encode_bounds<A>(
     keys: &impl RangeBounds<A>,
-    key_bytes: impl Fn(&A) -> Result<Vec<u8>, EncodeError>,
+    key_bytes: fn(&A) -> Result<Vec<u8>, EncodeError>,
 ) -> Result<EncodedBounds, EncodeError> {
     let encode = |bound: Bound<&A>| match bound {
         Bound::Included(key) => key_bytes(key).map(Bound::Included),
@@ -151,49 +202,42 @@ fn encode_bounds<A>(
     Ok((encode(keys.start_bound())?, encode(keys.end_bound())?))
 }
 
-/// Any [`RangeBounds<B>`](RangeBounds) whose bounds are [keys of the table's type](AsTableType).
-#[diagnostic::on_unimplemented(
-    message = "this call does not take `{Self}` as a range of keys of the type `{K}`",
-    note = "pass bounds of the type `{K}`, or read the range with `iter_in`"
-)]
-pub trait KeyBounds<'k, K: Key, B, How> {
-    /// Encodes the bounds of the key range.
-    #[doc(hidden)]
-    fn encode_range(keys: &Self) -> Result<EncodedBounds, EncodeError>;
-}
-
-#[diagnostic::do_not_recommend]
-impl<'k, K: Key, B: AsTableType<'k, K, How>, How, R: RangeBounds<B>> KeyBounds<'k, K, B, How> for R {
-    fn encode_range(keys: &R) -> Result<EncodedBounds, EncodeError> {
-        encode_bounds(keys, |key: &B| table_key_bytes::<K, How>(key))
+/// The key range within two bounds, each of which stands for all keys that begin with it.
+fn range_of_prefixes((from, to): EncodedBounds) -> ByteRange {
+    let to = match to {
+        Bound::Included(prefix) => prefix_end(prefix),
+        Bound::Excluded(prefix) => Some(prefix),
+        Bound::Unbounded => None,
+    };
+    match from {
+        Bound::Included(prefix) => (prefix, to),
+        Bound::Excluded(prefix) => prefix_end(prefix).map_or((Vec::new(), Some(Vec::new())), |from| (from, to)),
+        Bound::Unbounded => (Vec::new(), to),
     }
 }
 
-/// A range of keys of type `K`: `..`, `1..5`, `"a"..`, `..=&key`, or a pair of [`Bound`]s.
-///
-/// The range's bounds can be any of the arguments that [`AsValue`] lists. Pass any other [`RangeBounds`] as
-/// `(keys.start_bound(), keys.end_bound())`. The compiler infers `How`.
-#[diagnostic::on_unimplemented(
-    message = "`{Self}` is not a range of keys of the type `{K}`",
-    note = "for a generic `RangeBounds`, call a table's `range`, or pass `(keys.start_bound(), keys.end_bound())`"
-)]
-pub trait KeyRange<K: Key, How> {
-    /// Encodes the bounds of the key range.
-    #[doc(hidden)]
-    fn encode_range(keys: &Self) -> Result<EncodedBounds, EncodeError>;
-}
-
-impl<K: Key> KeyRange<K, Exact> for ops::RangeFull {
-    fn encode_range(_: &Self) -> Result<EncodedBounds, EncodeError> {
-        Ok((Bound::Unbounded, Bound::Unbounded))
+// `How` is `K`, so that a call can name the type of its bounds, as in `range::<u64>(..)`.
+impl<'k, K: Key, R: RangeBounds<K::SelfType<'k>>> KeyRange<K, K> for R {
+    fn encode_range(keys: &R) -> Result<ByteRange, EncodeError> {
+        encode_bounds(keys, key_bytes::<K, Exact, K::SelfType<'k>>).map(key_range)
     }
 }
 
 macro_rules! ranges {
     ($($range:ty),*) => {$(
-        impl<'k, K: Key, How, A: AsValue<'k, K, How>> KeyRange<K, How> for $range {
-            fn encode_range(keys: &Self) -> Result<EncodedBounds, EncodeError> {
-                encode_bounds(keys, key_bytes::<K, How, A>)
+        #[doc(hidden)]
+        #[diagnostic::do_not_recommend]
+        impl<'k, K: Key, Parts, A: AsValue<'k, K, Converted<Parts>>> KeyRange<K, Converted<Parts>> for $range {
+            fn encode_range(keys: &Self) -> Result<ByteRange, EncodeError> {
+                encode_bounds(keys, key_bytes::<K, _, A>).map(key_range)
+            }
+        }
+
+        #[doc(hidden)]
+        #[diagnostic::do_not_recommend]
+        impl<K: Key, Parts, A: KeyPrefix<K, FirstColumns<Parts>>> KeyRange<K, FirstColumns<Parts>> for $range {
+            fn encode_range(keys: &Self) -> Result<ByteRange, EncodeError> {
+                encode_bounds(keys, A::encode_prefix).map(range_of_prefixes)
             }
         }
     )*};

@@ -1,6 +1,6 @@
 //! The encodings of numbers, text and other scalar types.
 
-use super::{DecodeError, Decoder, Encoder, Key, KeyPrefix, Value};
+use super::{DecodeError, Decoder, Encoder, Key, Value};
 use std::borrow::Cow;
 use std::time::{Duration, SystemTime};
 use uuid::Uuid;
@@ -137,10 +137,9 @@ fn decode_time(bytes: [u8; 12]) -> Result<SystemTime, DecodeError> {
     time.ok_or(DecodeError::new("the time is out of range"))
 }
 
-/// Implements text and byte types. Each line has the type, its `SelfType`, its name, the type of its key prefixes, and
-/// the decoder.
+/// Implements text and byte types. Each line has the type, its `SelfType`, its name, and the decoder.
 macro_rules! variable {
-    ($($type:ty, $self_type:ty, $name:literal, $prefix:ty, $decode:expr;)*) => {$(
+    ($($type:ty, $self_type:ty, $name:literal, $decode:expr;)*) => {$(
         impl Value for $type {
             type SelfType<'a> = $self_type;
 
@@ -159,38 +158,13 @@ macro_rules! variable {
         }
 
         impl Key for $type {}
-
-        impl KeyPrefix<$type> for $prefix {
-            fn encode(&self) -> Vec<u8> {
-                Vec::from(*self)
-            }
-        }
     )*};
-}
-
-/// Implements `KeyPrefix` for further types. Each line has the key type, and a type that is accepted as its prefix.
-macro_rules! prefixes {
-    ($($type:ty, $prefix:ty;)*) => {$(
-        impl KeyPrefix<$type> for $prefix {
-            fn encode(&self) -> Vec<u8> {
-                AsRef::<[u8]>::as_ref(self).to_vec()
-            }
-        }
-    )*};
-}
-
-prefixes! {
-    Vec<u8>, &[u8];
-    Vec<u8>, Vec<u8>;
-    &'static [u8], Vec<u8>;
-    String, String;
-    &'static str, String;
 }
 
 variable! {
-    &'static [u8], &'a [u8], "[u8]", &[u8], Ok;
-    &'static str, &'a str, "str", &str, text;
-    String, String, "str", &str, |bytes| text(bytes).map(str::to_string);
+    &'static [u8], &'a [u8], "[u8]", Ok;
+    &'static str, &'a str, "str", text;
+    String, String, "str", |bytes| text(bytes).map(str::to_string);
 }
 
 fn text(bytes: &[u8]) -> Result<&str, DecodeError> {

@@ -1,6 +1,6 @@
 //! Options, arrays, lists and tuples.
 
-use super::{DecodeError, Decoder, EncodeError, Encoder, Key, KeyPrefix, Value, encode_prefix, internal_prefix};
+use super::{DecodeError, Decoder, Encoder, Key, Value};
 use std::borrow::Cow;
 
 /// Passes on the serde types of a compound type's parts.
@@ -116,38 +116,3 @@ tuple!(A B C D => E);
 tuple!(A B C D E => F);
 tuple!(A B C D E F => G);
 tuple!(A B C D E F G => H);
-
-/// Implements `KeyPrefix` for tuples. Each line has the elements of the prefix, then the key's remaining elements.
-macro_rules! tuple_prefix {
-    ($(($($first:ident)*) ($($other:ident)*))*) => {$(
-        impl<'a, $($first: Key,)* $($other: Key,)*> KeyPrefix<($($first,)* $($other,)*)>
-            for ($($first::SelfType<'a>,)*)
-        {
-            fn encode(&self) -> Vec<u8> {
-                internal_prefix::<($($first,)*)>(self)
-            }
-
-            fn try_encode(&self) -> Result<Vec<u8>, EncodeError> {
-                encode_prefix::<($($first,)*)>(self)
-            }
-        }
-    )*};
-}
-
-tuple_prefix! {
-    (A) (B)
-    (A) (B C)
-    (A B) (C)
-    (A) (B C D)
-    (A B) (C D)
-    (A B C) (D)
-    (A) (B C D E)
-    (A B) (C D E)
-    (A B C) (D E)
-    (A B C D) (E)
-    (A) (B C D E F)
-    (A B) (C D E F)
-    (A B C) (D E F)
-    (A B C D) (E F)
-    (A B C D E) (F)
-}

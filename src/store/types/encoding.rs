@@ -277,12 +277,22 @@ pub(super) fn write(is_key: bool, last: bool, write: impl FnOnce(Encoder<'_>)) -
 
 #[inline]
 fn write_all(is_key: bool, last: bool, write: impl FnOnce(Encoder<'_>)) -> (Vec<u8>, Option<EncodeError>) {
-    let mut encoded = Encoded { is_key, bytes: Vec::with_capacity(32), originals: Vec::new(), error: None };
+    let mut encoded = Encoded::new(is_key);
     write(Encoder { bytes: &mut encoded, last });
-    if last {
-        encoded.bytes.extend(encoded.originals);
+    encoded.finish(last)
+}
+
+impl Encoded {
+    fn new(is_key: bool) -> Encoded {
+        Encoded { is_key, bytes: Vec::with_capacity(32), originals: Vec::new(), error: None }
     }
-    (encoded.bytes, encoded.error)
+
+    fn finish(mut self, last: bool) -> (Vec<u8>, Option<EncodeError>) {
+        if last && !self.originals.is_empty() {
+            self.bytes.extend(self.originals);
+        }
+        (self.bytes, self.error)
+    }
 }
 
 /// Decodes bytes with `read`. Fails if any bytes are left over.
@@ -332,9 +342,9 @@ pub(super) fn encode_key_by<K: Key>(encode: impl FnOnce(Encoder<'_>)) -> Result<
     write(true, true, encode).map_err(|e| not_stored(e, "key", &K::type_name()))
 }
 
-/// Encodes the prefix that is shared by all tuple keys whose leading elements are `parts`.
-pub(crate) fn encode_prefix<P: Key>(parts: &P::SelfType<'_>) -> Result<Vec<u8>, EncodeError> {
-    write(true, false, |to| P::encode(parts, to)).map_err(|e| not_stored(e, "key", &P::type_name()))
+/// Encodes the first columns of a tuple key, which have the types `P`, with the given function.
+pub(super) fn encode_prefix_by<P: Key>(encode: impl FnOnce(Encoder<'_>)) -> Result<Vec<u8>, EncodeError> {
+    write(true, false, encode).map_err(|e| not_stored(e, "key", &P::type_name()))
 }
 
 /// Encodes `a` and `b` as a key of the tuple type `(A, B)`.

@@ -13,14 +13,13 @@ pub(crate) mod shape;
 #[cfg(test)]
 mod tests;
 
-pub use arguments::{Argument, AsTableType, AsValue, KeyBounds, KeyRange, Updatable};
-pub(crate) use arguments::{EncodedBounds, key_bytes, table_key_bytes, table_value_bytes, value_bytes};
+pub use arguments::{AsValue, KeyPrefix, KeyRange, Updatable};
+pub(crate) use arguments::{key_bytes, prefix_range, value_bytes};
 #[cfg(feature = "redb")]
 pub(crate) use encoding::encode_pair;
 pub use encoding::{DecodeError, Decoder, EncodeError, Encoder};
 pub(crate) use encoding::{
-    decode, decode_key, decode_value, encode_prefix, encode_value_by, internal_key, internal_prefix, internal_value,
-    prefix_end,
+    decode, decode_key, decode_value, encode_value_by, internal_key, internal_prefix, internal_value, prefix_end,
 };
 
 use std::borrow::Cow;
@@ -145,27 +144,6 @@ pub trait Value: 'static {
     note = "keys must be ordered: use a number, a string, or a tuple of the fields that identify the entry"
 )]
 pub trait Key: Value {}
-
-/// A prefix of keys of type `K`: the leading elements of a tuple, as a tuple, or the beginning of text or bytes.
-///
-/// Keys `(&str, u64, bool)` can begin with `("Ada",)`, and with `("Ada", 7)`. Pass text as `&str` or `String`, and bytes as
-/// `&[u8]` or `Vec<u8>`.
-#[diagnostic::on_unimplemented(
-    message = "`{Self}` is not a prefix of keys of the type `{K}`",
-    note = "for a reference to text call `as_str()`, and for one to bytes `as_slice()`, as in `b\"ab\".as_slice()`",
-    note = "for keys that are tuples, pass the first elements as a tuple, as in `(\"Ada\",)`"
-)]
-pub trait KeyPrefix<K: Key> {
-    /// The encoded prefix, with which exactly the matching keys begin.
-    #[doc(hidden)]
-    fn encode(&self) -> Vec<u8>;
-
-    /// Like `encode`, but fails if a part cannot be encoded. Tables call this method.
-    #[doc(hidden)]
-    fn try_encode(&self) -> Result<Vec<u8>, EncodeError> {
-        Ok(self.encode())
-    }
-}
 
 /// A table's name and types.
 ///

@@ -234,8 +234,8 @@ fn tables_infer_the_types_of_arguments() {
     let name = String::from("Ada");
     assert_eq!(entry(USERS, 7, "Ada"), entry(USERS, &7, name.as_str()));
     assert_eq!(entry(GROUPS, (&*name, 1), ()).0, b"Ada\0\x01");
-    fn prefix<K: Key, V: Value>(_: Table<'_, K, V>, prefix: impl KeyPrefix<K>) -> Vec<u8> {
-        prefix.encode()
+    fn prefix<K: Key, V: Value, How>(_: Table<'_, K, V>, prefix: impl KeyPrefix<K, How>) -> Vec<u8> {
+        KeyPrefix::encode_prefix(&prefix).unwrap()
     }
     const PLACES: Table<(u64, &str, i8), ()> = Table::new("places");
     assert_eq!(prefix(GROUPS, (&*name,)), b"Ada\0");

@@ -5,7 +5,7 @@ use super::Outcome;
 use super::plan::CLIENTS_MAX;
 use super::recording::Promised;
 use crate::common::Random;
-use quorate::{Commit, PageId, ReadTxn, Store, Table, View, Volume};
+use quorate::{PageId, ReadTxn, Store, Table, View, Volume};
 use std::sync::LazyLock;
 
 const PAGE: usize = 16 << 10;
@@ -20,6 +20,9 @@ const ACCOUNTS: Table<u64, i64> = Table::new("accounts");
 const JOURNAL: Table<(u64, u64), bool> = Table::new("journal");
 const LONG_VALUES: Table<u64, &[u8]> = Table::new("long values");
 const LONG_VALUE: usize = 100_000;
+/// A large commit writes its number to each of its client's rows. That is more than its transaction keeps in memory.
+const STAMPS: Table<(u64, u64), (u64, &[u8])> = Table::new("stamps");
+const STAMPED_ROWS: u64 = 250;
 
 /// Bytes that depend on the numbers. They can be packed to a half.
 fn noise(numbers: [u64; 3], len: usize) -> &'static [u8] {
@@ -74,7 +77,12 @@ impl Contents {
     }
 
     pub fn of(volume: Volume, tables: bool) -> Outcome<Contents> {
-        Ok(if tables { Contents::Bank(Store::over(volume)?) } else { Contents::Pages(volume) })
+        if !tables {
+            return Ok(Contents::Pages(volume));
+        }
+        let store = Store::over(volume)?;
+        store.make_runs_eagerly();
+        Ok(Contents::Bank(store))
     }
 
     pub fn volume(&self) -> &Volume {
@@ -84,11 +92,11 @@ impl Contents {
         }
     }
 
-    /// Makes the client's `n`th commit.
-    pub fn commit(&self, client: usize, n: u64, is_large: bool) -> Outcome<Commit> {
+    /// Makes the client's `n`th commit, and returns its end. With `waits`, the commit is acknowledged by then.
+    pub fn commit(&self, client: usize, n: u64, is_large: bool, waits: bool) -> Outcome<u64> {
         match self {
-            Contents::Pages(volume) => change_pages(volume, client, is_large),
-            Contents::Bank(store) => transfer(store, client as u64, n, is_large),
+            Contents::Pages(volume) => change_pages(volume, client, is_large, waits),
+            Contents::Bank(store) => transfer(store, client as u64, n, is_large, waits),
         }
     }
 
@@ -101,7 +109,7 @@ impl Contents {
     }
 }
 
-fn change_pages(volume: &Volume, client: usize, is_large: bool) -> Outcome<Commit> {
+fn change_pages(volume: &Volume, client: usize, is_large: bool, waits: bool) -> Outcome<u64> {
     let root = volume.read(PageId::ROOT)?;
     let counts = page_of(&root, client, 0);
     let n = number(&volume.read(counts)?, usize::from(is_large)) + 1;
@@ -115,7 +123,11 @@ fn change_pages(volume: &Volume, client: usize, is_large: bool) -> Outcome<Commi
         let (page, at, bytes) = small_change(client, n);
         mtr.patch(page_of(&root, client, page), at as u32, bytes);
     }
-    Ok(mtr.commit()?)
+    let commit = mtr.commit()?;
+    if waits {
+        commit.wait()?;
+    }
+    Ok(commit.lsn().0)
 }
 
 /// The accounts that pay and get in a client's `n`th commit. All clients share them.
@@ -124,18 +136,23 @@ fn parties(client: u64, n: u64) -> [(u64, i64); 2] {
     [(random.below(200), -7), (random.below(200), 7)]
 }
 
-fn transfer(store: &Store, client: u64, n: u64, is_large: bool) -> Outcome<Commit> {
+fn transfer(store: &Store, client: u64, n: u64, is_large: bool, waits: bool) -> Outcome<u64> {
     let (_, commit) = store.update(|txn| {
         let mut accounts = txn.table(ACCOUNTS)?;
         for (account, amount) in parties(client, n) {
             accounts.update(account, |old| Some(old.unwrap_or(0) + amount))?;
         }
         if is_large {
+            let mut stamps = txn.table(STAMPS)?;
+            (0..STAMPED_ROWS).try_for_each(|row| stamps.insert((row, client), (n, noise([client, 1, row], 100))))?;
             txn.table(LONG_VALUES)?.insert(client, noise([client, 0, n], LONG_VALUE))?;
         }
         txn.table(JOURNAL)?.insert((client, n), is_large)
     })?;
-    Ok(commit)
+    if waits {
+        commit.wait()?;
+    }
+    Ok(commit.lsn().0)
 }
 
 /// The number of commits of each client. Fails unless the state is exactly what these commits make.
@@ -177,7 +194,7 @@ fn whole_transfers(read: &ReadTxn) -> Outcome<Promised> {
             return Err(format!("the journal of client {client} has a hole before commit {n}").into());
         }
         if is_large.value() {
-            last_large[client as usize] = Some(noise([client, 0, n], LONG_VALUE));
+            last_large[client as usize] = Some(n);
         }
         parties(client, n).into_iter().for_each(|(account, amount)| balances[account as usize] += amount);
     }
@@ -188,7 +205,19 @@ fn whole_transfers(read: &ReadTxn) -> Outcome<Promised> {
     if let Some(account) = balances.iter().position(|difference| *difference != 0) {
         return Err(format!("account {account} does not agree with the journal").into());
     }
-    for (client, expected) in last_large.into_iter().enumerate() {
+    let mut stamped = [0; CLIENTS_MAX];
+    for entry in read.table_or_empty(STAMPS)?.iter() {
+        let (key, stamp) = entry?;
+        let client = key.value().1 as usize;
+        stamped[client] += u64::from(Some(stamp.value().0) == last_large[client]);
+    }
+    for (client, last) in last_large.into_iter().enumerate() {
+        if stamped[client] != last.map_or(0, |_| STAMPED_ROWS) {
+            return Err(
+                format!("only {} rows of client {client} are from its last large commit", stamped[client]).into()
+            );
+        }
+        let expected = last.map(|n| noise([client as u64, 0, n], LONG_VALUE));
         let value = read.table_or_empty(LONG_VALUES)?.get(client as u64)?;
         if value.as_ref().map(|value| value.value()) != expected {
             return Err(format!("the long value of client {client} is not that of its last large commit").into());

@@ -27,12 +27,11 @@ impl Client<'_> {
         let mut end = 0;
         for left in (0..count).rev() {
             self.commits += 1;
-            let commit = contents.commit(self.number, self.commits, is_large(self.commits))?;
-            if left.is_multiple_of(self.in_flight) {
-                commit.wait()?;
+            let waits = left.is_multiple_of(self.in_flight);
+            end = contents.commit(self.number, self.commits, is_large(self.commits), waits)?;
+            if waits {
                 self.witness.acknowledged(self.number, self.commits);
             }
-            end = commit.lsn().0;
         }
         Ok(end)
     }

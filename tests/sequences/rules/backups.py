@@ -132,7 +132,7 @@ def follow(call, target):
         call.destroys(family.role != "standby", family.volumes[""])
         call.may_fail_if(family.role not in ("standby", "fenced") or world.running(family=name) or left_out(family))
         call.may_fail_if((family.peer, family.lineage) != (call.step.family, bucket.lineage) or family.is_disk_away)
-        # A new fork needs all disks. The standby reports that after it has taken the volume's own log.
+        # A standby needs all disks for a new fork, and reports that after it has taken the volume's own log.
         skip_if(family.is_disk_away and len(bucket.volumes) > 1)
     call.key = None
     call.flags["--from"] = call.path

@@ -6,7 +6,7 @@ use super::quorate::options;
 use crate::peer::{PAGE, Peer, SMALL, SMALL_BYTES, SMALL_KEYS, Setup, Ticket};
 use anyhow::{Result, ensure};
 use parking_lot::Mutex;
-use quorate::{Commit, Mtr, PageId, Volume};
+use quorate::{Mtr, PageCommit, PageId, Volume};
 
 /// Number of small values in a page.
 const A_PAGE: u64 = (PAGE / SMALL_BYTES) as u64;
@@ -50,7 +50,7 @@ fn place(key: u64) -> (PageId, usize) {
 }
 
 impl Pages {
-    fn append(&self, all: &[(u64, &[u8])]) -> Result<Commit> {
+    fn append(&self, all: &[(u64, &[u8])]) -> Result<PageCommit> {
         let mut mtr = self.volume.begin();
         for (key, value) in all {
             let (page, at) = place(*key);

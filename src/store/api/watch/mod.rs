@@ -21,7 +21,7 @@ use crate::store::api::watch::position::{Watched, state_at, tagged_lsn};
 use crate::store::api::watch::unread::EncodedBatch;
 use crate::store::error::StoreError;
 use crate::store::tree::diff::KeySpan;
-use crate::store::types::{Key, KeyPrefix, KeyRange, Table, Value, prefix_end};
+use crate::store::types::{Key, KeyPrefix, KeyRange, Table, Value, prefix_range};
 use crate::volume::history::Point;
 use std::marker::PhantomData;
 use std::pin::Pin;
@@ -99,13 +99,12 @@ macro_rules! watch_constructors {
         ///
         /// # Errors
         /// The errors of [`watch`](Self::watch).
-        pub fn watch_prefix<K: Key, V: Value>(
+        pub fn watch_prefix<K: Key, V: Value, How>(
             &self,
             table: Table<'_, K, V>,
-            prefix: impl KeyPrefix<K>,
+            prefix: impl KeyPrefix<K, How>,
         ) -> Result<Watch<K, V>, StoreError> {
-            let from = prefix.try_encode()?;
-            Watch::new(self.watches(), table, KeySpan { to: prefix_end(from.clone()), from })
+            Watch::new(self.watches(), table, KeySpan::of(prefix_range(&prefix)?))
         }
     };
 }

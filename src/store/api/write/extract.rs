@@ -1,7 +1,7 @@
 //! Removing the entries that a closure chooses.
 
 use super::WriteTable;
-use crate::store::api::range::{EntryCursor, hold};
+use crate::store::api::range::Range;
 use crate::store::api::read::HeldEntry;
 use crate::store::collections::ranges::RangeEnd;
 use crate::store::error::StoreError;
@@ -12,7 +12,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// Removes the entries for which `keep` is false.
     ///
     /// # Errors
-    /// The table cannot be read, or [`StoreError::TooLarge`].
+    /// The table cannot be read, or the errors of [`remove`](Self::remove).
     pub fn retain(
         &mut self,
         keep: impl for<'e> FnMut(K::SelfType<'e>, V::SelfType<'e>) -> bool,
@@ -23,7 +23,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     /// Like [`retain`](Self::retain), within a range of keys. Entries outside it stay, and are not read.
     ///
     /// # Errors
-    /// The table cannot be read, or [`StoreError::TooLarge`].
+    /// The table cannot be read, or the errors of [`remove`](Self::remove).
     pub fn retain_in<How>(
         &mut self,
         keys: impl KeyRange<K, How>,
@@ -49,8 +49,8 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     where
         F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool,
     {
-        let cursor = EntryCursor::new(self, self.txn.guard(|| KeyRange::encode_range(&keys)));
-        Extract { table: self, cursor, take }
+        let entries = Range::within(self, self.txn.guard(|| KeyRange::encode_range(&keys)));
+        Extract { table: self, entries, take }
     }
 }
 
@@ -58,7 +58,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
 #[must_use = "entries are removed only while the iterator is consumed: `retain` removes them immediately"]
 pub struct Extract<'e, 't, K: Key, V: Value, F> {
     table: &'e mut WriteTable<'t, K, V>,
-    cursor: EntryCursor,
+    entries: Range<'t, K, V>,
     take: F,
 }
 
@@ -66,19 +66,22 @@ impl<K: Key, V: Value, F> Extract<'_, '_, K, V, F>
 where
     F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool,
 {
-    fn find(&mut self, end: RangeEnd) -> Result<Option<HeldEntry<K, V>>, StoreError> {
+    fn find(&mut self, end: RangeEnd) -> Option<Result<HeldEntry<K, V>, StoreError>> {
         loop {
-            let pages = &self.table.pages;
-            let found = self.cursor.step(end, pages, self.table.changes.as_deref(), |entry| hold::<K, V>(pages, entry));
-            let Some((key, value)) = found.transpose()? else { return Ok(None) };
-            if (self.take)(key.value(), value.value()) {
-                if let Err(e) = self.table.set(key.bytes().to_vec(), None) {
-                    self.cursor.stop();
-                    return Err(e);
+            let removed = match self.entries.entry(end)? {
+                Ok((key, value)) if !(self.take)(key.value(), value.value()) => continue,
+                entry => {
+                    entry.and_then(|entry| self.table.untyped()?.set(entry.0.bytes().to_vec(), None).map(|()| entry))
                 }
-                return Ok(Some((key, value)));
-            }
+            };
+            return self.entries.checked(Some(removed));
         }
+    }
+}
+
+impl<K: Key, V: Value, F> std::fmt::Debug for Extract<'_, '_, K, V, F> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Extract").field("table", &self.table).finish_non_exhaustive()
     }
 }
 
@@ -89,7 +92,7 @@ where
     type Item = Result<HeldEntry<K, V>, StoreError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.table.txn.guard(|| self.find(RangeEnd::Front)).transpose()
+        self.table.txn.guard(|| self.find(RangeEnd::Front))
     }
 }
 
@@ -98,7 +101,7 @@ where
     F: for<'v> FnMut(K::SelfType<'v>, V::SelfType<'v>) -> bool,
 {
     fn next_back(&mut self) -> Option<Self::Item> {
-        self.table.txn.guard(|| self.find(RangeEnd::Back)).transpose()
+        self.table.txn.guard(|| self.find(RangeEnd::Back))
     }
 }
 

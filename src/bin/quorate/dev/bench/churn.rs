@@ -18,7 +18,7 @@ use crate::input::common_flags::PARENT;
 use crate::input::parse;
 use crate::input::volume_path::VolumePath;
 use parking_lot::Mutex;
-use quorate::{Commit, Options, PageId, Volume};
+use quorate::{Options, PageCommit, PageId, Volume};
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -185,7 +185,7 @@ fn write_random_pages(
     user_bytes: &AtomicU64,
     is_complete: impl Fn() -> bool,
 ) -> Result<(), CliError> {
-    let mut in_flight: VecDeque<Commit> = VecDeque::new();
+    let mut in_flight: VecDeque<PageCommit> = VecDeque::new();
     while !is_complete() {
         let (commit, bytes) = pages.write(volume)?;
         in_flight.push_back(commit);
@@ -237,7 +237,7 @@ impl ChurnPages {
     }
 
     /// Writes some pages in one commit. Returns it, and the number of bytes that it was asked to change.
-    fn write(&mut self, volume: &Volume) -> Result<(Commit, u64), CliError> {
+    fn write(&mut self, volume: &Volume) -> Result<(PageCommit, u64), CliError> {
         let (mut mtr, mut bytes) = (volume.begin(), 0);
         for _ in 0..PAGES_PER_MTR {
             self.writes += 1;

@@ -2,7 +2,7 @@
 
 use crate::cli_error::CliError;
 use crate::dev::random::Xorshift;
-use quorate::{Commit, PageId, Volume};
+use quorate::{PageCommit, PageId, Volume};
 
 /// Bytes that a small commit changes.
 pub const PATCH: usize = 100;
@@ -57,7 +57,7 @@ pub struct PatchTarget<'a> {
 
 impl PatchTarget<'_> {
     /// Changes [`PATCH`] bytes somewhere in one of the pages.
-    pub fn patch(&self, random: &mut Xorshift) -> Result<Commit, CliError> {
+    pub fn patch(&self, random: &mut Xorshift) -> Result<PageCommit, CliError> {
         let page = self.pages[random.index(self.pages.len())];
         let offset = random.index(self.page_size - PATCH);
         let mut mtr = self.volume.begin();

@@ -170,7 +170,7 @@ fn log_site(member: &StoreMember, stop: &AtomicBool) {
 
 fn create_tables(store: &Store) -> Result<(), StoreError> {
     store.update(lists::create)?.1.wait()?;
-    Ok(store.update(stock::create)?.1.wait()?)
+    store.update(stock::create)?.1.wait()
 }
 
 /// Makes the lists in a new store.

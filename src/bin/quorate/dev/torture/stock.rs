@@ -50,6 +50,7 @@ pub fn trade(store: &Store, id: u64) -> StockCheck {
                 }
             }
             1..6 => drop(store.insert(BALLAST, seed % 64, &lists::filled(id, 40)[..])?),
+            6 if seed.is_multiple_of(4) => drop(store.update(|txn| change_many(txn, seed))?),
             _ => drop(store.update(|txn| change(txn, seed))?),
         }
     }
@@ -86,6 +87,12 @@ fn change(txn: &WriteTxn, seed: u64) -> Result<(), StoreError> {
         gone.iter().try_for_each(|(key, old)| count(*key, old.value(), -1))?;
     }
     Ok(())
+}
+
+/// Makes more changes than a transaction keeps in memory, once the store makes its runs eagerly.
+fn change_many(txn: &WriteTxn, seed: u64) -> Result<(), StoreError> {
+    let mut random = Xorshift::new(seed);
+    (0..80).try_for_each(|_| change(txn, random.next()))
 }
 
 /// It reads the length, which nearly each other commit changes. Yet it must meet no conflict.
