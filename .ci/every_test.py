@@ -22,6 +22,7 @@ PYTHON_TEST = re.compile(r"^\s*(?:async )?def (test_\w+)", re.MULTILINE)
 OWN_RUNNERS = {
     "benches/modeldisk/": (".ci/run", "step modeldisk"),
     "benches/peers/": (".ci/long", "cargo test --locked --manifest-path benches/peers/Cargo.toml"),
+    "examples/gluesql/": (".ci/long", "for_parts api gluesql_example"),
     "examples/raft/": (".ci/long", "for_parts api raft_example"),
     "tests/measure/": (".ci/scripts", "discover --start-directory tests/measure"),
 }
