@@ -56,6 +56,8 @@ impl OverwriteSigns {
             }
             (FileEvent::Closed, FileName::Claim(n)) => self.new_claim.take() != Some(name) && n <= epoch,
             (FileEvent::Created, FileName::Epoch(n)) if n < epoch => true,
+            // The writer itself removes a file of fragments and creates it again, when the form of cold data changes.
+            (FileEvent::Created, FileName::Cold(_)) => false,
             (FileEvent::Created, _) => is_needed && follows(FileEvent::Removed),
             (FileEvent::RenamedTo, _) => is_needed,
             (FileEvent::AttributesSet, _) => return is_log && follows(FileEvent::Closed),
@@ -95,12 +97,13 @@ mod tests {
     }
 
     #[test]
-    fn readers_openers_and_chmod_leave_none() {
+    fn the_writer_readers_openers_and_chmod_leave_none() {
         let own = FileName::Epoch(5);
         for events in [
             &[(Closed, SEGMENT), (Closed, own), (Closed, SEGMENT)][..],
             &[(Created, CLAIM), (AttributesSet, CLAIM), (Closed, CLAIM), (Created, own)],
             &[(Created, SEGMENT), (AttributesSet, SEGMENT)],
+            &[(Removed, FileName::Cold(0)), (Created, FileName::Cold(0)), (Closed, SEGMENT)],
             &[(AttributesSet, CLAIM), (AttributesSet, SEGMENT), (AttributesSet, own)],
         ] {
             assert!(!signs(events).contains(&true), "{events:?}");
