@@ -3,12 +3,14 @@
 use super::{BackupError, Bucket};
 use crate::base::secret::Secret;
 use crate::engine::remote::calls::Calls;
+use crate::engine::remote::home::Home;
 use crate::engine::remote::log;
 use crate::engine::remote::site_table::{self, SiteRecord, Sites};
 use crate::engine::seal::cipher;
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::shipping::BackupResult;
 use crate::error::{ErrorKind, OpenError};
+use crate::health::Health;
 use crate::health::KeyUse;
 use crate::volume::view::View;
 use uuid::Uuid;
@@ -125,10 +127,16 @@ impl Sites {
         })
     }
 
-    /// Tells the standbys that the primary `volume` now ships its log to another bucket, or to none. Its backup to this bucket
+    /// Tells the standbys that the primary with the health `own` now ships its log to another bucket, or to none. Its backup to this bucket
     /// must have ended.
     #[doc(hidden)]
-    pub fn leave(bucket: &Bucket, volume: Uuid, next: Option<&str>) -> Result<(), BackupError> {
+    pub fn leave(bucket: &Bucket, own: &Health, next: Option<&str>) -> Result<(), BackupError> {
+        let volume = own.volume;
+        // A copy of the primary's files has the same identity, but does not speak for it.
+        let home = Home::of(&[0, 1, 2].map(|az| own.azs.get(az).map(|az| az.path.clone()).unwrap_or_default()));
+        if log::newest_lineage(&Calls(bucket.clone()))?.is_some_and(|lineage| home.is_copy_of(&lineage.home)) {
+            return Ok(());
+        }
         change(bucket, |table| {
             // The primary may not have reported yet.
             let has_space = (1..site_table::SITES_MAX).contains(&table.records.len());

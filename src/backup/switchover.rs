@@ -67,6 +67,7 @@ pub fn switch_over_to(
 
 fn switch(at: &Placement, backup: &Backup, options: &Options, successor: Option<Uuid>) -> BackupResult<Lsn> {
     backup.out_of_range.check()?;
+    let backup = &Backup { is_brief: true, ..backup.clone() };
     let is_unfinished = || azs_of(at, options).is_ok_and(|azs| azs.backup.fence.is_some_and(|fence| fence.is_paused));
     // Shipping needs the key, so a missing one must be refused before the commits stop.
     let lease = Volume::open_read_only(at.clone(), &options.clone().caretaker(false))?.inner.health().synchronous;
@@ -81,6 +82,7 @@ fn switch(at: &Placement, backup: &Backup, options: &Options, successor: Option<
 /// Ships most of the log without stopping commits. Another backup of the volume may be running.
 #[doc(hidden)]
 pub fn ship_most(at: &Placement, backup: &Backup, options: &Options) -> Result<Lsn, BackupError> {
+    let backup = &Backup { is_brief: true, ..backup.clone() };
     Switchover { at, backup, options, newly_fenced: Vec::new(), has_writer: false }.ship_most()
 }
 

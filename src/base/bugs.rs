@@ -681,6 +681,18 @@ bugs! {
     PollWithoutFenceCheck,
     /// A volume goes on from a log object of its twin, because their epochs are equal.
     TwinUnnoticed,
+    /// A copy of a volume's files continues the original's backup.
+    CopyUnnoticed,
+    /// A volume adopts a backup without asking its owner.
+    LiveOwnerIgnored,
+    /// An emptied bucket counts its terms from 1 again.
+    TermsStartAgain,
+    /// A running standby follows whatever it finds in its bucket.
+    ReopenedWithoutGate,
+    /// A standby discards commits that the bucket does not continue.
+    StandbyDiscards,
+    /// A standby gives up its state before it has the log of the next one.
+    OldStateGivenUpEarly,
     /// A standby keeps log that the next owner has replaced, because their epochs are equal.
     TwinLogKept,
     /// A volume that adopts a backup builds on log objects below the horizon.

@@ -156,6 +156,14 @@ impl Bucket {
     }
 }
 
+#[cfg(feature = "backup")]
+impl Bucket {
+    /// The same bucket, with all requests going through `store`.
+    pub(crate) fn through(&self, store: Arc<dyn ObjectStore>) -> Bucket {
+        Bucket { store, ..self.clone() }
+    }
+}
+
 impl std::fmt::Debug for Bucket {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Bucket").field(&self.name).finish()

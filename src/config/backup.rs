@@ -147,8 +147,8 @@ impl Backup {
     /// time decides only which process continues, and never what is kept. For the claim of a standby it is at most half of
     /// [`stall_max`](crate::Options::stall_max), because commits wait meanwhile.
     ///
-    /// A restored volume waits this long, and at most 15 s, for its original to show that it is alive. An idle original
-    /// needs up to its `rpo` for that, and at most 10 s.
+    /// A volume that would replace the backup's owner waits at most this long for a sign of life. An idle owner needs up to
+    /// its `rpo` for that, and at most 10 s.
     pub fn claim_wait(self, time: Duration) -> Backup {
         Backup { claim_wait: time.min(NEVER), ..self }
     }
@@ -159,7 +159,8 @@ impl Backup {
         self.claim_wait.min(stall_max / 2)
     }
 
-    /// Allows unencrypted pages to leave this machine. Not required for a directory bucket.
+    /// Allows unencrypted pages to leave this machine. A directory bucket requires it only for the first upload of a
+    /// volume that has both a key and unencrypted pages.
     pub fn plain(self, allow: bool) -> Backup {
         Backup { plain: allow, ..self }
     }
@@ -167,7 +168,8 @@ impl Backup {
     /// Takes the backup over from another instance of the volume, such as the one from which this one was restored. States
     /// that only the other instance had stay in the bucket as a branch, until `keep` expires.
     ///
-    /// A restore of the newest state does not need this, unless the original is still running or is synchronous.
+    /// It fails with [`InUse`](crate::RemoteError::InUse) while the other instance or its backup is running. A restore of
+    /// the newest state does not need this, unless the original is synchronous or still on this machine.
     pub fn adopt(self, adopt: bool) -> Backup {
         Backup { adopt, ..self }
     }

@@ -90,9 +90,8 @@ pub struct Options {
     pub(crate) poll: (Duration, Duration),
     /// A member of a synchronous volume also sees log that the bucket lacks, because it ships that for a switch.
     pub(crate) sees_unshipped: bool,
-    /// A former primary becomes a standby only if the bucket has all commits that it has acknowledged.
     #[cfg(feature = "backup")]
-    pub(crate) keeps_acknowledged: bool,
+    pub(crate) destroys: bool,
     pub(crate) audit: Option<Audit>,
     pub(crate) out_of_range: OutOfRange,
 }
@@ -176,7 +175,7 @@ impl Default for Options {
             upstream: None,
             sees_unshipped: false,
             #[cfg(feature = "backup")]
-            keeps_acknowledged: false,
+            destroys: false,
             #[cfg(feature = "backup")]
             poll: (Duration::from_secs(1), Duration::from_secs(1)),
             audit: None,
@@ -535,6 +534,14 @@ impl Options {
     #[cfg(feature = "backup")]
     pub fn upstream(mut self, bucket: Bucket) -> Options {
         self.upstream = Some(bucket);
+        self
+    }
+
+    /// Lets [`Volume::follow`](crate::Volume::follow) discard acknowledged commits that the bucket lacks, and demote a
+    /// primary that no standby has replaced. It applies until the standby has first caught up.
+    #[cfg(feature = "backup")]
+    pub fn destroy(mut self, allow: bool) -> Options {
+        self.destroys = allow;
         self
     }
 

@@ -12,6 +12,8 @@ pub(crate) const MOVED: &str =
 
 const LEAVE_SYNCHRONOUS: &str = "to commit without the bucket, run `quorate settings VOLUME backup-sync=off`";
 
+const IF_SYNCHRONOUS: &str = "; with synchronous commit, first run `quorate settings VOLUME backup-sync=off --force`";
+
 /// Why a bucket could not be used.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -29,7 +31,7 @@ pub enum RemoteError {
     /// The volume has shipped to this bucket, and the backup is no longer there.
     #[error(
         "{bucket} held this volume's backup up to LSN {shipped}, but has none now; mount its disk or put it back, or \
-         start a new backup there with `backup run --anew` (`Backup::anew`)"
+         start a new backup there with `backup run --anew` (`Backup::anew`){IF_SYNCHRONOUS}"
     )]
     Vanished { bucket: String, shipped: Lsn },
     /// The restore of a volume has not finished, and the backup is no longer in its place.
@@ -62,16 +64,40 @@ pub enum RemoteError {
     #[error(
         "{bucket} has commits up to LSN {shipped}, but this volume only up to {own}: the volume is an older copy; \
          restore the backup, or continue from this volume with `backup run --adopt`, which removes the newer commits \
-         from the backup and its standbys"
+         from the backup"
     )]
     Behind { bucket: String, shipped: Lsn, own: Lsn },
     /// The bucket belongs to another instance of the volume.
     #[error(
         "{bucket} is the backup of another instance of this volume, which reached LSN {shipped}; use another prefix, \
          or, only if that instance is no longer in use, take over the backup with `backup run --adopt`: that instance \
-         then has no backup, and standbys discard its commits. In a program, use `Backup::adopt`"
+         then has no backup. In a program, use `Backup::adopt`"
     )]
     Diverged { bucket: String, shipped: Lsn },
+    /// The volume is a copy of the files of the backup's owner.
+    #[error(
+        "{bucket} is the backup of {original}, and this volume is a copy of its files; use another prefix or none, or, \
+         only if that volume is no longer in use, take over the backup with `backup run --adopt` (`Backup::adopt`)\
+         {IF_SYNCHRONOUS}"
+    )]
+    Copied { bucket: String, original: String },
+    /// The volume was told to adopt a backup whose owner is alive.
+    #[error(
+        "{bucket} is the backup of a volume that is in use; use another prefix, or stop that volume and its backup first"
+    )]
+    InUse { bucket: String },
+    /// The bucket's newest term is below the one that the standby has followed.
+    #[error(
+        "{bucket} is at term {term}, but this standby has followed it to term {followed}, so the bucket is an older copy; \
+         put the newer one back, run the volume's backup, or promote the standby"
+    )]
+    OlderCopy { bucket: String, term: u64, followed: u64 },
+    /// Following the bucket would discard acknowledged commits.
+    #[error(
+        "this volume has commits after LSN {common} that {bucket} does not continue; it is still readable, so save them, \
+         for example with `quorate clone`, and then run `quorate follow` with --destroy (`Options::destroy`)"
+    )]
+    WouldDiscard { bucket: String, common: Lsn },
     /// A volume that was told to follow has commits of its own.
     #[error(
         "the volume has commits after LSN {common} that are not in {bucket}; follow into empty directories, or, if a `switch` was interrupted, run it again"
@@ -90,7 +116,7 @@ pub enum RemoteError {
     #[error(
         "{GIVEN_UP}: it was demoted in favor of a standby of {bucket}, which has everything up to LSN {shipped}; \
          write to the site that is now the primary; this volume is still readable (for a server: `quorate postgres \
-         VOLUME --replica`), so save any later commits before `quorate follow` discards them"
+         VOLUME --replica`), so save any later commits before `quorate follow --destroy` discards them"
     )]
     Fenced { bucket: String, shipped: Lsn },
     /// A switchover has started. It is still running, has failed, or was killed.
@@ -101,8 +127,8 @@ pub enum RemoteError {
     Switching { bucket: String },
     /// Pages are not encrypted.
     #[error(
-        "the volume has pages that are not encrypted, and {bucket} is not on this machine; encrypt and reseal it, or \
-         allow this with `--plain` (`Backup::plain`)"
+        "the volume has pages that are not encrypted, and {bucket} is not on this machine or is meant to be encrypted; \
+         encrypt and reseal it, or allow this with `--plain` (`Backup::plain`)"
     )]
     Plain { bucket: String },
     /// The wait timed out before the commits reached the bucket.

@@ -421,6 +421,10 @@ impl RemoteError {
             | Self::Behind { .. }
             | Self::Diverged { .. }
             | Self::Ahead { .. }
+            | Self::Copied { .. }
+            | Self::InUse { .. }
+            | Self::OlderCopy { .. }
+            | Self::WouldDiscard { .. }
             | Self::Synchronous { .. }
             | Self::Plain { .. } => Invalid,
         }

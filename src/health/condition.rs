@@ -105,7 +105,7 @@ table! {
         "remove files or snapshots, free up space on the disks, or raise `max_bytes`";
     VolumeFenced, "volume_fenced", Critical, "the volume was demoted in favor of a standby",
         "write to the site that is now the primary; this volume is still readable (for a server: `quorate postgres \
-         VOLUME --replica`), so save any commits that only it has before `quorate follow` discards them";
+         VOLUME --replica`), so save any commits that only it has before `quorate follow --destroy` discards them";
     SwitchUnfinished, "switch_unfinished", Critical, "a switchover has stopped commits but has not uploaded the last ones",
         "unless `quorate switch` is still running, run it again; do not promote a standby until it has printed the \
          last LSN";

@@ -30,13 +30,15 @@ impl Site {
     /// A closed volume `a` whose backup has the number 2, and its copy `image` from the time of the number 1.
     fn with_image(seed: u64) -> Site {
         let site = Site::new(seed);
-        let volume = site.create("a");
-        write(&volume, 1);
-        volume.close().unwrap();
-        common::copy(&site.dir("a"), &site.dir("image"));
-        let volume = site.open("a", site.backup());
-        write(&volume, 2);
-        volume.close().unwrap();
+        for number in [1, 2] {
+            let volume = if number == 1 { site.create_without_backup("a") } else { site.open("a", None) };
+            write(&volume, number);
+            volume.close().unwrap();
+            site.ship("a", &site.backup()).unwrap();
+            if number == 1 {
+                common::copy(&site.dir("a"), &site.dir("image"));
+            }
+        }
         site
     }
 }
@@ -47,10 +49,10 @@ fn a_kill_at_any_step_leaves_the_old_backup_or_the_whole_new_one() {
     for (name, backup) in [("a", anew), ("image", |backup| backup.adopt(true))] {
         let site = Site::with_image(81);
         site.grow(name, 3);
-        let before = site.store.with_objects(|all| all.clone());
+        let put_back = site.save(name);
         let mut seen = Vec::new();
         for changes in 0.. {
-            site.store.with_objects(|all| all.clone_from(&before));
+            put_back();
             let result = site.ship_until(name, backup, changes);
             seen.push((site.newest_number(), site.archive().unfinished().is_some()));
             if result.is_ok() {
@@ -74,7 +76,9 @@ fn the_old_backup_stays_until_the_right_volume_has_finished_the_new_one() {
     site.pass(3 * HOUR);
     // Neither a second try nor the end of `keep` gives the stand-in up.
     site.ship_until("a", |backup| backup.anew(true).keep(HOUR), FIRST_PIECE + 1).unwrap_err();
+    std::fs::rename(site.dir("a"), site.dir("away")).unwrap();
     assert!(matches!(remote(site.ship("image", &site.backup())), RemoteError::Behind { .. }));
+    std::fs::rename(site.dir("away"), site.dir("a")).unwrap();
     assert_eq!((site.newest_number(), site.archive().unfinished()), (2, Some(4)));
     site.archive().verify(true).unwrap();
     let restored = site.archive().restore(None, site.dir("b")).unwrap();

@@ -98,7 +98,8 @@ fn a_replaced_primary_rejoins_only_if_the_bucket_has_its_acknowledged_commits() 
         let site = Site::new(1);
         let network = Network::to(&site);
         let backup = lease.map_or(network.backup(HOUR).asynchronous(), |lease| network.backup(lease));
-        let volume = Volume::create(site.dir("a"), &site.options().backup(backup)).unwrap();
+        // The drop waits this long for the bucket.
+        let volume = Volume::create(site.dir("a"), &site.options().backup(backup).stall_max(10 * SECOND)).unwrap();
         write_shipped(&volume, 1);
         network.cut(true);
         let last = begin_commit(&volume, 2).unwrap();

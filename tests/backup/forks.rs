@@ -226,7 +226,7 @@ fn a_late_or_failing_fork_shows_in_its_parent_and_stops_a_switch_and_a_follow() 
         _ => request.send(store),
     });
     let switched = switch_over(site.dir("db"), &Backup::to(bucket).plain(true), &site.options());
-    let followed = Volume::follow(site.dir("db"), site.store.bucket(), &site.options());
+    let followed = Volume::follow(site.dir("db"), site.store.bucket(), &site.options().destroy(true));
     for error in [switched.unwrap_err(), followed.unwrap_err()] {
         assert!(matches!(&error, BackupError::Fork { name, .. } if name == "trial"), "{error}");
     }

@@ -107,7 +107,7 @@ fn an_old_image_and_a_restored_copy_take_the_backup_only_when_told_to() {
 
     let claims = || site.store.with_objects(|all| all.keys().filter(|name| name.starts_with("claim/")).count());
     let before = claims();
-    assert!(matches!(remote(site.ship("image", &site.backup())), RemoteError::Behind { .. }));
+    assert!(matches!(remote(site.ship("image", &site.backup())), RemoteError::Copied { .. }));
     assert!(matches!(remote(site.ship("restored", &site.backup())), RemoteError::Diverged { .. }));
     assert!(matches!(remote(site.ship("other", &site.backup().adopt(true))), RemoteError::OtherVolume { .. }));
     let image = site.open("image", None);
@@ -116,26 +116,31 @@ fn an_old_image_and_a_restored_copy_take_the_backup_only_when_told_to() {
     image.close().unwrap();
     let image = site.open("image", site.backup());
     let refused = image.sync().wait_shipped(PATIENCE);
-    assert!(matches!(refused, Err(WriteError::NotShipped(RemoteError::Diverged { .. } | RemoteError::Behind { .. }))));
+    assert!(matches!(refused, Err(WriteError::NotShipped(RemoteError::Copied { .. }))));
     drop(image);
     assert_eq!(claims(), before);
 
     let standby = Volume::follow(site.dir("far"), site.store.bucket(), &site.options()).unwrap();
-    let adopted = site.ship("image", &site.backup().adopt(true)).unwrap();
+    assert!(matches!(remote(site.ship("image", &site.backup().adopt(true))), RemoteError::InUse { .. }));
+    volume.close().unwrap();
+    let adopted = site.ship("image", &site.backup().adopt(true).claim_wait(SECOND)).unwrap();
     assert_eq!((site.number_at(common).unwrap(), number(&site.archive().view(None).unwrap())), (1, 3));
     let [term] = site.archive().status().unwrap().branches[..] else { panic!() };
     let branch = Archive::open_branch(site.store.bucket(), term, &site.options()).unwrap();
     assert_eq!(number(&branch.view(Some(cut.into())).unwrap()), 2);
+    assert!(
+        standby.wait(PATIENCE, |health| health.trouble.as_ref().is_some_and(|it| it.contains("does not continue")))
+    );
+    drop(standby);
+    let standby = Volume::follow(site.dir("far"), site.store.bucket(), &site.options().destroy(true)).unwrap();
     assert!(
         standby.wait(PATIENCE, |health| health.lsn == adopted && health.dropped.is_some()),
         "{:?}",
         standby.health()
     );
     assert_eq!(number(&Volume::open_read_only(site.dir("far"), &site.options()).unwrap().view()), 3);
-    // The volume before finds out at its next upload, and then accepts no commits.
-    assert!(commit(&volume, 4).wait_shipped(2 * SECOND).is_err());
-    until(|| volume.health().backup.unwrap().trouble.is_some());
-    until(|| matches!(super::synchronous::begin_commit(&volume, 5), Err(WriteError::BackupRefused(_))));
+    let volume = site.open("a", site.backup());
+    assert!(matches!(super::synchronous::begin_commit(&volume, 5), Err(WriteError::BackupRefused(_))));
     assert_eq!(number(&site.archive().view(None).unwrap()), 3);
 }
 
@@ -148,7 +153,7 @@ fn a_branch_is_kept_from_its_cut_and_not_from_its_last_commit() {
     write_shipped(&volume, 1);
     volume.close().unwrap();
     site.pass(100 * SECOND);
-    site.ship("image", &site.backup().adopt(true).keep(60 * SECOND)).unwrap();
+    site.ship("image", &site.backup().adopt(true).claim_wait(SECOND).keep(60 * SECOND)).unwrap();
     let [term] = site.archive().status().unwrap().branches[..] else { panic!("the branch is gone") };
     assert_eq!(
         number(&Archive::open_branch(site.store.bucket(), term, &site.options()).unwrap().view(None).unwrap()),
@@ -183,12 +188,14 @@ fn a_standby_copies_again_what_another_term_has_shipped_anew() {
 fn a_twin_with_the_same_epoch_is_told_apart_by_its_bytes() {
     let site = Site::new(32);
     let volume = Volume::create(site.dir("a"), &site.options().idle_after(3600 * SECOND)).unwrap();
-    let lsn = commit(&volume, 1).lsn();
+    let lsn = commit(&volume, u64::from_le_bytes(*b"the twin")).lsn();
     site.ship("a", &site.backup()).unwrap();
-    // The bucket as a twin would have left it: the same addresses, and another last group.
+    // The bucket as a twin would have left it: the same addresses, and another last group. Adding the polynomial of
+    // CRC-32 keeps the checksums right.
     site.store.with_objects(|all| {
         let (_, piece) = all.iter_mut().find(|(name, bytes)| name.starts_with("log/") && bytes.len() > 8).unwrap();
-        *piece.last_mut().unwrap() ^= 0x55;
+        let at = piece.windows(8).rposition(|bytes| bytes == b"the twin").unwrap();
+        piece[at..].iter_mut().zip([0x41, 0x06, 0x71, 0xDB, 0x01]).for_each(|(byte, bits)| *byte ^= bits);
     });
     write(&volume, 2);
     assert!(matches!(remote(site.ship("a", &site.backup())), RemoteError::Diverged { shipped, .. } if shipped == lsn));

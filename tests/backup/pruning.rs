@@ -15,6 +15,8 @@ const COPIED: u8 = 3;
 /// A closed volume `a`, and its backup with old and young states. Each round writes the first half of the pages again.
 /// The first young round does not, so its state needs old log that the last round frees.
 pub struct Aged {
+    /// Puts the bucket back as it was before any prune.
+    reset: Box<dyn Fn()>,
     pub site: Site,
     states: Vec<Lsn>,
     objects: BTreeMap<String, Vec<u8>>,
@@ -58,15 +60,7 @@ impl Aged {
         }
         volume.close().unwrap();
         let objects = site.store.with_objects(|all| all.clone());
-        Aged { site, states, objects }
-    }
-
-    /// Puts the bucket back as it was before any prune. No object is ever replaced, so names tell all.
-    fn reset(&self) {
-        self.site.store.with_objects(|all| {
-            all.retain(|name, _| self.objects.contains_key(name));
-            self.objects.iter().for_each(|(name, bytes)| _ = all.entry(name.clone()).or_insert_with(|| bytes.clone()));
-        });
+        Aged { reset: Box::new(site.save("a")), site, states, objects }
     }
 
     /// One run that keeps an hour. `answer` gets each request with its number. Returns the number of requests, too.
@@ -74,7 +68,7 @@ impl Aged {
         &self,
         answer: impl Fn(usize, Request, &SimulatedStore) -> io::Result<Answer> + Send + Sync + 'static,
     ) -> (Result<Lsn, BackupError>, usize) {
-        self.reset();
+        (self.reset)();
         let count = Arc::new(AtomicUsize::new(0));
         let next = count.clone();
         let bucket = tap(&self.site.store, move |r, store| answer(next.fetch_add(1, Ordering::SeqCst), r, store));

@@ -7,6 +7,13 @@ use quorate::{Keys, OpenError, Secret, Store, Table, WriteError};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 impl Site {
+    /// Makes a volume a standby although it has commits of its own.
+    fn follow_and_discard(&self, name: &str) -> Standby {
+        let follow = |options| Volume::follow(self.dir(name), self.store.bucket(), &options);
+        assert!(matches!(remote(follow(self.options())), RemoteError::WouldDiscard { .. }));
+        follow(self.options().destroy(true)).unwrap()
+    }
+
     fn follow(&self, name: &str) -> Standby {
         Volume::follow(self.dir(name), self.store.bucket(), &self.options()).unwrap()
     }
@@ -77,7 +84,7 @@ fn a_promotion_fences_the_old_side_which_comes_back_by_catching_up() {
     assert_eq!((number(&site.read("a")), site.number_at(shipped).unwrap(), site.number_at(lsn).unwrap()), (2, 1, 3));
 
     let before = site.store.calls().bytes_out;
-    let back = site.follow("a");
+    let back = site.follow_and_discard("a");
     reach(&back, lsn);
     assert!(site.store.calls().bytes_out - before < 12 << 20, "it was copied");
     assert!(back.health().dropped.is_some());
@@ -206,7 +213,7 @@ fn a_member_stops_serving_commits_that_a_standby_has_discarded() {
             new.clone().close().unwrap();
             write_shipped(&site.open("b", site.backup()), 3);
         }
-        let _back = site.follow("a");
+        let _back = site.follow_and_discard("a");
         until(|| member.health().stuck.is_some());
         crate::members::stuck::check_stuck(&member, member.health().stuck.unwrap().kind);
     }
@@ -341,7 +348,7 @@ fn a_promotion_in_an_older_copy_of_the_bucket_fences_the_old_volume() {
         }
         let opened = Volume::open(site.dir("a"), &site.options());
         assert!(matches!(opened, Err(OpenError::Backup(RemoteError::Fenced { .. }))));
-        reach(&site.follow("a"), newest);
+        reach(&Volume::follow(site.dir("a"), site.store.bucket(), &site.options().destroy(true)).unwrap(), newest);
         assert_eq!(number(&site.read("a")), 3);
     }
 }
@@ -409,7 +416,7 @@ fn a_volume_that_follows_in_its_first_epoch_after_a_promotion_loses_that_epoch_w
     let old = site.open("a", site.backup());
     write_shipped(&old, 3);
     old.close().unwrap();
-    assert!(site.follow("b").health().dropped.is_some());
+    assert!(site.follow_and_discard("b").health().dropped.is_some());
     assert_eq!(number(&site.read("b")), 3);
     let (_, runs) = common::data(&site.dir("b").join("az-0/slot-0/seg-00000000"));
     assert!(runs.iter().all(|(at, bytes)| at + bytes.len() as u64 <= dropped.0), "records of that epoch are left");

@@ -26,10 +26,14 @@ fn a_restore_of_the_newest_state_continues_and_the_original_is_refused_afterward
     write(&original, 1);
     original.close().unwrap();
     restore(&site, None, "b");
+    let drill = site.open("b", site.backup().claim_wait(SECOND));
+    assert!(matches!(refusal(&drill), Some(RemoteError::Diverged { .. })), "the original is still there");
+    drop(drill);
+    std::fs::rename(site.dir("a"), site.dir("away")).unwrap();
     let restored = site.open("b", site.backup().claim_wait(SECOND));
     write_shipped(&restored, 2);
     restored.close().unwrap();
-    assert!(matches!(refusal(&site.open("a", site.backup())), Some(RemoteError::Diverged { .. })));
+    assert!(matches!(refusal(&site.open("away", site.backup())), Some(RemoteError::Diverged { .. })));
     assert_eq!(newest(&site), 2);
 }
 
@@ -48,8 +52,8 @@ fn an_idle_original_keeps_its_backup() {
         restore(&site, None, name);
         let claims = || site.store.with_objects(|all| all.keys().filter(|name| name.starts_with("claim/")).count());
         let before = claims();
-        let restored = site.open(name, site.backup());
-        assert!(matches!(refusal(&restored), Some(RemoteError::Diverged { .. })));
+        let restored = site.open(name, site.backup().adopt(true));
+        assert!(matches!(refusal(&restored), Some(RemoteError::InUse { .. })));
         assert_eq!(claims(), before + 2, "a question and its answer");
         write_shipped(&original, 3);
         assert_eq!(newest(&site), 3);
@@ -71,7 +75,8 @@ fn a_volume_that_lacks_the_newest_state_is_readable_and_accepts_no_commit() {
     let other = site.create_without_backup("other");
     write(&other, 1);
     other.close().unwrap();
-    for (name, advice) in [("past", "`Backup::adopt`"), ("copy", "restore the backup"), ("other", "another prefix")] {
+    for (name, advice) in [("past", "`Backup::adopt`"), ("copy", "is a copy of its files"), ("other", "another prefix")]
+    {
         let volume = site.open(name, site.backup().claim_wait(SECOND));
         let why = refusal(&volume).unwrap().to_string();
         assert!(why.contains(advice) && number(&volume.view()) == 1, "{name}: {why}");
@@ -90,7 +95,7 @@ fn an_unreachable_bucket_stops_no_commit_until_it_turns_out_to_have_another_owne
     write_shipped(&original, 1);
     network.cut(true);
     restore(&site, None, "b");
-    let restored = site.open("b", site.backup().claim_wait(SECOND));
+    let restored = site.open("b", site.backup().claim_wait(SECOND).adopt(true));
     write_shipped(&restored, 2);
     write(&original, 3);
     network.cut(false);

@@ -118,7 +118,9 @@ fn a_backup_is_called_encrypted_only_without_plain_pages() {
     ok(&["put", &a, "t", "k", "plain"]);
     ok(&["key", "new", &key]);
     ok(&["key", "set", &a, &key]);
-    assert_eq!(ship(&a, &url), (true, false, true));
+    fails(&["backup", "run", &a, &url, "--once", "--key", &key], 1, &["not encrypted", "--plain"]);
+    ok(&["backup", "run", &a, &url, "--once", "--key", &key, "--plain"]);
+    assert_eq!(ship(&a, &url), (false, false, true));
     ok(&["backup", "stop", &a]);
     ok(&["reseal", &a, "--key", &key]);
     assert_eq!(ship(&a, &url), (false, false, true));
@@ -301,7 +303,7 @@ fn a_bucket_tells_its_snapshots_history_and_keys_as_its_volume_does() {
     ok(&["key", "new", &key]);
     ok(&["key", "set", &a, &key]);
     ok(&["snapshot", &a, "tuesday", "--key", &key]);
-    ok(&["backup", "run", &a, &url, "--once", "--key", &key]);
+    ok(&["backup", "run", &a, &url, "--once", "--key", &key, "--plain"]);
     for subcommand in ["snapshots", "history"] {
         let told = ok(&[subcommand, &url, "--key", &key, "--json"]);
         assert!(told.contains("monday") && told.contains("tuesday"), "{told}");

@@ -2,6 +2,7 @@
 
 mod advice;
 mod backup;
+mod bad_days;
 mod bench;
 mod clocks;
 mod cold;

@@ -84,19 +84,6 @@ fn the_backup_is_protected() {
 }
 
 #[test]
-fn the_old_writer_of_a_switch_is_protected() {
-    run_lines(
-        "put DB t a 1
-        backup run DB file://DIR/bucket --once
-        follow DIR/standby --from file://DIR/bucket --once
-        switch DB
-        promote DIR/standby
-        !follow DB --from file://DIR/bucket --once
-        follow DB --from file://DIR/bucket --once",
-    );
-}
-
-#[test]
 #[cfg(feature = "encrypt")]
 fn keys_are_protected_and_the_settings_need_none() {
     run_lines(

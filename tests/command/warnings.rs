@@ -2,8 +2,6 @@
 
 use crate::command::{ok, run, text};
 use crate::common;
-use std::io::Write;
-use std::process::Command;
 
 #[track_caller]
 fn warns(args: &[&str], words: &[&str]) {
@@ -25,38 +23,6 @@ fn backups_standbys_and_restores_report_missing_protection() {
     warns(&["replace", &new, "0", &slot], &["symbolic link"]);
     super::fails(&["follow", &db, "--from", &url, "--once"], 1, &["no standby has replaced it"]);
     ok(&["put", &db, "t", "k", "still writable"]);
-}
-
-#[test]
-fn follow_can_be_canceled_before_it_discards_commits() {
-    let dir = common::dir();
-    let [db, far, saved] = ["db", "far", "saved"].map(|name| format!("{}/{name}", text(dir.path())));
-    let url = format!("file://{}/bucket", text(dir.path()));
-    ok(&["create", &db]);
-    ok(&["backup", "run", &db, &url, "--once"]);
-    ok(&["follow", &far, "--from", &url, "--once"]);
-    ok(&["put", &db, "t", "k", "unshipped"]);
-    ok(&["promote", &far]);
-    ok(&["backup", "run", &far, &url, "--once"]);
-    let follow = |typed: &[u8]| {
-        let line = format!("exec '{}' follow '{db}' --from '{url}' --once", env!("CARGO_BIN_EXE_quorate"));
-        let script = ["--default-signal=INT", "SHELL=/bin/sh", "script", "-qec", &line, "/dev/null"];
-        let (keys, mut keyboard) = std::io::pipe().unwrap();
-        let mut child = common::Child::with_lines(Command::new("env").args(script).stdin(keys));
-        let mut lines = std::iter::from_fn(|| child.line(common::PATIENCE));
-        assert!(lines.any(|line| line.contains("never reached the bucket")));
-        assert!(lines.any(|line| line.contains("press Ctrl-C")));
-        keyboard.write_all(typed).unwrap();
-        child.wait().success()
-    };
-    assert!(!follow(b"\x03"));
-    ok(&["clone", &db, &saved]);
-    assert!(follow(b""));
-    assert_eq!(run(&["get", &db, "t", "k"]).code, 1);
-    assert_eq!(ok(&["get", &saved, "t", "k"]).trim(), "unshipped");
-
-    ok(&["switch", &far]);
-    assert_eq!(run(&["follow", &far, "--from", &url, "--once"]).err, "", "a switchover loses nothing");
 }
 
 #[test]

@@ -36,7 +36,7 @@ fn a_former_writer_follows_only_with_forks_that_the_bucket_holds() {
         let (near, far) = (place(dir.path(), "near"), place(dir.path(), "far"));
         let (bucket, backup) = lazy_backup(dir.path());
         let options = super::options().idle_after(HOUR).keys(keys.clone());
-        let follow = |at: &Placement| Volume::follow(at.clone(), bucket.clone(), &options);
+        let follow = |at: &Placement| Volume::follow(at.clone(), bucket.clone(), &options.clone().destroy(true));
         let in_fork = |at: &Placement, name| {
             let fork = Volume::open_read_only(at.fork(name).unwrap(), &options).unwrap();
             fork.view().read(PageId::ROOT).unwrap()[0]

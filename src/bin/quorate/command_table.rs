@@ -116,7 +116,7 @@ pub const GROUPS: &[(&str, &[CommandRow])] = &[
         ("backup serve", &[NoKey]),
         ("restore", &[OnlyReads, NoFork(HAS_FORKS)]),
         ("follow", &[NoKey, NoFork(OPENS_NO_VOLUME), MayDestroy]),
-        ("switch", &[]),
+        ("switch", &[MayDestroy]),
         ("promote", &[NoKey]),
     ]),
     ("Failover between processes", &[

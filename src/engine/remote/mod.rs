@@ -4,6 +4,7 @@
 pub(crate) mod calls;
 pub(crate) mod fallback;
 pub(crate) mod fork_list;
+pub(crate) mod home;
 #[cfg(feature = "backup")]
 pub(crate) mod lease;
 pub(crate) mod log;

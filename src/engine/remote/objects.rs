@@ -8,6 +8,7 @@ use crate::base::lsn::{Lsn, format};
 use crate::config::backup::lease_of;
 use crate::engine::format::superblock::{Geometry, is_valid_geometry};
 use crate::engine::remote::fork_list::{self, ListedFork};
+use crate::engine::remote::home::Home;
 #[cfg(feature = "backup")]
 use crate::error::Undecodable;
 use bytes::Buf;
@@ -46,6 +47,8 @@ const WITH_FORKS: u32 = 2;
 const WITH_LEASE: u32 = 3;
 #[cfg(feature = "backup")]
 const WITH_CLOSING: u32 = 4;
+/// The first format version whose lineages have a `home` and a `check_period`.
+pub const WITH_HOME: u32 = 6;
 
 /// The name of a numbered object, such as a claim, a lineage, or the record of a restore test or of a backward jump of
 /// the clock.
@@ -146,7 +149,7 @@ pub enum ClaimPurpose {
     Promote = 1,
     /// A one-time backup has claimed the term. The bucket's previous owner resumes shipping once that backup has ended.
     ShipOnce = 2,
-    /// A restored volume asks whether the owner is alive. An owner answers by claiming the next term at once.
+    /// A volume that would replace the owner asks whether it is alive. An owner answers by claiming the next term at once.
     Ask = 3,
 }
 
@@ -249,6 +252,11 @@ pub struct Lineage {
     /// The lease period, if the lineage uses synchronous commit. The term's owner then acknowledges a commit only once
     /// the bucket has it.
     pub lease: Option<Duration>,
+    /// Where the term's owner lives.
+    pub home: Home,
+    /// The longest time between two fence checks of any continuous backup that has used the bucket, in whole seconds.
+    /// Zero if there were only one-time backups.
+    pub check_period: Duration,
     /// The format version in which the lineage is stored.
     pub format: u32,
 }
@@ -295,6 +303,8 @@ impl Lineage {
         put_numbers(&mut out, &[g.is_fork.into()]);
         fork_list::encode(&self.forks, &mut out);
         put_numbers(&mut out, &[self.lease.map_or(0, |lease| lease.as_millis() as u64)]);
+        self.home.encode(&mut out);
+        put_numbers(&mut out, &[self.check_period.as_secs()]);
         put_numbers(&mut out, self.keep.as_slice());
         let bytes = framed_as(format::VERSION, Lineage::MAGIC, &out);
         Undecodable::unless(Lineage::decode(&bytes).is_ok(), "the lineage of a backup")?;
@@ -327,6 +337,8 @@ impl Lineage {
         if lease.is_some_and(|lease| lease.as_millis() != millis.into()) {
             return None;
         }
+        let home = if version >= WITH_HOME { Home::decode(&mut rest)? } else { Home::default() };
+        let [check_period] = if version >= WITH_HOME { take_numbers(&mut rest)? } else { [0] };
         let keep = if rest.is_empty() { None } else { Some(take_numbers::<1>(&mut rest)?[0]) };
         let is_ordered = spans.is_sorted_by(|a, b| a.term < b.term && a.to <= b.from)
             && spans.iter().all(|span| span.from < span.to && span.term < term);
@@ -342,6 +354,8 @@ impl Lineage {
             keep,
             forks,
             lease,
+            home,
+            check_period: Duration::from_secs(check_period),
             format: version,
         };
         (is_ordered && rest.is_empty() && is_valid_geometry(&geometry)).then_some(lineage)
@@ -367,6 +381,8 @@ mod tests {
             let spans = vec![Span { term, from: Lsn(0), to: Lsn(4096) }];
             Lineage {
                 lease: None,
+                home: Home::default(),
+                check_period: Duration::ZERO,
                 format: format::VERSION,
                 term: 2,
                 geometry,

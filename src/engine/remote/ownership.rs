@@ -20,14 +20,15 @@ use crate::engine::remote::objects::{
 use crate::error::RemoteError;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::thread::ScopedJoinHandle;
 use uuid::Uuid;
 
 /// The maximum number of truncated lineages that are kept as branches.
 const BRANCHES_MAX: usize = 64;
-/// `has_replaced` reads at most `DEAD_CLAIMS_MAX` claims from before a promotion. If the bucket has lost claims, at
-/// most `LOST_CLAIMS_MAX` of them are replaced by placeholders at a time.
+/// `has_replaced` reads at most this many claims from before a promotion.
 const DEAD_CLAIMS_MAX: usize = 8;
-const LOST_CLAIMS_MAX: usize = 10_000;
+/// If more than this many terms need a mark, as in a bucket that was emptied, this many are created at once.
+const MARKS_AT_ONCE: usize = 32;
 /// The maximum number of old lineages that a bucket's owner deletes in one term. Old lineages pile up, one per term,
 /// while owners lack the permission to delete.
 const OLD_LINEAGES_MAX: usize = 16;
@@ -101,10 +102,38 @@ pub fn replace_lost_claims(calls: &Calls, last: u64) -> RemoteResult<()> {
         existing.extend(objects::number_of(CLAIMS, name));
         Ok(true)
     })?;
-    for term in (1..=last).rev().filter(|term| !existing.contains(term)).take(LOST_CLAIMS_MAX) {
-        calls.create(&numbered(CLAIMS, term), MARK)?;
+    create_marks(calls, CLAIMS, (1..=last).filter(|term| !existing.contains(term))).map(drop)
+}
+
+/// Returns the term after which to claim: the bucket's highest, or else `known`, the highest that the volume has seen
+/// there. So terms never start again in a bucket that was emptied or put back.
+pub fn skip_known_terms(calls: &Calls, highest: u64, known: u64) -> RemoteResult<u64> {
+    seeded_bug!(TermsStartAgain: return Ok(highest));
+    match create_marks(calls, CLAIMS, highest + 1..=known)? {
+        Some(taken) => Err(outbid(calls, taken, read_claim(calls, taken)?)),
+        None => Ok(highest.max(known)),
     }
-    Ok(())
+}
+
+/// Creates a mark for each of the terms. Stops at a term whose name another object has taken, and returns it.
+fn create_marks(calls: &Calls, prefix: &str, terms: impl Iterator<Item = u64>) -> RemoteResult<Option<u64>> {
+    let terms = Vec::from_iter(terms);
+    let create = |term: u64| calls.create(&numbered(prefix, term), MARK).map(|is_own| (!is_own).then_some(term));
+    let is_long = terms.len() > MARKS_AT_ONCE;
+    for batch in terms.chunks(if is_long { MARKS_AT_ONCE } else { 1 }) {
+        let answers = std::thread::scope(|scope| {
+            let start = |term| std::thread::Builder::new().spawn_scoped(scope, move || create(term)).ok();
+            let threads = Vec::from_iter(batch.iter().map(|term| (*term, is_long.then(|| start(*term)).flatten())));
+            let answer = |(term, thread): (u64, Option<ScopedJoinHandle<'_, _>>)| {
+                thread.and_then(|thread| thread.join().ok()).unwrap_or_else(|| create(term))
+            };
+            threads.into_iter().map(answer).collect::<RemoteResult<Vec<_>>>()
+        })?;
+        if let Some(taken) = answers.into_iter().flatten().next() {
+            return Ok(Some(taken));
+        }
+    }
+    Ok(None)
 }
 
 pub fn outbid(calls: &Calls, term: u64, claim: Option<Claim>) -> RemoteError {
@@ -177,10 +206,8 @@ impl Claimed {
         self.reads += 1;
         let pending = known + 1..self.term;
         seeded_bug!(PendingTermOpen: pending = 0..0);
-        for term in pending {
-            if !calls.create(&numbered(STARTS, term), MARK)? {
-                return if self.reads < READS_MAX { Ok(false) } else { Err(calls.lost(&numbered(LINEAGES, term))) };
-            }
+        if let Some(term) = create_marks(calls, STARTS, pending)? {
+            return if self.reads < READS_MAX { Ok(false) } else { Err(calls.lost(&numbered(LINEAGES, term))) };
         }
         let is_complete = match newest {
             Some(log) => self.close_term(log)?,
@@ -226,7 +253,11 @@ impl Claimed {
     /// now.
     pub fn lineage(&self, log: Option<&RemoteLog>, last: Option<&LogObjectHeader>, first: Lineage) -> Lineage {
         let end = last.map_or(Lsn::NONE, |last| last.position.end);
-        let mut lineage = log.map_or(first.clone(), |log| Lineage { geometry: first.geometry, ..log.lineage.clone() });
+        let mut lineage = log.map_or(first.clone(), |log| Lineage {
+            geometry: first.geometry,
+            home: first.home.clone(),
+            ..log.lineage.clone()
+        });
         if let Some(log) = log {
             let below = log.spans.iter().filter(|span| span.from < end);
             lineage.spans = below.map(|span| Span { to: span.to.min(end), ..*span }).collect();

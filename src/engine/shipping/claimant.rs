@@ -1,19 +1,20 @@
-//! Decides whether a volume may continue a bucket's log, and from which log object (I75 and I80). Both the shipper and
-//! the protocol's tests (the explorer) call this module.
+//! Compares a volume with a bucket for the gate, and finds the log object after which the volume continues the bucket's
+//! log (I75 and I80). Both the shipper and the protocol's tests (the explorer) call this module.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::remote::calls::Calls;
+use crate::engine::remote::home::Home;
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::log_object::{LogObjectHeader, Position};
 use crate::engine::remote::objects::{LINEAGES, Lineage, STANDS_IN};
 use crate::engine::remote::ownership::{self, Claimed};
+use crate::engine::shipping::gate::{self, Found, Overlap, Rights, Role, Visitor};
 use crate::engine::shipping::origin::Origin;
 use crate::engine::shipping::{BackupResult, comparison};
 use crate::engine::snapshots::unshipped::next_range;
-use crate::error::RemoteError;
 use std::sync::Arc;
 
 /// The bucket's log, and the log object after which the volume continues it.
@@ -25,7 +26,7 @@ pub trait LocalLog {
     fn history(&self) -> EpochHistory;
     fn durable(&self) -> BackupResult<Lsn>;
     /// Whether the last group of a log object has the same bytes as the group at that address in this volume. The two
-    /// differ if the machine was cloned. `None` if the volume has freed the group.
+    /// differ if the machine was cloned. `None` if the volume has freed the group. Fails if the object is damaged.
     fn has_last_group(&self, log: &RemoteLog, object: &LogObjectHeader) -> BackupResult<Option<bool>>;
 }
 
@@ -45,7 +46,11 @@ impl LocalLog for &dyn Origin {
     fn has_last_group(&self, log: &RemoteLog, object: &LogObjectHeader) -> BackupResult<Option<bool>> {
         let (reader, Some(last)) = (self.reader(), object.groups.last()) else { return Ok(Some(true)) };
         match reader.own_groups(last.at, last.at + 1) {
-            Ok(own) => Ok(Some(log.bytes_at(last.at, last.len.into())? == Some(own))),
+            Ok(own) if log.bytes_at(last.at, last.len.into())?.as_ref() == Some(&own) => Ok(Some(true)),
+            Ok(_) => {
+                log.verify(object, last.at, &log.object_at(last.at, last.at)?.group(last), |_| ())?;
+                Ok(Some(false))
+            }
             Err(_) if reader.newest_freed().holds(last.at) => Ok(None),
             Err(_) => {
                 let is_outside = reader.history().at(last.at).is_none() || last.at >= Origin::durable(*self)?;
@@ -62,10 +67,8 @@ pub struct Claimant<'a> {
     /// The last term that the volume has owned, or 0, and the newest state that it has shipped.
     pub term: u64,
     pub shipped: Lsn,
-    pub adopt: bool,
-    /// The volume may continue another volume's log if it has all of it.
-    pub succeeds: bool,
-    pub anew: bool,
+    pub home: &'a Home,
+    pub rights: Rights,
     /// The address up to which log must be shipped before readers switch to the volume's new lineage (I80).
     pub goal: Lsn,
 }
@@ -74,145 +77,151 @@ impl Claimant<'_> {
     /// Reads the newest lineage, and finds where this volume continues its log. Fails if the volume may not continue
     /// it.
     pub fn resume_point(&self) -> BackupResult<ResumePoint> {
-        let bucket = self.calls.name();
+        let Rights { adopt, anew, .. } = self.rights;
         let lineage = match log::newest_lineage(self.calls) {
-            Err(e) if self.anew && e.is_damage() => {
-                self.check_last_claim()?;
-                None
+            Err(e) if anew && e.is_damage() => {
+                return self.admit(self.last_claimant()?.as_ref()).map(|()| (None, None));
             }
             lineage => lineage?,
         };
-        let Some(lineage) = lineage else {
-            return if self.term == 0 || self.anew {
-                Ok((None, None))
-            } else {
-                Err(RemoteError::Vanished { bucket, shipped: self.shipped }.into())
-            };
-        };
-        let own = self.own.geometry();
-        let is_mine = lineage.geometry.volume == own.volume;
-        if lineage.geometry.log != own.log {
-            return Err(RemoteError::OtherVolume { bucket, volume: lineage.geometry.volume }.into());
+        let Some(lineage) = lineage else { return self.admit(None).map(|()| (None, None)) };
+        let mut found = Found::of(&lineage);
+        self.admit(Some(&found))?;
+        let is_mine = lineage.geometry.volume == self.own.geometry().volume;
+        if is_mine {
+            found.original = self.home.is_copy_of(&lineage.home).then(|| lineage.home.name());
+            seeded_bug!(CopyUnnoticed: found.original = None);
+        } else {
+            found.replaced_at = self.replaced_at(&lineage)?;
         }
-        let is_replaced = match self.term {
-            _ if is_mine => false,
-            // The volume knows of no term that it has owned, because its backup note is gone or belongs to another
-            // bucket.
-            0 => ownership::has_replaced(self.calls, &lineage, own.volume)?,
-            term => lineage.promoted > term,
-        };
-        if is_replaced && !self.adopt {
-            return Err(RemoteError::Fenced { bucket, shipped: self.shipped }.into());
-        }
-        let log = if self.anew && (is_mine || self.adopt) {
+        self.admit(Some(&found))?;
+        let admit = |overlap| self.admit(Some(&Found { overlap, ..found.clone() }));
+        let log = if anew && (is_mine || adopt) {
             let (log, damage) = RemoteLog::rescue(self.calls, lineage)?;
             // If the bucket's log is damaged, ship the whole volume again, and keep the states before the damage as a
-            // branch.
+            // branch. The volume must still have those states.
             if damage.is_some() {
+                admit(self.overlap(&log)?)?;
                 return Ok((Some(log), None));
             }
             log
         } else {
             RemoteLog::of(self.calls, lineage)?
         };
-        if let Some(term) = log.stand_in()
-            && !self.adopt
-        {
-            self.check_stand_in(term, is_mine)?;
+        if let Some(term) = log.stand_in() {
+            admit(self.overlap_with_stand_in(term, is_mine)?)?;
         }
         let Some(head) = log.head.clone() else { return Ok((Some(log), None)) };
-        let durable = self.own.durable()?;
-        let history = self.own.history();
-        let shipped = head.position.state;
-        let holds = |object: &LogObjectHeader| comparison::holds((&history, durable), object);
-        let is_twin = holds(&head) && self.own.has_last_group(&log, &head)? == Some(false);
+        let overlap = self.overlap(&log)?;
+        let is_twin = matches!(overlap, Overlap::Whole { .. }) && self.own.has_last_group(&log, &head)? == Some(false);
         seeded_bug!(TwinUnnoticed: is_twin = false);
-        let continues_own_log = holds(&head) && !is_twin && (is_mine || self.succeeds);
-        if !continues_own_log && !self.adopt {
-            // The last group also differs if its object is truncated. Reading the object gives the right error then.
-            if is_twin {
-                log.object_at(head.name.from, head.name.from)?;
-            }
-            if is_mine && !is_twin && durable < shipped {
-                return Err(RemoteError::Behind { bucket, shipped, own: durable }.into());
-            }
-            if !is_mine && !holds(&head) && self.is_replaced_in_older_copy(&log.lineage)? {
-                let shared = ownership::last_common(&log, holds)?.map_or(Lsn::NONE, |last| last.position.complete);
-                return Err(RemoteError::Fenced { bucket, shipped: shared }.into());
-            }
-            return Err(RemoteError::Diverged { bucket, shipped }.into());
-        }
+        admit(if is_twin { Overlap::Diverged { shipped: head.position.state } } else { overlap })?;
         // Ship the whole volume again if that was requested, or after a machine was cloned: both machines have the
         // same epochs, so nothing shows where their logs diverged.
-        let last = if self.anew || is_twin {
+        let last = if anew || is_twin {
             None
         } else {
-            match ownership::last_common(&log, holds)? {
+            match self.last_common(&log)? {
                 Some(last) if last != head && self.own.has_last_group(&log, &last)? != Some(true) => None,
                 last => last,
             }
         };
-        assert!(self.adopt || self.anew || last == log.head, "I75: a volume would cut a log that it has not adopted");
+        assert!(adopt || anew || last == log.head, "I75: a volume would cut a log that it has not adopted");
         Ok((Some(log), last))
     }
 
-    /// Whether the standby that owns `lineage` has replaced this volume, and did so in an older copy of the bucket.
-    /// That copy lacks this volume's last term, so both volumes may have used the same term numbers. Comparing term
-    /// numbers then proves nothing.
-    fn is_replaced_in_older_copy(&self, lineage: &Lineage) -> BackupResult<bool> {
+    fn admit(&self, found: Option<&Found>) -> BackupResult<()> {
+        let role = Role::Shipper(self.rights);
+        let own = Visitor { geometry: self.own.geometry(), term: self.term, reached: self.shipped, role };
+        Ok(gate::admit(self.calls.name(), &own, found)?)
+    }
+
+    fn overlap(&self, log: &RemoteLog) -> BackupResult<Overlap> {
+        let shipped = log.head.as_ref().map_or(Lsn::NONE, |head| head.position.state);
+        let own = self.own.durable()?;
+        Ok(if log.head.as_ref().is_none_or(|head| comparison::holds((&self.own.history(), own), head)) {
+            Overlap::Whole { shipped }
+        } else if own < shipped {
+            Overlap::Behind { shipped, own }
+        } else {
+            Overlap::Diverged { shipped }
+        })
+    }
+
+    fn last_common(&self, log: &RemoteLog) -> BackupResult<Option<Arc<LogObjectHeader>>> {
+        let durable = self.own.durable()?;
+        let history = self.own.history();
+        Ok(ownership::last_common(log, |object| comparison::holds((&history, durable), object))?)
+    }
+
+    /// If the owner of `lineage` is a standby that has replaced this volume, returns the newest state that they share.
+    fn replaced_at(&self, lineage: &Lineage) -> BackupResult<Option<Lsn>> {
         let own = self.own.geometry().volume;
         let claimant = |term| ownership::read_claim(self.calls, term).map(|claim| claim.map(|claim| claim.volume));
-        Ok(lineage.promoted > 0
-            && claimant(self.term)? != Some(own)
-            && claimant(lineage.promoted)? == Some(lineage.geometry.volume)
-            && ownership::has_replaced(self.calls, lineage, own)?)
+        if lineage.promoted == 0 {
+            return Ok(None);
+        } else if self.term == 0 {
+            // The volume's backup note is gone, or belongs to another bucket.
+            return Ok(ownership::has_replaced(self.calls, lineage, own)?.then_some(self.shipped));
+        }
+        let is_replaced = gate::is_replaced(lineage, own, self.term);
+        if claimant(self.term)? == Some(own) {
+            return Ok(is_replaced.then_some(self.shipped));
+        }
+        // The bucket lacks this volume's last term, so it is an older copy. A standby that had not seen that term may
+        // have been promoted under a lower number. If this volume has all of its log, that promotion is long past.
+        let log = RemoteLog::of(self.calls, lineage.clone())?;
+        let is_replaced = is_replaced
+            || !matches!(self.overlap(&log)?, Overlap::Whole { .. })
+                && claimant(lineage.promoted)? == Some(lineage.geometry.volume)
+                && ownership::has_replaced(self.calls, lineage, own)?;
+        if !is_replaced {
+            return Ok(None);
+        }
+        Ok(Some(self.last_common(&log)?.map_or(Lsn::NONE, |last| last.position.complete)))
     }
 
-    /// The newest lineage needs more log to become restorable, and readers use an earlier lineage until then. Fails
-    /// unless this volume may ship that log, and so replace the earlier lineage.
-    fn check_stand_in(&self, term: u64, is_mine: bool) -> BackupResult<()> {
+    /// The newest lineage needs more log to become restorable, and readers use the lineage of `term` until then.
+    /// Shipping that log replaces the earlier lineage, so this compares the volume with it.
+    fn overlap_with_stand_in(&self, term: u64, is_mine: bool) -> BackupResult<Overlap> {
         if is_mine && !self.goal.is_none() {
-            return Ok(());
+            return Ok(Overlap::Unknown);
         }
-        let bucket = self.calls.name();
         let old =
             match log::lineage_with_term(self.calls, term).and_then(|lineage| RemoteLog::rescue(self.calls, lineage)) {
-                Err(e) if e.is_damage() && is_mine => return Ok(()),
+                Err(e) if e.is_damage() && is_mine => return Ok(Overlap::Unknown),
+                Err(e) if e.is_damage() && self.rights.adopt => return Ok(Overlap::Diverged { shipped: Lsn::NONE }),
                 old => old?.0,
             };
-        let shipped = old.head.as_ref().map_or(Lsn::NONE, |head| head.position.state);
-        let own = self.own.durable()?;
-        let holds = old.head.as_ref().is_none_or(|head| comparison::holds((&self.own.history(), own), head));
-        // If the previous lineage belongs to another volume, the user told this volume to take over the backup, so the
-        // two logs need not match.
-        if is_mine && (holds || old.lineage.geometry.volume != self.own.geometry().volume) {
-            Ok(())
-        } else if is_mine && own < shipped {
-            Err(RemoteError::Behind { bucket, shipped, own }.into())
+        if !is_mine {
+            Ok(Overlap::Diverged { shipped: old.head.map_or(Lsn::NONE, |head| head.position.state) })
+        } else if old.lineage.geometry.volume != self.own.geometry().volume {
+            // The user has told this volume to take over another one's backup, so the two logs need not match.
+            Ok(Overlap::Unknown)
         } else {
-            Err(RemoteError::Diverged { bucket, shipped }.into())
+            self.overlap(&old)
         }
     }
 
-    /// Fails if the newest lineage, which cannot be read, belongs to another volume according to the claim of its term.
-    fn check_last_claim(&self) -> BackupResult<()> {
+    /// The owner of a bucket whose newest lineage cannot be read, according to the claim of that term.
+    fn last_claimant(&self) -> BackupResult<Option<Found>> {
         let term = log::highest(self.calls, LINEAGES)?.max(log::shipped_term(self.calls)?);
-        let owner =
-            ownership::read_claim(self.calls, term)?.map(|claim| claim.volume).filter(|volume| !volume.is_nil());
-        if let Some(volume) = owner
-            && volume != self.own.geometry().volume
-            && !self.adopt
-        {
-            return Err(RemoteError::OtherVolume { bucket: self.calls.name(), volume }.into());
-        }
-        Ok(())
+        let own = self.own.geometry();
+        let claim =
+            ownership::read_claim(self.calls, term)?.filter(|it| !it.volume.is_nil() && it.volume != own.volume);
+        // Only the user can tell whether that volume is another instance of this one.
+        let found = |volume| {
+            let owner = Geometry { volume, log: if self.rights.adopt { own.log } else { volume }, ..own };
+            Found { owner, term, replaced_at: None, original: None, overlap: Overlap::Diverged { shipped: Lsn::NONE } }
+        };
+        Ok(claim.map(|claim| found(claim.volume)))
     }
 
     /// Stops all earlier owners (I73), and returns the `resume_point` in the log that they have left.
     pub fn close_earlier_terms(&self, claimed: &mut Claimed) -> BackupResult<ResumePoint> {
         loop {
             let (log, last) = self.resume_point()?;
-            if self.anew {
+            if self.rights.anew {
                 claimed.close_what_is_left(log.as_ref())?;
             } else if !claimed.close_earlier_terms(log.as_ref())? {
                 continue;

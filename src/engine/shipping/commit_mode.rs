@@ -10,12 +10,13 @@ use crate::bucket::Bucket;
 use crate::config::backup::{Backup, lease_of};
 use crate::config::options::Options;
 use crate::engine::format::backup_note::BackupNote;
-use crate::engine::format::superblock::{ENTRIES_MAX, Superblock};
+use crate::engine::format::superblock::{ENTRIES_MAX, Geometry, Superblock};
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::objects::{CLAIMS, Lineage, MARK, numbered};
 use crate::engine::remote::{RemoteResult, lease, log};
 use crate::engine::shipping::forks::former_writer;
 use crate::engine::shipping::forks::place::VolumeDirs;
+use crate::engine::shipping::gate::{self, Found, Visitor};
 use crate::engine::shipping::own_writer;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
@@ -23,7 +24,6 @@ use crate::engine::writer::lifecycle::locking::SynchronousOpen;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{NO_BACKUP_OF_FORK, OpenError, RemoteError};
 use std::time::Duration;
-use uuid::Uuid;
 
 pub const USUAL: SynchronousOpen = SynchronousOpen { check: check_bucket, start: start_shipping };
 /// The open after a promotion. It skips the check of the bucket, because the promotion has just written the lineage.
@@ -50,17 +50,18 @@ fn backup_of(options: &Options, note: Option<&BackupNote>) -> RemoteResult<Backu
     Ok(Backup::to(bucket).rpo(note.rpo.max(Duration::from_secs(1))).hold(note.hold).late(note.late).plain(true))
 }
 
-/// If `lineage` shows that a standby has replaced the volume, fences the volume and its forks, and returns an error.
+/// If `lineage` shows that a standby has replaced the volume, fences the volume and its forks, and returns an error. Also
+/// fails for the lineage of an unrelated volume.
 pub fn fence_if_replaced(
     azs: &Azs,
-    volume: Uuid,
+    own: Geometry,
     calls: &Calls,
     lineage: &Lineage,
     options: &Options,
 ) -> Result<(), OpenError> {
-    let is_replaced = |note: &&BackupNote| {
-        note.bucket == calls.name() && lineage.geometry.volume != volume && (1..lineage.promoted).contains(&note.term)
-    };
+    gate::admit(calls.name(), &Visitor::reader(own), Some(&Found::of(lineage)))?;
+    let is_replaced =
+        |note: &&BackupNote| note.bucket == calls.name() && gate::is_replaced(lineage, own.volume, note.term);
     let Some(note) = azs.backup.note.as_deref().filter(is_replaced) else { return Ok(()) };
     let root_fenced = former_writer::fence(azs, &calls.0);
     let forks_fenced = former_writer::fence_all(&VolumeDirs::root(azs), &calls.0, options);
@@ -88,7 +89,7 @@ fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(),
     }
     let check = || {
         let lineage = lineage?.ok_or(RemoteError::Vanished { bucket: calls.name(), shipped })?;
-        fence_if_replaced(azs, newest.geometry.volume, &calls, &lineage, options)?;
+        fence_if_replaced(azs, newest.geometry, &calls, &lineage, options)?;
         if newest.history.entries().len() > ENTRIES_MAX / 4 * 3 {
             // Refuse the open, because it would add another epoch to an epoch history that is nearly full. Only a
             // checkpoint shortens that history, and a checkpoint needs the bucket to accept uploads.

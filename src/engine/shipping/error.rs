@@ -57,6 +57,12 @@ pub enum BackupError {
          ones, so run `quorate switch` again before you promote"
     )]
     SwitchUnfinished(Box<BackupError>),
+    /// The promotion after a switchover has not started, because a fork could not be fetched.
+    #[error(
+        "the promotion has not started: {0}; repair the bucket from the old primary and promote again, or promote \
+         without --end to leave that fork out"
+    )]
+    NotPromoted(Box<BackupError>),
     /// The volume could not be closed.
     #[error(transparent)]
     Close(#[from] CloseError),
@@ -89,7 +95,7 @@ impl BackupError {
             Self::Unsettled(_) | Self::SwitchUnfinished(_) => ErrorKind::OutcomeUnknown,
             Self::Mismatch(_) | Self::Differs { .. } => ErrorKind::Damaged,
             Self::NotKept(_) => ErrorKind::NotFound,
-            Self::Fork { cause, .. } => cause.kind(),
+            Self::Fork { cause, .. } | Self::NotPromoted(cause) => cause.kind(),
         }
     }
 

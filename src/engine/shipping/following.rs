@@ -1,6 +1,7 @@
 //! A volume that follows a bucket: it finds its place in the bucket's log, polls for the next log object, and can take
 //! over the backup.
 
+mod download;
 mod promotion;
 mod standby_volume;
 
@@ -27,6 +28,7 @@ use crate::engine::remote::objects::{LINEAGES, LogObjectName, MARK, end_of_term,
 use crate::engine::remote::ownership;
 use crate::engine::shipping::comparison::LogExtent;
 use crate::engine::shipping::forks::former_writer;
+use crate::engine::shipping::gate::{self, Found, Role, Visitor};
 use crate::engine::shipping::mirror::{Mirror, MirrorTarget};
 use crate::engine::shipping::stored_states::StoredState;
 use crate::engine::shipping::{BackupResult, comparison};
@@ -36,7 +38,7 @@ use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::{backup_files, condition_files};
 use crate::engine::slot::workers::start;
 use crate::engine::writer::lifecycle::open::{new_directories, new_id};
-use crate::error::{OpenError, RemoteError};
+use crate::error::{ErrorKind, OpenError, RemoteError};
 use crate::health::Upstream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -66,6 +68,8 @@ pub struct Following<M = Mirror> {
     asked: Instant,
     /// The term of a claim that has no lineage yet, and when that claim was first seen.
     claimed: Option<(u64, Instant)>,
+    /// Whether the user allows the volume to discard commits. That ends once it has caught up.
+    may_discard: bool,
     /// The range of log that this volume has discarded, because the bucket does not have it.
     pub dropped: Option<(Lsn, Lsn)>,
     /// The term that a successful promotion has acquired.
@@ -212,11 +216,9 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
             None => None,
         };
         let (azs, geometry) = match (found, &local, fork) {
-            (Some(azs), Some(local), _) if local.geometry.log == log.lineage.geometry.log => (azs, local.geometry),
-            (_, Some(_), _) => {
-                return Err(
-                    RemoteError::OtherVolume { bucket: calls.name(), volume: log.lineage.geometry.volume }.into()
-                );
+            (Some(azs), Some(local), _) => {
+                gate::admit(calls.name(), &Visitor::reader(local.geometry), Some(&Found::of(&log.lineage)))?;
+                (azs, local.geometry)
             }
             (Some(azs), None, Some(volume)) if azs.present().contains(&None) => {
                 (azs.with_new_slots(options.file_mode)?, Geometry { volume, ..log.lineage.geometry })
@@ -270,63 +272,63 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         let bucket = self.log.calls.name();
         let (common, is_bucket_behind) = self.compare((&own.history, own.end))?;
         let has_more = bytes_in(own.history.entries(), common, own.end) > 0;
-        let drops_log = has_more && (local.followed.is_none() || !is_bucket_behind);
-        self.dropped = drops_log.then_some((common, own.end));
-        if let Some(term) = local.followed
-            && local.is_recovered
-            && (!has_more || is_bucket_behind)
-        {
+        if let Some(term) = local.followed {
             self.mirror.set_term(term);
-            return self.mirror.show(local.state, common, false, &self.log);
-        } else if local.followed.is_none() {
-            let files = &self.mirror.azs.backup;
-            let lineage = &self.log.lineage;
-            let note = files.note.as_ref().filter(|note| note.term > 0 && note.bucket == bucket);
-            let is_replaced = note.is_some_and(|note| lineage.promoted > note.term);
-            // If the `fenced` file is marked as paused, a switchover was interrupted. The bucket may then lack the
-            // volume's last commits, so those commits must not be discarded.
-            let is_given_up = files.fence.as_ref().is_some_and(|fence| !fence.is_paused);
-            // Detect a bucket that lacks commits which this volume has already shipped. That happens if the volume has
-            // since moved to another bucket, or if the bucket was replaced by an older copy.
-            let is_outdated = files.fence.as_ref().is_some_and(|fence| {
-                (fence.bucket != bucket || is_bucket_behind && !is_replaced)
-                    && bytes_in(own.history.entries(), common, fence.shipped.min(own.end)) > 0
-            });
-            if is_outdated || (has_more || !local.is_recovered) && !is_given_up && !is_replaced {
-                return Err(RemoteError::Ahead { bucket, common }.into());
+            // The first poll decides whether the bucket continues the standby's log.
+            if local.is_recovered {
+                return self.mirror.show(local.state, common, false, &self.log);
+            } else if has_more && !is_bucket_behind {
+                self.discard(common, own.end)?;
             }
-            let Mirror { azs, options, .. } = &self.mirror;
-            if options.keeps_acknowledged && !local.geometry.is_fork {
-                let noted = note.into_iter().chain(&files.fence).map(|note| note.acknowledged).max();
-                let acknowledged = match noted {
-                    Some(noted) if local.is_synchronous && !noted.is_none() => Some(noted),
-                    _ if local.is_recovered => Some(own.end),
-                    _ => None,
-                };
-                seeded_bug!(RejoinDiscards: acknowledged = Some(common));
-                if !is_given_up && !is_replaced {
-                    return Err(RemoteError::Ahead { bucket, common }.into());
-                } else if acknowledged.is_none_or(|end| bytes_in(own.history.entries(), common, end) > 0) {
-                    return Err(RemoteError::Fenced { bucket, shipped: common }.into());
-                }
-            }
-            if !is_given_up && !is_replaced && condition_files::is_backup_running(azs) {
-                let why = "the volume is still the primary, and its backup is running; specify the standby's \
-                    directories, or stop that process first";
-                return Err(OpenError::Placement(why.into()).into());
-            }
-            former_writer::check_held(azs, &self.log, has_more || !local.is_recovered, options)?;
-            self.log.newest_complete()?;
-            let is_automatic = options.keeps_acknowledged && !local.geometry.is_fork;
-            assert!(!is_automatic || is_given_up || is_replaced, "F10: a primary would discard its log by itself");
-            let may_discard = (is_given_up || is_replaced) && !options.keeps_acknowledged;
-            former_writer::give_up(azs, &self.log.calls.0, may_discard, options)?;
-            self.mirror.shipped = note.map_or(Lsn::MAX, |n| n.shipped.min(end_of_term(&self.log.spans, n.term)));
-            // Record the volume as fenced, so that it cannot accidentally become a writer again.
-            let fence = BackupNote { bucket, shipped: common, is_fenced: true, ..BackupNote::default() };
-            backup_files::write(&self.mirror.azs, &fence)?;
+            return self.mirror.jump(common, &self.log);
         }
-        self.jump(common)
+        let files = &self.mirror.azs.backup;
+        let lineage = &self.log.lineage;
+        let note = files.note.as_ref().filter(|note| note.term > 0 && note.bucket == bucket);
+        let is_replaced = note.is_some_and(|note| gate::is_replaced(lineage, local.geometry.volume, note.term));
+        // If the `fenced` file is marked as paused, a switchover was interrupted. The bucket may then lack the
+        // volume's last commits, so those commits must not be discarded.
+        let is_given_up = files.fence.as_ref().is_some_and(|fence| !fence.is_paused);
+        // Detect a bucket that lacks commits which this volume has already shipped. That happens if the volume has
+        // since moved to another bucket, or if the bucket was replaced by an older copy.
+        let is_outdated = files.fence.as_ref().is_some_and(|fence| {
+            (fence.bucket != bucket || is_bucket_behind && !is_replaced)
+                && bytes_in(own.history.entries(), common, fence.shipped.min(own.end)) > 0
+        });
+        if is_outdated || (has_more || !local.is_recovered) && !is_given_up && !is_replaced {
+            return Err(RemoteError::Ahead { bucket, common }.into());
+        }
+        let Mirror { azs, options, .. } = &self.mirror;
+        if !options.destroys {
+            let noted = note.into_iter().chain(&files.fence).map(|note| note.acknowledged).max();
+            let acknowledged = match noted {
+                Some(noted) if local.is_synchronous && !noted.is_none() => Some(noted),
+                _ if local.is_recovered => Some(own.end),
+                _ => None,
+            };
+            seeded_bug!(RejoinDiscards: acknowledged = Some(common));
+            if !is_given_up && !is_replaced && !local.geometry.is_fork {
+                let why = "the volume is a primary, and no standby has replaced it: specify the standby's \
+                        directories, or add --destroy (`Options::destroy`) to make this volume read-only";
+                return Err(OpenError::of_kind(ErrorKind::Invalid, why).into());
+            } else if acknowledged.is_none_or(|end| bytes_in(own.history.entries(), common, end) > 0) {
+                return Err(RemoteError::WouldDiscard { bucket, common }.into());
+            }
+        }
+        if !is_given_up && !is_replaced && condition_files::is_backup_running(azs) {
+            let why = "the volume is still the primary, and its backup is running; specify the standby's \
+                    directories, or stop that process first";
+            return Err(OpenError::Placement(why.into()).into());
+        }
+        former_writer::check_held(azs, &self.log, has_more || !local.is_recovered, options)?;
+        self.log.newest_complete()?;
+        former_writer::give_up(azs, &self.log.calls.0, options)?;
+        self.mirror.shipped = note.map_or(Lsn::MAX, |n| n.shipped.min(end_of_term(&self.log.spans, n.term)));
+        // Record the volume as fenced, so that it cannot accidentally become a writer again.
+        let fence = BackupNote { bucket, shipped: common, is_fenced: true, ..BackupNote::default() };
+        backup_files::write(&self.mirror.azs, &fence)?;
+        self.dropped = has_more.then_some((common, own.end));
+        self.mirror.replace_state(common, self.mirror.shipped, &self.log)
     }
 
     /// Copies one missing frame of log from the bucket to a slot. Returns false if there is no such frame.
@@ -347,6 +349,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
 impl<M: StandbyVolume> Following<M> {
     pub fn new(mirror: M, log: RemoteLog) -> Following<M> {
         Following {
+            may_discard: mirror.state().options.destroys,
             mirror,
             log,
             last: None,
@@ -370,6 +373,28 @@ impl<M: StandbyVolume> Following<M> {
         history.extend_back(outline.as_ref().map_or(&[], |outline| &outline.manifest.history));
         let is_behind = comparison::holds(own, head) && bytes_in(own.0.entries(), position.end, own.1) > 0;
         Ok((comparison::common_end(own, (&history, position.end)), is_behind || position.complete.is_none()))
+    }
+
+    /// Reads the bucket's newest log, and fails unless the gate admits this standby to it in `role`.
+    fn reopen(&self, role: Role) -> BackupResult<RemoteLog> {
+        let log = RemoteLog::open(&self.log.calls)?;
+        seeded_bug!(ReopenedWithoutGate: return Ok(log));
+        let own = self.mirror.state();
+        let role = if self.may_discard { Role::Reader } else { role };
+        let found = Found { term: log.unfinished.unwrap_or(log.lineage.term), ..Found::of(&log.lineage) };
+        let visitor = Visitor { geometry: own.geometry, term: own.term, reached: own.end, role };
+        gate::admit(log.calls.name(), &visitor, Some(&found))?;
+        Ok(log)
+    }
+
+    /// Fails unless the standby may discard its log from `common` to `end`.
+    fn discard(&mut self, common: Lsn, end: Lsn) -> BackupResult<()> {
+        seeded_bug!(StandbyDiscards: self.may_discard = true;);
+        if !self.may_discard {
+            return Err(RemoteError::WouldDiscard { bucket: self.log.calls.name(), common }.into());
+        }
+        self.dropped = Some((common, end));
+        Ok(())
     }
 
     /// Jumps to the bucket's newest state, skipping the states in between.
@@ -418,7 +443,7 @@ impl<M: StandbyVolume> Following<M> {
                 _ => (),
             }
         }
-        let log = RemoteLog::open(&calls)?;
+        let log = self.reopen(Role::Standby)?;
         let term = log.lineage.term;
         if !log::is_newest(&calls, term)? {
             self.wait_for_claim(term + 1)?;
@@ -428,6 +453,7 @@ impl<M: StandbyVolume> Following<M> {
         if self.catch_up(term)? == CatchUp::Done {
             self.next = Some(LogObjectName { term, from: self.log.end() });
             self.claimed = None;
+            self.may_discard = false;
         } else if let Some(head) = self.log.head.as_ref().filter(|head| head.position.end < self.mirror.state().end) {
             let why = format!(
                 "this standby has it up to LSN {}, so the bucket is an older copy; put the newer one back, run the \
@@ -506,7 +532,7 @@ impl<M: StandbyVolume> Following<M> {
             let inherited = end_of_term(&self.log.spans, self.mirror.state().term);
             seeded_bug!(TwinLogKept: inherited = Lsn::MAX);
             if bytes_in(history.entries(), common, own_end) > 0 {
-                self.dropped = Some((common, own_end));
+                self.discard(common, own_end)?;
                 self.jump(common)?;
             } else if own_end > inherited {
                 self.jump(common)?;

@@ -8,6 +8,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::clock::lease_time;
 use crate::engine::remote::lease::{Renewal, Renewer};
+use crate::engine::remote::objects::Claim;
 use crate::engine::remote::{RemoteResult, ownership};
 use crate::engine::writer::monitor::backup_watch::BackupWatch;
 use crossbeam_channel::Receiver;
@@ -162,8 +163,9 @@ impl LeaseHolder {
     /// afterwards (F6).
     fn renew(&mut self, term: u64) -> RemoteResult<bool> {
         // A writer must not renew its lease if it cannot read the bucket, or sees an empty mount point in the bucket's
-        // place.
-        if ownership::read_claim(&self.renewer.calls, term)?.is_none_or(|claim| claim.volume != self.writer.0) {
+        // place. A damaged claim names no volume.
+        let is_own = |claim: Claim| claim.volume == self.writer.0 || claim.volume.is_nil();
+        if !ownership::read_claim(&self.renewer.calls, term)?.is_some_and(is_own) {
             return Ok(false);
         }
         let renewal = Renewal { volume: self.writer.0, term, lease: Some(self.lease), address: self.address.clone() };

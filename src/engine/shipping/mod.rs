@@ -8,7 +8,8 @@
 //! The [`shipper`] reads durable log from its [`origin`]: a writer in this process, or a member that follows one. It
 //! works in four steps:
 //!
-//! 1. **Attach.** It reads the newest lineage. The [`claimant`] checks that the volume has the bucket's log (I75).
+//! 1. **Attach.** It reads the newest lineage. The [`claimant`] compares the volume with it, and the [`gate`] decides
+//!    whether the volume may continue the bucket's log (I75).
 //! 2. **Take a term**, usually just before the first upload. It creates the claim for the next term, and *closes* the
 //!    earlier terms by taking the names that their owners need next. Then it writes its lineage and start object (I73).
 //! 3. **Upload**, when the RPO demands it or a caller waits. The [`cutter`] packs whole groups into a log object, which
@@ -41,6 +42,7 @@ pub(crate) mod cutter;
 pub(crate) mod error;
 pub(crate) mod following;
 pub(crate) mod forks;
+pub(crate) mod gate;
 mod inventory;
 mod lease_holder;
 pub(crate) mod mirror;

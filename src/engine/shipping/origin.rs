@@ -90,6 +90,10 @@ pub trait Origin {
     fn may_continue_from(&self, _state: Lsn) -> bool {
         false
     }
+    /// The volume's last state, if a switchover has shipped all of its log since this backup began.
+    fn switched_at(&self) -> Option<Lsn> {
+        None
+    }
     /// Appends padding if necessary, so that there will be log to ship. Returns false if nothing can be appended.
     fn append_filler(&self) -> bool {
         false
@@ -302,5 +306,13 @@ impl Origin for JoinedOrigin<'_> {
 
     fn is_awaited(&self) -> bool {
         true
+    }
+
+    fn switched_at(&self) -> Option<Lsn> {
+        let options = self.options();
+        let now = Azs::open(&self.azs.paths.clone().into(), options.allow_volatile, options.allow_remote).ok()?;
+        let fence = now.backup.fence.filter(|fence| !fence.is_paused && self.azs.backup.fence.is_none())?;
+        (self.fork.is_none() && !self.reader().has_log(fence.shipped, self.member.follower.seen()))
+            .then_some(fence.shipped)
     }
 }

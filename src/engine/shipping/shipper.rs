@@ -2,6 +2,7 @@
 //! modules `stage`, `pace` and `rivals` make the decisions and do no I/O, and the other files make the requests. The
 //! parent module describes the steps.
 
+mod asking;
 mod fork_list;
 mod free_space;
 mod lost_objects;
@@ -11,7 +12,6 @@ mod presence;
 mod promotions;
 mod rivals;
 mod stage;
-mod succession;
 mod synchronous;
 mod term;
 
@@ -25,6 +25,7 @@ use crate::config::backup::Backup;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::remote::calls::{Calls, jittered};
+use crate::engine::remote::home::Home;
 use crate::engine::remote::log_object::{LOG_MAX, LogObjectHeader, Position};
 use crate::engine::remote::objects::{CLOCK_STEPS, MARK, numbered};
 use crate::engine::shipping::cutter::{Cutter, HeaderFields};
@@ -77,8 +78,9 @@ pub struct Shipper<'a> {
     since_manifest: u64,
     /// Whether this shipper has ever attached to the bucket successfully.
     was_attached: bool,
-    /// Whether the volume is a restored one that may continue the backup, because the original has not answered.
-    succeeds: bool,
+    /// Whether the backup's owner, which this volume is to replace, has shown no sign of life.
+    is_owner_silent: bool,
+    home: Home,
     /// Whether a failure to write the backup note has already been reported.
     has_reported_note_error: bool,
     /// When the shipper last tried to free space in the bucket and found nothing to delete.
@@ -94,6 +96,7 @@ impl<'a> Shipper<'a> {
         family: &'a Arc<FamilyBackup>,
     ) -> Shipper<'a> {
         let now = clock::now();
+        let is_fork = origin.reader().geometry().is_fork;
         Shipper {
             origin,
             backup: backup.clone(),
@@ -111,7 +114,9 @@ impl<'a> Shipper<'a> {
             age: (0, now),
             since_manifest: 0,
             was_attached: false,
-            succeeds: false,
+            // The root volume has decided for its forks.
+            is_owner_silent: is_fork && backup.adopt,
+            home: if is_fork { Home::default() } else { Home::of(&origin.azs().paths) },
             has_reported_note_error: false,
             space_sought: None,
             plan: LineagePlan::default(),
@@ -137,6 +142,11 @@ impl<'a> Shipper<'a> {
             match turned {
                 Ok(true) => return Ok(self.note.shipped),
                 Ok(false) => backoff.reset(),
+                Err(BackupError::Remote(RemoteError::Fenced { .. } | RemoteError::Outbid { .. }))
+                    if let Some(end) = self.origin.switched_at() =>
+                {
+                    return Ok(end);
+                }
                 Err(e) => {
                     self.failed(e, order)?;
                     self.origin.expect_verdict(None);
@@ -333,7 +343,10 @@ impl<'a> Shipper<'a> {
                 complete == before.complete || has_caught_up(),
                 "I80: a lineage would count before it has caught up"
             );
-            let is_refused = object.has_plain_pages && !self.backup.allows_plain();
+            // The owner of a key expects a new backup to be encrypted, wherever it is.
+            let is_new_with_key = before.complete.is_none() && self.origin.reader().key_store.list().is_some();
+            let is_allowed = if is_new_with_key { self.backup.plain } else { self.backup.allows_plain() };
+            let is_refused = object.has_plain_pages && !is_allowed;
             // If the first upload is refused because it has unencrypted pages, do not retain log for the backup. The
             // user must re-encrypt the volume, and retained log would keep the unencrypted pages from being freed.
             self.note.hold = if is_refused && before.complete.is_none() { 0 } else { self.backup.hold };

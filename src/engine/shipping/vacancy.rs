@@ -38,7 +38,7 @@
 //! a switchover's offer (F11), or to finish its own interrupted promotion. If a user promotes it anyway, the old
 //! primary may hold the only copy of such commits, and step 6 would discard them. A site never does that by itself
 //! (F10). It stays fenced, keeps its log readable, and reports the condition `VolumeFenced`, until the user discards
-//! the commits with `quorate follow`.
+//! the commits with `quorate follow --destroy`.
 
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;
@@ -336,7 +336,8 @@ mod tests {
     fn listed(number: u64) -> WatchEvent {
         let volume = Uuid::nil();
         let geometry = Geometry { volume, log: volume, page_size: 0, block_size: 0, pg_size: 0, is_fork: false };
-        let lineage = Some(Lineage { term: 1, lease: Some(DEFAULT_LEASE), ..first_lineage(geometry) });
+        let lineage =
+            Some(Lineage { term: 1, lease: Some(DEFAULT_LEASE), ..first_lineage(geometry, Default::default()) });
         WatchEvent::Listed(Box::new(NewestObjects { number, renewal: renewal_of(1, "a"), claim: 1, lineage }))
     }
 
@@ -394,7 +395,8 @@ mod tests {
             ((own, 5, 0), 5, Some((4, 0)), Some(6600)),
         ] {
             let geometry = Geometry { volume, log: other, page_size: 0, block_size: 0, pg_size: 0, is_fork: false };
-            let lineage = Lineage { term: 5, promoted, lease: seconds(lease), ..first_lineage(geometry) };
+            let lineage =
+                Lineage { term: 5, promoted, lease: seconds(lease), ..first_lineage(geometry, Default::default()) };
             let renewal =
                 renewal.map(|(term, lease)| Renewal { volume, term, lease: seconds(lease), address: "a".into() });
             assert_eq!(renewal.as_ref().and_then(|renewal| Renewal::decode(&renewal.encode(own))), renewal);

@@ -398,7 +398,7 @@ fn check_different(azs: [&PathBuf; 3], real: [Option<&PathBuf>; 3]) -> Result<()
     Err(OpenError::Placement(format!("{path} is given twice: specify three different directories")))
 }
 
-pub(super) fn slot_path(azs: &[PathBuf; 3], slot: Slot) -> PathBuf {
+pub(crate) fn slot_path(azs: &[PathBuf; 3], slot: Slot) -> PathBuf {
     azs[slot.az()].join(format!("slot-{slot}"))
 }
 

@@ -134,7 +134,8 @@ impl LocalLog for ModelVolume {
 
 impl StandbyVolume for ModelVolume {
     fn state(&self) -> ShownState<'_> {
-        static OPTIONS: LazyLock<Options> = LazyLock::new(|| Options::default().poll(HOUR, HOUR).stall_max(HOUR));
+        static OPTIONS: LazyLock<Options> =
+            LazyLock::new(|| Options::default().poll(HOUR, HOUR).stall_max(HOUR).destroy(true));
         ShownState {
             geometry: self.geometry(),
             history: self.history(),

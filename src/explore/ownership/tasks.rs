@@ -5,6 +5,7 @@ use super::promises::Excuses;
 use crate::base::lsn::Lsn;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::remote::calls::Calls;
+use crate::engine::remote::home::Home;
 use crate::engine::remote::lease::RENEWALS;
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::log_object::{LogObjectHeader, Position};
@@ -14,6 +15,7 @@ use crate::engine::remote::prune::{self, NeededLog};
 use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::claimant::{Claimant, LocalLog};
 use crate::engine::shipping::following::{Following, Promotion, StandbyVolume};
+use crate::engine::shipping::gate::Rights;
 use crate::engine::shipping::shipper::first_lineage;
 use crate::engine::shipping::vacancy::Vacancy;
 use std::sync::Arc;
@@ -163,16 +165,15 @@ impl ModelProcess {
             own: &own,
             term: own.term,
             shipped: Lsn::NONE,
-            adopt: self.adopts,
-            succeeds: false,
-            anew: false,
+            home: &Home::default(),
+            rights: Rights { adopt: self.adopts, anew: false, is_owner_silent: self.adopts },
             goal: self.goal,
         };
         let (log, last) = claimant.close_earlier_terms(&mut claimed)?;
         let position = last.as_ref().map_or_else(Position::default, |last| last.position);
         claimant.goal = claimant.next_goal(log.as_ref(), &position)?;
         self.goal = claimant.goal;
-        let first = Lineage { begun: 0, ..first_lineage(own.geometry()) };
+        let first = Lineage { begun: 0, ..first_lineage(own.geometry(), Home::default()) };
         let mut lineage = claimant.lineage(&claimed, log.as_ref(), last.as_deref(), first, 0)?;
         lineage.lease = self.is_synchronous.then_some(HOUR);
         if let Some(log) = &log {

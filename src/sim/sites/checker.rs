@@ -28,6 +28,8 @@ pub enum Finding {
     RoleMoved,
     /// The name of a replaced primary's next log object is free.
     Unfenced,
+    /// A volume uses a bucket that is not its own.
+    Admitted,
     /// A site has not done its work in time.
     Late,
 }
@@ -198,6 +200,14 @@ impl Checker {
         };
         let own = self.select(|entry| entry.machine == machine.name && stays(entry));
         self.refuse(Finding::Discarded, machine.name, &own - &found);
+    }
+
+    /// Checks that a machine alone has every acknowledged commit.
+    pub fn check_last_copy(&self, machine: &SiteMachine) {
+        let reader = Volume::open_read_only(machine.path(), &machine.options());
+        let whole = reader.ok().filter(|reader| reader.own_health().repair.bytes_left == 0);
+        let found = whole.and_then(|reader| commits_in(reader.view_visible())).unwrap_or_default();
+        self.refuse(Finding::Discarded, machine.name, &self.acknowledged() - &found);
     }
 
     pub fn check_fresh_reads(&mut self, machine: &SiteMachine, timeout: Duration) {

@@ -2,9 +2,10 @@
 //! simulated store through a network of its own. `scheduler` runs the threads one at a time on a virtual clock, so a seed
 //! replays a run exactly.
 //!
-//! `checker` judges all that their clients see. `schedules` has an order of requests for each rule, and `random_runs` draws
-//! faults from a seed.
+//! `checker` judges all that their clients see. `schedules` has an order of requests for each rule, `bad_days` has the
+//! mistakes of operators, and `random_runs` draws faults from a seed.
 
+mod bad_days;
 mod checker;
 mod child_process;
 mod machine;

@@ -205,7 +205,7 @@ impl SiteKeeper {
         let Some(lineage) = log::newest_lineage(&self.calls)? else {
             return Ok(RoleEvent::Asked { is_replaced: false });
         };
-        match commit_mode::fence_if_replaced(&azs, own.geometry.volume, &self.calls, &lineage, &self.options) {
+        match commit_mode::fence_if_replaced(&azs, own.geometry, &self.calls, &lineage, &self.options) {
             Ok(()) => Ok(RoleEvent::Asked { is_replaced: false }),
             Err(OpenError::Backup(RemoteError::Fenced { .. })) => Ok(RoleEvent::Asked { is_replaced: true }),
             Err(e) => Err(e.into()),

@@ -4,6 +4,7 @@ use crate::bucket::Bucket;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log;
 use crate::engine::remote::objects::Lineage;
+use crate::engine::shipping::gate::{self, Found, Visitor};
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files;
@@ -68,11 +69,11 @@ impl Reader {
         let Some(note) = azs.backup.note.as_ref().filter(|note| note.term > 0) else { return Ok(None) };
         let bucket = &note.bucket;
         let own = self.inner.view().reads().pages.reader.geometry();
-        let lineage = newest_lineage(bucket, uses_network)?.filter(|lineage| lineage.geometry.log == own.log);
+        let is_admitted =
+            |lineage: &Lineage| gate::admit(bucket.clone(), &Visitor::reader(own), Some(&Found::of(lineage))).is_ok();
+        let lineage = newest_lineage(bucket, uses_network)?.filter(is_admitted);
         let lineage = lineage.ok_or_else(|| format!("{bucket} has no backup of this volume"))?;
-        // This volume counts as replaced if another volume was promoted in a later term. The next backup run would
-        // fence it by the same rule.
-        let is_replaced = lineage.geometry.volume != own.volume && lineage.promoted > note.term;
+        let is_replaced = gate::is_replaced(&lineage, own.volume, note.term);
         let cause =
             format!("a standby of {bucket} was promoted, so any commits that this volume still accepts will be lost");
         Ok(is_replaced.then(|| Condition::new(ConditionKind::VolumeFenced, cause)))

@@ -122,7 +122,7 @@ impl Site {
         // Until this function returns, tell the other sites that this site is still starting. The caller cannot give
         // the site a tier any earlier.
         *shared.context.reports.lock() = SiteReports { is_site: true, is_rehearsing: true, ..SiteReports::default() };
-        let options = Options { tier: None, keeps_acknowledged: true, ..options.clone() };
+        let options = Options { tier: None, destroys: false, ..options.clone() };
         let mut keeper = SiteKeeper::new(shared.clone(), bucket, options.clone());
         let begun = clock::now();
         while is_blank(&shared.at)? {

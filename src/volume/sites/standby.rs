@@ -191,15 +191,16 @@ impl SharedStandby {
 
 impl Volume {
     /// Makes the directories a standby: a read-only volume that follows the backup in `bucket`. They must be empty, or hold a
-    /// standby, or the volume that a standby has replaced. A replaced volume catches up, and its commits that never reached
-    /// the bucket are discarded. No key is needed.
+    /// standby, or the volume that a standby has replaced. No key is needed. A standby discards no acknowledged commit
+    /// without [`Options::destroy`]: if the bucket does not continue its log, it keeps its state and reports trouble.
     ///
     /// When this returns, any process can [join](Volume::join) the volume or [read](Volume::open_read_only) it. Older log
     /// is read from the bucket until it has arrived. The named forks are there once [`StandbyHealth::level`] is set.
     ///
     /// # Errors
     /// [`Ahead`](crate::RemoteError::Ahead) if the directories hold a volume with commits of its own that nothing has
-    /// replaced, [`OpenError::ForksAtRisk`] if it might lose named forks, and the errors of a bucket and of
+    /// replaced, [`WouldDiscard`](crate::RemoteError::WouldDiscard) if a replaced one has commits that never reached the
+    /// bucket, [`OpenError::ForksAtRisk`] if it might lose named forks, and the errors of a bucket and of
     /// [`Volume::create`].
     pub fn follow(at: impl Into<Placement>, bucket: Bucket, options: &Options) -> Result<Standby, BackupError> {
         let context = Arc::default();

@@ -129,7 +129,9 @@ def follow(call, target):
     family = world.families.get(name) or call.target(target)[1]
     if name in world.families:
         call.must_fail_if(family.role == "primary" and family.volumes[""].state != call.state, "the volume has commits of its own")
-        call.destroys(family.role != "standby", family.volumes[""])
+        has_other_commits = any(name not in bucket.volumes or volume.state != bucket.volumes[name].state
+                                for name, volume in family.volumes.items())
+        call.may_fail_if("--destroy" not in call.flags and (has_other_commits or bucket.has_adopted or bucket.promotions))
         call.may_fail_if(family.role not in ("standby", "fenced") or world.running(family=name) or left_out(family))
         call.may_fail_if((family.peer, family.lineage) != (call.step.family, bucket.lineage) or family.is_disk_away)
         # A standby needs all disks for a new fork, and reports that after it has taken the volume's own log.

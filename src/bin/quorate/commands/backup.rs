@@ -120,8 +120,8 @@ pub struct ShipArguments {
     /// Allow unencrypted pages to leave this machine
     #[arg(long)]
     plain: bool,
-    /// Take over the backup from another volume, such as the original of a restored one. That volume loses its backup,
-    /// and standbys discard its later commits
+    /// Take over the backup from another volume, such as the original of a restored one. That volume loses its backup.
+    /// Refused while it is running
     #[arg(long)]
     adopt: bool,
     /// Upload the entire volume again after the bucket has lost some or all objects
@@ -248,7 +248,7 @@ pub fn warn_before_shipping(ctx: &Context, volume: &VolumePath, bucket: &Bucket,
             other.bucket
         ));
     }
-    if !plain && has_plain_to_ship(ctx, volume, bucket) {
+    if !plain && !is_new && has_plain_to_ship(ctx, volume, bucket) {
         warn(
             "pages written before the volume's first key will be uploaded unencrypted; `quorate reseal` encrypts \
              them, and `quorate backup status` shows when none are left in the bucket",
@@ -304,11 +304,14 @@ fn switch(
     let bucket = bucket(&url.or(own.clone()).ok_or_else(|| no_backup(volume))?)?;
     let is_own = own.as_deref() == Some(bucket.name());
     if let Some(own) = own.filter(|_| !is_own) {
-        warn(format!(
-            "the volume's backup is in {own}, but the remaining log is being uploaded to {}, so standbys of {own} \
-             will miss commits; if that is a mistake, run `switch` again with {own} before you promote",
-            bucket.name()
-        ));
+        // The standbys of a bucket that still works would miss the last commits.
+        if !ctx.destroys && matches!(self::bucket(&own).map(|own| backup::Sites::owner(&own)), Ok(Ok(Some(_)))) {
+            return Err(CliError::new(format!(
+                "the volume's backup is in {own}, whose standbys would miss the last commits; omit the URL, or add \
+                 --destroy if that bucket takes no more uploads"
+            )));
+        }
+        note(format!("standbys of {own} lack the last commits, so promote a standby of {}", bucket.name()));
     }
     let is_usual = is_own && ctx.fork.is_none();
     // A switchover that has stopped the commits already must be able to finish.

@@ -12,6 +12,7 @@ use crate::engine::remote::log_object::LogObjectHeader;
 use crate::engine::remote::objects::{CLAIMS, ClaimPurpose, Lineage, end_of_term};
 use crate::engine::remote::ownership::{self, Claimed};
 use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::gate::Role;
 use crate::engine::shipping::shipper::first_lineage;
 use crate::engine::shipping::vacancy::Vacancy;
 use crate::engine::shipping::{BackupResult, comparison};
@@ -54,6 +55,11 @@ impl Promotion {
     pub const OF_FORK: Promotion =
         Promotion { end: None, watched: u64::MAX, claim_wait: Duration::ZERO, vacancy: None };
 
+    /// Only a user may promote a standby in an older copy of its bucket.
+    fn role(&self) -> Role {
+        if self.vacancy.is_some() { Role::Standby } else { Role::Reader }
+    }
+
     /// Whether another promotion has already replaced the writer that this one is meant to replace.
     fn is_overtaken(&self, log: &RemoteLog) -> bool {
         seeded_bug!(RivalPromotionIgnored: return false);
@@ -70,7 +76,7 @@ impl<M: StandbyVolume> Following<M> {
     /// standbys.
     pub fn prepare_claim(&mut self, promotion: Promotion) -> BackupResult<()> {
         let calls = self.log.calls.clone();
-        let log = RemoteLog::open(&calls)?;
+        let log = self.reopen(promotion.role())?;
         let shipped = log.head.as_ref().map_or(Lsn::NONE, |head| head.position.complete);
         if let Some(end) = promotion.end.filter(|end| *end > shipped) {
             let why = format!("the switchover ended at LSN {end}; check that this is its bucket");
@@ -98,6 +104,7 @@ impl<M: StandbyVolume> Following<M> {
     }
 
     pub fn claim_once(&mut self, promotion: Promotion) -> BackupResult<()> {
+        let followed = self.mirror.state().term;
         // Usually the standby has just polled the bucket and found nothing new. In that case, do not fetch log again
         // before claiming a term.
         let is_current = promotion.vacancy.is_some()
@@ -112,7 +119,7 @@ impl<M: StandbyVolume> Following<M> {
         let geometry = self.mirror.state().geometry;
         let highest = match promotion.vacancy {
             Some(vacancy) => vacancy.claim,
-            None => self.wait_for_rival(promotion)?,
+            None => ownership::skip_known_terms(&calls, self.wait_for_rival(promotion)?, followed)?,
         };
         let mut claimed = Claimed::after(
             &calls,
@@ -148,7 +155,7 @@ impl<M: StandbyVolume> Following<M> {
         let has =
             |object: &LogObjectHeader| object.name.term <= self.mirror.state().term && comparison::holds(own, object);
         let last = ownership::last_common(&self.log, has)?;
-        let lineage = claimed.lineage(Some(&self.log), last.as_deref(), first_lineage(geometry));
+        let lineage = claimed.lineage(Some(&self.log), last.as_deref(), first_lineage(geometry, self.mirror.home()));
         let has_all_log = caught_up == CatchUp::Done && last == self.log.head;
         if promotion.vacancy.is_some() && !has_all_log {
             let why = "this standby's log differs, so it will not take over automatically; check whether the bucket is an older copy".into();
@@ -170,7 +177,7 @@ impl<M: StandbyVolume> Following<M> {
 
     /// Reads the log after the claim of `term`. Fails if the facts on which the promotion was decided no longer hold.
     fn read_log_for(&mut self, promotion: Promotion, term: u64) -> BackupResult<()> {
-        self.log = RemoteLog::open(&self.log.calls)?;
+        self.log = self.reopen(promotion.role())?;
         // Check for a competing standby again. One that was presumed dead may still have written its lineage just
         // before this standby claimed its term.
         let Some(vacancy) = promotion.vacancy else { return self.check_is_first(promotion, term) };
@@ -211,7 +218,7 @@ impl<M: StandbyVolume> Following<M> {
         loop {
             let claimed = log::highest(&calls, CLAIMS)?;
             if claimed > self.log.lineage.term {
-                self.log = RemoteLog::open(&calls)?;
+                self.log = self.reopen(promotion.role())?;
             }
             let highest = claimed.max(self.log.lineage.term);
             self.check_is_first(promotion, highest)?;

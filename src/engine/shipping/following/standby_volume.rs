@@ -1,14 +1,18 @@
 //! The interface between a standby's logic and its volume. The protocol's tests (the explorer) implement it without
 //! files.
 
+use super::download::download;
+use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::config::options::Options;
+use crate::engine::format::stripe::STRIPE;
 use crate::engine::format::superblock::{CommitSetting, Geometry};
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::remote::RemoteResult;
+use crate::engine::remote::home::Home;
 use crate::engine::remote::log::RemoteLog;
 use crate::engine::remote::log_object::LogObject;
-use crate::engine::remote::objects::Span;
+use crate::engine::remote::objects::{Span, end_of_term};
 use crate::engine::remote::ownership::Claimed;
 use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::mirror::{Mirror, MirrorTarget};
@@ -30,6 +34,9 @@ pub struct ShownState<'a> {
 
 pub trait StandbyVolume {
     fn state(&self) -> ShownState<'_>;
+    fn home(&self) -> Home {
+        Home::default()
+    }
     fn set_spans(&mut self, _: &[Span]) {}
     fn enter_term(&mut self, term: u64) -> BackupResult<()>;
     fn apply(&mut self, object: &LogObject, log: &RemoteLog) -> BackupResult<()>;
@@ -59,6 +66,17 @@ impl<F: VolumeAccess> Mirror<F> {
         self.show(MirrorTarget::of(state), common, true, log)?;
         self.unhide()
     }
+
+    /// Like `jump_to` for the newest state, but gives up the volume's current state only once all log of the new one is
+    /// on this machine. The volume has the bucket's log up to `trusted`.
+    pub(super) fn replace_state(&mut self, common: Lsn, trusted: Lsn, log: &RemoteLog) -> BackupResult<()> {
+        let state = StoredState::newest(log)?;
+        seeded_bug!(OldStateGivenUpEarly: return self.jump_to(&state, common, log));
+        let local = download(log, &MirrorTarget::of(&state), common.min(trusted).floor(STRIPE), &self.azs)?;
+        self.jump_to(&state, common, &local)?;
+        while self.fill(Lsn::NONE, &local)? {}
+        self.publish()
+    }
 }
 
 impl<F: VolumeAccess> StandbyVolume for Mirror<F> {
@@ -72,6 +90,10 @@ impl<F: VolumeAccess> StandbyVolume for Mirror<F> {
             is_unfinished: self.shown.unfinished,
             options: &self.options,
         }
+    }
+
+    fn home(&self) -> Home {
+        if self.shown.geometry.is_fork { Home::default() } else { Home::of(&self.azs.paths) }
     }
 
     fn set_spans(&mut self, spans: &[Span]) {
@@ -88,7 +110,10 @@ impl<F: VolumeAccess> StandbyVolume for Mirror<F> {
     }
 
     fn jump(&mut self, common: Lsn, log: &RemoteLog) -> BackupResult<()> {
-        self.jump_to(&StoredState::newest(log)?, common, log)
+        if self.shown.unfinished {
+            return self.jump_to(&StoredState::newest(log)?, common, log);
+        }
+        self.replace_state(common, end_of_term(&log.spans, self.term()), log)
     }
 
     fn check_slots(&mut self) -> BackupResult<()> {

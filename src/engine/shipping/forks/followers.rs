@@ -110,22 +110,22 @@ impl FollowedParent {
     }
 
     /// Calls `step` with each fork that has a backup, parents first, and fetches all its log. A fork that fails is
-    /// added to `skipped`. Skipped forks and their own forks are left alone.
-    fn complete(&self, step: ForkStep<'_>, skipped: &mut BTreeSet<Uuid>) -> BackupResult<()> {
+    /// added to `skipped` with its error. Skipped forks and their own forks are left alone.
+    fn complete(&self, step: ForkStep<'_>, skipped: &mut BTreeMap<Uuid, BackupError>) -> BackupResult<()> {
         // Ignore an error in deleting the files of a removed fork. The parent retains no state for that fork, so the
         // leftover files are later treated like a fork whose creation was never finished.
         drop(self.delete_removed());
         for fork in self.list.iter().filter(|fork| fork.needs_backup()) {
-            if skipped.contains(&fork.id) {
+            if skipped.contains_key(&fork.id) {
                 continue;
             }
             match self.complete_one(fork, step) {
                 Ok(Some(parent)) => parent.complete(step, skipped)?,
                 Ok(None) => (),
-                Err(_) => {
+                Err(e) => {
                     // Fail instead of skipping the fork if the whole bucket is unavailable.
                     log::newest_lineage(&Calls(self.bucket.clone()))?;
-                    skipped.insert(fork.id);
+                    skipped.insert(fork.id, e.of_fork(&self.place.fork(&fork.name).name));
                 }
             }
         }
@@ -159,18 +159,25 @@ pub fn fetch_all(following: &mut Following) -> BackupResult<()> {
 }
 
 /// Makes a standby and its forks the owners of their backups. All steps that need no claim in the bucket run first, so
-/// that a failure in those steps fences no writer. Returns the forks that were skipped after an error.
+/// that a failure in those steps fences no writer. Returns the forks that were skipped after an error. A switchover
+/// fails instead, if it finds that error before its claim.
 pub fn claim_family(root: &mut Following, promotion: Promotion) -> BackupResult<BTreeSet<Uuid>> {
-    let mut skipped = BTreeSet::new();
+    let mut skipped = BTreeMap::new();
     let is_known = promotion.vacancy.is_some_and(|vacancy| vacancy.lineage == root.log.lineage.term);
     let lineage = if is_known { Some(root.log.lineage.clone()) } else { log::newest_lineage(&root.log.calls)? };
     if lineage.is_some_and(|lineage| !lineage.forks.is_empty()) {
         root.prepare_claim(promotion)?;
         FollowedParent::root(root).complete(&|fork| fork.prepare_claim(Promotion::OF_FORK), &mut skipped)?;
     }
+    // After a switchover the old primary still has everything, and can repair the bucket until it is replaced.
+    if promotion.end.is_some()
+        && let Some((_, error)) = skipped.pop_first()
+    {
+        return Err(BackupError::NotPromoted(Box::new(error)));
+    }
     root.claim(promotion)?;
     FollowedParent::root(root).complete(&|fork| fork.claim(Promotion::OF_FORK), &mut skipped)?;
-    Ok(skipped)
+    Ok(skipped.into_keys().collect())
 }
 
 #[derive(Default)]

@@ -75,7 +75,7 @@ pub fn ship_family(
 /// The state shared by the shippers of a root volume and all its forks.
 pub struct FamilyBackup {
     pub(super) root: Geometry,
-    place: VolumeDirs,
+    pub(super) place: VolumeDirs,
     pub(super) keys: Arc<KeyStore>,
     pub(super) options: Options,
     backup: Backup,

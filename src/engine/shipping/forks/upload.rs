@@ -86,6 +86,8 @@ impl ForkUpload {
             // The forks of a standby are standbys too, and are backed up with it.
             (Some(_), _) if self.is_parent_standby() => return Ok(false),
             (Some(upstream), _) => &upstream.url,
+            // A switchover has fenced the whole family, which can still repair its backups.
+            (None, Some(_)) if self.is_root_fenced() => return Ok(false),
             (None, Some(fence)) if !fence.is_paused && !backup.adopt => &fence.bucket,
             (None, _) => return Ok(false),
         };
@@ -97,6 +99,10 @@ impl ForkUpload {
             }
         }
         Ok(upstream.is_some() || self.owns_root()?)
+    }
+
+    fn is_root_fenced(&self) -> bool {
+        self.family.place.azs(&self.family.options).is_ok_and(|azs| azs.backup.fence.is_some())
     }
 
     fn is_parent_standby(&self) -> bool {

@@ -10,6 +10,7 @@ use crate::engine::remote::objects::LogObjectName;
 use crate::engine::remote::ownership::BucketOwner;
 use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::gate::{self, Found, Visitor};
 use crate::error::RemoteError;
 
 /// Calls `upload` while another thread checks that the `earlier` log objects exist. Returns whether they all exist. An
@@ -84,9 +85,8 @@ impl Shipper<'_> {
         let Some(position) = self.stage.position().filter(|position| !position.end.is_none()) else { return Ok(()) };
         let bucket = self.calls.name();
         let lineage = log::newest_lineage(&self.calls)?.ok_or_else(|| self.vanished())?;
-        if lineage.geometry.log != self.origin.reader().geometry().log {
-            return Err(RemoteError::OtherVolume { bucket, volume: lineage.geometry.volume }.into());
-        } else if lineage.term > self.note.term {
+        gate::admit(bucket.clone(), &Visitor::reader(self.origin.reader().geometry()), Some(&Found::of(&lineage)))?;
+        if lineage.term > self.note.term {
             // A later term has begun, so its owner is now responsible for the bucket's log.
             return Ok(());
         }

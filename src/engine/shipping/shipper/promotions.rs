@@ -1,7 +1,6 @@
-//! How a shipper that uploads nothing learns that a standby was promoted, or that a restored volume asks for it.
+//! How a shipper that uploads nothing learns that a standby was promoted, or that another volume asks whether it is alive.
 
 use super::Shipper;
-use super::succession::CHECK_EVERY;
 use crate::base::clock;
 use crate::base::time::NEVER;
 use crate::engine::remote::objects::{ClaimPurpose, LINEAGES};
@@ -24,14 +23,14 @@ impl PromotionWatch {
 }
 
 impl Shipper<'_> {
-    /// Checks the fence if no upload has done so within `rpo` or `CHECK_EVERY`. Returns the time until the next check.
+    /// Checks the fence if no upload has done so within `check_period`. Returns the time until the next check.
     pub(super) fn watch_promotions(&mut self) -> BackupResult<Duration> {
         // Skip the periodic check for a promoted standby in a fork, because a fork is fenced with its root volume. Also
         // skip it if the writer has a lease, because each renewal includes a fence check.
         if self.note.term == 0 || self.lease().is_some() || self.origin.reader().geometry().is_fork {
             return Ok(NEVER);
         }
-        let period = self.backup.rpo.min(CHECK_EVERY);
+        let period = self.check_period();
         if clock::since(self.promotions.checked) >= period {
             let had_failed = std::mem::replace(&mut self.promotions.has_failed, true);
             self.check_next_claim()?;

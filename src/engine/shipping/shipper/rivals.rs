@@ -90,7 +90,7 @@ impl Rivals {
         };
         let is_stale =
             |claim: &Claim| claim.volume == own.volume && claim.epoch < own.first_rival_epoch && !claim.promotes();
-        // A restored volume that asks whether the owner is alive gets its answer at once.
+        // A volume that asks whether the owner is alive gets its answer at once.
         let Some(claim) = claim.filter(|claim| !is_stale(claim) && claim.purpose != ClaimPurpose::Ask) else {
             return if refusal.is_some() { RivalStep::Fail } else { RivalStep::Claim };
         };

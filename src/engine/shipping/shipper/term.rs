@@ -7,6 +7,8 @@ use crate::base::backoff::Backoff;
 use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::engine::format::superblock::Geometry;
+use crate::engine::remote::home::Home;
+use crate::engine::remote::lease::{RENEWALS, Renewal};
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::log_object::{LogObjectHeader, Position};
 use crate::engine::remote::objects::{CLAIMS, ClaimPurpose, KEEP, LINEAGES, Lineage, LogObjectName};
@@ -15,6 +17,7 @@ use crate::engine::remote::prune;
 use crate::engine::shipping::claimant::{Claimant, ResumePoint};
 use crate::engine::shipping::cutter::Cutter;
 use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::gate::Rights;
 use crate::engine::shipping::origin::ShipperOrder;
 use crate::engine::shipping::{BackupResult, wall_seconds};
 use crate::error::RemoteError;
@@ -27,7 +30,7 @@ const PRUNE_EVERY: u64 = 24 * 3600;
 const SINGLE_RUN_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The lineage of a new backup.
-pub fn first_lineage(geometry: Geometry) -> Lineage {
+pub fn first_lineage(geometry: Geometry, home: Home) -> Lineage {
     Lineage {
         term: 0,
         geometry,
@@ -40,6 +43,8 @@ pub fn first_lineage(geometry: Geometry) -> Lineage {
         keep: None,
         forks: Vec::new(),
         lease: None,
+        home,
+        check_period: Duration::ZERO,
         format: crate::base::lsn::format::VERSION,
     }
 }
@@ -58,12 +63,7 @@ impl Shipper<'_> {
         if self.origin.reader().key_store.list().is_none() && !self.backup.allows_plain() {
             return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
         }
-        let (log, last) = match self.resume_point() {
-            Err(BackupError::Remote(RemoteError::Diverged { .. })) if self.succeed_original()? => {
-                self.resume_point()?
-            }
-            found => found?,
-        };
+        let (log, last) = self.resume_point_after_asking()?;
         self.note.proved = log::last_restore_test(&self.calls, wall_seconds())?;
         let begun = log.as_ref().map_or_else(wall_seconds, |log| log.lineage.begun);
         self.maintenance.next_test = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
@@ -86,10 +86,14 @@ impl Shipper<'_> {
             log.header_below(self.note.position)?;
         }
         let position = self.resume_from(log.as_ref(), last.as_deref())?;
-        // In two cases, take a term at once even if there is no new log: to take over another volume's backup, and to
-        // store a new retention period or commit mode.
+        // Take a term at once, even if there is no new log, to take over another volume's backup, to leave the terms of
+        // an older copy behind, and to store new settings or a new home.
         let is_changed = |RemoteLog { lineage, .. }: &RemoteLog| {
-            self.retention_secs(lineage) != lineage.keep.unwrap_or(KEEP) || self.next_lease(lineage) != lineage.lease
+            self.retention_secs(lineage) != lineage.keep.unwrap_or(KEEP)
+                || self.next_lease(lineage) != lineage.lease
+                || lineage.lease.is_none() && self.next_check_period(lineage) != lineage.check_period
+                || self.home != lineage.home
+                || self.note.term > lineage.term
         };
         let must_take = log.as_ref().is_some_and(|log| !is_own || log.end() != position.end || is_changed(log));
         if let Some(log) = &log {
@@ -115,7 +119,7 @@ impl Shipper<'_> {
         if let Some(log) = log
             && is_own
         {
-            self.note.term = log.lineage.term;
+            self.note.term = self.note.term.max(log.lineage.term);
         }
         self.note.error = self.maintenance.error();
         if (must_take || is_outbid)
@@ -162,9 +166,8 @@ impl Shipper<'_> {
             own: &self.origin,
             term: self.note.term,
             shipped: self.note.shipped,
-            adopt: self.backup.adopt,
-            succeeds: self.succeeds,
-            anew: self.backup.anew,
+            home: &self.home,
+            rights: Rights { adopt: self.backup.adopt, anew: self.backup.anew, is_owner_silent: self.is_owner_silent },
             goal: self.cutter.goal,
         }
     }
@@ -201,7 +204,8 @@ impl Shipper<'_> {
     }
 
     fn claim_and_own(&mut self) -> BackupResult<()> {
-        let last_term = self.wait_for_rivals()?;
+        let highest = self.wait_for_rivals()?;
+        let last_term = ownership::skip_known_terms(&self.calls, highest, self.known_term(highest)?)?;
         let reader = self.origin.reader();
         let calls = self.calls.clone();
         self.stage.drop_term();
@@ -218,10 +222,11 @@ impl Shipper<'_> {
         }
         let (log, last) = self.claimant().close_earlier_terms(&mut claimed)?;
         let position = self.resume_from(log.as_ref(), last.as_deref())?;
-        let first = first_lineage(reader.geometry());
+        let first = first_lineage(reader.geometry(), self.home.clone());
         let mut lineage = self.claimant().lineage(&claimed, log.as_ref(), last.as_deref(), first, self.age())?;
         let mut needed = None;
         lineage.lease = self.next_lease(&lineage);
+        lineage.check_period = self.next_check_period(&lineage);
         let is_due = self.is_time_to_prune(&lineage);
         lineage.keep = self.backup.keep.map(|keep| keep.as_secs()).or(lineage.keep);
         if is_due && let Some(log) = &log {
@@ -252,7 +257,7 @@ impl Shipper<'_> {
         self.note.is_paused = false;
         self.backup.anew = false;
         self.backup.adopt = false;
-        self.succeeds = false;
+        self.is_owner_silent = false;
         // The backup note may report a range of log that was never shipped. Clear that report if the states in the
         // range have expired, or if the new lineage does not cover the range.
         if lineage.horizon >= self.note.gap_below || position.floor < self.note.gap_below {
@@ -265,6 +270,14 @@ impl Shipper<'_> {
             self.maintenance.start(None, move || Ok(prune::delete(&calls, &lineage, &needed, spared).map(drop)?));
         }
         Ok(())
+    }
+
+    /// The highest term that the bucket is known to have had. A renewal may be all that is left of an emptied bucket.
+    fn known_term(&self, highest: u64) -> BackupResult<u64> {
+        let may_be_emptied = highest == 0 && !self.origin.reader().geometry().is_fork;
+        let number = if may_be_emptied { log::highest(&self.calls, RENEWALS)? } else { 0 };
+        let renewal = if number > 0 { Renewal::read(&self.calls, number)?.flatten() } else { None };
+        Ok(self.note.term.max(renewal.map_or(0, |renewal| renewal.term)))
     }
 
     /// Waits while another process has claimed a term but not written its lineage. Returns the highest term.
@@ -281,8 +294,8 @@ impl Shipper<'_> {
             let terms = Terms { claimed: highest, with_lineage: written };
             let claim =
                 if self.rivals.must_read_claim(terms) { ownership::read_claim(&self.calls, highest)? } else { None };
-            // An original that answers late still keeps its backup.
-            self.succeeds &= self.rivals.own_up_to == Some(highest);
+            // An owner that answers late still keeps its backup.
+            self.is_owner_silent &= self.rivals.own_up_to.is_none_or(|asked| asked >= highest);
             let checked = self.resume_point().map(drop);
             match self.rivals.step(clock::now(), &self.contender(), terms, claim, checked.as_ref().err()) {
                 RivalStep::Claim => return Ok(highest),
@@ -295,7 +308,12 @@ impl Shipper<'_> {
                     // A writer must learn whether the other backup ships its log, or that of another instance.
                     return match checked {
                         Err(
-                            e @ BackupError::Remote(RemoteError::Diverged { .. } | RemoteError::OtherVolume { .. }),
+                            e @ BackupError::Remote(
+                                RemoteError::Diverged { .. }
+                                | RemoteError::OtherVolume { .. }
+                                | RemoteError::Copied { .. }
+                                | RemoteError::InUse { .. },
+                            ),
                         ) if !self.origin.is_awaited() => Err(e),
                         _ => Err(RemoteError::Outbid { bucket: self.calls.name(), term: highest, by }.into()),
                     };

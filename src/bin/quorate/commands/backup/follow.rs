@@ -2,7 +2,6 @@
 
 use super::{URL, bucket};
 use crate::cli_error::CliError;
-use crate::commands::protection::Protection;
 use crate::commands::{family, settings};
 use crate::context::{Context, close, note, warn};
 use crate::help::examples;
@@ -14,20 +13,17 @@ use crate::signals;
 use quorate::backup::{Archive, StandbyHealth};
 use quorate::{Cold, Condition, ConditionKind, EpochNumber, Health, Lsn, Options, ReadTxn, Relation, Volume};
 use serde_json::json;
-use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 /// How often the command looks whether it is to stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest wait until a process that follows has stopped. It may be in a call to the bucket.
 const STOP_MAX: Duration = Duration::from_secs(60);
-/// The time that a user has to cancel the demotion of a primary.
-const CANCEL_TIME: Duration = Duration::from_secs(10);
 
 /// Run a standby: a read-only volume that follows a backup
 ///
-/// Runs until it is stopped or promoted. VOLUME must be empty, an existing standby, or a former primary. A former
-/// primary discards any commits that never reached the bucket. A primary that nothing has replaced needs `--destroy`.
+/// Runs until it is stopped or promoted. VOLUME must be empty, an existing standby, or a former primary. It needs
+/// `--destroy` if it has commits that the bucket lacks, or is a primary that nothing has replaced.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate follow standby --from file:///backup/db"]))]
 pub struct FollowArguments {
@@ -51,18 +47,9 @@ pub struct FollowArguments {
 
 pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError> {
     let FollowArguments { volume, from, once, poll, poll_max, cold } = arguments;
-    let options = ctx.options_with_cold(*cold).poll(*poll, poll_max.unwrap_or(*poll));
+    let options = ctx.options_with_cold(*cold).poll(*poll, poll_max.unwrap_or(*poll)).destroy(ctx.destroys);
     let bucket = bucket(from)?;
     let before = settings::health(ctx, volume).ok();
-    let is_standby = before.as_ref().is_some_and(|health| health.upstream.as_ref().is_some_and(|from| from.follows));
-    // New directories have no settings to read.
-    if settings::may_exist(volume) && !is_standby {
-        Protection::read(ctx, volume)?.check("make it a standby and discard any commits that are not in the bucket")?;
-    }
-    if let Some(primary) = before.as_ref().filter(|_| !is_standby && !ctx.destroys) {
-        check_is_replaced(ctx, volume)?;
-        warn_of_loss(primary, bucket.name());
-    }
     let is_stopped = signals::stop_flag()?;
     let standby = Volume::in_new_directory(&volume.0, || Volume::follow(volume.0.clone(), bucket.clone(), &options))?;
     if before.is_none() {
@@ -104,37 +91,6 @@ pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError
         return Err(CliError::partial("the standby was stopped before it had caught up: run this again"));
     }
     Ok(())
-}
-
-/// Refuses to demote a volume that may be the only primary.
-fn check_is_replaced(ctx: &Context, volume: &VolumePath) -> Result<(), CliError> {
-    let options = ctx.options.clone().keys(None).caretaker(true);
-    let health = Volume::open_read_only(volume.0.clone(), &options)?.health_with_bucket();
-    let is_fence =
-        |it: &Condition| matches!(it.kind(), Some(ConditionKind::VolumeFenced | ConditionKind::SwitchUnfinished));
-    if health.conditions.iter().any(|it| it.relation == Relation::Itself && is_fence(it)) {
-        return Ok(());
-    }
-    let is_unknown = health.backup.is_some_and(|backup| backup.is_role_unknown);
-    let why = if is_unknown { "its bucket cannot be checked for a successor" } else { "no standby has replaced it" };
-    Err(CliError::new(format!(
-        "{} is a primary, and {why}: specify the standby's directories, or add --destroy to make this volume read-only",
-        volume.to_argument().display()
-    )))
-}
-
-/// Warns before `follow` discards commits. In a terminal it then pauses. A question would block scripts that run there.
-fn warn_of_loss(primary: &Health, bucket: &str) {
-    let unshipped = primary.backup.as_ref().filter(|backup| backup.bucket == bucket && backup.shipped < primary.vdl);
-    let Some(backup) = unshipped else { return };
-    warn(format!("a standby cannot keep the commits after LSN {} that never reached the bucket", backup.shipped));
-    if io::stdin().is_terminal() && io::stderr().is_terminal() {
-        warn(format!(
-            "continuing in {} seconds: press Ctrl-C to cancel; `quorate clone` saves a copy of the volume's current state",
-            CANCEL_TIME.as_secs()
-        ));
-        std::thread::sleep(CANCEL_TIME);
-    }
 }
 
 /// Makes a standby of the bucket `url` a writer. With `alone` the bucket is not asked.

@@ -66,9 +66,9 @@ pub fn leave(health: &Health, next: Option<&str>) {
     else {
         return;
     };
-    let volume = health.volume;
+    let own = health.clone();
     let next = next.map(String::from);
-    if let Err(e) = briefly(&old.bucket, move |bucket| Ok(Sites::leave(bucket, volume, next.as_deref())?)) {
+    if let Err(e) = briefly(&old.bucket, move |bucket| Ok(Sites::leave(bucket, &own, next.as_deref())?)) {
         note(format!("any standbys of {} were not told that its backup has ended: {}", old.bucket, e.message));
     }
 }
