@@ -29,6 +29,7 @@ pub const CLAIMS: &str = "claim/";
 pub const STARTS: &str = "start/";
 pub const LINEAGES: &str = "line/";
 pub const LOG_OBJECTS: &str = "log/";
+pub const BUNDLES: &str = "bundle/";
 #[cfg(feature = "backup")]
 pub const RESTORE_TESTS: &str = "drill/";
 #[cfg(feature = "backup")]
