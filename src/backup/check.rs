@@ -8,9 +8,9 @@ use crate::base::time::time_of;
 use crate::engine::format::record::RecordKind;
 use crate::engine::format::sealed;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{LOG_OBJECTS, LogObjectName};
-use crate::engine::remote::ownership;
+use crate::engine::remote::objects::LogObjectName;
 use crate::engine::remote::prune::NeededLog;
+use crate::engine::remote::{ownership, terms};
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::restore_test::Drilled;
 use crate::engine::shipping::stored_states::{StoredState, each_commit};
@@ -144,7 +144,8 @@ impl Archive {
         let newest = &self.states.newest;
         let mut objects = 0;
         let mut bytes = 0;
-        log.calls.list_each(LOG_OBJECTS, "", |name, len| {
+        let in_use = terms::in_use(&log.calls, log.unfinished.unwrap_or(log.lineage.term))?;
+        terms::list(&log.calls, &in_use, "", |name, len| {
             if LogObjectName::parse(name).is_some() {
                 objects += 1;
                 bytes = len.saturating_add(bytes);

@@ -138,10 +138,13 @@ fn check_refusal(site: &Site, result: Result<Lsn, BackupError>) {
 #[test]
 fn a_prune_that_is_killed_at_any_step_keeps_all_that_is_needed() {
     let aged = Aged::new();
-    let last_change = aged.requests().into_iter().rfind(Request::is_change);
-    let Some(Request::Remove(old)) = last_change else { panic!("the last change of a prune is its delete") };
+    let requests = aged.requests();
+    let last_delete = requests.iter().rposition(|request| matches!(request, Request::Remove(_))).unwrap();
+    let Request::Remove(old) = &requests[last_delete] else { unreachable!() };
     // A kill before a read leaves the same bucket as a kill before the next change.
-    for at in aged.changes() {
+    let mut changes = aged.changes();
+    changes.sort_by_key(|at| *at == last_delete);
+    for at in changes {
         let (result, _) = aged.prune(move |step, request, store| match request {
             _ if step < at => request.send(store),
             // A store removes the objects of one request one by one.

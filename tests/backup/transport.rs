@@ -77,6 +77,8 @@ fn a_quick_check_asks_for_more_pieces_at_once_than_the_whole_one() {
 fn a_long_list_takes_few_calls() {
     let site = Site::new(382);
     shipped(&site, 1);
+    // A backup with several terms lists the whole log.
+    write_shipped(&site.open("a", site.backup()), 2);
     let lists = Arc::new(AtomicUsize::new(0));
     let counted = lists.clone();
     let bucket = tap(&site.store, move |request, store| {

@@ -1,6 +1,10 @@
 //! Reads the log in a bucket as of one moment. A missing object causes an error, and never makes the log appear
 //! shorter.
 
+mod bundled;
+#[cfg(feature = "backup")]
+mod search;
+
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, format};
 #[cfg(feature = "backup")]
@@ -13,7 +17,7 @@ use crate::engine::format::record;
 use crate::engine::format::record::RecordKind;
 #[cfg(feature = "backup")]
 use crate::engine::format::sealed;
-use crate::engine::remote::RemoteResult;
+use crate::engine::remote::bundle::{Bundle, BundleRange};
 use crate::engine::remote::calls::{Calls, PAGE, next_page};
 use crate::engine::remote::log_object::{BYTES_MAX, LogObject, LogObjectHeader};
 use crate::engine::remote::objects::{
@@ -21,6 +25,7 @@ use crate::engine::remote::objects::{
 };
 #[cfg(feature = "backup")]
 use crate::engine::remote::objects::{CLAIMS, CLOCK_STEPS};
+use crate::engine::remote::{RemoteResult, terms};
 use crate::error::RemoteError;
 use crate::health::panics;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -42,8 +47,9 @@ const TRIES: usize = 8;
 /// The maximum number of damaged log objects that a rescue skips.
 const DAMAGED_MAX: usize = 1024;
 
-/// The size of the first listing in a search for the newest object. Most buckets need no second listing.
-const FIRST_LIST: usize = 8;
+/// The size of the first listing in a search for the newest object. Most buckets need no second listing. It is small,
+/// because a bucket with versions scans deleted names until it has found this many.
+const FIRST_LIST: usize = 4;
 /// The maximum number of backward clock steps that a search by time considers. The newest ones are used.
 #[cfg(feature = "backup")]
 const CLOCK_STEPS_MAX: usize = 64;
@@ -74,6 +80,7 @@ pub struct RemoteLog {
     headers: Mutex<HashMap<LogObjectName, Arc<LogObjectHeader>>>,
     /// The log objects that were read most recently or are being read, with their lengths.
     objects: Mutex<VecDeque<(LogObjectName, u64, Fetch)>>,
+    bundles: Mutex<HashMap<BundleRange, Arc<Bundle>>>,
 }
 
 /// The parts of a manifest that can be read without a key.
@@ -100,7 +107,7 @@ impl ManifestOutline {
 }
 
 /// Calls `take` with the name and length of each object after `after`, and returns the first value that it yields. Any
-/// number of unrelated names may come first, so only an empty listing ends the search.
+/// number of unrelated names may come first.
 pub fn first_listed<T>(
     calls: &Calls,
     prefix: &str,
@@ -114,6 +121,9 @@ pub fn first_listed<T>(
             if let Some(found) = take(name, *len)? {
                 return Ok(Some(found));
             }
+        }
+        if page.len() < limit.min(PAGE) {
+            break;
         }
         limit = next_page(limit);
         page = calls.list(prefix, last, limit)?;
@@ -171,12 +181,12 @@ pub fn lineage_with_term(calls: &Calls, term: u64) -> RemoteResult<Lineage> {
     }
     for _ in 0..TRIES {
         let mut oldest = None;
-        calls.list_each(LINEAGES, "", |name, _| {
+        first_listed(calls, LINEAGES, "", |name, _| {
             let found = objects::number_of(LINEAGES, name);
             if found.is_some_and(|found| found >= term) {
                 oldest = found;
             }
-            Ok(found.is_none_or(|found| found > term))
+            Ok(found.or(terms::pruned_in(name)).filter(|found| *found <= term))
         })?;
         if let Some(lineage) = read_lineage(calls, oldest.unwrap_or(term))? {
             return Ok(lineage);
@@ -233,13 +243,13 @@ impl RemoteLog {
         Ok(RemoteLog { unfinished: Some(self.lineage.term), ..read(Lineage { branches, ..lineage })? })
     }
 
-    /// The start addresses of those log objects above `from` in which the wall clock went back, newest first.
+    /// The start addresses of those log objects from `from` on in which the wall clock went back, newest first.
     #[cfg(feature = "backup")]
     pub fn clock_steps(&self, from: Lsn) -> RemoteResult<Vec<Lsn>> {
         let mut steps = Vec::new();
         first_listed(&self.calls, CLOCK_STEPS, "", |name, _| {
             let step = objects::number_of(CLOCK_STEPS, name).map(Lsn);
-            steps.extend(step.filter(|step| from < *step && *step < self.end()));
+            steps.extend(step.filter(|step| from <= *step && *step < self.end()));
             Ok(step.filter(|step| *step <= from || steps.len() >= CLOCK_STEPS_MAX))
         })?;
         Ok(steps)
@@ -256,6 +266,7 @@ impl RemoteLog {
             listed: Mutex::default(),
             headers: Mutex::default(),
             objects: Mutex::default(),
+            bundles: Mutex::default(),
         }
     }
 
@@ -382,12 +393,11 @@ impl RemoteLog {
         // One listing of the bucket may cover many terms. For example, a backup that is run once an hour starts a new
         // term for each log object.
         let top = self.spans[..self.spans.partition_point(|span| span.from < until)].last().unwrap_or(span);
-        let prefix = if top == span { LogObjectName::prefix(span.term) } else { LOG_OBJECTS.into() };
         let mut until = until.min(top.to);
         let after = LogObjectName { term: top.term, from: until }.to_string();
         let mut found = BTreeMap::new();
         let mut left = PAGE;
-        self.calls.list_each(&prefix, &after, |text, len| {
+        terms::list(&self.calls, &[span.term..=top.term], &after, |text, len| {
             if let Some((name, false)) = LogObjectName::parse(text)
                 && let Some(own) = self.span_of(name)
             {
@@ -476,37 +486,27 @@ impl RemoteLog {
         self.header_at(Lsn(end.0.saturating_sub(1)))
     }
 
-    /// Binary search for the first log object from `from` on that satisfies `is_reached`. All later ones must satisfy
-    /// it too.
-    #[cfg(feature = "backup")]
-    pub fn search(
-        &self,
-        from: Lsn,
-        is_reached: impl Fn(&LogObjectHeader) -> bool,
-    ) -> RemoteResult<Option<Arc<LogObjectHeader>>> {
-        let Some(head) = &self.head else { return Ok(None) };
-        bisect(from, head, |at| self.header_at(at).map(Some), is_reached)
-    }
-
-    /// Like `search`, but stops at the log object `last`. The search treats a lost log object as if `is_reached` had
-    /// returned false for it.
-    #[cfg(feature = "backup")]
-    pub fn search_past_losses(
-        &self,
-        from: Lsn,
-        last: &Arc<LogObjectHeader>,
-        is_reached: impl Fn(&LogObjectHeader) -> bool,
-    ) -> RemoteResult<Option<Arc<LogObjectHeader>>> {
-        let header_at = |at| match self.header_at(at) {
-            Err(RemoteError::Lost { .. }) => Ok(None),
-            header => header.map(Some),
-        };
-        bisect(from, last, header_at, is_reached)
-    }
-
     /// Reads the log object that contains the address `at`. Background threads read the following ones, up to `until`.
     pub fn object_at(&self, at: Lsn, until: Lsn) -> RemoteResult<Arc<LogObject>> {
+        self.read_ahead(at, until, |_| None)
+    }
+
+    /// Like `object_at`, but takes a small log object from its bundle. It does not show that the object itself is intact.
+    pub fn object_or_copy_at(&self, at: Lsn, until: Lsn) -> RemoteResult<Arc<LogObject>> {
+        self.read_ahead(at, until, |listed| self.bundled(listed))
+    }
+
+    /// Implements `object_at`. Log objects of which `copy_of` has a copy are not read.
+    fn read_ahead(
+        &self,
+        at: Lsn,
+        until: Lsn,
+        copy_of: impl Fn(ListedObject) -> Option<Arc<LogObject>>,
+    ) -> RemoteResult<Arc<LogObject>> {
         let own = self.locate(at, until)?;
+        if let Some(copy) = copy_of(own) {
+            return self.check_reaches(&copy.header, at).map(|()| copy);
+        }
         let (fetch, _) = self.fetch_of(own);
         let mut next = own.until;
         let mut bytes = 0;
@@ -517,7 +517,9 @@ impl RemoteLog {
             // Stop reading ahead at a log object that cannot be listed. The error is reported when a caller needs that
             // object.
             let Ok(listed) = self.locate(next, until) else { break };
-            if let (ahead, true) = self.fetch_of(listed) {
+            if copy_of(listed).is_some() {
+                break;
+            } else if let (ahead, true) = self.fetch_of(listed) {
                 let calls = self.calls.clone();
                 let read = move || drop(ahead.get_or_init(|| read_log_object(&calls, listed.name)).clone());
                 // If no thread can be started to read the log object ahead, it is read when a caller needs it.
@@ -570,6 +572,7 @@ impl RemoteLog {
     /// Empties the cache of log objects.
     pub fn clear_object_cache(&self) {
         self.objects.lock().clear();
+        self.bundles.lock().clear();
     }
 
     /// The frame that contains `from`, with the groups that begin from `from` up to `to`, and zeros elsewhere.
@@ -579,7 +582,7 @@ impl RemoteLog {
         let to = to.min(base + format::FRAME);
         let mut frame = vec![0; format::FRAME as usize];
         while at < to.min(self.end()) {
-            let object = self.object_at(at, until.max(to))?;
+            let object = self.object_or_copy_at(at, until.max(to))?;
             for stored in object.header.groups.iter().filter(|group| (from..to).contains(&group.at)) {
                 let place = &mut frame[(stored.at - base) as usize..];
                 let bytes = object.stored(stored);
@@ -659,28 +662,6 @@ impl RemoteLog {
             record::decode(&bytes, lsn, self.lineage.geometry.seed()).ok().as_ref().and_then(ManifestOutline::of);
         outline.map(Some).ok_or_else(|| self.damaged_at(lsn, "there is no manifest"))
     }
-}
-
-#[cfg(feature = "backup")]
-fn bisect(
-    mut low: Lsn,
-    last: &Arc<LogObjectHeader>,
-    header_at: impl Fn(Lsn) -> RemoteResult<Option<Arc<LogObjectHeader>>>,
-    is_reached: impl Fn(&LogObjectHeader) -> bool,
-) -> RemoteResult<Option<Arc<LogObjectHeader>>> {
-    if !is_reached(last) {
-        return Ok(None);
-    }
-    let mut high = last.clone();
-    while low < high.name.from {
-        let at = low + (high.name.from - low) / 2;
-        match header_at(at)? {
-            Some(middle) if is_reached(&middle) => high = middle,
-            Some(middle) => low = middle.position.end,
-            None => low = at + 1,
-        }
-    }
-    Ok(Some(high))
 }
 
 fn read_log_object(calls: &Calls, name: LogObjectName) -> RemoteResult<Arc<LogObject>> {

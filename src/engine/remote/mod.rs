@@ -1,6 +1,7 @@
 //! The log in a bucket: its objects, how they are read, and which process may add to them. The rules are I73 to I80 and
 //! F1 to F15 in the protocol.
 
+pub(crate) mod bundle;
 pub(crate) mod calls;
 pub(crate) mod fallback;
 pub(crate) mod fork_list;
@@ -18,6 +19,7 @@ pub(crate) mod prune;
 pub(crate) mod series;
 #[cfg(feature = "backup")]
 pub(crate) mod site_table;
+pub(crate) mod terms;
 
 /// The result of work with a bucket.
 pub(crate) type RemoteResult<T> = Result<T, crate::error::RemoteError>;

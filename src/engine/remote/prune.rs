@@ -5,14 +5,16 @@ use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::remote::RemoteResult;
+use crate::engine::remote::bundle::{BundleRange, MEMBER_BYTES_MAX};
 use crate::engine::remote::calls::{Calls, PAGE};
 use crate::engine::remote::fork_list::{ForkState, ListedFork};
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::log_object::LogObjectHeader;
 use crate::engine::remote::objects::{
-    CLAIMS, CLOCK_STEPS, LINEAGES, LOG_OBJECTS, Lineage, LogObjectName, MARK, RESTORE_TESTS, STARTS, number_of,
+    BUNDLES, CLAIMS, CLOCK_STEPS, LINEAGES, LOG_OBJECTS, Lineage, LogObjectName, MARK, RESTORE_TESTS, STARTS,
+    number_of, numbered,
 };
-use crate::engine::remote::series;
+use crate::engine::remote::terms;
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
@@ -79,7 +81,7 @@ pub fn move_horizon(log: &RemoteLog, lineage: &mut Lineage, cutoff: u64) -> Remo
 }
 
 /// Deletes the log objects and end markers that are no longer needed and belong to terms before that of `lineage`. The
-/// object named `spared` and all later ones are kept. Returns how many objects were deleted.
+/// object named `spared` and all later ones are kept. Returns how many of them were deleted. Their bundles go with them.
 pub fn delete(calls: &Calls, lineage: &Lineage, needed: &NeededLog, spared: LogObjectName) -> RemoteResult<u64> {
     assert!(spared.term <= lineage.term, "I77: log objects of a later term would be deleted");
     // The listing goes from newest to oldest, so each log object ends at or below the start of the one listed before
@@ -87,7 +89,14 @@ pub fn delete(calls: &Calls, lineage: &Lineage, needed: &NeededLog, spared: LogO
     let mut above = None::<LogObjectName>;
     let mut unneeded = Vec::new();
     let mut count = 0;
-    calls.list_each(LOG_OBJECTS, "", |text, len| {
+    // The other objects that go with the unneeded ones. They are deleted first, because only those lead to them.
+    let mut dependent = BTreeSet::new();
+    let remove = |dependent: BTreeSet<String>, unneeded: Vec<String>| {
+        calls.remove(&Vec::from_iter(dependent))?;
+        calls.remove(&unneeded)
+    };
+    let mut kept_terms = BTreeSet::new();
+    terms::list(calls, &terms::in_use(calls, spared.term)?, "", |text, len| {
         let Some((name, is_end_marker)) = LogObjectName::parse(text).filter(|(name, _)| name.term < lineage.term)
         else {
             return Ok(true);
@@ -113,15 +122,42 @@ pub fn delete(calls: &Calls, lineage: &Lineage, needed: &NeededLog, spared: LogO
         if !is_needed && name < spared {
             unneeded.push(text.to_string());
             count += 1;
+            if !is_end_marker && len <= MEMBER_BYTES_MAX {
+                dependent.extend(BundleRange::around(name.from, lineage.geometry.block()).map(|range| range.name()));
+            }
+            // A branch that has expired may still have its lineage.
+            if !is_end_marker && span.is_none() && name.term < spared.term {
+                dependent.insert(numbered(LINEAGES, name.term));
+            }
+        } else if !stops_owner {
+            kept_terms.insert(name.term);
         }
         if unneeded.len() >= PAGE {
-            calls.remove(&std::mem::take(&mut unneeded))?;
+            remove(std::mem::take(&mut dependent), std::mem::take(&mut unneeded))?;
         }
         Ok(true)
     })?;
-    calls.remove(&unneeded)?;
-    series::delete_leftovers(calls)?;
-    Ok(count)
+    dependent.extend(old_lineages(calls, spared.term, lineage, usize::MAX)?);
+    remove(dependent, unneeded)?;
+    match terms::record(calls, spared.term, &lineage.spans, kept_terms) {
+        // Without the record, the next pruning lists these terms again.
+        Err(e) if e.is_full() => Ok(count),
+        recorded => recorded.map(|()| count),
+    }
+}
+
+/// The names of up to `limit` lineages before the term `below` that `lineage` does not keep as branches, newest first.
+/// The search ends at the last pruning, which has deleted the earlier ones.
+pub fn old_lineages(calls: &Calls, below: u64, lineage: &Lineage, limit: usize) -> RemoteResult<Vec<String>> {
+    let mut old = Vec::new();
+    let is_old = |term: u64| lineage.branches.iter().all(|(kept, _)| *kept != term);
+    log::first_listed(calls, LINEAGES, &numbered(LINEAGES, below), |name, _| {
+        if number_of(LINEAGES, name).is_some_and(is_old) {
+            old.push(name.to_string());
+        }
+        Ok((old.len() >= limit || terms::pruned_in(name).is_some()).then_some(()))
+    })?;
+    Ok(old)
 }
 
 fn is_at_span_end(lineage: &Lineage, name: LogObjectName) -> bool {
@@ -161,10 +197,11 @@ pub fn delete_forks(calls: &Calls, list: &[ListedFork]) -> RemoteResult<u64> {
 
 fn delete_all(calls: &Calls) -> RemoteResult<u64> {
     let mut count = 0;
-    for prefix in [LINEAGES, LOG_OBJECTS, RESTORE_TESTS, CLOCK_STEPS, STARTS, CLAIMS] {
+    for prefix in [LINEAGES, BUNDLES, LOG_OBJECTS, RESTORE_TESTS, CLOCK_STEPS, STARTS, CLAIMS] {
         let mut names = Vec::new();
         calls.list_each(prefix, "", |name, _| {
-            if number_of(prefix, name).is_some() || LogObjectName::parse(name).is_some() {
+            let is_numbered = number_of(prefix, name).or(terms::pruned_in(name)).is_some();
+            if is_numbered || LogObjectName::parse(name).is_some() || BundleRange::is_name(name) {
                 names.push(name.to_string());
                 count += 1;
             }

@@ -14,9 +14,9 @@ use crate::base::lsn::Lsn;
 use crate::engine::remote::calls::{Calls, PAGE};
 use crate::engine::remote::fork_list::ForkState;
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::objects::{LOG_OBJECTS, LogObjectName};
+use crate::engine::remote::objects::LogObjectName;
 use crate::engine::remote::prune::NeededLog;
-use crate::engine::remote::{RemoteResult, ownership};
+use crate::engine::remote::{RemoteResult, ownership, terms};
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::DEPTH_MAX;
 use crate::engine::shipping::stored_states::StoredState;
@@ -193,7 +193,7 @@ impl InventoryPass<'_> {
         let mut batch = Vec::new();
         let mut oldest_needed = None;
         let mut names = 0;
-        log.calls.list_each(LOG_OBJECTS, "", |text, len| {
+        let listings = terms::list(&log.calls, &terms::in_use(&log.calls, log.lineage.term)?, "", |text, len| {
             names += 1;
             if let Some((name, false)) = LogObjectName::parse(text)
                 && let Some(span) = log.span_of(name)
@@ -209,7 +209,7 @@ impl InventoryPass<'_> {
             }
             Ok(!self.inventory.is_cancelled())
         })?;
-        self.listings += names / PAGE as u64;
+        self.listings += listings + names / PAGE as u64;
         if self.inventory.is_cancelled() {
             return Ok(ControlFlow::Break(()));
         }
