@@ -372,16 +372,7 @@ impl BucketOwner {
 
     /// Removes up to `OLD_LINEAGES_MAX` earlier lineages, newest first. Those that are kept as branches stay.
     pub fn remove_old_lineages(&self) -> RemoteResult<()> {
-        let own = numbered(LINEAGES, self.lineage.term);
-        let mut old = Vec::new();
-        let is_kept = |term: u64| self.lineage.branches.iter().any(|(kept, _)| *kept == term);
-        self.calls.list_each(LINEAGES, &own, |name, _| {
-            if objects::number_of(LINEAGES, name).is_some_and(|term| !is_kept(term)) {
-                old.push(name.to_string());
-            }
-            Ok(old.len() < OLD_LINEAGES_MAX)
-        })?;
-        self.calls.remove(&old)
+        self.calls.remove(&super::prune::old_lineages(&self.calls, self.lineage.term, &self.lineage, OLD_LINEAGES_MAX)?)
     }
 }
 
