@@ -80,6 +80,24 @@ fn a_time_before_a_mistake_is_refused_if_a_slow_clock_would_keep_the_mistake() {
     }
 }
 
+#[test]
+#[ignore = "needs faketime"]
+fn a_clock_that_went_back_within_one_upload_makes_the_time_ambiguous_in_the_bucket() {
+    let dir = common::dir();
+    let volume = dir.path().join("volume");
+    let (volume, url) = (text(&volume), format!("file://{}/bucket", text(dir.path())));
+    at("-100m", &["create", volume]);
+    // The uploads end at rising times.
+    for upload in [&["-95m", "-90m"][..], &["-20m", "-80m", "-70m"], &["-60m"], &["-40m"], &["-10m"]] {
+        upload.iter().for_each(|clock| drop(at(clock, &["put", volume, "t", "k", &clock[1..]])));
+        ok(&["backup", "run", volume, &url, "--once"]);
+    }
+    super::fails(&["get", &url, "t", "k", "--at", "50m ago"], 1, &["is ambiguous"]);
+    for (time, value) in [("92m ago", "95m"), ("5m ago", "10m")] {
+        assert_eq!(ok(&["get", &url, "t", "k", "--at", time]).trim(), value);
+    }
+}
+
 fn ago(minutes: u64) -> std::time::SystemTime {
     std::time::SystemTime::now() - std::time::Duration::from_secs(60 * minutes)
 }

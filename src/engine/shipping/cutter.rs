@@ -19,6 +19,15 @@ pub struct CutLogObject {
     pub bytes: Vec<u8>,
     /// Whether the log object has unencrypted pages.
     pub has_plain_pages: bool,
+    /// Whether the wall clock went back before one of its commits.
+    pub has_clock_step: bool,
+}
+
+/// What the groups of a log object have shown so far.
+#[derive(Default)]
+struct GroupFindings {
+    has_plain_pages: bool,
+    has_clock_step: bool,
 }
 
 #[derive(Default)]
@@ -58,7 +67,7 @@ impl Cutter {
         let history = reader.history();
         let mut position = *before;
         let mut body = LogObjectBody::default();
-        let mut has_plain_pages = false;
+        let mut found = GroupFindings::default();
         let mut at = before.end;
         while let Some(stretch) = next_range(&history, at, durable)
             && body.log_bytes < bytes_max
@@ -91,7 +100,7 @@ impl Cutter {
                 }
             };
             let end = history.at(stretch.begin).map_or(Lsn::MAX, |entry| entry.end);
-            has_plain_pages |= add(reader, &groups, EpochEntry { end, ..stretch }, &mut body, &mut position);
+            add(reader, &groups, EpochEntry { end, ..stretch }, &mut body, &mut position, &mut found);
             at = position.end;
         }
         let Some(last) = body.groups.last() else { return Ok(None) };
@@ -106,8 +115,14 @@ impl Cutter {
         let position = Position { stamp, uploaded: fields.uploaded, age: fields.age, ..position };
         let header = LogObjectHeader { name, base_before: before.base, position, audit: fields.audit, history, groups };
         let bytes = body.encode(&header).map_err(RemoteError::from)?;
-        Ok(Some(CutLogObject { bytes, header, has_plain_pages }))
+        let has_clock_step = found.has_clock_step || went_back(before.stamp, stamp);
+        Ok(Some(CutLogObject { bytes, header, has_plain_pages: found.has_plain_pages, has_clock_step }))
     }
+}
+
+/// Whether the wall clock went back between two times in whole seconds.
+fn went_back(earlier: u64, later: u64) -> bool {
+    later + 1 < earlier
 }
 
 /// The part of the epoch history that covers the addresses `from` to `last`. The final epoch in the result has no end.
@@ -116,22 +131,21 @@ fn epochs_of(history: &EpochHistory, from: Lsn, last: Lsn) -> EpochHistory {
     EpochHistory::from_entries(all.since(from).to_vec()).unwrap_or(all)
 }
 
-/// Adds `groups`, which are already verified and start at the address `within.begin`, to the log object `body`. Returns
-/// whether they contain unencrypted pages.
+/// Adds `groups`, which are already verified and start at the address `within.begin`, to the log object `body`.
 fn add(
     reader: &LogReader,
     mut groups: &[u8],
     within: EpochEntry,
     body: &mut LogObjectBody,
     position: &mut Position,
-) -> bool {
+    found: &mut GroupFindings,
+) {
     let mut at = within.begin;
-    let mut has_plain_pages = false;
-    let mut last_commit = None;
     loop {
+        let mut last_commit = None;
         let each = |record| {
             let record: Record<'_> = record;
-            has_plain_pages |= matches!(record.fields.kind, RecordKind::Image | RecordKind::Delta);
+            found.has_plain_pages |= matches!(record.fields.kind, RecordKind::Image | RecordKind::Delta);
             // An epoch may end within a group. Records beyond that end are not part of the log.
             if record.cpl.is_some() && record.end() <= within.end {
                 if sealed::without_key(&record).fields.kind == RecordKind::Manifest {
@@ -149,11 +163,12 @@ fn add(
         body.add(at, own);
         at = at + sum.header.len;
         groups = rest;
-    }
-    if let Some(record) = last_commit {
-        let stamp = reader.key_store.open(&record, |plain| plain.cpl.map_or(0, |cpl| cpl.wall_us));
-        position.stamp = stamp.unwrap_or(0) / 1_000_000;
+        if let Some(record) = last_commit {
+            let stamp = reader.key_store.open(&record, |plain| plain.cpl.map_or(0, |cpl| cpl.wall_us));
+            let stamp = stamp.unwrap_or(0) / 1_000_000;
+            found.has_clock_step |= stamp > 0 && went_back(position.stamp, stamp);
+            position.stamp = stamp;
+        }
     }
     position.end = at;
-    has_plain_pages
 }

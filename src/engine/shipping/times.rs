@@ -67,6 +67,15 @@ impl StoredStates {
             };
         }
         let Some((_, false)) = best else { return Ok(None) };
+        // The clock may have gone back in the middle of a log object, which the headers do not show.
+        for step in steps {
+            match log.header_at(step).map_err(BackupError::from).and_then(|object| self.commits(&object)) {
+                // Later states depend neither on that log object nor on the keys of its time.
+                Err(BackupError::Remote(e)) if e.is_damage() => (),
+                Err(BackupError::Key(_)) => (),
+                commits => known.extend(commits?),
+            }
+        }
         known.sort_unstable_by_key(|(end, stamp)| (*end, Reverse(*stamp)));
         known.dedup_by_key(|(end, _)| *end);
         let mut search = TimeSearch::new(wall_us, now);
