@@ -3,6 +3,7 @@
 //! parent module describes the steps.
 
 mod asking;
+mod bundler;
 mod fork_list;
 mod free_space;
 mod lost_objects;
@@ -73,6 +74,7 @@ pub struct Shipper<'a> {
     rivals: rivals::Rivals,
     promotions: promotions::PromotionWatch,
     cutter: Cutter,
+    bundler: bundler::Bundler,
     /// The age of the backup in seconds, and the instant at which that age was measured.
     age: (u64, Instant),
     since_manifest: u64,
@@ -111,6 +113,7 @@ impl<'a> Shipper<'a> {
             rivals: Default::default(),
             promotions: promotions::PromotionWatch::new(),
             cutter: Cutter::default(),
+            bundler: Default::default(),
             age: (0, now),
             since_manifest: 0,
             was_attached: false,
@@ -214,6 +217,7 @@ impl<'a> Shipper<'a> {
             self.list_forks()?;
         }
         self.write_end_marker()?;
+        self.bundler.finish();
         self.collect_maintenance(self.origin.is_awaited())?;
         if self.origin.is_awaited() {
             self.read_back()?;
@@ -373,7 +377,7 @@ impl<'a> Shipper<'a> {
         let ShipperStage::Shipping(term) = &mut self.stage else { return Ok(false) };
         let Some(object) = &term.pending else { return Ok(false) };
         let LogObjectHeader { name, position, .. } = object.header;
-        if position.stamp + 1 < before.stamp {
+        if object.has_clock_step {
             term.owner.create(&numbered(CLOCK_STEPS, before.end.0), MARK)?;
         }
         let sent_object = term.sent_object;
@@ -404,6 +408,7 @@ impl<'a> Shipper<'a> {
         let now = clock::now();
         self.pace.uploaded(now, now - begun);
         if let ShipperStage::Shipping(term) = &mut self.stage {
+            term.pending.iter().for_each(|object| self.bundler.uploaded(&term.owner, object));
             term.arrived(now, name, position);
             if now - self.pace.lineage_checked > LINEAGE_CHECK_EVERY {
                 term.owner.check_lineage()?;
