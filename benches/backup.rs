@@ -141,7 +141,7 @@ fn restore(dir: &Path, bucket: Buckets<'_>, mib: u64) {
     for (bucket, what) in [(bucket, "near restore"), (far, "far restore")] {
         let open = || Archive::open(bucket.clone(), &options).unwrap();
         let (first, volume) = seconds(|| {
-            let volume = open().restore(None, made(&at)).unwrap();
+            let volume = open().start_early(true).restore(None, made(&at)).unwrap();
             assert_eq!(volume.read(PageId(1)).unwrap()[0], 1);
             volume
         });

@@ -311,8 +311,8 @@ groups:
         annotations: {summary: "The standby has fallen behind its bucket. Check the network, and run quorate backup status."}
       - alert: QuorateRestoreIncomplete
         expr: quorate_condition{name="restore_incomplete"} == 1
-        for: 1h
-        labels: {severity: warning}
+        for: 1m
+        labels: {severity: critical}
         annotations: {summary: "Part of the log is still only in the bucket. Keep the bucket until the writer has fetched it, or run quorate repair."}
       - alert: QuorateRestoreFailing
         expr: quorate_condition{name="restore_failing"} == 1

@@ -49,6 +49,7 @@ pub struct Archive {
     pub(super) depth: usize,
     pub(super) is_rescue: bool,
     pub(super) is_branch: bool,
+    pub(super) starts_early: bool,
 }
 
 /// Where an archive has found a requested state.
@@ -75,10 +76,10 @@ impl Archive {
     }
 
     /// Opens a branch that another instance of the volume has cut off: see [`ArchiveStatus::branches`](super::ArchiveStatus).
+    /// The backup's newest term selects the current history. A time or an LSN then refers to that one history.
     ///
     /// # Errors
     /// [`BackupError::NotKept`] if the bucket has no such branch.
-    #[doc(hidden)]
     pub fn open_branch(bucket: Bucket, term: u64, options: &Options) -> Result<Archive, BackupError> {
         let calls = Calls(bucket);
         if !has_branch(&calls, term)? {
@@ -104,6 +105,7 @@ impl Archive {
             depth: 0,
             is_rescue,
             is_branch: false,
+            starts_early: false,
         })
     }
 
@@ -185,7 +187,8 @@ impl Archive {
     /// Finds a state. It needs the key of an encrypted volume.
     ///
     /// # Errors
-    /// [`BackupError::NotKept`] reports which states there are.
+    /// [`BackupError::NotKept`] reports which states there are. A point with several meanings is
+    /// [`HistoryError::AmbiguousTime`] or [`HistoryError::SeveralHistories`].
     pub fn find(&self, at: Option<Point>) -> Result<Moment, BackupError> {
         self.moment_of(&self.locate_state(at)?)
     }
@@ -212,11 +215,15 @@ impl Archive {
     }
 
     pub(super) fn locate_state(&self, at: Option<Point>) -> BackupResult<StateSource> {
-        let states = &self.states;
-        let log = &*self.states.log;
         let Some(point) = at else { return Ok(StateSource::Direct(None)) };
         let point = if let Point::View(view) = &point { Point::Lsn(view.lsn()) } else { point };
-        let (state, what) = match &point {
+        self.unless_in_branch(&point, self.locate_in_history(&point))
+    }
+
+    fn locate_in_history(&self, point: &Point) -> BackupResult<StateSource> {
+        let states = &self.states;
+        let log = &*self.states.log;
+        let (state, what) = match point {
             Point::Time(time) => {
                 (states.at_time(micros_of(*time))?, format!("the state of {}", utc_exact(micros_of(*time))))
             }
@@ -234,27 +241,12 @@ impl Archive {
         let newest = states.open(&states.newest)?;
         // `find_state` returns the newest state for any later time, which the bucket may not cover.
         let is_later =
-            matches!(point, Point::Time(time) if micros_of(time) / 1_000_000 >= states.newest.object.position.stamp);
-        match find_state(&newest.finder(), &point) {
+            matches!(point, Point::Time(time) if micros_of(*time) / 1_000_000 >= states.newest.object.position.stamp);
+        match find_state(&newest.finder(), point) {
             Ok(found) if !is_later || states.newest.lsn > found.moment.lsn => Ok(StateSource::Kept(newest, found)),
             Ok(_) | Err(HistoryError::NotKept { .. } | HistoryError::NotYet { .. }) => Err(self.not_kept(&what)?),
             Err(e) => Err(e.into()),
         }
-    }
-
-    /// The branch whose state at `time` is the latest, if that is later than this history's. Branches that have no such
-    /// state, or cannot be read, are skipped. For the command.
-    #[doc(hidden)]
-    pub fn closer_branch(&self, time: std::time::SystemTime) -> Result<Option<(u64, Moment)>, BackupError> {
-        let log = &self.states.log;
-        if log.lineage.geometry.is_fork {
-            return Ok(None);
-        }
-        let state_in =
-            |term| Archive::open_branch(log.calls.0.clone(), term, &self.options)?.find(Some(Point::Time(time)));
-        let states = log.lineage.branches.iter().filter_map(|&(term, _)| Some((term, state_in(term).ok()?)));
-        let Some(latest) = states.max_by_key(|(_, state)| state.time) else { return Ok(None) };
-        Ok((latest.1.time > self.find(Some(Point::Time(time)))?.time).then_some(latest))
     }
 
     fn not_kept(&self, what: &str) -> BackupResult<BackupError> {

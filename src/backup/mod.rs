@@ -25,6 +25,7 @@
 //! ```
 
 mod archive;
+mod branches;
 mod check;
 mod commit_mode;
 mod findings;

@@ -1,6 +1,8 @@
-//! Makes a new volume from a state in a bucket. Only the log since the state's checkpoint is fetched before it opens.
+//! Makes a new volume from a state in a bucket. It is marked as unfinished until it no longer needs the bucket, unless
+//! it is to start early.
 
 use crate::backup::archive::{Archive, StateSource};
+use crate::base::clock;
 use crate::base::lsn::{EpochNumber, Lsn};
 use crate::base::states::Moment;
 use crate::bucket::Bucket;
@@ -26,13 +28,13 @@ use crate::engine::slot::workers::start;
 use crate::engine::writer::lifecycle::locking::{BY_FORCE, OpenMode};
 use crate::engine::writer::lifecycle::open::{OpenVolume, new_directories, new_id};
 use crate::engine::writer::past::retention_change::RetentionChange;
-use crate::error::{ErrorKind, RemoteError};
-use crate::health::Upstream;
+use crate::error::{ErrorKind, HistoryError, OpenError, RemoteError};
 use crate::health::event::Action;
+use crate::health::{RepairHealth, Upstream};
 use crate::volume::Volume;
 use crate::volume::history::Point;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 use uuid::Uuid;
 
 /// The result of [`Archive::restore_report`].
@@ -47,6 +49,8 @@ pub struct Restored {
     pub forks_left_out: Vec<(String, String)>,
 }
 
+type ShowDownload<'a> = &'a mut dyn FnMut(&RepairHealth);
+
 /// A restore of forks: the time of their states unless those are the newest, and the results so far.
 #[derive(Default)]
 struct ForksRestore {
@@ -56,18 +60,24 @@ struct ForksRestore {
 }
 
 impl Archive {
-    /// Creates a volume with a state of the backup in empty directories, and opens it. This takes as long as fetching one
-    /// checkpoint's log, regardless of the volume's size.
+    /// Makes [`Archive::restore`] return as soon as it has one checkpoint's log, regardless of the volume's size.
     ///
     /// The rest is read from the bucket when it is needed, and repair fetches it in the background: see
-    /// [`Volume::wait_repaired`] and [`Health::upstream`](crate::Health::upstream). Later opens resume the download. It must
-    /// finish before the backup's retention deletes the state.
+    /// [`Volume::wait_repaired`] and [`Health::upstream`](crate::Health::upstream). Later opens resume the download. **The
+    /// volume loses data if the backup's retention deletes the state first**, so its health is critical until then.
+    #[must_use]
+    pub fn start_early(self, starts_early: bool) -> Archive {
+        Archive { starts_early, ..self }
+    }
+
+    /// Creates a volume with a state of the backup in empty directories, and opens it. When this returns, the volume no
+    /// longer needs the bucket. See [`Archive::start_early`] for a volume that is usable sooner.
     ///
     /// The new volume has its own identity, and the snapshots that the state had. It is encrypted if the options have keys.
     /// It keeps cold log as the original did, unless [`Options::cold`] says otherwise.
     ///
-    /// The named forks of that state are restored too, as they were at that time. Their own writes are fetched before this
-    /// returns. [`Archive::restore_report`] reports which forks the backup is missing.
+    /// The named forks of that state are restored too, as they were at that time.
+    /// [`Archive::restore_report`] reports which forks the backup is missing.
     ///
     /// # Errors
     /// The errors of [`Archive::find`] and [`Volume::create`]. After an error or a kill the directories may hold an
@@ -76,25 +86,39 @@ impl Archive {
         Ok(self.restore_report(at, to)?.volume)
     }
 
-    /// Like [`Archive::restore`], but also reports the forks. A fork whose backup is damaged is an error, unless the archive
-    /// was opened with [`Options::rescue`].
+    /// Like [`Archive::restore`], but also reports the forks. A fork whose backup is damaged, or for which the time is
+    /// ambiguous, is an error, unless the archive was opened with [`Options::rescue`].
     ///
     /// # Errors
     /// The errors of [`Archive::restore`].
     pub fn restore_report(&self, at: Option<Point>, to: impl Into<Placement>) -> Result<Restored, BackupError> {
-        let to = to.into();
-        Volume::in_new_directory(&to, || self.restore_to(at, &to))
+        self.restore_showing(at, to.into(), &mut |_| ())
     }
 
-    fn restore_to(&self, at: Option<Point>, to: &Placement) -> BackupResult<Restored> {
+    /// Like [`Archive::restore_report`], and tells `show` how far the download of the volume has come. For the command.
+    #[doc(hidden)]
+    pub fn restore_showing(
+        &self,
+        at: Option<Point>,
+        to: Placement,
+        show: ShowDownload<'_>,
+    ) -> Result<Restored, BackupError> {
+        Volume::in_new_directory(&to, || self.restore_to(at, &to, show))
+    }
+
+    fn restore_to(&self, at: Option<Point>, to: &Placement, show: ShowDownload<'_>) -> BackupResult<Restored> {
         self.states.log.check_is_root()?;
-        let opened = self.open_unfinished(self.locate_state(at.clone())?, to, new_id()?, None)?;
+        let opened = self.open_unfinished(self.locate_state(at.clone())?, to, new_id()?, None, show)?;
         let w = &opened.writer;
         let mut forks = ForksRestore::default();
         let has_forks = w.timeline.retention().named_forks().next().is_some();
         if has_forks && let Some(azs) = opened.azs() {
             forks.time = at.map(|point| self.time_of(point)).transpose()?;
             self.restore_forks(&opened, &VolumeDirs::root(azs), &mut forks)?;
+        }
+        // A disk that has failed since the download may have taken a copy with it.
+        if let Some(azs) = opened.azs().filter(|_| !self.starts_early && w.replicator().copies().upstream().is_some()) {
+            return Err(OpenError::UnfinishedClone(azs.paths[0].clone()).into());
         }
         w.finish_clone()?;
         crate::volume::shipping::set_commit_mode(&opened)?;
@@ -133,7 +157,9 @@ impl Archive {
                         "its first upload had not finished".into()
                     }
                     Err(BackupError::NotKept(why)) => why,
-                    Err(BackupError::History(e @ crate::error::HistoryError::AmbiguousTime { .. })) => e.to_string(),
+                    Err(BackupError::History(
+                        e @ (HistoryError::AmbiguousTime { .. } | HistoryError::SeveralHistories { .. }),
+                    )) if self.is_rescue => e.to_string(),
                     Err(e) => match e.into_loss() {
                         e if self.is_rescue && e.kind() == ErrorKind::Damaged => e.to_string(),
                         e => return Err(e.of_fork(&name)),
@@ -168,7 +194,7 @@ impl Archive {
         })?;
         place.make(&self.options)?;
         let volume = identity_of_copy(id, w.geometry.volume);
-        let opened = fork.open_unfinished(source, &place.placement(), volume, Some(&Arc::new(base)))?;
+        let opened = fork.open_unfinished(source, &place.placement(), volume, Some(&Arc::new(base)), &mut |_| ())?;
         forks.restored.push((place.name.clone(), moment));
         fork.restore_forks(&opened, place, forks)?;
         opened.writer.finish_clone()?;
@@ -206,6 +232,7 @@ impl Archive {
         to: &Placement,
         volume: Uuid,
         base: Option<&Arc<ForkBase>>,
+        show: ShowDownload<'_>,
     ) -> BackupResult<OpenVolume> {
         let log = &self.states.log;
         let state = if let StateSource::Direct(Some(state)) = &source { state } else { &self.states.newest };
@@ -231,9 +258,12 @@ impl Archive {
             Mirror::new(start(&azs, &options)?, azs, Geometry { volume, ..log.lineage.geometry }, upstream, &options)?;
         mirror.choose_cold(self.states.newest.cold())?;
         mirror.show(target, Lsn::NONE, true, log)?;
-        // Fetch all of a fork's log now, because the fork may stay closed for longer than the bucket keeps its state.
-        if base.is_some() {
-            while mirror.fill(Lsn::NONE, log)? {}
+        // A fork never starts early, because it may stay closed for longer than the bucket keeps its state.
+        if base.is_some() || !self.starts_early {
+            let (begun, total) = (clock::now(), mirror.bytes_left());
+            while mirror.fill(Lsn::NONE, log)? {
+                show(&download_progress(total, mirror.bytes_left(), clock::since(begun)));
+            }
             mirror.publish()?;
         }
         log.clear_object_cache();
@@ -273,6 +303,13 @@ impl Archive {
         }
         Ok(opened)
     }
+}
+
+fn download_progress(total: u64, bytes_left: u64, took: Duration) -> RepairHealth {
+    let bytes_done = total.saturating_sub(bytes_left);
+    let bytes_per_second = bytes_done.checked_div(took.as_secs()).unwrap_or(0);
+    let left = bytes_left.checked_div(bytes_per_second).map(Duration::from_secs);
+    RepairHealth { busy: true, bytes_left, bytes_done, bytes_per_second, left, ..RepairHealth::default() }
 }
 
 impl Volume {

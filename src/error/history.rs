@@ -46,6 +46,17 @@ pub enum HistoryError {
         /// The last state that the time may mean.
         to: Lsn,
     },
+    /// A backup has several histories, because another instance of the volume took it over, and the time or LSN means a
+    /// different state in each.
+    #[error(
+        "the restore point is ambiguous, because another instance of the volume has taken over the backup: it may mean \
+         {}; select a history with `--branch` (`Archive::open_branch`)",
+        meanings.join(", or ")
+    )]
+    SeveralHistories {
+        /// A description of each state, with the term of its history.
+        meanings: Vec<String>,
+    },
     /// A [`TaggedLsn`](crate::TaggedLsn) with this address identifies a state that the volume does not have.
     #[error(
         "the saved LSN {0} belongs to another history, such as the one before a restore or a promotion: use a state of \

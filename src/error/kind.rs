@@ -269,7 +269,7 @@ impl HistoryError {
             Self::Forks(e) => e.kind(),
             Self::Late(_) => OutcomeUnknown,
             Self::Mounted(_) | Self::Exists(_) | Self::Name(_) | Self::OtherVolume => Invalid,
-            Self::AmbiguousTime { .. } => Invalid,
+            Self::AmbiguousTime { .. } | Self::SeveralHistories { .. } => Invalid,
             Self::OtherHistory(_) => NotFound,
             Self::NotKept { .. } | Self::NotYet { .. } | Self::NoSuchSnapshot(_) | Self::GivenBack(_) => NotFound,
         }

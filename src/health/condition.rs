@@ -132,7 +132,7 @@ table! {
         "fix the cause; the standby retries automatically";
     StandbyBehind, "standby_behind", Warning, "the standby has been behind its bucket for too long",
         "check the network, and check the bucket with `quorate backup status`";
-    RestoreIncomplete, "restore_incomplete", Warning, "part of the log exists only in a bucket",
+    RestoreIncomplete, "restore_incomplete", Critical, "part of the log exists only in a bucket",
         "keep the bucket, and run `quorate repair` unless a writer is already downloading the log";
     RestoreFailing, "restore_failing", Critical, "part of the log cannot be fetched from its bucket",
         "make the bucket reachable and run `quorate repair`, with `--upstream URL` if it has moved";

@@ -79,7 +79,13 @@ fn a_restored_volume_is_told_where_its_bucket_is_now() {
     let large = pieces.iter().rfind(|piece| piece.metadata().unwrap().len() > 1 << 20).unwrap();
     fs::rename(large, &hidden).unwrap();
     let options = site.options().whole_max(Duration::ZERO);
-    Archive::open(bucket(&old), &options).unwrap().restore(None, site.dir("b")).unwrap().close().unwrap();
+    Archive::open(bucket(&old), &options)
+        .unwrap()
+        .start_early(true)
+        .restore(None, site.dir("b"))
+        .unwrap()
+        .close()
+        .unwrap();
     fs::rename(&hidden, large).and_then(|()| fs::rename(&old, &new)).unwrap();
 
     let read = |options: &Options| -> Result<(), Box<dyn std::error::Error>> {
@@ -159,7 +165,7 @@ fn a_restored_volume_names_an_older_copy_of_its_bucket_as_the_cause() {
         _ => request.send(store),
     });
     let options = site.options().whole_max(Duration::ZERO);
-    Archive::open(bucket, &options).unwrap().restore(None, site.dir("b")).unwrap().close().unwrap();
+    Archive::open(bucket, &options).unwrap().start_early(true).restore(None, site.dir("b")).unwrap().close().unwrap();
     site.store.with_objects(|all| *all = older);
     let read = || -> Result<(), Box<dyn std::error::Error>> {
         let view = Volume::open_read_only(site.dir("b"), &options.clone().upstream(site.store.bucket()))?.view();

@@ -79,7 +79,8 @@ fn a_restore_without_its_bucket_is_seen_by_a_reader() {
         let is_fetch = matches!(request, Request::Read(..)) && std::thread::current().name() == Some("quorate-fetch");
         if is_fetch && flag.load(Ordering::SeqCst) { refused() } else { request.send(store) }
     });
-    let volume = Archive::open(bucket, &site.options()).unwrap().restore(None, site.dir("b")).unwrap();
+    let volume =
+        Archive::open(bucket, &site.options()).unwrap().start_early(true).restore(None, site.dir("b")).unwrap();
     let reader = Volume::open_read_only(site.dir("b"), &Options::default()).unwrap();
     until(|| reader.health().condition(ConditionKind::RestoreFailing).is_some());
     assert!(holds(&volume, ConditionKind::RestoreIncomplete));
@@ -124,7 +125,8 @@ fn a_panic_of_a_restore_ends_the_wait_for_it_and_reaches_other_processes() {
     let site = Site::new(95);
     with_old_log(&site);
     let (bucket, has_bug) = with_bug(&site, "quorate-fetch");
-    let volume = Archive::open(bucket, &site.options()).unwrap().restore(None, site.dir("b")).unwrap();
+    let volume =
+        Archive::open(bucket, &site.options()).unwrap().start_early(true).restore(None, site.dir("b")).unwrap();
     has_bug.store(true, Ordering::SeqCst);
     assert!(!volume.wait_repaired(Duration::MAX));
     until(|| site.has_event(|event| *event == Event::ConditionBegan { kind: ConditionKind::ThreadPanicked }));

@@ -113,7 +113,7 @@ fn the_prune_of_a_day() {
     let (writes, removes) = (count(|r| matches!(r, Request::Create(..))), count(|r| matches!(r, Request::Remove(_))));
     let (reads, lists) = (count(|r| matches!(r, Request::Read(..))), count(|r| matches!(r, Request::List(..))));
     println!("a run that prunes: {writes} writes, {reads} reads, {lists} lists, {removes} deletes");
-    assert_eq!((writes, removes), (5, 2));
+    assert_eq!((writes, removes), (6, 3));
     assert!(all.len() <= 60);
 }
 
@@ -158,7 +158,7 @@ fn first_page(mib: u64) -> (usize, usize) {
         Ok(answer)
     });
     let options = site.options().whole_max(Duration::ZERO);
-    let restored = Archive::open(bucket, &options).unwrap().restore(None, site.dir("b")).unwrap();
+    let restored = Archive::open(bucket, &options).unwrap().start_early(true).restore(None, site.dir("b")).unwrap();
     assert!(restored.read(PageId(mib * 256 - 1)).unwrap()[..] == [255; PAGE]);
     let answers = answers.lock().unwrap().clone();
     assert_eq!(number(&restored.view()), 5);

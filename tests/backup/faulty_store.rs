@@ -76,7 +76,7 @@ fn a_restore_that_lacks_an_object_says_so_and_a_new_upload_mends_the_backup() {
         let name = objects.iter().max_by_key(|(_, bytes)| bytes.len()).unwrap().0.clone();
         objects.remove(&name).map(|_| name).unwrap()
     });
-    let restored = site.archive().restore(None, site.dir("b"));
+    let restored = site.archive().start_early(true).restore(None, site.dir("b"));
     let trouble = restored.map_or_else(
         |e| e.to_string(),
         |restored| {

@@ -14,6 +14,7 @@ mod owners;
 mod promotions;
 mod pruning;
 mod refusals;
+mod restores;
 mod shipping;
 mod standbys;
 mod strays;
@@ -22,6 +23,7 @@ mod succession;
 mod synchronous;
 mod tap;
 mod transport;
+mod versions;
 mod zeroing;
 
 use crate::common::{self, PATIENCE, until};
@@ -64,10 +66,12 @@ impl Site {
         Backup::to(self.store.bucket()).plain(true).rpo(SECOND).claim_wait(PATIENCE)
     }
 
-    /// The bucket for tests that count requests. It refuses those for the table of sites, which come on a timer.
+    /// The bucket for tests that count requests. It refuses those for the table of sites, which come on a timer, and bundles,
+    /// which are written in the background.
     fn counted_bucket(&self) -> quorate::backup::Bucket {
         tap::tap(&self.store, |request, store| match &request {
             tap::Request::Read(name, _) | tap::Request::List(name, ..) if name.starts_with("sites/") => tap::refused(),
+            tap::Request::Create(name, _) if name.starts_with("bundle/") => tap::refused(),
             _ => request.send(store),
         })
     }

@@ -65,7 +65,8 @@ fn a_restore_opens_before_its_pages_have_come_and_goes_on_after_a_close() {
     assert!(site.store.calls().bytes_out - before < 12 << 20);
 
     let options = site.options().whole_max(Duration::ZERO).upstream(site.store.bucket());
-    let restored = Archive::open(site.store.bucket(), &options).unwrap().restore(None, site.dir("b")).unwrap();
+    let restored =
+        Archive::open(site.store.bucket(), &options).unwrap().start_early(true).restore(None, site.dir("b")).unwrap();
     restored.pause_repair(true);
     // Without this word in its lock, repair would wait ten seconds for writes of an earlier process.
     let mut files = std::fs::read_dir(site.dir("b").join("az-0")).unwrap().map(|file| file.unwrap().path());

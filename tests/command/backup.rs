@@ -145,7 +145,7 @@ fn a_restore_that_has_lost_its_directory_is_critical() {
     // Without the first piece the restore cannot become whole.
     let (first, hidden) = (at(&dir, &format!("bucket/log/{:016x}/{:016x}", !1u64, !0u64)), at(&dir, "piece"));
     fs::rename(&first, &hidden).unwrap();
-    archive.restore(None, dir.path().join("b")).unwrap().close().unwrap();
+    archive.start_early(true).restore(None, dir.path().join("b")).unwrap().close().unwrap();
     fs::rename(&hidden, &first).unwrap();
     let verify = |words| {
         let ran = run(&["verify", &b]);
@@ -157,7 +157,8 @@ fn a_restore_that_has_lost_its_directory_is_critical() {
     assert!(check.code == 2 && check.out.contains("restore_failing"), "{}", check.out);
     verify("--upstream");
     fs::rename(at(&dir, "away"), at(&dir, "bucket")).unwrap();
-    assert_eq!(run(&["info", &b, "--check"]).code, 1);
+    let check = run(&["info", &b, "--check"]);
+    assert!(check.code == 2 && !check.out.contains("restore_failing"), "{}", check.out);
     verify("only in the bucket");
 }
 

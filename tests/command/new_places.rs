@@ -22,7 +22,7 @@ fn a_restore_goes_on_from_a_bucket_that_has_moved() {
     let second = &pieces[pieces.len() - 2];
     fs::rename(second, at("piece")).unwrap();
     let [closed, open] = ["closed", "open"].map(at);
-    [&closed, &open].into_iter().for_each(|volume| drop(ok(&["restore", &old, volume])));
+    [&closed, &open].into_iter().for_each(|volume| drop(ok(&["restore", &old, volume, "--start-early"])));
     fs::rename(at("piece"), second).and_then(|()| fs::rename(at("old"), at("new"))).unwrap();
 
     let refused = run(&["repair", &closed, "--timeout", "60"]);

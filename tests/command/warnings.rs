@@ -86,7 +86,9 @@ fn a_restored_volume_reports_a_refused_backup_and_an_abandoned_branch() {
     assert!(!run(&["info", &new, "--check"]).out.contains("not being backed up"));
 
     let get = ["get", &url, "t", "k", "--at", late];
-    let warning = run(&get).err;
-    let (_, branch) = warning.trim().split_once("select it with --branch ").expect(&warning);
+    let refused = run(&get);
+    assert!(refused.code == 1 && refused.err.contains("is ambiguous"), "{}", refused.err);
+    let (_, branch) = refused.err.split_once("abandoned branch (--branch ").expect(&refused.err);
+    let (branch, _) = branch.split_once(')').unwrap();
     assert_eq!(ok(&[&get[..], &["--branch", branch]].concat()).trim(), "late");
 }

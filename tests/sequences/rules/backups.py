@@ -103,10 +103,12 @@ def backup_serve(call):
     call.world.shell.must(f"QUORATE_SSH=./ssh quorate backup verify ssh://localhost$PWD/{call.step.family}")
 
 
-@rule("restore", TARGET, {"--at": POINT, "--wait": "", "--cold": FORM, "--rescue": ""}, on="bucket", weight=5)
+@rule("restore", TARGET, {"--at": POINT, "--wait": "", "--start-early": "", "--cold": FORM, "--rescue": ""}, on="bucket", weight=5)
 def restore(call, target):
     state = call.reads()
     name, family = call.target(target)
+    if "--start-early" in call.flags:
+        call.flags.pop("--wait", None)
     call.run(call.path, family.argument)
     family.copy_from(call.family)
     if call.key and ("--at" in call.flags or not family.keys):
@@ -116,7 +118,7 @@ def restore(call, target):
         family.is_from_past = True
     for volume in family.volumes.values():
         vars(volume).update(snapshots=None, window=None, points={}, cold=call.flags.get("--cold"), protection="off")
-    vars(family).update(lineage=name, is_partial="--wait" not in call.flags)
+    vars(family).update(lineage=name, is_partial="--start-early" in call.flags)
     call.world.families[name] = family
 
 

@@ -73,7 +73,7 @@ impl<F: VolumeAccess> Mirror<F> {
     /// the claims each time it switches between a full copy and a fragment.
     pub fn code(&mut self) -> BackupResult<bool> {
         let setting = self.shown.cold;
-        if !setting.is_on() || self.shown.unfinished {
+        if !setting.is_on() || self.shown.unfinished && self.shown.is_standby() {
             return Ok(false);
         }
         let facts = CodingFacts {

@@ -11,7 +11,7 @@ use crate::context::{Context, close, note, warn};
 use crate::help::examples;
 use crate::input::restore_point;
 use crate::input::volume_path::VolumePath;
-use crate::output::progress::wait_until_repaired;
+use crate::output::progress::{RepairProgress, wait_until_repaired};
 use crate::output::render;
 use quorate::backup::{Archive, BackupError, Bucket, Drilled, Restored, record_drill, record_verify};
 use quorate::{
@@ -80,12 +80,12 @@ impl Named {
     }
 
     /// The forks of the volume, or of the backup's newest state, that are not among the `stored` ones.
-    fn forks_left_out(&self, ctx: &Context, archive: &Archive, stored: &[String]) -> Vec<String> {
+    fn forks_left_out(&self, ctx: &Context, archive: &Archive, stored: &[String]) -> Result<Vec<String>, CliError> {
         let forks = match self.target.url() {
             None => super::forks_but(ctx, &self.target, stored),
             Some(_) => archive.forks_left_out().map_err(CliError::from),
         };
-        forks.inspect_err(|e| warn(format!("cannot list the forks: {}", e.message))).unwrap_or_default()
+        forks.map_err(|e| CliError { message: format!("cannot list the forks: {}", e.message), ..e })
     }
 
     /// The forks of the volume by their names, if one is named.
@@ -96,7 +96,7 @@ impl Named {
 
     /// The forks that a check does not cover, and the end of its result line, which names them.
     fn unchecked_forks(&self, ctx: &Context, archive: &Archive) -> Result<(Vec<String>, String), CliError> {
-        let names = self.forks_left_out(ctx, archive, &archive.forks()?);
+        let names = self.forks_left_out(ctx, archive, &archive.forks()?)?;
         let text =
             names.iter().map(|name| format!("; the backup does not include the fork {name}: {LEFT_OUT}")).collect();
         Ok((names, text))
@@ -178,14 +178,6 @@ fn point(archive: &Archive, text: Option<&str>) -> Result<Option<Point>, CliErro
     }
     // Refuse the point before the command changes anything.
     archive.find(Some(point.clone()))?;
-    if let Point::Time(time) = point
-        && let Some((term, state)) = archive.closer_branch(time)?
-    {
-        let time = render::local(state.time);
-        warn(format!(
-            "an abandoned branch has a later state for that time, from {time}: select it with --branch {term}"
-        ));
-    }
     Ok(Some(point))
 }
 
@@ -197,11 +189,10 @@ pub fn view(ctx: &Context, url: &str, at: Option<&str>) -> Result<View, CliError
 
 /// Create a new volume from a backup
 ///
-/// The volume is usable within seconds, and downloads the remaining data while a program has it open. Named forks are
-/// restored to the same point in time.
+/// Returns when the volume no longer needs the bucket. Named forks are restored to the same point in time.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
-    "quorate restore file:///backup/db new --wait",
+    "quorate restore file:///backup/db new",
     r#"quorate restore file:///backup/db new --at "1h ago""#,
 ]))]
 pub struct RestoreArguments {
@@ -212,7 +203,12 @@ pub struct RestoreArguments {
     /// The state to restore: a snapshot name, an LSN, or a time (see `backtrack --help`) [default: the latest]
     #[arg(long, value_name = "RESTORE_POINT")]
     at: Option<String>,
-    /// Wait until all six copies and any erasure coding are complete
+    /// Return within seconds, and download the rest while a program has the volume open
+    ///
+    /// Until then the volume is critical: it loses data if the bucket is lost, or its state expires there.
+    #[arg(long, conflicts_with = "wait")]
+    start_early: bool,
+    /// Also wait until all six copies and any erasure coding are complete
     #[arg(long)]
     wait: bool,
     /// Erasure coding for older data: 2+4, 3+3, or off [default: same as the original]
@@ -221,8 +217,8 @@ pub struct RestoreArguments {
 }
 
 pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliError> {
-    let RestoreArguments { ref url, ref target, ref at, wait, cold } = *arguments;
-    let archive = open(ctx, url, &ctx.options_with_cold(cold).whole_max(COPIES_MAX))?;
+    let RestoreArguments { ref url, ref target, ref at, start_early, wait, cold } = *arguments;
+    let archive = open(ctx, url, &ctx.options_with_cold(cold).whole_max(COPIES_MAX))?.start_early(start_early);
     let explain = |mut e: CliError| {
         if e.is_of_key && at.is_some() {
             e.message += "; a state from before a key change may need both a current key and the key used at that time, so \
@@ -240,8 +236,18 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
             "{target} holds an unfinished restore: run `quorate repair {target}` to finish that one, or use another directory"
         )));
     }
-    let Restored { volume, forks, forks_left_out, .. } =
-        archive.restore_report(point, target.0.clone()).map_err(|e| explain(e.into()))?;
+    let mut progress = RepairProgress::new(ctx, "restore");
+    // The restore goes on if its progress cannot be printed. Printing the result then fails in the same way.
+    let restored = archive.restore_showing(point, target.0.clone(), &mut |download| drop(progress.show(download)));
+    progress.finish();
+    let Restored { volume, forks, forks_left_out, .. } = restored.map_err(|e| {
+        let may_be_saved = !start_early && matches!(&e, BackupError::Remote(e) if e.kind() == ErrorKind::Damaged);
+        let mut e = explain(e.into());
+        if may_be_saved {
+            e.message += "; to get a volume with the pages that are left, pass --start-early";
+        }
+        e
+    })?;
     let _on_signal = crate::interrupt::Cleanup::closing(&volume);
     for (name, state) in &forks {
         note(format!("the fork {name} was restored to its state at {}", render::local(state.time)));
@@ -263,9 +269,9 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
     }
     let is_whole = ctx.open_reader(target)?.own_health().upstream.is_none();
     if !is_whole {
-        note(
-            "older pages are downloaded from the bucket while a program has the volume open; run `quorate repair` to \
-             fetch them now",
+        warn(
+            "older pages are downloaded from the bucket while a program has the volume open, and are lost if they expire \
+             there first; run `quorate repair` to fetch them now",
         );
     }
     crate::output::copies::warn_of_shared_disk(&health);
@@ -324,7 +330,7 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
     }
     let status = archive.status()?;
     let stored = archive.forks()?;
-    let forks = named.forks_left_out(ctx, &archive, &stored);
+    let forks = named.forks_left_out(ctx, &archive, &stored)?;
     let own = reader.and_then(|reader| reader.own_health().backup);
     if ctx.json {
         let state = |state: Moment| json!({ "lsn": state.lsn.0, "time": render::rfc3339(state.time) });

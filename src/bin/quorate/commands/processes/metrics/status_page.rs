@@ -62,10 +62,13 @@ fn verdict(conditions: &[Condition], shares_disk: bool) -> &'static str {
         }
         None | Some(Severity::Notice) if shares_disk => "Your data is intact, but not safe from a disk failure",
         None | Some(Severity::Notice) => "Your data is safe",
-        Some(Severity::Warning) if [FilesOutside, MergeStuck, RestoreIncomplete].into_iter().any(has) => {
+        Some(Severity::Warning) if [FilesOutside, MergeStuck].into_iter().any(has) => "Some of your data is at risk",
+        Some(Severity::Warning) => "Your data is intact, but the volume needs attention",
+        Some(_)
+            if conditions.iter().all(|it| it.severity < Severity::Critical || it.kind() == Some(RestoreIncomplete)) =>
+        {
             "Some of your data is at risk"
         }
-        Some(Severity::Warning) => "Your data is intact, but the volume needs attention",
         Some(_) => "Reads or commits are failing, or may fail at any time",
     }
 }
