@@ -24,7 +24,8 @@ fn credentials_that_cannot_delete_ship_for_ever_at_a_steady_cost() {
         site.ship("a", &backup).unwrap();
         costs.push(site.store.calls().reads + site.store.calls().lists - before.reads - before.lists);
     }
-    assert!(costs[19] <= costs[2] && removed.load(Ordering::SeqCst) == 16, "{costs:?}");
+    // From the fifth run on, the old lineages take two listings.
+    assert!(costs[19] <= costs[4] && removed.load(Ordering::SeqCst) == 16, "{costs:?}");
     site.pass(2 * HOUR);
     write(&volume, 21);
     site.ship("a", &backup.clone().keep(HOUR)).unwrap();
