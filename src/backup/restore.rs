@@ -37,6 +37,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use uuid::Uuid;
 
+/// How often a restore looks whether repair has confirmed its copies.
+const REPAIR_POLL: Duration = Duration::from_millis(50);
+
 /// The result of [`Archive::restore_report`].
 #[derive(Debug)]
 #[non_exhaustive]
@@ -115,10 +118,6 @@ impl Archive {
         if has_forks && let Some(azs) = opened.azs() {
             forks.time = at.map(|point| self.time_of(point)).transpose()?;
             self.restore_forks(&opened, &VolumeDirs::root(azs), &mut forks)?;
-        }
-        // A disk that has failed since the download may have taken a copy with it.
-        if let Some(azs) = opened.azs().filter(|_| !self.starts_early && w.replicator().copies().upstream().is_some()) {
-            return Err(OpenError::UnfinishedClone(azs.paths[0].clone()).into());
         }
         w.finish_clone()?;
         crate::volume::shipping::set_commit_mode(&opened)?;
@@ -259,7 +258,8 @@ impl Archive {
         mirror.choose_cold(self.states.newest.cold())?;
         mirror.show(target, Lsn::NONE, true, log)?;
         // A fork never starts early, because it may stay closed for longer than the bucket keeps its state.
-        if base.is_some() || !self.starts_early {
+        let downloads_all = base.is_some() || !self.starts_early;
+        if downloads_all {
             let (begun, total) = (clock::now(), mirror.bytes_left());
             while mirror.fill(Lsn::NONE, log)? {
                 show(&download_progress(total, mirror.bytes_left(), clock::since(begun)));
@@ -275,7 +275,11 @@ impl Archive {
             // The directories were blank, and every write has completed, so repair need not wait for late writes.
             w.tail_merge.earlier().remember_quiet();
         }
+        let first_path = mirror.azs.paths[0].clone();
         drop((mirror, first_locks));
+        if downloads_all && !wait_for_four_copies(&opened) {
+            return Err(OpenError::UnfinishedClone(first_path).into());
+        }
 
         // If the user has given a current key, a past state must not bring back a removed key in its place.
         let is_past = base.is_none() && state.keyring() != self.states.newest.keyring();
@@ -302,6 +306,26 @@ impl Archive {
             w.rewind(view, found.moment.lsn, w.history_deadline())?;
         }
         Ok(opened)
+    }
+}
+
+/// Waits until a volume whose log was downloaded no longer names its bucket. If a disk has failed during the download,
+/// repair must first confirm that the other copies are complete. Returns false if it makes no progress.
+fn wait_for_four_copies(opened: &OpenVolume) -> bool {
+    let w = &opened.writer;
+    let mut least = (u64::MAX, clock::now());
+    loop {
+        let facts = w.replication.health_facts();
+        if facts.upstream.is_none() {
+            return true;
+        } else if facts.repair.bytes_left < least.0 {
+            least = (facts.repair.bytes_left, clock::now());
+        } else if clock::since(least.1) > w.options.stall_max {
+            return false;
+        }
+        if !w.wait_repaired(REPAIR_POLL) {
+            clock::sleep(REPAIR_POLL);
+        }
     }
 }
 

@@ -89,7 +89,7 @@ fn a_clock_that_went_back_within_one_upload_makes_the_time_ambiguous_in_the_buck
     at("-100m", &["create", volume]);
     // The uploads end at rising times.
     for upload in [&["-95m", "-90m"][..], &["-20m", "-80m", "-70m"], &["-60m"], &["-40m"], &["-10m"]] {
-        upload.iter().for_each(|clock| drop(at(clock, &["put", volume, "t", "k", &clock[1..]])));
+        upload.iter().for_each(|clock| at(clock, &["put", volume, "t", "k", &clock[1..]]));
         ok(&["backup", "run", volume, &url, "--once"]);
     }
     super::fails(&["get", &url, "t", "k", "--at", "50m ago"], 1, &["is ambiguous"]);
