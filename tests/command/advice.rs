@@ -29,20 +29,6 @@ fn a_snapshot_of_a_removed_file_does_not_seem_to_hold_nothing() {
 }
 
 #[test]
-fn load_warns_that_values_keep_the_spaces_that_names_lose() {
-    let dir = common::dir();
-    let paths = ["volume", "file"].map(|name| dir.path().join(name));
-    let [volume, file] = paths.each_ref().map(|path| text(path));
-    ok(&["create", volume]);
-    for (csv, warns) in [("id, name\n7,Ada\n", false), ("id,name\n7, Ada\n", false), ("id, name\n7, Ada\n", true)] {
-        fs::write(file, csv).unwrap();
-        let loaded = run(&["load", volume, "users", file]);
-        assert_eq!((loaded.code, loaded.err.contains("line 2: a value begins with a space")), (0, warns), "{csv}");
-    }
-    assert_eq!(ok(&["get", volume, "users", "7"]), r#"{"name":" Ada"}"#);
-}
-
-#[test]
 fn the_advice_for_a_standby_works() {
     let dir = common::dir();
     let paths = ["volume", "standby", "file", "bucket"].map(|name| dir.path().join(name));

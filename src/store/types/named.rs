@@ -108,10 +108,26 @@ pub fn from_hex(digits: &str) -> Option<Vec<u8>> {
     if rest.is_empty() { pairs.iter().map(byte).collect() } else { None }
 }
 
+/// The most levels to which options, tuples, arrays and lists can be nested in a type that is converted.
+pub const NESTING_MAX: usize = 32;
+
+/// Whether a type's name is nested more than [`NESTING_MAX`] levels deep.
+pub fn is_too_deep(name: &str) -> bool {
+    let mut depth = 0_usize;
+    name.bytes().any(|byte| {
+        match byte {
+            b'(' | b'[' | b'<' => depth += 1,
+            b')' | b']' | b'>' => depth = depth.saturating_sub(1),
+            _ => (),
+        }
+        depth > NESTING_MAX
+    })
+}
+
 impl NamedType {
     /// Parses a type name. `None` for a program's own type, which only that program can read.
     pub fn new(name: &str) -> Option<NamedType> {
-        let (node, rest) = parse(name)?;
+        let (node, rest) = parse(Some(name).filter(|name| !is_too_deep(name))?)?;
         rest.is_empty().then_some(NamedType(node))
     }
 

@@ -4,9 +4,9 @@ use crate::cli_error::CliError;
 use crate::commands::files::import::{self, STDIO};
 use crate::commands::protection::Protection;
 use crate::commands::repair::cold::finish_coding;
-use crate::commands::tables::text::{TextEntries, TextEntry};
+use crate::commands::tables::text::{FirstRow, TextEntries, TextEntry, TextForm};
 use crate::commands::tables::{AnyTable, TEXT};
-use crate::context::{Context, note, warn};
+use crate::context::{Context, note};
 use crate::help::examples;
 use crate::input::common_flags::VOLUME;
 use crate::input::parse;
@@ -30,15 +30,17 @@ const GIVING_BACK: Duration = Duration::from_secs(15);
 /// keys are overwritten and the others are kept.
 ///
 /// A new table has text keys and values. For other types, start JSON Lines with a header such as
-/// `{"key_type":"u64","value_type":"quorate::Json"}`, as `dump` does. To start over, remove the table with `drop`.
+/// `{"key_type":"u64","value_type":"quorate::Json"}`, as `dump` does. Types can be nested 32 levels deep. To start over,
+/// remove the table with `drop`.
 ///
 /// JSON Lines input has one `{"key": ..., "value": ...}` per line. CSV input starts with a header row, and is separated
 /// by commas, semicolons or tabs. The first column is the key, and the others become a JSON object. Spaces are trimmed
-/// from column names, but not from keys or values.
+/// from column names, but not from keys or values. A first line that looks like data needs --header or --columns.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate load db notes notes.jsonl",
     "quorate load db users users.csv --encoding windows-1252",
+    "quorate load db users rows.csv --columns id,name,age",
 ]))]
 pub struct LoadArguments {
     #[arg(help = VOLUME)]
@@ -48,21 +50,34 @@ pub struct LoadArguments {
     table: String,
     /// The input file. `-` is standard input
     file: PathBuf,
-    /// The encoding of input that is neither UTF-8 nor UTF-16, such as windows-1252 or shift_jis
+    /// The encoding of input that has no byte-order mark, such as windows-1252 or shift_jis [default: utf-8]
     #[arg(long, value_parser = parse::encoding)]
     encoding: Option<&'static Encoding>,
+    /// The first line of the CSV input is its header, even if it looks like data
+    #[arg(long, conflicts_with = "columns")]
+    header: bool,
+    /// The CSV input has no header, and its columns have these names, separated by commas
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    columns: Option<Vec<String>>,
 }
 
 /// `quorate load`: writes all entries of a text into a table, or none of them.
 pub fn run(ctx: &Context, arguments: &LoadArguments) -> Result<(), CliError> {
-    let LoadArguments { volume: ref path, ref table, ref file, encoding } = *arguments;
+    let LoadArguments { volume: ref path, ref table, ref file, encoding, header, ref columns } = *arguments;
+    let first_row = match columns {
+        Some(names) if names.len() < 2 => return Err(CliError::usage("name the key's column and at least one more")),
+        Some(names) => FirstRow::Data(names.iter().map(|name| name.trim().into()).collect()),
+        None if header => FirstRow::Header,
+        None => FirstRow::Unknown,
+    };
+    let form = TextForm { encoding, first_row };
     let name = file.display().to_string();
     // Standard input and pipes can be read once.
     let reopen = || {
         let is_file = file != Path::new(STDIO) && file.metadata().is_ok_and(|metadata| metadata.is_file());
-        is_file.then(|| TextEntries::new(&name, import::open(file).ok()?, encoding).ok()).flatten()
+        is_file.then(|| TextEntries::new(&name, import::open(file).ok()?, &form).ok()).flatten()
     };
-    let mut entries = TextEntries::new(&name, import::open(file)?, encoding)?;
+    let mut entries = TextEntries::new(&name, import::open(file)?, &form)?;
     let protection = Protection::read(ctx, path)?;
     with_tables(ctx, path, |store| {
         let begun = Instant::now();
@@ -94,17 +109,9 @@ pub fn run(ctx: &Context, arguments: &LoadArguments) -> Result<(), CliError> {
             LoadOutcome::All(count) => count,
             LoadOutcome::Repeated(key) => return Err(explain_repeated(&any, &key, &name, reopen())),
         };
-        if entries.is_windows_1252() {
-            warn(format!(
-                "{name} is not UTF-8 and was read as Windows-1252: check any non-ASCII characters, or specify the \
-                 encoding with --encoding"
-            ));
-        }
-        if let Some(line) = entries.spaced_line() {
-            warn(format!(
-                "{name}, line {line}: a value begins with a space, which is stored as is: if that is unintended, \
-                 delete the spaces after the separators and load the file again"
-            ));
+        // No check can tell a row of plain words from a header.
+        if let (FirstRow::Unknown, Some(names)) = (&form.first_row, entries.columns()) {
+            note(format!("the first line was read as the header, with the columns {}", names.join(", ")));
         }
         ctx.print(json!({ "loaded": table, "entries": count }), format_args!("loaded {table} {count}"))?;
         give_back(store, GIVING_BACK + begun.elapsed());

@@ -4,10 +4,8 @@
 //! `value_hex` in place of `value`: the stored bytes in hexadecimal digits. A first line with `key_type` and
 //! `value_type` tells the types of the table. Only this form can hold every entry, so [`to_line`] writes it.
 //!
-//! **Tables of text** (CSV), with columns separated by commas, semicolons or tabs: the first line names the columns.
-//! The first column is the key. The others become a JSON object of texts, also if there is only one other column.
-//!
-//! Encodings are found out, unless the user names one: see [`lines`].
+//! **Tables of text** (CSV), with columns separated by commas, semicolons or tabs: the first line names the columns,
+//! unless the user does. The first column is the key. The others become a JSON object of texts, also if there is only one.
 
 mod columns;
 mod json;
@@ -20,6 +18,7 @@ use columns::Columns;
 use encoding_rs::Encoding;
 pub use json::{to_line, types_line};
 use lines::Lines;
+use quorate::named::{NESTING_MAX, is_too_deep};
 use std::io::Read;
 
 /// The longest line in bytes, and the longest entry if it has several lines. Shorter in tests, which are quicker so.
@@ -47,20 +46,40 @@ pub struct TextEntry {
     pub value: Field,
 }
 
+/// What the user has said about the first row of a table of text.
+#[derive(Default)]
+pub enum FirstRow {
+    /// It is the header, unless it looks like data.
+    #[default]
+    Unknown,
+    Header,
+    /// It is data, and the columns have these names.
+    Data(Vec<String>),
+}
+
+/// What the user has said about a text.
+#[derive(Default)]
+pub struct TextForm {
+    pub encoding: Option<&'static Encoding>,
+    pub first_row: FirstRow,
+}
+
 /// Reads the entries of a text, and ends at the first error. Takes memory for one entry.
 pub struct TextEntries<R> {
     /// The name of the text in errors.
     name: String,
-    lines: Lines<R>,
-    /// A line that was read, and not used yet.
-    next: Option<(u64, String)>,
+    source: EntrySource<R>,
     /// The types of keys and values, if the text tells them.
     pub types: Option<[String; 2]>,
     /// The shapes of the values' serde types, if the first line has them.
     pub shapes: Option<String>,
-    /// None for JSON Lines.
-    columns: Option<Box<Columns>>,
     has_failed: bool,
+}
+
+enum EntrySource<R> {
+    /// JSON Lines, and a line that was read and not used yet.
+    Json(Box<Lines<R>>, Option<(u64, String)>),
+    Table(Box<Columns<R>>),
 }
 
 /// The mistake in a line, and how to mend it.
@@ -76,81 +95,74 @@ impl LineFault {
 }
 
 impl<R: Read> TextEntries<R> {
-    /// `name` stands for the text in errors, and `encoding` is the one that the user has named.
-    pub fn new(name: &str, input: R, encoding: Option<&'static Encoding>) -> Result<TextEntries<R>, CliError> {
-        let lines = Lines::new(input, encoding).map_err(|e| CliError::new(format!("{name}: {e}")))?;
-        let mut entries = TextEntries {
-            name: name.into(),
-            lines,
-            next: None,
-            types: None,
-            shapes: None,
-            columns: None,
-            has_failed: false,
-        };
-        entries.begin().map_err(|LineFault { line, what }| entries.error(line, &what))?;
-        Ok(entries)
+    /// `name` stands for the text in errors.
+    pub fn new(name: &str, input: R, form: &TextForm) -> Result<TextEntries<R>, CliError> {
+        let lines = Lines::new(input, form.encoding).map_err(|e| CliError::new(format!("{name}: {e}")))?;
+        TextEntries::begin(name, lines, &form.first_row).map_err(|LineFault { line, what }| error(name, line, &what))
     }
 
-    /// Some of the text that was read is no UTF-8, and was taken for Windows-1252.
-    pub fn is_windows_1252(&self) -> bool {
-        self.lines.is_windows_1252()
-    }
-
-    /// The first line whose values have spaces behind separators, if the names of the columns have them as well.
-    pub fn spaced_line(&self) -> Option<u64> {
-        self.columns.as_ref()?.spaced_line
+    /// The names of the columns. None for JSON Lines.
+    pub fn columns(&self) -> Option<&[String]> {
+        if let EntrySource::Table(columns) = &self.source { Some(&columns.names) } else { None }
     }
 
     /// An error that names the text and the line.
     pub fn error(&self, line: u64, what: &str) -> CliError {
-        CliError::new(format!("{}, line {line}: {what}", self.name))
+        error(&self.name, line, what)
     }
 
     /// Finds out the form of the text by its first lines.
-    fn begin(&mut self) -> Result<(), LineFault> {
-        let Some((line, text)) = self.next_line()? else { return Ok(()) };
-        if !text.trim_start().starts_with(['{', '[']) {
-            if text.find('{').is_some_and(|at| json::from_line(&text[at..]).is_ok()) {
-                return Err(LineFault::new(line, json::no_object(&text)));
+    fn begin(name: &str, mut lines: Lines<R>, first_row: &FirstRow) -> Result<TextEntries<R>, LineFault> {
+        let of = |source| TextEntries { name: name.into(), source, types: None, shapes: None, has_failed: false };
+        let Some((line, text)) = next_line(&mut lines)? else { return Ok(of(EntrySource::Json(lines.into(), None))) };
+        if text.trim_start().starts_with(['{', '[']) {
+            if !matches!(first_row, FirstRow::Unknown) {
+                return Err(LineFault::new(line, "the input is JSON, which has no columns: omit the flag for CSV"));
             }
-            if let Some(first) = self.lines.find_ahead(json::is_object) {
-                let what = format!(
-                    "{} is not a JSON object, and the JSON Lines start on line {first}: delete everything above that \
-                     line",
-                    json::excerpt(&text)
-                );
+            let Some((types, shapes)) = json::types(&text) else {
+                return Ok(of(EntrySource::Json(lines.into(), Some((line, text)))));
+            };
+            if types.iter().any(|name| is_too_deep(name)) {
+                let what = format!("a type is nested more than {NESTING_MAX} levels deep: use a flatter type");
                 return Err(LineFault::new(line, what));
             }
-            self.columns = Some(Columns::new(line, text, &mut self.lines)?.into());
-            return Ok(());
+            return Ok(TextEntries { types: Some(types), shapes, ..of(EntrySource::Json(lines.into(), None)) });
         }
-        (self.types, self.shapes) = json::types(&text).map_or((None, None), |(types, shapes)| (Some(types), shapes));
-        self.next = Some((line, text)).filter(|_| self.types.is_none());
-        Ok(())
-    }
-
-    /// The next line that is not empty.
-    fn next_line(&mut self) -> Result<Option<(u64, String)>, LineFault> {
-        loop {
-            match self.next.take().map_or_else(|| self.lines.next(), |next| Ok(Some(next)))? {
-                Some((_, text)) if text.trim().is_empty() => (),
-                next => return Ok(next),
-            }
+        if text.find('{').is_some_and(|at| json::from_line(&text[at..]).is_ok()) {
+            return Err(LineFault::new(line, json::no_object(&text)));
         }
+        if let Some(first) = lines.find_ahead(json::is_object) {
+            let what = format!(
+                "{} is not a JSON object, and the JSON Lines start on line {first}: delete everything above that line",
+                json::excerpt(&text)
+            );
+            return Err(LineFault::new(line, what));
+        }
+        Ok(of(EntrySource::Table(Columns::new(line, text, lines, first_row)?.into())))
     }
 
     fn read(&mut self) -> Result<Option<TextEntry>, LineFault> {
-        while let Some((line, text)) = self.next_line()? {
-            let entry = match &mut self.columns {
-                Some(columns) => columns.entry(line, text, &mut self.lines)?,
-                None => Some(json::from_line(text.trim()).map_err(|what| LineFault::new(line, what))?),
-            };
-            if let Some((key, value)) = entry {
-                return Ok(Some(TextEntry { line, key, value }));
-            }
+        let next = match &mut self.source {
+            EntrySource::Table(columns) => return columns.entry(),
+            EntrySource::Json(lines, first) => first.take().map_or_else(|| next_line(lines), |it| Ok(Some(it)))?,
+        };
+        let Some((line, text)) = next else { return Ok(None) };
+        let (key, value) = json::from_line(text.trim()).map_err(|what| LineFault::new(line, what))?;
+        Ok(Some(TextEntry { line, key, value }))
+    }
+}
+
+fn error(name: &str, line: u64, what: &str) -> CliError {
+    CliError::new(format!("{name}, line {line}: {what}"))
+}
+
+/// The next line that is not empty.
+fn next_line<R: Read>(lines: &mut Lines<R>) -> Result<Option<(u64, String)>, LineFault> {
+    loop {
+        match lines.next()? {
+            Some((_, text)) if text.trim().is_empty() => (),
+            next => return Ok(next),
         }
-        Ok(None)
     }
 }
 

@@ -1,32 +1,40 @@
 //! Tables of text, as spreadsheets save them.
 
 use super::lines::Lines;
-use super::{Field, KeyAndValue, LINE_MAX, LineFault};
-use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
+use super::{Field, FirstRow, LINE_MAX, LineFault, TextEntry};
+use csv::{Reader, ReaderBuilder, StringRecord};
 use serde_json::{Map, Value};
 use std::collections::HashSet;
-use std::io::Read;
+use std::io::{self, Read};
 
 /// The columns of a table.
-pub struct Columns {
-    rows: Rows,
-    /// The line that names the columns.
-    line: u64,
+pub struct Columns<R> {
+    reader: Reader<RowText<R>>,
     /// The name of a column that has none is empty.
-    names: Vec<String>,
+    pub names: Vec<String>,
+    /// Where the names come from, for errors.
+    origin: String,
     /// A space follows a separator of the names.
     is_spaced: bool,
-    /// The first line in which a value has such a space, too.
-    pub spaced_line: Option<u64>,
+    /// The line of a header that the user has not vouched for, until it was compared with the row below.
+    unproven: Option<u64>,
 }
 
-impl Columns {
-    /// Reads the names of the columns, which begin in this line.
-    pub fn new<R: Read>(mut line: u64, mut text: String, lines: &mut Lines<R>) -> Result<Columns, LineFault> {
+/// The values of a row, which has several lines if there are line breaks between quotes.
+struct CsvRow {
+    line: u64,
+    values: Vec<String>,
+    /// A space follows a separator.
+    is_spaced: bool,
+}
+
+impl<R: Read> Columns<R> {
+    /// Begins to read the table that starts in this line.
+    pub fn new(mut line: u64, mut text: String, mut lines: Lines<R>, first: &FirstRow) -> Result<Self, LineFault> {
         // Excel writes and reads such a first line.
         let given = text.trim_matches(['"', '\r', '\n']).strip_prefix("sep=").map(str::to_string);
-        let first = line;
-        while given.is_some() && (line == first || text.trim().is_empty()) {
+        let start = line;
+        while given.is_some() && (line == start || text.trim().is_empty()) {
             (line, text) = lines.next()?.ok_or(LineFault::new(line, "the file ends after this line"))?;
         }
         let separator = match given.as_deref().map(str::as_bytes) {
@@ -35,46 +43,56 @@ impl Columns {
             None => find_separator(&text),
         };
         let separator = separator.map_err(|what| LineFault::new(line, what))?;
-        let mut rows = Rows { reader: ReaderBuilder::new().delimiter(separator).build(), separator };
-        let is_spaced = text.as_bytes().windows(2).any(|pair| pair == [separator, b' ']);
-        let mut names = rows.read(line, text, lines, true)?;
-        names.iter_mut().for_each(|name| *name = name.trim().into());
+        let input = RowText { lines, line, text, given: 0, fault: None };
+        let mut reader = ReaderBuilder::new().delimiter(separator).has_headers(false).flexible(true).from_reader(input);
+        let (mut names, origin, is_spaced) = match first {
+            FirstRow::Data(names) => (names.clone(), "the list of columns".into(), false),
+            FirstRow::Header | FirstRow::Unknown => {
+                let header = read_row(&mut reader)?.ok_or(LineFault::new(line, ONE_COLUMN))?;
+                let names = header.values.iter().map(|name| bare_name(name).into()).collect();
+                (names, format!("the header on line {line}"), header.is_spaced)
+            }
+        };
         while names.pop_if(|name| name.is_empty()).is_some() {}
         if names.len() < 2 {
             return Err(LineFault::new(line, ONE_COLUMN));
+        }
+        let unproven = matches!(first, FirstRow::Unknown).then_some(line);
+        if let Some(name) = names.iter().find(|name| unproven.is_some() && is_like_a_value(name)) {
+            return Err(no_header(line, name));
         }
         let mut seen = HashSet::new();
         if let Some(name) = names[1..].iter().find(|name| !name.is_empty() && !seen.insert(*name)) {
             return Err(LineFault::new(line, format!("two columns are named {name:?}: rename one")));
         }
-        Ok(Columns { rows, line, names, is_spaced, spaced_line: None })
+        Ok(Columns { reader, names, origin, is_spaced, unproven })
     }
 
-    /// Reads the row that begins in this line. None if all its columns are empty.
-    pub fn entry<R: Read>(
-        &mut self,
-        line: u64,
-        text: String,
-        lines: &mut Lines<R>,
-    ) -> Result<Option<KeyAndValue>, LineFault> {
+    /// Reads the next row that is not empty.
+    pub fn entry(&mut self) -> Result<Option<TextEntry>, LineFault> {
+        let Some(CsvRow { line, values, is_spaced }) = read_row(&mut self.reader)? else { return Ok(None) };
         let fault = |what: String| Err(LineFault::new(line, what));
-        let row = self.rows.read(line, text, lines, false)?;
-        if row.iter().all(String::is_empty) {
-            return Ok(None);
+        if let Some(header) = self.unproven.take()
+            && let Some((name, _)) = self.names.iter().zip(&values).find(|(name, value)| are_alike(name, value))
+        {
+            return Err(no_header(header, name));
         }
-        if row.len() < self.names.len() {
+        if values.len() < self.names.len() {
             return fault(format!(
-                "the row has {} columns, but the header on line {} has {}: check for a missing or extra line break or \
-                 quote",
-                row.len(),
-                self.line,
+                "the row has {} columns, but {} has {}: check for a missing or extra line break or quote",
+                values.len(),
+                self.origin,
                 self.names.len()
             ));
         }
-        if self.is_spaced && row[1..].iter().any(|value| value.starts_with(' ')) {
-            self.spaced_line.get_or_insert(line);
+        if self.is_spaced && is_spaced {
+            return fault(
+                "a space follows a separator, as in the header, and may or may not belong to the value: delete the \
+                 spaces, or put them between the value's quotes"
+                    .into(),
+            );
         }
-        let mut columns = row.into_iter().enumerate();
+        let mut columns = values.into_iter().enumerate();
         let key = columns.next().map(|(_, key)| key).unwrap_or_default();
         if key.is_empty() {
             return fault("the first column is the key, but it is empty: fill it in".into());
@@ -84,11 +102,43 @@ impl Columns {
             match self.names.get(n) {
                 Some(name) if !name.is_empty() => _ = value.insert(name.clone(), text.into()),
                 _ if text.is_empty() => (),
-                _ => return fault(format!("{text:?} is in column {}, which has no name on line {}", n + 1, self.line)),
+                _ => return fault(format!("{text:?} is in column {}, which has no name in {}", n + 1, self.origin)),
             }
         }
-        Ok(Some((Field::Text(key), Field::Json(Value::from(value).to_string()))))
+        Ok(Some(TextEntry { line, key: Field::Text(key), value: Field::Json(Value::from(value).to_string()) }))
     }
+}
+
+/// A column's name without the spaces around it, and without quotes that stood behind such spaces.
+fn bare_name(name: &str) -> &str {
+    let name = name.trim();
+    name.strip_prefix('"').and_then(|name| name.strip_suffix('"')).map_or(name, str::trim)
+}
+
+/// Whether a text is a number, a date, an ID, an address or JSON, which few columns have as their name.
+fn is_like_a_value(text: &str) -> bool {
+    let digits = text.chars().filter(char::is_ascii_digit).count();
+    let is_hex = text.len() >= 8 && text.chars().all(|c| c.is_ascii_hexdigit() || c == '-');
+    let is_numeric = digits > 0 && (is_hex || digits > 2 * text.chars().filter(|c| c.is_alphabetic()).count());
+    let is_address = text.contains("://") || text.split_once('@').is_some_and(|(_, host)| host.contains('.'));
+    let is_json = text.starts_with(['{', '[']) && serde_json::from_str::<Value>(text).is_ok();
+    is_numeric || is_address || is_json || ["true", "false", "null"].contains(&&*text.to_ascii_lowercase())
+}
+
+/// Whether two texts differ at most in their numbers, as `user7` and `user12` do.
+fn are_alike(name: &str, value: &str) -> bool {
+    let words = |text: &str| text.trim().replace(|c: char| c.is_ascii_digit(), "");
+    let has_digit = |text: &str| text.contains(|c: char| c.is_ascii_digit());
+    !name.is_empty() && has_digit(name) == has_digit(value) && words(name) == words(value)
+}
+
+fn no_header(line: u64, name: &str) -> LineFault {
+    let what = format!(
+        "{} looks like data, and not like the name of a column: if this line is a row, name the columns with \
+         --columns; if it is the header, add --header",
+        super::json::excerpt(name)
+    );
+    LineFault::new(line, what)
 }
 
 const ONE_COLUMN: &str = "there is only one column, but the first line must name a key column and at least one value column: separate them \
@@ -115,105 +165,87 @@ fn find_separator(names: &str) -> Result<u8, String> {
     }
 }
 
-/// A place in a row. The reader accepts text behind a closing quote, and so would join two rows if one lacks a quote.
-#[derive(Clone, Copy)]
-enum Quoting {
-    ColumnStart,
-    Plain,
-    Inside,
-    /// Behind a quote that ends the text, unless another one follows.
-    Quote,
-    Closed,
-}
-
-impl Quoting {
-    /// The place behind `byte`; none if no row has that byte here.
-    fn after(self, byte: u8, separator: u8) -> Option<Quoting> {
-        use Quoting::{Closed, ColumnStart, Inside, Plain, Quote};
-        match (self, byte) {
-            (Inside, b'"') => Some(Quote),
-            (Inside, _) | (ColumnStart | Quote, b'"') => Some(Inside),
-            _ if [separator, b'\r', b'\n'].contains(&byte) => Some(ColumnStart),
-            (ColumnStart | Plain, _) => Some(Plain),
-            (Quote | Closed, _) => (byte == b' ').then_some(Closed),
+/// The next row that is not empty.
+fn read_row<R: Read>(reader: &mut Reader<RowText<R>>) -> Result<Option<CsvRow>, LineFault> {
+    let mut record = StringRecord::new();
+    loop {
+        let found = reader.read_record(&mut record);
+        let input = reader.get_mut();
+        let line = input.line;
+        if !found.map_err(|e| input.fault.take().unwrap_or_else(|| LineFault::new(line, e.to_string())))? {
+            return Ok(None);
+        }
+        input.given = 0;
+        let text = std::mem::take(&mut input.text);
+        let cells = cells(&text, &record).ok_or_else(|| LineFault::new(line, BAD_QUOTES))?;
+        if record.iter().any(|value| !value.is_empty()) {
+            let is_spaced = cells[1..].iter().any(|cell| cell.starts_with(' '));
+            return Ok(Some(CsvRow { line, values: record.iter().map(String::from).collect(), is_spaced }));
         }
     }
+}
 
-    /// `text`, which begins at this place, without white space at the start of a column. Behind a closing quote any
-    /// white space becomes a plain space.
-    fn without_padding(mut self, text: &str, separator: u8) -> String {
-        let mut kept = String::new();
-        for c in text.chars() {
-            let byte = if c.is_ascii() { c as u8 } else { u8::MAX };
-            let is_space = c.is_whitespace() && ![separator, b'\r', b'\n'].contains(&byte);
-            match self {
-                Quoting::ColumnStart if is_space => (),
-                Quoting::Quote | Quoting::Closed if is_space => {
-                    kept.push(' ');
-                    self = Quoting::Closed;
-                }
-                _ => {
-                    kept.push(c);
-                    self = self.after(byte, separator).unwrap_or(self);
-                }
-            }
+const BAD_QUOTES: &str = "a quoted field in the row that begins here does not end with a closing quote: is a quote \
+                          missing, or not doubled?";
+
+/// The part of a row's text that each value came from. None if a value is not what stands between its quotes: the
+/// reader accepts any text behind a closing quote, and so joins two rows if the first one lacks a quote.
+fn cells<'a>(mut text: &'a str, values: &StringRecord) -> Option<Vec<&'a str>> {
+    let cell_of = |value: &str| {
+        let is_quoted = text.starts_with('"');
+        let cell = text.get(..value.len() + if is_quoted { value.matches('"').count() + 2 } else { 0 })?;
+        text = text.get(cell.len() + 1..).unwrap_or_default();
+        if is_quoted {
+            let between = cell[1..].trim_end().strip_suffix('"')?.replace("\"\"", "\"");
+            value.strip_prefix(&between).filter(|padding| padding.trim().is_empty())?;
         }
-        kept
+        Some(cell)
+    };
+    values.iter().map(cell_of).collect()
+}
+
+/// Gives the reader one line at a time, so that the lines that it has taken are the text of its next row.
+struct RowText<R> {
+    lines: Lines<R>,
+    /// The number of the first line in `text`.
+    line: u64,
+    text: String,
+    /// The bytes of `text` that the reader has taken.
+    given: usize,
+    /// Why the last read failed.
+    fault: Option<LineFault>,
+}
+
+impl<R: Read> RowText<R> {
+    fn add_line(&mut self) -> Result<(), LineFault> {
+        while let Some((line, text)) = self.lines.next()? {
+            if self.text.is_empty() {
+                if text.trim().is_empty() {
+                    continue;
+                }
+                self.line = line;
+            }
+            self.text += &text;
+            break;
+        }
+        if self.text.len() > LINE_MAX {
+            let what = format!("the row is longer than {} MiB: is a quote missing?", LINE_MAX >> 20);
+            return Err(LineFault::new(self.line, what));
+        }
+        Ok(())
     }
 }
 
-/// Reads rows, which have several lines if there are line breaks between quotes.
-struct Rows {
-    reader: Reader,
-    separator: u8,
-}
-
-impl Rows {
-    /// The row that begins in this line, which is not empty. In a header, quotes may have spaces around them.
-    fn read<R: Read>(
-        &mut self,
-        line: u64,
-        mut text: String,
-        lines: &mut Lines<R>,
-        is_header: bool,
-    ) -> Result<Vec<String>, LineFault> {
-        let (mut output, mut ends) = (Vec::new(), Vec::new());
-        let (mut output_len, mut ends_len, mut input_len) = (0, 0, 0);
-        let mut quoting = Quoting::ColumnStart;
-        loop {
-            if !text.ends_with(['\r', '\n']) {
-                text.push('\n');
-            }
-            input_len += text.len();
-            if input_len > LINE_MAX {
-                let what = format!("the row is longer than {} MiB: is a quote missing?", LINE_MAX >> 20);
-                return Err(LineFault::new(line, what));
-            }
-            if is_header {
-                text = quoting.without_padding(&text, self.separator);
-            }
-            let after = text.bytes().try_fold(quoting, |quoting, byte| quoting.after(byte, self.separator));
-            let what = "text follows a closing quote in the row that begins here: is a quote missing, or not doubled?";
-            quoting = after.ok_or_else(|| LineFault::new(line, what))?;
-            // The output is never longer than the input. Each column but the last ends with a separator.
-            output.resize(output_len + text.len(), 0);
-            ends.resize(ends_len + text.bytes().filter(|&byte| byte == self.separator).count() + 1, 0);
-            let (result, _, written, ended) =
-                self.reader.read_record(text.as_bytes(), &mut output[output_len..], &mut ends[ends_len..]);
-            output_len += written;
-            ends_len += ended;
-            // An LF behind a CR is left over, and means nothing.
-            if result == ReadRecordResult::Record {
-                break;
-            }
-            let next = lines.next()?;
-            (_, text) = next.ok_or(LineFault::new(line, "the quoted field that starts here has no closing quote"))?;
+impl<R: Read> Read for RowText<R> {
+    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+        if self.given == self.text.len()
+            && let Err(fault) = self.add_line()
+        {
+            self.fault = Some(fault);
+            return Err(io::ErrorKind::InvalidData.into());
         }
-        let mut begin = 0;
-        let column = |end: &usize| {
-            // Cut at ASCII characters, so it is UTF-8 like the lines.
-            String::from_utf8_lossy(&output[std::mem::replace(&mut begin, *end)..*end]).into_owned()
-        };
-        Ok(ends[..ends_len].iter().map(column).collect())
+        let len = (&self.text.as_bytes()[self.given..]).read(to)?;
+        self.given += len;
+        Ok(len)
     }
 }

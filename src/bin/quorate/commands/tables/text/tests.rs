@@ -3,8 +3,12 @@ use proptest::prelude::*;
 
 /// The entries of a text as lines, or its error.
 fn read(text: impl AsRef<[u8]>) -> Result<Vec<String>, String> {
+    read_as(text, FirstRow::Unknown)
+}
+
+fn read_as(text: impl AsRef<[u8]>, first_row: FirstRow) -> Result<Vec<String>, String> {
     let mut lines = Vec::new();
-    for entry in TextEntries::new("f", text.as_ref(), None).map_err(|e| e.message)? {
+    for entry in TextEntries::new("f", text.as_ref(), &TextForm { encoding: None, first_row }).map_err(|e| e.message)? {
         let TextEntry { line, key, value } = entry.map_err(|e| e.message)?;
         let [key, value] = [key, value].map(|field| match field {
             Field::Text(text) | Field::Json(text) => text,
@@ -23,7 +27,6 @@ fn tables_are_read_as_people_save_them() {
     let utf16 = |bytes: fn(u16) -> [u8; 2], mark: &str| -> Vec<u8> {
         (mark.to_string() + text).encode_utf16().flat_map(bytes).collect()
     };
-    let windows_1252 = text.chars().map(|c| c as u8).collect::<Vec<u8>>();
     for (saved, bytes) in [
         ("as it is", text.into()),
         ("with CRLF", text.replace('\n', "\r\n").into()),
@@ -37,11 +40,8 @@ fn tables_are_read_as_people_save_them() {
         ("with empty columns", text.replace('\n', ",,\n").into()),
         ("without a name of the key", text.replace("id", "").into()),
         ("with a byte-order mark", format!("\u{feff}{text}").into()),
-        ("in UTF-16LE", utf16(u16::to_le_bytes, "")),
-        ("in UTF-16BE", utf16(u16::to_be_bytes, "")),
         ("in UTF-16LE with a byte-order mark", utf16(u16::to_le_bytes, "\u{feff}")),
         ("in UTF-16BE with a byte-order mark", utf16(u16::to_be_bytes, "\u{feff}")),
-        ("in Windows-1252", windows_1252),
     ] {
         assert_eq!(read(bytes).as_deref(), Ok(&USERS.map(String::from)[..]), "{saved}");
     }
@@ -62,12 +62,12 @@ fn names_lose_the_spaces_around_them_and_values_keep_theirs() {
         "id,\tname,\tage",
         "id\t,name,age\t",
     ] {
-        let found = read(format!("{header}\n7, Ada ,\t36\n"));
+        let found = read(format!("{header}\n7,\" Ada \",\t36\n"));
         assert_eq!(found, Ok(vec![r#"2 7 {"name":" Ada ","age":"\t36"}"#.into()]), "{header:?}");
     }
     for (text, entry) in [
-        ("id, \"last, first\"\n7,x\n", r#"2 7 {"last, first":"x"}"#),
-        ("id; \"a\n b\"\n7;x\n", r#"3 7 {"a\n b":"x"}"#),
+        ("id,\"last, first\"\n7,x\n", r#"2 7 {"last, first":"x"}"#),
+        ("id;\"a\n b\"\n7;x\n", r#"3 7 {"a\n b":"x"}"#),
         ("id\t \"a\"\tb, c\n7\tx\ty\n", r#"2 7 {"a":"x","b, c":"y"}"#),
         ("\tb, c\n7\tx\n", r#"2 7 {"b, c":"x"}"#),
         ("id,json\n7,\"\n{}\n\"\n", r#"2 7 {"json":"\n{}\n"}"#),
@@ -102,17 +102,75 @@ fn a_stray_line_above_json_lines_is_named() {
 fn the_user_can_name_the_encoding() {
     let read = |label: &str, text: &[u8]| {
         let encoding = Encoding::for_label(label.as_bytes());
-        let entries = TextEntries::new("f", text, encoding).map_err(|e| e.message)?;
+        let entries =
+            TextEntries::new("f", text, &TextForm { encoding, ..TextForm::default() }).map_err(|e| e.message)?;
         entries.map(|entry| entry.map(|entry| entry.key).map_err(|e| e.message)).collect::<Result<Vec<_>, _>>()
     };
     let key = |key: &str| Ok(vec![Field::Text(key.into())]);
     assert_eq!(read("windows-1251", b"id,name\n\xc6\xf3\xea,1\n"), key("Жук"));
     assert_eq!(read("shift_jis", b"id,name\n\x93\xfa\x96{,1\n"), key("日本"));
     assert_eq!(read("latin1", b"\xef\xbb\xbfid,name\nZo\xc3\xab,1\n"), key("Zoë"));
-    let error = read("utf-8", b"id,name\nZo\xeb,1\n").unwrap_err();
-    assert!(error.starts_with("f, line 2: "), "{error}");
+    assert_eq!(read("utf-16le", b"i\0,\0n\0\n\0\xeb\0,\x001\0"), key("ë"));
+    assert_eq!(read("none", "id,name\n\u{fffd},1\n".as_bytes()), key("\u{fffd}"));
+    for (label, text) in [
+        ("none", &b"id,name\nZo\xeb,1\n"[..]),
+        ("utf-8", b"id,name\nZo\xeb,1\n"),
+        ("latin1", b"\xef\xbb\xbfid,name\nZo\xeb,1\n"),
+        ("none", b"{\"key\":1,\"value\":2}\n{\"key\":\"\xc6\",\"value\":2}"),
+        ("none", b"\xff\xfei\0,\0n\0\n\0\0\xd8,\x001\0"),
+        ("none", b"\xff\xfei\0,\0n\0\n\0a\0,\x001"),
+    ] {
+        let error = read(label, text).unwrap_err();
+        assert!(error.starts_with("f, line 2: the line is not valid UTF-") && error.ends_with("--encoding"), "{error}");
+    }
+    assert!(read("none", b"i\0,\0n\0").unwrap_err().ends_with("--encoding utf-16le"));
     let error = read("shift_jis", b"id,name\n\x93\xff,1\n").unwrap_err();
-    assert!(error.contains("not valid Shift_JIS: specify another"), "{error}");
+    assert!(error.contains("not valid Shift_JIS: specify the"), "{error}");
+}
+
+#[test]
+fn a_first_line_that_looks_like_data_is_no_header_unless_the_user_says_so() {
+    for text in [
+        "1,Ada\n2,Bob\n",
+        "1,Ada\n",
+        "Ada,-3.5\nBob,4\n",
+        "Ada,2026-11-26T16:00:00Z\nBob,\n",
+        "Ada,ada@example.com\nBob,\n",
+        "Ada,TRUE\nBob,FALSE\n",
+        "Ada,admin\nBob,admin\n",
+        "user7,Ada\nuser12,Bob\n",
+        "c0ffee-decade,Ada\nx,Bob\n",
+        "Ada\t{\"age\":\"x\"}\nBob\t{}\n",
+    ] {
+        let error = read(text).unwrap_err();
+        assert!(error.starts_with("f, line 1: ") && error.contains("looks like data"), "{text:?}: {error}");
+        let rows = text.lines().count();
+        assert_eq!(read_as(text, FirstRow::Header).unwrap().len(), rows - 1, "{text:?}");
+        assert_eq!(read_as(text, FirstRow::Data(vec!["k".into(), "v".into()])).unwrap().len(), rows, "{text:?}");
+    }
+    for text in ["id,address2\n1,x\n", "id,Q1,sha256\n1,2,3\n", ",name\n0,Ada\n", "#,%\n1,2\n", "user,a\nuser1,b\n"] {
+        assert_eq!(read(text).unwrap().len(), 1, "{text:?}");
+    }
+}
+
+#[test]
+fn a_long_row_is_read_wherever_the_readers_buffer_ends() {
+    for len in 8180..8200 {
+        let rows = read(format!("id,name\r\n1,\"{}\"\r\n\r\n2,\"b\"\r\n", "a".repeat(len))).unwrap();
+        assert_eq!((rows.len(), &*rows[1]), (2, r#"4 2 {"name":"b"}"#), "{len}");
+    }
+}
+
+#[test]
+fn the_nesting_of_types_is_limited() {
+    for (open, close) in [("(", ")"), ("[", "]"), ("Option<", ">")] {
+        for depth in [NESTING_MAX, NESTING_MAX + 1, 50_000] {
+            let name = format!("{}u16{}", open.repeat(depth), close.repeat(depth));
+            assert_eq!(quorate::named::NamedType::new(&name).is_some(), depth == NESTING_MAX);
+            let error = read(types_line([&name, "str"], "")).err().unwrap_or_default();
+            assert_eq!(error.contains("line 1: a type is nested more than 32 levels"), depth > NESTING_MAX);
+        }
+    }
 }
 
 #[test]
@@ -136,10 +194,10 @@ fn the_first_line_may_tell_the_types() {
     let line = types_line(["u64", "str"], "");
     assert_eq!(line, r#"{"key_type":"u64","value_type":"str"}"#);
     let text = format!("\n{line}\n{{\"key\":1,\"value\":2}}\n");
-    let entries = TextEntries::new("f", text.as_bytes(), None).unwrap();
+    let entries = TextEntries::new("f", text.as_bytes(), &TextForm::default()).unwrap();
     assert_eq!((entries.types.clone(), entries.count()), (Some(["u64".into(), "str".into()]), 1));
     assert_eq!(read(text), Ok(vec!["3 1 2".into()]));
-    assert_eq!(TextEntries::new("f", &b"{\"key\":1,\"value\":2}"[..], None).unwrap().types, None);
+    assert_eq!(TextEntries::new("f", &b"{\"key\":1,\"value\":2}"[..], &TextForm::default()).unwrap().types, None);
 }
 
 #[test]
@@ -161,14 +219,17 @@ fn an_error_names_the_line_and_the_fault() {
         ("id,name;age\n", "line 1: the separator could be a comma or a semicolon"),
         ("id,name,name\n", "line 1: two columns are named \"name\": rename one"),
         ("id,name,age\n1,Ada,36\n2,Bob\n", "line 3: the row has 2 columns, but the header on line 1 has 3"),
-        ("id,name\n1,Ada,36\n", "line 2: \"36\" is in column 3, which has no name on line 1"),
-        ("id,,age\n1,Ada,36\n", "line 2: \"Ada\" is in column 2, which has no name on line 1"),
+        ("id,name\n1,Ada,36\n", "line 2: \"36\" is in column 3, which has no name in the header on line 1"),
+        ("id,,age\n1,Ada,36\n", "line 2: \"Ada\" is in column 2, which has no name in the header on line 1"),
         ("id,name\n,Ada\n", "line 2: the first column is the key, but it is empty"),
-        ("id,name\n1,\"Ada\n2,Bob\n", "line 2: the quoted field that starts here has no closing quote"),
-        ("id,name\n1,\"Ada\n2,\"Bob\"\n3,\"Cy\"\n", "line 2: text follows a closing quote"),
-        ("id,name\n1,Ada\n2,\"say \"hi\" now\"\n", "line 3: text follows a closing quote"),
+        ("id,name\n1,\"Ada\n2,Bob\n", "line 2: a quoted field in the row that begins here"),
+        ("id,name\n1,\"Ada\n2,\"Bob\"\n3,\"Cy\"\n", "line 2: a quoted field in the row that begins here"),
+        ("id,name\n1,Ada\n2,\"say \"hi\" now\"\n", "line 3: a quoted field in the row that begins here"),
         ("id;name, first, last\n1;a, b, c\n", "line 1: the separator could be a comma or a semicolon"),
-        ("PK\u{3}\u{4}\0\n", "line 1: the line contains a zero byte, so this is not a text file"),
+        ("PK\u{3}\u{4}\0\n", "line 1: the line contains a zero byte, so this is not UTF-8 text"),
+        ("id,name\n1,\"Ada", "line 2: a quoted field in the row that begins here"),
+        ("id,name\n1,\"Ada\"\"\n", "line 2: a quoted field in the row that begins here"),
+        ("id, name\n7, Ada\n", "line 2: a space follows a separator"),
         (&long, "line 1: the line is longer than 1 MiB"),
         (&quote, "line 2: the row is longer than 1 MiB: is a quote missing?"),
     ] {
@@ -186,7 +247,7 @@ proptest! {
         let second = (Field::Text(text.clone()), Field::Stored(stored));
         let line = |(key, value): &(Field, Field)| to_line(key.clone(), value.clone()).unwrap() + "\n";
         let lines = line(&first) + &line(&second);
-        let found: Vec<_> = TextEntries::new("f", lines.as_bytes(), None).unwrap().map(Result::unwrap).collect();
+        let found: Vec<_> = TextEntries::new("f", lines.as_bytes(), &TextForm::default()).unwrap().map(Result::unwrap).collect();
         prop_assert_eq!((&found[0].key, &found[0].value), (&first.0, &first.1));
         let Field::Json(key) = &found[1].key else { panic!("{:?}", found[1]) };
         prop_assert_eq!((serde_json::from_str::<String>(key).unwrap(), &found[1].value), (text, &second.1));
@@ -196,7 +257,7 @@ proptest! {
     #[test]
     fn any_text_is_entries_or_an_error(pieces in prop::collection::vec(prop::sample::select(PIECES.to_vec()), 0..30)) {
         let text = pieces.concat();
-        let entries = TextEntries::new("f", &text[..], None).map_or(0, Iterator::count);
+        let entries = TextEntries::new("f", &text[..], &TextForm::default()).map_or(0, Iterator::count);
         prop_assert!(entries <= text.len(), "{entries} entries");
     }
 }
