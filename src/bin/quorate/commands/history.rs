@@ -214,7 +214,7 @@ pub struct BacktrackArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
     /// The state to rewind to: a snapshot name, an LSN, or a time such as 2026-11-26T16:00:00Z, "2h30m ago" or
-    /// "yesterday 16:00"
+    /// "yesterday 16:00". If that is ambiguous, put `snapshot:`, `lsn:` or `time:` before it
     #[arg(long, value_name = "RESTORE_POINT")]
     to: String,
     #[command(flatten)]

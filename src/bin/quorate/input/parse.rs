@@ -63,7 +63,7 @@ pub fn name(text: &str) -> Result<String, String> {
     Ok(text.to_string())
 }
 
-/// The name of a new snapshot. A name that [`crate::input::restore_point::parse`] would take for an LSN or a time is refused.
+/// The name of a new snapshot. The forms in which the commands print LSNs and times are refused.
 pub fn snapshot_name(text: &str) -> Result<String, String> {
     let name = name(text)?;
     if name.bytes().all(|b| b.is_ascii_digit()) {

@@ -10,20 +10,40 @@ use std::time::{Duration, SystemTime};
 const ACCEPTED: &str = "specify an LSN, a snapshot name, or a time: 2026-11-26T16:00:00Z, `2026-11-26 16:00`, `16:00`, `yesterday \
      16:00`, `2h30m ago`";
 
-/// The restore point that `text` names, and a description of how `text` was understood. Digits are an LSN, and RFC 3339
-/// is a time; a snapshot's name takes precedence over every other form.
-pub fn parse(text: &str, snapshots: &[Snapshot]) -> Result<(Point, String), String> {
+/// A restore point, and a description of how the user's text was understood.
+type Meaning = (Point, String);
+
+/// The restore point that `text` names. A text that is both a snapshot's name and an LSN or a time is refused. The
+/// prefixes `snapshot:`, `lsn:` and `time:` choose one meaning.
+pub fn parse(text: &str, snapshots: &[Snapshot]) -> Result<Meaning, String> {
     parse_with(text, |name| snapshots.iter().any(|snapshot| snapshot.name == name))
 }
 
-fn parse_with(text: &str, is_snapshot: impl Fn(&str) -> bool) -> Result<(Point, String), String> {
-    if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {
-        let lsn = text.parse().map_err(|_| format!("{text}: the number is too large for an LSN; {ACCEPTED}"))?;
-        return Ok((Point::Lsn(Lsn(lsn)), format!("LSN {lsn}")));
+fn parse_with(text: &str, is_snapshot: impl Fn(&str) -> bool) -> Result<Meaning, String> {
+    let snapshot = |name: &str| (Point::from(name), format!("the snapshot {name:?}"));
+    let (other, spelled) = match text.split_once(':') {
+        Some(("snapshot", name)) if is_snapshot(name) => (Ok(snapshot(name)), name.to_string()),
+        Some(("snapshot", name)) => (Err(format!("there is no snapshot {name:?}; {ACCEPTED}")), String::new()),
+        Some(("lsn", number)) => (lsn(number), number.into()),
+        Some(("time", time)) => (time_point(time), time.into()),
+        _ if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) => (lsn(text), format!("lsn:{text}")),
+        _ => (time_point(text), format!("time:{text}")),
+    };
+    match other {
+        _ if !is_snapshot(text) => other,
+        Err(_) => Ok(snapshot(text)),
+        Ok((_, other)) => Err(format!(
+            "{text:?} is ambiguous: write \"snapshot:{text}\" for the snapshot of that name, or {spelled:?} for {other}"
+        )),
     }
-    if is_snapshot(text) && text.parse::<Timestamp>().is_err() {
-        return Ok((Point::from(text), format!("the snapshot {text:?}")));
-    }
+}
+
+fn lsn(text: &str) -> Result<Meaning, String> {
+    let lsn = text.parse().map_err(|_| format!("{text}: this is not a number, or too large for an LSN; {ACCEPTED}"))?;
+    Ok((Point::Lsn(Lsn(lsn)), format!("LSN {lsn}")))
+}
+
+fn time_point(text: &str) -> Result<Meaning, String> {
     let now = ZonedDateTime::now();
     let time =
         parse_time(text, &now).ok_or_else(|| format!("{text:?} is neither a snapshot nor a time; {ACCEPTED}"))?;
@@ -112,12 +132,17 @@ mod tests {
     }
 
     #[test]
-    fn numbers_and_rfc_3339_come_before_snapshots_and_snapshots_before_other_times() {
-        let snapshots = ["16:00", "7", "2026-11-26T16:00:00Z"];
+    fn a_text_with_two_meanings_is_refused_and_a_prefix_chooses_one() {
+        let snapshots = ["16:00", "7", "2026-11-26T16:00:00Z", "2026-11-26", "1h ago", "lsn:8"];
         let understood = |text: &str| parse_with(text, |name| snapshots.contains(&name)).map(|(_, how)| how);
-        assert_eq!(understood("16:00"), Ok("the snapshot \"16:00\"".into()));
-        assert_eq!(understood("7"), Ok("LSN 7".into()));
-        assert_eq!(understood("2026-11-26T16:00:00Z"), Ok("the time 2026-11-26T16:00:00Z".into()));
+        for name in snapshots {
+            let error = understood(name).unwrap_err();
+            let quoted: Vec<&str> = error.split('"').skip(3).step_by(2).collect();
+            assert_eq!(understood(quoted[0]), Ok(format!("the snapshot {name:?}")), "{error}");
+            assert!(understood(quoted[1]).is_ok_and(|how| !how.contains("snapshot")), "{error}");
+        }
+        assert_eq!(understood("lsn:7"), Ok("LSN 7".into()));
+        assert!(understood("snapshot:9").is_err_and(|e| e.contains("no snapshot \"9\"")));
         assert!(understood("1969-01-01T00:00:00Z").is_err_and(|e| e.contains("before 1970")));
         assert_eq!(understood("4096"), Ok("LSN 4096".into()));
         assert!(understood("monday").is_err_and(|e| e.contains("neither a snapshot")));
@@ -126,7 +151,7 @@ mod tests {
 
     #[test]
     fn a_new_snapshot_is_found_by_its_name() {
-        for name in ["one", "12a", "16:00", "v1.2"] {
+        for name in ["one", "12a", "time:out", "v1.2"] {
             assert!(crate::input::parse::snapshot_name(name).is_ok(), "{name}");
             let point = parse_with(name, |n| n == name);
             assert!(matches!(point, Ok((Point::Snapshot(named), _)) if named == name), "{name}");
