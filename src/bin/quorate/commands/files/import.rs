@@ -3,7 +3,7 @@
 use crate::cli_error::{CliError, at_path};
 use crate::commands::protection::Protection;
 use crate::commands::repair::cold::finish_coding;
-use crate::context::{Context, warn};
+use crate::context::Context;
 use crate::help::examples;
 use crate::input::common_flags::VOLUME;
 use crate::input::parse;
@@ -16,8 +16,8 @@ use quorate::printable::printable;
 use serde_json::json;
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::stdin;
-use std::os::fd::AsFd;
+use std::io::{ErrorKind, stdin};
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -36,7 +36,8 @@ struct ImportedFile<'a> {
 
 /// Copy files into the volume
 ///
-/// A stored file with the same name is replaced.
+/// A stored file with the same name is replaced. A SQLite database with a write-ahead log or an unfinished journal is
+/// refused: use `sqlite --import` for it.
 #[derive(clap::Args)]
 #[command(after_help = examples(&["quorate import db report.pdf photo.jpg", "quorate import db - --name dump.sql"]))]
 pub struct ImportArguments {
@@ -71,12 +72,8 @@ pub fn run(ctx: &Context, arguments: &ImportArguments) -> Result<(), CliError> {
         }
         let file = open(path)?;
         let is_regular = file.metadata().map_err(at_path(path))?.is_file();
-        if let Some(journal) = is_regular.then(|| sqlite_journal(&file, path)).flatten() {
-            let [journal, path] = [journal.display(), path.display()];
-            warn(format!(
-                "{path} is a SQLite database that may be incomplete without {journal}: \
-                 `quorate sqlite VOLUME NAME --import {path}` stores all of its commits"
-            ));
+        if is_regular {
+            check_is_whole(&file, path)?;
         }
         inputs.push(ImportedFile { open: (!is_regular).then_some(file), path, name });
     }
@@ -89,24 +86,33 @@ pub fn run(ctx: &Context, arguments: &ImportArguments) -> Result<(), CliError> {
     })
 }
 
-/// The write-ahead log or the hot journal beside a SQLite database.
-fn sqlite_journal(file: &File, path: &Path) -> Option<PathBuf> {
+/// Refuses a SQLite database that has a write-ahead log or a hot journal beside it.
+fn check_is_whole(file: &File, path: &Path) -> Result<(), CliError> {
     let mut magic = [0; 16];
-    file.read_exact_at(&mut magic, 0).ok().filter(|()| magic == *b"SQLite format 3\0")?;
-    let path = path.canonicalize().ok()?;
-    let beside = |end: &str| {
-        let mut name = path.clone().into_os_string();
-        name.push(end);
-        PathBuf::from(name)
-    };
-    // A journal that is done with is empty, or begins with zeros.
-    let has_changes = |journal: &PathBuf| {
+    if file.read_exact_at(&mut magic, 0).is_err() || magic != *b"SQLite format 3\0" {
+        return Ok(());
+    }
+    // Standard input has a path only in /proc, and a file that was deleted has none.
+    let open = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
+    let Ok(path) = open.canonicalize().or_else(|_| path.canonicalize()) else { return Ok(()) };
+    for end in ["-wal", "-journal"] {
+        let mut journal = path.clone().into_os_string();
+        journal.push(end);
+        let journal = Path::new(&journal);
+        // A journal that is done with is empty, or begins with zeros.
         let mut first = [0];
-        journal.is_file()
-            && File::open(journal).and_then(|file| file.read_exact_at(&mut first, 0)).is_ok()
-            && first != [0]
-    };
-    ["-wal", "-journal"].map(beside).into_iter().find(has_changes)
+        match journal.is_file().then(|| File::open(journal)?.read_at(&mut first, 0)) {
+            Some(Err(e)) if e.kind() != ErrorKind::NotFound => return Err(at_path(journal)(e)),
+            _ if first == [0] => continue,
+            _ => (),
+        }
+        let [journal, path] = [journal.display(), path.display()];
+        return Err(CliError::new(format!(
+            "{path} is a SQLite database that may be incomplete without {journal}, so nothing was imported: \
+             `quorate sqlite VOLUME NAME --import {path}` stores all of its commits"
+        )));
+    }
+    Ok(())
 }
 
 fn default_name(path: &Path) -> Result<String, CliError> {
