@@ -53,6 +53,11 @@ pub enum SqliteError {
     /// The name of a database is not UTF-8.
     #[error("the name of the database is not UTF-8: choose another")]
     Name,
+    /// The name of a new database leads out of the store, as in `VACUUM INTO '/backup/app.db'`. Nothing was created.
+    #[error(
+        "{0:?} looks like an ordinary file, but would be created inside the volume: in SQL, write 'file:/full/path?vfs=unix' for an ordinary file, or use a relative name for a stored one"
+    )]
+    OutsideName(String),
     /// The store has a journal of the database as a file. The database may be incomplete without it.
     #[error(
         "{0:?} may hold changes to the database: `quorate export` both files, remove the journal here, and load them with `quorate sqlite --import`"
@@ -117,6 +122,7 @@ impl SqliteError {
             | Self::Switch(..)
             | Self::Parameter { .. }
             | Self::Name
+            | Self::OutsideName(_)
             | Self::Journal(_)
             | Self::Wal
             | Self::NoLock

@@ -40,6 +40,7 @@ mod sending;
 mod serving;
 mod shared_store;
 mod sqlite_api;
+mod stored_names;
 mod temporary;
 #[cfg(test)]
 mod tests;
@@ -54,6 +55,8 @@ pub use database::check_no_journal;
 pub use error::{SqliteError, last_error};
 #[doc(hidden)]
 pub use extension::{init_extension, register_by_uri};
+#[doc(hidden)]
+pub use stored_names::stored_name;
 #[doc(hidden)]
 pub use temporary::TemporaryFile;
 

@@ -79,6 +79,8 @@ pub(super) struct UriParameters<'a> {
     pub pack: Option<&'a CStr>,
     pub stagger: Option<&'a CStr>,
     pub linger: Option<&'a CStr>,
+    /// The URI names the VFS or a volume, so its database is meant to be a stored one.
+    pub is_stored: bool,
 }
 
 impl<'a> UriParameters<'a> {
@@ -109,6 +111,7 @@ impl<'a> UriParameters<'a> {
             pack: first(c"pack"),
             stagger: first(c"stagger"),
             linger: first(c"linger"),
+            is_stored: first(c"vfs").or(first(c"volume")).is_some(),
         })
     }
 }

@@ -10,6 +10,7 @@ use crate::sqlite::methods::{Handle, SqliteFile};
 use crate::sqlite::parameters::{UriParameters, switch};
 use crate::sqlite::process_state::{locked, volumes};
 use crate::sqlite::sqlite_api::SqliteApi;
+use crate::sqlite::stored_names::stored_name;
 use crate::sqlite::temporary::TemporaryFile;
 use crate::sqlite::{attached, extension, full_names, other_vfs};
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -148,18 +149,18 @@ impl Vfs {
                 let linger = switch("linger", uri.linger)?;
                 let paths = full_names::directories(uri.volume, uri.fork)?;
                 if flags & ffi::SQLITE_OPEN_READONLY == 0 {
-                    return DatabaseAccess::share(
-                        extension::connect(&paths, switches, linger)?,
-                        path,
-                        may_create,
-                        is_settled,
-                    );
+                    let connection = extension::connect(&paths, switches, linger)?;
+                    let path = stored_name(path, uri.is_stored, || Ok(connection.member()?.read_visible()?))?;
+                    return DatabaseAccess::share(connection, &path, may_create, is_settled);
                 }
                 extension::join(paths, switches)?
             }
         };
         match store {
-            DatabaseSource::Store(store) => DatabaseAccess::open(store, path, may_create),
+            DatabaseSource::Store(store) => {
+                let path = stored_name(path, uri.is_stored, || Ok(store.read()?))?;
+                DatabaseAccess::open(store, &path, may_create)
+            }
             DatabaseSource::Member(member) => {
                 if let Some(unsettled) = member.member().unsettled() {
                     let how = if is_settled {
@@ -171,7 +172,8 @@ impl Vfs {
                     };
                     self.sqlite.warn(&format!("{unsettled}; they are {how}"));
                 }
-                DatabaseAccess::join(member, path, may_create, is_settled)
+                let path = stored_name(path, uri.is_stored, || Ok(member.read_visible()?))?;
+                DatabaseAccess::join(member, &path, may_create, is_settled)
             }
         }
     }
