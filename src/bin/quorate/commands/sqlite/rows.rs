@@ -2,11 +2,12 @@
 //! the commit has succeeded.
 
 use super::sqlite_calls::{RowValue, SqliteConnection, StatementStep};
-use crate::cli_error::CliError;
+use crate::cli_error::{CliError, not_printed};
 use crate::context::Context;
+use crate::output::stdout;
 use quorate::sqlite::TemporaryFile;
 use serde_json::{Map, Value};
-use std::io;
+use std::io::{self, Write};
 
 /// More bytes of held rows move from memory to a temporary file.
 const MEMORY_MAX: u64 = 4 << 20;
@@ -34,12 +35,12 @@ impl RowPrinter<'_> {
         result.inspect_err(|_| self.held = None)
     }
 
-    fn add(&mut self, line: &str, writes: bool) -> Result<(), CliError> {
+    fn add(&mut self, line: &[u8], writes: bool) -> Result<(), CliError> {
         if !writes && self.held.is_none() {
-            return self.ctx.print_data(line);
+            return print(line);
         }
         let held = self.held.get_or_insert_with(|| TemporaryFile::new(MEMORY_MAX));
-        let entry = [&(line.len() as u64).to_le_bytes(), line.as_bytes()].concat();
+        let entry = [&(line.len() as u64).to_le_bytes(), line].concat();
         held.write_at(held.size(), &entry).map_err(|e| {
             CliError::new(format!("cannot hold the rows until the commit: {e}; check the directory in TMPDIR"))
         })
@@ -51,10 +52,15 @@ impl RowPrinter<'_> {
         while offset < held.size() {
             let line = read_line(&mut held, &mut offset)
                 .map_err(|e| CliError::new(format!("the statements have run, but their rows cannot be read: {e}")))?;
-            self.ctx.print_data(String::from_utf8_lossy(&line))?;
+            print(&line)?;
         }
         Ok(())
     }
+}
+
+fn print(line: &[u8]) -> Result<(), CliError> {
+    let mut stdout = stdout();
+    stdout.write_all(&[line, b"\n"].concat()).and_then(|()| stdout.flush()).map_err(not_printed)
 }
 
 fn read_line(held: &mut TemporaryFile, offset: &mut u64) -> io::Result<Vec<u8>> {
@@ -66,13 +72,13 @@ fn read_line(held: &mut TemporaryFile, offset: &mut u64) -> io::Result<Vec<u8>> 
 }
 
 /// A row with `|` between its values, or as a JSON object.
-fn line_of(row: Vec<RowValue>, is_json: bool) -> String {
+fn line_of(row: Vec<RowValue>, is_json: bool) -> Vec<u8> {
     if !is_json {
-        return row.iter().map(|cell| cell.text.as_str()).collect::<Vec<_>>().join("|");
+        return row.iter().map(|cell| cell.text.as_slice()).collect::<Vec<_>>().join(&b'|');
     }
     let mut object = Map::new();
     for (i, RowValue { column, value, .. }) in row.into_iter().enumerate() {
         object.insert(if object.contains_key(&column) { format!("{column}:{i}") } else { column }, value);
     }
-    Value::Object(object).to_string()
+    Value::Object(object).to_string().into()
 }

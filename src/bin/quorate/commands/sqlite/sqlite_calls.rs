@@ -18,7 +18,9 @@ pub struct SqliteConnection {
 /// A value of a row. A blob is written as in SQL: `x'00ff'`.
 pub struct RowValue {
     pub column: String,
-    pub text: String,
+    /// As it is stored, so it may not be UTF-8.
+    pub text: Vec<u8>,
+    /// Text that is not UTF-8 is written like a blob.
     pub value: Value,
 }
 
@@ -169,15 +171,13 @@ impl Statement {
                 if is_blob { ffi::sqlite3_column_blob(self.0, i).cast() } else { ffi::sqlite3_column_text(self.0, i) };
             let len = ffi::sqlite3_column_bytes(self.0, i) as usize;
             let bytes = if at.is_null() { &[] } else { std::slice::from_raw_parts(at, len) };
-            let text = match is_blob {
-                true => format!("x'{}'", bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()),
-                false => String::from_utf8_lossy(bytes).into_owned(),
-            };
+            let hex = || format!("x'{}'", quorate::named::to_hex(bytes));
+            let text = if is_blob { hex().into_bytes() } else { bytes.to_vec() };
             let value = match kind {
                 ffi::SQLITE_NULL => Value::Null,
                 ffi::SQLITE_INTEGER => ffi::sqlite3_column_int64(self.0, i).into(),
-                ffi::SQLITE_FLOAT if !text.ends_with("Inf") => ffi::sqlite3_column_double(self.0, i).into(),
-                _ => text.clone().into(),
+                ffi::SQLITE_FLOAT if !text.ends_with(b"Inf") => ffi::sqlite3_column_double(self.0, i).into(),
+                _ => String::from_utf8(text.clone()).unwrap_or_else(|_| hex()).into(),
             };
             RowValue { column: owned(ffi::sqlite3_column_name(self.0, i)), text, value }
         }
