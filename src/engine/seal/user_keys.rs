@@ -21,6 +21,7 @@ const FILE_MAX: usize = 4096;
 /// are part of the format.
 const ARGON2: (u32, u32, u32) = (64 << 10, 3, 4);
 const SALT: usize = 16;
+const SEVERAL_LINES: &str = "its file has more than one line; leave only the passphrase in it";
 
 impl Keys {
     /// The key in a file: 64 hexadecimal digits, or 32 bytes. The file is read whenever the key is needed, and a pipe once.
@@ -45,7 +46,7 @@ impl Keys {
 
     /// A key derived from a passphrase with Argon2id. Each open takes 64 MiB of memory for a fraction of a second.
     pub fn passphrase(text: impl AsRef<[u8]>) -> Keys {
-        let key = Passphrase::parse(text.as_ref());
+        let key = Passphrase::parse(text.as_ref(), false);
         Keys::from("passphrase".into(), move || key.clone())
     }
 
@@ -60,7 +61,7 @@ impl Keys {
         Keys::from(format!("program:{}", path.display()), move || key_program::load(&path))
     }
 
-    /// Parses a key in the command's syntax: `env:VARIABLE`, `passphrase:FILE` for the first line of a file, `program:FILE`,
+    /// Parses a key in the command's syntax: `env:VARIABLE`, `passphrase:FILE` for a file of one line, `program:FILE`,
     /// or a key file. The name can start a program, so take it only from a source that you trust.
     pub fn named(name: impl Into<PathBuf>) -> Keys {
         let name = name.into();
@@ -68,7 +69,9 @@ impl Keys {
         match (after_prefix(b"env:").and_then(OsStr::to_str), after_prefix(b"passphrase:")) {
             (Some(variable), _) => Keys::env(variable),
             (_, Some(path)) => Keys::in_file(path.into(), |text| {
-                Passphrase::parse(without_mark(text).split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default())
+                let mut lines = without_mark(text).split(|byte| b"\r\n".contains(byte));
+                let first = lines.next().unwrap_or_default();
+                Passphrase::parse(first, lines.any(|line| !line.trim_ascii().is_empty()))
             }),
             _ => match after_prefix(b"program:") {
                 Some(program) => Keys::program(program),
@@ -130,11 +133,18 @@ fn read(path: &Path) -> io::Result<Secret> {
     Err(io::ErrorKind::FileTooLarge.into())
 }
 
-struct Passphrase(Secret);
+struct Passphrase {
+    text: Secret,
+    /// The text is the first of several lines, and so may be a comment. It opens a volume, but protects no new data key.
+    has_more_lines: bool,
+}
 
 impl Passphrase {
-    fn parse(text: &[u8]) -> LoadedProvider {
-        if text.is_empty() { Err("it is empty".into()) } else { Ok(Arc::new(Passphrase(Secret::copy(text)))) }
+    fn parse(text: &[u8], has_more_lines: bool) -> LoadedProvider {
+        if text.is_empty() {
+            return Err(if has_more_lines { SEVERAL_LINES } else { "it is empty" }.into());
+        }
+        Ok(Arc::new(Passphrase { text: Secret::copy(text), has_more_lines }))
     }
 
     fn stretched(&self, salt: &[u8]) -> Result<RawKey, KeyFault> {
@@ -142,7 +152,7 @@ impl Passphrase {
         let (memory, passes, lanes) = ARGON2;
         let done = without_traces(|| {
             let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, Params::new(memory, passes, lanes, None)?);
-            argon2.hash_password_into(self.0.bytes(), salt, key.bytes_mut())
+            argon2.hash_password_into(self.text.bytes(), salt, key.bytes_mut())
         });
         done.map_err(|e| KeyFault::Unavailable(e.to_string()))?;
         Ok(RawKey(key))
@@ -155,6 +165,9 @@ impl KeyProvider for Passphrase {
     }
 
     fn wrap(&self, of: &KeyUse, key: &[u8; 32]) -> Result<Vec<u8>, KeyFault> {
+        if self.has_more_lines {
+            return Err(KeyFault::Unavailable(SEVERAL_LINES.into()));
+        }
         let mut salt = vec![0; SALT];
         cipher::draw(&mut salt).map_err(|e| KeyFault::Unavailable(e.to_string()))?;
         let wrapped = self.stretched(&salt)?.wrap(of, key)?;
