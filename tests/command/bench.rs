@@ -144,3 +144,15 @@ fn small_blocks_are_measured_only_where_a_volume_gets_them() {
     assert_eq!(ran.code == 0, has_them, "{}", ran.err);
     assert_eq!(run(&["bench", text(&volume), "--small-blocks"]).code, 2);
 }
+
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn bench_leaves_a_volume_in_use_as_it_is() {
+    let dir = common::dir();
+    ok(&["create", text(dir.path()), "--page-size", "4KiB", "--window", "1h"]);
+    let volume = quorate::Volume::open(dir.path(), &Default::default()).unwrap();
+    let before = (volume.view().lsn(), std::fs::read_dir(dir.path()).unwrap().count());
+    let all = json(&ok(&["bench", text(dir.path()), "--seconds", "1", "--json", "--only", "put_8_pages"]));
+    assert!(all["put_8_pages"]["bytes_written"].as_u64().unwrap() > 0, "{all}");
+    assert_eq!((volume.view().lsn(), std::fs::read_dir(dir.path()).unwrap().count()), before);
+}

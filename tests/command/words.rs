@@ -1,15 +1,13 @@
 //! The words that people type and read: how volumes are named, moments in time, standard input and output, and errors.
 
 use super::{command, fails, json, ok, ran, run, text};
-use crate::common::{self, Child, holds_within};
-use quorate::{Options, Volume};
+use crate::common::{self, Child};
 use std::ffi::OsString;
 use std::io::Write;
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 #[test]
 fn a_single_directory_is_made_and_may_have_any_name() {
@@ -174,26 +172,4 @@ fn monitoring_gets_a_word_and_an_exit_status() {
         assert!(ran.code == code && json(&ran.err)["error"].is_string(), "{}", ran.err);
         assert_eq!(json(&ran.err)["kind"], kind, "{}", ran.err);
     }
-}
-
-#[test]
-fn a_killed_bench_leaves_no_file() {
-    let dir = common::dir();
-    let v = text(dir.path());
-    ok(&["create", v]);
-    let mut bench = command(&["bench", v, "--seconds", "60", "--only", "read_hot_1"]);
-    let mut bench = Child::spawn(bench.stdout(Stdio::null()));
-    // The file is stored once the log has its 64 MiB.
-    let log = || Volume::open_read_only(dir.path(), &Options::default()).map_or(0, |reader| reader.visible().0);
-    let is_stored = || {
-        assert!(!bench.has_ended());
-        log() >= 64 << 20
-    };
-    assert!(holds_within(Duration::from_secs(300), is_stored));
-    bench.kill();
-    assert_eq!(ok(&["ls", v]), "");
-    ok(&["import", v, file!(), "--name", "a"]);
-    // The pages of the benchmark's file are free again.
-    let live = Volume::open_read_only(dir.path(), &Options::default()).unwrap().view().pages().unwrap().len();
-    assert!(live < 100, "{live} pages");
 }

@@ -23,7 +23,8 @@ use std::time::Duration;
 
 /// Measure commits and reads against the raw speed of the disks
 ///
-/// The log written by the benchmark remains in the volume. The subcommands use temporary volumes instead.
+/// Runs on a temporary volume in VOLUME's directories, with the same page size, block size, erasure coding and keys.
+/// VOLUME itself is only read, and may be in use.
 #[derive(clap::Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 #[command(after_help = examples(&["quorate bench db --seconds 30", "quorate bench db --only commit_1,commit_16"]))]

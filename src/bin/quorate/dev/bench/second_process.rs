@@ -6,7 +6,6 @@ use crate::dev::bench::pages::{self, PatchTarget};
 use crate::dev::random::Xorshift;
 use crate::dev::tied_child::TiedChild;
 use crate::input::volume_path::VolumePath;
-use crate::store;
 use quorate::{ReadTxn, Volume};
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -48,7 +47,7 @@ fn write_random_pages(volume: &Volume, bytes: u64) -> Result<(), CliError> {
 }
 
 fn commit_until_killed(ctx: &Context, volume: &Volume) -> Result<(), CliError> {
-    let file = ReadTxn::of(volume.view())?.file(store::BENCH_FILE);
+    let file = ReadTxn::of(volume.view())?.file(super::volume::BENCH_FILE);
     let pages = file.map_err(|_| CliError::new("only `quorate bench` can run this command"))?.pages()?;
     let target = PatchTarget { volume, pages: &pages, page_size: volume.health().page_size as usize };
     let mut random = Xorshift::new(u64::from(std::process::id()));

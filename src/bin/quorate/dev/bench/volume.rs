@@ -1,8 +1,7 @@
-//! `quorate bench VOLUME`: measures commits, reads and recovery of an existing volume, each beside its floor.
+//! `quorate bench VOLUME`: measures commits, reads and recovery on the disks of an existing volume, each beside its floor.
 //!
 //! Short rounds of the volume and of its floor alternate, so that changes of the machine's load affect both. The
-//! benchmark works on a file of its own in the volume, and removes it at the end. The log that it writes stays in the
-//! volume.
+//! benchmark works on a temporary volume of the same kind, so that the user's data, history and backup stay as they are.
 
 use crate::cli_error::CliError;
 use crate::context::Context;
@@ -13,14 +12,17 @@ use crate::dev::bench::pages::{self, PATCH, PatchTarget};
 use crate::dev::bench::second_process;
 use crate::dev::bench::timings::{Timings, process_cpu_time, run_threads};
 use crate::dev::random::Xorshift;
+use crate::dev::temporary_directories::ScratchVolume;
 use crate::input::volume_path::VolumePath;
-use crate::store::{self, BENCH_FILE};
+use crate::store;
 use quorate::{Lsn, PageId, ReadTxn, Volume};
 use serde_json::{Map, Value, json};
 use std::collections::VecDeque;
 use std::io::Read;
 use std::time::{Duration, Instant};
 
+/// The file that the benchmark works on.
+pub const BENCH_FILE: &str = "quorate bench (temporary)";
 /// Its pages.
 const PAGES: usize = 4096;
 /// The length of one round, of the volume or of the floor.
@@ -113,6 +115,8 @@ fn print_header(ctx: &Context) -> Result<(), CliError> {
 
 /// Runs all measurements but those of JSON, or those that `only` names, for about `time` together.
 pub fn run(ctx: &Context, path: &VolumePath, time: Duration, only: &[String]) -> Result<(), CliError> {
+    let scratch = volume_like(ctx, path)?;
+    let path = &scratch.path;
     let is_wanted = |name: &&str| only.is_empty() && !name.ends_with("_json") || only.iter().any(|o| o == name);
     let wanted: Vec<&str> = MEASUREMENTS.into_iter().filter(is_wanted).collect();
     let time = time / wanted.len().max(1) as u32;
@@ -122,13 +126,6 @@ pub fn run(ctx: &Context, path: &VolumePath, time: Duration, only: &[String]) ->
         if ctx.json { Ok(()) } else { measurement.render(name).lines().try_for_each(|line| ctx.print_text(line)) }
     };
     let pages = ctx.with_writer(path, |volume| {
-        let health = volume.own_health();
-        if health.history.window.is_some() || health.backup.is_some() {
-            crate::context::warn(
-                "the history window or the backup will retain all that the benchmark writes, which can be gigabytes: \
-                 consider a new volume on the same disks",
-            );
-        }
         if !ctx.json {
             print_header(ctx)?;
         }
@@ -142,8 +139,18 @@ pub fn run(ctx: &Context, path: &VolumePath, time: Duration, only: &[String]) ->
     if wanted.contains(&REOPEN) {
         report(REOPEN, reopen_after_kill(ctx, path, &pages, time)?)?;
     }
-    store::with_tables(ctx, path, |store| store::remove(store, store::BENCH_FILE))?;
     if ctx.json { ctx.print(Value::Object(facts), "") } else { Ok(()) }
+}
+
+/// Makes a temporary volume like the one at `path`, in its directories.
+fn volume_like(ctx: &Context, path: &VolumePath) -> Result<ScratchVolume, CliError> {
+    let model = ctx.open_reader(path)?.own_health();
+    let scratch = ScratchVolume::create(path, "bench")?;
+    let options = ctx.options.clone().page_size(model.page_size).pg_size(model.pg_size);
+    let volume = Volume::create(scratch.path.0.clone(), &options.small_blocks(model.block_size == 512))?;
+    volume.set_cold(model.cold.wanted)?;
+    crate::context::close(volume);
+    Ok(scratch)
 }
 
 /// Stores the file that the benchmark works on, and returns its pages.
