@@ -111,6 +111,18 @@ pub enum HistoryError {
     /// The keys cannot be used.
     #[error(transparent)]
     Key(#[from] KeyError),
+    /// The keys are set, but the secrets of `quorate serve` in this directory were not encrypted with them.
+    #[error(
+        "the keys are set, but the secrets in {} are not encrypted with them yet: {source}; fix that, and set the keys again",
+        path.printable()
+    )]
+    #[non_exhaustive]
+    Secrets {
+        /// The directory.
+        path: PathBuf,
+        /// The cause.
+        source: std::io::Error,
+    },
     /// There is not enough space to re-encrypt. Progress so far is kept.
     #[error(
         "re-encrypting needs {} MiB of free space on each disk, but the disk of slot {slot} has {} MiB: free up space \

@@ -267,6 +267,7 @@ impl HistoryError {
             Self::Busy => Retry,
             Self::TooMany(_) | Self::TooManyForks(_) | Self::NoRoom { .. } => Full,
             Self::Forks(e) => e.kind(),
+            Self::Secrets { source, .. } => of_own_call(source),
             Self::Late(_) => OutcomeUnknown,
             Self::Mounted(_) | Self::Exists(_) | Self::Name(_) | Self::OtherVolume => Invalid,
             Self::AmbiguousTime { .. } | Self::SeveralHistories { .. } => Invalid,

@@ -23,7 +23,7 @@ use std::time::UNIX_EPOCH;
 use uuid::Uuid;
 
 const VOLUME: Uuid = Uuid::from_u128(1);
-const SETTINGS_FILE: SettingsFile = SettingsFile { volume: Some(VOLUME) };
+const SETTINGS_FILE: SettingsFile = SettingsFile { volume: Some(VOLUME), mode: 0o600 };
 const BREAKS: BreakFiles = BreakFiles { volume: VOLUME, mode: 0o600 };
 const FENCE_FILE: NoteFile = NoteFile { is_fence: true, mode: 0o600 };
 
@@ -151,7 +151,7 @@ fn run(seed: u64, fills: bool) -> Result<usize, String> {
                     values.insert("step".into(), step.to_string());
                     Ok::<_, ()>(())
                 };
-                match settings_file::change(&slots, all, VOLUME, step, set) {
+                match settings_file::change(&slots, all, VOLUME, 0o600, step, set) {
                     Ok(_) => {
                         acknowledged += 1;
                         settings.after(step, true);

@@ -19,6 +19,7 @@ pub(crate) mod mtr;
 mod opening;
 pub(crate) mod reader;
 pub(crate) mod requests;
+mod secrets;
 pub(crate) mod shipping;
 pub mod side_files;
 #[cfg(feature = "backup")]

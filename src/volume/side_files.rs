@@ -27,8 +27,6 @@ use crate::health::{Away, Health};
 #[cfg(feature = "cli")]
 use crate::volume::reader::Reader;
 #[cfg(feature = "cli")]
-use std::io;
-#[cfg(feature = "cli")]
 use std::path::PathBuf;
 use std::time::Duration;
 #[cfg(feature = "cli")]
@@ -44,6 +42,8 @@ pub use crate::engine::slot::side::settings_file::READ_MIN;
 pub use crate::error::SettingsError;
 #[cfg(feature = "cli")]
 pub use crate::health::side_facts::{SERVE_MARK, of_missing_forks, of_stale_peers};
+#[cfg(feature = "cli")]
+pub use {crate::engine::seal::secret_text::is_sealed, crate::volume::secrets::Secrets};
 
 /// The settings files of the six slots, as read at one moment. They can be read even if the volume cannot be opened.
 #[cfg(feature = "cli")]
@@ -53,7 +53,7 @@ pub struct SettingsCopies(Vec<SettingsCopy>);
 impl SettingsCopies {
     /// Reads the files in the slots' directories.
     pub fn read(slots: [PathBuf; 6]) -> SettingsCopies {
-        SettingsCopies(SettingsFile { volume: None }.copies(&SideDirs::of_slots(slots)))
+        SettingsCopies(SettingsFile::to_read(None).copies(&SideDirs::of_slots(slots)))
     }
 
     /// The settings, if enough slots are reachable and all of them agree.
@@ -66,7 +66,7 @@ impl SettingsCopies {
     /// # Errors
     /// Too few slots are reachable, or only damaged files may have the newest change.
     pub fn newest(&self, volume: Option<Uuid>) -> Result<SettingValues, SettingsError> {
-        Ok(SettingsFile { volume }.newest(&self.0)?.map(|record| record.settings).unwrap_or_default())
+        Ok(SettingsFile::to_read(volume).newest(&self.0)?.map(|record| record.settings).unwrap_or_default())
     }
 
     /// Whether any reachable slot has a settings file, even a damaged one.
@@ -94,11 +94,18 @@ fn own_slots(health: &Health) -> SlotSet {
 #[cfg(feature = "cli")]
 pub fn change_settings<E>(
     slots: [PathBuf; 6],
-    health: &Health,
+    reader: &Reader,
     edit: impl FnOnce(&mut SettingValues) -> Result<(), E>,
 ) -> Result<Result<SettingValues, E>, SettingsError> {
     let now = micros_of(SystemTime::now());
-    settings_file::change(&SideDirs::of_slots(slots), own_slots(health), health.volume, now, edit)
+    let health = reader.own_health();
+    settings_file::change(&SideDirs::of_slots(slots), own_slots(&health), health.volume, file_mode(reader), now, edit)
+}
+
+/// The permission bits of the volume's files.
+#[cfg(feature = "cli")]
+pub fn file_mode(reader: &Reader) -> u32 {
+    reader.inner.azs().map_or(0o600, |azs| azs.file_mode)
 }
 
 /// Copies the side files to the good slots that lack them. A running writer does this by itself.
@@ -120,6 +127,8 @@ pub(super) fn fill_live_slots(volume: &OpenVolume) {
     // Ignore a failure to copy the side files: a condition reports the missing settings, and a scrub or the next open
     // tries again.
     drop(new_disks::fill(&azs.slots(), live, live, volume.writer.geometry.volume, azs.file_mode));
+    // A scrub or the next open tries again, and a change of the keys reports the failure.
+    drop(super::secrets::renew(volume));
     volume.copy_fork_list_if_needed();
 }
 
@@ -135,7 +144,7 @@ pub(super) fn add_conditions(health: &mut Health, azs: &Azs, forks: Option<Vec<(
         health.conditions.push(of_unknown_forks());
     }
     let mut forks = forks.unwrap_or_default();
-    let file = SettingsFile { volume: Some(health.volume) };
+    let file = SettingsFile::to_read(Some(health.volume));
     let own = own_slots(health);
     let copies = file.copies(&SideDirs::of_slots(azs.slots()).only_slots(own));
     let mut facts = SideFacts::default();
@@ -181,28 +190,6 @@ pub(super) fn missing_forks(azs: &Azs, mut forks: Vec<(Uuid, String)>, is_standb
         forks.retain(|(id, _)| !(is_left_out(*id) && (is_standby || left_out.contains(id))));
     }
     forks.into_iter().map(|(_, name)| name).collect()
-}
-
-/// Reads a secret from each directory, with `None` where it is missing. A hung disk yields an error soon after another
-/// disk has returned the file.
-#[cfg(feature = "cli")]
-pub fn read_secret(directories: &[PathBuf], name: &'static str) -> Vec<io::Result<Option<String>>> {
-    let answers = SideDirs::of_any(directories)
-        .each(move |dir| SecretFile(name).try_load(&**dir)?.ok_or(io::ErrorKind::NotFound.into()));
-    let text = |answer: io::Result<String>| match answer {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-        answer => answer.map(Some),
-    };
-    answers.into_iter().map(text).collect()
-}
-
-/// Writes a secret durably to each directory that can be written.
-///
-/// # Errors
-/// No directory can be written.
-#[cfg(feature = "cli")]
-pub fn write_secret(directories: &[PathBuf], name: &'static str, text: String) -> Result<(), OpenError> {
-    Ok(SecretFile(name).write(&SideDirs::of_any(directories), text)?)
 }
 
 /// Copies a secret from one of the directories in `from` to those in `to` that lack it.

@@ -40,6 +40,7 @@ const ACCEPTED: &str = "
     postgres a --replica
     postgres a --bindir dir --password-file file
     token a --user name --valid-for 1m
+    token a --initial-password
     serve a --password-file file --tls-cert file --tls-key file --max-connections 9 --hold-timeout 1m --login-timeout 9s
     serve a --tls-name name
     serve a --engine postgres --listen 127.0.0.1 --port 5432 --reader-port 5433 --readers 1..5 --sleep-after 5m
@@ -75,6 +76,8 @@ const ACCEPTED: &str = "
     dump a table --at monday
     load a table file
     load a table -
+    load a table file --header
+    load a table file --columns id,name
     load a table file --encoding windows-1252
     sqlite a db statement
     sqlite a db --import file

@@ -1,6 +1,7 @@
 //! The command, run as a process.
 
 mod advice;
+mod ambiguous;
 mod backup;
 mod bad_days;
 mod bench;
@@ -28,6 +29,7 @@ mod protection;
 mod repair;
 mod rescue;
 mod running;
+mod secrets;
 mod settings;
 mod short_lives;
 mod space;

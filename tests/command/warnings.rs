@@ -42,6 +42,9 @@ fn keys_are_checked_and_explained() {
     assert_eq!(super::json(&ok(&["key", "list", &db, "--json"]))["plain_bytes"], 0);
     std::fs::set_permissions(&old, PermissionsExt::from_mode(0o777)).unwrap();
     super::fails(&["ls", &db, "--key", &format!("program:{old}")], 1, &["any user can modify"]);
+    std::fs::set_permissions(dir.path(), PermissionsExt::from_mode(0o777)).unwrap();
+    let advice = format!("chmod o-w {}`", text(dir.path()));
+    super::fails(&["ls", &db, "--key", &format!("program:{new}")], 1, &["any user can modify", &advice]);
 }
 
 #[test]
@@ -50,9 +53,6 @@ fn sqlite_names_that_do_not_mean_what_they_seem_to_are_reported() {
     let dir = common::dir();
     let db = text(dir.path());
     ok(&["create", db]);
-    let copy = "CREATE TABLE t(a); VACUUM INTO '/backup/copy.db'";
-    warns(&["sqlite", db, "app.db", copy], &["/backup/copy.db was created inside the volume"]);
-    warns(&["sqlite", db, "./app.db", "CREATE TABLE t(a)"], &["./app.db was created"]);
     super::fails(
         &["sqlite", db, "app.db", "ATTACH 'file:app.db?branch=trial' AS one"],
         1,

@@ -6,7 +6,8 @@ from random import Random
 from call import ANY_COMMAND, ANY_READ, RULES
 from model import Step
 
-CONFLICTS = [("--pack", "--no-pack"), ("--stagger", "--no-stagger"), ("--visible", "--settled"), ("--rescue", "--branch")]
+CONFLICTS = [("--header", "--columns"),
+             ("--pack", "--no-pack"), ("--stagger", "--no-stagger"), ("--visible", "--settled"), ("--rescue", "--branch")]
 FORK = Step("fork", words=("f",))
 BACKUP = Step("backup run", words=("x",))
 FOLLOW = Step("follow", "x", words=("b",))

@@ -8,10 +8,6 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// The file that `quorate bench` works on. It is not listed, and the next command that writes removes what a killed bench
-/// has left.
-pub const BENCH_FILE: &str = "quorate bench (temporary)";
-
 /// Opens the tables and files for writing, runs `work` on them, frees what it has left unused, and closes the volume.
 pub fn with_tables<R>(
     ctx: &Context,
@@ -67,7 +63,6 @@ fn wait_freed(store: &Store) -> Result<(), CliError> {
 /// Opens the files for writing, and frees the pages that an interrupted command has left.
 pub fn open(volume: &Volume) -> Result<Store, CliError> {
     let store = Store::over(volume.clone())?;
-    remove(&store, BENCH_FILE)?;
     // The command frees again after its work, and warns then.
     let _ = store.wait_freed();
     Ok(store)

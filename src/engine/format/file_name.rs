@@ -25,7 +25,7 @@ pub const LEFT_OUT: &str = "left-out-";
 /// The name prefix of a file that records that the volume has a certain named fork.
 pub const HAS_FORK: &str = "has-fork-";
 /// The secrets that `serve` keeps in an AZ. Their names end in `.new` while they are written.
-const SECRETS: [&str; 3] = [PASSWORD, TOKEN_KEY, TLS_KEYS];
+pub const SECRETS: [&str; 3] = [PASSWORD, TOKEN_KEY, TLS_KEYS];
 /// The file with the password that `serve` has generated.
 pub const PASSWORD: &str = "password";
 /// The file with the key with which `serve` signs tokens.

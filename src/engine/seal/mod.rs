@@ -11,6 +11,7 @@ mod program_run;
 #[cfg(feature = "encrypt")]
 mod raw_key;
 pub(crate) mod sealer;
+pub(crate) mod secret_text;
 #[cfg(feature = "encrypt")]
 mod user_keys;
 

@@ -62,7 +62,7 @@ impl AzFiles {
     /// Recreates the writer's files in an AZ whose directory was replaced. Otherwise no process could find the writer
     /// once all three AZs were replaced.
     fn renew(&self, azs: &Azs, az: &Path, had_failed: bool) {
-        WriterLocks::renew(&self.locks, az);
+        WriterLocks::renew(&self.locks, az, self.file_mode);
         let all = self.locks.lock().azs();
         // Ignore a failure: the other AZs still have the backup note, and the next open or upload tries again.
         drop(backup_files::renew(az, &all, self.file_mode, azs.writer.clone()));

@@ -84,7 +84,8 @@ impl WriterLocks {
         text.address = address.into();
         let mut held = Vec::new();
         let line = text.encode(epoch);
-        let (answers, silent) = each_az(azs.present(), move |az| take_in(az, epoch, &line));
+        let mode = azs.file_mode;
+        let (answers, silent) = each_az(azs.present(), move |az| take_in(az, epoch, &line, mode));
         for answer in answers.into_iter().flatten() {
             held.extend(answer?);
         }
@@ -138,7 +139,7 @@ impl WriterLocks {
 
     /// Takes the lock in an AZ again if its directory was replaced, by a new disk or by a move, or if its disk
     /// has failed. Only a slot's worker may call this. The mutex `locks` is not held while it waits for the disk.
-    pub fn renew(locks: &Mutex<WriterLocks>, az: &Path) {
+    pub fn renew(locks: &Mutex<WriterLocks>, az: &Path, mode: u32) {
         let (epoch, text, held) = {
             let locks = locks.lock();
             let held = locks.held.iter().find(|held| held.az == az);
@@ -154,7 +155,7 @@ impl WriterLocks {
         }
         // Ignore a failure to take the lock file, because the claims alone decide which writer may continue. The worker
         // of the AZ's other slot may have taken the lock, or the disk may be full.
-        let Ok(Some(taken)) = take_in(az, epoch, &text) else { return };
+        let Ok(Some(taken)) = take_in(az, epoch, &text, mode) else { return };
         let taken = HeldLock { writes: None, ..taken };
         let mut locks = locks.lock();
         if locks.is_released {
@@ -365,9 +366,9 @@ pub(super) fn lock_files(az: &Path) -> Vec<(u64, PathBuf)> {
 }
 
 /// Takes the lock in one AZ. None if no lock file can be made there (full, read-only): the claims are enough.
-fn take_in(az: &Path, epoch: u64, text: &str) -> Result<Option<HeldLock>, OpenError> {
+fn take_in(az: &Path, epoch: u64, text: &str, mode: u32) -> Result<Option<HeldLock>, OpenError> {
     let path = lock_path(az, epoch);
-    let Ok(mut file) = open_or_make(&path) else { return Ok(None) };
+    let Ok(mut file) = open_or_make(&path, mode) else { return Ok(None) };
     let mut tries = 0;
     let locked = loop {
         match file.try_lock() {
@@ -391,10 +392,10 @@ fn take_in(az: &Path, epoch: u64, text: &str) -> Result<Option<HeldLock>, OpenEr
 }
 
 /// Opens a lock file, or makes it for the volume's owner. Follows no link, because the file is emptied.
-fn open_or_make(path: &Path) -> io::Result<File> {
+fn open_or_make(path: &Path, mode: u32) -> io::Result<File> {
     let mut options = File::options();
     options.read(true).write(true).custom_flags(OFlags::NOFOLLOW.bits() as i32);
-    match owner::create_file(path, 0o666) {
+    match owner::create_file(path, mode) {
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => options.open(path),
         made => made,
     }

@@ -44,7 +44,7 @@ pub fn first_superblock(origin: &Superblock, volume: Uuid, end: Lsn) -> Superblo
 ///
 /// Returns false if that is not possible: the file system has no reflinks, the directories lie on two file systems, or
 /// `from` has no superblock of `epoch`, because another directory is in the slot's place.
-pub fn segments(from: &Path, epoch: u64, to: &Path, pg_size: u64, end: Lsn) -> io::Result<bool> {
+pub fn segments(from: &Path, epoch: u64, to: &Path, pg_size: u64, end: Lsn, mode: u32) -> io::Result<bool> {
     if !from.join(FileName::Epoch(epoch).to_string()).try_exists()? {
         return Ok(false);
     }
@@ -59,7 +59,7 @@ pub fn segments(from: &Path, epoch: u64, to: &Path, pg_size: u64, end: Lsn) -> i
             Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
             other => other?,
         };
-        let target = owner::create_file(&to.join(&name), 0o600)?;
+        let target = owner::create_file(&to.join(&name), mode)?;
         if !os::file::reflink(&target, &source)? {
             return Ok(false);
         }

@@ -4,6 +4,8 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::checkpoint::fork_pin::{ForkPin, is_left_out};
 use crate::engine::reader::open_without_parent;
+use crate::engine::seal::keyring::Keyring;
+use crate::engine::seal::secret_text;
 use crate::engine::slot::forks::directories::ForkTree;
 use crate::engine::slot::forks::places::DirectoryLocks;
 use crate::engine::slot::forks::procedures::NewFork;
@@ -13,6 +15,7 @@ use crate::error::{ForkError, KeyError, OpenError};
 use crate::volume::forks::parent::ParentHandle;
 use crate::volume::history::Point;
 use std::path::PathBuf;
+use std::sync::Arc;
 use uuid::Uuid;
 
 pub(super) struct ForkBuilder<'a> {
@@ -25,6 +28,8 @@ pub(super) struct ForkBuilder<'a> {
     options: Options,
     no_backup: bool,
     is_reset: bool,
+    /// The keys of the fork that is reset, if it can be opened.
+    old_ring: Option<Arc<Keyring>>,
 }
 
 impl<'a> ForkBuilder<'a> {
@@ -33,7 +38,7 @@ impl<'a> ForkBuilder<'a> {
         let data_key = parent.key_store().newest_number();
         // A disk that is left out must get no directory, not even by a call that hangs until the fork is in place.
         let options = Options { rejoins: false, ..parent.options_of_fork(parent.azs()?)? };
-        Ok(ForkBuilder { parent, name, at, data_key, options, no_backup, is_reset: false })
+        Ok(ForkBuilder { parent, name, at, data_key, options, no_backup, is_reset: false, old_ring: None })
     }
 
     pub fn options(&self) -> &Options {
@@ -59,6 +64,7 @@ impl NewFork for ForkBuilder<'_> {
         self.no_backup = is_left_out(old);
         match open_without_parent(&self.parent.place_of(self.name)?, &self.options) {
             Ok(old) => {
+                self.old_ring = old.key_store().ring();
                 self.options.window = Some(old.past().window);
                 self.options.cold = Some(old.view().reads().pages.reader.cold);
                 Ok(())
@@ -74,11 +80,17 @@ impl NewFork for ForkBuilder<'_> {
         let created = OpenVolume::create_fork(&Placement::from(azs.clone()), present, &self.options, self.no_backup);
         let fork = self.check_keys(created)?;
         fork.copy_fork_list_if_needed();
+        let (root, ring) = (fork.writer.reads.root_keyring(), fork.writer.key_store().ring());
         fork.close(self.options.stall_max)?;
         let id = fork.writer.geometry.volume;
         if self.is_reset {
             let tree = ForkTree { present, ..ForkTree::of(self.parent.azs()?) };
-            ForkSwap { tree, name: self.name }.copy_side_files(id)?;
+            let old_rings = [self.old_ring.clone(), root];
+            let rekey = move |name: &str, stored: String| {
+                let text = old_rings.iter().find_map(|old| secret_text::open(old.as_deref(), name, &stored));
+                text.zip(ring.as_ref()).map_or(stored, |(text, ring)| secret_text::seal(ring, name, &text))
+            };
+            ForkSwap { tree, name: self.name }.copy_side_files(id, self.options.file_mode, rekey)?;
         }
         Ok(id)
     }

@@ -21,6 +21,7 @@ use crate::volume::any_writer::AnyWriter;
 use crate::volume::family;
 use crate::volume::forks::parent::ParentHandle;
 use crate::volume::reader::Reader;
+use crate::volume::secrets;
 use std::time::Duration;
 
 /// The maximum number of passes over the forks in one key change. Each pass finds the forks that were created or
@@ -153,7 +154,8 @@ fn give_key_of_root(fork: &Placement, options: &Options) -> Result<(), ForkError
     ParentHandle::Reader(&reader, options).with_writer(|writer| match writer {
         AnyWriter::Here(volume) => {
             volume.handle.copy_fork_list();
-            Ok(volume.handle.writer.keys.take_key_of_root()?)
+            volume.handle.writer.keys.take_key_of_root()?;
+            Ok(secrets::renew(&volume.handle)?)
         }
         AnyWriter::Elsewhere { writer, .. } => {
             Ok(writer.set_keyring(&root.of_fork(reader.inner.geometry().log, options.keys.as_ref()))?)
@@ -227,10 +229,11 @@ impl Volume {
         }
         self.handle.copy_fork_list();
         writer.keys.rekey(keys)?;
+        let renewed = secrets::renew(&self.handle);
         if let Some(forks) = self.named_forks() {
             forks.finish_rekey(keys)?;
         }
-        Ok(())
+        renewed
     }
 
     pub(in crate::volume) fn reseal_family(&self, timeout: Duration) -> Result<bool, HistoryError> {

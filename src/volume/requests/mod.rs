@@ -159,7 +159,8 @@ fn rekey(volume: &Volume, message: &[u8]) -> Result<(), Refusal> {
     let writer = &volume.handle.writer;
     let ring = Keyring::from_message(writer.geometry.log, message, writer.key_store().ring().as_deref());
     volume.handle.copy_fork_list();
-    Ok(writer.keys.rekey_to(&ring.ok_or_else(|| Refusal::new(ErrorKind::Invalid, WRONG))?)?)
+    writer.keys.rekey_to(&ring.ok_or_else(|| Refusal::new(ErrorKind::Invalid, WRONG))?)?;
+    Ok(super::secrets::renew(&volume.handle)?)
 }
 
 /// Stores the progress record (`BackupNote`) of a backup that another process runs. Returns the end of the acknowledged

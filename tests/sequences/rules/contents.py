@@ -34,7 +34,8 @@ def delete(call, table, key):
     del call.state.tables[table][key]
 
 
-@rule("load", f"{TABLE} 3|3|200 NEW good|good|good|bad", {"--encoding": "windows-1252"}, weight=3, after_kill="atomic")
+@rule("load", f"{TABLE} 3|3|200 NEW good|good|good|bad", {"--encoding": "windows-1252", "--header": "", "--columns": "id,name"},
+      weight=3, after_kill="atomic")
 def load(call, table, count, value, last_line):
     new = {f"k{n}": value for n in range(1, int(count) + 1)}
     call.world.shell.must(f"seq -f '{json.dumps({'key': 'k%g', 'value': value})}' {count} >lines")
@@ -43,6 +44,7 @@ def load(call, table, count, value, last_line):
     call.commits()
     call.destroys(new.keys() & call.state.tables.get(table, {}).keys())
     call.must_fail_if(last_line == "bad", "a line is wrong")
+    call.must_fail_if("--header" in call.flags or "--columns" in call.flags, "JSON Lines have no columns")
     call.run(call.path, table, "lines")
     call.state.tables.setdefault(table, {}).update(new)
 
@@ -138,5 +140,6 @@ def sqlite(call, value):
 def bench(call):
     call.flags = {"--seconds": "1", "--only": "commit_1"} | call.flags
     call.must_fail_if("--small-blocks" in call.flags, "an existing volume keeps its blocks")
-    call.commits()
+    call.needs_key()
+    call.needs_writer()
     call.run(call.path)

@@ -74,8 +74,13 @@ def insert_row(call, value):
 @rule("cluster status", weight=3, suits=is_served)
 @rule("cluster restart", flags={"--dry-run": "", "--no-rehearsal": ""}, weight=3, suits=is_served)
 @rule("cluster upgrade", flags={"--bindir": "DIR", "--dry-run": "", "--no-rehearsal": ""}, weight=2, suits=is_served)
-@rule("token", flags={"--user": "app", "--valid-for": "1m"}, weight=3, suits=is_served)
+@rule("token", flags={"--user": "app", "--valid-for": "1m", "--initial-password": ""}, weight=3, suits=is_served)
 def request(call):
+    if "--initial-password" in call.flags:
+        call.flags = {flag: value for flag, value in call.flags.items() if flag not in ("--user", "--valid-for")}
+        call.must_fail_if(True, "each server gets its password from a file")
+        call.run(call.path)
+        return
     if call.step.rule == "token":
         user = call.flags["--user"] = f"app{call.world.number()}"
         for writer in (writer for writer in call.writers if " serve " in writer.popen.args[-1]):

@@ -160,7 +160,7 @@ impl Rehearsal<'_> {
     fn run_on_fork(&self, access: &EndpointAccess, is_stopped: &dyn Fn() -> bool) -> Result<(), ClusterError> {
         let kind = self.config.kind;
         let fork = (self.fork)(&access.fork_options.clone().cache_bytes(CACHE_BYTES))?;
-        let logins = Logins::new(None, Vec::new(), kind.engine)?;
+        let logins = Logins::new(None, Default::default(), kind.engine)?;
         let config = Arc::new(self.config_of_fork(access, &logins)?);
         let mut term = RunnerTerm::new(config.clone(), fork);
         let store = term.store()?;

@@ -115,6 +115,7 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
             "a production volume needs a history window: specify a duration and a size above zero",
         ));
     }
+    super::keys::check_kept_elsewhere(&ctx.key_files, path)?;
     let mut options = ctx.options.clone().page_size(page_size).small_blocks(small_blocks).pg_size(pg_size);
     if !window.is_zero() {
         options = options.window(window, window_bytes);

@@ -1,6 +1,7 @@
 //! The commands `ls`, `export` and `rm`: the files that `import` has stored.
 
 pub mod import;
+mod permissions;
 
 use crate::cli_error::{CliError, PIPE_CLOSED, at_path, not_printed};
 use crate::context::{Context, warn};
@@ -10,8 +11,9 @@ use crate::input::volume_path::VolumePath;
 use crate::input::{parse, past_state};
 use crate::output::render;
 use crate::output::{DataOutput, stdout};
-use crate::store::{self, BENCH_FILE};
+use crate::store;
 use import::STDIO;
+pub use permissions::PRIVATE;
 use quorate::{FileInfo, ReadFile, ReadTxn, Reader, StoreError, View};
 use rustix::fs::{AtFlags, CWD, OFlags};
 use serde_json::json;
@@ -95,7 +97,7 @@ pub fn ls(ctx: &Context, arguments: &LsArguments) -> Result<(), CliError> {
     let mut losses = Losses::new(ctx);
     // Without a rescue the first loss ends the command.
     let files = if ctx.rescue { txn.files_left(|e| drop(losses.add(e)))? } else { txn.files()? };
-    for FileInfo { path, len, .. } in files.into_iter().filter(|file| file.path != BENCH_FILE) {
+    for FileInfo { path, len, .. } in files {
         ctx.print(json!({ "name": path, "bytes": len }), format_args!("{len:>15}  {path}"))?;
     }
     losses.finish("the files were listed")
@@ -113,7 +115,7 @@ pub struct ExportArguments {
     /// The name of the stored file
     #[arg(value_parser = parse::name)]
     name: String,
-    /// The destination, which is overwritten if it exists. `-` is standard output
+    /// The destination. A new file gets the volume's mode, and an existing one is replaced and keeps its own. `-` is standard output
     file: PathBuf,
     #[arg(long, value_name = "RESTORE_POINT", help = AT)]
     at: Option<String>,
@@ -134,6 +136,7 @@ pub fn export_file(
 ) -> Result<(), CliError> {
     let (view, reader) = view(ctx, path, at)?;
     let page_size = view.page_size();
+    let mode = reader.as_ref().map_or(PRIVATE, quorate::side_files::file_mode);
     let file = match ReadTxn::of(view)?.file(name) {
         Err(StoreError::NoSuchFile(_)) => {
             let newer = reader.filter(|_| at.is_none());
@@ -149,7 +152,7 @@ pub fn export_file(
         write_to_stdout(&mut source)?;
         return source.finish(name);
     }
-    write_file(&mut source, target)?;
+    write_file(&mut source, target, mode)?;
     source.finish(name)?;
     // Any message would become part of the exported file.
     if is_stdout(target) {
@@ -201,10 +204,11 @@ fn write_to_stdout(source: &mut ExportedFile) -> Result<(), CliError> {
 }
 
 /// Writes a temporary file and gives it the target's name at the end, so that the target is never there in part. A link
-/// at the target's place is replaced, and never followed: it may lead to a file that the user did not name.
+/// at the target's place is replaced, and never followed: it may lead to a file that the user did not name. A new file
+/// gets the volume's `mode`, and a replaced one keeps its permissions.
 ///
 /// A pipe, a device, and what the system names for open files (`/dev/stdout`) are written in place.
-fn write_file(source: &mut ExportedFile, target: &Path) -> Result<(), CliError> {
+fn write_file(source: &mut ExportedFile, target: &Path, mode: u32) -> Result<(), CliError> {
     if target.is_dir() {
         return Err(CliError::new(format!("{}: is a directory; specify a file in it", target.display())));
     }
@@ -222,15 +226,19 @@ fn write_file(source: &mut ExportedFile, target: &Path) -> Result<(), CliError> 
     // A file without a name vanishes if this process is killed. Some file systems have none, and without /proc it could
     // not get its name.
     let above = target.parent().filter(|above| !above.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let unnamed = File::options().write(true).custom_flags(OFlags::TMPFILE.bits() as i32).open(above);
+    let mut options = File::options();
+    let replaced = std::fs::symlink_metadata(target).ok().filter(std::fs::Metadata::is_file);
+    options.write(true).mode(if replaced.is_some() { PRIVATE } else { mode });
+    let unnamed = options.clone().custom_flags(OFlags::TMPFILE.bits() as i32).open(above);
     let unnamed = unnamed.ok().filter(|_| Path::new("/proc/self/fd").exists());
     let is_unnamed = unnamed.is_some();
-    let mut output = unnamed.map_or_else(|| File::create_new(&partial), Ok).map_err(at_path(target))?;
+    let mut output = unnamed.map_or_else(|| options.create_new(true).open(&partial), Ok).map_err(at_path(target))?;
     let give_name = |output: &File| {
         let file = format!("/proc/self/fd/{}", output.as_raw_fd());
         rustix::fs::linkat(CWD, file, CWD, &partial, AtFlags::SYMLINK_FOLLOW).map_err(|e| at_path(target)(e.into()))
     };
     copy(source, &mut output, target)
+        .and_then(|()| replaced.map_or(Ok(()), |old| permissions::keep(&output, target, &old)).map_err(at_path(target)))
         .and_then(|()| output.sync_all().map_err(at_path(target)))
         .and_then(|()| if is_unnamed { give_name(&output) } else { Ok(()) })
         .and_then(|()| std::fs::rename(&partial, target).map_err(at_path(target)))

@@ -6,8 +6,8 @@ mod reseal;
 pub use reseal::{ResealArguments, reseal};
 
 use crate::cli_error::{CliError, at_path};
-use crate::commands::family;
 use crate::commands::protection::Protection;
+use crate::commands::{family, files, settings};
 use crate::context::Context;
 use crate::help::examples;
 use crate::input::common_flags::{SOURCE, VOLUME};
@@ -17,6 +17,7 @@ use quorate::{Health, Keys, LogKind, Lsn, Options, Reader, Sealing};
 use serde_json::{Value, json};
 use std::io::Write;
 use std::ops::ControlFlow;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -27,8 +28,16 @@ pub const VARIABLE: &str = "QUORATE_KEY_FILE";
 pub fn named(names: &[PathBuf]) -> Result<Option<Keys>, CliError> {
     use std::os::unix::fs::MetadataExt;
     for program in names.iter().filter_map(|name| name.to_str()?.strip_prefix("program:")) {
-        if std::fs::metadata(program).is_ok_and(|file| file.mode() & 0o002 != 0) {
-            return Err(CliError::new(format!("any user can modify the key program {program}: run `chmod o-w` on it")));
+        // Whoever can write a directory can replace what is in it, unless the directory is sticky.
+        let is_open =
+            |file: std::fs::Metadata| file.mode() & 0o002 != 0 && !(file.is_dir() && file.mode() & 0o1000 != 0);
+        let paths = [std::path::absolute(program), std::fs::canonicalize(program)];
+        let mut above = paths.iter().flatten().flat_map(|path| path.ancestors());
+        if let Some(open) = above.find(|path| path.metadata().is_ok_and(is_open)) {
+            let open = open.display();
+            return Err(CliError::new(format!(
+                "any user can modify the key program {program}: run `chmod o-w {open}`"
+            )));
         }
     }
     Ok(names.iter().map(Keys::named).reduce(Keys::and))
@@ -96,6 +105,10 @@ pub fn run(mut ctx: Context, what: KeyCommand) -> Result<(), CliError> {
 fn set(keyless: Context, given: Options, path: &VolumePath, names: &[PathBuf]) -> Result<(), CliError> {
     let keys = named(names)?.ok_or_else(|| CliError::usage("specify a key"))?;
     let before = keyless.open_reader(path)?.own_health();
+    check_kept_elsewhere(names, path)?;
+    if before.sealing.is_none() {
+        settings::check_no_password(&settings::read(&keyless, path)?, &Default::default())?;
+    }
     let forks = family::forks(&keyless.options, path)?;
     if let Some(sealing) = &before.sealing {
         let is_removed = || Ok(!lock_out::removed(sealing, &keys.ids().map_err(CliError::new)?).is_empty());
@@ -129,6 +142,21 @@ fn set(keyless: Context, given: Options, path: &VolumePath, names: &[PathBuf]) -
     }
     lock_out::warn_of_others(&before, &sealing(keyless.open_reader(path)?.own_health())?);
     list(&keyless, path)
+}
+
+/// Refuses a new key whose file lies in the volume's directories, where a stolen disk would give it away.
+pub fn check_kept_elsewhere(names: &[PathBuf], volume: &VolumePath) -> Result<(), CliError> {
+    let directories = Vec::from_iter(volume.0.paths().iter().filter_map(|directory| directory.canonicalize().ok()));
+    for name in names {
+        let file = name.to_str().and_then(|name| name.strip_prefix("passphrase:")).map_or(&**name, Path::new);
+        if file.canonicalize().is_ok_and(|file| directories.iter().any(|directory| file.starts_with(directory))) {
+            return Err(CliError::new(format!(
+                "the key {} is in the volume's own directory, so a stolen disk would give it away: move it elsewhere",
+                file.display()
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn new(ctx: &Context, file: &Path) -> Result<(), CliError> {
@@ -204,7 +232,8 @@ fn export(ctx: &Context, path: &VolumePath, file: Option<&Path>) -> Result<(), C
     let keys: Vec<Value> = keys.iter().map(|(id, wrapped)| json!({ "id": id, "wrapped": hex(wrapped) })).collect();
     let all = json!({ "log": data_key.log.to_string(), "number": data_key.number, "keys": keys });
     let Some(file) = file else { return ctx.print_data(all) };
-    std::fs::File::create_new(file)
+    // A passphrase can be guessed with the wrapped key.
+    (std::fs::File::options().write(true).create_new(true).mode(files::PRIVATE).open(file))
         .and_then(|mut out| writeln!(out, "{all}").and_then(|()| out.sync_all()))
         .map_err(at_path(file))
 }

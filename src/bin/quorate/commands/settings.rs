@@ -4,6 +4,7 @@ mod commit_mode;
 #[cfg(feature = "mount")]
 pub mod history_notes;
 pub mod inherited;
+mod passwords;
 #[cfg(feature = "mount")]
 #[cfg_attr(not(feature = "serve"), allow(dead_code, reason = "only `serve` changes them"))]
 mod server_choice;
@@ -15,9 +16,14 @@ mod words;
 
 #[cfg(feature = "serve")]
 pub use commit_mode::{LEASE, backup_failure};
+pub use passwords::check_no_password;
 #[cfg(feature = "mount")]
 pub use server_choice::inherited_user;
+#[cfg(feature = "sqlite")]
+pub use storage::file_mode;
 pub use storage::{change, health, may_exist, mend, read};
+#[cfg(feature = "serve")]
+pub use storage::{change_unchecked, check_storable};
 pub use values::{Setting, Settings};
 #[cfg(feature = "serve")]
 pub use watcher::{SettingsWatch, watch};

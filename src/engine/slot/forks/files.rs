@@ -145,7 +145,7 @@ impl ForkFiles for [PathBuf; 3] {
     }
 
     fn make_file(&self, directory: &Path, name: &str) -> io::Result<()> {
-        timed(self, &directory.join(name), |path| owner::create_file(&path, 0o666)?.sync_all())
+        timed(self, &directory.join(name), |path| owner::create_file(&path, 0o600)?.sync_all())
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

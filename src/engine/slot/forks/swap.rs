@@ -9,7 +9,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Slot;
 use crate::config::placement::{FORKS, Placement, is_fork_name};
-use crate::engine::format::file_name::{FileName, PASSWORD, TLS_KEYS, TOKEN_KEY};
+use crate::engine::format::file_name::{FileName, SECRETS};
 use crate::engine::format::settings::SettingsRecord;
 use crate::engine::format::superblock::Geometry;
 use crate::engine::slot::forks::directories::{ForkTree, NEW, OLD};
@@ -176,10 +176,16 @@ impl ForkSwap<'_> {
 
     /// During a reset, copies the settings and the secrets of the old fork to the new one. Works only on real disks,
     /// not on simulated ones.
-    pub fn copy_side_files(self, new: Uuid) -> Result<(), OpenError> {
+    /// `rekey` turns a secret's name and stored text into the text that the new fork stores.
+    pub fn copy_side_files(
+        self,
+        new: Uuid,
+        mode: u32,
+        rekey: impl Fn(&str, String) -> String + Clone + Send + Sync + 'static,
+    ) -> Result<(), OpenError> {
         let old = self.volume_in(CURRENT)?.map(|old| old.volume);
         let slots = |prefix| SideDirs::of_slots(Slot::ALL.map(|slot| slot_path(&self.all(prefix), slot)));
-        let file = SettingsFile { volume: None };
+        let file = SettingsFile { volume: None, mode };
         let copies = file.copies(&slots(CURRENT));
         // Accept even a single copy of the settings, because a reset must also work for a fork that has lost most of
         // its slots.
@@ -189,10 +195,12 @@ impl ForkSwap<'_> {
         }
         for from in self.existing(CURRENT)? {
             let to = from.with_file_name(self.entry(NEW));
+            let rekey = rekey.clone();
             in_time(&from, move |from| {
-                for name in [PASSWORD, TLS_KEYS, TOKEN_KEY] {
+                for name in SECRETS {
                     let found = DiskDir::open(from).and_then(|from| SecretFile(name).try_load(&from));
                     let Some(secret) = found.map_err(io_at(&from.join(name)))? else { continue };
+                    let secret = rekey(name, secret);
                     DiskDir::open(&to).and_then(|to| SecretFile(name).store(&to, &secret)).map_err(io_at(&to))?;
                 }
                 Ok(())

@@ -94,6 +94,11 @@ impl SideDirs {
         SideDirs { writer, ..self }
     }
 
+    /// Waits for each directory only as long as an open of the volume does.
+    pub fn waiting_as_usual(self) -> SideDirs {
+        SideDirs { waiting: Waiting::Usual, ..self }
+    }
+
     pub fn needing(self, needed: usize) -> SideDirs {
         SideDirs { needed, ..self }
     }

@@ -33,7 +33,7 @@ pub(crate) fn fill(
     let from = azs_of(sources);
     let to = azs_of(own).needing(1);
     let slots = SideDirs::of_slots(slots.clone());
-    let settings = SettingsFile { volume: Some(volume) };
+    let settings = SettingsFile { volume: Some(volume), mode };
     let copies = with_short_timeout(|| settings.copies(&slots));
     let breaks = with_short_timeout(|| BreakFiles { volume, mode }.fill(&from, &to));
     let left_out = with_short_timeout(|| LeftOutFiles { mode }.fill(&from, &to));

@@ -24,8 +24,6 @@ use uuid::Uuid;
 /// it.
 pub const READ_MIN: usize = 3;
 const WRITTEN_MIN: usize = 4;
-/// Everybody who can enter the directory may read the file.
-const ACCESS: SideAccess = SideAccess::Mode(0o644);
 /// How long to wait for another process to finish changing the settings.
 #[cfg(feature = "cli")]
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,6 +34,7 @@ pub(crate) type SettingsCopy = SideCopy<SettingsRecord>;
 pub(crate) struct SettingsFile {
     /// The volume whose settings files are accepted. With `None`, those of any volume are accepted.
     pub volume: Option<Uuid>,
+    pub mode: u32,
 }
 
 impl SideFile for SettingsFile {
@@ -47,7 +46,7 @@ impl SideFile for SettingsFile {
 
     fn store(&self, dir: &dyn SideDir, record: &SettingsRecord) -> io::Result<()> {
         let text = record.encode().ok_or_else(|| io::Error::other(SettingsError::Undecodable))?;
-        dir.stage(SETTINGS, text.as_bytes(), ACCESS)?;
+        dir.stage(SETTINGS, text.as_bytes(), SideAccess::Mode(self.mode))?;
         dir.publish(SETTINGS)
     }
 
@@ -71,6 +70,10 @@ pub(crate) fn agreed(copies: &[SettingsCopy]) -> Option<&SettingsCopy> {
 }
 
 impl SettingsFile {
+    pub const fn to_read(volume: Option<Uuid>) -> SettingsFile {
+        SettingsFile { volume, mode: 0o600 }
+    }
+
     /// The newest settings, if there are any. Fails if too few slots are reachable, or if the newest change might exist
     /// only in damaged files.
     pub fn newest(self, copies: &[SettingsCopy]) -> Result<Option<SettingsRecord>, SettingsError> {
@@ -100,10 +103,11 @@ pub(crate) fn change<E>(
     slots: &SideDirs,
     own: SlotSet,
     volume: Uuid,
+    mode: u32,
     version_min: u64,
     edit: impl FnOnce(&mut SettingValues) -> Result<(), E>,
 ) -> Result<Result<SettingValues, E>, SettingsError> {
-    let file = SettingsFile { volume: Some(volume) };
+    let file = SettingsFile { volume: Some(volume), mode };
     let locked = lock(&slots.only_slots(own))?;
     let copies = file.copies(slots);
     let old = file.newest(&copies)?;
@@ -123,7 +127,7 @@ pub(crate) fn change<E>(
     let text = record.encode().ok_or(SettingsError::Undecodable)?;
     let left = locked.only(|slot| copies[slot].good() != Some(&record));
     let needed = WRITTEN_MIN.saturating_sub(locked.count() - left.count());
-    let staged = left.needing(needed).after(move |dir| dir.stage(SETTINGS, text.as_bytes(), ACCESS));
+    let staged = left.needing(needed).after(move |dir| dir.stage(SETTINGS, text.as_bytes(), SideAccess::Mode(mode)));
     let staged = staged.map_err(|e| SettingsError::NotChanged(e.source))?;
     staged.change(|dir| dir.publish(SETTINGS)).map_err(|e| SettingsError::InDoubt(e.source))?;
     Ok(Ok(record.settings))
@@ -182,7 +186,7 @@ mod tests {
         ];
         for (signs, expected, is_agreed) in cases {
             let copies: Vec<SettingsCopy> = signs.chars().map(copy).collect();
-            let newest = match (SettingsFile { volume: Some(Uuid::from_u128(1)) }).newest(&copies) {
+            let newest = match SettingsFile::to_read(Some(Uuid::from_u128(1))).newest(&copies) {
                 Ok(newest) => newest.map_or(Absent, Good),
                 Err(SettingsError::Away) => Away,
                 Err(_) => Damaged,

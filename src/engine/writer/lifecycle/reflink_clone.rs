@@ -165,7 +165,8 @@ impl OpenVolume {
         let mut shared = true;
         for slot in beginning.superblocks.iter().map(|s| s.slot) {
             let into = azs.slot(slot);
-            let done = reflink::segments(&origin.slot(slot), self.writer.epoch, &into, pg_size, beginning.end);
+            let done =
+                reflink::segments(&origin.slot(slot), self.writer.epoch, &into, pg_size, beginning.end, azs.file_mode);
             shared = done.map_err(|source| OpenError::Io { path: into, source })?;
             if !shared {
                 break;

@@ -7,7 +7,7 @@ use super::certificate::ServerCertificate;
 use crate::cluster::error::ClusterError;
 use crate::context::warn;
 use crate::output::render::path_error;
-use quorate::side_files::{self, TLS_KEYS};
+use quorate::side_files::{Secrets, TLS_KEYS};
 use quorate::{Store, Table};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
@@ -15,7 +15,6 @@ use rcgen::{
 use std::collections::BTreeSet;
 use std::io::Read;
 use std::net::IpAddr;
-use std::path::PathBuf;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 /// The stored file from which clients get the authority's certificate.
@@ -74,7 +73,7 @@ pub fn names(given: &[String], listening: &[IpAddr]) -> BTreeSet<String> {
 /// Where the keys of a volume's authority are.
 pub struct AuthorityPlace<'a> {
     pub store: &'a Store,
-    pub directories: &'a [PathBuf],
+    pub secrets: &'a Secrets,
     /// The store's contents come from another volume, so keys among them are not its own.
     pub is_copy: bool,
 }
@@ -91,9 +90,8 @@ impl AuthorityPlace<'_> {
         let issued = known.filter(has_names).cloned().map_or_else(|| issue(known, names), Ok).map_err(unusable)?;
 
         let store = || {
-            if copies != vec![issued.clone(); self.directories.len()] {
-                side_files::write_secret(self.directories, TLS_KEYS, issued.encode() + "\n")
-                    .map_err(ClusterError::new)?;
+            if copies != vec![issued.clone(); self.secrets.directories().len()] {
+                self.secrets.write(TLS_KEYS, &(issued.encode() + "\n")).map_err(ClusterError::new)?;
             }
             if published.as_ref() != Some(&issued.authority) {
                 self.store.replace_file(AUTHORITY_FILE, issued.authority.as_bytes())?.1.wait()?;
@@ -114,11 +112,11 @@ impl AuthorityPlace<'_> {
 
     /// The good copies. Fails if there is none, and a new authority would replace one that only cannot be read.
     fn read_files(&self) -> Result<Vec<Issued>, ClusterError> {
-        let files = side_files::read_secret(self.directories, TLS_KEYS);
+        let files = self.secrets.read(TLS_KEYS);
         let good: Vec<Issued> = files.iter().flatten().flatten().filter_map(|file| Issued::decode(file)).collect();
         let absent = files.iter().filter(|file| matches!(file, Ok(None))).count();
         if good.is_empty() && 2 * absent < files.len() {
-            let mut named = files.iter().zip(self.directories);
+            let mut named = files.iter().zip(self.secrets.directories());
             let failure = named.find_map(|(file, at)| Some(path_error(&at.join(TLS_KEYS), file.as_ref().err()?)));
             return Err(unusable(failure.unwrap_or_else(|| "it is damaged".into())));
         }

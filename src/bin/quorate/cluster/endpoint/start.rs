@@ -16,10 +16,11 @@ use crate::cluster::server::copy_identity::FileOrigin;
 use crate::cluster::server::launch::ServerRole;
 use parking_lot::Mutex;
 use quorate::Store;
+use quorate::side_files::Secrets;
 use std::io;
 use std::net::{IpAddr, TcpListener};
 use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::mpsc::{self, error::TrySendError};
 
@@ -62,7 +63,7 @@ struct StartedEndpoints {
 
 /// The inputs of a standby's certificate. Its authority changes when the primary's keys arrive.
 struct StandbyPlace {
-    directories: Vec<PathBuf>,
+    secrets: Secrets,
     addresses: Vec<IpAddr>,
 }
 
@@ -76,7 +77,8 @@ impl EndpointListeners {
 impl EndpointStarter for BoundEndpoints {
     fn start(&self, store: &Store, on_event: EndpointObserver) -> Result<Arc<dyn EndpointControl>, ClusterError> {
         let is_copy = FileOrigin::of(store, self.config.engine.kind(), ServerRole::Own)? != FileOrigin::Itself;
-        let place = AuthorityPlace { store, directories: self.logins.directories(), is_copy };
+        self.logins.secrets().follow(&store.volume().view());
+        let place = AuthorityPlace { store, secrets: self.logins.secrets(), is_copy };
         let certificate = self.config.certificate(&place, &self.addresses)?;
         let started = self.start_with(&certificate, on_event)?;
         let volume = store.volume().clone();
@@ -95,7 +97,7 @@ impl EndpointStarter for BoundEndpoints {
     }
 
     fn start_at_standby(&self, on_event: EndpointObserver) -> Result<Arc<dyn EndpointControl>, ClusterError> {
-        let place = StandbyPlace { directories: self.logins.directories().into(), addresses: self.addresses.clone() };
+        let place = StandbyPlace { secrets: self.logins.secrets().clone(), addresses: self.addresses.clone() };
         let started = self.start_with(&place.certificate(&self.config)?, on_event)?;
         Ok(Arc::new(StartedEndpoints { standby: Some(place), ..started }))
     }
@@ -105,7 +107,7 @@ impl StandbyPlace {
     fn certificate(&self, config: &EndpointConfig) -> Result<ServerCertificate, ClusterError> {
         // A standby cannot be written, so its authority is published nowhere.
         let store = &Store::temporary()?;
-        config.certificate(&AuthorityPlace { store, directories: &self.directories, is_copy: true }, &self.addresses)
+        config.certificate(&AuthorityPlace { store, secrets: &self.secrets, is_copy: true }, &self.addresses)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::{postgres, signed};
 use crate::cluster::error::ClusterError;
-use std::path::PathBuf;
+use quorate::side_files::Secrets;
 
 /// A token that is to be made.
 pub struct TokenOrder<'a> {
@@ -15,7 +15,7 @@ pub struct TokenOrder<'a> {
 }
 
 impl TokenOrder<'_> {
-    pub fn for_postgres(&self, directories: &[PathBuf]) -> Result<String, ClusterError> {
+    pub fn for_postgres(&self, secrets: &Secrets) -> Result<String, ClusterError> {
         // `pg_has_role` would count every superuser as a member. The server's rules do not.
         let is_member = (self.sql)(&format!(
             "WITH RECURSIVE members(id) AS (SELECT to_regrole('quorate_token')::oid \
@@ -29,7 +29,7 @@ impl TokenOrder<'_> {
             "t" if user.contains(['*', '(', ')', '\\', '/']) => Err(ClusterError::new(format!(
                 "{user:?} cannot log in with a token: its name contains one of * ( ) \\ /"
             ))),
-            "t" => signed::issue(directories, user, self.expires),
+            "t" => signed::issue(secrets, user, self.expires),
             "" => {
                 Err(ClusterError::new(format!("there is no role {user:?} that may log in: create it with CREATE USER")))
             }

@@ -3,7 +3,7 @@
 use crate::cluster::error::{ClusterError, at_path};
 use crate::context::warn;
 use encoding_rs::{Encoding, UTF_8};
-use quorate::side_files::{self, PASSWORD};
+use quorate::side_files::{self, PASSWORD, Secrets};
 use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
@@ -23,10 +23,11 @@ pub struct Password {
 
 impl Password {
     /// The one that an earlier run has made in one of a volume's directories, or else a new one.
-    pub fn made(directories: &[PathBuf]) -> Result<Password, ClusterError> {
-        if let Some(file) = Password::made_earlier(directories) {
-            return Password::read(&file);
+    pub fn made(secrets: &Secrets) -> Result<Password, ClusterError> {
+        if let Some(earlier) = Password::read_made(secrets)? {
+            return Ok(earlier);
         }
+        let directories = secrets.directories();
         let text = random_secret()?;
         if directories.is_empty() {
             // The server of a rehearsal needs a password that nobody has to know.
@@ -34,7 +35,7 @@ impl Password {
         }
         let mut failure = String::new();
         for directory in directories {
-            match side_files::write_secret(std::slice::from_ref(directory), PASSWORD, format!("{text}\n")) {
+            match secrets.only(directory).write(PASSWORD, &format!("{text}\n")) {
                 Ok(()) => return Ok(Password { text, file: directory.join(PASSWORD) }),
                 Err(why) => failure = why.to_string(),
             }
@@ -43,8 +44,28 @@ impl Password {
     }
 
     /// The file of a password that an earlier run has made.
-    pub fn made_earlier(directories: &[PathBuf]) -> Option<PathBuf> {
-        directories.iter().map(|directory| directory.join(PASSWORD)).find(|file| file.exists())
+    pub fn made_earlier(secrets: &Secrets) -> Option<PathBuf> {
+        secrets.directories().iter().map(|directory| directory.join(PASSWORD)).find(|file| file.exists())
+    }
+
+    /// The password that an earlier run has made.
+    pub fn read_made(secrets: &Secrets) -> Result<Option<Password>, ClusterError> {
+        let Some(file) = Password::made_earlier(secrets) else { return Ok(None) };
+        if !secrets.are_encrypted() {
+            return Password::read(&file).map(Some);
+        }
+        let stored = secrets.only(file.parent().unwrap_or(&file)).read(PASSWORD).pop().transpose();
+        let Some(stored) = stored.map_err(at_path(&file))?.flatten() else { return Ok(None) };
+        let text = parse(stored.as_bytes()).map_err(|why| ClusterError::new(format!("{}: {why}", file.display())))?;
+        Ok(Some(Password { text, file }))
+    }
+
+    /// Where the user finds the password that was made in `file`.
+    pub fn place_of_made(secrets: &Secrets, file: &Path) -> String {
+        match secrets.are_encrypted() {
+            true => format!("{}, encrypted: `quorate token VOLUME --initial-password` prints it", file.display()),
+            false => file.display().to_string(),
+        }
     }
 
     pub fn read(path: &Path) -> Result<Password, ClusterError> {
@@ -66,7 +87,9 @@ fn parse(bytes: &[u8]) -> Result<String, &'static str> {
     let text = text.ok_or("is not UTF-8 text; save it as UTF-8")?;
     let mut lines = text.split(['\r', '\n']).filter(|line| !line.trim().is_empty());
     let line = lines.next().ok_or("is empty; write the password into it")?;
-    if lines.next().is_some() {
+    if side_files::is_sealed(line) {
+        Err("is encrypted with the volume's key; keep your own password file outside the volume's directories")
+    } else if lines.next().is_some() {
         Err("has more than one line; leave only the password in it")
     } else if line.contains(char::is_control) {
         Err("has a control character, such as a tab; remove it, and save the file as UTF-8")

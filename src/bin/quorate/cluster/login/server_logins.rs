@@ -23,6 +23,7 @@ use crate::context::warn;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use quorate::Store;
+use quorate::side_files::Secrets;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -43,7 +44,7 @@ pub struct Logins(Arc<SharedLogins>);
 struct SharedLogins {
     engine: Engine,
     given: Option<Password>,
-    directories: Vec<PathBuf>,
+    secrets: Secrets,
     secret: String,
     /// The directory of the present mount for rules, secrets and sockets.
     private: Mutex<Option<PathBuf>>,
@@ -65,12 +66,12 @@ fn mysql_socket(launch: &Launch, data: &Path) -> PathBuf {
 }
 
 impl Logins {
-    /// `given` is the superuser's first password, and `directories` are the volume's.
-    pub fn new(given: Option<Password>, directories: Vec<PathBuf>, engine: Engine) -> Result<Logins, ClusterError> {
+    /// `given` is the superuser's first password.
+    pub fn new(given: Option<Password>, secrets: Secrets, engine: Engine) -> Result<Logins, ClusterError> {
         Ok(Logins(Arc::new(SharedLogins {
             engine,
             given,
-            directories,
+            secrets,
             secret: random_secret()?,
             private: Mutex::default(),
             sources: Mutex::default(),
@@ -91,9 +92,9 @@ impl Logins {
         mount: &ServerMount,
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<(), ClusterError> {
-        let SharedLogins { engine, given, directories, secret, .. } = &*self.0;
+        let SharedLogins { engine, given, secrets, secret, .. } = &*self.0;
         launch.own_files(mount)?;
-        LoginSetup { store, mount, given: given.as_ref(), directories, is_stopped }.run(launch)?;
+        LoginSetup { store, mount, given: given.as_ref(), secrets, is_stopped }.run(launch)?;
         let private = private_directory(mount, &launch.account)?;
         *self.0.private.lock() = Some(private.clone());
         if *engine == Engine::Postgres {
@@ -138,7 +139,7 @@ impl Logins {
     /// Makes a token without a server. Only the login then checks that the user may have one.
     pub fn token_at_standby(&self, user: &str, expires: Timestamp) -> Result<String, ClusterError> {
         match self.0.engine {
-            Engine::Postgres => signed::issue(&self.0.directories, user, expires.as_second()),
+            Engine::Postgres => signed::issue(&self.0.secrets, user, expires.as_second()),
             _ => Err(ClusterError::new(
                 "MariaDB and MySQL store tokens in the database: create the token on the primary",
             )),
@@ -310,7 +311,7 @@ impl Logins {
             Engine::Postgres if self.0.token_port.get().is_none() => Err(ClusterError::new(
                 "tokens require PostgreSQL built with LDAP support, which distribution packages include",
             )),
-            Engine::Postgres => order.for_postgres(&self.0.directories),
+            Engine::Postgres => order.for_postgres(&self.0.secrets),
             Engine::Mariadb | Engine::Mysql => {
                 output(launch.account.command(Path::new("touch")).arg(data.join(HAS_TOKENS)))?;
                 self.0.guard.issue(user.into(), order.expires)
@@ -320,7 +321,11 @@ impl Logins {
 
     /// The volume's directories, which hold its secrets.
     pub fn directories(&self) -> &[PathBuf] {
-        &self.0.directories
+        self.0.secrets.directories()
+    }
+
+    pub fn secrets(&self) -> &Secrets {
+        &self.0.secrets
     }
 
     fn private(&self) -> Result<PathBuf, ClusterError> {
@@ -332,9 +337,9 @@ impl Logins {
         let has_ldap = || output(Command::new("grep").args(["-qF", "ldap_simple_bind"]).arg(launch.programs.server()));
         // The listener lasts as long as the process, so a rehearsal does without it.
         if launch.role != ServerRole::Rehearsal && self.0.token_port.get().is_none() && has_ldap().is_ok() {
-            let directories = self.0.directories.clone();
+            let secrets = self.0.secrets.clone();
             let port = ldap::listen(&launch.isolation, move |user, token| {
-                signed::is_valid(&directories, user, token, Timestamp::now().as_second())
+                signed::is_valid(&secrets, user, token, Timestamp::now().as_second())
             })?;
             self.0.token_port.get_or_init(|| port);
         }
@@ -384,7 +389,7 @@ mod tests {
     fn clients_reach_only_the_socket_of_a_postgres_with_another_account() {
         let own = rustix::process::geteuid().as_raw();
         for engine in [Engine::Postgres, Engine::Mariadb, Engine::Mysql] {
-            let logins = Logins::new(None, Vec::new(), engine).unwrap();
+            let logins = Logins::new(None, Secrets::default(), engine).unwrap();
             *logins.0.private.lock() = Some("private".into());
             assert_eq!(logins.sockets_for_clients(own), None);
             assert_eq!(logins.sockets_for_clients(own + 1).is_some(), engine == Engine::Postgres);

@@ -13,7 +13,7 @@ use crate::cluster::server::marker_files;
 use crate::cluster::server::server_mount::ServerMount;
 use crate::context::{note, warn};
 use quorate::Store;
-use std::path::PathBuf;
+use quorate::side_files::Secrets;
 
 pub const DONE: &str = "quorate.logins";
 
@@ -29,8 +29,8 @@ pub struct LoginSetup<'a> {
     pub mount: &'a ServerMount,
     /// That of `--password-file`.
     pub given: Option<&'a Password>,
-    /// The volume's directories. A password is made in one of them.
-    pub directories: &'a [PathBuf],
+    /// A password is made among them.
+    pub secrets: &'a Secrets,
     /// The set-up fails soon after it holds.
     pub is_stopped: &'a dyn Fn() -> bool,
 }
@@ -49,12 +49,8 @@ impl LoginSetup<'_> {
 
     /// Gives the superuser the password that was made for a fork before its reset. The parent may have another one by now.
     pub fn keep_made_password(&self, launch: &Launch) -> Result<(), ClusterError> {
-        match Password::made_earlier(self.directories) {
-            Some(file) if self.is_done(launch)? => {
-                LoginSetup { given: Some(&Password::read(&file)?), ..*self }.set_up(launch)
-            }
-            _ => Ok(()),
-        }
+        let made = if self.is_done(launch)? { Password::read_made(self.secrets)? } else { None };
+        made.map_or(Ok(()), |made| LoginSetup { given: Some(&made), ..*self }.set_up(launch))
     }
 
     fn set_up(&self, launch: &Launch) -> Result<(), ClusterError> {
@@ -75,21 +71,27 @@ impl LoginSetup<'_> {
     pub(super) fn password_of(&self, superuser: &str, has_one: bool) -> Result<Option<Password>, ClusterError> {
         let password = match self.given {
             Some(given) => {
-                if let Some(file) = Password::made_earlier(self.directories).filter(|file| *file != given.file) {
+                if let Some(file) = Password::made_earlier(self.secrets).filter(|file| *file != given.file) {
                     note(format!("{} contains an earlier password, which may no longer work", file.display()));
                 }
                 given.clone()
             }
             None if has_one => {
-                let earlier = Password::made_earlier(self.directories);
-                let place = earlier.map(|file| format!("; the initial password is in {}", file.display()));
+                let earlier = Password::made_earlier(self.secrets);
+                let place = earlier.map(|file| Password::place_of_made(self.secrets, &file));
+                let place = place.map(|place| format!("; the initial password is in {place}"));
                 note(format!("{superuser} keeps its password{}", place.unwrap_or_default()));
                 return Ok(None);
             }
-            None => Password::made(self.directories)?,
+            None => Password::made(self.secrets)?,
         };
         let advice = if self.given.is_none() { " (backups do not include this file, so keep a copy)" } else { "" };
-        note(format!("the password for {superuser} is in {}{advice}", password.file.display()));
+        let is_made = Password::made_earlier(self.secrets).as_ref() == Some(&password.file);
+        let place = match is_made {
+            true => Password::place_of_made(self.secrets, &password.file),
+            false => password.file.display().to_string(),
+        };
+        note(format!("the password for {superuser} is in {place}{advice}"));
         Ok(Some(password))
     }
 

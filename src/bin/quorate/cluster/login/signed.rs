@@ -3,17 +3,16 @@
 use super::password::{hex, random_secret};
 use crate::cluster::error::ClusterError;
 use hmac::{Hmac, KeyInit, Mac};
-use quorate::side_files::{self, TOKEN_KEY};
+use quorate::side_files::{Secrets, TOKEN_KEY};
 use sha2::Sha256;
-use std::path::PathBuf;
 
 /// Makes a token that ends at `expires`, in seconds since 1970. The first one makes the key.
-pub fn issue(directories: &[PathBuf], user: &str, expires: i64) -> Result<String, ClusterError> {
-    Ok(sign(&key_or_new(directories)?, user.as_bytes(), expires))
+pub fn issue(secrets: &Secrets, user: &str, expires: i64) -> Result<String, ClusterError> {
+    Ok(sign(&key_or_new(secrets)?, user.as_bytes(), expires))
 }
 
-pub fn key_or_new(directories: &[PathBuf]) -> Result<String, ClusterError> {
-    keys(directories).next().map_or_else(|| make_key(directories), Ok)
+pub fn key_or_new(secrets: &Secrets) -> Result<String, ClusterError> {
+    keys(secrets).next().map_or_else(|| make_key(secrets), Ok)
 }
 
 /// Tells keys apart, and reveals nothing about them: it is a token that ended in 1970.
@@ -22,25 +21,25 @@ pub fn fingerprint(key: &str) -> String {
 }
 
 /// The fingerprint of the key that signs new tokens. It is empty if there is none.
-pub fn own_fingerprint(directories: &[PathBuf]) -> String {
-    keys(directories).next().map(|key| fingerprint(&key)).unwrap_or_default()
+pub fn own_fingerprint(secrets: &Secrets) -> String {
+    keys(secrets).next().map(|key| fingerprint(&key)).unwrap_or_default()
 }
 
 /// Whether this is a token of the user that has not ended. The key is read each time, so removing it ends all tokens.
-pub fn is_valid(directories: &[PathBuf], user: &[u8], token: &[u8], now: i64) -> bool {
-    keys(directories).any(|key| is_signed(&key, user, token, now))
+pub fn is_valid(secrets: &Secrets, user: &[u8], token: &[u8], now: i64) -> bool {
+    keys(secrets).any(|key| is_signed(&key, user, token, now))
 }
 
 /// Writes a new key into each directory that takes it, so that tokens outlast the loss of a disk.
-fn make_key(directories: &[PathBuf]) -> Result<String, ClusterError> {
+fn make_key(secrets: &Secrets) -> Result<String, ClusterError> {
     let key = random_secret()?;
-    side_files::write_secret(directories, TOKEN_KEY, format!("{key}\n")).map_err(ClusterError::new)?;
+    secrets.write(TOKEN_KEY, &format!("{key}\n")).map_err(ClusterError::new)?;
     Ok(key)
 }
 
 /// A directory whose disk has failed has none.
-fn keys(directories: &[PathBuf]) -> impl Iterator<Item = String> {
-    let files = side_files::read_secret(directories, TOKEN_KEY).into_iter().flatten().flatten();
+fn keys(secrets: &Secrets) -> impl Iterator<Item = String> {
+    let files = secrets.read(TOKEN_KEY).into_iter().flatten().flatten();
     // Anybody could sign with a file that was emptied.
     files.map(|file| file.trim().to_owned()).filter(|key| key.len() >= 32)
 }

@@ -86,13 +86,14 @@ impl Preparation<'_> {
         }
         match &config.access {
             ClientAccess::Direct { password, .. } => {
-                LoginSetup { store, mount, given: password.as_ref(), directories: &[], is_stopped }
+                LoginSetup { store, mount, given: password.as_ref(), secrets: &Default::default(), is_stopped }
                     .run_if_asked(launch)?;
             }
             ClientAccess::Endpoints(access) => {
+                let secrets = access.logins.secrets();
+                secrets.follow(&store.volume().view());
                 if is_new_fork {
-                    let directories = access.logins.directories();
-                    LoginSetup { store, mount, given: None, directories, is_stopped }.keep_made_password(launch)?;
+                    LoginSetup { store, mount, given: None, secrets, is_stopped }.keep_made_password(launch)?;
                 }
                 access.logins.prepare(launch, store, mount, is_stopped)?;
                 replica::record_writer_options(launch, &mount.data(config.kind));

@@ -283,8 +283,14 @@ impl RunnerTerm {
     /// Only a server without endpoints can have an open login.
     pub fn warn_if_open(&self) {
         if let (Some((_, server)), Some(mount), None) = (&self.prepared, &self.mount, self.config.endpoints()) {
-            LoginSetup { store: &server.store, mount, given: None, directories: &[], is_stopped: &|| false }
-                .warn_if_open(&server.launch);
+            LoginSetup {
+                store: &server.store,
+                mount,
+                given: None,
+                secrets: &Default::default(),
+                is_stopped: &|| false,
+            }
+            .warn_if_open(&server.launch);
         }
     }
 

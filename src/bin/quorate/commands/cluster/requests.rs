@@ -30,7 +30,9 @@ pub fn run(ctx: &Context, command: ClusterCommand) -> Result<(), CliError> {
         ClusterCommand::Restart { volume, rehearsal, options } => {
             // They will be stored, so what cannot be is refused before the server stops.
             let choice = ServerChoice { bindir: None, options: options.iter().map(Into::into).collect() };
-            Settings::default().set_server_choice(&choice)?;
+            let mut planned = Settings::default();
+            planned.set_server_choice(&choice)?;
+            settings::check_storable(ctx, &volume, &planned, &Settings::default())?;
             let removes_options = options.is_empty() && std::env::args_os().any(|word| word == "--");
             let request = json!({ "request": "restart", "options": options, "removes_options": removes_options });
             rehearse(ctx, &volume, &request, rehearsal)?;

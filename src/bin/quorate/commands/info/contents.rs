@@ -5,7 +5,6 @@ use crate::commands::info::print_labelled;
 use crate::commands::tables::AnyTable;
 use crate::context::Context;
 use crate::output::render;
-use crate::store::BENCH_FILE;
 use quorate::{Debt, FileInfo, ReadTxn, Reader, StoreError, TableStats};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
@@ -46,7 +45,6 @@ impl Inventory {
         let all_files = txn.file_stats(TIME)?;
         let has_few = all_files.is_complete && all_files.entries <= NAMED_MAX as u64;
         let mut files = if has_few { txn.files()? } else { Vec::new() };
-        files.retain(|file| file.path != BENCH_FILE);
         files.sort_by_key(|file| Reverse(file.len));
         Ok(Inventory { tables, more_tables, all_files, files, debt: txn.debt()? })
     }

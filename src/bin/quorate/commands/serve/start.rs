@@ -38,6 +38,7 @@ use cluster_owner::{KnownSettings, ServeOwner};
 use crossbeam_channel::{Receiver, Sender};
 use not_primary::StandbySite;
 use quorate::backup::Site;
+use quorate::side_files::Secrets;
 use quorate::{ConditionKind, Event, Member, MemberInfo, Volume};
 use served::ServeProgress;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT};
@@ -91,6 +92,7 @@ fn start(
     enter(&mut chosen)?;
     let has_new_settings = chosen != stored;
     plan::enter_server_flags(arguments, &mut chosen)?;
+    settings::check_storable(&ctx, path, &chosen, &stored)?;
     ctx.options = ctx.options.cache_bytes(plan::cache(&chosen));
     let mut process = configure(&ctx, arguments, (&stored, &chosen), passed, &messages, inbox, progress.clone())?;
     let _socket_watch = process.ports.watch(messages.clone())?;
@@ -281,6 +283,7 @@ fn configure(
             "the history window is off, so undoing a mistake requires a snapshot or backup: enable it with `quorate window`",
         );
     }
+    let secrets = Secrets::new(path.0.paths(), &reader.view());
     drop(reader);
     let kind = engine.kind();
     let installed = |choice: ServerChoice| Programs::installed(kind, choice.bindir.as_deref());
@@ -293,7 +296,7 @@ fn configure(
     let allows_network = settings.is_on(Setting::AllowNetwork);
     let notes = Box::new(NotesInSettings { ctx: ctx.clone(), path: path.clone() });
     let password = arguments.access.password_file.as_deref().map(Password::read).transpose()?;
-    let logins = Logins::new(password, path.0.paths().to_vec(), engine)?;
+    let logins = Logins::new(password, secrets.clone(), engine)?;
 
     let address_of = |number: usize| passed.get(number).and_then(|listener| listener.local_addr().ok());
     let (writer, reader) = plan::addresses(settings, engine);
@@ -347,6 +350,7 @@ fn configure(
         given,
         driver: driver.clone(),
         site_list: Arc::default(),
+        secrets,
     };
     let config = ClusterConfig {
         kind,

@@ -64,7 +64,7 @@ pub fn run(ctx: Context, command: &ServerCommand) -> Result<(), CliError> {
 
 fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArguments) -> Result<ClusterConfig, CliError> {
     Programs::installed(kind, arguments.bindir.as_deref())?;
-    let stored = settings_of_serve(ctx, kind, arguments);
+    let stored = settings_of_serve(ctx, kind, arguments)?;
     // Only root can switch users. A past state needs the same separation from other databases as the current one.
     let stored_user = stored.get(Setting::User).filter(|_| geteuid().is_root());
     let user = match arguments.user.as_deref().or(stored_user) {
@@ -112,10 +112,10 @@ fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArgumen
 }
 
 /// The server's files may need the options with which `serve` runs it.
-fn settings_of_serve(ctx: &Context, kind: &ServerKind, arguments: &ServerArguments) -> Settings {
+fn settings_of_serve(ctx: &Context, kind: &ServerKind, arguments: &ServerArguments) -> Result<Settings, CliError> {
     let read = settings::may_exist(&arguments.volume).then(|| settings::read(ctx, &arguments.volume));
-    let stored = read.and_then(|read| read.inspect_err(|e| warn(&e.message)).ok());
-    stored.filter(|stored| stored.engine().is_none_or(|engine| engine == kind.engine)).unwrap_or_default()
+    let stored = read.transpose()?;
+    Ok(stored.filter(|stored| stored.engine().is_none_or(|engine| engine == kind.engine)).unwrap_or_default())
 }
 
 fn open(mut ctx: Context, arguments: &ServerArguments, config: &ClusterConfig) -> Result<Volume, CliError> {

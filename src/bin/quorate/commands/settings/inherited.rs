@@ -131,7 +131,7 @@ pub fn adopt(ctx: &Context, path: &VolumePath, state: &ReadTxn, url: &str) -> Re
     let changed = Setting::ALL.iter().filter(|setting| before.get(**setting) != after.get(**setting));
     let names: Vec<&str> = changed.map(|setting| setting.name()).collect();
     if before != after {
-        super::change(ctx, path, |settings| edit(settings).map(drop))?;
+        super::storage::change_unchecked(ctx, path, |settings| edit(settings).map(drop))?;
     }
     if !names.is_empty() {
         note(format!("these settings now match the primary: {}", names.join(", ")));

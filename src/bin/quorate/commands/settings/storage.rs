@@ -1,6 +1,6 @@
 //! Reads and changes the settings of the volume that a user names. The library keeps their six copies.
 
-use super::Settings;
+use super::{Settings, check_no_password};
 use crate::cli_error::CliError;
 use crate::context::{Context, warn};
 use crate::input::misnamed;
@@ -28,7 +28,39 @@ pub fn change(
     path: &VolumePath,
     edit: impl FnOnce(&mut Settings) -> Result<(), CliError>,
 ) -> Result<Settings, CliError> {
-    let changed = side_files::change_settings(path.slots(), &health(ctx, path)?, |values| {
+    let reader = open(ctx, path)?;
+    let is_encrypted = reader.own_health().sealing.is_some();
+    store(path, &reader, |settings| {
+        let before = settings.clone();
+        edit(settings)?;
+        if is_encrypted { check_no_password(settings, &before) } else { Ok(()) }
+    })
+}
+
+/// Like [`change`], for values that were checked when a user gave them. So no check holds up a start or a failover.
+pub fn change_unchecked(
+    ctx: &Context,
+    path: &VolumePath,
+    edit: impl FnOnce(&mut Settings) -> Result<(), CliError>,
+) -> Result<Settings, CliError> {
+    store(path, &open(ctx, path)?, edit)
+}
+
+/// Refuses new settings that [`change`] would refuse.
+#[cfg(feature = "serve")]
+pub fn check_storable(ctx: &Context, path: &VolumePath, new: &Settings, before: &Settings) -> Result<(), CliError> {
+    match check_no_password(new, before) {
+        Err(refusal) if health(ctx, path)?.sealing.is_some() => Err(refusal),
+        _ => Ok(()),
+    }
+}
+
+fn store(
+    path: &VolumePath,
+    reader: &Reader,
+    edit: impl FnOnce(&mut Settings) -> Result<(), CliError>,
+) -> Result<Settings, CliError> {
+    let changed = side_files::change_settings(path.slots(), reader, |values| {
         let mut settings = Settings(std::mem::take(values));
         edit(&mut settings).map(|()| *values = settings.0)
     });
@@ -59,6 +91,12 @@ pub fn mend(ctx: &Context, path: &VolumePath) {
 /// The state of the volume, read without a key.
 pub fn health(ctx: &Context, path: &VolumePath) -> Result<Health, CliError> {
     Ok(open(ctx, path)?.own_health())
+}
+
+/// The permission bits of the volume's files.
+#[cfg(feature = "sqlite")]
+pub fn file_mode(ctx: &Context, path: &VolumePath) -> Result<u32, CliError> {
+    Ok(side_files::file_mode(&open(ctx, path)?))
 }
 
 fn open(ctx: &Context, path: &VolumePath) -> Result<Reader, CliError> {

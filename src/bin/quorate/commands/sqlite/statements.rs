@@ -5,15 +5,16 @@ use super::rows::RowPrinter;
 use super::sqlite_calls::{self, SqliteConnection};
 use super::sqlite3::Sqlite3;
 use crate::cli_error::{CliError, PIPE_CLOSED, at_path};
-use crate::commands::files;
 use crate::commands::protection::Protection;
+use crate::commands::{files, settings};
 use crate::context::{Context, note, warn};
 use crate::input::unsettled::StateChoice;
 use crate::input::volume_path::VolumePath;
 use crate::store::with_tables;
+use quorate::sqlite::stored_name;
 use quorate::{ReadTxn, Store};
+use rustix::fs::Mode;
 use serde_json::json;
-use std::collections::BTreeSet;
 use std::io::{self, BufRead, IsTerminal, Read};
 use std::path::Path;
 
@@ -25,11 +26,13 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
     if let Some(file) = export {
         check_no_journal(file)?;
         let (view, _reader) = files::view(ctx, volume, None)?;
+        let database = &stored_name(database, true, || Ok(ReadTxn::of(view.clone())?)).map_err(CliError::new)?;
         quorate::sqlite::check_no_journal(&ReadTxn::of(view)?, database).map_err(CliError::new)?;
         // Each state of the volume has a whole database.
         return files::export_file(ctx, volume, database, file, None);
     }
     let source = import.as_deref().map(SqliteConnection::read_file).transpose()?;
+    limit_new_files(ctx, volume);
     let is_typed = sql.is_none() && import.is_none() && io::stdin().is_terminal();
     let is_standby = || ctx.open_reader(volume).is_ok_and(|r| r.own_health().upstream.is_some_and(|from| from.follows));
     // The extension in another process closes the volume on request.
@@ -54,6 +57,7 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
             .member()
             .unsettled()
             .inspect(|unsettled| crate::input::unsettled::tell(unsettled, !is_settled && !unsettled.is_synchronous));
+        let database = &stored_name(database, false, || Ok(member.read_visible()?)).map_err(CliError::new)?;
         let vfs = quorate::sqlite::register_member(&member).map_err(CliError::new)?;
         let db = SqliteConnection::open(database, &format!("{vfs}&settled={is_settled}"))?;
         return match sql {
@@ -64,11 +68,11 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
     let sqlite3 = if is_typed && !ctx.json { Sqlite3::find() } else { None };
     let mut dot_command = None;
     with_tables(ctx, volume, |store| {
+        let database = &stored_name(database, false, || Ok(store.read()?)).map_err(CliError::new)?;
         if source.is_some() {
             let is_there = || crate::store::has(store.volume().view(), database);
             Protection::read(ctx, volume)?.check_if(is_there, format_args!("replace the database {database:?}"))?;
         }
-        let before = names_like_paths(store);
         let vfs = quorate::sqlite::register(store).map_err(CliError::new)?;
         let db = SqliteConnection::open(database, vfs)?;
         match (source, sql) {
@@ -79,10 +83,6 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
             }
             (None, Some(sql)) => RowPrinter::new(ctx, false).execute(&db, sql.as_bytes())?,
             (None, None) => dot_command = read_statements(ctx, &db, is_typed, sqlite3.as_ref())?,
-        }
-        // The statements have committed, so an error here must not invite a retry.
-        if let Err(e) = before.and_then(|before| warn_of_new_paths(store, &before)) {
-            warn(format!("cannot list the volume's files: {}", e.message));
         }
         if db.is_in_transaction() {
             return Err(CliError::new("the last transaction had no COMMIT and was rolled back"));
@@ -95,20 +95,12 @@ pub fn run(ctx: &Context, arguments: &SqliteArguments) -> Result<(), CliError> {
     }
 }
 
-fn warn_of_new_paths(store: &Store, before: &BTreeSet<String>) -> Result<(), CliError> {
-    for name in names_like_paths(store)?.difference(before) {
-        warn(format!(
-            "{name} was created inside the volume under exactly that name; for an ordinary file, use \
-             'file:/full/path?vfs=unix' in SQL"
-        ));
-    }
-    Ok(())
-}
-
-/// The stored files whose names look like paths outside the volume, as after `VACUUM INTO '/backup/copy.db'`.
-fn names_like_paths(store: &Store) -> Result<BTreeSet<String>, CliError> {
-    let names = store.read()?.files()?.into_iter().map(|file| file.path);
-    Ok(names.filter(|name| ["/", "./", "../", "~/"].iter().any(|start| name.starts_with(start))).collect())
+/// Keeps the ordinary files that SQLite creates, as for `VACUUM INTO`, from being more readable than the volume.
+fn limit_new_files(ctx: &Context, volume: &VolumePath) {
+    // The statements report a volume that cannot be opened.
+    let mode = settings::file_mode(ctx, volume).unwrap_or(files::PRIVATE);
+    let before = rustix::process::umask(Mode::empty());
+    rustix::process::umask(before | Mode::from(0o044 & !mode));
 }
 
 /// Whether too few slots are left to write the volume, although it can be read.

@@ -4,7 +4,7 @@ use super::super::authority::{self, AUTHORITY_FILE, AuthorityPlace, OLD_ENTRY, O
 use super::super::certificate::ServerCertificate;
 use crate::cluster::server::account::Account;
 use quorate::Store;
-use quorate::side_files::TLS_KEYS;
+use quorate::side_files::{Secrets, TLS_KEYS};
 use rcgen::{CertificateParams, KeyPair};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -32,7 +32,8 @@ fn disks() -> (tempfile::TempDir, [PathBuf; 3]) {
 }
 
 fn key_of(store: &Store, directories: &[PathBuf], is_copy: bool) -> Option<Vec<u8>> {
-    Some(AuthorityPlace { store, directories, is_copy }.certificate(&authority::names(&[], &[])).ok()?.key_pem)
+    let secrets = &Secrets::new(directories, &store.volume().view());
+    Some(AuthorityPlace { store, secrets, is_copy }.certificate(&authority::names(&[], &[])).ok()?.key_pem)
 }
 
 #[test]
@@ -80,7 +81,8 @@ fn is_trusted(authority: &str, certificate: &ServerCertificate, name: &str) -> b
 fn the_certificate_stays_and_new_names_keep_the_authority() {
     let store = Store::temporary().unwrap();
     let (_root, directories) = disks();
-    let place = AuthorityPlace { store: &store, directories: &directories, is_copy: false };
+    let secrets = &Secrets::new(&directories, &store.volume().view());
+    let place = AuthorityPlace { store: &store, secrets, is_copy: false };
     let published = || std::io::read_to_string(store.read().unwrap().file(AUTHORITY_FILE).unwrap()).unwrap();
     let usual = authority::names(&[], &[]);
     let first = place.certificate(&usual).unwrap();

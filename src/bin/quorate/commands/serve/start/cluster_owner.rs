@@ -19,6 +19,7 @@ use crossbeam_channel::Sender;
 use parking_lot::Mutex;
 use quorate::Volume;
 use quorate::backup::Sites;
+use quorate::side_files::Secrets;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -35,6 +36,7 @@ pub struct ServeOwner {
     pub given: ServerChoice,
     pub driver: Sender<DriverMessage>,
     pub site_list: Arc<SiteList>,
+    pub secrets: Secrets,
 }
 
 #[derive(Clone)]
@@ -168,17 +170,7 @@ impl ClusterOwner for ServeOwner {
         if is_stored {
             return Ok(());
         }
-        if running
-            .options
-            .iter()
-            .any(|word| word.to_string_lossy().replace("native-password", "").contains("password="))
-        {
-            warn(
-                "the server options contain a password, but settings are not encrypted: move it to one of the \
-                 server's configuration files",
-            );
-        }
-        settings::change(&self.ctx, &self.path, keep).map(|now| self.follow(now)).map_err(|e| e.message)
+        settings::change_unchecked(&self.ctx, &self.path, keep).map(|now| self.follow(now)).map_err(|e| e.message)
     }
 
     fn shared_settings(&self) -> Option<String> {
@@ -188,7 +180,7 @@ impl ClusterOwner for ServeOwner {
         if let Some(proven) = stored.proven_choice() {
             stored.set_server_choice(&proven).inspect_err(|e| warn(&e.message)).ok()?;
         }
-        let fingerprint = signed::own_fingerprint(self.path.0.paths());
+        let fingerprint = signed::own_fingerprint(&self.secrets);
         Some(format!("{}{}={fingerprint}\n", stored.shared_text(), secrets::FINGERPRINT))
     }
 

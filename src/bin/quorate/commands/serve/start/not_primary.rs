@@ -18,7 +18,7 @@ use crate::commands::settings::{self, Setting, Settings, SettingsWatch, inherite
 use crate::context::{note, warn};
 use crate::input::engine::Engine;
 use parking_lot::Mutex;
-use quorate::backup::{Site, SiteRole, Sites};
+use quorate::backup::{Site, SiteRole};
 use quorate::{ConditionKind, Member, NotHere, ReadTxn};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -308,13 +308,14 @@ struct SecretWatch<'a> {
 impl SecretWatch<'_> {
     fn new(process: &ServeProcess) -> SecretWatch<'_> {
         let has_certificate = process.configured.get(Setting::TlsCert).is_some();
-        let receiver = SecretReceiver::new(process.logins.directories().into(), has_certificate);
+        let receiver = SecretReceiver::new(process.owner.secrets.clone(), has_certificate);
         SecretWatch { process, receiver, has_new_authority: false, difference: None, expected_until: None }
     }
 
     fn check(&mut self, member: &Member) {
         let view = member.view_settled();
-        let is_encrypted = Sites::seal(&view, "").is_some();
+        self.process.owner.secrets.follow(&view);
+        let is_encrypted = self.process.owner.secrets.are_encrypted();
         let shared = || is_encrypted.then(|| self.process.owner.read_sites()?.ok()?.secrets(&view)).flatten();
         let state = ReadTxn::of(view.clone()).map_err(CliError::from);
         let difference = match state.and_then(|state| self.receiver.receive(&state, shared)) {

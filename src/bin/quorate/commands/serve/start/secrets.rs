@@ -15,11 +15,10 @@ use crate::context::{note, warn};
 use crate::server_files;
 use crossbeam_channel::Sender;
 use quorate::backup::{Bucket, Sites};
-use quorate::side_files::{self, TLS_KEYS, TOKEN_KEY};
+use quorate::side_files::{Secrets, TLS_KEYS, TOKEN_KEY};
 use quorate::{ReadTxn, Volume};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// The name of the token key's fingerprint among the shared settings.
@@ -28,15 +27,15 @@ const SHARE_PERIOD: Duration = Duration::from_secs(5);
 /// After this time the table is listed again, in case the versions after the known one were deleted.
 const LIST_AFTER: Duration = Duration::from_secs(60);
 
-fn copies(directories: &[PathBuf], name: &'static str) -> Vec<Option<String>> {
+fn copies(secrets: &Secrets, name: &'static str) -> Vec<Option<String>> {
     // A directory whose disk has failed has no say.
-    side_files::read_secret(directories, name).into_iter().flatten().collect()
+    secrets.read(name).into_iter().flatten().collect()
 }
 
 /// The primary's side.
 pub struct SecretSender {
     pub volume: Volume,
-    pub directories: Vec<PathBuf>,
+    pub secrets: Secrets,
     /// PostgreSQL's tokens are signed. Those of the other servers lie in their data.
     pub signs_tokens: bool,
     pub driver: Sender<DriverMessage>,
@@ -48,7 +47,7 @@ impl SecretSender {
         let (handle, dropped) = crossbeam_channel::bounded(0);
         crate::cluster::spawn("secrets", move || {
             let mut table = None;
-            let mut fingerprint = signed::own_fingerprint(&self.directories);
+            let mut fingerprint = signed::own_fingerprint(&self.secrets);
             let mut last_error = None;
             while dropped.recv_timeout(SHARE_PERIOD).is_err_and(|e| e.is_timeout()) {
                 let error = self.share(&url, &mut table).err().map(|e| e.message);
@@ -58,7 +57,7 @@ impl SecretSender {
                     warn(format!("cannot check that other sites have the keys for TLS and tokens: {error}"));
                 }
                 last_error = error;
-                if std::mem::replace(&mut fingerprint, signed::own_fingerprint(&self.directories)) != fingerprint {
+                if std::mem::replace(&mut fingerprint, signed::own_fingerprint(&self.secrets)) != fingerprint {
                     // The driver is gone only while the process ends.
                     let _ = self.driver.send(DriverMessage::TokenKeyChanged);
                 }
@@ -68,7 +67,7 @@ impl SecretSender {
     }
 
     fn share(&self, url: &str, table: &mut Option<CachedSites>) -> Result<(), CliError> {
-        if Sites::seal(&self.volume.view(), "").is_none() {
+        if !self.secrets.are_encrypted() {
             return Ok(());
         }
         let table = match table {
@@ -80,9 +79,9 @@ impl SecretSender {
             return Ok(());
         }
         let authority = marker_files::in_state(&ReadTxn::of(self.volume.view())?, AUTHORITY_FILE)?.unwrap_or_default();
-        let tls = copies(&self.directories, TLS_KEYS).into_iter().flatten().find(|text| are_keys_of(text, &authority));
+        let tls = copies(&self.secrets, TLS_KEYS).into_iter().flatten().find(|text| are_keys_of(text, &authority));
         // A new key replaces one that was deleted to revoke its tokens, here and at the other sites.
-        let token = self.signs_tokens.then(|| signed::key_or_new(&self.directories)).transpose()?;
+        let token = self.signs_tokens.then(|| signed::key_or_new(&self.secrets)).transpose()?;
         let text = json!({ TLS_KEYS: tls, TOKEN_KEY: token.map(|key| key + "\n") }).to_string();
         let Some(sealed) = Sites::seal(&self.volume.view(), &text) else { return Ok(()) };
         Ok(table.sites.share_secrets(&table.bucket, &sealed)?)
@@ -108,7 +107,7 @@ impl CachedSites {
 
 /// A standby's side.
 pub struct SecretReceiver {
-    directories: Vec<PathBuf>,
+    secrets: Secrets,
     /// The user has given this site a certificate, so it needs no authority.
     has_certificate: bool,
     /// The texts that were last written. A directory that takes no writes is not tried again for the same one.
@@ -124,13 +123,14 @@ pub struct SecretStatus {
 }
 
 impl SecretReceiver {
-    pub fn new(directories: Vec<PathBuf>, has_certificate: bool) -> SecretReceiver {
-        SecretReceiver { directories, has_certificate, written: BTreeMap::new() }
+    pub fn new(secrets: Secrets, has_certificate: bool) -> SecretReceiver {
+        SecretReceiver { secrets, has_certificate, written: BTreeMap::new() }
     }
 
     /// Gives all directories the keys that `state` calls for. They come from any directory, or else from `shared`, which
     /// returns the primary's text.
     pub fn receive(&mut self, state: &ReadTxn, shared: impl Fn() -> Option<String>) -> Result<SecretStatus, CliError> {
+        self.secrets.renew()?;
         let settings = server_files::shared_settings(state)?.unwrap_or_default();
         let value = |name: &str| settings.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
         let certificate = value(Setting::TlsCert.name()).filter(|path| !path.is_empty());
@@ -152,14 +152,14 @@ impl SecretReceiver {
         match value(FINGERPRINT) {
             // No primary has stored the fingerprint yet.
             None => (),
-            Some("") if signed::own_fingerprint(&self.directories).is_empty() => (),
+            Some("") if signed::own_fingerprint(&self.secrets).is_empty() => (),
             Some("") => differences.push(format!("the primary has no {TOKEN_KEY}: delete it at this site")),
             Some(wanted) => {
                 let found = self.spread(TOKEN_KEY, &|text| signed::fingerprint(text) == wanted, &shared)?;
                 missing.extend(found.is_none().then_some(TOKEN_KEY));
             }
         }
-        if let Some(first) = self.directories.first().filter(|_| !missing.is_empty()) {
+        if let Some(first) = self.secrets.directories().first().filter(|_| !missing.is_empty()) {
             let names = missing.join(" and ");
             differences.push(format!("{} lacks the primary's {names}", first.display()));
         }
@@ -175,7 +175,7 @@ impl SecretReceiver {
         is_right: &dyn Fn(&str) -> bool,
         shared: &impl Fn() -> Option<String>,
     ) -> Result<Option<bool>, CliError> {
-        let copies = copies(&self.directories, name);
+        let copies = copies(&self.secrets, name);
         let of_primary = || Some(serde_json::from_str::<Value>(&shared()?).ok()?[name].as_str()?.to_string());
         let own = copies.iter().flatten().find(|text| is_right(text)).cloned();
         let Some(text) = own.clone().or_else(|| of_primary().filter(|text| is_right(text))) else {
@@ -187,7 +187,7 @@ impl SecretReceiver {
         if own.is_some() && is_known && copies.iter().flatten().all(|copy| is_right(copy)) {
             return Ok(Some(false));
         }
-        side_files::write_secret(&self.directories, name, text.clone())?;
+        self.secrets.write(name, &text)?;
         self.written.insert(name, text);
         if own.is_none() {
             note(format!("this site has received the primary's {name}"));

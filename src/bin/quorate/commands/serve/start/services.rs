@@ -91,9 +91,10 @@ impl RunningServices {
 
     fn share_secrets(&self, volume: &Volume) -> Option<crossbeam_channel::Sender<()>> {
         let url = self.settings.get(Setting::Backup)?.into();
+        self.owner.secrets.follow(&volume.view());
         let sender = SecretSender {
             volume: volume.clone(),
-            directories: self.owner.path.0.paths().into(),
+            secrets: self.owner.secrets.clone(),
             signs_tokens: self.owner.kind.engine == Engine::Postgres,
             driver: self.owner.driver.clone(),
         };

@@ -21,7 +21,8 @@ pub fn config_without_serve(
 ) -> Result<ClusterConfig, CliError> {
     let kind = engine.kind();
     let account = Account::choose(settings.get(Setting::User), kind.user)?.with_variables(settings.variables());
-    let logins = Logins::new(None, path.0.paths().to_vec(), engine)?;
+    let secrets = quorate::side_files::Secrets::new(path.0.paths(), &ctx.open_reader(path)?.view());
+    let logins = Logins::new(None, secrets, engine)?;
     let starter = BoundEndpoints {
         config: EndpointConfig::new(&plan::endpoint_options(settings, &Default::default())?, engine)?,
         listeners: Default::default(),
