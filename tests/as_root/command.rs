@@ -25,12 +25,15 @@ fn a_program_in_another_container_does_what_the_command_asks() {
     let dir = common::dir();
     let v = text(dir.path());
     ok(&["create", v]);
-    let bench = command(&["bench", v, "--seconds", "600", "--only", "read_hot_1"]);
+    // It is the writer for as long as its input stays open.
+    let import = command(&["import", v, "-", "--name", "file"]);
+    let (input, _open) = std::io::pipe().unwrap();
     let mut unshare = Command::new("unshare");
     unshare
         .args(["--pid", "--fork", "--kill-child"])
-        .arg(bench.get_program())
-        .args(bench.get_args())
+        .arg(import.get_program())
+        .args(import.get_args())
+        .stdin(input)
         .stdout(Stdio::null());
     let mut container = Child::spawn(&mut unshare);
     until(|| {

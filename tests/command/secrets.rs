@@ -13,7 +13,8 @@ pub fn mode(file: impl AsRef<Path>) -> u32 {
 
 fn files_below(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    entries.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
+    let all = entries.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] });
+    all.filter(|path| path.is_file()).collect()
 }
 
 #[test]
@@ -99,7 +100,7 @@ mod encrypted {
         fs::rename(format!("{db}/key"), &key).unwrap();
         ok(&["settings", &db, option]);
         fails(&["key", "set", &db, &key], 1, &["server-options contains a password"]);
-        ok(&["settings", &db, "server-options=-c work_mem=8MB"]);
+        ok(&["settings", &db, "server-options="]);
         ok(&["key", "set", &db, &key]);
         fails(&["settings", &db, option], 1, &["server-options contains a password"]);
         #[cfg(feature = "serve")]

@@ -39,7 +39,11 @@ fn a_database_is_imported_with_its_wal_and_exported() {
     ok(&["sqlite", v, "db", "--export", text(&target)]);
     assert_eq!(Connection::open(target).unwrap().query_row("SELECT n FROM t", [], |row| row.get(0)), Ok(8));
     // The table of this copy is only in its WAL.
-    ok(&["import", v, text(&source), &format!("{}-wal", text(&source))]);
+    fails(&["import", v, text(&source)], 1, &["source-wal"]);
+    let alone = dir.path().join("alone");
+    std::fs::copy(&source, &alone).unwrap();
+    ok(&["import", v, text(&alone), "--name", "source"]);
+    ok(&["import", v, &format!("{}-wal", text(&source))]);
     fails(&["sqlite", v, "source", "--export", text(&dir.path().join("half"))], 1, &["\"source-wal\" may hold"]);
 }
 
