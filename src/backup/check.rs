@@ -7,14 +7,18 @@ use crate::base::states::{Clock, Moment};
 use crate::base::time::time_of;
 use crate::engine::format::record::RecordKind;
 use crate::engine::format::sealed;
+use crate::engine::remote::home::Home;
 use crate::engine::remote::log::{self, RemoteLog};
+use crate::engine::remote::objects::Lineage;
 use crate::engine::remote::objects::LogObjectName;
 use crate::engine::remote::prune::NeededLog;
 use crate::engine::remote::{ownership, terms};
 use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::gate::{self, Found, Visitor};
 use crate::engine::shipping::restore_test::Drilled;
 use crate::engine::shipping::stored_states::{StoredState, each_commit};
 use crate::engine::shipping::{BackupResult, comparison, restore_test, wall_seconds};
+use crate::error::RemoteError;
 use crate::volume::reader::Reader;
 use crate::volume::view::View;
 use std::time::SystemTime;
@@ -189,7 +193,8 @@ impl Archive {
         let log = &self.states.log;
         let health = volume.own_health();
         let bucket = log.calls.name();
-        if log.lineage.geometry.log != volume.view().state().reads().pages.reader.geometry().log {
+        let geometry = volume.view().state().reads().pages.reader.geometry();
+        if gate::admit(bucket.clone(), &Visitor::reader(geometry), Some(&Found::of(&log.lineage))).is_err() {
             return Err(BackupError::Mismatch(format!(
                 "{bucket} holds the backup of another volume, {}; check the URL, mount the right disk, or put this \
                  volume's backup back",
@@ -205,21 +210,24 @@ impl Archive {
             return Err(BackupError::Mismatch(format!(
                 "{bucket} is the backup of another instance of this volume, which reached LSN {}, and the two have \
                  diverged; restore the backup, or, only if that instance is no longer in use, take over the backup \
-                 with `backup run --adopt`: that instance then has no backup, and standbys discard its commits",
+                 with `backup run --adopt`: that instance then has no backup",
                 stored.lsn
             )));
         }
         let Some(noted) = health.backup.filter(|noted| noted.bucket == bucket && !is_standby) else { return Ok(()) };
         // While an adoption has not caught up, `log` is the previous owner's lineage, so read the new one.
         let unfinished = log.unfinished.map(|term| log::lineage_with_term(&log.calls, term)).transpose()?;
-        let owner = unfinished.as_ref().unwrap_or(&log.lineage).geometry.volume;
+        let Lineage { geometry, home, .. } = unfinished.as_ref().unwrap_or(&log.lineage);
+        let owner = geometry.volume;
         let newest = log.head.as_ref().map_or(Lsn::NONE, |head| head.position.complete);
         if owner != health.volume {
             Err(BackupError::Mismatch(format!(
                 "{bucket} is the backup of another instance of this volume, {owner}; if that instance has taken over, \
                  write there and run `quorate follow` here; only if it is no longer in use, take the backup back with \
-                 `backup run --adopt`: that instance then has no backup, and standbys discard its commits"
+                 `backup run --adopt`: that instance then has no backup"
             )))
+        } else if volume.inner.azs().is_some_and(|azs| Home::of(&azs.paths).is_copy_of(home)) {
+            Err(BackupError::Mismatch(RemoteError::Copied { bucket, original: home.name() }.to_string()))
         } else if newest < noted.shipped {
             Err(BackupError::Mismatch(format!(
                 "{bucket} ends at LSN {newest}, but previously held this volume's backup up to LSN {}: it is an older \
@@ -236,7 +244,7 @@ impl Archive {
     /// the forks.
     ///
     /// # Errors
-    /// [`RemoteError::Lost`](crate::RemoteError::Lost) or [`Damaged`](crate::RemoteError::Damaged) names the first bad
+    /// [`RemoteError::Lost`] or [`Damaged`](RemoteError::Damaged) names the first bad
     /// object.
     pub fn verify(&self, all: bool) -> Result<Checked, BackupError> {
         if let Some(damage) = self.damage() {

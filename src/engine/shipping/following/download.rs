@@ -80,7 +80,7 @@ pub fn download(log: &RemoteLog, target: &MirrorTarget, from: Lsn, azs: &Azs) ->
         at = at.max(range.begin);
         let end = range.end.min(target.end).min(local.end());
         while at < end {
-            let object = local.object_at(at, end)?;
+            let object = local.object_or_copy_at(at, end)?;
             for group in &object.header.groups {
                 local.verify(&object.header, group.at, &object.group(group), |_| ())?;
             }
