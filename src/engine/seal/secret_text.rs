@@ -9,6 +9,7 @@ use crate::health::KeyUse;
 const MARK: &str = "quorate-encrypted ";
 
 /// Whether the text of a secret's file is encrypted.
+#[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only the command asks"))]
 pub fn is_sealed(stored: &str) -> bool {
     stored.starts_with(MARK)
 }
