@@ -487,6 +487,7 @@ impl RemoteLog {
     }
 
     /// Reads the log object that contains the address `at`. Background threads read the following ones, up to `until`.
+    #[cfg(feature = "backup")]
     pub fn object_at(&self, at: Lsn, until: Lsn) -> RemoteResult<Arc<LogObject>> {
         self.read_ahead(at, until, |_| None)
     }
