@@ -202,6 +202,22 @@ fn a_twin_with_the_same_epoch_is_told_apart_by_its_bytes() {
 }
 
 #[test]
+fn a_bucket_that_is_reused_under_the_same_names_is_noticed() {
+    let [site, other] = [47, 48].map(Site::new);
+    let [own, stranger] = [&site, &other].map(|site| site.create_lazy("a"));
+    let [first, _] = [&own, &stranger].map(|volume| write_shipped(volume, 1));
+    let standby = Volume::follow(site.dir("b"), site.store.bucket(), &site.options()).unwrap();
+    assert!(standby.wait(PATIENCE, |health| health.level.is_some() && health.lsn >= first));
+    site.store.with_objects(|all| *all = other.store.with_objects(|all| all.clone()));
+    assert!(standby.wait(PATIENCE, |health| health.trouble.as_ref().is_some_and(|it| it.contains("another volume"))));
+    // A running backup looks at its bucket before an upload only after such a pause.
+    common::let_time_pass(SECOND);
+    let refused = commit(&own, 2).wait_shipped(PATIENCE);
+    assert!(matches!(refused, Err(WriteError::NotShipped(RemoteError::OtherVolume { .. }))), "{refused:?}");
+    assert_eq!(number(&site.archive().view(None).unwrap()), 1);
+}
+
+#[test]
 fn a_claim_whose_process_has_died_is_overruled_after_a_wait() {
     let site = Site::new(33);
     let volume = Volume::create(site.dir("a"), &site.options().backup(site.backup().claim_wait(SECOND))).unwrap();

@@ -124,6 +124,21 @@ fn a_lost_object_of_a_fork_stops_a_switchover_until_the_old_primary_has_repaired
 }
 
 #[test]
+fn a_promotion_in_an_older_copy_of_the_bucket_keeps_the_newer_forks() {
+    let (_dir, url, at) = sites();
+    common::copy(Path::new(&at("bucket")), Path::new(&at("older")));
+    ok(&["fork", &at("db"), "newer"]);
+    ok(&["put", &at("db"), "t", "k", "of the fork", "--fork", "newer"]);
+    ok(&["backup", "run", &at("db"), &url, "--once"]);
+    ok(&["follow", &at("far"), "--from", &url, "--once"]);
+    fs::remove_dir_all(at("bucket")).and_then(|()| fs::rename(at("older"), at("bucket"))).unwrap();
+    fails(&["follow", &at("far"), "--from", &url, "--once"], 1, &["older copy"]);
+    ok(&["promote", &at("far")]);
+    ok(&["backup", "run", &at("far"), &url, "--once"]);
+    assert_eq!([value(&[&at("far"), "--fork", "newer"]), value(&[&url, "--fork", "newer"])], ["of the fork"; 2]);
+}
+
+#[test]
 fn no_flipped_bit_is_called_another_instance() {
     let (_dir, url, at) = sites();
     let newest = log_objects(&at("bucket/log")).remove(0);

@@ -30,6 +30,8 @@ fn new_files_have_the_volumes_mode_and_replaced_ones_keep_theirs() {
         ok(&["settings", &db, "port=5440"]);
         ok(&["settings", &db, "port=5441", "--fork", "trial"]);
         ok(&["fork", &db, "trial", "--reset"]);
+        fs::set_permissions(format!("{db}/az-1/slot-2/settings"), PermissionsExt::from_mode(0o644)).unwrap();
+        ok(&["put", &db, "t", "k", "v"]);
         ok(&["export", &db, "file", &copy]);
         for file in files_below(dir.path()) {
             assert_eq!(mode(&file), own, "{}", file.display());

@@ -276,6 +276,12 @@ impl Lineage {
         versioned(Lineage::MAGIC, bytes).ok().map(|(version, _)| version).filter(|version| *version > format::VERSION)
     }
 
+    /// The bytes that identify the owner and its log, and their place in the stored lineage.
+    #[cfg(feature = "backup")]
+    pub fn identity(&self) -> (std::ops::Range<u64>, Vec<u8>) {
+        (16..48, [self.geometry.volume, self.geometry.log].map(Uuid::into_bytes).concat())
+    }
+
     /// The name of this term's first log object.
     pub fn first(&self) -> LogObjectName {
         LogObjectName { term: self.term, from: self.spans.last().map_or(Lsn::NONE, |span| span.to) }
@@ -291,7 +297,7 @@ impl Lineage {
     #[cfg(feature = "backup")]
     pub fn encode(&self) -> Result<Vec<u8>, Undecodable> {
         let g = &self.geometry;
-        let mut out = [g.volume, g.log].map(Uuid::into_bytes).concat();
+        let (_, mut out) = self.identity();
         put_numbers(&mut out, &[g.page_size.into(), g.block_size.into(), g.pg_size]);
         put_numbers(&mut out, &[self.term, self.promoted, self.horizon.0, self.pruned, self.begun]);
         put_numbers(&mut out, &[self.spans.len() as u64, self.branches.len() as u64]);

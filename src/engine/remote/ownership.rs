@@ -59,8 +59,7 @@ pub struct Claimed {
 pub struct BucketOwner {
     pub calls: Calls,
     pub lineage: Lineage,
-    /// The names and first bytes of the objects that this owner of the bucket created last. Kept only for a synchronous
-    /// lineage.
+    /// The names and first bytes of the objects that this owner of the bucket created last.
     created: Mutex<VecDeque<(String, Vec<u8>)>>,
 }
 
@@ -315,12 +314,10 @@ impl BucketOwner {
     /// Creates an object. Fails if another owner has taken its name.
     pub fn create(&self, name: &str, bytes: &[u8]) -> RemoteResult<()> {
         if self.calls.create(name, bytes)? {
-            if self.lineage.lease.is_some() {
-                let mut created = self.created.lock();
-                created.retain(|(earlier, _)| earlier != name);
-                created.push_front((name.into(), bytes[..bytes.len().min(HEAD_BYTES)].to_vec()));
-                created.truncate(HEADS_MAX);
-            }
+            let mut created = self.created.lock();
+            created.retain(|(earlier, _)| earlier != name);
+            created.push_front((name.into(), bytes[..bytes.len().min(HEAD_BYTES)].to_vec()));
+            created.truncate(HEADS_MAX);
             return Ok(());
         }
         // Prefer the error of the fence check, because a higher claim identifies the new owner.
@@ -361,7 +358,7 @@ impl BucketOwner {
     /// Fails if the object `name` is missing from the bucket, unless the bucket has a later owner, which may have
     /// deleted it.
     pub fn check_object(&self, name: &str) -> RemoteResult<()> {
-        // Compare the object's first bytes as well as its name. If the bucket was replaced by an older copy, another
+        // Compare the object's first bytes as well as its name. If the bucket was reused or is an older copy, another
         // owner may have taken the same term there, and created objects with the same names.
         let own = self.created.lock().iter().find(|(created, _)| created == name).map(|(_, head)| head.clone());
         let found = self.calls.read(name, 0..own.as_ref().map_or(1, Vec::len) as u64)?;

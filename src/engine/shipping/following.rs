@@ -468,14 +468,16 @@ impl<M: StandbyVolume> Following<M> {
     }
 
     /// Checks that the log object `next` is missing because the log ends there. It could also be missing because it was
-    /// lost, or because the bucket was emptied or unmounted. A bucket in a directory is always checked. Other buckets
+    /// lost, or because the bucket was emptied, unmounted or reused. A bucket in a directory is always checked. Other buckets
     /// are checked only along with a fence check, because requests to them cost money.
     fn ends_at(&self, next: LogObjectName, is_fence_check: bool) -> BackupResult<bool> {
         let calls = &self.log.calls;
         if is_fence_check && log::newest_name(calls, next.term)?.is_some_and(|newest| newest > next) {
             return Ok(false);
         }
-        Ok(!is_fence_check && !calls.0.is_local() || calls.read(&numbered(LINEAGES, next.term), 0..1)?.is_some())
+        let (place, identity) = self.log.lineage.identity();
+        Ok(!is_fence_check && !calls.0.is_local()
+            || calls.read(&numbered(LINEAGES, next.term), place)? == Some(identity))
     }
 
     /// Records that the standby is waiting for the claimed `term` to get a restorable lineage. Until then no log in the

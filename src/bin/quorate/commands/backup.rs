@@ -329,7 +329,10 @@ fn switch(
     let end = served.map_or_else(|| give_up(ctx, volume, bucket.clone(), plain || is_own, name.as_deref()), Ok)?;
     let stored = backup::Archive::open(bucket.clone(), &ctx.options).and_then(|archive| archive.forks());
     let forks = stored.map_err(CliError::from).and_then(|stored| forks_but(ctx, volume, &stored));
-    let forks = forks.inspect_err(|e| warn(format!("cannot list the forks: {}", e.message))).unwrap_or_default();
+    let forks = forks.map_err(|e| {
+        let why = "the backup's forks cannot be listed, so run the switchover again before you promote";
+        CliError::partial(format!("the volume stopped accepting commits, but {why}: {}", e.message))
+    })?;
     let what =
         "on the standby: they remain here, and you can save each one with `quorate clone VOLUME TARGET --fork NAME`";
     crate::commands::forks::note_names(&forks, what);

@@ -40,6 +40,8 @@ struct FollowedParent {
     azs: Azs,
     volume: Uuid,
     list: Vec<ListedFork>,
+    /// Whether the list is of the term that the parent has followed. An older copy of the bucket may lack forks.
+    is_list_current: bool,
     bucket: Bucket,
     options: Options,
 }
@@ -51,6 +53,7 @@ impl FollowedParent {
             azs: following.mirror.azs.clone(),
             volume: following.mirror.shown.geometry.volume,
             list: following.log.lineage.forks.clone(),
+            is_list_current: following.log.lineage.term == following.mirror.term(),
             bucket: following.log.calls.0.clone(),
             options: Options { door: false, on_event: None, ..following.mirror.options.clone() },
         }
@@ -76,7 +79,7 @@ impl FollowedParent {
         for fork in self.place.forks()? {
             let Some(own) = fork.superblock() else { continue };
             let listed = self.list.iter().find(|listed| listed.id == own.geometry.log);
-            let is_removed = listed.map_or(own.is_standby(), |listed| !listed.exists());
+            let is_removed = listed.map_or(own.is_standby() && self.is_list_current, |listed| !listed.exists());
             if is_removed {
                 let options = &self.options;
                 is_done &=

@@ -7,7 +7,7 @@ use rustix::fs::{AtFlags, Mode, OFlags};
 use rustix::io::Errno;
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -56,6 +56,11 @@ pub(crate) trait SideDir: Send + Sync {
 
     /// Removes a file. A missing file is not an error.
     fn remove(&self, name: &str) -> io::Result<()>;
+
+    /// Takes from a file the permission bits that `mode` lacks.
+    fn restrict(&self, _name: &str, _mode: u32) -> io::Result<()> {
+        Ok(())
+    }
 
     /// Locks the directory exclusively until this value is dropped. `WouldBlock` if it is already locked.
     fn try_lock(&self) -> io::Result<()>;
@@ -223,6 +228,12 @@ impl DiskDir {
 }
 
 impl SideDir for DiskDir {
+    fn restrict(&self, name: &str, mode: u32) -> io::Result<()> {
+        let file = self.open_file(name, OFlags::RDONLY)?;
+        let own = file.metadata()?.mode() & 0o777;
+        if own & !mode == 0 { Ok(()) } else { file.set_permissions(PermissionsExt::from_mode(own & mode)) }
+    }
+
     fn path(&self) -> &Path {
         &self.path
     }

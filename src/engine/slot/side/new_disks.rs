@@ -12,7 +12,7 @@ use super::secret_files::SecretFile;
 use super::settings_file::SettingsFile;
 use crate::base::lsn::SlotSet;
 use crate::engine::disk::short_timeout::with_short_timeout;
-use crate::engine::format::file_name::TLS_KEYS;
+use crate::engine::format::file_name::{SETTINGS, TLS_KEYS};
 use std::io;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
@@ -47,6 +47,9 @@ pub(crate) fn fill(
         settings.fill_slots(&slots, own)?;
         keys?;
     }
+    // Settings of format 5 and before are readable by all. A disk that fails here is tried again at the next open.
+    let stored = slots.only(|slot| copies[slot].good().is_some());
+    drop(with_short_timeout(|| stored.each(move |dir| dir.restrict(SETTINGS, mode))));
     breaks.and(left_out).and(forks).and(conditions)
 }
 

@@ -148,7 +148,9 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     let is_served = matches!(adopted, Ok(true));
     close(volume);
     let forks = forks_without_files(&options, path);
-    let forks = forks.inspect_err(|e| warn(format!("cannot list the forks: {}", e.message))).unwrap_or_default();
+    let forks = forks.map_err(|e| {
+        CliError::partial(format!("the volume was promoted, but its forks cannot be listed: {}", e.message))
+    })?;
     let names = |no_backup: bool| -> Vec<String> {
         forks.iter().filter(|fork| fork.no_backup == no_backup).map(|fork| fork.path.clone()).collect()
     };
