@@ -50,6 +50,8 @@ pub struct Restored {
     pub forks: Vec<(String, Moment)>,
     /// The forks that were not restored, each with the reason.
     pub forks_left_out: Vec<(String, String)>,
+    /// Whether a fork is missing although it was created with a backup.
+    pub lacks_forks: bool,
 }
 
 type ShowDownload<'a> = &'a mut dyn FnMut(&RepairHealth);
@@ -60,6 +62,7 @@ struct ForksRestore {
     time: Option<SystemTime>,
     restored: Vec<(String, Moment)>,
     left_out: Vec<(String, String)>,
+    lacks_forks: bool,
 }
 
 impl Archive {
@@ -122,7 +125,12 @@ impl Archive {
         w.finish_clone()?;
         crate::volume::shipping::set_commit_mode(&opened)?;
         w.record(Action::Restored, &self.states.log.calls.name(), None);
-        Ok(Restored { volume: Volume::from(opened), forks: forks.restored, forks_left_out: forks.left_out })
+        Ok(Restored {
+            volume: Volume::from(opened),
+            forks: forks.restored,
+            forks_left_out: forks.left_out,
+            lacks_forks: forks.lacks_forks,
+        })
     }
 
     /// The time that a restore point stands for. Forks may have commits between the volume's last one and that time.
@@ -167,6 +175,7 @@ impl Archive {
             };
             place.delete(&self.options)?;
             forks.left_out.push((place.name, why));
+            forks.lacks_forks |= !is_left_out(id);
             released.push(id);
         }
         if !released.is_empty() {

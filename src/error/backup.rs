@@ -95,7 +95,7 @@ pub enum RemoteError {
     /// Following the bucket would discard acknowledged commits.
     #[error(
         "this volume has commits after LSN {common} that {bucket} does not continue; it is still readable, so save them, \
-         for example with `quorate clone`, and then run `quorate follow` with --destroy (`Options::destroy`)"
+         for example with `quorate clone` (with --fork for each fork), and then run `quorate follow` with --destroy (`Options::destroy`)"
     )]
     WouldDiscard { bucket: String, common: Lsn },
     /// A volume that was told to follow has commits of its own.

@@ -148,8 +148,9 @@ fn the_slots_tell_the_owner_in_a_directory_that_root_shares_with_a_group() {
     volume.create_fork("second", None).unwrap();
     volume.reset_fork("trial", None).unwrap();
     #[cfg(feature = "cli")]
-    let secrets = quorate::side_files::Secrets::default();
-    azs.iter().for_each(|az| secrets.only(az).write(quorate::side_files::TOKEN_KEY, "key").unwrap());
+    for az in &azs {
+        quorate::side_files::Secrets::default().only(az).write(quorate::side_files::TOKEN_KEY, "key").unwrap();
+    }
     for az in &azs {
         assert_eq!(az.metadata().unwrap().uid(), 0);
         assert_is_services(all_below(az).into_iter().skip(1));

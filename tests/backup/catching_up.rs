@@ -76,9 +76,9 @@ fn the_old_backup_stays_until_the_right_volume_has_finished_the_new_one() {
     site.pass(3 * HOUR);
     // Neither a second try nor the end of `keep` gives the stand-in up.
     site.ship_until("a", |backup| backup.anew(true).keep(HOUR), FIRST_PIECE + 1).unwrap_err();
-    std::fs::rename(site.dir("a"), site.dir("away")).unwrap();
+    std::fs::rename(site.dir("a"), site.dir("far/away")).unwrap();
     assert!(matches!(remote(site.ship("image", &site.backup())), RemoteError::Behind { .. }));
-    std::fs::rename(site.dir("away"), site.dir("a")).unwrap();
+    std::fs::rename(site.dir("far/away"), site.dir("a")).unwrap();
     assert_eq!((site.newest_number(), site.archive().unfinished()), (2, Some(4)));
     site.archive().verify(true).unwrap();
     let restored = site.archive().restore(None, site.dir("b")).unwrap();

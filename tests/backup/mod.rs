@@ -132,7 +132,9 @@ impl Site {
     /// Returns a function that puts the bucket and a volume's notes of it back as they are now.
     fn save(&self, name: &str) -> impl Fn() + use<> {
         let (store, objects) = (self.store.clone(), self.store.with_objects(|all| all.clone()));
-        let notes = common::azs(&self.dir(name)).map(|az| (std::fs::read(az.join("backup")).unwrap(), az));
+        let notes = ["az-0", "az-1", "az-2"]
+            .map(|az| self.dir(name).join(az))
+            .map(|az| (std::fs::read(az.join("backup")).unwrap(), az));
         move || {
             store.with_objects(|all| {
                 // No object is ever replaced, so names tell all.

@@ -29,11 +29,11 @@ fn a_restore_of_the_newest_state_continues_and_the_original_is_refused_afterward
     let drill = site.open("b", site.backup().claim_wait(SECOND));
     assert!(matches!(refusal(&drill), Some(RemoteError::Diverged { .. })), "the original is still there");
     drop(drill);
-    std::fs::rename(site.dir("a"), site.dir("away")).unwrap();
+    std::fs::rename(site.dir("a"), site.dir("far/away")).unwrap();
     let restored = site.open("b", site.backup().claim_wait(SECOND));
     write_shipped(&restored, 2);
     restored.close().unwrap();
-    assert!(matches!(refusal(&site.open("away", site.backup())), Some(RemoteError::Diverged { .. })));
+    assert!(matches!(refusal(&site.open("far/away", site.backup())), Some(RemoteError::Diverged { .. })));
     assert_eq!(newest(&site), 2);
 }
 

@@ -118,7 +118,7 @@ fn a_backup_is_called_encrypted_only_without_plain_pages() {
     ok(&["put", &a, "t", "k", "plain"]);
     ok(&["key", "new", &key]);
     ok(&["key", "set", &a, &key]);
-    fails(&["backup", "run", &a, &url, "--once", "--key", &key], 1, &["not encrypted", "--plain"]);
+    super::refuses(&["backup", "run", &a, &url, "--once", "--key", &key], &["not encrypted", "--plain"]);
     ok(&["backup", "run", &a, &url, "--once", "--key", &key, "--plain"]);
     assert_eq!(ship(&a, &url), (false, false, true));
     ok(&["backup", "stop", &a]);
@@ -220,7 +220,7 @@ fn a_standby_takes_over_and_the_old_side_follows_it() {
     ok(&["promote", &a]);
     ok(&["put", &b, "t", "k", "5"]);
     fails(&["backup", "run", &b, &url, "--once", "--plain"], 1, &["demoted", "follow"]);
-    assert!(run(&["follow", &b, "--from", &url, "--once"]).err.contains("discarded"));
+    assert!(run(&["follow", &b, "--from", &url, "--once", "--destroy"]).err.contains("discarded"));
     assert_eq!(ok(&["get", &b, "t", "k"]).trim(), "4");
 }
 

@@ -1,6 +1,6 @@
 //! The steps that a person takes on a bad day cost no data.
 
-use super::{command, fails, ok, run, text};
+use super::{command, ok, refuses, run, text};
 use crate::common::{self, Child, until};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,12 +24,8 @@ fn value(place: &[&str]) -> String {
 }
 
 fn log_objects(below: &str) -> Vec<PathBuf> {
-    let is_log = |(path, bytes): &(PathBuf, Vec<u8>)| text(path).contains("log/") && bytes.starts_with(b"QUORPIEC");
-    common::bytes_below(Path::new(below))
-        .into_iter()
-        .filter(is_log)
-        .map(|(path, _)| Path::new(below).join(path))
-        .collect()
+    let is_log = |path: &PathBuf| text(path).contains("/log/") && fs::read(path).unwrap().starts_with(b"QUORPIEC");
+    common::bytes_below(Path::new(below)).into_keys().filter(is_log).collect()
 }
 
 fn switch(volume: &str) -> String {
@@ -45,17 +41,19 @@ fn a_copy_cannot_take_the_backup_and_a_moved_volume_keeps_it() {
     }
     let before = common::bytes_below(Path::new(&at("bucket")));
     for flags in [&["--once"][..], &["--once", "--anew"], &[]] {
-        fails(&[&["backup", "run", &at("copy"), &url], flags].concat(), 1, &[&at("db"), "is a copy of its files"]);
+        refuses(&[&["backup", "run", &at("copy"), &url], flags].concat(), &[&at("db"), "is a copy of its files"]);
     }
-    fails(&["backup", "status", &at("copy")], 1, &["is a copy of its files"]);
+    refuses(&["backup", "status", &at("copy")], &["is a copy of its files"]);
     ok(&["backup", "stop", &at("copy")]);
     assert!(common::bytes_below(Path::new(&at("bucket"))) == before);
 
     fs::rename(at("db"), at("renamed")).unwrap();
+    common::copy(Path::new(&at("renamed")), Path::new(&at("db")));
+    refuses(&["backup", "run", &at("db"), &url, "--once"], &["is a copy of its files"]);
     ok(&["backup", "run", &at("renamed"), &url, "--once"]);
     // A move to another file system is a copy whose original is gone.
     common::copy(Path::new(&at("renamed")), Path::new(&at("moved")));
-    fails(&["backup", "run", &at("moved"), &url, "--once"], 1, &[&at("renamed")]);
+    refuses(&["backup", "run", &at("moved"), &url, "--once"], &[&at("renamed")]);
     fs::remove_dir_all(at("renamed")).unwrap();
     ok(&["backup", "run", &at("moved"), &url, "--once"]);
     assert_eq!([value(&[&url]), value(&[&url, "--fork", "trial"])], ["shipped"; 2]);
@@ -71,9 +69,9 @@ fn a_running_backup_is_not_adopted_and_ends_well_after_a_switch() {
     ok(&["put", &at("db"), "t", "k", "live"]);
     until(|| value(&[&url]) == "live");
     ok(&["restore", &url, &at("drill")]);
-    fails(&["backup", "run", &at("drill"), &url, "--once", "--adopt"], 1, &["in use"]);
+    refuses(&["backup", "run", &at("drill"), &url, "--once", "--adopt"], &["in use"]);
     ok(&["put", &at("db"), "t", "k", "last"]);
-    fails(&["switch", &at("db"), &format!("file://{}", at("other"))], 1, &["would miss the last commits"]);
+    refuses(&["switch", &at("db"), &format!("file://{}", at("other"))], &["would miss the last commits"]);
     ok(&["promote", &at("far"), "--end", &switch(&at("db"))]);
     assert!(backup.wait().success());
     assert_eq!(value(&[&at("far")]), "last");
@@ -86,7 +84,7 @@ fn follow_discards_commits_only_with_destroy() {
         let (_dir, url, at) = sites();
         ok(&[&["put", &at("db"), "t", "k", "only here"], fork].concat());
         ok(&["promote", &at("far")]);
-        fails(&["follow", &at("db"), "--from", &url, "--once"], 1, &["does not continue", "--destroy"]);
+        refuses(&["follow", &at("db"), "--from", &url, "--once"], &["does not continue", "--destroy"]);
         assert_eq!(value(&[&[&*at("db")], fork].concat()), "only here");
         ok(&["follow", &at("db"), "--from", &url, "--once", "--destroy"]);
         assert_eq!(value(&[&[&*at("db")], fork].concat()), "shipped");
@@ -101,9 +99,11 @@ fn a_standby_keeps_the_commits_that_an_adoption_cuts_off() {
     ok(&["backup", "run", &at("db"), &url, "--once"]);
     ok(&["follow", &at("far"), "--from", &url, "--once"]);
     ok(&["backup", "run", &at("older"), &url, "--once", "--adopt"]);
-    fails(&["follow", &at("far"), "--from", &url, "--once"], 1, &["does not continue"]);
-    fails(&["promote", &at("far")], 1, &["does not continue"]);
-    assert_eq!(value(&[&at("far")]), "later");
+    refuses(&["follow", &at("far"), "--from", &url, "--once"], &["does not continue"]);
+    refuses(&["promote", &at("far")], &["does not continue", "--force"]);
+    common::copy(Path::new(&at("far")), Path::new(&at("forced")));
+    ok(&["promote", &at("forced"), "--force"]);
+    assert_eq!([value(&[&at("far")]), value(&[&at("forced")])], ["later"; 2]);
     ok(&["follow", &at("far"), "--from", &url, "--once", "--destroy"]);
     assert_eq!(value(&[&at("far")]), "shipped");
 }
@@ -117,7 +117,7 @@ fn a_lost_object_of_a_fork_stops_a_switchover_until_the_old_primary_has_repaired
     for object in log_objects(&at("bucket/forks")).iter().filter(|object| !before.contains(object)) {
         fs::remove_file(object).unwrap();
     }
-    fails(&["promote", &at("far"), "--end", &end], 1, &["has not started", "fork trial", "--anew"]);
+    refuses(&["promote", &at("far"), "--end", &end], &["has not started", "fork trial", "--anew"]);
     ok(&["backup", "run", &at("db"), &url, "--once", "--anew"]);
     ok(&["promote", &at("far"), "--end", &end]);
     assert_eq!(value(&[&at("far"), "--fork", "trial"]), "last");
@@ -132,7 +132,7 @@ fn a_promotion_in_an_older_copy_of_the_bucket_keeps_the_newer_forks() {
     ok(&["backup", "run", &at("db"), &url, "--once"]);
     ok(&["follow", &at("far"), "--from", &url, "--once"]);
     fs::remove_dir_all(at("bucket")).and_then(|()| fs::rename(at("older"), at("bucket"))).unwrap();
-    fails(&["follow", &at("far"), "--from", &url, "--once"], 1, &["older copy"]);
+    refuses(&["follow", &at("far"), "--from", &url, "--once"], &["older copy"]);
     ok(&["promote", &at("far")]);
     ok(&["backup", "run", &at("far"), &url, "--once"]);
     assert_eq!([value(&[&at("far"), "--fork", "newer"]), value(&[&url, "--fork", "newer"])], ["of the fork"; 2]);

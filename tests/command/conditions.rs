@@ -426,7 +426,7 @@ fn the_advice_for_a_blank_slot_works_on_a_standby_and_on_a_fenced_volume() {
             check.contains("`quorate follow`") && check.contains("rebuilds") && !check.contains("repair"),
             "{check}"
         );
-        assert!(run(&["repair", volume]).err.contains("`quorate follow`"));
+        assert!(run(&["repair", volume]).err.contains("`quorate follow"));
         ok(&["follow", volume, "--from", url, "--once"]);
         assert_eq!(names(volume), ["standby_stopped"]);
     }

@@ -88,8 +88,10 @@ fn the_check_verify_and_repair_cover_the_copies_of_forks() {
     assert!(check.code == 1 && check.out.contains("the fork trial has no files"), "{}", check.out);
     #[cfg(feature = "backup")]
     {
-        let shipped = run(&["backup", "run", db, &format!("file://{}/bucket", dir.path().display()), "--once"]);
-        assert!(shipped.err.contains("the fork trial has no files"), "{}", shipped.err);
+        let url = format!("file://{}/bucket", dir.path().display());
+        let shipped = run(&["backup", "run", db, &url, "--once"]);
+        assert!(shipped.code == 3 && shipped.err.contains("the fork trial has no files"), "{}", shipped.err);
+        assert_eq!(run(&["restore", &url, &format!("{db}-restored")]).code, 3);
     }
 }
 
@@ -283,12 +285,8 @@ fn the_advice_of_a_refused_follow_saves_the_fork_and_lets_the_volume_follow() {
     assert!(run(&["backup", "run", db, bucket, "--once", "--plain"]).err.contains("demoted in favor of a standby"));
     let check = run(&["info", db, "--check"]).out;
     assert!(check.contains("volume_fenced") && !check.contains("backup run"), "{check}");
-    let follow = ["follow", db, "--from", bucket, "--once"];
-    warns_and_fails(
-        &follow,
-        "never reached the bucket",
-        &["these forks: trial;", "--fork NAME --rescue", "NAME --remove"],
-    );
+    let follow = ["follow", db, "--from", bucket, "--once", "--destroy"];
+    super::refuses(&follow, &["these forks: trial;", "--fork NAME --rescue", "NAME --remove"]);
     ok(&["clone", db, &saved, "--fork", "trial", "--rescue"]);
     ok(&["fork", db, "trial", "--remove"]);
     ok(&follow);

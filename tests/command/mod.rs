@@ -87,6 +87,14 @@ fn fails(args: &[&str], code: i32, words: &[&str]) {
     words.iter().for_each(|w| assert!(ran.err.contains(w), "{args:?}: {:?} lacks {w:?}", ran.err));
 }
 
+/// Checks that the command fails, maybe after warnings, with an error that contains all of `words`.
+#[track_caller]
+fn refuses(args: &[&str], words: &[&str]) {
+    let ran = run(args);
+    let error = ran.err.lines().last().unwrap_or_default();
+    assert!(ran.code == 1 && words.iter().all(|word| error.contains(word)), "{args:?}: {} {}", ran.out, ran.err);
+}
+
 pub fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }

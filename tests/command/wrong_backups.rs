@@ -313,13 +313,14 @@ fn a_new_run_does_not_count_pieces_behind_a_hole() {
 }
 
 #[test]
-fn a_switch_to_another_bucket_warns_and_can_be_run_again() {
+fn a_switch_to_another_bucket_needs_destroy_and_can_be_run_again() {
     let (_dir, url, at) = site();
     let a = &at("a");
     ok(&["put", a, "t", "k", "2"]);
-    let typo = run(&["switch", a, &format!("file://{}", at("bukcet"))]);
-    assert!(typo.code == 0 && typo.err.contains(&format!("standbys of {url} will miss commits")), "{}", typo.err);
-    ok(&["switch", a, &url]);
+    let typo = format!("file://{}", at("bukcet"));
+    fails(&["switch", a, &typo], 1, &[&url, "--destroy"]);
+    ok(&["switch", a, &typo, "--destroy"]);
+    ok(&["switch", a, &url, "--destroy"]);
     assert_eq!(shipped_value(&url), "2");
-    assert!(!run(&["switch", a]).err.contains("will miss"));
+    ok(&["switch", a]);
 }

@@ -47,13 +47,13 @@ class Causes(Processes):
         self.assertIn("file:app.db is an ordinary file outside any volume", run(*command, cwd=Path(__file__).parent))
         self.assertNotIn("ordinary", run(*command, cwd=Path(__file__).parent))
 
-    def test_import_warns_of_changes_beside_a_database(self):
+    def test_import_refuses_a_database_with_changes_beside_it(self):
         volume, file = self.volume(), self.dir / "w.db"
         with closing(sqlite3.connect(file, isolation_level=None)) as db:
-            for mode, warns in [("PERSIST", False), ("WAL", True)]:
+            for mode, refuses in [("PERSIST", False), ("WAL", True)]:
                 db.executescript(f"PRAGMA journal_mode = {mode}; CREATE TABLE {mode}_table(n)")
                 status, said = merged("import", volume, file)
-                self.assertEqual((status, "--import" in said), (0, warns), said)
+                self.assertEqual((status, "--import" in said), (int(refuses), refuses), said)
 
     def test_a_deleted_directory_is_named_with_mkdir(self):
         volume = self.volume()

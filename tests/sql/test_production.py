@@ -71,7 +71,7 @@ class Services(ClusterCase):
         run(QUORATE, "key", "new", key[1])
         volume = self.served_volume("postgres")
         run(QUORATE, "key", "set", volume, key[1])
-        settings(volume, f"backup={self.bucket}", "backup-rpo=1s", f"metrics=127.0.0.1:{self.metrics}")
+        settings(volume, f"backup={self.bucket}", "backup-rpo=1s", "backup-plain=on", f"metrics=127.0.0.1:{self.metrics}")
         first = self.serve(volume, "postgres", *key)
         first.sql("CREATE TABLE t AS SELECT 1 AS n")
         self.until_metrics('server_state{state="running"} 1', "status 0")

@@ -319,7 +319,7 @@ class AsynchronousSites(SiteCase):
         self.assertEqual(back.status()["site"]["role"], "waiting")
         self.assertNotIn("ready to accept connections", back.log())
         self.assertEqual(run(QUORATE, "get", near.volume, "t", "only"), "here")
-        run(QUORATE, "follow", near.volume, "--from", self.url, "--once")
+        run(QUORATE, "follow", near.volume, "--from", self.url, "--once", "--destroy")
         self.assertEqual(back.next_role(), "standby")
         back.status_when(lambda now: now["site"]["last_commit"])
         self.assertRegex(run(QUORATE, "cluster", "status", back.volume), r"last commit:? +\d")

@@ -194,7 +194,7 @@ class S3(StoreCase):
         self.assertIn("follow", self.quorate("backup", "run", volume, url, "--once", "--key", key, status=1))
         sql(far, "INSERT INTO t VALUES ('third')")
         self.quorate("backup", "run", far, url, "--once", "--key", key)
-        self.quorate("follow", volume, "--from", url, "--once")
+        self.quorate("follow", volume, "--from", url, "--once", "--destroy")
         self.assertEqual(sql(volume, "PRAGMA integrity_check; SELECT count(*) FROM t").split(), ["ok", "3"])
 
     def test_an_idle_volume_only_checks_for_a_promotion(self):

@@ -11,7 +11,7 @@ use {
     crate::base::printable::{PrintablePath, printable},
     crate::engine::remote::objects::put_numbers,
     crate::engine::slot::placement::{each_az, slot_path},
-    std::os::unix::fs::MetadataExt,
+    std::{os::unix::fs::MetadataExt, path::Path},
 };
 
 /// The machine and the AZs of a volume. The default value means that they are unknown.
@@ -49,7 +49,11 @@ impl Home {
             return Home::default();
         }
         let host = rustix::system::uname().nodename().to_bytes().to_vec();
-        Home { host, paths: paths.clone(), inodes: inspect(paths).map(|found| found.1) }
+        Home {
+            host,
+            paths: paths.clone(),
+            inodes: in_first_slots(paths, identify).map(|found| found.map_or(0, |found| found.1)),
+        }
     }
 
     /// Whether a volume that lives here is a copy of the one that lived at `recorded`.
@@ -57,15 +61,22 @@ impl Home {
         self != recorded && is_copy(self, recorded, self.is_beside(recorded))
     }
 
-    /// Whether the volume that lived at `recorded` is still there, on this machine and in other directories than these.
+    /// Whether the volume that lived at `recorded` is still on this machine, in other directories than these. It is
+    /// also found if it was renamed within its parent directory.
     pub fn is_beside(&self, recorded: &Home) -> bool {
         if self.host.is_empty() || self.host != recorded.host {
             return false;
         }
-        let own = inspect(&self.paths);
-        let there = inspect(&recorded.paths);
-        let remain = || (0..3).filter(|az| there[*az].1 != 0 && there[*az].1 == recorded.inodes[*az]);
-        remain().count() >= 2 && remain().all(|az| !own.contains(&there[az]))
+        let inodes = recorded.inodes;
+        let find = move |slot: &Path| {
+            let is_recorded = |found: &(u64, u64)| inodes.contains(&found.1);
+            identify(slot)
+                .filter(is_recorded)
+                .or_else(|| renamed(slot)?.filter_map(|it| identify(&it)).find(is_recorded))
+        };
+        let own = in_first_slots(&self.paths, identify);
+        let there = Vec::from_iter(in_first_slots(&recorded.paths, find).into_iter().flatten());
+        there.len() >= 2 && there.iter().all(|found| !own.contains(&Some(*found)))
     }
 
     /// The host and the directories, for messages.
@@ -77,16 +88,32 @@ impl Home {
     }
 }
 
-/// The device and the inode hash of each AZ's first slot. Both are 0 if it is missing or does not answer.
+/// Calls `inspect` with the directory of each AZ's first slot. `None` for a disk that does not answer.
 #[cfg(feature = "backup")]
-fn inspect(paths: &[PathBuf; 3]) -> [(u64, u64); 3] {
+fn in_first_slots(
+    paths: &[PathBuf; 3],
+    inspect: impl Fn(&Path) -> Option<(u64, u64)> + Send + Sync + 'static,
+) -> [Option<(u64, u64)>; 3] {
     let slots = [0, 2, 4].map(|slot| slot_path(paths, Slot(slot)));
-    let (found, _) = each_az(slots.each_ref().map(Some), |slot| {
-        let meta = slot.metadata().ok()?;
-        let birth = meta.created().map_or(0, crate::base::time::micros_of);
-        Some((meta.dev(), (meta.ino().rotate_left(32) ^ birth) % (format::NUMBER_LIMIT - 1) + 1))
-    });
-    found.map(|found| found.flatten().unwrap_or_default())
+    each_az(slots.each_ref().map(Some), inspect).0.map(Option::flatten)
+}
+
+/// The device and the inode hash of a directory.
+#[cfg(feature = "backup")]
+fn identify(directory: &Path) -> Option<(u64, u64)> {
+    let meta = directory.metadata().ok()?;
+    let birth = meta.created().map_or(0, crate::base::time::micros_of);
+    Some((meta.dev(), (meta.ino().rotate_left(32) ^ birth) % (format::NUMBER_LIMIT - 1) + 1))
+}
+
+/// The paths that a slot may have if the volume's directory was renamed within its parent.
+#[cfg(feature = "backup")]
+fn renamed(slot: &Path) -> Option<impl Iterator<Item = PathBuf>> {
+    const NEIGHBORS_MAX: usize = 10_000;
+    let az = slot.parent()?;
+    let volume = if ["az-0", "az-1", "az-2"].iter().any(|name| az.ends_with(name)) { az.parent()? } else { az };
+    let below = slot.strip_prefix(volume).ok()?;
+    Some(volume.parent()?.read_dir().ok()?.flatten().take(NEIGHBORS_MAX).map(move |entry| entry.path().join(below)))
 }
 
 /// Other directories on the same machine count as a move once the original is gone. From another machine the original

@@ -322,7 +322,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         }
         former_writer::check_held(azs, &self.log, has_more || !local.is_recovered, options)?;
         self.log.newest_complete()?;
-        former_writer::give_up(azs, &self.log.calls.0, options)?;
+        former_writer::give_up(azs, &self.log.calls.0, is_given_up || is_replaced, options)?;
         self.mirror.shipped = note.map_or(Lsn::MAX, |n| n.shipped.min(end_of_term(&self.log.spans, n.term)));
         // Record the volume as fenced, so that it cannot accidentally become a writer again.
         let fence = BackupNote { bucket, shipped: common, is_fenced: true, ..BackupNote::default() };

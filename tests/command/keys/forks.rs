@@ -100,7 +100,7 @@ fn each_new_encrypted_volume_lists_its_forks_without_the_key() {
     std::fs::create_dir_all(at("clone/az-0")).unwrap();
     std::fs::write(at("clone/az-0/has-fork-list"), "").unwrap();
     ok(&["clone", db, &at("clone"), "--key", key]);
-    ok(&["backup", "run", db, url, "--once", "--key", key]);
+    ok(&["backup", "run", db, url, "--once", "--plain", "--key", key]);
     ok(&["restore", url, &at("restored"), "--wait", "--key", key]);
     ok(&["follow", &at("standby"), "--from", url, "--once"]);
     ok(&["create", &at("closed")]);

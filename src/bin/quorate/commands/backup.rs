@@ -225,6 +225,11 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     verified.map_err(|e| {
         CliError::partial(format!("the log was shipped up to LSN {shipped}, but the backup is incomplete: {e}"))
     })?;
+    if let Ok(reader) = ctx.open_reader(volume) {
+        super::forks::check_none_missing(ctx, volume, &reader).map_err(|lost| {
+            CliError::partial(format!("the log was shipped up to LSN {shipped}, but {}", lost.message))
+        })?;
+    }
     let text = format!("{} has everything up to LSN {shipped}", bucket.name());
     ctx.print(json!({ "bucket": bucket.name(), "shipped": shipped.0 }), text)
 }

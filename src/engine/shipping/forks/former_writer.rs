@@ -91,8 +91,8 @@ pub fn check_held(azs: &Azs, log: &RemoteLog, discards_log: bool, options: &Opti
 }
 
 /// Fences the forks that have a backup in `bucket`, so that they can follow it. Fails without any change if a fork has
-/// a writer, or if a fork has unshipped commits that `options` does not let it discard.
-pub fn give_up(azs: &Azs, bucket: &Bucket, options: &Options) -> BackupResult<()> {
+/// a writer, or if a fork has unshipped commits, unless the volume was replaced and `options` lets it discard them.
+pub fn give_up(azs: &Azs, bucket: &Bucket, is_replaced: bool, options: &Options) -> BackupResult<()> {
     let mut checked = Vec::new();
     for (id, fork) in VolumeDirs::root(azs).forks_in_backup()? {
         fork.named(|| {
@@ -100,8 +100,14 @@ pub fn give_up(azs: &Azs, bucket: &Bucket, options: &Options) -> BackupResult<()
             let Some(note) = azs.backup.note.as_ref().filter(|note| note.term > 0) else { return Ok(()) };
             if let (Some(holder), _) = lock_files::holder(&azs) {
                 return Err(OpenError::Locked { pid: holder.pid, epoch: holder.epoch }.into());
-            } else if !options.destroys && !is_all_shipped(&fork, options)? {
-                return Err(RemoteError::WouldDiscard { bucket: bucket.name().into(), common: note.shipped }.into());
+            } else if !(is_replaced && options.destroys) && !is_all_shipped(&fork, options)? {
+                let (bucket, common) = (bucket.name().into(), note.shipped);
+                let refusal = if is_replaced {
+                    RemoteError::WouldDiscard { bucket, common }
+                } else {
+                    RemoteError::Ahead { bucket, common }
+                };
+                return Err(refusal.into());
             }
             checked.push((id, azs));
             Ok(())

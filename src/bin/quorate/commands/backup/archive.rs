@@ -240,7 +240,7 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
     // The restore goes on if its progress cannot be printed. Printing the result then fails in the same way.
     let restored = archive.restore_showing(point, target.0.clone(), &mut |download| drop(progress.show(download)));
     progress.finish();
-    let Restored { volume, forks, forks_left_out, .. } = restored.map_err(|e| {
+    let Restored { volume, forks, forks_left_out, lacks_forks, .. } = restored.map_err(|e| {
         let may_be_saved = !start_early && matches!(&e, BackupError::Remote(e) if e.kind() == ErrorKind::Damaged);
         let mut e = explain(e.into());
         if may_be_saved {
@@ -285,9 +285,7 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
         facts,
         format_args!("restored the state as of {} (LSN {lsn}) to volume {}", render::local(time), health.volume),
     )?;
-    // Forks that were created without a backup are not expected here.
-    let is_expected = |name| !archive.forks_left_out().is_ok_and(|without_backup| without_backup.contains(name));
-    if forks_left_out.iter().any(|(name, _)| is_expected(name)) {
+    if lacks_forks {
         return Err(CliError::partial("the volume was restored without some of its forks"));
     }
     Ok(())

@@ -10,8 +10,10 @@ use crate::input::parse;
 use crate::input::volume_path::VolumePath;
 use crate::output::copies;
 use crate::signals;
-use quorate::backup::{Archive, StandbyHealth};
-use quorate::{Cold, Condition, ConditionKind, EpochNumber, Health, Lsn, Options, ReadTxn, Relation, Volume};
+use quorate::backup::{Archive, BackupError, StandbyHealth};
+use quorate::{
+    Cold, Condition, ConditionKind, EpochNumber, Health, Lsn, Options, ReadTxn, Relation, RemoteError, Volume,
+};
 use serde_json::json;
 use std::time::{Duration, Instant};
 
@@ -112,7 +114,8 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     let seen = reader.own_health().upstream;
     if let Some(following) = reader.running_writer() {
         // Nor must a bucket that is out of reach, or lacks the state.
-        let newest = (!alone).then(|| Archive::open(bucket(url)?, &options)?.find(None).map_err(CliError::from));
+        let find = |bucket| Archive::open(bucket, &options)?.find(None);
+        let newest = (!alone).then(|| find(bucket(url)?).map_err(explain_refusal));
         if let Some((newest, end)) = newest.transpose()?.zip(end).filter(|(newest, end)| newest.lsn < *end) {
             let (name, lsn) = (bucket(url)?.name().to_string(), newest.lsn);
             return Err(CliError::new(format!("{name} ends at LSN {lsn}, below {end}: check --end and the bucket")));
@@ -126,6 +129,12 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     // The promotion itself fails if the bucket cannot be read.
     let newest = (!alone).then(|| Archive::open(bucket(url).ok()?, &options).ok()?.find(None).ok()).flatten();
     let own = reader.view().lsn();
+    let volume = match alone {
+        true => Volume::promote_alone(path.0.clone(), &options)?,
+        false => Volume::follow(path.0.clone(), bucket(url)?, &options)
+            .and_then(|standby| standby.promote_as_of(seen, end))
+            .map_err(explain_refusal)?,
+    };
     if let Some(newest) = newest.filter(|newest| newest.lsn < own) {
         warn(format!(
             "the bucket ends at LSN {}, but the standby has LSN {own}: the bucket is an older copy and may also have \
@@ -133,10 +142,6 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
             newest.lsn
         ));
     }
-    let volume = match alone {
-        true => Volume::promote_alone(path.0.clone(), &options)?,
-        false => Volume::follow(path.0.clone(), bucket(url)?, &options)?.promote_as_of(seen, end)?,
-    };
     let epoch = volume.own_health().epoch;
     let stays_here = url.starts_with("file://");
     let plain = if volume.own_health().sealing.is_none() && !stays_here { " --plain" } else { "" };
@@ -188,6 +193,17 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     }
     of_forks?;
     adopted.map(drop).map_err(|_| CliError::partial("the volume was promoted without the primary's settings"))
+}
+
+/// Adds the way out if the bucket is no longer the backup that the standby has followed.
+fn explain_refusal(error: BackupError) -> CliError {
+    use RemoteError::{NoBackup, OtherVolume, WouldDiscard};
+    let is_lost = matches!(error, BackupError::Remote(NoBackup { .. } | OtherVolume { .. } | WouldDiscard { .. }));
+    let mut error = CliError::from(error);
+    if is_lost {
+        error.message += "; to promote the standby as it is, without its bucket, add --force";
+    }
+    error
 }
 
 /// Promotes a fork that its parent's promotion has skipped. False if `path` is no such fork.

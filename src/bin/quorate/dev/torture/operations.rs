@@ -161,7 +161,12 @@ impl TortureRound<'_> {
         arguments.extend((command == "restore").then(|| "--wait".into()));
         let output = self.persist(&format!("`quorate {command}`"), |round| {
             remove_tree(&place)?;
-            Ok(round.command(&arguments)?.succeeded())
+            let mut output = round.command(&arguments)?;
+            // A backup that was killed may lack the newest fork. The ledger knows which ones it must have.
+            if command == "restore" && output.status == Some(3) {
+                output.status = Some(0);
+            }
+            Ok(output.succeeded())
         })?;
         let lists = self.lists_of_copy(&target)?;
         let is_excused = command == "clone" && output.has_warned();
