@@ -14,7 +14,7 @@ use crate::engine::remote::objects::LogObjectName;
 use crate::engine::remote::prune::NeededLog;
 use crate::engine::remote::{ownership, terms};
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::gate::{self, Found, Visitor};
+use crate::engine::shipping::gate::{self, Applicant, FoundBackup};
 use crate::engine::shipping::restore_test::Drilled;
 use crate::engine::shipping::stored_states::{StoredState, each_commit};
 use crate::engine::shipping::{BackupResult, comparison, restore_test, wall_seconds};
@@ -194,7 +194,7 @@ impl Archive {
         let health = volume.own_health();
         let bucket = log.calls.name();
         let geometry = volume.view().state().reads().pages.reader.geometry();
-        if gate::admit(bucket.clone(), &Visitor::reader(geometry), Some(&Found::of(&log.lineage))).is_err() {
+        if gate::admit(bucket.clone(), &Applicant::reader(geometry), Some(&FoundBackup::of(&log.lineage))).is_err() {
             return Err(BackupError::Mismatch(format!(
                 "{bucket} holds the backup of another volume, {}; check the URL, mount the right disk, or put this \
                  volume's backup back",

@@ -20,6 +20,8 @@ class World:
         # Volumes and buckets, by name.
         self.families = {}
         self.processes = []
+        # A volume has got its key after its creation, so it and its copies may have plain pages.
+        self.has_late_key = False
         self.key_files = {}
         # Every state that a check has seen.
         self.states = []

@@ -11,7 +11,7 @@ use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::log_object::{LogObjectHeader, Position};
 use crate::engine::remote::objects::{LINEAGES, Lineage, STANDS_IN};
 use crate::engine::remote::ownership::{self, Claimed};
-use crate::engine::shipping::gate::{self, Found, Overlap, Rights, Role, Visitor};
+use crate::engine::shipping::gate::{self, Applicant, FoundBackup, Overlap, Role, ShipperRights};
 use crate::engine::shipping::origin::Origin;
 use crate::engine::shipping::{BackupResult, comparison};
 use crate::engine::snapshots::unshipped::next_range;
@@ -68,7 +68,7 @@ pub struct Claimant<'a> {
     pub term: u64,
     pub shipped: Lsn,
     pub home: &'a Home,
-    pub rights: Rights,
+    pub rights: ShipperRights,
     /// The address up to which log must be shipped before readers switch to the volume's new lineage (I80).
     pub goal: Lsn,
 }
@@ -77,7 +77,7 @@ impl Claimant<'_> {
     /// Reads the newest lineage, and finds where this volume continues its log. Fails if the volume may not continue
     /// it.
     pub fn resume_point(&self) -> BackupResult<ResumePoint> {
-        let Rights { adopt, anew, .. } = self.rights;
+        let ShipperRights { adopt, anew, .. } = self.rights;
         let lineage = match log::newest_lineage(self.calls) {
             Err(e) if anew && e.is_damage() => {
                 return self.admit(self.last_claimant()?.as_ref()).map(|()| (None, None));
@@ -85,7 +85,7 @@ impl Claimant<'_> {
             lineage => lineage?,
         };
         let Some(lineage) = lineage else { return self.admit(None).map(|()| (None, None)) };
-        let mut found = Found::of(&lineage);
+        let mut found = FoundBackup::of(&lineage);
         self.admit(Some(&found))?;
         let is_mine = lineage.geometry.volume == self.own.geometry().volume;
         if is_mine {
@@ -95,7 +95,7 @@ impl Claimant<'_> {
             found.replaced_at = self.replaced_at(&lineage)?;
         }
         self.admit(Some(&found))?;
-        let admit = |overlap| self.admit(Some(&Found { overlap, ..found.clone() }));
+        let admit = |overlap| self.admit(Some(&FoundBackup { overlap, ..found.clone() }));
         let log = if anew && (is_mine || adopt) {
             let (log, damage) = RemoteLog::rescue(self.calls, lineage)?;
             // If the bucket's log is damaged, ship the whole volume again, and keep the states before the damage as a
@@ -130,9 +130,9 @@ impl Claimant<'_> {
         Ok((Some(log), last))
     }
 
-    fn admit(&self, found: Option<&Found>) -> BackupResult<()> {
+    fn admit(&self, found: Option<&FoundBackup>) -> BackupResult<()> {
         let role = Role::Shipper(self.rights);
-        let own = Visitor { geometry: self.own.geometry(), term: self.term, reached: self.shipped, role };
+        let own = Applicant { geometry: self.own.geometry(), term: self.term, reached: self.shipped, role };
         Ok(gate::admit(self.calls.name(), &own, found)?)
     }
 
@@ -204,7 +204,7 @@ impl Claimant<'_> {
     }
 
     /// The owner of a bucket whose newest lineage cannot be read, according to the claim of that term.
-    fn last_claimant(&self) -> BackupResult<Option<Found>> {
+    fn last_claimant(&self) -> BackupResult<Option<FoundBackup>> {
         let term = log::highest(self.calls, LINEAGES)?.max(log::shipped_term(self.calls)?);
         let own = self.own.geometry();
         let claim =
@@ -212,7 +212,13 @@ impl Claimant<'_> {
         // Only the user can tell whether that volume is another instance of this one.
         let found = |volume| {
             let owner = Geometry { volume, log: if self.rights.adopt { own.log } else { volume }, ..own };
-            Found { owner, term, replaced_at: None, original: None, overlap: Overlap::Diverged { shipped: Lsn::NONE } }
+            FoundBackup {
+                owner,
+                term,
+                replaced_at: None,
+                original: None,
+                overlap: Overlap::Diverged { shipped: Lsn::NONE },
+            }
         };
         Ok(claim.map(|claim| found(claim.volume)))
     }

@@ -16,7 +16,7 @@ use crate::engine::remote::objects::{CLAIMS, Lineage, MARK, numbered};
 use crate::engine::remote::{RemoteResult, lease, log};
 use crate::engine::shipping::forks::former_writer;
 use crate::engine::shipping::forks::place::VolumeDirs;
-use crate::engine::shipping::gate::{self, Found, Visitor};
+use crate::engine::shipping::gate::{self, Applicant, FoundBackup};
 use crate::engine::shipping::own_writer;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
@@ -59,7 +59,7 @@ pub fn fence_if_replaced(
     lineage: &Lineage,
     options: &Options,
 ) -> Result<(), OpenError> {
-    gate::admit(calls.name(), &Visitor::reader(own), Some(&Found::of(lineage)))?;
+    gate::admit(calls.name(), &Applicant::reader(own), Some(&FoundBackup::of(lineage)))?;
     let is_replaced =
         |note: &&BackupNote| note.bucket == calls.name() && gate::is_replaced(lineage, own.volume, note.term);
     let Some(note) = azs.backup.note.as_deref().filter(is_replaced) else { return Ok(()) };

@@ -28,7 +28,7 @@ use crate::engine::remote::objects::{LINEAGES, LogObjectName, MARK, end_of_term,
 use crate::engine::remote::ownership;
 use crate::engine::shipping::comparison::LogExtent;
 use crate::engine::shipping::forks::former_writer;
-use crate::engine::shipping::gate::{self, Found, Role, Visitor};
+use crate::engine::shipping::gate::{self, Applicant, FoundBackup, Role};
 use crate::engine::shipping::mirror::{Mirror, MirrorTarget};
 use crate::engine::shipping::stored_states::StoredState;
 use crate::engine::shipping::{BackupResult, comparison};
@@ -217,7 +217,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         };
         let (azs, geometry) = match (found, &local, fork) {
             (Some(azs), Some(local), _) => {
-                gate::admit(calls.name(), &Visitor::reader(local.geometry), Some(&Found::of(&log.lineage)))?;
+                gate::admit(calls.name(), &Applicant::reader(local.geometry), Some(&FoundBackup::of(&log.lineage)))?;
                 (azs, local.geometry)
             }
             (Some(azs), None, Some(volume)) if azs.present().contains(&None) => {
@@ -381,9 +381,9 @@ impl<M: StandbyVolume> Following<M> {
         seeded_bug!(ReopenedWithoutGate: return Ok(log));
         let own = self.mirror.state();
         let role = if self.may_discard { Role::Reader } else { role };
-        let found = Found { term: log.unfinished.unwrap_or(log.lineage.term), ..Found::of(&log.lineage) };
-        let visitor = Visitor { geometry: own.geometry, term: own.term, reached: own.end, role };
-        gate::admit(log.calls.name(), &visitor, Some(&found))?;
+        let found = FoundBackup { term: log.unfinished.unwrap_or(log.lineage.term), ..FoundBackup::of(&log.lineage) };
+        let applicant = Applicant { geometry: own.geometry, term: own.term, reached: own.end, role };
+        gate::admit(log.calls.name(), &applicant, Some(&found))?;
         Ok(log)
     }
 

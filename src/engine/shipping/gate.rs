@@ -9,7 +9,7 @@ use crate::error::RemoteError;
 
 /// What a volume knows about itself and the bucket.
 #[derive(Clone, Copy)]
-pub struct Visitor {
+pub struct Applicant {
     pub geometry: Geometry,
     /// The last term that the volume has owned or followed, or 0.
     pub term: u64,
@@ -23,11 +23,11 @@ pub enum Role {
     /// The volume only reads the bucket, or brings its own log into an older copy of it, as a promotion does.
     Reader,
     Standby,
-    Shipper(Rights),
+    Shipper(ShipperRights),
 }
 
 #[derive(Clone, Copy, Default)]
-pub struct Rights {
+pub struct ShipperRights {
     pub adopt: bool,
     pub anew: bool,
     /// The owner of the backup was asked, and has shown no sign of life.
@@ -36,7 +36,7 @@ pub struct Rights {
 
 /// What the bucket holds, in relation to the volume.
 #[derive(Clone)]
-pub struct Found {
+pub struct FoundBackup {
     /// The layout and the identity of the backup's owner.
     pub owner: Geometry,
     /// The term of the newest lineage.
@@ -66,16 +66,16 @@ pub enum Overlap {
     },
 }
 
-impl Visitor {
-    pub fn reader(geometry: Geometry) -> Visitor {
-        Visitor { geometry, term: 0, reached: Lsn::NONE, role: Role::Reader }
+impl Applicant {
+    pub fn reader(geometry: Geometry) -> Applicant {
+        Applicant { geometry, term: 0, reached: Lsn::NONE, role: Role::Reader }
     }
 }
 
-impl Found {
-    pub fn of(lineage: &Lineage) -> Found {
+impl FoundBackup {
+    pub fn of(lineage: &Lineage) -> FoundBackup {
         let Lineage { geometry: owner, term, .. } = *lineage;
-        Found { owner, term, replaced_at: None, original: None, overlap: Overlap::Unknown }
+        FoundBackup { owner, term, replaced_at: None, original: None, overlap: Overlap::Unknown }
     }
 }
 
@@ -85,7 +85,7 @@ pub fn is_replaced(lineage: &Lineage, volume: uuid::Uuid, term: u64) -> bool {
 }
 
 /// Fails unless the volume may use the bucket in its role. `found` is `None` if the bucket has no backup.
-pub fn admit(bucket: String, own: &Visitor, found: Option<&Found>) -> Result<(), RemoteError> {
+pub fn admit(bucket: String, own: &Applicant, found: Option<&FoundBackup>) -> Result<(), RemoteError> {
     let Some(found) = found else {
         return match own.role {
             Role::Shipper(rights) if own.term == 0 || rights.anew => Ok(()),
@@ -118,8 +118,8 @@ pub fn admit(bucket: String, own: &Visitor, found: Option<&Found>) -> Result<(),
         }
     };
     match rights {
-        Rights { adopt: false, .. } => Err(refusal),
-        Rights { is_owner_silent: false, .. } => Err(RemoteError::InUse { bucket: name }),
+        ShipperRights { adopt: false, .. } => Err(refusal),
+        ShipperRights { is_owner_silent: false, .. } => Err(RemoteError::InUse { bucket: name }),
         _ => Ok(()),
     }
 }
@@ -130,21 +130,21 @@ mod tests {
     use uuid::Uuid;
 
     #[test]
-    fn each_visitor_gets_its_reason() {
+    fn each_applicant_gets_its_reason() {
         let id = Uuid::from_u128;
         let geometry =
             Geometry { volume: id(1), log: id(1), page_size: 4096, block_size: 4096, pg_size: 1 << 30, is_fork: false };
         let shipped = Lsn(9);
         let overlap = Overlap::Whole { shipped };
-        let own = Found { owner: geometry, term: 5, replaced_at: None, original: None, overlap };
-        let other = Found { owner: Geometry { volume: id(2), ..geometry }, ..own.clone() };
-        let unrelated = Found { owner: Geometry { log: id(2), ..other.owner }, ..own.clone() };
-        let older = Found { term: 4, ..own.clone() };
-        let newer = Found { overlap: Overlap::Behind { shipped, own: Lsn(8) }, ..own.clone() };
-        let diverged = Found { overlap: Overlap::Diverged { shipped }, ..own.clone() };
-        let copied = Found { original: Some("there".into()), ..own.clone() };
-        let promoted = Found { replaced_at: Some(shipped), ..other.clone() };
-        let ships = |adopt, anew, is_owner_silent| Role::Shipper(Rights { adopt, anew, is_owner_silent });
+        let own = FoundBackup { owner: geometry, term: 5, replaced_at: None, original: None, overlap };
+        let other = FoundBackup { owner: Geometry { volume: id(2), ..geometry }, ..own.clone() };
+        let unrelated = FoundBackup { owner: Geometry { log: id(2), ..other.owner }, ..own.clone() };
+        let older = FoundBackup { term: 4, ..own.clone() };
+        let newer = FoundBackup { overlap: Overlap::Behind { shipped, own: Lsn(8) }, ..own.clone() };
+        let diverged = FoundBackup { overlap: Overlap::Diverged { shipped }, ..own.clone() };
+        let copied = FoundBackup { original: Some("there".into()), ..own.clone() };
+        let promoted = FoundBackup { replaced_at: Some(shipped), ..other.clone() };
+        let ships = |adopt, anew, is_owner_silent| Role::Shipper(ShipperRights { adopt, anew, is_owner_silent });
         let roles = [
             Role::Standby,
             ships(false, false, false),
@@ -166,7 +166,7 @@ mod tests {
         ] {
             let reason = |role| {
                 let answer =
-                    admit(String::new(), &Visitor { geometry, term: 5, reached: shipped, role }, found.as_ref());
+                    admit(String::new(), &Applicant { geometry, term: 5, reached: shipped, role }, found.as_ref());
                 answer.map_or_else(|e| format!("{e:?}").split(' ').take(1).collect(), |()| "ok".to_string())
             };
             assert_eq!(roles.map(reason).join(" "), reasons);

@@ -15,7 +15,7 @@ use crate::engine::remote::prune::{self, NeededLog};
 use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::claimant::{Claimant, LocalLog};
 use crate::engine::shipping::following::{Following, Promotion, StandbyVolume};
-use crate::engine::shipping::gate::Rights;
+use crate::engine::shipping::gate::ShipperRights;
 use crate::engine::shipping::shipper::first_lineage;
 use crate::engine::shipping::vacancy::Vacancy;
 use std::sync::Arc;
@@ -166,7 +166,7 @@ impl ModelProcess {
             term: own.term,
             shipped: Lsn::NONE,
             home: &Home::default(),
-            rights: Rights { adopt: self.adopts, anew: false, is_owner_silent: self.adopts },
+            rights: ShipperRights { adopt: self.adopts, anew: false, is_owner_silent: self.adopts },
             goal: self.goal,
         };
         let (log, last) = claimant.close_earlier_terms(&mut claimed)?;

@@ -4,7 +4,7 @@ use crate::bucket::Bucket;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log;
 use crate::engine::remote::objects::Lineage;
-use crate::engine::shipping::gate::{self, Found, Visitor};
+use crate::engine::shipping::gate::{self, Applicant, FoundBackup};
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files;
@@ -69,8 +69,9 @@ impl Reader {
         let Some(note) = azs.backup.note.as_ref().filter(|note| note.term > 0) else { return Ok(None) };
         let bucket = &note.bucket;
         let own = self.inner.view().reads().pages.reader.geometry();
-        let is_admitted =
-            |lineage: &Lineage| gate::admit(bucket.clone(), &Visitor::reader(own), Some(&Found::of(lineage))).is_ok();
+        let is_admitted = |lineage: &Lineage| {
+            gate::admit(bucket.clone(), &Applicant::reader(own), Some(&FoundBackup::of(lineage))).is_ok()
+        };
         let lineage = newest_lineage(bucket, uses_network)?.filter(is_admitted);
         let lineage = lineage.ok_or_else(|| format!("{bucket} has no backup of this volume"))?;
         let is_replaced = gate::is_replaced(&lineage, own.volume, note.term);

@@ -44,6 +44,7 @@ def backup_run(call, name):
     call.needs_writer()
     call.destroys(is_forced)
     call.may_fail_if(is_foreign or len(is_forced) == 2 or "--keep" in call.flags and call.is_protected())
+    call.may_fail_if(world.has_late_key and call.family.keys and "--plain" not in call.flags)
     if is_foreign and not is_forced:
         call.must_fail_if(world.families[name].lineage != call.family.lineage, "the bucket is another volume's")
     if "--rpo" not in call.flags or call.is_optional or call.reason:

@@ -24,6 +24,7 @@ def key_set(call, names):
     call.writes()
     for volume in call.family.volumes.values():
         call.destroys(removed, volume)
+    world.has_late_key |= not call.family.keys
     call.run(call.path, *keys)
     call.family.keys = keys
     for fork in call.family.volumes:

@@ -15,7 +15,7 @@ use crate::engine::remote::ownership::{self, Claimed};
 use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::claimant::{Claimant, ResumePoint};
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::gate::Rights;
+use crate::engine::shipping::gate::ShipperRights;
 use crate::engine::shipping::origin::{POLL_INTERVAL, ShipperOrder};
 use crate::error::RemoteError;
 use std::time::Duration;
@@ -60,7 +60,7 @@ impl Shipper<'_> {
             return Ok(false);
         }
         let claimant = self.claimant();
-        let rights = Rights { is_owner_silent: true, ..claimant.rights };
+        let rights = ShipperRights { is_owner_silent: true, ..claimant.rights };
         let Some(log) = Claimant { rights, ..claimant }.resume_point()?.0 else { return Ok(false) };
         // The standbys of a synchronous primary replace it by themselves.
         Ok(log.lineage.lease.is_none()

@@ -10,7 +10,7 @@ use crate::engine::remote::objects::LogObjectName;
 use crate::engine::remote::ownership::BucketOwner;
 use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::gate::{self, Found, Visitor};
+use crate::engine::shipping::gate::{self, Applicant, FoundBackup};
 use crate::error::RemoteError;
 
 /// Calls `upload` while another thread checks that the `earlier` log objects exist. Returns whether they all exist. An
@@ -85,7 +85,11 @@ impl Shipper<'_> {
         let Some(position) = self.stage.position().filter(|position| !position.end.is_none()) else { return Ok(()) };
         let bucket = self.calls.name();
         let lineage = log::newest_lineage(&self.calls)?.ok_or_else(|| self.vanished())?;
-        gate::admit(bucket.clone(), &Visitor::reader(self.origin.reader().geometry()), Some(&Found::of(&lineage)))?;
+        gate::admit(
+            bucket.clone(),
+            &Applicant::reader(self.origin.reader().geometry()),
+            Some(&FoundBackup::of(&lineage)),
+        )?;
         if lineage.term > self.note.term {
             // A later term has begun, so its owner is now responsible for the bucket's log.
             return Ok(());

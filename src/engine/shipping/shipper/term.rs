@@ -17,7 +17,7 @@ use crate::engine::remote::prune;
 use crate::engine::shipping::claimant::{Claimant, ResumePoint};
 use crate::engine::shipping::cutter::Cutter;
 use crate::engine::shipping::error::BackupError;
-use crate::engine::shipping::gate::Rights;
+use crate::engine::shipping::gate::ShipperRights;
 use crate::engine::shipping::origin::ShipperOrder;
 use crate::engine::shipping::{BackupResult, wall_seconds};
 use crate::error::RemoteError;
@@ -167,7 +167,11 @@ impl Shipper<'_> {
             term: self.note.term,
             shipped: self.note.shipped,
             home: &self.home,
-            rights: Rights { adopt: self.backup.adopt, anew: self.backup.anew, is_owner_silent: self.is_owner_silent },
+            rights: ShipperRights {
+                adopt: self.backup.adopt,
+                anew: self.backup.anew,
+                is_owner_silent: self.is_owner_silent,
+            },
             goal: self.cutter.goal,
         }
     }
