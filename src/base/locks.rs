@@ -6,7 +6,7 @@
 
 use crate::base::clock;
 use crate::os::latch::Latch;
-use parking_lot::lock_api::{self, GuardNoSend, RawMutex as _};
+use parking_lot::lock_api::{self, GuardNoSend};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{self, Arc, OnceLock, PoisonError};
@@ -91,12 +91,17 @@ impl RawMutex {
         self.queue.get_or_init(Box::default)
     }
 
+    #[inline]
+    fn acquire(&self) -> bool {
+        self.state.fetch_or(LOCKED, Ordering::Acquire) & LOCKED == 0
+    }
+
     #[cold]
     fn lock_contended(&self, deadline: Option<Instant>) -> bool {
         let mut tries = 0;
         loop {
             let state = self.state.load(Ordering::Relaxed);
-            if state & LOCKED == 0 && self.try_lock() {
+            if state & LOCKED == 0 && self.acquire() {
                 return true;
             }
             tries += 1;
@@ -153,22 +158,23 @@ impl RawMutex {
 // and tells one sleeper through its `OnceLock`. Only the holder clears the bit, with `Release`.
 unsafe impl lock_api::RawMutex for RawMutex {
     const INIT: RawMutex = RawMutex { state: AtomicU32::new(0), queue: OnceLock::new() };
-    type GuardMarker = GuardNoSend;
+    type Guard = GuardNoSend;
 
     #[inline]
-    fn lock(&self) {
-        if !self.try_lock() {
+    fn lock(&self) -> GuardNoSend {
+        if !self.acquire() {
             self.lock_contended(None);
         }
+        GuardNoSend::new()
     }
 
     #[inline]
-    fn try_lock(&self) -> bool {
-        self.state.fetch_or(LOCKED, Ordering::Acquire) & LOCKED == 0
+    fn try_lock(&self) -> Option<GuardNoSend> {
+        self.acquire().then(GuardNoSend::new)
     }
 
     #[inline]
-    unsafe fn unlock(&self) {
+    unsafe fn unlock(&self, _: GuardNoSend) {
         self.release(false);
     }
 
@@ -180,7 +186,7 @@ unsafe impl lock_api::RawMutex for RawMutex {
 #[allow(unsafe_code, reason = "the trait's promise is mutual exclusion")]
 // SAFETY: it releases the mutex as `unlock` does.
 unsafe impl lock_api::RawMutexFair for RawMutex {
-    unsafe fn unlock_fair(&self) {
+    unsafe fn unlock_fair(&self, _: GuardNoSend) {
         self.release(true);
     }
 }
@@ -192,12 +198,12 @@ unsafe impl lock_api::RawMutexTimed for RawMutex {
     type Duration = Duration;
     type Instant = Instant;
 
-    fn try_lock_for(&self, timeout: Duration) -> bool {
-        self.try_lock() || self.lock_contended(clock::now().checked_add(timeout))
+    fn try_lock_for(&self, timeout: Duration) -> Option<GuardNoSend> {
+        (self.acquire() || self.lock_contended(clock::now().checked_add(timeout))).then(GuardNoSend::new)
     }
 
-    fn try_lock_until(&self, deadline: Instant) -> bool {
-        self.try_lock() || self.lock_contended(Some(deadline))
+    fn try_lock_until(&self, deadline: Instant) -> Option<GuardNoSend> {
+        (self.acquire() || self.lock_contended(Some(deadline))).then(GuardNoSend::new)
     }
 }
 

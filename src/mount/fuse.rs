@@ -13,9 +13,9 @@ use crate::mount::positions::{END, FIRST, Positions, Resume};
 use crate::store::error::StoreError;
 use crate::store::raw::inodes::Name;
 use fuser::{
-    BsdFileFlags, Errno, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
-    LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
-    ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    Errno, FallocateFlags, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
+    LockOwner, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
+    ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, SecurityContext, SetAttr, TimeOrNow, WriteFlags,
 };
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -69,16 +69,25 @@ fn time(nanos: i128) -> SystemTime {
     time.unwrap_or(epoch)
 }
 
+/// Each type of file, with its bits in a mode.
+const KINDS: [(FileType, u32); 7] = [
+    (FileType::RegularFile, libc::S_IFREG),
+    (FileType::Directory, libc::S_IFDIR),
+    (FileType::Symlink, libc::S_IFLNK),
+    (FileType::NamedPipe, libc::S_IFIFO),
+    (FileType::Socket, libc::S_IFSOCK),
+    (FileType::CharDevice, libc::S_IFCHR),
+    (FileType::BlockDevice, libc::S_IFBLK),
+];
+
+/// The mode as it is stored: the type and the permissions.
+fn full_mode(kind: FileType, permissions: Mode) -> u32 {
+    KINDS.iter().find(|known| known.0 == kind).map_or(libc::S_IFREG, |known| known.1) | u32::from(permissions.bits())
+}
+
 fn attr(Inode { number, len, attributes: a }: Inode) -> FileAttr {
-    let kind = match a.mode & libc::S_IFMT {
-        libc::S_IFDIR => FileType::Directory,
-        libc::S_IFLNK => FileType::Symlink,
-        libc::S_IFIFO => FileType::NamedPipe,
-        libc::S_IFSOCK => FileType::Socket,
-        libc::S_IFCHR => FileType::CharDevice,
-        libc::S_IFBLK => FileType::BlockDevice,
-        _ => FileType::RegularFile,
-    };
+    let kind =
+        KINDS.iter().find(|known| known.1 == a.mode & libc::S_IFMT).map_or(FileType::RegularFile, |known| known.0);
     FileAttr {
         ino: INodeNo(number.wrapping_add(1)),
         size: len,
@@ -263,6 +272,8 @@ impl fuser::Filesystem for Fuse {
                 .add_capabilities(wanted & config.capabilities())
                 .map_err(|flags| io::Error::other(format!("{flags:?}")))?;
         }
+        // The parts of a long direct write must arrive in order, so that a crash leaves no hole in it.
+        config.remove_capabilities(InitFlags::FUSE_ASYNC_DIO);
         let set = config.set_max_write(WRITE_MAX as u32);
         set.map(drop).map_err(|write_max| io::Error::other(format!("writes are limited to {write_max} bytes")))
     }
@@ -291,25 +302,8 @@ impl fuser::Filesystem for Fuse {
         answer!(self, reply, self.files.stat(number(inode)), inode => reply.attr(&TTL, &attr(inode)));
     }
 
-    fn setattr(
-        &self,
-        _: &Request,
-        inode: INodeNo,
-        mode: Option<u32>,
-        uid: Option<u32>,
-        gid: Option<u32>,
-        len: Option<u64>,
-        atime: Option<TimeOrNow>,
-        mtime: Option<TimeOrNow>,
-        _: Option<SystemTime>,
-        _: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
-        _: bool,
-        reply: ReplyAttr,
-    ) {
+    fn setattr(&self, _: &Request, inode: INodeNo, changes: SetAttr, _: Option<FileHandle>, _: bool, reply: ReplyAttr) {
+        let SetAttr { mode, uid, gid, size: len, atime, mtime, .. } = changes;
         let call = || {
             if let Some(len) = len {
                 self.cache.changes(number(inode));
@@ -319,7 +313,7 @@ impl fuser::Filesystem for Fuse {
             self.files.set_attributes(number(inode), |a| {
                 let now = a.ctime;
                 let time = |time| if let TimeOrNow::SpecificTime(time) = time { nanos(time) } else { now };
-                a.mode = mode.map_or(a.mode, |mode| a.mode & libc::S_IFMT | mode & !libc::S_IFMT);
+                a.mode = mode.map_or(a.mode, |mode| a.mode & libc::S_IFMT | u32::from(mode.bits()));
                 (a.uid, a.gid) = (uid.unwrap_or(a.uid), gid.unwrap_or(a.gid));
                 a.atime = atime.map_or(a.atime, time);
                 a.mtime = mtime.or(len.map(|_| TimeOrNow::Now)).map_or(a.mtime, time);
@@ -332,15 +326,48 @@ impl fuser::Filesystem for Fuse {
         answer!(self, reply, self.files.read(number(inode), 0, libc::PATH_MAX as usize, false), target => reply.data(&target));
     }
 
-    fn mknod(&self, _: &Request, at: INodeNo, name: &OsStr, mode: u32, _: u32, dev: u32, by: Owner, reply: ReplyEntry) {
+    fn mknod(
+        &self,
+        _: &Request,
+        at: INodeNo,
+        name: &OsStr,
+        kind: FileType,
+        mode: Mode,
+        _: Mode,
+        dev: u32,
+        by: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
+        let mode = full_mode(kind, mode);
         self.entry(reply, (at, name), |name| self.files.make(name, [mode, by.uid, by.gid, dev], &[]));
     }
 
-    fn mkdir(&self, _: &Request, at: INodeNo, name: &OsStr, mode: u32, _: u32, by: Owner, reply: ReplyEntry) {
-        self.entry(reply, (at, name), |name| self.files.make(name, [libc::S_IFDIR | mode, by.uid, by.gid, 0], &[]));
+    fn mkdir(
+        &self,
+        _: &Request,
+        at: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _: Mode,
+        by: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
+        let mode = full_mode(FileType::Directory, mode);
+        self.entry(reply, (at, name), |name| self.files.make(name, [mode, by.uid, by.gid, 0], &[]));
     }
 
-    fn symlink(&self, _: &Request, at: INodeNo, name: &OsStr, target: &Path, by: Owner, reply: ReplyEntry) {
+    fn symlink(
+        &self,
+        _: &Request,
+        at: INodeNo,
+        name: &OsStr,
+        target: &Path,
+        by: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         let mode = libc::S_IFLNK | 0o777;
         let target = target.as_os_str().as_bytes();
         self.entry(reply, (at, name), |name| self.files.make(name, [mode, by.uid, by.gid, 0], target));
@@ -351,16 +378,18 @@ impl fuser::Filesystem for Fuse {
         _: &Request,
         at: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
-        flags: i32,
+        mode: Mode,
+        _: Mode,
+        flags: OpenFlags,
         _: bool,
         by: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
+        let mode = full_mode(FileType::RegularFile, mode);
         let make = |name: Name<'_>| self.files.make(name, [mode, by.uid, by.gid, 0], &[]);
         answer!(self, reply, self.by_name((at, name), make), made => {
-            let (handle, flags) = self.open_file(number(made.ino), flags);
+            let (handle, flags) = self.open_file(number(made.ino), flags.0);
             reply.created(&TTL, &made, Generation(0), FileHandle(handle), flags);
         });
     }
@@ -469,8 +498,17 @@ impl fuser::Filesystem for Fuse {
         answer!(self, reply, call(), () => reply.written(bytes.len() as u32));
     }
 
-    fn fallocate(&self, _: &Request, inode: INodeNo, _: FileHandle, at: u64, len: u64, mode: i32, reply: ReplyEmpty) {
-        if mode != 0 {
+    fn fallocate(
+        &self,
+        _: &Request,
+        inode: INodeNo,
+        _: FileHandle,
+        at: u64,
+        len: u64,
+        mode: FallocateFlags,
+        reply: ReplyEmpty,
+    ) {
+        if !mode.is_empty() {
             return reply.error(Errno::EOPNOTSUPP);
         }
         let file = number(inode);

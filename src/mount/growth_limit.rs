@@ -236,7 +236,7 @@ impl Quota {
 
     /// Counts new pages, if the last measurement has left space for them.
     pub fn take(&self, pages: u64) -> bool {
-        self.granted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(pages)).is_ok()
+        self.granted.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(pages)).is_ok()
     }
 
     /// Fails with `ENOSPC` if there is no space for new pages. A measurement knows nothing of queued writes.
@@ -251,7 +251,7 @@ impl Quota {
     /// Fails with `ENOSPC` if a table of PostgreSQL would grow into the reserve by a write of these bytes.
     pub fn admit_to_table(&self, files: &RawFiles, bytes: u64, grows: impl FnOnce() -> bool) -> Result<(), CallError> {
         let take = |left: u64| left.checked_sub(bytes);
-        if self.granted_to_tables.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() || !grows() {
+        if self.granted_to_tables.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() || !grows() {
             return Ok(());
         }
         let page = files.volume().page_size() as u64;

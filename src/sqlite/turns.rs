@@ -89,7 +89,7 @@ impl TurnWait {
         let new = || {
             let next =
                 |last: i64| if (attempt..attempt + TICKET_LIFETIME_MS).contains(&last) { last + 1 } else { attempt };
-            next(LAST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(next(last))).unwrap_or(0))
+            next(LAST.try_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(next(last))).unwrap_or(0))
         };
         let arrival = match before {
             Some(wait) if should_continue(&wait) => wait.arrival,

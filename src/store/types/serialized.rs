@@ -144,9 +144,12 @@ impl SerdeFormat {
             SerdeFormat::Json => serde_json::to_vec(value).map_err(|e| {
                 format!("{e}; JSON map keys must be strings or numbers: use a list of pairs, or `Postcard`")
             }),
-            SerdeFormat::Postcard => postcard::to_stdvec(value).map_err(|e| match e {
-                postcard::Error::SerializeSeqLengthUnknown => {
+            SerdeFormat::Postcard => postcard::to_vec(value).map_err(|e| match e {
+                postcard::SerializerError::SeqLengthUnknown => {
                     "postcard cannot write `flatten`, or a list or map of unknown length; use `Json`".into()
+                }
+                postcard::SerializerError::Custom(e) => {
+                    format!("{}; {}", e.message().unwrap_or_default(), self.remedy())
                 }
                 e => format!("{e}; {}", self.remedy()),
             }),

@@ -36,14 +36,14 @@ impl WriteThrottle {
     /// Subtracts an append of `bytes` from the write throttle's credit, the bytes that appends may still write.
     pub fn appended(&self, bytes: u64) {
         let less = |c: i64| Some((c - bytes as i64).max(CREDIT_MIN));
-        let _ = self.credit.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        let _ = self.credit.try_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 
     /// While reclaiming lags behind, lets appends write `bytes` more, because the cleaner has reclaimed that much.
     pub(super) fn credit(&self, bytes: u64) {
         if self.behind.load(Ordering::Relaxed) {
             let more = |c: i64| Some((c + bytes as i64).min(CREDIT_MAX));
-            let _ = self.credit.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
+            let _ = self.credit.try_update(Ordering::Relaxed, Ordering::Relaxed, more);
         }
     }
 

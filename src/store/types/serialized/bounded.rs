@@ -4,6 +4,7 @@
 //! input can nest a recursive type until the stack overflows.
 
 use super::LEVELS_MAX;
+use postcard::{DecodeError, DeserializerError};
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer};
 use serde::de::{EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor};
 use std::cell::Cell;
@@ -17,32 +18,24 @@ pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     // Limit the number of elements that the input may decode to. Each input byte belongs to at most one element per
     // nesting level, so valid input has at most `bytes.len() * LEVELS_MAX` non-empty elements.
     let parts = Cell::new(EMPTY_PARTS_MAX + bytes.len() as u64 * u64::from(LEVELS_MAX));
-    let allowance = ReadAllowance { parts, exceeded: Cell::new(None) };
     let mut from = postcard::Deserializer::from_bytes(bytes);
-    let value = T::deserialize(Bounded { inner: &mut from, level: 0, allowance: &allowance });
-    let value = value.map_err(|e| allowance.exceeded.get().map_or_else(|| explain(&e), String::from))?;
+    let value = T::deserialize(Bounded { inner: &mut from, level: 0, parts: &parts }).map_err(explain)?;
     match from.finalize() {
         Ok([]) => Ok(value),
         _ => Err("bytes are left over".into()),
     }
 }
 
-fn explain(error: &postcard::Error) -> String {
+fn explain<P, F>(error: DeserializerError<P, F>) -> String {
+    use DeserializerError::{Custom, Decode, UnsupportedDeserAny, UnsupportedDeserIdent, UnsupportedDeserIgnoredAny};
     match error {
-        postcard::Error::WontImplement => {
+        UnsupportedDeserAny | UnsupportedDeserIdent | UnsupportedDeserIgnoredAny => {
             "postcard cannot read `untagged`, `tag`, `flatten`, or a type that accepts any value".into()
         }
-        postcard::Error::DeserializeUnexpectedEnd => "the bytes end too early".into(),
-        postcard::Error::SerdeDeCustom => "the type rejects part of the data, such as an unknown variant".into(),
-        other => other.to_string(),
+        Decode(DecodeError::Pop(_)) => "the bytes end too early".into(),
+        Custom(error) => error.message().unwrap_or_default().into(),
+        other => format!("the bytes do not fit the type ({other})"),
     }
-}
-
-struct ReadAllowance {
-    /// How many more elements the deserializer may read before it fails.
-    parts: Cell<u64>,
-    /// The message of the limit that stopped the read. It is kept here because postcard's errors drop their text.
-    exceeded: Cell<Option<&'static str>>,
 }
 
 /// Sits between postcard and the type being deserialized, and counts nesting levels and elements. It wraps each of
@@ -50,29 +43,25 @@ struct ReadAllowance {
 struct Bounded<'a, X> {
     inner: X,
     level: u32,
-    allowance: &'a ReadAllowance,
+    /// How many more elements the deserializer may read before it fails.
+    parts: &'a Cell<u64>,
 }
 
 impl<'a, X> Bounded<'a, X> {
     fn wrap<Y>(&self, inner: Y) -> Bounded<'a, Y> {
-        Bounded { inner, level: self.level, allowance: self.allowance }
-    }
-
-    fn exceeded<E: de::Error>(&self, bound: &'static str) -> E {
-        self.allowance.exceeded.set(Some(bound));
-        E::custom(bound)
+        Bounded { inner, level: self.level, parts: self.parts }
     }
 
     fn deeper<Y, E: de::Error>(&self, inner: Y) -> Result<Bounded<'a, Y>, E> {
         if self.level == LEVELS_MAX {
-            return Err(self.exceeded("it has more than 256 levels"));
+            return Err(E::custom("it has more than 256 levels"));
         }
         Ok(Bounded { level: self.level + 1, ..self.wrap(inner) })
     }
 
     fn part<Y, E: de::Error>(&self, inner: Y) -> Result<Bounded<'a, Y>, E> {
-        let left = self.allowance.parts.get().checked_sub(1);
-        self.allowance.parts.set(left.ok_or_else(|| self.exceeded::<E>("it has too many zero-sized elements"))?);
+        let left = self.parts.get().checked_sub(1);
+        self.parts.set(left.ok_or_else(|| E::custom("it has too many zero-sized elements"))?);
         Ok(self.wrap(inner))
     }
 }
@@ -204,7 +193,7 @@ impl<'a, 'de, X: EnumAccess<'de>> EnumAccess<'de> for Bounded<'a, X> {
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self::Variant), X::Error> {
         let (tag, inner) = self.inner.variant_seed(seed)?;
-        Ok((tag, Bounded { inner, level: self.level, allowance: self.allowance }))
+        Ok((tag, Bounded { inner, level: self.level, parts: self.parts }))
     }
 }
 

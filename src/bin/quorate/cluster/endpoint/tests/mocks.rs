@@ -125,7 +125,7 @@ impl Drop for MockServer {
 
 fn serve(engine: Engine, port: u16, state: &MockState, mut client: TcpStream) -> io::Result<()> {
     state.peers.lock().push(client.peer_addr()?.ip());
-    let refuses = || state.refusals.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok();
+    let refuses = || state.refusals.try_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok();
     let [high, low] = port.to_be_bytes();
     if engine == Engine::Postgres {
         let head = read_bytes(&mut client);
