@@ -42,7 +42,7 @@ fn child_main() {
         "commits" => {
             let volume = Volume::open(at, &options().checkpoint_bytes(4 * MIB)).unwrap();
             say("open");
-            for n in 0u64.. {
+            for n in 0..u64::MAX {
                 common::patch(&volume, PageId::ROOT, 8, &n.to_le_bytes());
             }
         }

@@ -117,7 +117,7 @@ fn child_main() {
             let (volume, begin) = (volume.clone(), state[thread as usize]);
             scope.spawn(move || {
                 let mut extra = number(&volume.read(own(thread, 0)).unwrap(), 8);
-                for n in begin + 1.. {
+                for n in begin + 1..u64::MAX {
                     let ticket = commit(&volume, thread, n, &mut extra);
                     let unknown = ticket.id();
                     say(format!("sent {thread} {n} {} {}", unknown.lsn.0, unknown.epoch));

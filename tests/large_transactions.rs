@@ -137,7 +137,7 @@ const KILLED_ROWS: u64 = 30_000;
 fn child_that_stamps() {
     let Ok(at) = std::env::var("STAMPED_STORE") else { return };
     let store = Store::open(at, &options()).unwrap();
-    for stamp in stamp_of(&store, KILLED_ROWS) + 1.. {
+    for stamp in stamp_of(&store, KILLED_ROWS) + 1..u64::MAX {
         say(format!("begins {stamp}"));
         store.update(|txn| stamp_all(txn, KILLED_ROWS, stamp)).unwrap().1.wait().unwrap();
     }

@@ -61,14 +61,14 @@ fn child_that_transfers() {
         for thread in 0..THREADS {
             let (begin, store) = (last(thread), &store);
             scope.spawn(move || {
-                for n in begin + 1.. {
+                for n in begin + 1..u64::MAX {
                     transfer(store, thread, n).unwrap().wait().unwrap();
                     say(format!("acked {thread} {n}"));
                 }
             });
         }
         // A commit that no single MTR holds is there whole or not at all.
-        for n in last(0).. {
+        for n in last(0)..u64::MAX {
             let (txn, value) = (store.write().unwrap(), [n as u8; 3000]);
             match n % 3 {
                 0 => drop(txn.file("large").unwrap().replace(&vec![n as u8; 9_000_000][..]).unwrap()),

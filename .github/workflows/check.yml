@@ -28,7 +28,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests need root, namespaces, FUSE and control groups. New loop devices appear only in the host's /dev.
       options: --privileged --init --cgroupns host
       volumes:

@@ -203,7 +203,7 @@ fn fix_checksums(name: &str, bytes: &mut Vec<u8>, seed: u32) {
     match FileName::parse(name) {
         Some(FileName::Epoch(_)) => {
             bytes.resize(2 * PLACE, 0);
-            bytes.chunks_exact_mut(PLACE).for_each(|place| fix_checksum(place, 8, 0));
+            bytes.as_chunks_mut::<PLACE>().0.iter_mut().for_each(|place| fix_checksum(place, 8, 0));
         }
         Some(FileName::Tail(_)) => {
             let head = bytes.len().min(64 << 10);

@@ -33,7 +33,7 @@ fn comments_and_pages_cite_only_files_of_the_repository() {
         for line in text.lines() {
             // A command on a page may name a file that it writes.
             in_code ^= page && line.trim_start().starts_with("```");
-            let comment = if page { Some(line).filter(|_| !in_code) } else { line.trim_start().strip_prefix("//") };
+            let comment = if page { (!in_code).then_some(line) } else { line.trim_start().strip_prefix("//") };
             let Some(comment) = comment else { continue };
             let words = comment.split(|c: char| !c.is_alphanumeric() && !"._-/".contains(c));
             for word in words.map(|word| word.trim_matches(['.', '/'])).filter(|word| is_file_name(word)) {

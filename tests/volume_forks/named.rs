@@ -220,7 +220,7 @@ fn child_that_makes_writes_and_removes_forks() {
     let trial = Store::open(at.fork("trial").unwrap(), &options()).unwrap();
     let next = trial.read().unwrap().table(NOTES).unwrap().len().unwrap() + 1;
     std::thread::spawn(move || {
-        for key in next.. {
+        for key in next..u64::MAX {
             trial.insert(NOTES, key, "more").unwrap().wait().unwrap();
             say(format_args!("acknowledged {key}"));
         }

@@ -70,7 +70,7 @@ impl ChainSteps {
     #[inline]
     pub fn encode(&self, out: &mut [u8]) -> usize {
         let len = ChainSteps::encoded_len(self.len());
-        for (out, step) in out[..len].chunks_exact_mut(STEP).zip(self.steps) {
+        for (out, step) in out[..len].as_chunks_mut::<STEP>().0.iter_mut().zip(self.steps) {
             out.copy_from_slice(U32::new(step).as_bytes());
         }
         len

@@ -318,7 +318,7 @@ pub fn slot_of(at: Lsn, fragment: usize) -> Slot {
 
 /// The length of a block without its trailing zeros, in `UNIT`s.
 fn units_of(block: &[u8]) -> u8 {
-    block.chunks_exact(UNIT).rposition(|unit| *unit != ZEROS[..UNIT]).map_or(0, |last| last as u8 + 1)
+    block.as_chunks::<UNIT>().0.iter().rposition(|unit| *unit != ZEROS[..UNIT]).map_or(0, |last| last as u8 + 1)
 }
 
 /// The length of these blocks of log without the trailing zeros of each 4 KiB.

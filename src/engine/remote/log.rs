@@ -397,7 +397,7 @@ impl RemoteLog {
         let after = LogObjectName { term: top.term, from: until }.to_string();
         let mut found = BTreeMap::new();
         let mut left = PAGE;
-        terms::list(&self.calls, &[span.term..=top.term], &after, |text, len| {
+        terms::list(&self.calls, std::slice::from_ref(&(span.term..=top.term)), &after, |text, len| {
             if let Some((name, false)) = LogObjectName::parse(text)
                 && let Some(own) = self.span_of(name)
             {

@@ -149,7 +149,7 @@ mod tests {
         let spans =
             [(1, 0, 10), (7, 50, 60), (9, 60, 70)].map(|(term, from, to)| Span { term, from: Lsn(from), to: Lsn(to) });
         assert_eq!(ranges(12, &spans, [4, 8].into()), [1..=1, 4..=4, 7..=12]);
-        assert_eq!(ranges(12, &[], [].into()), [12..=12]);
+        assert_eq!(ranges(12, &[], [].into()), [RangeInclusive::new(12, 12)]);
     }
 
     #[test]
@@ -161,7 +161,8 @@ mod tests {
         let of_term = |term| (0..count(term)).rev().map(move |from| LogObjectName { term, from: Lsn(from) });
         let all = Vec::from_iter((1..=30).rev().flat_map(of_term));
         all.iter().for_each(|name| assert!(calls.create(&name.to_string(), MARK).unwrap()));
-        for terms in [vec![1..=29], vec![2..=30], vec![1..=1, 4..=16, 19..=26], vec![1..=8, 10..=23]] {
+        for terms in [&[(1, 29)][..], &[(2, 30)], &[(1, 1), (4, 16), (19, 26)], &[(1, 8), (10, 23)]] {
+            let terms = Vec::from_iter(terms.iter().map(|(first, last)| *first..=*last));
             let mut found = Vec::new();
             let add = |name: &str, _| {
                 found.push(LogObjectName::parse(name).unwrap().0);

@@ -8,8 +8,7 @@ pub(crate) const IDS_AT: usize = 8;
 
 /// Decodes one page of a chain. Returns the chain's next page, and the page ids that this page lists.
 pub(crate) fn listed(page: &[u8]) -> (Option<PageId>, Vec<PageId>) {
-    let ids = page.chunks_exact(8).map(|id| PageId(u64::from_le_bytes(id.try_into().unwrap_or_default())));
-    let mut ids = ids.collect::<Vec<_>>().into_iter();
+    let mut ids = page.as_chunks().0.iter().map(|id| PageId(u64::from_le_bytes(*id)));
     let next = ids.next().filter(|id| *id != PageId::ROOT);
     (next, ids.take_while(|id| *id != PageId::ROOT).collect())
 }

@@ -63,8 +63,7 @@ pub(crate) fn pages_of(page_size: usize, len: u64) -> u64 {
 }
 
 fn id_at(map: &[u8], i: u64) -> PageId {
-    let bytes = map.chunks_exact(8).nth(i as usize).and_then(|id| id.try_into().ok());
-    PageId(u64::from_le_bytes(bytes.unwrap_or_default()))
+    PageId(map.as_chunks().0.get(i as usize).map_or(0, |id| u64::from_le_bytes(*id)))
 }
 
 fn set_id(map: &mut [u8], i: u64, id: PageId) {

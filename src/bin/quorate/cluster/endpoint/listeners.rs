@@ -77,7 +77,7 @@ pub struct SharedListener {
 impl SharedListener {
     /// The same socket for a fork that has got a new identity.
     pub fn for_volume(&self, volume: &str) -> Result<SharedListener, ClusterError> {
-        listen(volume, &self.address, Some(self.socket.as_fd()).filter(|_| self.is_reachable()))
+        listen(volume, &self.address, self.is_reachable().then(|| self.socket.as_fd()))
     }
 
     fn is_reachable(&self) -> bool {

@@ -158,7 +158,7 @@ fn decide(listener: &OwnedFd, mut held: Vec<FileCall>, mut hangs: impl FnMut(&Fi
     loop {
         let mut ready = [PollFd::new(listener, PollFlags::IN)];
         let timeout = Timespec { tv_sec: 0, tv_nsec: RECHECK.subsec_nanos().into() };
-        if poll(&mut ready, Some(&timeout).filter(|_| !held.is_empty())).is_ok_and(|count| count > 0) {
+        if poll(&mut ready, (!held.is_empty()).then_some(&timeout)).is_ok_and(|count| count > 0) {
             if ready[0].revents().contains(PollFlags::HUP) {
                 return;
             }
