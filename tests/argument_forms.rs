@@ -156,9 +156,14 @@ const REFUSED: [(&str, &str); 5] = [
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn the_compiler_names_the_call_to_use() {
-    let built = std::env::current_exe().unwrap().with_file_name("");
+    // Cargo builds each crate in `build/PACKAGE/HASH/out`.
+    let own = std::env::current_exe().unwrap();
+    let entries = |dir: &std::path::Path| std::fs::read_dir(dir).into_iter().flatten().map(Result::unwrap);
+    let packages = entries(own.ancestors().nth(4).unwrap());
+    let built =
+        Vec::from_iter(packages.flat_map(|package| entries(&package.path())).map(|unit| unit.path().join("out")));
     let is_library = |name: &str| name.starts_with("libquorate-") && name.ends_with(".rlib");
-    let files = std::fs::read_dir(&built).unwrap().map(Result::unwrap);
+    let files = built.iter().flat_map(|dir| entries(dir));
     let libraries = files.filter(|file| is_library(&file.file_name().to_string_lossy()));
     // The build for loom has an empty library.
     let libraries = libraries.filter(|file| file.metadata().unwrap().len() > 1 << 20);
@@ -173,7 +178,8 @@ fn the_compiler_names_the_call_to_use() {
         let mut rustc = Command::new("rustc");
         rustc.args(["--edition=2024", "--crate-type=lib", "--emit=metadata", "-Awarnings", "--diagnostic-width=300"]);
         rustc.arg("--out-dir").arg(dir.path()).arg(dir.path().join("line.rs"));
-        let output = rustc.arg("-L").arg(&built).arg(format!("--extern=quorate={}", library.display())).output();
+        rustc.args(built.iter().map(|dir| format!("-Ldependency={}", dir.display())));
+        let output = rustc.arg(format!("--extern=quorate={}", library.with_extension("rmeta").display())).output();
         String::from_utf8(output.unwrap().stderr).unwrap()
     };
     assert_eq!(compile(r#"table.prefix(b"ab".as_slice())"#), "");

@@ -71,13 +71,13 @@ CONDITIONS = {
     "postgres": (bool(POSTGRES_SERVERS), "a server in /usr/lib/postgresql (install postgresql)"),
     "postgres 18": (
         (POSTGRES_18 / "postgres").exists(),
-        f"PostgreSQL 18 where the account postgres can read it: "
-        f"run `micromamba create -p {POSTGRES_18.parent} -c conda-forge postgresql=18`",
+        "PostgreSQL 18 where the account postgres can read it: "
+        + f"run `micromamba create -p {POSTGRES_18.parent} -c conda-forge postgresql=18`",
     ),
     "rocksdb": (
         (ROCKSDB / "librocksdb.so").exists(),
         f"RocksDB 11.8 and libclang: run `micromamba create -p {TARGET}/rocksdb -c conda-forge rocksdb=11.8.1`, "
-        "or set ROCKSDB_LIB_DIR",
+        + "or set ROCKSDB_LIB_DIR",
     ),
 }
 

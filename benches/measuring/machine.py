@@ -5,7 +5,7 @@ import platform
 import re
 import subprocess
 from collections.abc import Iterable
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TypedDict
 
@@ -25,7 +25,7 @@ def facts(at: Path) -> Machine:
     model = re.search(r"^model name\s*: (.*)", processors, re.MULTILINE)
     mounts = subprocess.check_output(["findmnt", "--noheadings", "--output=FSTYPE", "--target", at], text=True, timeout=10)
     return Machine(
-        date=datetime.now(timezone.utc).strftime("%Y-%m-%d"),
+        date=datetime.now(UTC).strftime("%Y-%m-%d"),
         processor=model[1] if model else platform.machine(),
         cores=len(os.sched_getaffinity(0)),
         virtual=" hypervisor" in processors,

@@ -9,6 +9,7 @@ import sqlite3
 import sys
 import time
 from collections.abc import Callable
+from itertools import pairwise
 
 # A made-up order of about 100 bytes.
 ORDER = """json_object('id', hex(randomblob(8)), 'customer', abs(random() % 9999999), 'state', 'paid', 'time', unixepoch(),
@@ -21,7 +22,7 @@ def repeat(one: Callable[[], object], seconds: float) -> list[int]:
     while ends[-1] < ends[0] + seconds * 1e6:
         one()
         ends.append(time.monotonic_ns() // 1000)
-    return [end - start for start, end in zip(ends, ends[1:])]
+    return [end - start for start, end in pairwise(ends)]
 
 
 class Client:

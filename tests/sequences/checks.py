@@ -114,7 +114,7 @@ def all_reads_back(world):
         if world.checked.get(name) == (times, family):
             continue
         if world.running("backup", bucket=name) or world.running("follow", family=name):
-            eventually(lambda: compare(world, family))
+            eventually(lambda family=family: compare(world, family))
         else:
             compare(world, family)
         world.checked[name] = (times, deepcopy(family))

@@ -116,7 +116,7 @@ def run(seed, length, has_kills, steps=None):
         end_well(world)
     except Failure as e:
         result |= {"kind": e.kind, "message": str(e)}
-    except Exception as e:
+    except Exception as e:  # noqa: BLE001 - the result reports it
         result |= {"kind": type(e).__name__, "message": traceback.format_exc()}
     return result | {"script": [*world.shell.script, *filter(None, [world.shell.last_check])]}
 

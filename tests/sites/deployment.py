@@ -82,7 +82,7 @@ class Deployment(ABC):
                     call()
                 except Breach as breach:
                     self.log.breaches.append(str(breach))
-                except Exception:
+                except Exception:  # noqa: BLE001 - the log reports it
                     self.log.breaches.append(f"the test has failed: {traceback.format_exc()}")
                 with self.gate:
                     self.calls_under_way -= 1

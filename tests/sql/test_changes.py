@@ -147,7 +147,10 @@ class Changes(ClusterCase):
         run(*tool(serve, "psql", "-X"), input=dump, env=serve.environment)
         self.assertEqual(serve.sql("TABLE t; CREATE TABLE later AS SELECT 1"), "7")
         asked = [*serve.client(reader=True), "-c", "SELECT pg_is_in_recovery() FROM later"]
-        until(lambda: subprocess.run(asked, env=serve.environment, capture_output=True, timeout=PATIENCE).stdout == b"t\n", serve.log)
+        until(
+            lambda: subprocess.run(asked, env=serve.environment, capture_output=True, timeout=PATIENCE, check=False).stdout == b"t\n",
+            serve.log,
+        )
 
     @pytest.mark.long
     def test_a_base_backup_follows_on_plain_files(self):

@@ -57,7 +57,7 @@ def switches(pid):
 
 
 def conditions(volume):
-    info = subprocess.run([QUORATE, "--json", "info", volume], capture_output=True, text=True, timeout=PATIENCE)
+    info = subprocess.run([QUORATE, "--json", "info", volume], capture_output=True, text=True, timeout=PATIENCE, check=False)
     return {condition["name"]: condition["cause"] for condition in json.loads(info.stdout)["conditions"]}
 
 
@@ -151,7 +151,7 @@ class Life(ClusterCase):
 
         server = serve.status()["server_pid"]
         # This fails, because the mount is in use, but the mount answers no more.
-        subprocess.run(["umount", "--force", Path(serve.facts["data"]).parent.resolve()], capture_output=True)
+        subprocess.run(["umount", "--force", Path(serve.facts["data"]).parent.resolve()], capture_output=True, check=False)
         with suppress(ProcessLookupError):
             os.kill(server, signal.SIGKILL)
         until(lambda: is_gone(server))
@@ -356,7 +356,9 @@ class Life(ClusterCase):
         until(lambda: {"mount_full", "out_of_space", "disk_full"} & set(conditions(volume)))
         self.assertIn("No space left", serve.log())
         (disk / "ballast").unlink()
-        until(lambda: subprocess.run([*serve.client(), "-c", "INSERT INTO t VALUES (2)"], env=serve.environment).returncode == 0)
+        until(
+            lambda: subprocess.run([*serve.client(), "-c", "INSERT INTO t VALUES (2)"], env=serve.environment, check=False).returncode == 0
+        )
         self.assertEqual(serve.sql("SELECT count(*) FROM t"), "2")
 
 

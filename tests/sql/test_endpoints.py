@@ -190,7 +190,7 @@ class Mysql(Endpoints):
         seen_as = REMOTE if engine == "mariadb" else "127.64.0.1"
         for port in self.writer, self.reader:
             remote = client(port, REMOTE, *tls, verify)
-            until(lambda remote=remote: subprocess.run([*remote, "-e", "DO 1"], capture_output=True).returncode == 0)
+            until(lambda remote=remote: subprocess.run([*remote, "-e", "DO 1"], capture_output=True, check=False).returncode == 0)
             self.assertEqual(run(*remote, "-e", "SELECT user()"), f"app@{seen_as}")
             self.assertIn("must use TLS", run(*client(port, REMOTE, no_tls), "-e", "DO 1", status=1))
             self.assertIn("Access denied", run(*client(port, REMOTE, *tls, user="root"), "-e", "DO 1", status=1))
@@ -198,7 +198,7 @@ class Mysql(Endpoints):
             # Ctrl-C sends KILL QUERY on a second connection.
             sleepers = "SELECT count(*) FROM information_schema.processlist WHERE state = 'User sleep'"
             command = [*remote, "-e", "SELECT 1 FROM (SELECT 1 UNION SELECT 2) t WHERE sleep(1000)"]
-            said = self.interrupt(command, lambda remote=remote: run(*remote, "-e", sleepers) == "1")
+            said = self.interrupt(command, lambda remote=remote, sleepers=sleepers: run(*remote, "-e", sleepers) == "1")
             self.assertIn("Query execution was interrupted", said)
 
         if path := self.server.facts["socket"]:

@@ -143,7 +143,7 @@ class Queue(Case):
         for file in files:
             os.write(file, page.encode())
         export = [QUORATE, "export", volume, "other", "-"]
-        until(lambda: subprocess.run(export, capture_output=True, text=True).stdout == page)
+        until(lambda: subprocess.run(export, capture_output=True, text=True, check=False).stdout == page)
         self.kill(process)
         for file in files:
             self.assertRaises(OSError, os.fsync, file)

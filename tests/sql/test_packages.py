@@ -8,12 +8,12 @@ import os
 import shutil
 import sys
 import tarfile
+import tomllib
 import zipfile
 from email import message_from_bytes
 from pathlib import Path
 
 import pytest
-import tomllib
 from common import NODE, PROGRAMS, QUORATE, Case, run, shared
 from packages import ROOT, WithWheel, built, recipes, site
 

@@ -20,7 +20,7 @@ UNLOGGED = "CREATE UNLOGGED TABLE u AS SELECT 7"
 
 def check(volume, *flags):
     command = [QUORATE, "--json", "info", volume, "--check", *flags]
-    return json.loads(subprocess.run(command, capture_output=True, timeout=PATIENCE).stdout)
+    return json.loads(subprocess.run(command, capture_output=True, timeout=PATIENCE, check=False).stdout)
 
 
 def until_ok(volume):
@@ -39,7 +39,10 @@ class ServiceTest(ClusterCase):
 
     def until_socket_works(self, serve, reader=False):
         client = [*serve.client(reader), f"-h{self.sockets}", "-cSELECT 1"]
-        until(lambda: subprocess.run(client, env=serve.environment, capture_output=True, timeout=PATIENCE).returncode == 0, serve.log)
+        until(
+            lambda: subprocess.run(client, env=serve.environment, capture_output=True, timeout=PATIENCE, check=False).returncode == 0,
+            serve.log,
+        )
 
     def test_the_tutorial_gives_no_untrue_warning(self):
         volume = self.volume(options=["--window", "2d", "--page-size", "8KiB"])

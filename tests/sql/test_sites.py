@@ -60,7 +60,9 @@ class SiteCase(ClusterCase):
         run(QUORATE, "settings", volume, f"backup={self.url}", "backup-rpo=1s", *changes)
         self.sites.append(self.serve(volume, engine, *more))
         listing = [QUORATE, "ls", self.url]
-        until(lambda: f"{engine}/quorate.logins" in subprocess.run(listing, capture_output=True, text=True, timeout=PATIENCE).stdout)
+        until(
+            lambda: f"{engine}/quorate.logins" in subprocess.run(listing, capture_output=True, text=True, timeout=PATIENCE, check=False).stdout
+        )
         return self.sites[-1]
 
     def site(self, name, *more, engine="postgres", reads=True):
