@@ -6,14 +6,25 @@ use super::pruning::Aged;
 use super::tap::{Answer, Request, refused, tap};
 use super::*;
 use quorate::sim::StoreCalls;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 const DAY: u64 = 24 * 3600;
 
 impl Site {
-    fn create_unhurried(&self, options: Options) -> Volume {
-        let volume = Volume::create(self.dir("a"), &options.idle_after(HOUR).backup(self.counted_backup())).unwrap();
+    /// Also returns the count of the backup's fence checks.
+    fn create_unhurried(&self, options: Options) -> (Volume, Arc<AtomicU64>) {
+        let checks = Arc::new(AtomicU64::new(0));
+        let count = checks.clone();
+        let bucket = tap(&self.store, move |request, store| {
+            let is_check = matches!(&request, Request::Read(name, _) if name.starts_with("claim/"));
+            count.fetch_add(is_check.into(), Ordering::Relaxed);
+            send_counted(request, store)
+        });
+        let backup = Backup::to(bucket).plain(true).rpo(HOUR);
+        let volume = Volume::create(self.dir("a"), &options.idle_after(HOUR).backup(backup)).unwrap();
         write_shipped(&volume, 0);
-        volume
+        (volume, checks)
     }
 
     /// The calls that the store gets during `work`.
@@ -35,18 +46,22 @@ impl Site {
         self.store.with_objects(|all| all.values().filter(|bytes| bytes.starts_with(b"QUORPIEC")).count() as u64)
     }
 
-    /// Checks that `work` costs one create for each piece, empty reads that are its fence checks, reads of a byte that check the
+    /// Checks that `work` costs one create for each piece, its fence checks, short reads that check the
     /// piece before, and nothing else. Returns the number of pieces, of fence checks, and the bytes.
-    fn uploads(&self, work: impl FnOnce()) -> (u64, u64, u64) {
+    fn uploads(&self, checks: &AtomicU64, work: impl FnOnce()) -> (u64, u64, u64) {
+        checks.store(0, Ordering::Relaxed);
         let begun = Instant::now();
         let (before, calls) = (self.pieces(), self.count(work));
         let pieces = self.pieces() - before;
         // A pause of a second adds a check. One of ten seconds adds a witness, with two checks.
         let witnesses = calls.creates - pieces;
-        let checks = calls.reads - calls.bytes_out;
+        let checks = checks.load(Ordering::Relaxed);
         let pauses = begun.elapsed().as_secs() + 1;
         assert!(calls.lists + calls.removes == 0 && witnesses <= 2, "{calls:?}");
-        assert!(calls.bytes_out <= checks + pauses + 2 * witnesses, "{calls:?}");
+        assert!(
+            calls.reads <= 2 * checks + pauses + 2 * witnesses && calls.bytes_out <= 512 * (calls.reads - checks),
+            "{calls:?}"
+        );
         (pieces, checks, calls.bytes_in)
     }
 }
@@ -56,8 +71,8 @@ fn a_day_of_one_commit_a_second() {
     // The upload for an objective of 60 s begins after 59 s. A checkpoint follows each 256 uploads.
     for (rpo, commits, uploads, bytes_max) in [(1, 1, 300, 500), (60, 59, 4, 250)] {
         let site = Site::new(70);
-        let volume = site.create_unhurried(site.options().checkpoint_bytes(64 << 20));
-        let (pieces, checks, bytes) = site.uploads(|| {
+        let (volume, checks) = site.create_unhurried(site.options().checkpoint_bytes(64 << 20));
+        let (pieces, checks, bytes) = site.uploads(&checks, || {
             for _ in 0..uploads {
                 (1..commits).for_each(|n| write(&volume, n));
                 write_shipped(&volume, commits);
@@ -73,9 +88,9 @@ fn a_day_of_one_commit_a_second() {
 #[test]
 fn a_day_of_48_megabytes_a_second() {
     let site = Site::new(71);
-    let volume = site.create_unhurried(site.options().checkpoint_bytes(16 << 20));
+    let (volume, checks) = site.create_unhurried(site.options().checkpoint_bytes(16 << 20));
     let (mut log, begun) = (0, std::time::Instant::now());
-    let (pieces, checks, bytes) = site.uploads(|| {
+    let (pieces, checks, bytes) = site.uploads(&checks, || {
         let begin = volume.view().lsn();
         fill(&volume, 28, 0);
         log = write_shipped(&volume, 1) - begin;
@@ -103,7 +118,7 @@ fn a_day_of_a_standby() {
         }
     });
     println!("a standby that polls each second: {} reads a day", calls.reads * DAY / 120);
-    assert_eq!(calls, StoreCalls { reads: 124, lists: 2, bytes_out: 2, ..StoreCalls::default() });
+    assert_eq!(calls, StoreCalls { reads: 124, lists: 2, bytes_out: 64, ..StoreCalls::default() });
 }
 
 #[test]

@@ -210,7 +210,12 @@ fn a_fork_that_learns_of_a_promotion_fences_its_idle_family() {
     let is_lost = mtr.commit().and_then(|commit| commit.wait()).is_ok();
     until(|| [&volume, &trial].iter().all(|it| it.own_health().ended.is_some()));
     drop((volume, trial));
-    let dropped = site.level_standby("db").health().dropped_in_forks;
+    let follow = |destroys| Volume::follow(site.dir("db"), site.store.bucket(), &site.options().destroy(destroys));
+    assert!(!is_lost || follow(false).is_err_and(|e| e.to_string().contains("--destroy")));
+    let standby = follow(true).unwrap();
+    assert!(standby.wait(PATIENCE, |health| health.level.is_some() && health.bytes_left == 0));
+    let dropped = standby.health().dropped_in_forks;
+    drop(standby);
     assert!(!is_lost || dropped[0].0 == "trial");
     assert_eq!([site.get("db/trial"), site.in_bucket("trial")], [Some(3); 2]);
 }

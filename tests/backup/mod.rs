@@ -69,11 +69,7 @@ impl Site {
     /// The bucket for tests that count requests. It refuses those for the table of sites, which come on a timer, and bundles,
     /// which are written in the background.
     fn counted_bucket(&self) -> quorate::backup::Bucket {
-        tap::tap(&self.store, |request, store| match &request {
-            tap::Request::Read(name, _) | tap::Request::List(name, ..) if name.starts_with("sites/") => tap::refused(),
-            tap::Request::Create(name, _) if name.starts_with("bundle/") => tap::refused(),
-            _ => request.send(store),
-        })
+        tap::tap(&self.store, send_counted)
     }
 
     fn counted_backup(&self) -> Backup {
@@ -210,4 +206,13 @@ fn check_whole(at: PathBuf) {
     let reader = Volume::open_read_only(at, &Options::default().caretaker(true)).unwrap();
     let found = reader.verify();
     assert!(found.is_clean() && reader.health().whole() == 6, "{found:?}");
+}
+
+/// Passes on the requests that [`Site::counted_bucket`] lets through.
+fn send_counted(request: tap::Request, store: &SimulatedStore) -> std::io::Result<tap::Answer> {
+    match &request {
+        tap::Request::Read(name, _) | tap::Request::List(name, ..) if name.starts_with("sites/") => tap::refused(),
+        tap::Request::Create(name, _) if name.starts_with("bundle/") => tap::refused(),
+        _ => request.send(store),
+    }
 }

@@ -32,9 +32,9 @@ const MARKS_AT_ONCE: usize = 32;
 /// The maximum number of old lineages that a bucket's owner deletes in one term. Old lineages pile up, one per term,
 /// while owners lack the permission to delete.
 const OLD_LINEAGES_MAX: usize = 16;
-/// The bucket's owner remembers the first `HEAD_BYTES` bytes (the magic and the checksum) of the last `HEADS_MAX`
-/// objects that it created.
-const HEAD_BYTES: usize = 12;
+/// The bucket's owner remembers the first `HEAD_BYTES` bytes of the last `HEADS_MAX` objects that it created. Short log
+/// objects of two volumes can have the same header, so these bytes reach into the first group.
+const HEAD_BYTES: usize = 512;
 const HEADS_MAX: usize = 4;
 
 /// The contents of the object that marks a term's start, if the owner of that term wrote the object. If a later owner
