@@ -141,7 +141,8 @@ fn a_store_resets_its_fork_even_if_that_has_lost_its_files() {
     store.close().unwrap();
 }
 
-/// Kills a reset before each call of its main thread that changes a name. Each other time a disk is away afterwards.
+/// Kills a reset when one of its threads comes to its first, second or later call that changes a name. Each other time
+/// a disk is away afterwards.
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn a_killed_reset_leaves_the_old_fork_or_the_new_one() {
@@ -153,7 +154,13 @@ fn a_killed_reset_leaves_the_old_fork_or_the_new_one() {
     for call in ["/^mkdir", "?rename", "?renameat", "?unlink"] {
         for round in 1..500 {
             let mut strace = Command::new("strace");
-            strace.args(["-e", &format!("trace={call}"), "-e", &format!("inject={call}:signal=KILL:when={round}")]);
+            strace.args([
+                "-f",
+                "-e",
+                &format!("trace={call}"),
+                "-e",
+                &format!("inject={call}:signal=KILL:when={round}"),
+            ]);
             let ran = strace.args([env!("CARGO_BIN_EXE_quorate"), "fork", db, "trial", "--reset"]).output().unwrap();
             println!("{call} {round}: {:?}", String::from_utf8_lossy(&ran.stderr).lines().nth_back(1));
             let value = in_trial(db);

@@ -139,7 +139,8 @@ class ProductionGuide(Case):
             "printf '%s\\n' VOLUME=/disk-a/vol QUORATE_KEY_FILE=program:/key >/etc/quorate/db.env",
             "systemctl start quorate@db",
         )
-        self.assertEqual(self.shell("MYSQL_PWD=$(cat /disk-a/vol/password) mariadb -h 127.0.0.1 -Ne 'SELECT 6 * 7'"), "42")
+        password = "quorate token $VOLUME --initial-password --key program:/key"
+        self.assertEqual(self.shell(f"MYSQL_PWD=$({password}) mariadb -h 127.0.0.1 -Ne 'SELECT 6 * 7'"), "42")
 
     def test_the_service_runs_as_another_user_without_the_restrictions(self) -> None:
         self.boot()

@@ -102,17 +102,19 @@ fn a_fork_without_its_parent_is_refused() {
 #[ignore = "slow: .ci/tests runs it"]
 fn a_fork_survives_the_loss_of_each_disk_in_turn() {
     let (dir, at, trial) = with_trial();
-    for az in common::azs(dir.path()) {
+    let mut family = vec![at.clone(), trial.clone()];
+    for (name, az) in ["a", "b", "c"].into_iter().zip(common::azs(dir.path())) {
         fs::remove_dir_all(&az).unwrap();
         let parent = Store::open(at.clone(), &options()).unwrap();
         let fork = Store::open(trial.clone(), &options()).unwrap();
         let scratch = fork.scratch_fork(&options()).unwrap();
         scratch.insert(NOTES, 3, "on four slots").unwrap().wait().unwrap();
         assert!(has_both_notes(&fork) && has_both_notes(&scratch) && !az.exists());
-        assert!(matches!(parent.volume().create_fork("other", None), Err(ForkError::Open(OpenError::Missing(_)))));
+        parent.volume().create_fork(name, None).unwrap();
+        family.push(at.fork(name).unwrap());
         drop((scratch, fork, parent));
         fs::create_dir(&az).unwrap();
-        for at in [&at, &trial] {
+        for at in &family {
             let volume = Volume::open(at.clone(), &options()).unwrap();
             assert!(volume.wait_repaired(PATIENCE));
             volume.close().unwrap();
