@@ -165,8 +165,8 @@ fn a_close_gives_back_the_space_ahead_of_the_log() {
     }
 }
 
-/// Counted from before the open, so all memory of an open volume is included. That is 32 MiB, and 36 MiB where more
-/// threads read at a time, as on a busy machine: each has a buffer of 2 MiB.
+/// Counted from before the open, so all memory of an open volume is included. Each read or write that is in flight has
+/// a buffer of 2 MiB.
 #[test]
 fn repairing_and_scrubbing_take_less_than_40_mib() {
     let dir = common::dir();

@@ -58,6 +58,15 @@ impl SickDisk {
     }
 }
 
+/// Ends the hang after a failure, so that the directory can be removed.
+struct Recovery<'a>(&'a SickDisk);
+
+impl Drop for Recovery<'_> {
+    fn drop(&mut self) {
+        self.0.hangs.store(false, SeqCst);
+    }
+}
+
 /// Allocates nothing. All zeros if the thread has ended.
 fn name_of_thread(thread: u32) -> [u8; 16] {
     let (mut path, mut name) = ([0; 64], [0; 16]);
@@ -126,6 +135,7 @@ fn goes_on_while(kinds: &'static [FileCallKind]) {
     }
     sick.is_audited.store(true, SeqCst);
     sick.hangs.store(true, SeqCst);
+    let _recovery = Recovery(&sick);
 
     let (commits, is_done) = (AtomicU64::new(KEYS), AtomicBool::new(false));
     let rewrites = common::cases(2, 4);

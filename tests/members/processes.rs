@@ -68,7 +68,8 @@ fn child_main() {
         match count(&member.view()) {
             Ok((n, _)) if n < last => panic!("back from {last} to {n}"),
             Ok((n, epoch)) if std::mem::replace(&mut last, n) < n => say(format!("seen {n} {epoch}")),
-            Ok(_) | Err(ReadError::ReadPointGone(_)) => (),
+            // On a busy disk a fail-over may take longer than a view waits for it.
+            Ok(_) | Err(ReadError::ReadPointGone(_) | ReadError::Unsettled(_)) => (),
             Err(e) => panic!("{e}"),
         }
         if turn % 150 == 0 {

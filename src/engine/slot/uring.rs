@@ -575,7 +575,7 @@ impl WriteRing {
                 _ if was_flush => self.flushes.flushed(slot),
                 // After `chattr +j`, writes to an open file go to the page cache. Another slot's flush would not make
                 // them durable, so this slot must flush its own file.
-                1.. if self.flushes.shares(slot) && os::file_system::direct_io(&f.fd) == os::DirectIo::Cached => {
+                1.. if self.flushes.shares(slot) && os::file_system::has_lost_direct_io(&f.fd) => {
                     f.device = None;
                     self.flushes.leave(slot);
                     to_resubmit.push(i);

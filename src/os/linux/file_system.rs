@@ -69,7 +69,16 @@ pub fn locality(kind: &str) -> Locality {
 
 /// How direct I/O works on a file.
 pub fn direct_io(file: impl AsFd) -> DirectIo {
-    match rustix::fs::statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN) {
+    ask_direct_io(file, AtFlags::empty())
+}
+
+/// Whether a file that has a [`flush_device`] has lost direct I/O. Any thread may ask: ext4 answers from memory.
+pub fn has_lost_direct_io(file: impl AsFd) -> bool {
+    ask_direct_io(file, AtFlags::STATX_DONT_SYNC) == DirectIo::Cached
+}
+
+fn ask_direct_io(file: impl AsFd, flags: AtFlags) -> DirectIo {
+    match rustix::fs::statx(file, "", AtFlags::EMPTY_PATH | flags, StatxFlags::DIOALIGN) {
         Ok(stat) if !StatxFlags::from_bits_retain(stat.stx_mask).contains(StatxFlags::DIOALIGN) => DirectIo::Unknown,
         Ok(stat) if stat.stx_dio_offset_align == 0 => DirectIo::Cached,
         Ok(stat) => DirectIo::Aligned(stat.stx_dio_offset_align),

@@ -23,6 +23,10 @@ pub fn direct_io(_: impl AsFd) -> DirectIo {
     DirectIo::Cached
 }
 
+pub fn has_lost_direct_io(_: impl AsFd) -> bool {
+    true
+}
+
 pub fn direct_io_in(_: &Path) -> io::Result<DirectIo> {
     Ok(DirectIo::Cached)
 }

@@ -11,7 +11,7 @@ use crate::input::common_flags::{PARENT, VOLUME};
 use crate::input::past_state;
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::{HistoryError, Lsn, ReadError, View, Volume};
+use quorate::{HistoryError, Lsn, View, Volume};
 use serde_json::json;
 use std::time::Duration;
 
@@ -77,12 +77,8 @@ fn make_clone(ctx: &Context, origin: &VolumePath, target: &VolumePath, at: Optio
         Some(point) => reader.view_at(point)?,
         None => reader.view(),
     };
-    match copy(ctx, &view, reader.own_health().page_size, target) {
-        Err(HistoryError::Read(ReadError::ReadPointGone(_))) => Err(CliError::new(
-            "the running writer reclaimed this state while it was being copied: take a snapshot and pass it to --at",
-        )),
-        copied => Ok(copied.map(|()| view.lsn())?),
-    }
+    copy(ctx, &view, reader.own_health().page_size, target)?;
+    Ok(view.lsn())
 }
 
 fn copy(ctx: &Context, view: &View, page_size: u32, target: &VolumePath) -> Result<(), HistoryError> {

@@ -107,6 +107,11 @@ impl FileCall {
             *CALLS.iter().chain(OLDER_CALLS).find(|known| known.0 == libc::c_long::from(call.data.nr))?;
         let mut own = FileCall { kind, thread: call.pid, id: call.id, path: [0; 1024], len: 0 };
         let arguments = &call.data.args;
+        // Asking for the cached attributes of an open file does not reach its disk.
+        let cached = (libc::AT_EMPTY_PATH | libc::AT_STATX_DONT_SYNC) as u64;
+        if libc::c_long::from(call.data.nr) == libc::SYS_statx && arguments[2] == cached {
+            return None;
+        }
         match file {
             Descriptor => own.add_descriptor(arguments[0]),
             Named(at) => own.add_text(arguments[at]),
