@@ -236,7 +236,8 @@ mod long {
         let mut next = 1 << 32..;
         for step in [20_000, 500] {
             let refused = (0..200).find_map(|_| cache.remove(next.by_ref().take(step).chain(100..200)).err());
-            assert!(refused.unwrap().to_string().contains("an open transaction"));
+            // If commits are slow, merging keeps up with them, and none is refused.
+            assert!(refused.is_none_or(|e| e.to_string().contains("an open transaction")));
         }
         drop(reader);
         cache.store.update(|txn| txn.table(CACHE)?.remove_range(..u64::MAX / 3 * 2)).unwrap().1.wait().unwrap();

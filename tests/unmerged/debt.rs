@@ -101,9 +101,9 @@ mod as_root {
     }
 
     /// The disk holds about two of the values. With `is_beside_commit` the transaction cannot give up its view.
-    fn replace_value(is_beside_commit: bool, write: impl Fn(&WriteTxn, &[u8]) -> Result<(), StoreError>) {
+    fn replace_value(mib: u64, is_beside_commit: bool, write: impl Fn(&WriteTxn, &[u8]) -> Result<(), StoreError>) {
         let dir = common::dir();
-        let disk = Mount::new(dir.path(), "disk", 160);
+        let disk = Mount::new(dir.path(), "disk", mib);
         let mut random = Random::seeded();
         let store = create(&disk.path);
         for round in 0..4 {
@@ -129,7 +129,9 @@ mod as_root {
     #[ignore = "needs root: mounts file systems"]
     fn a_streamed_value_takes_the_space_of_those_before_it() {
         for is_beside_commit in [false, true] {
-            replace_value(is_beside_commit, |txn, value| txn.table(BLOBS)?.insert_with(1, |to| to.write_all(value)));
+            replace_value(160, is_beside_commit, |txn, value| {
+                txn.table(BLOBS)?.insert_with(1, |to| to.write_all(value))
+            });
         }
     }
 
@@ -298,7 +300,8 @@ mod as_root {
         #[ignore = "needs root: mounts file systems"]
         fn a_load_takes_the_space_of_those_before_it() {
             for is_beside_commit in [false, true] {
-                replace_value(is_beside_commit, |txn, value| txn.table(BLOBS)?.load([(1, value)]));
+                // A load into a table with entries passes through a scratch file, which needs space too.
+                replace_value(180, is_beside_commit, |txn, value| txn.table(BLOBS)?.load([(1, value)]));
             }
         }
 
