@@ -2,7 +2,7 @@
 
 mod small;
 
-use redb::{Database, ReadableDatabase, TableDefinition, TableError};
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, TableError};
 use small::{Result, Small};
 use std::path::Path;
 
