@@ -76,10 +76,11 @@ pub enum StoreError {
         /// The key type and value type with which the table was opened.
         asked: [String; 2],
     },
-    /// The table's `Json` or `Postcard` type has changed, so that stored values would not read as they were meant.
+    /// The table's `Json` or `Postcard` type has changed, so that stored values would not read as they were meant. Or it
+    /// is a `Postcard` type in which such a change could not be noticed.
     #[error(
-        "table {table:?} cannot be read with this type, because `{field}` {change}; use the type that it was written \
-         with, and rewrite the table to change that type"
+        "table {table:?} cannot be opened with this type, because `{field}` {change}; to store another type, read \
+         the values with the one that wrote them, and rewrite the table"
     )]
     ChangedType {
         /// The table's name.

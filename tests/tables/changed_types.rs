@@ -181,6 +181,95 @@ fn json_types_that_list_no_fields_work_and_are_checked_by_examples() {
     assert_eq!(safe, [OK; 7]);
 }
 
+/// Stores `json` as an `Old`, and reads it as a `New`. Returns the value, or the error of opening or of reading.
+fn reread<Old, New>(json: &str) -> Result<String, String>
+where
+    Old: Serialize + DeserializeOwned + 'static,
+    New: Serialize + DeserializeOwned + 'static,
+{
+    let store = Store::temporary().unwrap();
+    store.insert(table::<Json<Old>>(), 1, &serde_json::from_str::<Old>(json).unwrap()).unwrap().wait().unwrap();
+    let held = store.get(table::<Json<New>>(), 1).map_err(|e| e.to_string())?;
+    Ok(serde_json::to_string(&held.unwrap().value()).unwrap())
+}
+
+#[test]
+fn a_read_refuses_to_lose_what_no_shape_shows() {
+    types! {
+        #[serde(untagged)] enum Untagged<T> { Number(u8), Other(T) }
+        #[serde(tag = "t", content = "c")] enum Content<T> { Empty, First { n: u8 }, Second(T) }
+        #[serde(tag = "t")] enum Tagged<T> { Only { inner: Vec<Option<T>> } }
+        struct Flat<T> { id: u8, #[serde(flatten)] rest: T }
+        struct Sparse { a: u32, #[serde(skip_serializing_if = "Option::is_none")] b: Option<String> }
+        struct SparseRenamed { a: u32, #[serde(skip_serializing_if = "Option::is_none")] c: Option<String> }
+        struct Retired { a: u32, #[serde(default, skip_serializing, rename = "b")] _b: Option<String> }
+        struct Plain { id: u8, a: u32, c: Option<String> }
+        struct Outer<T> { #[serde(alias = "old")] new: T }
+        struct Former<T> { old: T }
+        #[serde(untagged)] enum Ordered { Long(Old), Short(Fewer) }
+        #[serde(untagged)] enum Reordered { Short(Fewer), Long(Old) }
+    }
+    const OLD: &str = r#"{"a":1,"b":"x"}"#;
+    let around = |text: &str| text.replace('_', OLD);
+    let (content, tagged) = (around(r#"{"t":"Second","c":_}"#), around(r#"{"t":"Only","inner":[null,_,_]}"#));
+    let flat = r#"{"id":7,"a":1,"b":"x"}"#;
+    for (refused, field) in [
+        (reread::<Untagged<Old>, Untagged<Unaliased>>(OLD), "`value.b`"),
+        (reread::<Vec<Untagged<Old>>, Vec<Untagged<Unaliased>>>(&around("[1,_]")), "`value.1.b`"),
+        (reread::<Ordered, Reordered>(OLD), "`value.b`"),
+        (reread::<Content<Old>, Content<Unaliased>>(&content), "`value.c.b`"),
+        (reread::<Content<Sparse>, Content<SparseRenamed>>(&content), "`value.c.b`"),
+        (reread::<Tagged<Old>, Tagged<Unaliased>>(&tagged), "`value.inner.1.b`"),
+        (reread::<Flat<Sparse>, Flat<SparseRenamed>>(flat), "`value.b`"),
+        (reread::<Flat<Sparse>, Plain>(flat), "`value.b`"),
+        (reread::<Untagged<Former<Old>>, Untagged<Outer<Unaliased>>>(&around(r#"{"old":_}"#)), "`value.old.b`"),
+        (reread::<(Checked<3>, Old), (Checked<3>, Unaliased)>(&around(r#"["abc",_]"#)), "`value.1.b`"),
+        (reread::<Untagged<u64>, Untagged<f64>>("9007199254740993"), "round `value`"),
+        (reread::<Untagged<f64>, Untagged<f32>>("0.123456789012"), "round `value`"),
+    ] {
+        assert!(refused.as_ref().is_err_and(|error| error.contains(field)), "{field}: {refused:?}");
+    }
+    for (read, expected) in [
+        (reread::<Untagged<Old>, Untagged<Aliased>>(OLD), r#"{"a":1,"c":"x"}"#),
+        (reread::<Untagged<Old>, Untagged<Optional>>(OLD), r#"{"a":1,"b":"x","c":null,"d":0}"#),
+        (reread::<Untagged<Old>, Untagged<Retired>>(OLD), r#"{"a":1}"#),
+        (reread::<Untagged<u32>, Untagged<f64>>("300"), "300.0"),
+        (reread::<Content<Old>, Content<Fewer>>(&content), r#"{"t":"Second","c":{"a":1}}"#),
+        (reread::<Flat<Old>, Flat<Fewer>>(flat), r#"{"id":7,"a":1}"#),
+        (reread::<(Old, Untagged<()>), (Fewer, Untagged<()>)>(&around("[_,1]")), r#"[{"a":1},1]"#),
+        (reread::<serde_json::Value, Fewer>(OLD), r#"{"a":1}"#),
+    ] {
+        assert_eq!(read.as_deref(), Ok(expected));
+    }
+}
+
+#[test]
+fn postcard_checks_or_refuses_the_elements_after_one_that_validates_itself() {
+    type Id = Checked<77>;
+    types! {
+        enum Unnamed { Transfer(Id, u32) }
+        enum Named<T> { Transfer { to: Id, amount: T } }
+    }
+    rows! {
+        (Id, u32, String) => (Id, i32, String): OK, "value.1";
+        (Id, String, u32) => (Id, String, u64): OK, OK;
+        ([Id; 3],) => ([Id; 3],): OK, OK;
+        Named<u32> => Named<i32>: OK, "value::Transfer.amount";
+    }
+    let store = Store::temporary().unwrap();
+    let id = || Checked("x".repeat(77));
+    assert_eq!(field(store.insert(table::<Postcard<(Id, Two)>>(), 1, (id(), Two::A))), "value.1");
+    assert_eq!(field(store.insert(table::<Postcard<Unnamed>>(), 1, Unnamed::Transfer(id(), 1))), "value::Transfer.1");
+    // Values that were stored without a shape can be read with either type.
+    let bytes = [&[0, 77][..], &[b'x'; 77], &[5]].concat();
+    let raw = Table::<u64, &[u8]>::with_types("t", ["u64", "quorate::Postcard"]);
+    store.insert(raw, 1, &bytes[..]).unwrap().wait().unwrap();
+    assert!(matches!(store.get(table::<Postcard<Unnamed>>(), 1).unwrap().unwrap().value(), Unnamed::Transfer(_, 5)));
+    store.insert(table::<Postcard<Named<u32>>>(), 2, Named::Transfer { to: id(), amount: 6 }).unwrap().wait().unwrap();
+    let first = store.get(table::<Postcard<Named<u32>>>(), 1).unwrap().unwrap();
+    assert!(matches!(first.value(), Named::Transfer { amount: 5, .. }));
+}
+
 #[test]
 fn every_way_to_a_table_checks_the_shape_that_was_written_last() {
     let dir = common::dir();

@@ -14,7 +14,7 @@ use crate::store::collections::ranges::ALL_KEYS;
 use crate::store::collections::small_bytes::SmallBytes;
 use crate::store::error::StoreError;
 use crate::store::types::{
-    AsValue, DecodeError, Key, KeyPrefix, KeyRange, Table, Value, decode, key_bytes, prefix_range,
+    AsValue, Key, KeyPrefix, KeyRange, Table, Value, decode, decode_again, key_bytes, prefix_range,
 };
 use crate::volume::view::View;
 use bytes::Bytes;
@@ -238,13 +238,8 @@ impl<T: Value> Held<T> {
     /// Fails if the bytes do not decode as `T`.
     #[inline]
     fn new(bytes: SmallBytes, is_key: bool) -> Result<Held<T>, StoreError> {
-        let held = Held { bytes, is_key, types: PhantomData };
-        held.decode()?;
-        Ok(held)
-    }
-
-    fn decode(&self) -> Result<T::SelfType<'_>, DecodeError> {
-        decode::<T>(&self.bytes, self.is_key)
+        decode::<T>(&bytes, is_key)?;
+        Ok(Held { bytes, is_key, types: PhantomData })
     }
 
     /// Holds the bytes of a value, after checking that they decode as `T`.
@@ -261,7 +256,7 @@ impl<T: Value> Held<T> {
     /// # Panics
     /// If [`Value::decode`] of your own type fails for bytes that it has accepted before.
     pub fn value(&self) -> T::SelfType<'_> {
-        match self.decode() {
+        match decode_again::<T>(&self.bytes, self.is_key) {
             Ok(value) => value,
             Err(e) => unreachable!("the same bytes were accepted before: {e}"),
         }

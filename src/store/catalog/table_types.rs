@@ -146,8 +146,8 @@ impl TableTypes {
         let mut all = ShapeVersions::parse(text).filter(|all| !all.0.is_empty());
         let all = all.as_mut().ok_or_else(|| super::DecodeError::new("the shapes of the values are not valid"))?;
         let mut own = self.versions(pages)?;
-        if let Some(newest) = own.0.pop() {
-            all.check(&newest).map_err(|change| changed(table, change))?;
+        if let Some(mut newest) = own.0.pop() {
+            all.check(&mut newest).map_err(|change| changed(table, change))?;
             // The table's own type stays the newest.
             let others = std::mem::replace(all, ShapeVersions(vec![newest]));
             for version in own.0.into_iter().chain(others.0) {

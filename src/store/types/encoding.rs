@@ -158,12 +158,21 @@ struct Undecoded<'a> {
     /// An encoded key ends with unescaped copies of its escaped texts. This is true once decoding has consumed such a
     /// copy.
     had_originals: bool,
+    /// Whether the same type has decoded these bytes before.
+    #[cfg_attr(not(feature = "serde"), expect(dead_code, reason = "no type has a check to skip"))]
+    was_accepted: bool,
 }
 
 impl<'a> Decoder<'_, 'a> {
     /// Returns a decoder for one part of the value. `last` tells whether that is the value's last part.
     pub(super) fn item(&mut self, last: bool) -> Decoder<'_, 'a> {
         Decoder { rest: self.rest, last: self.last && last }
+    }
+
+    /// Whether the same type has decoded these bytes before, so that they need no further check.
+    #[cfg(feature = "serde")]
+    pub(super) fn was_accepted(&self) -> bool {
+        self.rest.was_accepted
     }
 
     /// Reads a component of a key or value that always has `N` bytes.
@@ -185,7 +194,7 @@ impl<'a> Decoder<'_, 'a> {
     /// Reads a variable-length component whose end is marked: by a length prefix in a value, or by a terminating 0 in a
     /// key.
     fn marked(self) -> Result<&'a [u8], DecodeError> {
-        let Undecoded { is_key, bytes, had_originals } = self.rest;
+        let Undecoded { is_key, bytes, had_originals, .. } = self.rest;
         if !*is_key {
             let len = length(bytes)?;
             let (part, rest) = bytes.split_at_checked(len).ok_or(ENDS_EARLY)?;
@@ -302,7 +311,7 @@ pub(super) fn read<'a, T>(
     is_key: bool,
     read: impl FnOnce(Decoder<'_, 'a>) -> Result<T, DecodeError>,
 ) -> Result<T, DecodeError> {
-    let mut rest = Undecoded { is_key, bytes, had_originals: false };
+    let mut rest = Undecoded { is_key, bytes, had_originals: false, was_accepted: false };
     let value = read(Decoder { rest: &mut rest, last: true })?;
     if rest.bytes.is_empty() { Ok(value) } else { Err(DecodeError::new("bytes are left over")) }
 }
@@ -311,6 +320,12 @@ pub(super) fn read<'a, T>(
 #[inline]
 pub(crate) fn decode<T: Value>(bytes: &[u8], is_key: bool) -> Result<T::SelfType<'_>, DecodeError> {
     read(bytes, is_key, T::decode).map_err(|e| not_of_type(e, bytes, &T::type_name()))
+}
+
+/// Decodes bytes that [`decode`] has accepted.
+#[inline]
+pub(crate) fn decode_again<T: Value>(bytes: &[u8], is_key: bool) -> Result<T::SelfType<'_>, DecodeError> {
+    T::decode(Decoder { rest: &mut Undecoded { is_key, bytes, had_originals: false, was_accepted: true }, last: true })
 }
 
 /// The maximum number of bytes of a key or value that an error message shows.

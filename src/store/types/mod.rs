@@ -19,7 +19,8 @@ pub(crate) use arguments::{key_bytes, prefix_range, value_bytes};
 pub(crate) use encoding::encode_pair;
 pub use encoding::{DecodeError, Decoder, EncodeError, Encoder};
 pub(crate) use encoding::{
-    decode, decode_key, decode_value, encode_value_by, internal_key, internal_prefix, internal_value, prefix_end,
+    decode, decode_again, decode_key, decode_value, encode_value_by, internal_key, internal_prefix, internal_value,
+    prefix_end,
 };
 
 use std::borrow::Cow;

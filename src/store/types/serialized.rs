@@ -6,6 +6,7 @@
 
 mod bounded;
 mod fingerprint;
+mod opaque;
 #[cfg(test)]
 mod tests;
 mod trace;
@@ -107,9 +108,15 @@ impl SerdeFormat {
         }
     }
 
-    fn decode<T: DeserializeOwned>(self, from: Decoder<'_, '_>) -> Result<T, DecodeError> {
+    fn decode<T: Serialize + DeserializeOwned + 'static>(self, from: Decoder<'_, '_>) -> Result<T, DecodeError> {
         let not_read = |why| DecodeError::new(format!("they do not match `{}`: {why}", std::any::type_name::<T>()));
-        self.read(from.variable()?).map_err(not_read)
+        let is_checked = self == SerdeFormat::Json && !from.was_accepted();
+        let bytes = from.variable()?;
+        let value = self.read(bytes).map_err(not_read)?;
+        if is_checked {
+            opaque::check(bytes, &value).map_err(not_read)?;
+        }
+        Ok(value)
     }
 
     /// Serializes a value, and checks that it survives a round trip.

@@ -7,8 +7,10 @@ use std::collections::{HashSet, VecDeque};
 /// The most text that the shapes of one table may take. Beyond it the oldest are forgotten.
 const TEXT_MAX: usize = 1 << 20;
 
-/// The kind of a type that accepts anything, or that does not tell what it accepts.
+/// The kind of a type that does not tell what it accepts.
 pub(crate) const ANY: &str = "any";
+/// The kind of `serde_json::Value`, which keeps whatever it reads.
+pub(crate) const FREE: &str = "json";
 
 /// The shape of one `Json` or `Postcard` type.
 #[derive(Clone, Debug, Default)]
@@ -16,6 +18,8 @@ pub(crate) struct Shape {
     /// The first one has the name of the encoding as its kind, and the type as its only part.
     pub nodes: Vec<ShapeNode>,
     pub examples: Vec<ShapeExample>,
+    /// The nodes whose stored values may have parts that no shape shows. This is not stored.
+    pub opaque: HashSet<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -76,7 +80,7 @@ impl ShapeVersions {
             let nodes: Vec<_> = nodes.into_iter().map(node).collect();
             let examples = examples.into_iter().map(|(json, fields)| ShapeExample { json, fields }).collect();
             let is_closed = nodes.iter().flat_map(|node| &node.parts).all(|part| part.node < nodes.len());
-            (is_closed && !nodes.is_empty()).then_some(Shape { nodes, examples })
+            (is_closed && !nodes.is_empty()).then_some(Shape { nodes, examples, opaque: HashSet::new() })
         };
         let version = |line| serde_json::from_str::<Vec<ShapeFields>>(line).ok()?.into_iter().map(shape).collect();
         text.lines().map(version).collect::<Option<_>>().map(ShapeVersions)
@@ -115,11 +119,15 @@ impl ShapeVersions {
     }
 
     /// Fails unless the values of all versions can be read with the shapes `new`.
-    pub fn check(&self, new: &[Shape]) -> Result<(), ShapeChange> {
+    /// Marks the nodes as opaque that read values of a type which did not list its parts.
+    pub fn check(&self, new: &mut [Shape]) -> Result<(), ShapeChange> {
         for (age, version) in self.0.iter().rev().enumerate() {
-            for (old, new) in version.iter().zip(new) {
+            for (old, new) in version.iter().zip(&mut *new) {
                 // A field that has left and another that has come in separate versions are no rename.
-                ShapePair { old, new, finds_renames: age == 0 }.check(0, 0)?;
+                let pairs = ShapePair { old, new, finds_renames: age == 0 }.check(0, 0)?;
+                let is_opaque =
+                    |(from, to): &(usize, usize)| old.nodes[*from].kind == ANY && new.nodes[*to].kind != FREE;
+                new.opaque.extend(pairs.into_iter().filter(is_opaque).map(|(_, to)| to));
             }
         }
         Ok(())
@@ -137,7 +145,8 @@ struct ShapePair<'s> {
 type NodePair = (usize, usize, String);
 
 impl ShapePair<'_> {
-    fn check(self, old: usize, new: usize) -> Result<(), ShapeChange> {
+    /// Returns all pairs of nodes that were compared.
+    fn check(self, old: usize, new: usize) -> Result<HashSet<(usize, usize)>, ShapeChange> {
         let mut seen = HashSet::new();
         let mut pending = VecDeque::from([(old, new, "value".to_string())]);
         while let Some(pair) = pending.pop_front() {
@@ -145,7 +154,7 @@ impl ShapePair<'_> {
                 pending.extend(self.compare(pair)?);
             }
         }
-        Ok(())
+        Ok(seen)
     }
 
     /// Compares two nodes, and returns the pairs of their parts.
@@ -158,7 +167,7 @@ impl ShapePair<'_> {
         match (old.kind.as_str(), new.kind.as_str()) {
             // The parts are the variants of an enum with a `tag`.
             (ANY, ANY) if !new.parts.is_empty() => self.by_name(old, new, &field),
-            (ANY, _) | (_, ANY) => Ok(Vec::new()),
+            (ANY | FREE, _) | (_, ANY | FREE) => Ok(Vec::new()),
             ("struct", "struct") | ("enum", "enum") if is_json => self.by_name(old, new, &field),
             ("struct" | "tuple", "struct" | "tuple") if !is_json => by_position(old, new, &field),
             (from, to) if from == to => by_position(old, new, &field),
@@ -239,7 +248,7 @@ fn converts(from: &str, to: &str, is_json: bool) -> bool {
 }
 
 impl Shape {
-    fn without_option(&self, node: usize) -> usize {
+    pub fn without_option(&self, node: usize) -> usize {
         self.nodes[node].parts.first().filter(|_| self.nodes[node].kind == "option").map_or(node, |some| some.node)
     }
 }
@@ -250,8 +259,19 @@ impl ShapeNode {
         self.parts.iter().enumerate().find(|(_, part)| part.names.iter().any(|name| other.names.contains(name)))
     }
 
+    /// The node of a JSON value's field or variant `name`, or of its element at `position`. A map's values have position 1.
+    #[cfg(feature = "serde")]
+    pub fn part(&self, name: &str, position: usize) -> Option<usize> {
+        let part = match self.kind.as_str() {
+            "struct" | "enum" => self.parts.iter().find(|part| part.names.iter().any(|known| known == name)),
+            "list" => self.parts.first(),
+            _ => self.parts.get(position),
+        };
+        part.map(|part| part.node)
+    }
+
     /// The path of the part at position `n`, given this node's.
-    fn path_of(&self, n: usize, own: &str) -> String {
+    pub fn path_of(&self, n: usize, own: &str) -> String {
         match (self.kind.as_str(), n) {
             ("struct", _) => format!("{own}.{}", self.parts[n].names.join("|")),
             ("enum" | ANY, _) => format!("{own}::{}", self.parts[n].names.join("|")),

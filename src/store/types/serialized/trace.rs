@@ -4,45 +4,63 @@
 //! made-up values, such as a UUID or a URL, hides no other field.
 
 use super::SerdeFormat;
+use super::opaque::{OpaqueParts, path_of};
 use super::walker::{AskedType, Guess, PathStep, WalkGoal, Walks};
-use crate::store::types::shape::{ANY, Shape, ShapeChange, ShapeExample, ShapeNode, ShapePart, ShapeVersions};
+use crate::store::types::shape::{ANY, FREE, Shape, ShapeChange, ShapeExample, ShapeNode, ShapePart, ShapeVersions};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
-use std::collections::{HashMap, VecDeque};
+use std::any::TypeId;
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// The most fields, variants and elements that are examined in one type. Further ones may change unnoticed.
+/// The most fields, variants and elements that are examined in one type. Further ones are opaque.
 const PARTS_MAX: usize = 8192;
 /// The most examples of one type.
 const EXAMPLES_MAX: usize = 256;
 
+/// The types that are stored as themselves, by their names in Rust.
+const SCALARS: [&str; 14] =
+    ["bool", "char", "f32", "f64", "i8", "i16", "i32", "i64", "i128", "u8", "u16", "u32", "u64", "u128"];
+
+/// Reads JSON as some type, and writes it again.
+pub(super) type Reread = fn(&Json) -> Option<Json>;
+
 /// A type inside `Json` or `Postcard`.
 pub struct SerdeType {
     /// Traces the type. The argument says whether to find its required fields, which takes a value for each of them.
-    trace: fn(bool) -> Shape,
-    reread: fn(&Json) -> Option<Json>,
+    trace: fn(bool) -> Result<Shape, ShapeChange>,
+    reread: Reread,
+    id: TypeId,
 }
 
 impl SerdeType {
-    pub(super) fn of<T: Serialize + DeserializeOwned>(format: SerdeFormat) -> SerdeType {
-        let trace: fn(bool) -> Shape = match format {
+    pub(super) fn of<T: Serialize + DeserializeOwned + 'static>(format: SerdeFormat) -> SerdeType {
+        let trace: fn(bool) -> _ = match format {
             SerdeFormat::Json => |finds_required| Tracer::<T>::trace(true, finds_required),
             SerdeFormat::Postcard => |_| Tracer::<T>::trace(false, false),
         };
-        SerdeType { trace, reread: reread::<T> }
+        SerdeType { trace, reread: reread::<T>, id: TypeId::of::<T>() }
     }
 
     /// Fails unless `types` read the values of all `versions`. Adds their shapes, and returns whether those are new.
     pub(crate) fn admit(types: &[SerdeType], versions: &mut ShapeVersions) -> Result<bool, ShapeChange> {
-        let shapes = |finds_required| Vec::from_iter(types.iter().map(|each| (each.trace)(finds_required)));
+        let trace = |finds_required| Result::<Vec<_>, _>::from_iter(types.iter().map(|t| (t.trace)(finds_required)));
+        let mut shapes = trace(false)?;
         let mut with_own = ShapeVersions(versions.0.clone());
-        let is_new = with_own.add(shapes(false));
+        let is_new = with_own.add(shapes.clone());
         if with_own.0.len() > 1 {
-            versions.check(&shapes(true))?;
+            shapes = trace(true)?;
+            versions.check(&mut shapes)?;
             for (each, old) in types.iter().zip(versions.0.last().into_iter().flatten()) {
                 old.examples.iter().try_for_each(|example| each.check(example))?;
+            }
+        }
+        for (n, (each, shape)) in types.iter().zip(shapes).enumerate() {
+            if shape.nodes[0].kind == "Json" && !shape.opaque.is_empty() {
+                let examples = versions.0.iter().filter_map(|version| version.get(n)).flat_map(|old| &old.examples);
+                OpaqueParts { shape, removed: each.removed(examples), reread: each.reread }.register(each.id);
             }
         }
         *versions = with_own;
@@ -56,10 +74,16 @@ impl SerdeType {
             let object = field.rsplit_once('/').map_or("", |(object, _)| object);
             let [old, new] = [json, &now].map(|json| json.pointer(object).and_then(Json::as_object));
             if let Some(added) = old.zip(new).and_then(|(old, new)| new.keys().find(|key| !old.contains_key(*key))) {
-                return Err(ShapeChange::renamed(format!("value{}", field.replace('/', ".")), added));
+                return Err(ShapeChange::renamed(path_of(field), added));
             }
         }
         Ok(())
+    }
+
+    /// The names of the examples' fields that the type ignores.
+    fn removed<'e>(&self, examples: impl Iterator<Item = &'e ShapeExample>) -> HashSet<String> {
+        let fields = examples.flat_map(|e| e.fields.iter().filter(|field| is_ignored(self.reread, &e.json, field)));
+        fields.filter_map(|field| Some(field.rsplit_once('/')?.1.replace("~1", "/").replace("~0", "~"))).collect()
     }
 }
 
@@ -69,11 +93,16 @@ fn reread<T: Serialize + DeserializeOwned>(json: &Json) -> Option<Json> {
 }
 
 /// Whether a type accepts nonsense in place of the field at the JSON pointer `field`.
-fn is_ignored(reread: fn(&Json) -> Option<Json>, json: &Json, field: &str) -> bool {
+fn is_ignored(reread: Reread, json: &Json, field: &str) -> bool {
     let mut json = json.clone();
     let Some(value) = json.pointer_mut(field) else { return false };
-    *value = serde_json::json!([[[[[[-0.5]]]]], ""]);
+    *value = nonsense();
     reread(&json).is_some()
+}
+
+/// A value that no field accepts, unless it accepts everything.
+pub(super) fn nonsense() -> Json {
+    serde_json::json!([[[[[[-0.5]]]]], ""])
 }
 
 /// The JSON pointers of the fields of all objects in `json`, whose own pointer is `own`.
@@ -82,7 +111,7 @@ fn fields_in(json: &Json, own: &str) -> Vec<String> {
     fields.flat_map(|(field, value)| fields_in(value, &field).into_iter().chain([field])).collect()
 }
 
-fn pointer(object: &str, key: &str) -> String {
+pub(super) fn pointer(object: &str, key: &str) -> String {
     format!("{object}/{}", key.replace('~', "~0").replace('/', "~1"))
 }
 
@@ -98,7 +127,7 @@ struct Tracer<T> {
 }
 
 impl<T: Serialize + DeserializeOwned> Tracer<T> {
-    fn trace(is_json: bool, finds_required: bool) -> Shape {
+    fn trace(is_json: bool, finds_required: bool) -> Result<Shape, ShapeChange> {
         let (shape, known, pending, of) = Default::default();
         let mut tracer = Tracer::<T> { walks: Walks::new(is_json), shape, known, pending, parts_left: PARTS_MAX, of };
         let root = ShapePart { names: Vec::new(), node: 1, is_required: false };
@@ -109,18 +138,24 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
         let asked = tracer.walks.walk::<T>(&[], WalkGoal::Ask).0.asked;
         tracer.node(asked, Vec::new());
         while let Some((node, asked, path)) = tracer.pending.pop_front() {
-            let mut parts = tracer.parts(asked, &path);
+            let mut parts = tracer.parts(asked, &path)?;
             // A struct with `flatten` asks for a map whose keys are names.
             let is_flat = |key: &ShapePart| asked.kind == "map" && tracer.shape.nodes[key.node].kind == "identifier";
-            if asked.kind == ANY || parts.first().is_some_and(is_flat) {
+            if asked.kind == ANY
+                && asked.visitor.contains("serde_json::value::")
+                && asked.visitor.ends_with("::ValueVisitor")
+            {
+                tracer.shape.nodes[node].kind = FREE.into();
+            } else if asked.kind == ANY || parts.first().is_some_and(is_flat) {
                 tracer.shape.nodes[node].kind = ANY.into();
+                tracer.shape.opaque.insert(node);
                 parts = if is_json { tracer.add_examples(node, asked, &path) } else { Vec::new() };
             } else if asked.kind == "struct" && finds_required {
                 tracer.find_required(&mut parts, &path);
             }
             tracer.shape.nodes[node].parts = parts;
         }
-        tracer.shape
+        Ok(tracer.shape)
     }
 
     /// The node of the type at the end of `path`.
@@ -128,7 +163,9 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
         let asked = asked.unwrap_or(AskedType { kind: ANY, visitor: "", names: &[], len: 0 });
         let new = self.shape.nodes.len();
         let is_variant = asked.visitor.is_empty() && asked.len > 0;
-        let node = if is_variant { new } else { *self.known.entry(asked).or_insert(new) };
+        // All enums with `untagged` or `content` have the same visitor, but each needs its own examples.
+        let is_buffered = asked.visitor.contains("::ContentVisitor");
+        let node = if is_variant || is_buffered { new } else { *self.known.entry(asked).or_insert(new) };
         if node == new {
             self.shape.nodes.push(ShapeNode { kind: asked.kind.into(), parts: Vec::new() });
             self.pending.push_back((node, asked, path));
@@ -136,15 +173,23 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
         node
     }
 
-    fn parts(&mut self, asked: AskedType, path: &[PathStep]) -> Vec<ShapePart> {
+    fn parts(&mut self, asked: AskedType, path: &[PathStep]) -> Result<Vec<ShapePart>, ShapeChange> {
         let mut parts: Vec<ShapePart> = Vec::new();
         let mut previous = None;
         for n in 0..asked.len {
             let name = asked.names.get(n).copied();
             let path = [path, &[PathStep { position: parts.len(), name: name.unwrap_or_default() }]].concat();
             self.parts_left = self.parts_left.saturating_sub(1);
-            let found =
+            let mut found =
                 if self.parts_left > 0 { self.walks.walk::<T>(&path, WalkGoal::Ask).0 } else { Default::default() };
+            if found.asked.is_none() && self.parts_left > 0 {
+                found.asked = self.unreached(asked, n, &path);
+            }
+            // Postcard's bytes do not describe themselves, so no read could check an opaque part.
+            if found.asked.is_none() && !self.walks.is_json && (self.parts_left == 0 || asked.kind == "tuple" && n > 0)
+            {
+                return Err(self.unchecked(&path));
+            }
             let names = Vec::from_iter(name.map(String::from));
             match parts.last_mut().filter(|_| found.identity.is_some() && found.identity == previous) {
                 Some(aliased) => aliased.names.extend(names),
@@ -152,7 +197,49 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
             }
             previous = found.identity;
         }
-        parts
+        Ok(parts)
+    }
+
+    /// The type of part `n` of `whole`, if the usual walk along `path` has not reached it. In a tuple, an earlier
+    /// element may reject all made-up values.
+    fn unreached(&mut self, whole: AskedType, n: usize, path: &[PathStep]) -> Option<AskedType> {
+        if whole.kind == "struct" {
+            // A visitor that was not derived may take its fields only in order.
+            return self.walks.walk::<T>(path, WalkGoal::Value).0.asked;
+        }
+        if whole.visitor.contains("::ArrayVisitor<") && n > 0 {
+            let first = [&path[..path.len() - 1], &[PathStep { position: 0, name: "" }]].concat();
+            return self.walks.walk::<T>(&first, WalkGoal::Ask).0.asked;
+        }
+        // The name of a tuple's visitor ends with the names of its elements.
+        let elements = whole.visitor.split_once("::TupleVisitor<")?.1.strip_suffix('>')?.rsplit(", ");
+        let kind = |name: &str| {
+            SCALARS.into_iter().find(|s| *s == name).or((name == std::any::type_name::<String>()).then_some("str"))
+        };
+        let kind = elements.map_while(kind).nth(whole.len - 1 - n)?;
+        Some(AskedType { kind, visitor: "", names: &[], len: 0 })
+    }
+
+    /// The refusal of a type whose part at `path` cannot be examined.
+    fn unchecked(&self, path: &[PathStep]) -> ShapeChange {
+        let (mut node, mut field) = (&self.shape.nodes[1], "value".to_string());
+        for step in path {
+            let Some(part) = node.parts.get(step.position) else {
+                let name = if step.name.is_empty() { step.position.to_string() } else { step.name.into() };
+                field = format!("{field}.{name}");
+                break;
+            };
+            (field, node) = (node.path_of(step.position, &field), &self.shape.nodes[part.node]);
+        }
+        let change = match self.parts_left {
+            0 => format!(
+                "lies beyond the {PARTS_MAX} fields and variants that `Postcard` can check for changes: use `Json`"
+            ),
+            _ => "follows an element that validates its contents, so `Postcard` cannot check it for changes: make the \
+                  tuple a struct with named fields, which has the same bytes"
+                .into(),
+        };
+        ShapeChange { field, change }
     }
 
     fn find_required(&mut self, fields: &mut [ShapePart], path: &[PathStep]) {
@@ -168,6 +255,7 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
 
     /// Adds examples of a type that does not list its fields. Returns its variants, if it is an enum with a `tag`.
     fn add_examples(&mut self, node: usize, asked: AskedType, path: &[PathStep]) -> Vec<ShapePart> {
+        self.add_examples_of_content(path);
         self.add_example(path);
         let first = self.walks.guesses.get_mut().get(asked.visitor).and_then(|guess| guess.fields.first());
         let (tag, variants) = first.map_or(("", &[][..]), |(tag, guess)| (*tag, guess.variants));
@@ -178,6 +266,24 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
         }
         let part = |name: &&str| ShapePart { names: vec![name.to_string()], node, is_required: false };
         variants.iter().filter(|_| asked.kind == ANY).map(part).collect()
+    }
+
+    /// Adds an example of each variant, if `path` leads to the `content` of an enum, which follows its `tag`.
+    fn add_examples_of_content(&mut self, path: &[PathStep]) -> Option<()> {
+        let [above @ .., PathStep { position: 1, .. }] = path else { return None };
+        let nodes = &self.shape.nodes;
+        let whole = above.iter().try_fold(&nodes[1], |node, step| Some(&nodes[node.parts.get(step.position)?.node]))?;
+        let tag = &nodes[whole.parts.first()?.node];
+        let variants = if whole.parts.len() == 2 && tag.kind == "enum" { tag.parts.len() } else { 0 };
+        let before = self.walks.guesses.get_mut().clone();
+        for variant in 0..variants as u64 {
+            self.walks.variant = variant;
+            self.add_example(path);
+            // The visitors of all variants have the same name, so one's guesses would mislead the next.
+            self.walks.guesses.get_mut().clone_from(&before);
+        }
+        self.walks.variant = 0;
+        Some(())
     }
 
     fn add_example(&mut self, path: &[PathStep]) -> Option<()> {

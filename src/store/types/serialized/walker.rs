@@ -98,7 +98,9 @@ pub(super) struct WalkFindings {
 
 /// The walks through one type.
 pub(super) struct Walks {
-    is_json: bool,
+    pub is_json: bool,
+    /// The number of the variant that an enum with `content` gets.
+    pub variant: u64,
     goal: WalkGoal,
     findings: Cell<WalkFindings>,
     /// What to pass to each type of visitor.
@@ -112,7 +114,7 @@ pub(super) struct Walks {
 impl Walks {
     pub fn new(is_json: bool) -> Walks {
         let (findings, guesses, last, last_enum) = Default::default();
-        Walks { is_json, goal: WalkGoal::Ask, findings, guesses, last, last_enum }
+        Walks { is_json, variant: 0, goal: WalkGoal::Ask, findings, guesses, last, last_enum }
     }
 
     /// Walks until the goal is reached, or no other guess is left.
@@ -200,7 +202,8 @@ impl<'de> Deserializer<'de> for Guess {
             n => match n - TEXTS.len() {
                 1 => visitor.visit_u64(1),
                 2 => visitor.visit_bool(true),
-                _ => visitor.visit_seq(SeqDeserializer::new(std::iter::empty::<Guess>())),
+                3 => visitor.visit_seq(SeqDeserializer::new(std::iter::empty::<Guess>())),
+                _ => visitor.visit_unit(),
             },
         }
     }
@@ -331,7 +334,6 @@ impl<'de> Deserializer<'de> for Walker<'_> {
         deserialize_u64 "u64" visit_u64(1) deserialize_u128 "u128" visit_u128(1) deserialize_f64 "f64" visit_f64(1.0)
         deserialize_bool "bool" visit_bool(true) deserialize_char "char" visit_char('1')
         deserialize_unit "unit" visit_unit() deserialize_ignored_any "any" visit_unit()
-        deserialize_identifier "identifier" visit_u64(0)
     }
 
     guessed! {
@@ -344,6 +346,11 @@ impl<'de> Deserializer<'de> for Walker<'_> {
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> WalkResult<V::Value> {
         self.enter(ANY, type_name::<V>(), &[], 0)?;
         self.walks.guess::<V>().deserialize_any(visitor)
+    }
+
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> WalkResult<V::Value> {
+        self.enter("identifier", "", &[], 0)?;
+        visitor.visit_u64(self.walks.variant)
     }
 
     fn deserialize_unit_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> WalkResult<V::Value> {
