@@ -247,12 +247,23 @@ fn a_saved_lsn_resumes_only_in_a_history_that_has_its_state() {
         put(&store, 1, 9);
         (store, saved)
     });
-    for (store, own, value, other) in [(&first, of_first, 2, of_second), (&second, of_second, 3, of_first)] {
+    for (at, store, own, value, other) in
+        [(&dir, &first, of_first, 2, of_second), (&older, &second, of_second, 3, of_first)]
+    {
         assert_eq!(resumed(store, shared), Some(vec![(1, Some(1), Some(9))]));
         assert_eq!(resumed(store, own), Some(vec![(1, Some(value), Some(9))]));
         assert_eq!(resumed(store, other), None);
         assert_eq!(store.read_at(Lsn(own)).unwrap().table(NUMBERS).unwrap().get(1).unwrap().unwrap().value(), value);
         assert!(matches!(store.volume().backtrack(Lsn(other)), Err(HistoryError::OtherHistory(_))));
+        let member = quorate::Volume::join(at.path(), &options).unwrap();
+        assert_eq!(member.view_at_least(Lsn(own), PATIENCE).map(drop).ok(), Some(()));
+        assert!(member.news(Lsn(own)).wait_for(PATIENCE).unwrap() > TaggedLsn(own).lsn());
+        let polled = std::pin::pin!(member.news(Lsn(other))).poll(&mut Context::from_waker(Waker::noop()));
+        let std::task::Poll::Ready(polled) = polled else { panic!("the member has passed that address") };
+        let waited = member.news(Lsn(other)).wait_for(PATIENCE);
+        for refused in [member.view_at_least(Lsn(other), PATIENCE).map(|view| view.lsn()), waited, polled] {
+            assert!(matches!(refused, Err(quorate::FollowError::OtherHistory(_))), "{refused:?}");
+        }
         // A plain LSN must be that of a state.
         let plain = TaggedLsn(own).lsn().0;
         assert_eq!((resumed(store, plain).is_some(), resumed(store, plain + 8)), (true, None));

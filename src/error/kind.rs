@@ -387,6 +387,7 @@ impl FollowError {
             Self::Late { .. } => Retry,
             Self::Diverged { .. } | Self::Closed => Reopen,
             Self::NoBoard => Unavailable,
+            Self::OtherHistory(_) => NotFound,
         }
     }
 }

@@ -99,6 +99,9 @@ pub enum FollowError {
         /// The end of that epoch in the new writer's log.
         end: Lsn,
     },
+    /// A [`TaggedLsn`](crate::TaggedLsn) with this address identifies a state that the volume does not have.
+    #[error("{}", crate::error::HistoryError::OtherHistory(*.0))]
+    OtherHistory(Lsn),
     /// The member has left.
     #[error("the member has left the volume: join again")]
     Closed,

@@ -10,7 +10,7 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::control::{self, request::Request};
 use crate::engine::member::{Membership, PromotionSteps};
-use crate::engine::page::views::ReadPoint;
+use crate::engine::page::views::{ReadPoint, Reads};
 use crate::engine::snapshots::find::StateFinder;
 use crate::engine::snapshots::report;
 use crate::engine::writer::Writer;
@@ -200,8 +200,10 @@ impl Member {
     ///
     /// # Errors
     /// [`FollowError::Late`] after `timeout`. A member that is stuck fails immediately.
+    /// [`FollowError::OtherHistory`] if the number is that of a [`TaggedLsn`] whose state the volume does not have.
     pub fn view_at_least(&self, lsn: Lsn, timeout: Duration) -> Result<View, FollowError> {
         self.inner().wait_until(TaggedLsn(lsn.0).lsn(), timeout)?;
+        check_history(self.inner(), lsn)?;
         Ok(self.view_settled())
     }
 
@@ -292,7 +294,7 @@ impl Member {
     /// Returns a notification for the first state above `after`. Checkpoints and padding records, which change no page,
     /// create new states too.
     pub fn news(&self, after: Lsn) -> News {
-        News::new(self.0.membership.clone(), TaggedLsn(after.0).lsn())
+        News::new(self.0.membership.clone(), after)
     }
 
     /// If this member is a failover candidate and not the writer, preloads the store data that its first commit would
@@ -439,6 +441,25 @@ fn view_of((state, volume): (ReadPoint, Option<Arc<OpenVolume>>)) -> View {
     }
 }
 
+/// Fails if `given` has the tag of another history. That shows only once the member has reached its address, because a
+/// standby may still get the epoch that the tag names.
+fn check_history(member: &Membership, given: Lsn) -> Result<(), FollowError> {
+    let address = TaggedLsn(given.0).lsn();
+    if address == given {
+        return Ok(());
+    }
+    let writer = member.own_writer();
+    let known = member.known()?;
+    let is_own = |reads: &Reads| {
+        let log = &reads.pages.reader;
+        log.history().tag(log.geometry().log, address).0 == given.0
+    };
+    if address > known || is_own(&member.follower.reads) || writer.is_some_and(|writer| is_own(&writer.reads)) {
+        return Ok(());
+    }
+    Err(FollowError::OtherHistory(address))
+}
+
 /// See [`Member::view_at`].
 pub(super) fn view_at(member: &Membership, point: &Point) -> Result<View, HistoryError> {
     let follower = &member.follower;
@@ -465,6 +486,8 @@ impl std::fmt::Debug for Member {
 #[must_use = "a notice does nothing unless it is waited for"]
 pub struct News {
     member: Arc<Membership>,
+    /// The position that the caller has given, which may have a tag.
+    after: Lsn,
     key: (Lsn, u64),
     /// Set only while this member is the writer. Holds the `Writer` that will wake the async task that awaits this
     /// `News`, and the key under which the task's waker is registered.
@@ -474,21 +497,26 @@ pub struct News {
 impl News {
     pub(super) fn new(member: Arc<Membership>, after: Lsn) -> News {
         static NUMBERS: AtomicU64 = AtomicU64::new(0);
-        let key = (Lsn(after.0.saturating_add(1)), NUMBERS.fetch_add(1, Ordering::Relaxed));
-        News { member, key, ticket: None }
+        let key = (Lsn(TaggedLsn(after.0).lsn().0.saturating_add(1)), NUMBERS.fetch_add(1, Ordering::Relaxed));
+        News { member, after, key, ticket: None }
     }
 
     /// The newest LSN that the member knows without reading the log. None if that is still below the LSN that this
     /// `News` waits for.
     fn arrived(&self) -> Result<Option<Lsn>, FollowError> {
-        Ok(Some(self.member.known()?).filter(|known| *known >= self.key.0))
+        self.checked(Some(self.member.known()?).filter(|known| *known >= self.key.0))
+    }
+
+    /// Passes on what has arrived, unless the position is from another history.
+    fn checked(&self, arrived: Option<Lsn>) -> Result<Option<Lsn>, FollowError> {
+        check_history(&self.member, self.after).map(|()| arrived)
     }
 
     /// Waits for a newer state, and returns its LSN.
     ///
     /// # Errors
     /// [`FollowError::Closed`] and [`FollowError::Diverged`]: no newer state will ever come. [`ReadError::Stuck`]: one
-    /// comes only when the cause is fixed.
+    /// comes only when the cause is fixed. [`FollowError::OtherHistory`]: the position has the tag of another history.
     pub fn wait(&self) -> Result<Lsn, FollowError> {
         self.wait_for(NEVER)
     }
@@ -498,7 +526,7 @@ impl News {
     /// # Errors
     /// The errors of [`News::wait`], and [`FollowError::Late`].
     pub fn wait_for(&self, timeout: Duration) -> Result<Lsn, FollowError> {
-        self.member.wait(timeout, || self.member.reached(self.key.0))
+        self.member.wait(timeout, || self.checked(self.member.reached(self.key.0)?))
     }
 
     fn forget(&mut self) {
