@@ -195,6 +195,27 @@ fn later_segments_are_set_aside() {
     assert!(places.kinds_aside().contains(&"seg".into()), "{:?}", places.kinds_aside());
 }
 
+/// Two machines go on from one state. One moves so far that it needs none of the files that the other has.
+#[test]
+fn the_files_that_came_last_win_although_the_others_are_whole() {
+    for (is_far_copied, near_lives) in [(false, 0), (false, 7), (true, 0), (true, 7)] {
+        let places = Places::new(Options::default().pg_size(64 << 20));
+        let (near, far) = if is_far_copied { (&places.store, &places.copy) } else { (&places.copy, &places.store) };
+        (0..near_lives).for_each(|_| places.life(near, 1));
+        // Each takeover begins its epoch in a later segment.
+        let first = Store::open(far, &places.options).unwrap();
+        put(&first, 2).unwrap();
+        let second = Store::over(Volume::take_over(far, &places.options).unwrap()).unwrap();
+        drop(first);
+        put(&second, 3).unwrap();
+        assert!(second.volume().compact(PATIENCE));
+        second.close().unwrap();
+        assert!(!slot(far, 3).join("seg-00000000").exists());
+        Program::Tar.copy(&places.copy, &places.store);
+        places.check(if is_far_copied { &[0, 2, 3] } else { &[0, 1][..=near_lives.min(1)] });
+    }
+}
+
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 #[cfg_attr(quorate_posix, ignore = "needs Linux: fragments")]
@@ -258,6 +279,14 @@ fn forks_are_those_of_the_copy() {
         assert_eq!(keys(&store.open_fork(name, &places.options).unwrap()), [0, 1], "{name}");
     }
     assert!(store.open_fork("later", &places.options).is_err());
+    // The later fork is set aside. If a crash has prevented that, a new fork of its name does not delete it.
+    let forks = places.store.join("az-1/forks");
+    let kept = common::bytes_below(&forks.join(".apart-0-later")).into_values().collect::<Vec<_>>();
+    assert!(!forks.join("later").exists() && !kept.is_empty());
+    fs::rename(forks.join(".apart-0-later"), forks.join("later")).unwrap();
+    store.create_fork("later").unwrap();
+    assert!(common::bytes_below(&forks.join(".apart-0-later")).into_values().eq(kept));
+    assert_eq!(keys(&store.open_fork("later", &places.options).unwrap()), [0, 99]);
 }
 
 /// The commit of the later epoch may be on the missing disk, or is damaged rather than overwritten.

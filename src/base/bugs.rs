@@ -358,6 +358,10 @@ bugs! {
     GoneUnproven,
     /// Log counts as overwritten as soon as one slot lacks it. Test: `one_slot_with_the_log_undoes_a_copy`.
     GoneOnOneSlot,
+    /// A newer state wins over a copy that has replaced none of its log. Test: `a_copy_wins_over_log_in_other_segments`.
+    LastSegmentIgnored,
+    /// One slot's `last-segment` is taken for the sign of a copy. Test: `one_newer_slot_undoes_a_copy_in_another_segment`.
+    LowestSegmentCounts,
     /// The files of an overwritten history stay in the slots. Test: `an_opener_may_die_while_it_sets_files_aside`.
     LeftoversStay,
     /// A writer goes on although its log is on no slot. Test: `a_writer_stops_when_no_slot_has_its_log`.

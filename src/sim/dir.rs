@@ -247,6 +247,22 @@ impl SlotDir for SimDir {
         Ok(())
     }
 
+    /// This call and the next draw no fault of their own. Each accompanies one on a superblock, which does.
+    fn last_segment(&self) -> io::Result<Option<u64>> {
+        Ok(self.world.lock().reach(self.process, self.slot, false)?.get(&FileName::LastSegment).map(SimFile::length))
+    }
+
+    fn raise_last_segment(&self, number: u64) -> io::Result<()> {
+        let mut w = self.world.lock();
+        // If the process is dead or the disk refuses, the superblock's write fails next.
+        if w.is_alive(self.process)
+            && let Ok(files) = w.reach(self.process, self.slot, true)
+        {
+            files.entry(FileName::LastSegment).or_default().lengthen(number);
+        }
+        Ok(())
+    }
+
     fn zero(&self, name: FileName, offset: u64, len: usize, _: WriteMode) -> io::Result<()> {
         self.write(name, offset, &vec![0; len], true, true)
     }

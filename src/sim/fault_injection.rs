@@ -76,7 +76,7 @@ impl Sim {
 
     /// Damages a file of the slot, or replaces its directory, if the atlas allows it.
     fn damage_slot(&self, w: &mut Disks, slot: Slot, fault: Fault) {
-        let names: Vec<FileName> = w.files[slot.index()].keys().copied().collect();
+        let names = super::lost_files::at_risk(&w.files[slot.index()]);
         let Some(name) = w.random.pick(&names) else { return };
         // Without a superblock that verifies nobody can tell whose files these are.
         let makes_unwritable = match fault {

@@ -437,6 +437,15 @@ impl SimFile {
         self.len = self.len.max(to);
     }
 
+    pub fn length(&self) -> u64 {
+        self.len
+    }
+
+    /// Makes a file without contents at least `len` bytes long.
+    pub fn lengthen(&mut self, len: u64) {
+        self.len = self.len.max(len);
+    }
+
     /// Cuts the file at `len`.
     pub fn truncate_at(&mut self, len: u64) {
         if self.len > len {

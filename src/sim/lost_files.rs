@@ -5,6 +5,12 @@ use crate::base::lsn::{SLOTS, Slot};
 use crate::engine::format::file_name::FileName;
 use crate::sim::faults::Fault;
 use crate::sim::run::Sim;
+use crate::sim::world::Files;
+
+/// The files of a slot that a fault may hit. An open heeds `last-segment` only if all six slots agree.
+pub fn at_risk(files: &Files) -> Vec<FileName> {
+    files.keys().copied().filter(|name| *name != FileName::LastSegment).collect()
+}
 
 impl Sim {
     /// Removes a file of a slot now and then, if no process has the volume open.
@@ -15,7 +21,7 @@ impl Sim {
         }
         let random = w.faults.own_random(Fault::LostFile);
         let slot = Slot(random.below(SLOTS) as u8);
-        let names: Vec<FileName> = w.files[slot.index()].keys().copied().collect();
+        let names = at_risk(&w.files[slot.index()]);
         let Some(name) = random.pick(&names) else { return };
         let unavailable = w.unavailable();
         let is_repaired = name.pg().is_some() || name == FileName::Reserve;

@@ -79,7 +79,12 @@ impl Volume {
         if let Some(ring) = w.key_store().ring() {
             w.record(Action::KeyUsed, &ring.list.ids().join(" "), None);
         }
-        Volume::from(opened)
+        let volume = Volume::from(opened);
+        if volume.handle.was_overwritten {
+            // After a failure the directories stay where no open accepts them. A creation of the same name tries again.
+            drop(volume.set_later_forks_aside());
+        }
+        volume
     }
 
     #[cfg(feature = "backup")]

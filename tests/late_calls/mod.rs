@@ -15,7 +15,7 @@ use std::time::Duration;
 /// Each kind of call that a writer makes, with the kinds of files that it makes it on. A new entry needs a row in the
 /// protocol's table.
 const LISTED: [(&str, &[&str]); 8] = [
-    ("write", &["segment", "superblock", "tail", "fragments", "backup", "condition", "settings", "fork"]),
+    ("write", &["segment", "superblock", "tail", "fragments", "backup", "condition", "settings", "fork", "last"]),
     ("zero", &["segment"]),
     ("allocate", &["segment", "superblock", "tail", "fragments", "reserve", "fork"]),
     ("punch", &["segment", "fragments", "reserve", "fork"]),

@@ -26,7 +26,7 @@ use crate::engine::disk::{ALLOCATION_STEP_MIN, SlotDir, SlotSite};
 use crate::engine::format::file_name::FileName;
 use crate::os::{self, WriteMode};
 use bytes::Bytes;
-use rustix::fs::OFlags;
+use rustix::fs::{AtFlags, OFlags};
 use rustix::io::Errno;
 use std::fs::File;
 use std::io;
@@ -442,6 +442,30 @@ impl SlotDir for FileDir {
         }
         self.meter.count_writes(1, 0);
         Ok(os::file::allocate(&fd, offset, len)?)
+    }
+
+    fn last_segment(&self) -> io::Result<Option<u64>> {
+        match rustix::fs::statat(&*self.directory()?, FileName::LastSegment.to_string(), AtFlags::SYMLINK_NOFOLLOW) {
+            Err(Errno::NOENT) => Ok(None),
+            stat => Ok(Some(stat?.st_size as u64)),
+        }
+    }
+
+    fn raise_last_segment(&self, number: u64) -> io::Result<()> {
+        let (name, dir) = (FileName::LastSegment, self.directory_or_new()?);
+        let known = self.last_segment()?;
+        if known.is_none() {
+            self.create_new(name)
+                .or_else(|e| if e.kind() == io::ErrorKind::AlreadyExists { Ok(()) } else { Err(e) })?;
+        }
+        if known.unwrap_or(0) >= number {
+            return Ok(());
+        }
+        let open = || Ok(os::file::open_in(&dir, &name.to_string(), OFlags::WRONLY | OFlags::CLOEXEC)?);
+        let fd = self.with_descriptor(self.descriptor_timeout(), open)?;
+        self.meter.count_writes(1, 1);
+        // The byte is not zero, so that no program that copies the file takes it for a hole.
+        write_all_at(&fd, b"\n", number - 1, WriteMode::Durable)
     }
 
     fn check_quota(&self, len: u64, frees_space: bool) -> io::Result<()> {

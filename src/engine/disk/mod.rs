@@ -181,6 +181,17 @@ pub(crate) trait SlotDir: Send + Sync {
     /// Allocates space for a range. Where it was not written it reads as zeros. Creates the file if it is missing.
     fn allocate(&self, name: FileName, offset: u64, len: u64) -> io::Result<()>;
 
+    /// The length of [`FileName::LastSegment`]. None if the file is missing, or if no program can copy this directory.
+    fn last_segment(&self) -> io::Result<Option<u64>> {
+        Ok(None)
+    }
+
+    /// Durably makes [`FileName::LastSegment`] at least `number` bytes long. The file never shrinks, however late the
+    /// call lands.
+    fn raise_last_segment(&self, _number: u64) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Fails if allocating `len` bytes of log would leave too little of a quota to write them.
     fn check_quota(&self, _len: u64, _frees_space: bool) -> io::Result<()> {
         Ok(())

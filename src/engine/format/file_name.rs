@@ -94,13 +94,18 @@ pub enum FileName {
     Reserve,
     /// The slot's fragments of this protection group. Each lies at the offset that its stripe has in the segment.
     Cold(u64),
+    /// Its length is the number of the highest segment in which a superblock of this slot has proven log. Every copy of
+    /// the volume has a file of this name, so the length shows which files were put there last (I103).
+    LastSegment,
 }
 
 impl FileName {
     /// Returns `None` if `name` is not the name of a slot's file.
     pub fn parse(name: &str) -> Option<FileName> {
-        if name == "reserve" {
-            return Some(FileName::Reserve);
+        match name {
+            "reserve" => return Some(FileName::Reserve),
+            "last-segment" => return Some(FileName::LastSegment),
+            _ => (),
         }
         let (kind, number) = name.split_once('-')?;
         // Accept the number in a file name only in the form that `Display` writes: no sign, no extra leading zero, and
@@ -150,6 +155,7 @@ impl fmt::Display for FileName {
             FileName::Epoch(n) => write!(f, "epoch-{n}"),
             FileName::Tail(n) => write!(f, "tail-{n}"),
             FileName::Reserve => f.write_str("reserve"),
+            FileName::LastSegment => f.write_str("last-segment"),
         }
     }
 }
@@ -171,6 +177,7 @@ mod tests {
             FileName::Epoch(1),
             FileName::Tail(30),
             FileName::Reserve,
+            FileName::LastSegment,
         ] {
             assert_eq!(FileName::parse(&name.to_string()), Some(name));
         }

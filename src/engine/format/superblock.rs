@@ -66,6 +66,17 @@ impl Superblock {
         self.upstream.as_ref().is_some_and(|upstream| upstream.follows)
     }
 
+    /// The address below which, according to this superblock, all log was durable on four slots.
+    pub fn proven_end(&self) -> Lsn {
+        let manifest = if self.manifest.is_none() { Lsn::NONE } else { self.manifest + 1 };
+        self.history.last().begin.max(manifest).max(self.clean.unwrap_or(Lsn::NONE))
+    }
+
+    /// The number of the segment in which the proven log ends.
+    pub fn last_segment(&self) -> u64 {
+        self.proven_end().0 / self.geometry.pg_size
+    }
+
     /// Encodes one copy of the superblock, `PLACE` bytes long. The error holds [`HistoryTooLong`] or [`Undecodable`].
     pub fn encode(&self) -> io::Result<Vec<u8>> {
         let bytes = self.to_place().map_err(io::Error::other)?;

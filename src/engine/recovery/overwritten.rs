@@ -2,7 +2,8 @@
 //!
 //! `tar`, `cp` and `rsync` replace the files that the copy has, and leave the others. The segments then hold the copy's
 //! log, beside superblocks of later epochs whose log is gone. Those superblocks are ignored, and the next writer sets
-//! them aside.
+//! them aside. If the log has moved on to other segments, it may be whole. The file `last-segment` then shows which of
+//! the two states was put there last (I103).
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
@@ -34,7 +35,7 @@ pub fn find<F: Fleet>(fleet: &F, files: [Option<&SlotFiles>; SLOTS]) -> Option<R
     // A slot that does not answer may have the log that the others lack.
     let slots: Vec<&SlotFiles> = files.into_iter().collect::<Option<_>>()?;
     let mut decisions: Vec<&Superblock> = slots.iter().flat_map(|files| &files.superblocks).collect();
-    decisions.sort_by_key(|s| std::cmp::Reverse((s.number, proven_end(s), s.manifest)));
+    decisions.sort_by_key(|s| std::cmp::Reverse((s.number, s.proven_end(), s.manifest)));
     decisions.dedup_by_key(|s| s.number);
     let is_newest = |number| slots.iter().any(|files| files.newest().is_some_and(|s| s.number == number));
     for (i, later) in decisions.iter().enumerate().filter(|(_, s)| is_newest(s.number)) {
@@ -42,7 +43,7 @@ pub fn find<F: Fleet>(fleet: &F, files: [Option<&SlotFiles>; SLOTS]) -> Option<R
             return are_unchanged(fleet, &slots).then_some(copy + 1..=later.number);
         }
         // An opener that wrote no log may have died before it had set the files of an overwritten epoch aside.
-        if proven_end(later) > later.history.last().begin {
+        if later.proven_end() > later.history.last().begin {
             return None;
         }
     }
@@ -93,7 +94,7 @@ pub fn is_left_over(
     history: &EpochHistory,
     epochs_listed: usize,
 ) -> bool {
-    let end = proven_end(superblock);
+    let end = superblock.proven_end();
     let is_discarded = |entry: &EpochEntry| {
         let is_known =
             entry.epoch >= history.entries()[0].epoch && !history.may_have_forgotten(entry.epoch, epochs_listed);
@@ -103,12 +104,6 @@ pub fn is_left_over(
     };
     superblock.geometry.volume != geometry.volume
         || !superblock.is_standby() && superblock.history.entries().iter().any(is_discarded)
-}
-
-/// The address below which, according to this superblock, all log was durable on four slots.
-fn proven_end(superblock: &Superblock) -> Lsn {
-    let manifest = if superblock.manifest.is_none() { Lsn::NONE } else { superblock.manifest + 1 };
-    superblock.history.last().begin.max(manifest).max(superblock.clean.unwrap_or(Lsn::NONE))
 }
 
 /// The log that one decision describes.
@@ -146,7 +141,7 @@ impl<'a> DecidedLog<'a> {
 
     /// The log that was durable and is not freed.
     fn kept(&self) -> impl DoubleEndedIterator<Item = EpochEntry> {
-        let end = proven_end(self.superblock);
+        let end = self.superblock.proven_end();
         let kept = self.freed.kept(&self.history).into_iter().map(move |e| EpochEntry { end: e.end.min(end), ..e });
         kept.filter(|e| e.begin < e.end)
     }
@@ -201,13 +196,31 @@ impl<F: Fleet> LogComparison<'_, F> {
         let own: Vec<EpochEntry> = later.kept().filter(|entry| !self.is_shared(entry.epoch)).collect();
         let is_shared = |m: &LogSample| self.is_shared(m.epoch) && m.at <= copy.superblock.manifest;
         let manifest = later.manifest().filter(|manifest| !is_shared(manifest));
-        let is_gone = if own.is_empty() && manifest.is_none() {
+        let is_gone = if self.is_last_segment_the_copys() {
+            true
+        } else if own.is_empty() && manifest.is_none() {
             self.has_lost_to_other_branch()
         } else {
             self.segments(&own, manifest).into_iter().any(|begin| self.is_gone(begin..begin + pg_size, &own, manifest))
         };
         let last = || copy.kept().next_back().and_then(|entry| groups_back(entry).next());
         is_gone && last().is_none_or(|last| self.probe(copy, last) >= SampleState::Elsewhere)
+    }
+
+    /// Whether every slot's `last-segment` contradicts the later decision, and fits the copy. A slot raises that file
+    /// before it writes a superblock and never lowers it, so only another program brings this about.
+    fn is_last_segment_the_copys(&self) -> bool {
+        seeded_bug!(LastSegmentIgnored: return false);
+        let (later, copy) = (self.later.superblock, self.copy.superblock);
+        let recorded: Option<Vec<u64>> = self.slots.iter().map(|files| files.last_segment).collect();
+        // Earlier releases do not maintain the file.
+        let Some(recorded) = recorded.filter(|_| later.format >= 6) else { return false };
+        let highest = recorded.iter().max();
+        seeded_bug!(LowestSegmentCounts: highest = recorded.iter().min());
+        let is_behind = highest.is_some_and(|highest| (copy.last_segment()..later.last_segment()).contains(highest));
+        // An opener that died before it wrote any log may have proposed to begin beyond its successor's log.
+        let is_ahead = copy.last_segment() > later.last_segment() && copy.proven_end() > copy.history.last().begin;
+        is_behind || is_ahead && recorded.iter().all(|number| *number == copy.last_segment())
     }
 
     /// Whether an epoch of the later decision's history is in the copy's too.
@@ -227,7 +240,7 @@ impl<F: Fleet> LogComparison<'_, F> {
         // If the copy was not closed cleanly, the later history knows better where its log ends.
         let closed = later.history.entries().iter().find(|e| e.epoch == copy.superblock.number && e.end != Lsn::MAX);
         let closed = closed.filter(|_| self.is_same_volume()).map_or(Lsn::NONE, |entry| entry.end);
-        let end = proven_end(copy.superblock);
+        let end = copy.superblock.proven_end();
         let last = end.floor(pg_size);
         let limit = reach(end.max(closed));
         let has_own = |begin: &Lsn| {
@@ -271,7 +284,7 @@ impl<F: Fleet> LogComparison<'_, F> {
         let number = self.later.superblock.number;
         let superblocks = self.slots.iter().filter_map(|files| files.superblocks.iter().find(|s| s.number == number));
         let witnesses: Vec<&Superblock> = superblocks
-            .filter(|s| at < proven_end(s) && !s.gaps.iter().any(|(slot, gap)| *slot == s.slot && covers(gap)))
+            .filter(|s| at < s.proven_end() && !s.gaps.iter().any(|(slot, gap)| *slot == s.slot && covers(gap)))
             .filter(|s| s.join == Join::Full || matches!(s.join, Join::At { at: joined, .. } if joined <= at))
             .collect();
         // A slot may lack the last writes of a killed writer without listing a gap, but four of the six had them.

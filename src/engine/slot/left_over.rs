@@ -49,7 +49,7 @@ pub(crate) fn examine(slots: &[PathBuf; SLOTS]) -> Option<LeftOver> {
                 continue;
             }
             match entry.file_name().to_str().and_then(FileName::parse)? {
-                FileName::Claim(_) | FileName::Reserve => (),
+                FileName::Claim(_) | FileName::Reserve | FileName::LastSegment => (),
                 FileName::Segment(_) | FileName::Cold(_) | FileName::Tail(_) => has_log = true,
                 FileName::Epoch(_) => match Superblock::newest(&read_superblock(&entry.path()).ok()?) {
                     Ok(superblock) if superblock.unfinished => found = LeftOver::Clone,

@@ -21,6 +21,8 @@ pub struct SlotFiles {
     pub tails: Vec<u64>,
     /// The numbers of the protection groups for which the slot has a segment or a file of fragments.
     pub segments: Vec<u64>,
+    /// The length of the file `last-segment`, if it can be read.
+    pub last_segment: Option<u64>,
     /// Why a superblock was rejected.
     pub fault: Option<SuperFault>,
     /// The location of the slot's directory.
@@ -49,7 +51,7 @@ pub fn read_files(dir: &dyn SlotDir) -> io::Result<SlotFiles> {
             FileName::Claim(n) => files.claim = files.claim.max(n),
             FileName::Tail(n) => files.tails.push(n),
             FileName::Segment(pg) | FileName::Cold(pg) => files.segments.push(pg),
-            FileName::Reserve => (),
+            FileName::Reserve | FileName::LastSegment => (),
             FileName::Epoch(n) => {
                 files.claim = files.claim.max(n);
                 match Superblock::newest_of(superblock_io::read_super(dir, name)?) {
@@ -62,6 +64,8 @@ pub fn read_files(dir: &dyn SlotDir) -> io::Result<SlotFiles> {
             }
         }
     }
+    // A running writer raises this before it writes a superblock, so it must be read after them.
+    files.last_segment = dir.last_segment().ok().flatten();
     if files.superblocks.is_empty() && !files.is_blank() {
         // Report a disk that fails its reads, rather than damaged files. `read_super` hides that: it reads around bad
         // blocks, and the blocks of the file that were never written can be read without the disk.

@@ -28,6 +28,7 @@ pub fn write_super(dir: &dyn SlotDir, superblock: &Superblock) -> io::Result<()>
     let (first, newest) = Superblock::next_place(&read_super(dir, name)?);
     let version = newest.max(superblock.version) + 1;
     let bytes = Superblock { version, ..superblock.clone() }.encode()?;
+    reserve::with_reserve(dir, || dir.raise_last_segment(superblock.last_segment()))?;
     dir.write_at(name, first as u64, &bytes)?;
     seeded_bug!(SuperblockOnce: return Ok(()));
     dir.write_at(name, (superblock::PLACE - first) as u64, &bytes)

@@ -251,6 +251,8 @@ counterexamples! {
     C173 overwritten::one_slot_with_the_log_undoes_a_copy [GoneOnOneSlot "S"]
     C174 overwritten::an_opener_may_die_while_it_sets_files_aside [LeftoversStay "L1"]
     C175 overwritten::a_writer_stops_when_no_slot_has_its_log [AckAfterLoss "S1"]
+    C176 overwritten::a_copy_wins_over_log_in_other_segments [LastSegmentIgnored "S"]
+    C177 overwritten::one_newer_slot_undoes_a_copy_in_another_segment [LowestSegmentCounts "S1"]
 }
 
 #[test]

@@ -67,6 +67,34 @@ pub fn an_overwritten_volume_opens_as_the_copy() -> Passed {
     Ok(())
 }
 
+/// The copy is of a killed writer, so later epochs begin in later segments, and the copy replaces none of their log.
+pub fn a_copy_wins_over_log_in_other_segments() -> Passed {
+    for lives in [&[true][..], &[false], &[false, true, true]] {
+        let (testbed, _) = copied()?;
+        life(&testbed, 2, false)?;
+        let copy = testbed.back_up();
+        (3..).zip(lives).try_for_each(|(page, closes)| life(&testbed, page, *closes))?;
+        unpack(&testbed, &copy);
+        testbed.read_only(ALL).map_err(|e| format!("{e} ({lives:?})"))?;
+        life(&testbed, 6, true)?;
+        testbed.read_only("DEF")?;
+    }
+    Ok(())
+}
+
+/// Such a copy is put over all slots but F, so y stays. It also stays if newer files are put over the copy.
+pub fn one_newer_slot_undoes_a_copy_in_another_segment() -> Passed {
+    let (testbed, _) = copied()?;
+    life(&testbed, 2, false)?;
+    let old = images(&testbed);
+    life(&testbed, 3, true)?;
+    let new = images(&testbed);
+    merge(&testbed, new.clone(), old[..5].to_vec());
+    testbed.read_only(ALL)?;
+    merge(&testbed, old, new);
+    testbed.open(ALL).map(drop)
+}
+
 /// Two machines go on from one state, and the files of one are put over those of the other. Either may have drawn the
 /// higher number, and either writer may have been killed.
 pub fn a_copy_that_has_diverged_opens_too() -> Passed {

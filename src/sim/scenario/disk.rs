@@ -211,6 +211,17 @@ impl SlotDir for TestbedDir {
         })
     }
 
+    fn last_segment(&self) -> io::Result<Option<u64>> {
+        self.files(|files| Ok(files.get(&FileName::LastSegment).map(SimFile::length)))
+    }
+
+    fn raise_last_segment(&self, number: u64) -> io::Result<()> {
+        self.files(|files| {
+            files.entry(FileName::LastSegment).or_default().lengthen(number);
+            Ok(())
+        })
+    }
+
     fn flush(&self, name: FileName) -> io::Result<()> {
         self.make(Op::Flush, Some(name), || self.file(name, SimFile::flush))
     }

@@ -98,6 +98,9 @@ impl<'a> ForkChange<'a> {
         let tree = self.tree;
         tree.check_owner(name, &pins.others)?;
         self.release_leftover()?;
+        if tree.names()?.contains(name) {
+            tree.set_unpinned_aside(&parent.pins()?)?;
+        }
         tree.delete(name, &pins.others)?;
         let made = self.build_and_pin(new);
         let is_refused = made.as_ref().is_err_and(|e| e.kind() != ErrorKind::OutcomeUnknown);

@@ -7,7 +7,7 @@ use crate::config::placement::FORKS;
 use crate::engine::format::file_name::{FileName, SETTINGS};
 use crate::engine::format::superblock::Geometry;
 use crate::engine::slot::forks::directories::{ForkTree, REMOVED};
-use crate::engine::slot::forks::files::{ForkFiles, unless_missing};
+use crate::engine::slot::forks::files::{ForkFiles, slots_in, unless_missing};
 use crate::engine::slot::forks::identity;
 use crate::engine::slot::forks::places::DirectoryLocks;
 use crate::engine::slot::forks::swap::ForkSwap;
@@ -57,6 +57,30 @@ impl ForkTree<'_> {
             files.sync_dir(changed).map_err(io_at(changed))?;
         }
         Ok(was_there)
+    }
+
+    /// Renames the directories of all forks that are not `pinned` to `.apart-<n>-<name>`, if a copy of the parent has
+    /// overwritten a later history. They may be forks of that history, rather than the leftovers of a crash (I102). The
+    /// caller must hold [`DirectoryLocks::of_change`].
+    pub fn set_unpinned_aside(self, pinned: &[(Uuid, String)]) -> Result<(), OpenError> {
+        let mut unpinned = self.names()?;
+        unpinned.retain(|name| pinned.iter().all(|(_, own)| own != name));
+        let has_files_aside = |slot: PathBuf| {
+            self.files.names(&slot).is_ok_and(|names| names.iter().any(|name| name.contains(".apart-")))
+        };
+        if unpinned.is_empty() || !self.in_reach().flat_map(|az| slots_in(az)).any(has_files_aside) {
+            return Ok(());
+        }
+        let others = Vec::from_iter(pinned.iter().map(|(id, _)| *id));
+        for name in unpinned.iter().filter(|name| self.check_owner(name, &others).is_ok()) {
+            for own in self.existing(name)? {
+                let mut places = (0..u32::MAX).map(|n| own.with_file_name(format!(".apart-{n}-{name}")));
+                let aside = places.find(|place| !self.files.exists(place)).unwrap_or_default();
+                self.files.rename(&own, &aside).map_err(io_at(&own))?;
+                sync_above(self.files, &own)?;
+            }
+        }
+        Ok(())
     }
 
     /// Writes the file that marks a fork as removed in each reachable AZ.

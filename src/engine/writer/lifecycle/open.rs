@@ -55,6 +55,8 @@ pub(crate) struct OpenVolume {
     retired: Mutex<bool>,
     io: &'static str,
     recovery_bytes: u64,
+    /// Whether this open found that a copy of the volume had overwritten a later history (I100).
+    pub was_overwritten: bool,
     /// The store that is kept in the volume's pages. A second handle to it must share the same instance.
     pub structure: Mutex<Option<Weak<dyn Any + Send + Sync>>>,
     /// The directory at which the volume's files are mounted.
@@ -245,6 +247,7 @@ impl OpenVolume {
             retired: Mutex::default(),
             io,
             recovery_bytes,
+            was_overwritten: false,
             structure: Mutex::default(),
             mounted: Mutex::default(),
             relatives: Arc::default(),

@@ -66,6 +66,7 @@ impl OpenVolume {
         let obsolete = opened.obsolete_below();
         let previous = opened.recovered.choice.decision.number;
         let recovery_bytes = opened.recovered.bytes_read;
+        let was_overwritten = opened.recovered.survey.overwritten.is_some();
         let (writes, io) = writes(&workers, &azs, &locks.lock().writes(), options, opened.geometry.pg_size)?;
         let stop_keeping = if let LogWrites::Uring(uring) = &writes { Some(uring.stop_keeping()) } else { None };
         let disk = Box::new(RealDisk::new(workers.clone(), writes, watch));
@@ -155,6 +156,7 @@ impl OpenVolume {
             retired: Mutex::default(),
             io,
             recovery_bytes,
+            was_overwritten,
             structure: Mutex::default(),
             mounted: Mutex::default(),
             relatives: Arc::default(),
