@@ -15,6 +15,7 @@ use crate::engine::remote::prune::NeededLog;
 use crate::engine::remote::{ownership, terms};
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::gate::{self, Applicant, FoundBackup};
+use crate::engine::shipping::home::Kinship;
 use crate::engine::shipping::restore_test::Drilled;
 use crate::engine::shipping::stored_states::{StoredState, each_commit};
 use crate::engine::shipping::{BackupResult, comparison, restore_test, wall_seconds};
@@ -226,7 +227,7 @@ impl Archive {
                  write there and run `quorate follow` here; only if it is no longer in use, take the backup back with \
                  `backup run --adopt`: that instance then has no backup"
             )))
-        } else if volume.inner.azs().is_some_and(|azs| Home::of(&azs.paths).is_copy_of(home)) {
+        } else if volume.inner.azs().is_some_and(|azs| Home::of(&azs.paths).kinship(home) == Kinship::Copy) {
             Err(BackupError::Mismatch(RemoteError::Copied { bucket, original: home.name() }.to_string()))
         } else if newest < noted.shipped {
             Err(BackupError::Mismatch(format!(
@@ -245,8 +246,16 @@ impl Archive {
     ///
     /// # Errors
     /// [`RemoteError::Lost`] or [`Damaged`](RemoteError::Damaged) names the first bad
-    /// object.
+    /// object, and [`BackupError::ForkMissing`] a fork whose first upload has not finished.
     pub fn verify(&self, all: bool) -> Result<Checked, BackupError> {
+        let checked = self.verify_objects(all)?;
+        self.check_has_forks()?;
+        Ok(checked)
+    }
+
+    /// Like [`Archive::verify`], but looks only for damage.
+    #[doc(hidden)]
+    pub fn verify_objects(&self, all: bool) -> Result<Checked, BackupError> {
         if let Some(damage) = self.damage() {
             return Err(damage.clone().into());
         }
@@ -267,7 +276,7 @@ impl Archive {
         ownership::check_claims(&log.calls, log.lineage.term)?;
         log.clear_object_cache();
         self.each_fork(|_, fork| {
-            let own = fork.verify(all)?;
+            let own = fork.verify_objects(all)?;
             checked.pieces += own.pieces;
             checked.bytes += own.bytes;
             Ok(())

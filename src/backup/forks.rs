@@ -1,6 +1,7 @@
 //! The named forks in a backup.
 
 use crate::backup::archive::Archive;
+use crate::engine::checkpoint::fork_pin::is_left_out;
 use crate::engine::reader::open_without_parent;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::fork_list::{ForkState, ListedFork};
@@ -38,6 +39,27 @@ impl Archive {
     /// The errors of the bucket, and of keys.
     #[doc(hidden)]
     pub fn forks_left_out(&self) -> Result<Vec<String>, BackupError> {
+        Ok(self.absent_forks()?.into_iter().map(|(_, name)| name).collect())
+    }
+
+    /// Fails if the backup lacks a fork of its newest state that was created with a backup.
+    #[doc(hidden)]
+    pub fn check_has_forks(&self) -> Result<(), BackupError> {
+        let missing = self.absent_forks()?.into_iter().find(|(id, _)| !is_left_out(*id));
+        missing.map_or(Ok(()), |(_, name)| Err(BackupError::unfinished_fork(&name)))
+    }
+
+    /// Like `check_has_forks`, but only for the volume's own forks, and lets one pass that is about to be listed as stored.
+    pub(super) fn check_first_uploads(&self) -> BackupResult<()> {
+        for fork in self.states.log.lineage.forks.iter().filter(|fork| fork.state == ForkState::Pending) {
+            if self.open_fork(fork.id, false).is_err_and(|e| e.is_without_state()) {
+                return Err(BackupError::unfinished_fork(&fork.name));
+            }
+        }
+        Ok(())
+    }
+
+    fn absent_forks(&self) -> BackupResult<Vec<(Uuid, String)>> {
         let list = &self.states.log.lineage.forks;
         let mut held: Vec<(Uuid, String)> = match self.states.open(&self.states.newest) {
             Err(BackupError::Key(KeyError::Missing { .. })) => {
@@ -46,12 +68,11 @@ impl Archive {
             newest => newest?.past.named_forks().collect(),
         };
         held.retain(|(id, _)| self.stored_forks().all(|fork| fork.id != *id));
-        let mut names: Vec<String> = held.into_iter().map(|(_, name)| name).collect();
         self.each_fork(|listed, fork| {
-            names.extend(fork.forks_left_out()?.iter().map(|inner| format!("{}/{inner}", listed.name)));
+            held.extend(fork.absent_forks()?.iter().map(|(id, inner)| (*id, format!("{}/{inner}", listed.name))));
             Ok(())
         })?;
-        Ok(names)
+        Ok(held)
     }
 
     /// The backup of one of the [`forks`](Archive::forks), to read or to check it. It is restored with its parent.

@@ -16,7 +16,7 @@ use crate::engine::quorum::epochs::reach;
 use crate::engine::remote::fork_list::ForkState;
 use crate::engine::seal::keyring::KeyList;
 use crate::engine::shipping::BackupResult;
-use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::error::{BackupError, FIRST_UPLOAD};
 use crate::engine::shipping::forks::identity_of_copy;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::mirror::{Mirror, MirrorTarget};
@@ -50,7 +50,7 @@ pub struct Restored {
     pub forks: Vec<(String, Moment)>,
     /// The forks that were not restored, each with the reason.
     pub forks_left_out: Vec<(String, String)>,
-    /// Whether a fork is missing although it was created with a backup.
+    /// Whether a fork is missing although it was created with a backup. Only [`Options::rescue`] allows that.
     pub lacks_forks: bool,
 }
 
@@ -82,8 +82,9 @@ impl Archive {
     /// The new volume has its own identity, and the snapshots that the state had. It is encrypted if the options have keys.
     /// It keeps cold log as the original did, unless [`Options::cold`] says otherwise.
     ///
-    /// The named forks of that state are restored too, as they were at that time.
-    /// [`Archive::restore_report`] reports which forks the backup is missing.
+    /// The named forks of that state are restored too, as they were at that time, except those without a backup. A fork that
+    /// the backup lacks, whose backup is damaged, or for which the time is ambiguous, is an error. To restore the rest,
+    /// open the archive with [`Options::rescue`].
     ///
     /// # Errors
     /// The errors of [`Archive::find`] and [`Volume::create`]. After an error or a kill the directories may hold an
@@ -92,8 +93,7 @@ impl Archive {
         Ok(self.restore_report(at, to)?.volume)
     }
 
-    /// Like [`Archive::restore`], but also reports the forks. A fork whose backup is damaged, or for which the time is
-    /// ambiguous, is an error, unless the archive was opened with [`Options::rescue`].
+    /// Like [`Archive::restore`], but also reports the forks.
     ///
     /// # Errors
     /// The errors of [`Archive::restore`].
@@ -114,6 +114,10 @@ impl Archive {
 
     fn restore_to(&self, at: Option<Point>, to: &Placement, show: ShowDownload<'_>) -> BackupResult<Restored> {
         self.states.log.check_is_root()?;
+        if at.is_none() && !self.is_rescue {
+            // Refuse before the download where that is possible.
+            self.check_first_uploads()?;
+        }
         let opened = self.open_unfinished(self.locate_state(at.clone())?, to, new_id()?, None, show)?;
         let w = &opened.writer;
         let mut forks = ForksRestore::default();
@@ -160,9 +164,7 @@ impl Archive {
                 None | Some(ForkState::Expired) => "the backup does not contain it".into(),
                 state => match self.restore_fork(parent, id, pin, &place, forks) {
                     Ok(()) => continue,
-                    Err(e) if e.is_without_state() && state != Some(ForkState::Stored) => {
-                        "its first upload had not finished".into()
-                    }
+                    Err(e) if e.is_without_state() && state != Some(ForkState::Stored) => FIRST_UPLOAD.into(),
                     Err(BackupError::NotKept(why)) => why,
                     Err(BackupError::History(
                         e @ (HistoryError::AmbiguousTime { .. } | HistoryError::SeveralHistories { .. }),
@@ -174,6 +176,9 @@ impl Archive {
                 },
             };
             place.delete(&self.options)?;
+            if !is_left_out(id) && !self.is_rescue {
+                return Err(BackupError::ForkMissing { name: place.name, why });
+            }
             forks.left_out.push((place.name, why));
             forks.lacks_forks |= !is_left_out(id);
             released.push(id);

@@ -159,8 +159,8 @@ impl Backup {
         self.claim_wait.min(stall_max / 2)
     }
 
-    /// Allows unencrypted pages to leave this machine. A directory bucket requires it only for the first upload of a
-    /// volume that has both a key and unencrypted pages.
+    /// Allows unencrypted pages to leave this machine. A directory bucket requires it only if the volume has a
+    /// key, and pages from before that key are still to be uploaded.
     pub fn plain(self, allow: bool) -> Backup {
         Backup { plain: allow, ..self }
     }

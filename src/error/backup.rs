@@ -77,11 +77,12 @@ pub enum RemoteError {
     /// The volume is a copy of the files of the backup's owner.
     #[error(
         "{bucket} is the backup of {original}, and this volume is a copy of its files; use another prefix or none, or, \
-         only if that volume is no longer in use, take over the backup with `backup run --adopt` (`Backup::adopt`)\
+         only if that volume was moved here or is no longer in use, take over the backup with `backup run --adopt` \
+         (`Backup::adopt`)\
          {IF_SYNCHRONOUS}"
     )]
     Copied { bucket: String, original: String },
-    /// The volume was told to adopt a backup whose owner is alive.
+    /// The backup's owner is alive, and the volume was told to adopt the backup, or is a copy of the owner's disks.
     #[error(
         "{bucket} is the backup of a volume that is in use; use another prefix, or stop that volume and its backup first"
     )]
@@ -128,7 +129,7 @@ pub enum RemoteError {
     /// Pages are not encrypted.
     #[error(
         "the volume has pages that are not encrypted, and {bucket} is not on this machine or is meant to be encrypted; \
-         encrypt and reseal it, or allow this with `--plain` (`Backup::plain`)"
+         encrypt it and run `quorate reseal`, or allow this with `--plain` (`Backup::plain`)"
     )]
     Plain { bucket: String },
     /// The wait timed out before the commits reached the bucket.

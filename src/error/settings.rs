@@ -14,20 +14,16 @@ pub enum SettingsError {
          delete the file `settings` in each slot's directory, and set them again with `quorate settings`"
     )]
     Damaged,
-    #[cfg(feature = "cli")]
     #[error("the settings were not changed: fewer than four slots can be used; reconnect a missing disk")]
     TooFew,
-    #[cfg(feature = "cli")]
     #[error(
         "the settings cannot be locked, possibly because another change is hung: {0}; `quorate info` shows each slot"
     )]
     Locked(io::Error),
     #[error("the settings were not changed: they could not be decoded again; please report this bug")]
     Undecodable,
-    #[cfg(feature = "cli")]
     #[error("the settings were not changed: {0}; `quorate info` shows each slot")]
     NotChanged(io::Error),
-    #[cfg(feature = "cli")]
     #[error("the settings may or may not have been changed: {0}; `quorate info` shows each slot")]
     InDoubt(io::Error),
 }

@@ -1,19 +1,27 @@
-//! Reads and writes the secrets of `quorate serve`, and keeps them encrypted with the volume's newest data key.
+//! Reads and writes the secrets of `quorate serve`, and keeps them and the secret settings encrypted with
+//! the volume's newest data key.
 
+use crate::base::time::{micros_of, wall_now};
 use crate::engine::disk::short_timeout::with_short_timeout;
+use crate::engine::format::settings::SettingValues;
+use crate::engine::seal::keyring::Keyring;
+use crate::engine::seal::secret_text;
+use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::dirs::SideDirs;
-use crate::engine::slot::side::secret_files;
+use crate::engine::slot::side::settings_file::{self, SettingsFile};
+use crate::engine::slot::side::{SideFile, secret_files};
 use crate::engine::writer::lifecycle::open::OpenVolume;
-use crate::error::HistoryError;
-use std::io::ErrorKind;
+use crate::error::{HistoryError, SettingsError};
+use std::convert::Infallible;
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 #[cfg(feature = "cli")]
 use {
-    crate::engine::seal::{key_store::KeyStore, secret_text},
-    crate::engine::slot::side::{SideFile, secret_files::SecretFile},
+    crate::engine::seal::key_store::KeyStore,
+    crate::engine::slot::side::secret_files::SecretFile,
     crate::{error::OpenError, volume::view::View},
     arc_swap::ArcSwap,
-    std::{io, sync::Arc},
+    std::sync::Arc,
 };
 
 /// Encrypts the secrets that are plain or have an older data key. A disk that is away is left for a later call.
@@ -24,12 +32,31 @@ pub(super) fn renew(volume: &OpenVolume) -> Result<(), HistoryError> {
     let single = single.filter(|_| azs.paths[0].ends_with("az-0"));
     let paths: Vec<PathBuf> = azs.present().into_iter().flatten().cloned().chain(single.map(Into::into)).collect();
     let dirs = SideDirs::of_any(&paths).waiting_as_usual();
+    let settings = renew_settings(volume, azs, &ring);
     let answers = with_short_timeout(|| dirs.each(move |dir| secret_files::renew(&**dir, &ring)));
     let mut failures = paths.into_iter().zip(answers).filter_map(|(path, answer)| Some((path, answer.err()?)));
     match failures.find(|(_, e)| !matches!(e.kind(), ErrorKind::NotFound | ErrorKind::TimedOut)) {
         Some((path, source)) => Err(HistoryError::Secrets { path, source }),
-        None => Ok(()),
+        None => settings.map_err(|e| HistoryError::Secrets { path: azs.paths[0].clone(), source: io::Error::other(e) }),
     }
+}
+
+/// A crash leaves the old settings in some slots at most, and the next open gives those the new ones.
+fn renew_settings(volume: &OpenVolume, azs: &Azs, ring: &Keyring) -> Result<(), SettingsError> {
+    let id = volume.writer.geometry.volume;
+    let slots = SideDirs::of_slots(azs.slots());
+    let live = volume.writer.replicator().quorum().live();
+    let Some(stored) = with_short_timeout(|| SettingsFile::to_read(Some(id)).read(&slots)) else { return Ok(()) };
+    let seal = |settings: &mut SettingValues| {
+        secret_text::seal_settings(ring, settings);
+        Ok::<(), Infallible>(())
+    };
+    let mut sealed = stored.settings.clone();
+    secret_text::seal_settings(ring, &mut sealed);
+    if sealed == stored.settings {
+        return Ok(());
+    }
+    settings_file::change(&slots, live, id, azs.file_mode, micros_of(wall_now()), seal).map(drop)
 }
 
 /// The secrets in a volume's directories. The default has no directory. Clones share their keys.
@@ -67,6 +94,24 @@ impl Secrets {
     /// Whether secrets are stored encrypted.
     pub fn are_encrypted(&self) -> bool {
         self.keys.load().list().is_some()
+    }
+
+    /// Whether the volume's data keys are at hand.
+    pub fn has_keys(&self) -> bool {
+        self.keys.load().ring().is_some()
+    }
+
+    /// Decrypts the secret settings. One whose key is not at hand stays encrypted.
+    pub fn open_settings(&self, settings: &mut SettingValues) {
+        let ring = self.keys.load().ring();
+        secret_text::convert_settings(settings, |name, it| secret_text::open(ring.as_deref(), name, &it).unwrap_or(it));
+    }
+
+    /// Encrypts the secret settings with the newest data key, if that is at hand.
+    pub fn seal_settings(&self, settings: &mut SettingValues) {
+        if let Some(ring) = self.keys.load().ring() {
+            secret_text::seal_settings(&ring, settings);
+        }
     }
 
     /// Reads a secret from each directory, with `None` where it is missing. A hung disk yields an error soon after another

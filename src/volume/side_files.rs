@@ -43,7 +43,10 @@ pub use crate::error::SettingsError;
 #[cfg(feature = "cli")]
 pub use crate::health::side_facts::{SERVE_MARK, of_missing_forks, of_stale_peers};
 #[cfg(feature = "cli")]
-pub use {crate::engine::seal::secret_text::is_sealed, crate::volume::secrets::Secrets};
+pub use {
+    crate::engine::seal::secret_text::{SECRET_SETTINGS, is_sealed},
+    crate::volume::secrets::Secrets,
+};
 
 /// The settings files of the six slots, as read at one moment. They can be read even if the volume cannot be opened.
 #[cfg(feature = "cli")]

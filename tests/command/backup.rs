@@ -104,32 +104,26 @@ fn the_state_after_a_rewind_passes_a_drill_and_is_restored() {
 fn a_backup_is_called_encrypted_only_without_plain_pages() {
     let (dir, a, url) = site();
     let (key, b) = (at(&dir, "key"), at(&dir, "b"));
-    // Whether the run warns, and what the status says.
     let ship = |volume: &str, url: &str| {
-        let shipped = run(&["backup", "run", volume, url, "--once", "--key", &key]);
-        assert_eq!(shipped.code, 0, "{}", shipped.err);
+        ok(&["backup", "run", volume, url, "--once", "--key", &key]);
         let status = json(&ok(&["backup", "status", url, "--json"]));
-        (
-            shipped.err.contains("will be uploaded unencrypted"),
-            status["encrypted"] == true,
-            status["partly_encrypted"] == true,
-        )
+        (status["encrypted"] == true, status["partly_encrypted"] == true)
     };
     ok(&["put", &a, "t", "k", "plain"]);
     ok(&["key", "new", &key]);
     ok(&["key", "set", &a, &key]);
     super::refuses(&["backup", "run", &a, &url, "--once", "--key", &key], &["not encrypted", "--plain"]);
     ok(&["backup", "run", &a, &url, "--once", "--key", &key, "--plain"]);
-    assert_eq!(ship(&a, &url), (false, false, true));
+    assert_eq!(ship(&a, &url), (false, true));
     ok(&["backup", "stop", &a]);
     ok(&["reseal", &a, "--key", &key]);
-    assert_eq!(ship(&a, &url), (false, false, true));
+    assert_eq!(ship(&a, &url), (false, true));
     assert!(ok(&["backup", "status", &url]).contains("partly encrypted"));
-    assert_eq!(ship(&a, &format!("{url}-resealed")), (false, true, false));
+    assert_eq!(ship(&a, &format!("{url}-resealed")), (true, false));
 
     ok(&["create", &b, "--key", &key]);
     ok(&["put", &b, "t", "k", "sealed", "--key", &key]);
-    assert_eq!(ship(&b, &format!("{url}-b")), (false, true, false));
+    assert_eq!(ship(&b, &format!("{url}-b")), (true, false));
 }
 
 #[test]

@@ -51,11 +51,18 @@ fn a_copy_cannot_take_the_backup_and_a_moved_volume_keeps_it() {
     common::copy(Path::new(&at("renamed")), Path::new(&at("db")));
     refuses(&["backup", "run", &at("db"), &url, "--once"], &["is a copy of its files"]);
     ok(&["backup", "run", &at("renamed"), &url, "--once"]);
-    // A move to another file system is a copy whose original is gone.
-    common::copy(Path::new(&at("renamed")), Path::new(&at("moved")));
-    refuses(&["backup", "run", &at("moved"), &url, "--once"], &[&at("renamed")]);
-    fs::remove_dir_all(at("renamed")).unwrap();
-    ok(&["backup", "run", &at("moved"), &url, "--once"]);
+    // It makes no difference where the original is.
+    common::copy(Path::new(&at("renamed")), Path::new(&at("second")));
+    fs::create_dir(at("other")).and_then(|()| fs::rename(at("renamed"), at("other/db"))).unwrap();
+    refuses(&["backup", "run", &at("second"), &url, "--once"], &[&at("renamed"), "--adopt"]);
+    let disks = ["a", "b", "c"].map(&at);
+    disks.iter().for_each(|disk| fs::create_dir(disk).unwrap());
+    ok(&["move", &at("other/db"), &disks.join(",")]);
+    fs::remove_dir_all(at("other")).unwrap();
+    let copies = ["a2", "b2", "c2"].map(&at);
+    disks.iter().zip(&copies).for_each(|(disk, copy)| common::copy(Path::new(disk), Path::new(copy)));
+    refuses(&["backup", "run", &copies.join(","), &url, "--once"], &["is a copy of its files"]);
+    ok(&["backup", "run", &disks.join(","), &url, "--once"]);
     assert_eq!([value(&[&url]), value(&[&url, "--fork", "trial"])], ["shipped"; 2]);
 
     ok(&["backup", "run", &at("copy"), &url, "--once", "--adopt"]);
@@ -149,5 +156,67 @@ fn no_flipped_bit_is_called_another_instance() {
         fs::write(&newest, damaged).unwrap();
         let said = run(&["backup", "run", &at("db"), &url, "--once"]).err;
         assert!(said.contains("is damaged") && !said.contains("--adopt"), "{place}: {said}");
+    }
+}
+
+#[test]
+fn a_volume_keeps_its_backup_when_all_of_its_disks_are_replaced_between_two_runs() {
+    let (_dir, url, at) = sites();
+    for az in 0..3 {
+        let disk = at(&format!("db/az-{az}"));
+        fs::remove_dir_all(&disk).and_then(|()| fs::create_dir(&disk)).unwrap();
+        ok(&["repair", &at("db")]);
+    }
+    ok(&["backup", "run", &at("db"), &url, "--once"]);
+}
+
+#[test]
+fn a_fork_without_its_first_upload_fails_the_checks_and_the_restore() {
+    let (_dir, url, at) = sites();
+    ok(&["fork", &at("db"), "local", "--no-backup"]);
+    ok(&["fork", &at("db"), "new"]);
+    let all_refuse = |target: &str| {
+        for check in ["status", "verify", "drill"] {
+            let said = run(&["backup", check, target]);
+            assert!(said.code == 1 && said.err.contains("the backup lacks the fork new"), "{check}: {}", said.err);
+        }
+    };
+    all_refuse(&at("db"));
+    // The fork's upload fails, because a file has the name of its directory in the bucket.
+    fs::rename(at("bucket/forks"), at("forks")).and_then(|()| fs::write(at("bucket/forks"), "")).unwrap();
+    assert_ne!(run(&["backup", "run", &at("db"), &url, "--once"]).code, 0);
+    fs::remove_file(at("bucket/forks")).and_then(|()| fs::rename(at("forks"), at("bucket/forks"))).unwrap();
+    all_refuse(&url);
+    let archive =
+        quorate::backup::Archive::open(quorate::backup::Bucket::url(&url).unwrap(), &Default::default()).unwrap();
+    let newest = archive.find(None).unwrap().lsn;
+    let restores = [None, Some(newest.into())].map(|point| archive.restore(point, at("restored")).unwrap_err());
+    for error in restores.into_iter().chain([archive.verify(false).unwrap_err()]) {
+        assert!(matches!(&error, quorate::backup::BackupError::ForkMissing { name, .. } if name == "new"), "{error}");
+    }
+    refuses(&["restore", &url, &at("restored")], &["the backup lacks the fork new", "--rescue"]);
+    assert_eq!(run(&["restore", &url, &at("restored"), "--rescue"]).code, 3);
+    assert_eq!(value(&[&at("restored"), "--fork", "trial"]), "shipped");
+    ok(&["backup", "run", &at("db"), &url, "--once"]);
+    assert!(ok(&["backup", "verify", &at("db")]).contains("does not include the fork local"));
+}
+
+#[test]
+#[cfg(feature = "encrypt")]
+fn pages_from_before_the_first_key_stay_out_of_an_existing_backup() {
+    const SECRET: &str = "a text that no thief may read";
+    let (_dir, url, at) = sites();
+    let (db, key) = (at("db"), at("key"));
+    ok(&["fork", &db, "trial", "--remove"]);
+    ok(&["put", &db, "t", "k", SECRET]);
+    ok(&["key", "new", &key]);
+    ok(&["key", "set", &db, &key]);
+    refuses(&["backup", "run", &db, &url, "--once", "--key", &key], &["not encrypted", "reseal", "--plain"]);
+    refuses(&["switch", &db, "--key", &key], &["not encrypted"]);
+    ok(&["reseal", &db, "--key", &key]);
+    ok(&["backup", "run", &db, &url, "--once", "--key", &key]);
+    assert_eq!(value(&[&url, "--key", &key]), SECRET);
+    for (object, bytes) in common::bytes_below(Path::new(&at("bucket"))) {
+        assert!(!String::from_utf8_lossy(&bytes).contains(SECRET), "{}", object.display());
     }
 }

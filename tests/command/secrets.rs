@@ -92,21 +92,47 @@ mod encrypted {
     }
 
     #[test]
-    fn settings_and_directories_take_no_password_and_no_key() {
+    fn server_options_are_encrypted_and_the_directories_take_no_key() {
         let dir = common::dir();
-        let [db, key, wrapped] = ["db", "key", "wrapped"].map(|name| format!("{}/{name}", text(dir.path())));
-        let option = "server-options=-c 'primary_conninfo=host=a password=hunter2'";
+        let [db, key, new, wrapped] =
+            ["db", "key", "new", "wrapped"].map(|name| format!("{}/{name}", text(dir.path())));
+        let option = "server-options=-c anything=hunter2";
+        let settings = || files_below(db.as_ref()).into_iter().filter(|file| text(file).contains("/settings"));
+        let check = |key: &str| {
+            for file in settings() {
+                assert!(!fs::read_to_string(&file).unwrap().contains("hunter2"), "{}", file.display());
+            }
+            for fork in [&[][..], &["--fork", "trial"]] {
+                assert!(ok(&[&["settings", &db, "--key", key], fork].concat()).contains("anything=hunter2"));
+            }
+        };
         ok(&["create", &db]);
         ok(&["key", "new", &format!("{db}/key")]);
         fails(&["key", "set", &db, &format!("{db}/key")], 1, &["a stolen disk"]);
         fs::rename(format!("{db}/key"), &key).unwrap();
         ok(&["settings", &db, option]);
-        fails(&["key", "set", &db, &key], 1, &["server-options contains a password"]);
-        ok(&["settings", &db, "server-options="]);
+        ok(&["fork", &db, "trial"]);
+        ok(&["settings", &db, option, "--fork", "trial"]);
+        let plain = Vec::from_iter(settings().map(|file| (fs::read(&file).unwrap(), file)));
         ok(&["key", "set", &db, &key]);
-        fails(&["settings", &db, option], 1, &["server-options contains a password"]);
-        #[cfg(feature = "serve")]
-        fails(&["serve", &db, "--engine=mariadb", "--key", &key, "--", "--report-password=a"], 1, &["a password"]);
+        check(&key);
+
+        // An earlier release has left all of them plain, or a crash some.
+        for count in [plain.len(), 5] {
+            plain[..count].iter().for_each(|(bytes, file)| fs::write(file, bytes).unwrap());
+            ok(&["put", &db, "t", "k", "v", "--key", &key]);
+            ok(&["put", &db, "t", "k", "v", "--key", &key, "--fork", "trial"]);
+            check(&key);
+        }
+
+        fails(&["settings", &db, "server-options=-c a=b", "port=1"], 1, &["key"]);
+        ok(&["settings", &db, "port=2"]);
+        assert!(ok(&["settings", &db]).contains("(encrypted)"));
+        ok(&["settings", &db, &format!("{option} -c long={}", "x".repeat(16_000)), "--key", &key]);
+        ok(&["key", "new", &new]);
+        ok(&["key", "set", &db, &new, "--key", &key]);
+        ok(&["fork", &db, "trial", "--reset", "--key", &new]);
+        check(&new);
         ok(&["key", "export", &db, &wrapped]);
         assert_eq!(mode(&wrapped), 0o600);
     }

@@ -92,7 +92,13 @@ fn a_text_is_loaded_whole_or_not_at_all() {
     assert!(refused.code == 1 && refused.err.contains("line 2: the line is not valid UTF-8"), "{}", refused.err);
     let loaded = load("id;name\r\n007;Zoë\r\n8;Bob\r\n".as_bytes());
     assert_eq!(loaded.out, "loaded users 2\n", "{}", loaded.err);
-    assert!(loaded.err.contains("with the columns id, name"), "{}", loaded.err);
+    let refused = load(b"Ada,London\nBob,Paris\n");
+    assert!(
+        refused.code == 1 && refused.err.contains("--header") && refused.err.contains("--columns"),
+        "{}",
+        refused.err
+    );
+    assert_eq!(ok(&["scan", v, "users"]).lines().count(), 2);
     assert_eq!(json(&ok(&["get", v, "users", "007"]))["name"], "Zoë");
     let long_key = format!("id,name\n9,Eve\n{},Dan\n", "k".repeat(5000));
     for (content, line, why) in [

@@ -15,6 +15,7 @@ use std::cell::Cell;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 pub type AnyWriter<'a> = quorate::any_writer::AnyWriter<'a, CliError>;
@@ -40,6 +41,8 @@ pub struct Context {
     pub state: StateChoice,
     /// The keys in `options`, as the command line names them.
     pub key_files: Vec<std::path::PathBuf>,
+    /// The secrets of the volume that this process serves, whose keys follow each key change. Clones share them.
+    pub secrets: Arc<OnceLock<quorate::side_files::Secrets>>,
     /// Whether `options` ask for packed pages. A store may pack without that.
     pub packs: bool,
     /// Whether `options` stagger the writes of small commits.
@@ -66,6 +69,7 @@ impl Context {
             rescue: false,
             state: StateChoice::default(),
             key_files: Vec::new(),
+            secrets: Arc::default(),
             packs: false,
             staggers: false,
             destroys: false,

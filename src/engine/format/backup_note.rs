@@ -25,6 +25,8 @@ pub struct BackupNote {
     /// The end of the newest gap in the backup's log. It is 0 if there is no gap, or if the states before the gap have
     /// expired. The value is used only for reporting.
     pub gap_below: Lsn,
+    /// A number below 2^63 that the bucket also has, by which it knows the volume in new directories. 0 if there is none.
+    pub token: u64,
     pub rpo: Duration,
     pub hold: u64,
     pub late: Late,
@@ -72,10 +74,11 @@ impl BackupNote {
         let flags = [self.late == Late::Hold, self.is_paused, self.is_fenced, self.wants_checkpoint].map(u64::from);
         let rpo = self.rpo.as_millis() as u64;
         let numbers = [self.term, self.position.0, self.shipped.0, rpo, self.hold, self.written_us, self.proved];
-        let optional = [self.acknowledged.0, self.is_away.into(), self.gap_below.0];
+        let optional = [self.acknowledged.0, self.is_away.into(), self.gap_below.0, self.token];
         let optional = match optional {
-            [0, 0, 0] => &optional[..0],
-            [_, _, 0] => &optional[..2],
+            [0, 0, 0, 0] => &optional[..0],
+            [_, _, 0, 0] => &optional[..2],
+            [.., 0] => &optional[..3],
             _ => &optional[..],
         };
         let numbers: Vec<String> = numbers.iter().chain(&flags).chain(optional).map(u64::to_string).collect();
@@ -103,6 +106,7 @@ impl BackupNote {
             acknowledged: Lsn(acknowledged),
             is_away: away == 1,
             gap_below: rest.get(2).copied().map_or(Lsn::NONE, Lsn),
+            token: rest.get(3).map_or(0, |token| token & (u64::MAX >> 1)),
             rpo: Duration::from_millis(rpo).min(crate::base::time::NEVER),
             hold,
             late: if late == 1 { Late::Hold } else { Late::Tell },

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 /// The maximum size of a settings file, in bytes.
-pub const RECORD_BYTES_MAX: usize = 64 << 10;
+pub const RECORD_BYTES_MAX: usize = 128 << 10;
 
 /// The values of settings, by name. Only the `quorate` command interprets them.
 pub type SettingValues = BTreeMap<String, String>;

@@ -2,6 +2,7 @@
 
 use crate::base::printable::hex;
 use crate::base::secret::Secret;
+use crate::engine::format::settings::SettingValues;
 use crate::engine::seal::cipher;
 use crate::engine::seal::keyring::Keyring;
 use crate::health::KeyUse;
@@ -9,7 +10,6 @@ use crate::health::KeyUse;
 const MARK: &str = "quorate-encrypted ";
 
 /// Whether the text of a secret's file is encrypted.
-#[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only the command asks"))]
 pub fn is_sealed(stored: &str) -> bool {
     stored.starts_with(MARK)
 }
@@ -35,6 +35,26 @@ pub fn open(ring: Option<&Keyring>, name: &str, stored: &str) -> Option<String> 
     let tag = text.split_off(text.len().checked_sub(size_of::<cipher::Tag>())?).try_into().ok()?;
     cipher::open(&key_of_files(&data_key), &[0; 12], name.as_bytes(), &mut text, &tag)?;
     String::from_utf8(text).ok()
+}
+
+/// The settings that hold free text, and so may hold a password: the server's options, now and at its last start.
+pub const SECRET_SETTINGS: [&str; 2] = ["server-options", "server-started-with"];
+
+/// Replaces the value of each secret setting by what `convert` makes of its name and value.
+pub fn convert_settings(settings: &mut SettingValues, convert: impl Fn(&str, String) -> String) {
+    for (name, value) in settings.iter_mut().filter(|(name, _)| SECRET_SETTINGS.contains(&name.as_str())) {
+        *value = convert(name, std::mem::take(value));
+        if is_sealed(value) {
+            value.truncate(value.trim_end().len());
+        }
+    }
+}
+
+/// Encrypts the secret settings with the newest data key. One that `ring` cannot open stays as it is.
+pub fn seal_settings(ring: &Keyring, settings: &mut SettingValues) {
+    convert_settings(settings, |name, stored| {
+        open(Some(ring), name, &stored).map_or(stored, |it| seal(ring, name, &it))
+    });
 }
 
 #[cfg(all(test, feature = "encrypt"))]

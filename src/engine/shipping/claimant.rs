@@ -12,6 +12,7 @@ use crate::engine::remote::log_object::{LogObjectHeader, Position};
 use crate::engine::remote::objects::{LINEAGES, Lineage, STANDS_IN};
 use crate::engine::remote::ownership::{self, Claimed};
 use crate::engine::shipping::gate::{self, Applicant, FoundBackup, Overlap, Role, ShipperRights};
+use crate::engine::shipping::home::Kinship;
 use crate::engine::shipping::origin::Origin;
 use crate::engine::shipping::{BackupResult, comparison};
 use crate::engine::snapshots::unshipped::next_range;
@@ -89,7 +90,10 @@ impl Claimant<'_> {
         self.admit(Some(&found))?;
         let is_mine = lineage.geometry.volume == self.own.geometry().volume;
         if is_mine {
-            found.original = self.home.is_copy_of(&lineage.home).then(|| lineage.home.name());
+            let kinship = self.home.kinship(&lineage.home);
+            found.original = (kinship == Kinship::Copy).then(|| lineage.home.name());
+            // A synchronous volume has watched the lease before it was opened.
+            found.may_be_twin = kinship == Kinship::ItselfOrTwin && lineage.lease.is_none();
             seeded_bug!(CopyUnnoticed: found.original = None);
         } else {
             found.replaced_at = self.replaced_at(&lineage)?;
@@ -217,6 +221,7 @@ impl Claimant<'_> {
                 term,
                 replaced_at: None,
                 original: None,
+                may_be_twin: false,
                 overlap: Overlap::Diverged { shipped: Lsn::NONE },
             }
         };

@@ -4,6 +4,7 @@
 //! bucket lacks.
 
 use crate::base::bugs::seeded_bug;
+use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::base::time::{micros_of, wall_now};
 use crate::bucket::Bucket;
@@ -12,11 +13,14 @@ use crate::config::options::Options;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::format::superblock::{ENTRIES_MAX, Geometry, Superblock};
 use crate::engine::remote::calls::Calls;
+use crate::engine::remote::home::Home;
+use crate::engine::remote::lease::RENEWALS;
 use crate::engine::remote::objects::{CLAIMS, Lineage, MARK, numbered};
 use crate::engine::remote::{RemoteResult, lease, log};
 use crate::engine::shipping::forks::former_writer;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::gate::{self, Applicant, FoundBackup};
+use crate::engine::shipping::home::Kinship;
 use crate::engine::shipping::own_writer;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
@@ -102,9 +106,25 @@ fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(),
         }
         // Test that the object store accepts writes by creating the lineage's claim again. That changes nothing,
         // because the claim already exists.
-        Ok(calls.create(&numbered(CLAIMS, lineage.term), MARK).map(drop)?)
+        calls.create(&numbered(CLAIMS, lineage.term), MARK)?;
+        check_no_twin(azs, newest.geometry, &calls, &lineage)
     };
     check().inspect_err(|e| note_failure(azs, e))
+}
+
+/// After a reboot or a remount, the volume may be a copy of the owner's disks. Fails if the lease is still being renewed.
+fn check_no_twin(azs: &Azs, own: Geometry, calls: &Calls, lineage: &Lineage) -> Result<(), OpenError> {
+    let Some(lease) = lineage.lease.filter(|_| lineage.geometry.volume == own.volume) else { return Ok(()) };
+    if Home::of(&azs.paths).kinship(&lineage.home) != Kinship::ItselfOrTwin {
+        return Ok(());
+    }
+    seeded_bug!(LiveOwnerIgnored: return Ok(()));
+    let renewed = log::highest(calls, RENEWALS)?;
+    clock::sleep(lease + lease / 10);
+    // The shipper deals with a standby that has taken over meanwhile.
+    let is_alive = log::highest(calls, RENEWALS)? > renewed
+        && log::newest_lineage(calls)?.is_some_and(|newest| newest.geometry.volume == own.volume);
+    if is_alive { Err(RemoteError::InUse { bucket: calls.name() }.into()) } else { Ok(()) }
 }
 
 /// Records the error in the backup note, so that other processes can see why the volume has no writer.

@@ -5,6 +5,8 @@ use crate::error::ErrorKind;
 use crate::error::older_releases::DIFFERS;
 use crate::error::{CloseError, FollowError, HistoryError, KeyError, OpenError, ReadError, RemoteError, WriteError};
 
+pub(crate) const FIRST_UPLOAD: &str = "its first upload has not finished";
+
 /// Why a backup, a restore or a standby has failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -74,6 +76,17 @@ pub enum BackupError {
         /// The error that occurred in the fork.
         cause: Box<BackupError>,
     },
+    /// The backup has no state of a fork that was created with a backup.
+    #[error(
+        "the backup lacks the fork {name}: {why}; let `quorate backup run` finish, or restore without that fork by \
+         passing --rescue (`Options::rescue`)"
+    )]
+    ForkMissing {
+        /// `NAME`, or `PARENT/NAME` for the fork of a fork.
+        name: String,
+        /// Why the backup has no state of it.
+        why: String,
+    },
     /// The running writer has refused, or does not respond.
     #[error(transparent)]
     Ask(#[from] crate::error::AskError),
@@ -94,7 +107,7 @@ impl BackupError {
             Self::Ask(e) => e.kind(),
             Self::Unsettled(_) | Self::SwitchUnfinished(_) => ErrorKind::OutcomeUnknown,
             Self::Mismatch(_) | Self::Differs { .. } => ErrorKind::Damaged,
-            Self::NotKept(_) => ErrorKind::NotFound,
+            Self::NotKept(_) | Self::ForkMissing { .. } => ErrorKind::NotFound,
             Self::Fork { cause, .. } | Self::NotPromoted(cause) => cause.kind(),
         }
     }
@@ -102,6 +115,7 @@ impl BackupError {
     pub(crate) fn of_fork(self, fork: &str) -> BackupError {
         match self {
             Self::Fork { name, cause } => Self::Fork { name: format!("{fork}/{name}"), cause },
+            missing @ Self::ForkMissing { .. } => missing,
             cause => Self::Fork { name: fork.into(), cause: Box::new(cause) },
         }
     }
@@ -118,6 +132,12 @@ impl BackupError {
     /// Whether the error means that the backup's first upload has not finished.
     pub(crate) fn is_without_state(&self) -> bool {
         matches!(self, Self::Remote(RemoteError::NoBackup { .. } | RemoteError::Seeding { .. }))
+    }
+
+    /// The error for a fork whose first upload has not finished.
+    #[doc(hidden)]
+    pub fn unfinished_fork(name: &str) -> BackupError {
+        Self::ForkMissing { name: name.into(), why: FIRST_UPLOAD.into() }
     }
 
     /// Turns an error that says "no backup yet" into one that says "the backup is lost". It is for a fork whose backup

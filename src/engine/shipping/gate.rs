@@ -45,6 +45,8 @@ pub struct FoundBackup {
     pub replaced_at: Option<Lsn>,
     /// Where the owner lives, if the volume is a copy of its files.
     pub original: Option<String>,
+    /// The volume is the owner, or a copy of its disks that looks the same.
+    pub may_be_twin: bool,
     pub overlap: Overlap,
 }
 
@@ -75,7 +77,7 @@ impl Applicant {
 impl FoundBackup {
     pub fn of(lineage: &Lineage) -> FoundBackup {
         let Lineage { geometry: owner, term, .. } = *lineage;
-        FoundBackup { owner, term, replaced_at: None, original: None, overlap: Overlap::Unknown }
+        FoundBackup { owner, term, replaced_at: None, original: None, may_be_twin: false, overlap: Overlap::Unknown }
     }
 }
 
@@ -110,6 +112,9 @@ pub fn admit(bucket: String, own: &Applicant, found: Option<&FoundBackup>) -> Re
         (Some(shipped), ..) => RemoteError::Fenced { bucket, shipped },
         (_, Some(original), _) => RemoteError::Copied { bucket, original: original.clone() },
         (.., Overlap::Unknown) => return Ok(()),
+        (.., Overlap::Whole { .. }) if found.may_be_twin && !rights.is_owner_silent => {
+            return Err(RemoteError::InUse { bucket });
+        }
         // A restore of the newest state continues the backup of an original that is gone.
         (.., Overlap::Whole { .. }) if is_owner || rights.is_owner_silent => return Ok(()),
         (.., Overlap::Behind { shipped, own }) if is_owner => RemoteError::Behind { bucket, shipped, own },
@@ -136,13 +141,16 @@ mod tests {
             Geometry { volume: id(1), log: id(1), page_size: 4096, block_size: 4096, pg_size: 1 << 30, is_fork: false };
         let shipped = Lsn(9);
         let overlap = Overlap::Whole { shipped };
-        let own = FoundBackup { owner: geometry, term: 5, replaced_at: None, original: None, overlap };
+        let own =
+            FoundBackup { owner: geometry, term: 5, replaced_at: None, original: None, may_be_twin: false, overlap };
         let other = FoundBackup { owner: Geometry { volume: id(2), ..geometry }, ..own.clone() };
         let unrelated = FoundBackup { owner: Geometry { log: id(2), ..other.owner }, ..own.clone() };
         let older = FoundBackup { term: 4, ..own.clone() };
         let newer = FoundBackup { overlap: Overlap::Behind { shipped, own: Lsn(8) }, ..own.clone() };
         let diverged = FoundBackup { overlap: Overlap::Diverged { shipped }, ..own.clone() };
         let copied = FoundBackup { original: Some("there".into()), ..own.clone() };
+        let twin = FoundBackup { may_be_twin: true, ..own.clone() };
+        let stale_twin = FoundBackup { may_be_twin: true, ..newer.clone() };
         let promoted = FoundBackup { replaced_at: Some(shipped), ..other.clone() };
         let ships = |adopt, anew, is_owner_silent| Role::Shipper(ShipperRights { adopt, anew, is_owner_silent });
         let roles = [
@@ -162,6 +170,8 @@ mod tests {
             (Some(newer), "ok Behind Behind Behind InUse ok"),
             (Some(diverged), "ok Diverged Diverged Diverged InUse ok"),
             (Some(copied), "ok Copied Copied Copied InUse ok"),
+            (Some(twin), "ok InUse InUse ok InUse ok"),
+            (Some(stale_twin), "ok Behind Behind Behind InUse ok"),
             (Some(promoted), "ok Fenced Fenced Fenced InUse ok"),
         ] {
             let reason = |role| {

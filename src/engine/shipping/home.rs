@@ -1,11 +1,23 @@
-//! Finds out where a volume lives, and whether it is a copy of a backup's owner or that owner after a move.
+//! Finds out where a volume lives, and whether it is the owner of a backup or a copy of it. Only evidence that a copy
+//! cannot have counts, so it does not matter where the original is.
 
 use crate::base::lsn::{Slot, format};
 use crate::base::printable::{PrintablePath, printable};
 use crate::engine::remote::home::Home;
 use crate::engine::slot::placement::{each_az, slot_path};
+use crate::engine::slot::side::backup_files;
+use crate::engine::slot::side::dir::{HAS_BIRTH_TIME, identity};
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+
+/// What a volume is to the owner of a backup that has the same identity.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Kinship {
+    Itself,
+    /// The owner after a reboot or on another machine, or else a copy of its disks. Only the bucket can tell which.
+    ItselfOrTwin,
+    Copy,
+}
 
 impl Home {
     /// The home of the volume with these AZs. It is unknown for a temporary volume, which has none.
@@ -14,34 +26,32 @@ impl Home {
             return Home::default();
         }
         let host = rustix::system::uname().nodename().to_bytes().to_vec();
-        Home {
-            host,
-            paths: paths.clone(),
-            inodes: in_first_slots(paths, identify).map(|found| found.map_or(0, |found| found.1)),
+        let boot = crate::os::process::boot();
+        let boot = crc32fast::hash(if boot.is_empty() { &host } else { boot.as_bytes() }).into();
+        let found = first_slots(paths);
+        let (devices, inodes) = (found.map(|found| found.0), found.map(|found| found.1));
+        let noted = backup_files::read_note(paths).map(|note| note.token);
+        let token = noted.into_iter().chain(inodes).find(|token| *token != 0).unwrap_or(0);
+        Home { host, paths: paths.clone(), inodes, devices, boot, token }
+    }
+
+    /// What a volume that lives here is to the one that lived at `recorded`.
+    pub fn kinship(&self, recorded: &Home) -> Kinship {
+        match kinship(self, recorded) {
+            Kinship::ItselfOrTwin if self.is_beside(recorded) => Kinship::Copy,
+            kinship => kinship,
         }
     }
 
-    /// Whether a volume that lives here is a copy of the one that lived at `recorded`.
-    pub fn is_copy_of(&self, recorded: &Home) -> bool {
-        self != recorded && is_copy(self, recorded, self.is_beside(recorded))
-    }
-
-    /// Whether the volume that lived at `recorded` is still on this machine, in other directories than these. It is
-    /// also found if it was renamed within its parent directory.
+    /// Whether the volume that lived at `recorded` is still there, on this machine and in other directories than these.
     pub fn is_beside(&self, recorded: &Home) -> bool {
         if self.host.is_empty() || self.host != recorded.host {
             return false;
         }
-        let inodes = recorded.inodes;
-        let find = move |slot: &Path| {
-            let is_recorded = |found: &(u64, u64)| inodes.contains(&found.1);
-            identify(slot)
-                .filter(is_recorded)
-                .or_else(|| renamed(slot)?.filter_map(|it| identify(&it)).find(is_recorded))
-        };
-        let own = in_first_slots(&self.paths, identify);
-        let there = Vec::from_iter(in_first_slots(&recorded.paths, find).into_iter().flatten());
-        there.len() >= 2 && there.iter().all(|found| !own.contains(&Some(*found)))
+        let own = first_slots(&self.paths);
+        let mut there = first_slots(&recorded.paths).to_vec();
+        there.retain(|(_, inode)| *inode != 0 && recorded.inodes.contains(inode));
+        there.len() >= 2 && there.iter().all(|found| !own.contains(found))
     }
 
     /// The host and the directories, for messages.
@@ -53,57 +63,53 @@ impl Home {
     }
 }
 
-/// Calls `inspect` with the directory of each AZ's first slot. `None` for a disk that does not answer.
-fn in_first_slots(
-    paths: &[PathBuf; 3],
-    inspect: impl Fn(&Path) -> Option<(u64, u64)> + Send + Sync + 'static,
-) -> [Option<(u64, u64)>; 3] {
+/// The device and the identity of each AZ's first slot. Zeros for one that is missing or does not answer.
+fn first_slots(paths: &[PathBuf; 3]) -> [(u64, u64); 3] {
     let slots = [0, 2, 4].map(|slot| slot_path(paths, Slot(slot)));
-    each_az(slots.each_ref().map(Some), inspect).0.map(Option::flatten)
+    let found = each_az(slots.each_ref().map(Some), |slot| slot.metadata().ok()).0;
+    found.map(|meta| meta.flatten().map_or((0, 0), |meta| (meta.dev() % format::NUMBER_LIMIT, identity(&meta))))
 }
 
-/// The device and the inode hash of a directory.
-fn identify(directory: &Path) -> Option<(u64, u64)> {
-    let meta = directory.metadata().ok()?;
-    let birth = meta.created().map_or(0, crate::base::time::micros_of);
-    Some((meta.dev(), (meta.ino().rotate_left(32) ^ birth) % (format::NUMBER_LIMIT - 1) + 1))
-}
-
-/// The paths that a slot may have if the volume's directory was renamed within its parent.
-fn renamed(slot: &Path) -> Option<impl Iterator<Item = PathBuf>> {
-    const NEIGHBORS_MAX: usize = 10_000;
-    let az = slot.parent()?;
-    let volume = if ["az-0", "az-1", "az-2"].iter().any(|name| az.ends_with(name)) { az.parent()? } else { az };
-    let below = slot.strip_prefix(volume).ok()?;
-    Some(volume.parent()?.read_dir().ok()?.flatten().take(NEIGHBORS_MAX).map(move |entry| entry.path().join(below)))
-}
-
-/// Other directories on the same machine count as a move once the original is gone. From another machine the original
-/// cannot be seen, so there only the same disks count as a move.
-fn is_copy(own: &Home, recorded: &Home, is_original_beside: bool) -> bool {
-    let has_same_disks = own.inodes.iter().any(|inode| *inode != 0 && recorded.inodes.contains(inode));
-    let are_known = !own.host.is_empty() && !recorded.host.is_empty();
-    is_original_beside || are_known && own.host != recorded.host && !has_same_disks
+fn kinship(own: &Home, recorded: &Home) -> Kinship {
+    if own.host.is_empty() || recorded.host.is_empty() {
+        return Kinship::Itself;
+    }
+    let shared = Vec::from_iter((0..3).filter(|az| own.inodes[*az] != 0 && own.inodes[*az] == recorded.inodes[*az]));
+    let has_same_devices = shared.is_empty() || shared.iter().any(|az| own.devices[*az] == recorded.devices[*az]);
+    // A file system without birth times, as in a sandbox, may number its inodes anew at each start.
+    let has_only_its_place = own.inodes.iter().all(|inode| inode & HAS_BIRTH_TIME == 0)
+        && (&own.host, &own.paths) == (&recorded.host, &recorded.paths);
+    match !shared.is_empty() || own.token != 0 && own.token == recorded.token {
+        true if own.boot == recorded.boot && has_same_devices => Kinship::Itself,
+        false if !has_only_its_place => Kinship::Copy,
+        _ => Kinship::ItselfOrTwin,
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::Kinship::{Copy, Itself, ItselfOrTwin};
     use super::*;
 
     #[test]
-    fn a_move_is_told_from_a_copy() {
-        let home = |host: &str, inodes| Home { host: host.into(), paths: ["a", "b", "c"].map(Into::into), inodes };
-        let recorded = home("here", [1, 2, 0]);
-        for (story, own, is_original_beside, expected) in [
-            ("cp", home("here", [4, 5, 6]), true, true),
-            ("a mounted snapshot", home("here", [1, 2, 3]), true, true),
-            ("mv to another file system", home("here", [4, 5, 6]), false, false),
-            ("rsync to another machine", home("there", [4, 5, 0]), false, true),
-            ("a new host name and a new disk", home("there", [4, 2, 6]), false, false),
-            ("a temporary volume", Home::default(), false, false),
+    fn only_evidence_makes_a_volume_the_owner() {
+        let paths = ["a", "b", "c"].map(PathBuf::from);
+        let recorded = Home { host: "here".into(), paths, inodes: [1, 3, 0], devices: [7, 8, 0], boot: 1, token: 1 };
+        let like = || recorded.clone();
+        let elsewhere = ["d", "e", "f"].map(PathBuf::from);
+        for (story, own, expected) in [
+            ("a rename, in another container", Home { host: "there".into(), paths: elsewhere, ..like() }, Itself),
+            ("two new disks", Home { inodes: [5, 3, 9], devices: [1, 8, 1], token: 5, ..like() }, Itself),
+            ("`quorate move`", Home { inodes: [5, 7, 9], devices: [1, 2, 3], ..like() }, Itself),
+            ("a reboot, or a cloned machine", Home { boot: 2, ..like() }, ItselfOrTwin),
+            ("a move and a reboot", Home { inodes: [5, 7, 9], boot: 2, ..like() }, ItselfOrTwin),
+            ("renamed disks, or a mounted snapshot", Home { devices: [1, 2, 3], ..like() }, ItselfOrTwin),
+            ("a copy in the original's place", Home { inodes: [5, 7, 0], token: 5, ..like() }, Copy),
+            ("a sandbox", Home { inodes: [2, 4, 6], token: 2, ..like() }, ItselfOrTwin),
+            ("a copy in a sandbox", Home { inodes: [2, 4, 6], token: 2, host: "there".into(), ..like() }, Copy),
+            ("a temporary volume", Home::default(), Itself),
         ] {
-            assert_eq!(is_copy(&own, &recorded, is_original_beside), expected, "{story}");
-            assert!(!is_copy(&own, &Home::default(), false), "{story}");
+            assert_eq!([&recorded, &Home::default()].map(|it| kinship(&own, it)), [expected, Itself], "{story}");
             let mut bytes = Vec::new();
             own.encode(&mut bytes);
             assert_eq!(Home::decode(&mut &bytes[..]), Some(own));

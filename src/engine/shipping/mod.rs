@@ -43,7 +43,7 @@ pub(crate) mod error;
 pub(crate) mod following;
 pub(crate) mod forks;
 pub(crate) mod gate;
-mod home;
+pub mod home;
 mod inventory;
 mod lease_holder;
 pub(crate) mod mirror;

@@ -83,6 +83,8 @@ pub struct Shipper<'a> {
     /// Whether the backup's owner, which this volume is to replace, has shown no sign of life.
     is_owner_silent: bool,
     home: Home,
+    /// Whether the volume was unencrypted when this shipper started.
+    began_without_key: bool,
     /// Whether a failure to write the backup note has already been reported.
     has_reported_note_error: bool,
     /// When the shipper last tried to free space in the bucket and found nothing to delete.
@@ -99,13 +101,14 @@ impl<'a> Shipper<'a> {
     ) -> Shipper<'a> {
         let now = clock::now();
         let is_fork = origin.reader().geometry().is_fork;
+        let home = if is_fork { Home::default() } else { Home::of(&origin.azs().paths) };
         Shipper {
             origin,
             backup: backup.clone(),
             calls: Calls(backup.bucket.clone()),
             family,
             forks: Default::default(),
-            note,
+            note: BackupNote { token: home.token, ..note },
             stage: ShipperStage::Detached,
             pace: UploadPace::new(now, wall_now()),
             maintenance: Default::default(),
@@ -119,7 +122,8 @@ impl<'a> Shipper<'a> {
             was_attached: false,
             // The root volume has decided for its forks.
             is_owner_silent: is_fork && backup.adopt,
-            home: if is_fork { Home::default() } else { Home::of(&origin.azs().paths) },
+            home,
+            began_without_key: origin.reader().key_store.list().is_none(),
             has_reported_note_error: false,
             space_sought: None,
             plan: LineagePlan::default(),
@@ -150,6 +154,7 @@ impl<'a> Shipper<'a> {
                 {
                     return Ok(end);
                 }
+                Err(BackupError::Remote(RemoteError::InUse { .. })) if self.origin.order() == ShipperOrder::Quit => (),
                 Err(e) => {
                     self.failed(e, order)?;
                     self.origin.expect_verdict(None);
@@ -347,13 +352,14 @@ impl<'a> Shipper<'a> {
                 complete == before.complete || has_caught_up(),
                 "I80: a lineage would count before it has caught up"
             );
-            // The owner of a key expects a new backup to be encrypted, wherever it is.
-            let is_new_with_key = before.complete.is_none() && self.origin.reader().key_store.list().is_some();
-            let is_allowed = if is_new_with_key { self.backup.plain } else { self.backup.allows_plain() };
+            // The owner of a key expects every upload to be encrypted, wherever it goes. Only a backup that was running
+            // when the volume got its first key finishes the log that it was about to ship.
+            let expects_encryption = self.origin.reader().key_store.list().is_some()
+                && (before.complete.is_none() || !self.began_without_key);
+            let is_allowed = if expects_encryption { self.backup.plain } else { self.backup.allows_plain() };
             let is_refused = object.has_plain_pages && !is_allowed;
-            // If the first upload is refused because it has unencrypted pages, do not retain log for the backup. The
-            // user must re-encrypt the volume, and retained log would keep the unencrypted pages from being freed.
-            self.note.hold = if is_refused && before.complete.is_none() { 0 } else { self.backup.hold };
+            // Retain no log for a backup that refuses it, so that a reseal can free the unencrypted pages.
+            self.note.hold = if is_refused { 0 } else { self.backup.hold };
             if is_refused {
                 return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
             }

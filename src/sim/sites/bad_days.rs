@@ -4,7 +4,8 @@
 use super::checker::{Checker, Finding, report};
 use super::machine::SiteMachine;
 use crate::backup::{self, Archive, Backup, BackupError, StandbyHealth};
-use crate::engine::remote::objects::LOG_OBJECTS;
+use crate::engine::remote::home::Home;
+use crate::engine::remote::objects::{LINEAGES, LOG_OBJECTS, Lineage};
 use crate::sim::SimulatedStore;
 use crate::waits::{PATIENCE, let_time_pass, until};
 use crate::{Lsn, Options, PageId, RemoteError, Volume};
@@ -162,6 +163,41 @@ fn a_copy_is_started_while_the_primary_is_closed(day: &mut BadDay) {
     day.commit_and_follow();
 }
 
+/// Makes `machine` look to the bucket like a copy of the owner's disks on other devices.
+fn make_twin(day: &BadDay, machine: &SiteMachine) {
+    let home = Home::of(&[0, 1, 2].map(|az| machine.path().join(format!("az-{az}"))));
+    day.store.with_objects(|objects| {
+        let (_, newest) = objects.iter_mut().find(|(name, _)| name.starts_with(LINEAGES)).unwrap();
+        let mut lineage = Lineage::decode(newest).unwrap();
+        lineage.home.paths.clone_from(&home.paths);
+        lineage.home.devices = if lineage.home.inodes == home.inodes { [0; 3] } else { lineage.home.devices };
+        (lineage.home.inodes[0], lineage.home.devices[0]) = (home.inodes[0], home.devices[0] + 1);
+        *newest = lineage.encode().unwrap();
+    });
+}
+
+fn a_twin_starts_beside_the_primary_and_the_primary_reboots(day: &mut BadDay) {
+    copy(&day.a.path(), &day.c.path());
+    for _ in 0..2 {
+        make_twin(day, &day.c);
+        let twin = Volume::open(day.c.path(), &day.c.options().backup(day.c.backup_with(day.lease)));
+        let shipped = twin.map(|twin| {
+            let mut mtr = twin.begin();
+            mtr.patch(PageId::ROOT, 100, &[1]);
+            mtr.commit()?.wait_shipped(PATIENCE)
+        });
+        if !["InUse", "Copied", "Behind", "Diverged"].iter().any(|it| format!("{shipped:?}").contains(it)) {
+            report(Finding::Admitted, format!("{shipped:?}"));
+        }
+        // The twin is behind from now on.
+        day.commit_and_follow();
+        day.close();
+        make_twin(day, &day.a);
+        day.open();
+        day.commit_and_follow();
+    }
+}
+
 fn the_bucket_is_emptied_and_filled_again(day: &mut BadDay) {
     for _ in 0..40 {
         day.close();
@@ -203,6 +239,7 @@ super::test_schedules! {
     an_older_restore_adopts_the_backup: StandbyDiscards => Discarded,
     a_drill_adopts_the_backup_of_a_live_primary: LiveOwnerIgnored => Admitted,
     a_copy_is_started_while_the_primary_is_closed: CopyUnnoticed => Admitted,
+    a_twin_starts_beside_the_primary_and_the_primary_reboots: LiveOwnerIgnored => Admitted,
     the_bucket_is_emptied_and_filled_again: TermsStartAgain => Late,
     a_new_upload_is_damaged_before_the_standby_has_it: OldStateGivenUpEarly => Discarded,
 }

@@ -18,10 +18,9 @@ use crate::output::render;
 use crate::signals;
 use clap::{Args, Subcommand, ValueEnum};
 use quorate::backup::{self, Archive, Backup, Bucket, Late};
-use quorate::{BackupHealth, ConditionKind, Event, LogKind, Lsn, Options, Volume};
+use quorate::{BackupHealth, ConditionKind, Event, Lsn, Options};
 use serde_json::{Value, json};
 use std::io::{self, Read, Write};
-use std::ops::ControlFlow;
 use std::time::Duration;
 
 /// Help for URL.
@@ -48,7 +47,7 @@ pub enum BucketCommand {
         volume: VolumePath,
         /// The bucket [default: the volume's backup bucket]
         url: Option<String>,
-        /// Allow uploading unencrypted pages to a bucket that the volume has not used before
+        /// Allow uploading unencrypted pages to a new bucket, or pages from before the volume's first key
         #[arg(long)]
         plain: bool,
         /// The site that takes over, by its host or its name in `cluster status` [default: the lowest standby-tier]
@@ -117,7 +116,7 @@ pub struct ShipArguments {
     /// Interval between restore tests
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = parse::time)]
     drill: Duration,
-    /// Allow unencrypted pages to leave this machine
+    /// Allow unencrypted pages to leave this machine, or pages from before the volume's first key to be uploaded
     #[arg(long)]
     plain: bool,
     /// Take over the backup from another volume, such as the original of a restored one. That volume loses its backup.
@@ -207,7 +206,7 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     }
     super::server_checks::check_outside(ctx, volume, None, "a backup")?;
     let is_stopped = (!once).then(signals::stop_flag).transpose()?;
-    warn_before_shipping(ctx, volume, &bucket, *plain)?;
+    warn_before_shipping(ctx, volume, &bucket)?;
     if !once {
         sites::leave(&settings::health(ctx, volume)?, Some(bucket.name()));
     }
@@ -220,7 +219,7 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
             None => Ok(()),
         },
         // The volume cannot tell what the backup has found, so check the bucket itself.
-        Err(_) => stored().and_then(|stored| stored.verify(false)).map(drop),
+        Err(_) => stored().and_then(|stored| stored.verify_objects(false)).map(drop),
     };
     verified.map_err(|e| {
         CliError::partial(format!("the log was shipped up to LSN {shipped}, but the backup is incomplete: {e}"))
@@ -234,9 +233,8 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     ctx.print(json!({ "bucket": bucket.name(), "shipped": shipped.0 }), text)
 }
 
-/// Warns about a lost fork, a bucket on the volume's disk, a backup that this one replaces, and pages that are uploaded
-/// unencrypted.
-pub fn warn_before_shipping(ctx: &Context, volume: &VolumePath, bucket: &Bucket, plain: bool) -> Result<(), CliError> {
+/// Warns about a lost fork, a bucket on the volume's disk, and a backup that this one replaces.
+pub fn warn_before_shipping(ctx: &Context, volume: &VolumePath, bucket: &Bucket) -> Result<(), CliError> {
     let reader = ctx.open_reader(volume)?;
     if let Err(lost) = super::forks::check_none_missing(ctx, volume, &reader) {
         warn(lost.message);
@@ -253,12 +251,6 @@ pub fn warn_before_shipping(ctx: &Context, volume: &VolumePath, bucket: &Bucket,
             other.bucket
         ));
     }
-    if !plain && !is_new && has_plain_to_ship(ctx, volume, bucket) {
-        warn(
-            "pages written before the volume's first key will be uploaded unencrypted; `quorate reseal` encrypts \
-             them, and `quorate backup status` shows when none are left in the bucket",
-        );
-    }
     Ok(())
 }
 
@@ -268,26 +260,6 @@ fn keeps_more(ctx: &Context, bucket: &Bucket, keep: Option<Duration>) -> Result<
         Err(backup::BackupError::Remote(quorate::RemoteError::NoBackup { .. })) => Ok(false),
         archive => Ok(archive.map(|archive| keep.is_some_and(|keep| keep < archive.keep()))?),
     }
-}
-
-/// Whether a volume with a key has plain pages that the bucket has not got yet. The backup itself tells of errors.
-fn has_plain_to_ship(ctx: &Context, volume: &VolumePath, bucket: &Bucket) -> bool {
-    // Only a reader without a key tells plain records from encrypted ones.
-    let options = ctx.options.clone().keys(None).caretaker(true);
-    let Ok(reader) = Volume::open_read_only(volume.0.clone(), &options) else { return false };
-    let health = reader.own_health();
-    let from = health.backup.filter(|own| own.bucket == bucket.name()).map_or(Lsn(0), |own| own.shipped);
-    let mut is_plain = false;
-    if health.sealing.is_some_and(|sealing| sealing.plain_bytes > 0) {
-        reader.log(from, |record| {
-            let kind = record.map(|record| record.kind).ok();
-            is_plain = matches!(kind, Some(LogKind::Image | LogKind::Delta));
-            let has_no_page =
-                matches!(kind, Some(LogKind::Filler | LogKind::Table | LogKind::Manifest | LogKind::Free));
-            if has_no_page { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        });
-    }
-    is_plain
 }
 
 fn switch(
@@ -330,8 +302,10 @@ fn switch(
         archive::refuse_if_incomplete(ctx, &bucket, refusal)?;
     }
     let name = successor.as_ref().map(|site| site.volume.to_string());
-    let served = if is_usual { super::cluster::switch(ctx, volume, &bucket, name.as_deref())? } else { None };
-    let end = served.map_or_else(|| give_up(ctx, volume, bucket.clone(), plain || is_own, name.as_deref()), Ok)?;
+    let is_allowed = || settings::read(ctx, volume).is_ok_and(|settings| settings.is_on(Setting::BackupPlain));
+    let plain = plain || is_own && (health.sealing.is_none() || is_allowed());
+    let served = if is_usual { super::cluster::switch(ctx, volume, &bucket, plain, name.as_deref())? } else { None };
+    let end = served.map_or_else(|| give_up(ctx, volume, bucket.clone(), plain, name.as_deref()), Ok)?;
     let stored = backup::Archive::open(bucket.clone(), &ctx.options).and_then(|archive| archive.forks());
     let forks = stored.map_err(CliError::from).and_then(|stored| forks_but(ctx, volume, &stored));
     let forks = forks.map_err(|e| {

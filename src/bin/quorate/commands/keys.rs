@@ -7,7 +7,7 @@ pub use reseal::{ResealArguments, reseal};
 
 use crate::cli_error::{CliError, at_path};
 use crate::commands::protection::Protection;
-use crate::commands::{family, files, settings};
+use crate::commands::{family, files};
 use crate::context::Context;
 use crate::help::examples;
 use crate::input::common_flags::{SOURCE, VOLUME};
@@ -106,9 +106,6 @@ fn set(keyless: Context, given: Options, path: &VolumePath, names: &[PathBuf]) -
     let keys = named(names)?.ok_or_else(|| CliError::usage("specify a key"))?;
     let before = keyless.open_reader(path)?.own_health();
     check_kept_elsewhere(names, path)?;
-    if before.sealing.is_none() {
-        settings::check_no_password(&settings::read(&keyless, path)?, &Default::default())?;
-    }
     let forks = family::forks(&keyless.options, path)?;
     if let Some(sealing) = &before.sealing {
         let is_removed = || Ok(!lock_out::removed(sealing, &keys.ids().map_err(CliError::new)?).is_empty());

@@ -16,7 +16,7 @@ pub struct Protection<'a> {
 impl<'a> Protection<'a> {
     /// Settings that cannot be read are an error, unless `--destroy` was given.
     pub fn read(ctx: &Context, path: &'a VolumePath) -> Result<Protection<'a>, CliError> {
-        let settings = if ctx.destroys { Settings::default() } else { settings::read(ctx, path)? };
+        let settings = if ctx.destroys { Settings::default() } else { settings::read_stored(ctx, path)? };
         Ok(Protection::of(ctx, path, &settings))
     }
 

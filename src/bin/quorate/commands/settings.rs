@@ -4,7 +4,6 @@ mod commit_mode;
 #[cfg(feature = "mount")]
 pub mod history_notes;
 pub mod inherited;
-mod passwords;
 #[cfg(feature = "mount")]
 #[cfg_attr(not(feature = "serve"), allow(dead_code, reason = "only `serve` changes them"))]
 mod server_choice;
@@ -16,14 +15,13 @@ mod words;
 
 #[cfg(feature = "serve")]
 pub use commit_mode::{LEASE, backup_failure};
-pub use passwords::check_no_password;
 #[cfg(feature = "mount")]
 pub use server_choice::inherited_user;
 #[cfg(feature = "sqlite")]
 pub use storage::file_mode;
-pub use storage::{change, health, may_exist, mend, read};
 #[cfg(feature = "serve")]
-pub use storage::{change_unchecked, check_storable};
+pub use storage::renew;
+pub use storage::{change, health, may_exist, mend, read, read_stored};
 pub use values::{Setting, Settings};
 #[cfg(feature = "serve")]
 pub use watcher::{SettingsWatch, watch};
@@ -39,9 +37,9 @@ use serde_json::{Map, Value};
 
 /// Show or change the settings stored with the volume
 ///
-/// Without changes, lists and explains all settings. The command needs no key and works while the volume is in use. A
-/// rewind does not affect settings. Clones and restored volumes start with none, and a standby site inherits most of
-/// its primary's.
+/// Without changes, lists and explains all settings. The command works while the volume is in use, and needs a key only
+/// for server-options. A rewind does not affect settings. Clones and restored volumes start with none, and a standby
+/// site inherits most of its primary's.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate settings db",
@@ -65,8 +63,9 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
     let SettingsArguments { volume: path, changes, force } = arguments;
     if changes.is_empty() {
         // A volume that cannot be opened has settings all the same.
-        let settings =
-            health(ctx, path).iter().fold(read(ctx, path)?, |all, health| all.with_mode(health).with_pause(health));
+        let mut stored = read_stored(ctx, path)?;
+        storage::decrypt(ctx, path, &mut stored);
+        let settings = health(ctx, path).iter().fold(stored, |all, health| all.with_mode(health).with_pause(health));
         return print(ctx, &settings, Setting::ALL);
     }
     let changes = changes.iter().map(|text| split(text)).collect::<Result<Vec<_>, _>>()?;
@@ -89,8 +88,12 @@ pub fn run(ctx: &Context, arguments: &SettingsArguments) -> Result<(), CliError>
         loss.map_or(Ok(()), |loss| Protection::of(ctx, path, &before).check(loss))
     };
     // The mode comes first, because its change is the more likely to fail.
-    let mut wanted = read(ctx, path)?.with_mode(&health);
+    let mut wanted = read_stored(ctx, path)?.with_mode(&health);
     edit(&mut wanted)?;
+    if health.sealing.is_some() && changes.iter().any(|(it, text)| *it == Setting::ServerOptions && !text.is_empty()) {
+        // Without the key, nothing may change.
+        storage::open_with_key(ctx, path)?;
+    }
     commit_mode::apply(ctx, path, &health, &wanted, &named, *force)?;
     if named.contains(&Setting::Failover) {
         sites::pause(path, &self::health(ctx, path)?, wanted.get(Setting::Failover) == Some("off"))?;
@@ -147,10 +150,11 @@ fn split(change: &str) -> Result<(Setting, &str), CliError> {
 }
 
 fn print(ctx: &Context, settings: &Settings, shown: &[Setting]) -> Result<(), CliError> {
-    let facts: Map<String, Value> =
-        shown.iter().map(|s| (s.name().replace('-', "_"), settings.get(*s).into())).collect();
+    let value =
+        |setting: Setting| if settings.is_encrypted(setting) { Some("(encrypted)") } else { settings.get(setting) };
+    let facts: Map<String, Value> = shown.iter().map(|s| (s.name().replace('-', "_"), value(*s).into())).collect();
     let line = |setting: &Setting| {
-        format!("{:<20}{:<24}  {}", setting.name(), settings.get(*setting).unwrap_or("-"), setting.meaning())
+        format!("{:<20}{:<24}  {}", setting.name(), value(*setting).unwrap_or("-"), setting.meaning())
     };
     ctx.print_lines(facts.into(), shown.iter().map(line))
 }

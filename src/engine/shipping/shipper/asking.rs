@@ -3,6 +3,8 @@
 //! A synchronous owner shows it by renewing its lease. Any other owner writes nothing while it is idle, so it has to be
 //! asked: the volume claims the next term with the purpose `Ask`, and waits. Every running shipper notices that claim
 //! within the lineage's `check_period`, and claims the term after it.
+//!
+//! The owner itself asks too, after a reboot or a remount, because a copy of its disks looks the same.
 
 use super::Shipper;
 use crate::base::bugs::seeded_bug;
@@ -10,7 +12,7 @@ use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::engine::remote::lease::{RENEWALS, Renewal};
 use crate::engine::remote::log;
-use crate::engine::remote::objects::{CLAIMS, ClaimPurpose, Lineage, WITH_HOME};
+use crate::engine::remote::objects::{CLAIMS, ClaimPurpose, LINEAGES, Lineage, WITH_HOME};
 use crate::engine::remote::ownership::{self, Claimed};
 use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::claimant::{Claimant, ResumePoint};
@@ -46,10 +48,10 @@ impl Shipper<'_> {
             Err(BackupError::Remote(RemoteError::Diverged { .. })) => self.may_succeed()?,
             _ => false,
         };
-        if !would_replace || !self.ask_owner()? {
+        if !would_replace {
             return found;
         }
-        self.is_owner_silent = true;
+        self.is_owner_silent = self.ask_owner()?;
         self.resume_point()
     }
 
@@ -77,6 +79,9 @@ impl Shipper<'_> {
             lineage => lineage?,
         };
         let owned = lineage.as_ref().map_or(0, |lineage| lineage.term);
+        let reader = self.origin.reader();
+        let may_be_owner =
+            !self.backup.adopt && lineage.as_ref().is_some_and(|lineage| lineage.geometry.volume == reader.volume());
         let mut last = log::highest(&self.calls, CLAIMS)?.max(owned);
         let renewed = log::highest(&self.calls, RENEWALS)?;
         let timeout = if let Some(lease) = lineage.as_ref().and_then(|lineage| lineage.lease) {
@@ -86,31 +91,44 @@ impl Shipper<'_> {
             if period.is_zero() {
                 return Ok(true);
             }
-            // A process that has claimed a term and not yet written its lineage may be promoting a standby.
+            // A process that has claimed a term and not yet written its lineage may be promoting a standby. The
+            // owner waits for that before it takes a term.
             let is_promoting =
                 last > owned && ownership::read_claim(&self.calls, last)?.is_some_and(|it| it.promotes());
             if is_promoting && !self.backup.adopt {
-                return Ok(false);
+                return Ok(may_be_owner);
             }
-            let reader = self.origin.reader();
             Claimed::after(&self.calls, last, reader.volume(), reader.history().last().epoch, ClaimPurpose::Ask)?;
             last += 1;
             self.backup.claim_wait.min(period + ANSWER_TIME)
         };
-        self.origin.expect_verdict(Some(timeout));
+        // The answer holds up no start after a reboot.
+        self.origin.expect_verdict((!may_be_owner).then_some(timeout));
         let order = self.origin.order();
         let deadline = clock::now() + timeout;
         loop {
             let is_over = clock::now() >= deadline;
-            let has_answered = ownership::read_claim(&self.calls, last + 1)?.is_some()
+            let answer = ownership::read_claim(&self.calls, last + 1)?;
+            match &answer {
+                Some(claim) if claim.purpose == ClaimPurpose::Ask && !is_over => {
+                    last += 1;
+                    continue;
+                }
+                Some(claim) if claim.promotes() && may_be_owner => return Ok(true),
+                _ => (),
+            }
+            // The answer's lineage shows whether it comes from another process with the same directories.
+            let has_answered = answer.is_some()
+                && (!may_be_owner || is_over || log::highest(&self.calls, LINEAGES)? > owned)
                 || Renewal::read(&self.calls, renewed + 1)?.is_some();
-            if has_answered || order == ShipperOrder::Quit || self.origin.order() != order {
+            let now = self.origin.order();
+            if has_answered || now == ShipperOrder::Quit || now != order && !may_be_owner {
                 return Ok(false);
             } else if is_over {
                 self.rivals.own_up_to = Some(last);
                 return Ok(true);
             }
-            self.origin.wait_for_request(Lsn::MAX, order, POLL_INTERVAL);
+            self.origin.wait_for_request(Lsn::MAX, now, POLL_INTERVAL);
         }
     }
 }

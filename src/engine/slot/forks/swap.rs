@@ -12,6 +12,7 @@ use crate::config::placement::{FORKS, Placement, is_fork_name};
 use crate::engine::format::file_name::{FileName, SECRETS};
 use crate::engine::format::settings::SettingsRecord;
 use crate::engine::format::superblock::Geometry;
+use crate::engine::seal::secret_text;
 use crate::engine::slot::forks::directories::{ForkTree, NEW, OLD};
 use crate::engine::slot::forks::files::{ForkFiles, slots_in, unless_missing};
 use crate::engine::slot::forks::places::parent_of;
@@ -191,7 +192,9 @@ impl ForkSwap<'_> {
         // its slots.
         let own = copies.iter().filter_map(SideCopy::good).filter(|record| old.is_none_or(|old| old == record.volume));
         if let Some(record) = own.max_by_key(|record| record.version) {
-            file.write(&slots(NEW), SettingsRecord { volume: new, ..record.clone() })?;
+            let mut record = SettingsRecord { volume: new, ..record.clone() };
+            secret_text::convert_settings(&mut record.settings, &rekey);
+            file.write(&slots(NEW), record)?;
         }
         for from in self.existing(CURRENT)? {
             let to = from.with_file_name(self.entry(NEW));

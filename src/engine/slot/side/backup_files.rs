@@ -41,6 +41,12 @@ fn is_end(note: &BackupNote) -> bool {
     note.bucket.is_empty() && note.term == u64::MAX
 }
 
+/// Turns a note into the form that `dir` stores, or back. The stored token is mixed with the directory's identity. So it
+/// survives when quorate carries the note to a new directory, but not when another program copies the file.
+fn tied_to(dir: &dyn SideDir, note: BackupNote) -> io::Result<BackupNote> {
+    Ok(if note.token == 0 { note } else { BackupNote { token: note.token ^ dir.identity()?, ..note } })
+}
+
 impl SideFile for NoteFile {
     type Value = Arc<BackupNote>;
 
@@ -49,9 +55,11 @@ impl SideFile for NoteFile {
             // Treat an empty backup note as absent, because a replaced writer can still create the file, but cannot
             // write to it.
             SideCopy::Good(bytes) if bytes.is_empty() && name == NOTE => SideCopy::Absent,
-            SideCopy::Good(bytes) => {
-                BackupNote::of_file(&bytes).map(Arc::new).map_or(SideCopy::Damaged, SideCopy::Good)
-            }
+            SideCopy::Good(bytes) => match BackupNote::of_file(&bytes).map(|note| tied_to(dir, note)) {
+                Some(Ok(note)) => SideCopy::Good(Arc::new(note)),
+                Some(Err(_)) => SideCopy::Away,
+                None => SideCopy::Damaged,
+            },
             SideCopy::Absent => SideCopy::Absent,
             SideCopy::Damaged => SideCopy::Damaged,
             SideCopy::Away => SideCopy::Away,
@@ -67,7 +75,8 @@ impl SideFile for NoteFile {
     fn store(&self, dir: &dyn SideDir, note: &Arc<BackupNote>) -> io::Result<()> {
         let name = if is_end(note) { NOTE_ENDED } else { self.name() };
         let mode = if name != NOTE { SideWriteMode::InPlace } else { SideWriteMode::Unflushed };
-        dir.write(name, &note.to_file().map_err(io::Error::other)?, SideAccess::Mode(self.mode), mode)
+        let bytes = tied_to(dir, BackupNote::clone(note))?.to_file().map_err(io::Error::other)?;
+        dir.write(name, &bytes, SideAccess::Mode(self.mode), mode)
     }
 
     fn choose(&self, copies: &[SideCopy<Arc<BackupNote>>]) -> Option<Arc<BackupNote>> {

@@ -62,6 +62,11 @@ pub(crate) trait SideDir: Send + Sync {
         Ok(())
     }
 
+    /// The directory's [`identity`], or 0 if it has none.
+    fn identity(&self) -> io::Result<u64> {
+        Ok(0)
+    }
+
     /// Locks the directory exclusively until this value is dropped. `WouldBlock` if it is already locked.
     fn try_lock(&self) -> io::Result<()>;
 
@@ -87,6 +92,17 @@ impl dyn SideDir + '_ {
     pub fn publish(&self, name: &str) -> io::Result<()> {
         self.rename(&staged(name), name)
     }
+}
+
+/// The bit of an [`identity`] that shows that the file system has birth times.
+pub(crate) const HAS_BIRTH_TIME: u64 = 1;
+
+/// A hash of a directory's inode number and birth time, from 2 to below 2^63. A rename keeps it, and a copy has another.
+pub(crate) fn identity(directory: &fs::Metadata) -> u64 {
+    const ODD: u64 = 0x9E37_79B9_7F4A_7C15;
+    let birth = directory.created().map_or(0, crate::base::time::micros_of);
+    let hash = (directory.ino().wrapping_mul(ODD).rotate_left(32) ^ birth).wrapping_mul(ODD);
+    (hash >> 1).max(2) & !HAS_BIRTH_TIME | u64::from(birth != 0)
 }
 
 fn staged(name: &str) -> String {
@@ -228,6 +244,10 @@ impl DiskDir {
 }
 
 impl SideDir for DiskDir {
+    fn identity(&self) -> io::Result<u64> {
+        Ok(identity(&self.directory.metadata()?))
+    }
+
     fn restrict(&self, name: &str, mode: u32) -> io::Result<()> {
         let file = self.open_file(name, OFlags::RDONLY)?;
         let own = file.metadata()?.mode() & 0o777;

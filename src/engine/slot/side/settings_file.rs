@@ -7,16 +7,12 @@
 use super::dir::{SideAccess, SideDir};
 use super::dirs::{SideDirs, SideError};
 use super::{SideCopy, SideFile};
-#[cfg(feature = "cli")]
 use crate::base::clock;
 use crate::base::lsn::SlotSet;
 use crate::engine::format::file_name::SETTINGS;
-#[cfg(feature = "cli")]
-use crate::engine::format::settings::SettingValues;
-use crate::engine::format::settings::{RECORD_BYTES_MAX, SettingsRecord};
+use crate::engine::format::settings::{RECORD_BYTES_MAX, SettingValues, SettingsRecord};
 use crate::error::SettingsError;
 use std::io;
-#[cfg(feature = "cli")]
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -25,7 +21,6 @@ use uuid::Uuid;
 pub const READ_MIN: usize = 3;
 const WRITTEN_MIN: usize = 4;
 /// How long to wait for another process to finish changing the settings.
-#[cfg(feature = "cli")]
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) type SettingsCopy = SideCopy<SettingsRecord>;
@@ -98,7 +93,6 @@ impl SettingsFile {
 /// Changes the settings durably in the slots `own`, and returns the new settings. Slots that already have them are not
 /// written. The new version number is at least the timestamp `version_min`. It therefore outranks any interrupted
 /// change that exists only on a disk that is now unreachable.
-#[cfg(feature = "cli")]
 pub(crate) fn change<E>(
     slots: &SideDirs,
     own: SlotSet,
@@ -133,7 +127,6 @@ pub(crate) fn change<E>(
     Ok(Ok(record.settings))
 }
 
-#[cfg(feature = "cli")]
 fn lock(slots: &SideDirs) -> Result<SideDirs, SettingsError> {
     if slots.count() < WRITTEN_MIN {
         return Err(SettingsError::TooFew);

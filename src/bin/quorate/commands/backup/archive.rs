@@ -13,7 +13,7 @@ use crate::input::restore_point;
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::{RepairProgress, wait_until_repaired};
 use crate::output::render;
-use quorate::backup::{Archive, BackupError, Bucket, Drilled, Restored, record_drill, record_verify};
+use quorate::backup::{Archive, BackupError, Bucket, Checked, Drilled, Restored, record_drill, record_verify};
 use quorate::{
     Cold, Condition, ConditionKind, ErrorKind, Health, Lsn, Moment, Options, Placement, Point, Reader, View,
 };
@@ -24,7 +24,7 @@ use std::time::{Duration, SystemTime};
 /// A restore that is not to wait for its copies still gives them this time, which is enough for a small volume.
 const COPIES_MAX: Duration = Duration::from_secs(1);
 
-const LEFT_OUT: &str = "it was created with --no-backup, or its first upload has not finished";
+const LEFT_OUT: &str = "it was created with --no-backup";
 
 #[derive(clap::Subcommand)]
 pub enum ArchiveCommand {
@@ -33,7 +33,7 @@ pub enum ArchiveCommand {
     Status(Named),
     /// Check that every object in a backup is present and intact
     ///
-    /// With --audit, also checks that the audit trail contains every entry that the backup has recorded.
+    /// Fails while the first upload of a fork is unfinished. With --audit, also checks that the audit trail contains every entry that the backup has recorded.
     #[command(after_help = examples(&["quorate backup verify db", "quorate backup verify file:///backup/db --quick"]))]
     Verify {
         #[command(flatten)]
@@ -79,13 +79,26 @@ impl Named {
         Ok((open(ctx, &url.ok_or_else(|| no_backup(&self.target))?, &ctx.options)?, Some(reader)))
     }
 
-    /// The forks of the volume, or of the backup's newest state, that are not among the `stored` ones.
+    /// The forks of the volume, or of the backup's newest state, that are not among the `stored` ones. Fails if one of them
+    /// was created with a backup.
     fn forks_left_out(&self, ctx: &Context, archive: &Archive, stored: &[String]) -> Result<Vec<String>, CliError> {
+        archive.check_has_forks()?;
         let forks = match self.target.url() {
             None => super::forks_but(ctx, &self.target, stored),
             Some(_) => archive.forks_left_out().map_err(CliError::from),
         };
-        forks.map_err(|e| CliError { message: format!("cannot list the forks: {}", e.message), ..e })
+        let forks = forks.map_err(|e| CliError { message: format!("cannot list the forks: {}", e.message), ..e })?;
+        // A branch and a rescue are older than the volume on purpose.
+        let here = self.forks_here(ctx)?;
+        for name in forks.iter().filter(|_| ctx.reads_as_writer() && self.target.url().is_none()) {
+            let (parent, own) = name.rsplit_once('/').map_or((None, &**name), |(parent, own)| (Some(parent), own));
+            let parent = parent.and_then(|parent| here.get(parent)).unwrap_or(&self.target);
+            let siblings = ctx.open_reader(parent)?.forks();
+            if siblings.iter().any(|fork| fork.name.as_deref() == Some(own) && !fork.no_backup) {
+                return Err(BackupError::unfinished_fork(name).into());
+            }
+        }
+        Ok(forks)
     }
 
     /// The forks of the volume by their names, if one is named.
@@ -294,9 +307,9 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
 /// Repeats the check that has found the backup incomplete or damaged, before a command vouches for it. It may have been repaired
 /// since. The quick check comes first, because it finds a missing object at a fraction of the cost.
 pub fn verify_again(archive: &Archive, failure: &Condition) -> Result<(), BackupError> {
-    archive.verify(false)?;
+    archive.verify_objects(false)?;
     if !quorate::older_releases::is_found_by_backup(&failure.cause) {
-        archive.verify(true)?;
+        archive.verify_objects(true)?;
     }
     Ok(())
 }
@@ -304,7 +317,7 @@ pub fn verify_again(archive: &Archive, failure: &Condition) -> Result<(), Backup
 /// Fails if the bucket has lost a part of the root volume's backup. `refusal` begins the message. A damaged fork never
 /// holds up its parent, and the caller's next step reports a bucket that cannot be read.
 pub fn refuse_if_incomplete(ctx: &Context, bucket: &Bucket, refusal: &str) -> Result<(), CliError> {
-    match Archive::open(bucket.clone(), &ctx.options).and_then(|archive| archive.verify(false)) {
+    match Archive::open(bucket.clone(), &ctx.options).and_then(|archive| archive.verify_objects(false)) {
         Err(BackupError::Remote(e)) if e.kind() == ErrorKind::Damaged => {
             Err(CliError { message: format!("{refusal}: {e}"), ..CliError::of_library(e) })
         }
@@ -328,7 +341,12 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
     }
     let status = archive.status()?;
     let stored = archive.forks()?;
-    let forks = named.forks_left_out(ctx, &archive, &stored)?;
+    // The states are shown even if a fork is missing, because someone may be about to restore them.
+    let (forks, result) = match named.forks_left_out(ctx, &archive, &stored) {
+        Ok(forks) => (forks, Ok(())),
+        Err(e) if ctx.json => return Err(e),
+        Err(e) => (Vec::new(), Err(e)),
+    };
     let own = reader.and_then(|reader| reader.own_health().backup);
     if ctx.json {
         let state = |state: Moment| json!({ "lsn": state.lsn.0, "time": render::rfc3339(state.time) });
@@ -372,7 +390,8 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
         )?;
     }
     forks.iter().try_for_each(|name| line("excluded", format!("the fork {name}: {LEFT_OUT}")))?;
-    own.iter().try_for_each(|own| line("backup", super::line(own)))
+    own.iter().try_for_each(|own| line("backup", super::line(own)))?;
+    result
 }
 
 pub fn verify(ctx: &Context, named: &Named, all: bool) -> Result<(), CliError> {
@@ -381,18 +400,9 @@ pub fn verify(ctx: &Context, named: &Named, all: bool) -> Result<(), CliError> {
     if all || result.is_err() {
         named.record(ctx, &result, record_verify);
     }
-    result
-}
-
-fn check_objects(ctx: &Context, named: &Named, all: bool) -> Result<(), CliError> {
-    let (archive, reader) = named.open(ctx)?;
-    check_volume(ctx, &archive, reader.as_ref())?;
-    drop(reader);
-    let checked = archive.verify(all)?;
+    let (archive, checked, lines) = result?;
+    // A missing fork is no damage, so it is not recorded.
     let (left_out, lacks) = named.unchecked_forks(ctx, &archive)?;
-    archive.view(None).into_iter().try_for_each(|state| server_checks::check_backup(ctx, &named.target, state))?;
-    let seen = ctx.audit.as_ref().map(|_| archive.status()).transpose()?.and_then(|status| status.audit);
-    let lines = ctx.audit.as_ref().map(|audit| audit.verify(seen)).transpose().map_err(CliError::new)?;
     let trail =
         lines.map(|lines| format!("; the audit trail has {}", render::count(lines, "line"))).unwrap_or_default();
     let text = format!(
@@ -404,6 +414,18 @@ fn check_objects(ctx: &Context, named: &Named, all: bool) -> Result<(), CliError
         "ok": true, "pieces": checked.pieces, "bytes": checked.bytes, "audit_lines": lines, "forks_left_out": left_out,
     });
     ctx.print(facts, text)
+}
+
+/// Returns the backup, the result of its check, and the number of lines in the audit trail.
+fn check_objects(ctx: &Context, named: &Named, all: bool) -> Result<(Archive, Checked, Option<u64>), CliError> {
+    let (archive, reader) = named.open(ctx)?;
+    check_volume(ctx, &archive, reader.as_ref())?;
+    drop(reader);
+    let checked = archive.verify_objects(all)?;
+    archive.view(None).into_iter().try_for_each(|state| server_checks::check_backup(ctx, &named.target, state))?;
+    let seen = ctx.audit.as_ref().map(|_| archive.status()).transpose()?.and_then(|status| status.audit);
+    let lines = ctx.audit.as_ref().map(|audit| audit.verify(seen)).transpose().map_err(CliError::new)?;
+    Ok((archive, checked, lines))
 }
 
 pub fn drill(ctx: &Context, named: &Named) -> Result<(), CliError> {

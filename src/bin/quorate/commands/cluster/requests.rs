@@ -30,9 +30,7 @@ pub fn run(ctx: &Context, command: ClusterCommand) -> Result<(), CliError> {
         ClusterCommand::Restart { volume, rehearsal, options } => {
             // They will be stored, so what cannot be is refused before the server stops.
             let choice = ServerChoice { bindir: None, options: options.iter().map(Into::into).collect() };
-            let mut planned = Settings::default();
-            planned.set_server_choice(&choice)?;
-            settings::check_storable(ctx, &volume, &planned, &Settings::default())?;
+            Settings::default().set_server_choice(&choice)?;
             let removes_options = options.is_empty() && std::env::args_os().any(|word| word == "--");
             let request = json!({ "request": "restart", "options": options, "removes_options": removes_options });
             rehearse(ctx, &volume, &request, rehearsal)?;
@@ -102,7 +100,13 @@ fn server_after(step: &str, answer: &Value) -> ServerResult {
 
 /// Has the `serve` that writes the volume stop its servers, and give the volume up. Returns the last state, or none if no
 /// `serve` can be asked for that.
-pub fn switch(ctx: &Context, path: &VolumePath, bucket: &Bucket, to: Option<&str>) -> Result<Option<Lsn>, CliError> {
+pub fn switch(
+    ctx: &Context,
+    path: &VolumePath,
+    bucket: &Bucket,
+    plain: bool,
+    to: Option<&str>,
+) -> Result<Option<Lsn>, CliError> {
     let find = || control::find(|| ctx.open_reader(path)).inspect_err(|e| warn(&e.message)).ok().flatten();
     let status = find().map(|served| served.ask(json!({ "request": "status" }))).transpose()?;
     if status.is_none() {
@@ -112,7 +116,7 @@ pub fn switch(ctx: &Context, path: &VolumePath, bucket: &Bucket, to: Option<&str
     if settings::health(ctx, path)?.synchronous.is_some() {
         Archive::open(bucket.clone(), &ctx.options)?;
     } else if settings::read(ctx, path)?.get(Setting::Backup).is_some() {
-        ship_most(&path.0, &Backup::to(bucket.clone()).plain(true).drill(Duration::MAX), &ctx.options)?;
+        ship_most(&path.0, &Backup::to(bucket.clone()).plain(plain).drill(Duration::MAX), &ctx.options)?;
     } else {
         // Another process ships, so `serve` may lack the credentials.
         return Ok(None);

@@ -92,7 +92,6 @@ fn start(
     enter(&mut chosen)?;
     let has_new_settings = chosen != stored;
     plan::enter_server_flags(arguments, &mut chosen)?;
-    settings::check_storable(&ctx, path, &chosen, &stored)?;
     ctx.options = ctx.options.cache_bytes(plan::cache(&chosen));
     let mut process = configure(&ctx, arguments, (&stored, &chosen), passed, &messages, inbox, progress.clone())?;
     let _socket_watch = process.ports.watch(messages.clone())?;
@@ -283,7 +282,8 @@ fn configure(
             "the history window is off, so undoing a mistake requires a snapshot or backup: enable it with `quorate window`",
         );
     }
-    let secrets = Secrets::new(path.0.paths(), &reader.view());
+    let secrets = ctx.secrets.get_or_init(|| Secrets::new(path.0.paths(), &reader.view())).clone();
+    secrets.follow(&reader.view());
     drop(reader);
     let kind = engine.kind();
     let installed = |choice: ServerChoice| Programs::installed(kind, choice.bindir.as_deref());

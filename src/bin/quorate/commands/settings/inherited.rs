@@ -120,7 +120,8 @@ pub fn adopt(ctx: &Context, path: &VolumePath, state: &ReadTxn, url: &str) -> Re
             .take_shared(&text, fits_this_machine)
             .map_err(|e| CliError::new(format!("the volume's {SHARED_SETTINGS}: {}", e.message)))
     };
-    let before = super::read(ctx, path)?;
+    let mut before = super::read_stored(ctx, path)?;
+    super::storage::decrypt(ctx, path, &mut before);
     let mut after = before.clone();
     for setting in edit(&mut after)? {
         warn(format!(
@@ -131,7 +132,7 @@ pub fn adopt(ctx: &Context, path: &VolumePath, state: &ReadTxn, url: &str) -> Re
     let changed = Setting::ALL.iter().filter(|setting| before.get(**setting) != after.get(**setting));
     let names: Vec<&str> = changed.map(|setting| setting.name()).collect();
     if before != after {
-        super::storage::change_unchecked(ctx, path, |settings| edit(settings).map(drop))?;
+        super::change(ctx, path, |settings| edit(settings).map(drop))?;
     }
     if !names.is_empty() {
         note(format!("these settings now match the primary: {}", names.join(", ")));

@@ -56,7 +56,7 @@ impl Settings {
     }
 
     pub fn proven_choice(&self) -> Option<ServerChoice> {
-        let words = split(self.0.get(PROVEN)?).ok()?;
+        let words = split(self.0.get(PROVEN).filter(|text| !quorate::side_files::is_sealed(text))?).ok()?;
         let (bindir, options) = words.split_first()?;
         Some(ServerChoice { bindir: (!bindir.is_empty()).then(|| bindir.into()), options: options.into() })
     }

@@ -1,15 +1,48 @@
 //! Reads and changes the settings of the volume that a user names. The library keeps their six copies.
 
-use super::{Settings, check_no_password};
+use super::{Setting, Settings};
 use crate::cli_error::CliError;
 use crate::context::{Context, warn};
 use crate::input::misnamed;
 use crate::input::volume_path::VolumePath;
-use quorate::side_files::{self, SettingsCopies, SettingsError};
+use quorate::side_files::{self, SECRET_SETTINGS, Secrets, SettingsCopies, SettingsError, is_sealed};
 use quorate::{Health, Reader, Volume};
 
-/// The volume's settings.
+/// The volume's settings. Without a key, the secret ones of an encrypted volume stay encrypted.
 pub fn read(ctx: &Context, path: &VolumePath) -> Result<Settings, CliError> {
+    let mut settings = read_stored(ctx, path)?;
+    if decrypt(ctx, path, &mut settings) && settings.is_encrypted(Setting::ServerOptions) {
+        return Err(CliError::new(format!(
+            "{}: the setting server-options is encrypted with a key that this volume no longer has: set it again",
+            path.to_argument().display()
+        )));
+    }
+    Ok(settings)
+}
+
+/// Decrypts what it can. Returns whether it has needed and got the volume's keys.
+pub(super) fn decrypt(ctx: &Context, path: &VolumePath, settings: &mut Settings) -> bool {
+    let has_sealed = |settings: &Settings| settings.0.values().any(|value| is_sealed(value));
+    if let Some(keys) = ctx.secrets.get() {
+        keys.open_settings(&mut settings.0);
+    }
+    let keys = has_sealed(settings).then(|| keys(ctx, path)).flatten();
+    keys.inspect(|keys| keys.open_settings(&mut settings.0)).is_some()
+}
+
+/// The volume's newest data keys. A running server has them even if a key change has locked its own key out.
+fn keys(ctx: &Context, path: &VolumePath) -> Option<Secrets> {
+    // The step that needs the key reports one that is missing or wrong.
+    let opened = open_with_key(ctx, path).ok().map(|reader| Secrets::new(&[], &reader.view()));
+    opened.or_else(|| ctx.secrets.get().cloned()).filter(Secrets::has_keys)
+}
+
+pub(super) fn open_with_key(ctx: &Context, path: &VolumePath) -> Result<Reader, CliError> {
+    Ok(Volume::open_read_only(path.0.clone(), &ctx.options.clone().caretaker(false))?)
+}
+
+/// The settings as they are stored, which takes no key.
+pub fn read_stored(ctx: &Context, path: &VolumePath) -> Result<Settings, CliError> {
     let copies = SettingsCopies::read(path.slots());
     if let Some(agreed) = copies.agreed() {
         return Ok(Settings(agreed));
@@ -30,41 +63,35 @@ pub fn change(
 ) -> Result<Settings, CliError> {
     let reader = open(ctx, path)?;
     let is_encrypted = reader.own_health().sealing.is_some();
-    store(path, &reader, |settings| {
-        let before = settings.clone();
-        edit(settings)?;
-        if is_encrypted { check_no_password(settings, &before) } else { Ok(()) }
-    })
-}
-
-/// Like [`change`], for values that were checked when a user gave them. So no check holds up a start or a failover.
-pub fn change_unchecked(
-    ctx: &Context,
-    path: &VolumePath,
-    edit: impl FnOnce(&mut Settings) -> Result<(), CliError>,
-) -> Result<Settings, CliError> {
-    store(path, &open(ctx, path)?, edit)
-}
-
-/// Refuses new settings that [`change`] would refuse.
-#[cfg(feature = "serve")]
-pub fn check_storable(ctx: &Context, path: &VolumePath, new: &Settings, before: &Settings) -> Result<(), CliError> {
-    match check_no_password(new, before) {
-        Err(refusal) if health(ctx, path)?.sealing.is_some() => Err(refusal),
-        _ => Ok(()),
-    }
-}
-
-fn store(
-    path: &VolumePath,
-    reader: &Reader,
-    edit: impl FnOnce(&mut Settings) -> Result<(), CliError>,
-) -> Result<Settings, CliError> {
-    let changed = side_files::change_settings(path.slots(), reader, |values| {
-        let mut settings = Settings(std::mem::take(values));
-        edit(&mut settings).map(|()| *values = settings.0)
+    let keys = is_encrypted.then(|| keys(ctx, path)).flatten().unwrap_or_default();
+    let mut settings = Settings::default();
+    let changed = side_files::change_settings(path.slots(), &reader, |stored| {
+        settings.0.clone_from(stored);
+        keys.open_settings(&mut settings.0);
+        edit(&mut settings)?;
+        let is_new = |name: &&str| settings.0.get(*name).is_some_and(|value| stored.get(*name) != Some(value));
+        if is_encrypted && !keys.has_keys() && SECRET_SETTINGS.iter().any(is_new) {
+            // The open says which key is missing.
+            open_with_key(ctx, path)?;
+            return Err(CliError::new("the settings were not changed, because the key was unavailable: try again"));
+        }
+        stored.clone_from(&settings.0);
+        keys.seal_settings(stored);
+        Ok(())
     });
-    changed.map_err(|e| failure(path, e))?.map(Settings)
+    changed.map_err(|e| failure(path, e))??;
+    Ok(settings)
+}
+
+/// Encrypts the secret settings with the newest data key of a running server. A writer does this by itself, and a standby
+/// does not.
+#[cfg(feature = "serve")]
+pub fn renew(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
+    let Some(keys) = ctx.secrets.get().filter(|keys| keys.has_keys()) else { return Ok(()) };
+    let stored = read_stored(ctx, path)?;
+    let mut sealed = stored.clone();
+    keys.seal_settings(&mut sealed.0);
+    if sealed == stored { Ok(()) } else { change(ctx, path, |_| Ok(())).map(drop) }
 }
 
 /// Whether a slot in reach has a file of settings, good or not.

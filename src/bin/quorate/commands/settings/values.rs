@@ -117,6 +117,11 @@ impl Settings {
         self.0.get(setting.name()).map(String::as_str)
     }
 
+    /// Whether the value could not be decrypted.
+    pub fn is_encrypted(&self, setting: Setting) -> bool {
+        self.get(setting).is_some_and(quorate::side_files::is_sealed)
+    }
+
     pub fn set(&mut self, setting: Setting, text: &str) -> Result<(), CliError> {
         let (name, check, _) = setting.row();
         let value = check(text).map_err(|why| CliError::usage(format!("{name}: {why}")))?;

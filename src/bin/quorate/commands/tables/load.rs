@@ -35,7 +35,10 @@ const GIVING_BACK: Duration = Duration::from_secs(15);
 ///
 /// JSON Lines input has one `{"key": ..., "value": ...}` per line. CSV input starts with a header row, and is separated
 /// by commas, semicolons or tabs. The first column is the key, and the others become a JSON object. Spaces are trimmed
-/// from column names, but not from keys or values. A first line that looks like data needs --header or --columns.
+/// from column names, but not from keys or values.
+///
+/// The first line counts as the header if it has only usual names such as `id` and `name`, or if one of its words stands
+/// above a column of numbers, dates or addresses. Any other file needs --header or --columns.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate load db notes notes.jsonl",
@@ -53,7 +56,7 @@ pub struct LoadArguments {
     /// The encoding of input that has no byte-order mark, such as windows-1252 or shift_jis [default: utf-8]
     #[arg(long, value_parser = parse::encoding)]
     encoding: Option<&'static Encoding>,
-    /// The first line of the CSV input is its header, even if it looks like data
+    /// The first line of the CSV input is its header
     #[arg(long, conflicts_with = "columns")]
     header: bool,
     /// The CSV input has no header, and its columns have these names, separated by commas
@@ -109,10 +112,6 @@ pub fn run(ctx: &Context, arguments: &LoadArguments) -> Result<(), CliError> {
             LoadOutcome::All(count) => count,
             LoadOutcome::Repeated(key) => return Err(explain_repeated(&any, &key, &name, reopen())),
         };
-        // No check can tell a row of plain words from a header.
-        if let (FirstRow::Unknown, Some(names)) = (&form.first_row, entries.columns()) {
-            note(format!("the first line was read as the header, with the columns {}", names.join(", ")));
-        }
         ctx.print(json!({ "loaded": table, "entries": count }), format_args!("loaded {table} {count}"))?;
         give_back(store, GIVING_BACK + begun.elapsed());
         finish_coding(ctx, store.volume());

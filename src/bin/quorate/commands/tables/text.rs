@@ -49,7 +49,7 @@ pub struct TextEntry {
 /// What the user has said about the first row of a table of text.
 #[derive(Default)]
 pub enum FirstRow {
-    /// It is the header, unless it looks like data.
+    /// It is the header if that is evident. Otherwise the text is refused.
     #[default]
     Unknown,
     Header,
@@ -99,11 +99,6 @@ impl<R: Read> TextEntries<R> {
     pub fn new(name: &str, input: R, form: &TextForm) -> Result<TextEntries<R>, CliError> {
         let lines = Lines::new(input, form.encoding).map_err(|e| CliError::new(format!("{name}: {e}")))?;
         TextEntries::begin(name, lines, &form.first_row).map_err(|LineFault { line, what }| error(name, line, &what))
-    }
-
-    /// The names of the columns. None for JSON Lines.
-    pub fn columns(&self) -> Option<&[String]> {
-        if let EntrySource::Table(columns) = &self.source { Some(&columns.names) } else { None }
     }
 
     /// An error that names the text and the line.

@@ -170,7 +170,7 @@ impl ClusterOwner for ServeOwner {
         if is_stored {
             return Ok(());
         }
-        settings::change_unchecked(&self.ctx, &self.path, keep).map(|now| self.follow(now)).map_err(|e| e.message)
+        settings::change(&self.ctx, &self.path, keep).map(|now| self.follow(now)).map_err(|e| e.message)
     }
 
     fn shared_settings(&self) -> Option<String> {

@@ -259,7 +259,7 @@ impl<'a> StandbySite<'a> {
             inherited::adopt(ctx, path, state, url)?;
             self.adopted = Some((text, own));
         }
-        Ok(())
+        settings::renew(ctx, path)
     }
 
     /// A site that could not start the server must leave the promotion to others.

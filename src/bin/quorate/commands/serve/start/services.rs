@@ -214,7 +214,7 @@ fn ship(
     if ctx.open_reader(path)?.own_health().backup.is_none_or(|own| own.bucket != bucket.name()) {
         server_checks::check_outside(ctx, path, None, "a backup")?;
     }
-    backup::warn_before_shipping(ctx, path, &bucket, settings.is_on(Setting::BackupPlain))?;
+    backup::warn_before_shipping(ctx, path, &bucket)?;
     let options = backup::telling_of(ctx, false, Some(path.clone()));
     let mut plan = settings.backup_to(url)?;
     if is_done() {

@@ -11,13 +11,30 @@ use std::io::{self, Read};
 pub struct Columns<R> {
     reader: Reader<RowText<R>>,
     /// The name of a column that has none is empty.
-    pub names: Vec<String>,
+    names: Vec<String>,
     /// Where the names come from, for errors.
     origin: String,
     /// A space follows a separator of the names.
     is_spaced: bool,
-    /// The line of a header that the user has not vouched for, until it was compared with the row below.
-    unproven: Option<u64>,
+    unproven: Option<UnprovenHeader>,
+}
+
+/// A first line that may be a header or a row. It is a header if a column has a word there, and only values such as
+/// numbers below it.
+struct UnprovenHeader {
+    line: u64,
+    /// The columns that can still show this, and whether each has had a value.
+    columns: Vec<(usize, bool)>,
+}
+
+impl UnprovenHeader {
+    fn add_row(&mut self, values: &[String]) {
+        self.columns.retain_mut(|(n, has_value)| {
+            let text = values[*n].trim();
+            *has_value |= !is_blank(text);
+            is_blank(text) || is_like_a_value(text)
+        });
+    }
 }
 
 /// The values of a row, which has several lines if there are line breaks between quotes.
@@ -57,9 +74,14 @@ impl<R: Read> Columns<R> {
         if names.len() < 2 {
             return Err(LineFault::new(line, ONE_COLUMN));
         }
-        let unproven = matches!(first, FirstRow::Unknown).then_some(line);
-        if let Some(name) = names.iter().find(|name| unproven.is_some() && is_like_a_value(name)) {
-            return Err(no_header(line, name));
+        // No row has an empty key.
+        let is_evident = names[0].is_empty() || names.iter().all(|name| is_usual_name(name));
+        let unproven = (matches!(first, FirstRow::Unknown) && !is_evident).then(|| UnprovenHeader {
+            line,
+            columns: (0..names.len()).filter(|n| !is_blank(&names[*n])).map(|n| (n, false)).collect(),
+        });
+        if unproven.is_some() && names.iter().any(|name| is_like_a_value(name)) {
+            return Err(ambiguous(line, &names));
         }
         let mut seen = HashSet::new();
         if let Some(name) = names[1..].iter().find(|name| !name.is_empty() && !seen.insert(*name)) {
@@ -70,13 +92,11 @@ impl<R: Read> Columns<R> {
 
     /// Reads the next row that is not empty.
     pub fn entry(&mut self) -> Result<Option<TextEntry>, LineFault> {
-        let Some(CsvRow { line, values, is_spaced }) = read_row(&mut self.reader)? else { return Ok(None) };
+        let Some(CsvRow { line, values, is_spaced }) = read_row(&mut self.reader)? else {
+            let unproven = self.unproven.take().filter(|it| !it.columns.iter().any(|(_, has_value)| *has_value));
+            return unproven.map_or(Ok(None), |header| Err(ambiguous(header.line, &self.names)));
+        };
         let fault = |what: String| Err(LineFault::new(line, what));
-        if let Some(header) = self.unproven.take()
-            && let Some((name, _)) = self.names.iter().zip(&values).find(|(name, value)| are_alike(name, value))
-        {
-            return Err(no_header(header, name));
-        }
         if values.len() < self.names.len() {
             return fault(format!(
                 "the row has {} columns, but {} has {}: check for a missing or extra line break or quote",
@@ -91,6 +111,12 @@ impl<R: Read> Columns<R> {
                  spaces, or put them between the value's quotes"
                     .into(),
             );
+        }
+        if let Some(header) = &mut self.unproven {
+            header.add_row(&values);
+            if header.columns.is_empty() {
+                return Err(ambiguous(header.line, &self.names));
+            }
         }
         let mut columns = values.into_iter().enumerate();
         let key = columns.next().map(|(_, key)| key).unwrap_or_default();
@@ -125,18 +151,24 @@ fn is_like_a_value(text: &str) -> bool {
     is_numeric || is_address || is_json || ["true", "false", "null"].contains(&&*text.to_ascii_lowercase())
 }
 
-/// Whether two texts differ at most in their numbers, as `user7` and `user12` do.
-fn are_alike(name: &str, value: &str) -> bool {
-    let words = |text: &str| text.trim().replace(|c: char| c.is_ascii_digit(), "");
-    let has_digit = |text: &str| text.contains(|c: char| c.is_ascii_digit());
-    !name.is_empty() && has_digit(name) == has_digit(value) && words(name) == words(value)
+/// Whether a text stands for a missing value, in a column of any type.
+fn is_blank(text: &str) -> bool {
+    ["", "-", "?", "\\n", "n/a", "na", "nan", "none", "null", "unknown"].contains(&&*text.to_ascii_lowercase())
 }
 
-fn no_header(line: u64, name: &str) -> LineFault {
+/// Whether a text ends with a word that is far more often the name of a column than a value, as `first_name` does.
+fn is_usual_name(text: &str) -> bool {
+    const WORDS: &str = "address category city code comment country description email id key label name note notes \
+                         phone role status text title type url username value";
+    let last = text.rsplit([' ', '_']).next().unwrap_or_default();
+    WORDS.split(' ').any(|word| word.eq_ignore_ascii_case(last))
+}
+
+fn ambiguous(line: u64, names: &[String]) -> LineFault {
     let what = format!(
-        "{} looks like data, and not like the name of a column: if this line is a row, name the columns with \
-         --columns; if it is the header, add --header",
-        super::json::excerpt(name)
+        "{} could be the header or the first row: if it is the header, add --header; if it is a row, name the columns \
+         with --columns",
+        super::json::excerpt(&names.join(","))
     );
     LineFault::new(line, what)
 }

@@ -6,6 +6,10 @@ fn read(text: impl AsRef<[u8]>) -> Result<Vec<String>, String> {
     read_as(text, FirstRow::Unknown)
 }
 
+fn read_with_header(text: impl AsRef<[u8]>) -> Result<Vec<String>, String> {
+    read_as(text, FirstRow::Header)
+}
+
 fn read_as(text: impl AsRef<[u8]>, first_row: FirstRow) -> Result<Vec<String>, String> {
     let mut lines = Vec::new();
     for entry in TextEntries::new("f", text.as_ref(), &TextForm { encoding: None, first_row }).map_err(|e| e.message)? {
@@ -72,9 +76,9 @@ fn names_lose_the_spaces_around_them_and_values_keep_theirs() {
         ("\tb, c\n7\tx\n", r#"2 7 {"b, c":"x"}"#),
         ("id,json\n7,\"\n{}\n\"\n", r#"2 7 {"json":"\n{}\n"}"#),
     ] {
-        assert_eq!(read(text), Ok(vec![entry.into()]), "{text:?}");
+        assert_eq!(read_with_header(text), Ok(vec![entry.into()]), "{text:?}");
     }
-    assert!(read("id,name, \"name \"\n").unwrap_err().contains("two columns are named \"name\""));
+    assert!(read_with_header("id,name, \"name \"\n").unwrap_err().contains("two columns are named \"name\""));
 }
 
 #[test]
@@ -129,7 +133,7 @@ fn the_user_can_name_the_encoding() {
 }
 
 #[test]
-fn a_first_line_that_looks_like_data_is_no_header_unless_the_user_says_so() {
+fn a_first_line_is_the_header_only_if_that_is_evident_or_the_user_says_so() {
     for text in [
         "1,Ada\n2,Bob\n",
         "1,Ada\n",
@@ -138,19 +142,37 @@ fn a_first_line_that_looks_like_data_is_no_header_unless_the_user_says_so() {
         "Ada,ada@example.com\nBob,\n",
         "Ada,TRUE\nBob,FALSE\n",
         "Ada,admin\nBob,admin\n",
+        "Ada,London\nBob,Paris\n",
+        "Ada,London\n",
+        "name,Ada\ncity,London\n",
+        "Ada,n/a\nBob,41\n",
+        "Ada,many\nBob,41\nCy,few\n",
+        "Ada,many\nBob,\n",
         "user7,Ada\nuser12,Bob\n",
         "c0ffee-decade,Ada\nx,Bob\n",
         "Ada\t{\"age\":\"x\"}\nBob\t{}\n",
     ] {
         let error = read(text).unwrap_err();
-        assert!(error.starts_with("f, line 1: ") && error.contains("looks like data"), "{text:?}: {error}");
+        assert!(
+            error.starts_with("f, line 1: ") && error.contains("could be the header or the first row"),
+            "{text:?}: {error}"
+        );
         let rows = text.lines().count();
         assert_eq!(read_as(text, FirstRow::Header).unwrap().len(), rows - 1, "{text:?}");
         assert_eq!(read_as(text, FirstRow::Data(vec!["k".into(), "v".into()])).unwrap().len(), rows, "{text:?}");
     }
-    for text in ["id,address2\n1,x\n", "id,Q1,sha256\n1,2,3\n", ",name\n0,Ada\n", "#,%\n1,2\n", "user,a\nuser1,b\n"] {
+    for text in [
+        "id,address2\n1,x\n",
+        "id,Q1,sha256\n1,2,3\n",
+        ",name\n0,Ada\n",
+        "#,%\n1,2\n",
+        "Ort,PLZ\nUlm,89073\n",
+        "key,value\na,b\n",
+        "First Name,home_city\nAda,London\n",
+    ] {
         assert_eq!(read(text).unwrap().len(), 1, "{text:?}");
     }
+    assert_eq!(read("who,age\nAda,\nBob,41\nCy,NA\n").unwrap().len(), 3);
 }
 
 #[test]
