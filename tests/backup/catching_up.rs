@@ -76,9 +76,15 @@ fn the_old_backup_stays_until_the_right_volume_has_finished_the_new_one() {
     site.pass(3 * HOUR);
     // Neither a second try nor the end of `keep` gives the stand-in up.
     site.ship_until("a", |backup| backup.anew(true).keep(HOUR), FIRST_PIECE + 1).unwrap_err();
-    std::fs::rename(site.dir("a"), site.dir("far/away")).unwrap();
-    assert!(matches!(remote(site.ship("image", &site.backup())), RemoteError::Behind { .. }));
-    std::fs::rename(site.dir("far/away"), site.dir("a")).unwrap();
+    // The directories stay, so the bucket takes the image for its owner.
+    let put_back = |name| {
+        common::bytes_below(&site.dir("a")).into_keys().for_each(|file| std::fs::remove_file(file).unwrap());
+        common::copy(&site.dir(name), &site.dir("a"));
+    };
+    common::copy(&site.dir("a"), &site.dir("saved"));
+    put_back("image");
+    assert!(matches!(remote(site.ship("a", &site.backup())), RemoteError::Behind { .. }));
+    put_back("saved");
     assert_eq!((site.newest_number(), site.archive().unfinished()), (2, Some(4)));
     site.archive().verify(true).unwrap();
     let restored = site.archive().restore(None, site.dir("b")).unwrap();

@@ -67,7 +67,7 @@ fn a_volume_that_lacks_the_newest_state_is_readable_and_accepts_no_commit() {
     let original = site.create("a");
     let early = write_shipped(&original, 1);
     original.close().unwrap();
-    common::copy(&site.dir("a"), &site.dir("copy"));
+    ["copy", "image"].into_iter().for_each(|name| common::copy(&site.dir("a"), &site.dir(name)));
     let original = site.open("a", site.backup());
     write(&original, 2);
     original.close().unwrap();
@@ -83,6 +83,8 @@ fn a_volume_that_lacks_the_newest_state_is_readable_and_accepts_no_commit() {
         volume.close().unwrap_err();
         write(&site.open(name, None), 3);
     }
+    std::fs::remove_dir_all(site.dir("a")).and_then(|()| std::fs::rename(site.dir("image"), site.dir("a"))).unwrap();
+    assert!(matches!(refusal(&site.open("a", site.backup())), Some(RemoteError::Behind { .. })));
     assert_eq!(newest(&site), 2);
 }
 

@@ -45,6 +45,8 @@ def backup_run(call, name):
     call.destroys(is_forced)
     call.may_fail_if(is_foreign or len(is_forced) == 2 or "--keep" in call.flags and call.is_protected())
     call.may_fail_if(world.has_late_key and call.family.keys and "--plain" not in call.flags)
+    # A volume that has left a bucket is known there only by its directories, and those may have been replaced since.
+    call.may_fail_if(name in world.families and call.family.peer != name and "--adopt" not in call.flags)
     if is_foreign and not is_forced:
         call.must_fail_if(world.families[name].lineage != call.family.lineage, "the bucket is another volume's")
     if "--rpo" not in call.flags or call.is_optional or call.reason:
@@ -81,6 +83,8 @@ def backup_check(call):
     if not call.family.is_bucket:
         bucket = call.family.peer
         call.may_fail_if(not is_owner(call, bucket) or call.family.role != "primary" or call.world.families[bucket].keys != call.family.keys)
+        stored = call.world.families[bucket].volumes if bucket in call.world.families else {}
+        call.may_fail_if(any(name not in stored and not call.family.is_left_out(name) for name in call.family.volumes))
     call.run(call.path)
 
 
@@ -166,6 +170,7 @@ def switch(call, word):
     call.needs_writer()
     call.must_fail_if("--to" in call.flags, "there is no such site")
     call.may_fail_if(not is_owner(call, name))
+    call.may_fail_if(world.has_late_key and call.family.keys and "--plain" not in call.flags)
     answer = call.run_json(call.path, *([] if word == "own" else [url(name)]))[-1]
     require_equal(sorted(answer["forks_left_out"]), left_out(call.family), "`switch` names other forks")
     call.family.role = "fenced"
