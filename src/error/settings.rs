@@ -1,6 +1,5 @@
 //! The errors of reading and changing a volume's settings.
 
-#[cfg(feature = "cli")]
 use std::io;
 
 /// Why the settings were not read or changed.

@@ -114,6 +114,8 @@ def restore(call, target):
     name, family = call.target(target)
     if "--start-early" in call.flags:
         call.flags.pop("--wait", None)
+    # A fork's backup may begin later than the state.
+    call.may_fail_if("--at" in call.flags and "--rescue" not in call.flags and len(call.family.volumes) > 1)
     call.run(call.path, family.argument)
     family.copy_from(call.family)
     if call.key and ("--at" in call.flags or not family.keys):

@@ -117,6 +117,7 @@ pub fn switch(
     _: &crate::context::Context,
     _: &VolumePath,
     _: &quorate::backup::Bucket,
+    _: bool,
     _: Option<&str>,
 ) -> Result<Option<quorate::Lsn>, crate::cli_error::CliError> {
     Ok(None)
