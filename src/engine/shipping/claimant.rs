@@ -12,6 +12,7 @@ use crate::engine::remote::log_object::{LogObjectHeader, Position};
 use crate::engine::remote::objects::{LINEAGES, Lineage, STANDS_IN};
 use crate::engine::remote::ownership::{self, Claimed};
 use crate::engine::shipping::gate::{self, Applicant, FoundBackup, Overlap, Role, ShipperRights};
+use crate::engine::shipping::home::Kinship;
 use crate::engine::shipping::origin::Origin;
 use crate::engine::shipping::{BackupResult, comparison};
 use crate::engine::snapshots::unshipped::next_range;
@@ -89,8 +90,18 @@ impl Claimant<'_> {
         self.admit(Some(&found))?;
         let is_mine = lineage.geometry.volume == self.own.geometry().volume;
         if is_mine {
-            found.original = self.home.is_copy_of(&lineage.home).then(|| lineage.home.name());
+            let kinship = self.home.kinship(&lineage.home);
+            found.original = (kinship == Kinship::Copy).then(|| lineage.home.name());
+            // A synchronous volume has watched the lease before it was opened.
+            found.may_be_twin = kinship == Kinship::ItselfOrTwin && lineage.lease.is_none();
             seeded_bug!(CopyUnnoticed: found.original = None);
+            // Someone who has put an old copy in the owner's place must learn that the bucket has newer commits.
+            if found.original.as_ref().is_some_and(|original| *original == self.home.name())
+                && let Ok(log) = RemoteLog::of(self.calls, lineage.clone())
+                && let overlap @ Overlap::Behind { .. } = self.overlap(&log)?
+            {
+                self.admit(Some(&FoundBackup { original: None, overlap, ..found.clone() }))?;
+            }
         } else {
             found.replaced_at = self.replaced_at(&lineage)?;
         }
@@ -217,6 +228,7 @@ impl Claimant<'_> {
                 term,
                 replaced_at: None,
                 original: None,
+                may_be_twin: false,
                 overlap: Overlap::Diverged { shipped: Lsn::NONE },
             }
         };
