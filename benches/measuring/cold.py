@@ -5,7 +5,7 @@ from functools import partial
 from typing import Any
 
 from .databases import RATE
-from .process import free_port
+from .process import free_port, password_flag
 from .sides import OWN_MOUNTS
 from .subject import Job, Sizes, Subject, Table, median, number
 
@@ -63,7 +63,7 @@ def measure_history(job: Job) -> Any:
         return sum(file.stat().st_blocks * 512 for file in volume.glob("*/slot-*/*"))
 
     run(quorate, "create", volume, "--window", "24h", "--cold", "2+4")
-    with job.runner.server((*OWN_MOUNTS, quorate, "postgres", volume, "--port", port), ("pg_isready", *to)):
+    with job.runner.server((*OWN_MOUNTS, quorate, "postgres", volume, "--port", port, password_flag(job.at)), ("pg_isready", *to)):
         run("pgbench", *to, "-iq", f"-s{job.sizes['scale']}")
         said = run("pgbench", *to, "-n", f"-T{job.sizes['seconds']}", "-c4", f"-R{RATE}")
         results = {"transactions": int(re.findall(r"actually processed: (\d+)", said)[0]), "running": taken()}

@@ -8,7 +8,7 @@ from typing import Any
 
 from . import sides, turns
 from .build import PYTHON
-from .process import free_port
+from .process import free_port, password_flag
 from .sides import OWN_MOUNTS
 from .subject import Job, Sizes, Subject, Table, number
 
@@ -74,7 +74,7 @@ def measure_window(job: Job) -> Any:
 
     results = {}
     run(quorate, "create", volume, "--window", "1h")
-    with job.runner.server((*OWN_MOUNTS, quorate, "postgres", volume, "--port", port), ("pg_isready", *to)):
+    with job.runner.server((*OWN_MOUNTS, quorate, "postgres", volume, "--port", port, password_flag(job.at)), ("pg_isready", *to)):
         run("pgbench", *to, "-iq", f"-s{job.sizes['scale']}")
         for name, clients in [("slow", ["-c4", f"-R{RATE}"]), ("fast", ["-c16"])]:
             before = log_after_checkpoint()

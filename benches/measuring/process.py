@@ -2,6 +2,7 @@
 
 import json
 import os
+import secrets
 import shlex
 import signal
 import socket
@@ -17,10 +18,19 @@ from typing import IO, Any
 GRACE = 15
 # Programs inherit only these variables. So no key, proxy or credential of the user reaches a benchmark.
 INHERITED = ("PATH", "LD_LIBRARY_PATH")
+# The superuser's password for servers that quorate runs. PostgreSQL's clients find it in their environment.
+PASSWORD = secrets.token_hex(16)
 
 
 class Failed(Exception):
     """A step has no result. The text is for the user."""
+
+
+def password_flag(directory: Path) -> str:
+    file = directory / "password"
+    file.touch(0o600)
+    file.write_text(PASSWORD)
+    return f"--password-file={file}"
 
 
 def until(is_done: Callable[[], bool], seconds: float) -> bool:
@@ -84,7 +94,8 @@ class Runner:
     ) -> Iterator["subprocess.Popen[bytes]"]:
         words = [str(word) for word in command]
         # The loop devices stand for disks, so they may take small blocks.
-        environment = {name: os.environ[name] for name in INHERITED if name in os.environ} | {"QUORATE_TRUST_DEVICES": "1"} | variables
+        environment = {name: os.environ[name] for name in INHERITED if name in os.environ} | {"QUORATE_TRUST_DEVICES": "1"}
+        environment |= {"PGPASSWORD": PASSWORD} | variables
         with self.log.open("ab", buffering=0) as log:
             log.write(f"$ {shlex.join(words)}\n".encode())
             process = subprocess.Popen(words, stdin=stdin, stdout=out or log, stderr=log, env=environment, cwd="/", start_new_session=True)

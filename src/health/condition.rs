@@ -160,8 +160,8 @@ table! {
         "make the bucket reachable; or stop all standbys, make sure that none has taken over, and run `quorate settings VOLUME backup-sync=off --force`";
     NoPrimary, "no_primary", Critical, "no site is writing to the volume, and this standby has not taken over",
         "start the primary, or run `quorate promote` at one site";
-    IndexesOutdated, "indexes_outdated", Critical, "indexes of the database were built with another version of a collation",
-        "in each such database, run REINDEX on them, then ALTER COLLATION with REFRESH VERSION, or for its default collation ALTER DATABASE with REFRESH COLLATION VERSION";
+    IndexesOutdated, "indexes_outdated", Critical, "indexes of the database may be outdated, and could not be rebuilt",
+        "remove the cause, such as duplicate rows, and restart the server, which tries again";
     SiteNotReady, "site_not_ready", Warning, "another site is silent, cannot serve or could not take over, or failover is paused",
         "check that site, or run `quorate forget VOLUME --site NAME` if it is gone for good; after maintenance, run `quorate settings VOLUME failover=on`";
     CheckIncomplete, "check_incomplete", Warning, "the check could not examine everything, so it may have missed a problem",

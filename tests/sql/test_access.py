@@ -137,7 +137,7 @@ class Access(ClusterCase):
         run(QUORATE, "snapshot", serve.volume, "trusting")
         past = self.start("postgres", serve.volume, "--at", "trusting", "--port", 9999)
         self.assertIn("no password supplied", ask("postgres", 9999, ""))
-        self.assertNotIn("can log in without", past.log())
+        self.assertEqual(ask("postgres", 9999, token, user="by_token"), "1", past.log())
 
     @pytest.mark.long
     def test_mariadb(self):

@@ -6,18 +6,18 @@ import time
 from datetime import datetime, timezone
 
 import pytest
-from common import QUORATE, Case, free_port, run, until
-from test_servers import psql
+from common import QUORATE, free_port, run, until
+from test_servers import SingleServerCase, psql
 
 
-class Backups(Case):
+class Backups(SingleServerCase):
     def backup(self, volume):
         return json.loads(run(QUORATE, "info", volume, "--json"))["backup"] or {}
 
     @pytest.mark.long
     def test_postgres_is_restored_to_a_moment(self):
         volume, url = self.volume(), f"file://{self.dir}/bucket"
-        server = self.start("postgres", volume, "--port", free_port())
+        server = self.serve("postgres", volume)
         shipper = subprocess.Popen([QUORATE, "backup", "run", volume, url, "--rpo", "1s"], stdout=subprocess.DEVNULL)
         self.addCleanup(self.kill, shipper)
         psql(server, "CREATE EXTENSION amcheck; CREATE TABLE t AS SELECT generate_series(1, 5000) n")

@@ -135,13 +135,14 @@ class Logins(ClusterCase):
         self.assertIn("CREATE USER", run(QUORATE, "token", restored, "--user", "nobody", status=1))
 
     def check_open_volume(self, engine, accounts):
-        """`serve` closes the files of an old command, also after a rewind to them. So does that command, if asked."""
+        """Each command closes files with open logins, as earlier releases have left them, also after a rewind to them."""
         volume, port = self.volume(), free_port()
-        old = self.start(engine, volume, "--port", port)
-        self.assertIn("can log in without a password", old.log())
-        self.assertEqual(ask(engine, port, "", accounts), "")
-        self.assertEqual(ask(engine, port, "", user="app"), "1")
+        old = self.start(engine, volume, "--port", port, "--password-file", self.password_file)
+        if engine == "postgres":
+            (Path(old.facts["data"]) / "pg_hba.conf").write_text("host all all all trust\n")
+        self.assertEqual(ask(engine, port, PASSWORD, accounts), "")
         self.stop(old)
+        run(QUORATE, "rm", volume, f"{engine}/quorate.logins")
         run(QUORATE, "snapshot", volume, "open")
 
         self.password_file.write_text(f"\ufeff{ODD}\r\n", encoding="utf-8")
@@ -166,7 +167,6 @@ class Logins(ClusterCase):
             with self.never_open(engine):
                 old = self.start(engine, volume, "--port", port, *more)
             self.assertEqual(ask(engine, port, ODD), "1")
-            self.assertNotIn("can log in without", old.log())
             self.stop(old)
 
     def check_tokens(self, engine):
@@ -308,12 +308,43 @@ class Logins(ClusterCase):
 
     @pytest.mark.long
     def test_open_volume_of_postgres(self):
-        self.check_open_volume("postgres", "CREATE USER app")
+        self.check_open_volume("postgres", "CREATE USER app; ALTER USER postgres PASSWORD NULL")
 
     @pytest.mark.long
     def test_open_volume_of_mariadb(self):
         app = "app@localhost IDENTIFIED VIA unix_socket OR mysql_native_password"
-        self.check_open_volume("mariadb", f"CREATE USER root@'%', ''@localhost, {app}")
+        accounts = f"CREATE USER root@'%', ''@localhost, {app}; ALTER USER root@localhost IDENTIFIED BY ''"
+        self.check_open_volume("mariadb", f"UNINSTALL PLUGIN simple_password_check; {accounts}")
+
+    def check_single_server(self, engine, *options):
+        volume, port = self.volume(), free_port()
+        with self.never_open(engine):
+            server = self.start(engine, volume, "--port", port, "--", *options)
+        password = run(QUORATE, "token", volume, "--initial-password")
+        self.assertEqual(ask(engine, port, password), "1")
+        return server, password
+
+    def test_a_single_postgres_asks_for_a_password_and_reloads_its_rules(self):
+        server, password = self.check_single_server("postgres", "--listen_addresses=*", f"--unix_socket_directories={self.socket_dir()}")
+        port = server.facts["port"]
+        for host in REMOTE, self.sockets:
+            self.assertEqual(ask("postgres", port, password, host=host), "1")
+        (Path(server.facts["data"]) / "pg_hba.conf").write_text(f"host all all {REMOTE}/32 reject\nhost all all all trust\n")
+        ask("postgres", port, password, "SELECT pg_reload_conf()")
+        until(lambda: "pg_hba.conf rejects" in ask("postgres", port, password, host=REMOTE), server.log)
+        for host in OTHER_REMOTE, self.sockets:
+            self.assertIn("no password supplied", ask("postgres", port, "", host=host))
+
+    def socket_dir(self):
+        self.sockets.mkdir()
+        self.sockets.chmod(0o777)
+        return self.sockets
+
+    @pytest.mark.long
+    def test_a_single_mariadb_asks_for_a_password(self):
+        server, _ = self.check_single_server("mariadb")
+        self.stop(server)
+        self.assertIn("securing logins", run(QUORATE, "mariadb", self.dir / "volume", "--", "--skip-grant-tables", status=2))
 
     def test_tokens_of_postgres(self):
         self.check_tokens("postgres")
@@ -341,7 +372,7 @@ class Logins(ClusterCase):
 
         rules = Path(server.facts["data"]) / "pg_hba.conf"
         rules.write_text(f"host all all {REMOTE}/32 reject\nhostssl all all 192.0.2.0/24 trust\nlocal all all trust\n")
-        server.send_signal(signal.SIGHUP)
+        server.sql("SELECT pg_reload_conf()")
         server.logged("pg_hba.conf, line 2")
         until(lambda: ask("postgres", server.port(), PASSWORD) != "1")
         for _ in range(2):
@@ -352,7 +383,7 @@ class Logins(ClusterCase):
             self.refuses(server, "", host=OTHER_REMOTE)
             rules.write_text("host all all samenet reject\nhost all all all scram-sha-256\n")
             server.send_signal(signal.SIGHUP)
-            server.logged("line 1: `serve` cannot match samenet")
+            server.logged("line 1: quorate cannot match samenet")
         with closing(server.connect(host=OTHER_REMOTE)) as connection:
             connection.cursor().execute("CHECKPOINT")
         self.stop(server)

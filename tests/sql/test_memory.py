@@ -5,11 +5,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from common import Case, free_port
-from test_servers import mariadb, psql
+from common import free_port
+from test_servers import SingleServerCase, mariadb, psql
 
 
-class Memory(Case):
+class Memory(SingleServerCase):
     @contextmanager
     def limited(self, mib):
         """Processes that are started meanwhile are in a cgroup with this limit."""
@@ -31,7 +31,7 @@ class Memory(Case):
 
     def serve(self, verb, volume, *more):
         with self.limited(384):
-            return self.start(verb, volume, "--port", free_port(), *more)
+            return super().serve(verb, volume, *more)
 
     @pytest.mark.long
     def test_postgres(self):

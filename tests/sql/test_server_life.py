@@ -13,8 +13,8 @@ from unittest import mock
 
 import psycopg2
 import pytest
-from common import PATIENCE, QUORATE, Case, free_port, run, until
-from test_servers import mariadb, my, pg, psql
+from common import PATIENCE, QUORATE, free_port, run, until
+from test_servers import SingleServerCase, mariadb, my, pg, psql
 
 BINDIR = max(Path("/usr/lib/postgresql").glob("*/bin"))
 
@@ -30,10 +30,7 @@ def is_mounted(directory):
     return str(directory) in Path("/proc/self/mountinfo").read_text()
 
 
-class Life(Case):
-    def serve(self, verb, volume, *more):
-        return self.start(verb, volume, "--port", free_port(), *more)
-
+class Life(SingleServerCase):
     def spawn(self, *command):
         """Starts a program, and does not wait for it. The process gets `log`."""
         log = self.dir / f"{time.monotonic_ns()}.log"
@@ -146,7 +143,7 @@ class Life(Case):
         calls.chmod(0o666)
         for directory in ["own", "newer"]:
             (self.dir / directory).mkdir()
-            for program in ["initdb", "postgres"]:
+            for program in ["initdb", "postgres", "psql"]:
                 version = '[ "$1" = --version ] && exec echo "postgres (PostgreSQL) 99.1"\n' * (directory == "newer")
                 script = self.dir / directory / program
                 script.write_text(f'#!/bin/sh\n{version}echo {directory}/{program} >>{calls}\nexec {BINDIR}/{program} "$@"\n')
@@ -157,9 +154,9 @@ class Life(Case):
             self.stop(self.serve("postgres", volume, *more))
             return set(calls.read_text().split())
 
-        self.assertEqual(called("--bindir", self.dir / "own"), {"own/initdb", "own/postgres"})
+        self.assertEqual(called("--bindir", self.dir / "own"), {"own/initdb", "own/postgres", "own/psql"})
         with mock.patch.dict("os.environ", PATH=f"{self.dir}/newer:{self.dir}/own:{os.environ['PATH']}"):
-            self.assertEqual(called(), {"own/postgres"})
+            self.assertEqual(called(), {"own/postgres", "own/psql"})
         for directory, message in [("newer", "99.1"), ("volume", "has no postgres"), ("nowhere", "--bindir must be")]:
             refusal = run(QUORATE, "postgres", volume, "--port", free_port(), "--bindir", self.dir / directory, status=1)
             self.assertIn(message, refusal)
@@ -200,7 +197,7 @@ class Life(Case):
         options = ["--", "--log-bin=bin", "--lower-case-table-names=1"]
 
         def stop_at(line):
-            command = self.spawn(QUORATE, "mariadb", volume, "--port", free_port(), *options)
+            command = self.spawn(QUORATE, "mariadb", volume, "--port", free_port(), "--password-file", self.password_file, *options)
             until(lambda: line in command.log() or command.poll() is not None)
             self.stop(command)
 

@@ -1,5 +1,6 @@
 """`quorate postgres` and `quorate mariadb`, with the servers and clients of the distribution."""
 
+import os
 import signal
 import subprocess
 import threading
@@ -10,6 +11,7 @@ from unittest import mock
 
 import psycopg2
 import pytest
+from cluster import PASSWORD
 from common import LONG, PATIENCE, PROGRAMS, QUORATE, Case, free_port, run, until
 
 
@@ -34,10 +36,21 @@ def mariadb(server, sql):
     return run("mariadb", *my(server), "-BN", input=sql)
 
 
-class Servers(Case):
-    def serve(self, verb, volume, *more):
-        return self.start(verb, volume, "--port", free_port(), *more)
+class SingleServerCase(Case):
+    """Its servers get one password, which all clients find in the environment."""
 
+    def setUp(self):
+        super().setUp()
+        self.enterContext(mock.patch.dict(os.environ, PGPASSWORD=PASSWORD, MYSQL_PWD=PASSWORD))
+        self.password_file = self.dir / "password.txt"
+        self.password_file.touch(0o600)
+        self.password_file.write_text(PASSWORD)
+
+    def serve(self, verb, volume, *more):
+        return self.start(verb, volume, "--port", free_port(), "--password-file", self.password_file, *more)
+
+
+class Servers(SingleServerCase):
     def insert_until_killed(self, server):
         """Returns the keys whose commits were acknowledged."""
         keys, killer = [], threading.Timer(0.05, self.kill, [server])

@@ -1,7 +1,7 @@
 """MariaDB with sysbench's write-only transactions."""
 
 from ..build import MARIADBD
-from ..process import free_port
+from ..process import PASSWORD, free_port, password_flag
 from ..sides import OWN_MOUNTS, expect, wait_for
 from ..turns import figure
 from .database import Server, as_user
@@ -22,6 +22,7 @@ class Mariadb(Server):
         self.distribution = distribution
         self.buffers = self.job.sizes["buffers"]
         self.redo = f"--innodb-log-file-size={self.job.sizes['redo']}M"
+        self.password = PASSWORD if place.side.quorate else ""
         if place.side.quorate:
             self.start_on_volume()
         else:
@@ -46,7 +47,8 @@ class Mariadb(Server):
         self.sql("SET GLOBAL innodb_max_dirty_pages_pct = DEFAULT, GLOBAL innodb_io_capacity = DEFAULT", port)
 
     def client(self, port: int | None = None) -> tuple[object, ...]:
-        return ("mariadb", "--no-defaults", "-h127.0.0.1", f"-P{port or self.ports[0]}", "-uroot", "--skip-column-names")
+        login = ("-uroot", f"--password={self.password}")
+        return ("mariadb", "--no-defaults", "-h127.0.0.1", f"-P{port or self.ports[0]}", *login, "--skip-column-names")
 
     def sql(self, text: str, port: int | None = None) -> str:
         return self.job.runner.run(*self.client(port), "-e", text).strip()
@@ -60,7 +62,7 @@ class Mariadb(Server):
 
     def start_on_volume(self) -> None:
         self.ports.append(free_port())
-        options = [f"--port={self.ports[0]}"]
+        options = [f"--port={self.ports[0]}", password_flag(self.job.at)]
         # Where memory is scarce, the volume's cache comes out of the server's buffers.
         if cache := self.job.sizes.get("cache"):
             options.append(f"--cache={cache}MiB")
@@ -82,7 +84,7 @@ class Mariadb(Server):
             self.sql(f"SELECT master_gtid_wait('{self.ask('SELECT @@gtid_binlog_pos;')}')", port)
 
     def sysbench(self) -> tuple[object, ...]:
-        to = ("--mysql-host=127.0.0.1", f"--mysql-port={self.ports[0]}", "--mysql-user=root")
+        to = ("--mysql-host=127.0.0.1", f"--mysql-port={self.ports[0]}", "--mysql-user=root", f"--mysql-password={self.password}")
         return ("sysbench", "oltp_write_only", *to, f"--table-size={self.job.sizes['rows']}", f"--rand-type={self.distribution}")
 
     def driver(self, seconds: float) -> tuple[object, ...]:

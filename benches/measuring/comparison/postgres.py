@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from ..build import installed_postgres
-from ..process import free_port
+from ..process import free_port, password_flag
 from ..sides import OWN_MOUNTS, expect, wait_for
 from ..turns import percentile
 from .database import Server, as_user
@@ -28,7 +28,7 @@ class Postgres(Server):
         if place.side.quorate:
             volume = place.create_volume(f"--page-size={self.job.sizes['page']}KiB")
             self.ports.append(free_port())
-            self.serve(*OWN_MOUNTS, place.side.quorate, "postgres", volume, "--port", self.ports[0], "--")
+            self.serve(*OWN_MOUNTS, place.side.quorate, "postgres", volume, "--port", self.ports[0], password_flag(self.job.at), "--")
         else:
             self.start_peers()
         self.ask = place.stack.enter_context(self.job.runner.console(*self.client("psql"), "-XqAt", "-vON_ERROR_STOP=1"))

@@ -3,7 +3,6 @@
 use super::endpoint_control::EndpointStarter;
 use super::history::NoteStore;
 use super::isolation::Isolation;
-use super::login::password::Password;
 use super::login::server_logins::Logins;
 use super::report::{ClusterStatus, SocketPaths, StatusSource};
 use super::server::account::Account;
@@ -33,7 +32,7 @@ pub enum ClientAccess {
     /// At its own port. Nothing can hold clients, so the server is not restarted: its end ends the loop.
     Direct {
         port: u16,
-        password: Option<Password>,
+        logins: Logins,
     },
     Endpoints(Box<EndpointAccess>),
 }
@@ -120,6 +119,13 @@ impl ClusterOwner for StartPlan {
 }
 
 impl ClusterConfig {
+    pub fn logins(&self) -> &Logins {
+        match &self.access {
+            ClientAccess::Direct { logins, .. } => logins,
+            ClientAccess::Endpoints(access) => &access.logins,
+        }
+    }
+
     pub fn endpoints(&self) -> Option<&EndpointAccess> {
         match &self.access {
             ClientAccess::Direct { .. } => None,

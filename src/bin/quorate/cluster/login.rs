@@ -10,6 +10,7 @@ mod ldap;
 pub mod mysql;
 pub mod password;
 pub mod postgres;
+pub mod reloads;
 mod root_password;
 pub mod secret_files;
 pub mod server_logins;

@@ -11,6 +11,7 @@ use super::config::{ClusterConfig, ServerChoice, StartPlan};
 use super::driver::{DriverMessage, HandOverPause};
 use super::endpoint_control::EndpointControl;
 use super::history::review;
+use super::login::reloads;
 use super::rehearsal::{PlannedStep, Rehearsal};
 use super::report::StatusSource;
 use super::server::kinds::Engine;
@@ -132,6 +133,8 @@ struct ServerRun {
     owes_reload: bool,
     /// Dropping it ends the watch of its ties.
     review: Option<Sender<()>>,
+    /// The same for the watch of its reloads.
+    reloads: Option<Sender<()>>,
 }
 
 /// A choice of programs and options, until the server is ready and the choice is stored.
@@ -368,6 +371,7 @@ impl RunnerThread {
             hurry_at: None,
             owes_reload: false,
             review: None,
+            reloads: None,
         })
     }
 
@@ -442,6 +446,9 @@ impl RunnerThread {
             if self.config.role == ServerRole::Own {
                 run.review = review::watch(self.config.clone(), &server).inspect_err(|e| warn(e)).ok();
             }
+            let driver = self.driver.clone();
+            let reload = move || _ = driver.send(DriverMessage::Reload);
+            run.reloads = reloads::watch(self.config.logins(), &server, reload).inspect_err(|e| warn(e)).ok();
             if run.owes_reload {
                 self.reload();
             }
@@ -450,7 +457,6 @@ impl RunnerThread {
             let server = RunningServer { failed_change: self.end_trial(), ..server };
             if let Some(term) = &mut self.term {
                 term.reserve_space_for_wal(true);
-                term.warn_if_open();
                 term.share_settings();
             }
             return self.tell(RunnerEvent::Ready(Arc::new(server)));

@@ -29,8 +29,8 @@ pub enum ServerCommand {
 
 #[derive(clap::Args)]
 pub struct AccessArguments {
-    /// File containing the superuser's password. The first run with this flag sets the password and disables
-    /// passwordless logins
+    /// File containing the superuser's password for the first run [default: a generated one, which `quorate token
+    /// --initial-password` prints]
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<std::path::PathBuf>,
     /// Environment variables to pass to the server, separated by commas. By default it receives only PATH, the locale

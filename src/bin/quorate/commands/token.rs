@@ -1,4 +1,4 @@
-//! The command `token`. A build without the feature `serve` has only its help and arguments.
+//! The command `token`. A build without the feature `serve` makes no tokens.
 
 use crate::cli_error::CliError;
 use crate::context::Context;
@@ -26,7 +26,7 @@ pub struct TokenArguments {
     /// The database user, without a host part
     #[arg(long, required_unless_present = "initial_password", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     user: Option<String>,
-    /// Print the superuser's password that the first `serve` generated, instead of a token
+    /// Print the superuser's password that the server's first run generated, instead of a token
     #[arg(long, conflicts_with_all = ["user", "valid_for"])]
     initial_password: bool,
     /// Lifetime of the token, from 2s to 15m
@@ -55,7 +55,7 @@ pub fn run(ctx: &Context, arguments: &TokenArguments) -> Result<(), CliError> {
     ctx.print(answer.clone(), token)
 }
 
-#[cfg(feature = "serve")]
+#[cfg(feature = "mount")]
 fn print_initial_password(ctx: &Context, volume: &VolumePath) -> Result<(), CliError> {
     let secrets = quorate::side_files::Secrets::new(volume.0.paths(), &ctx.open_reader(volume)?.view());
     let Some(password) = crate::cluster::login::password::Password::read_made(&secrets)? else {
@@ -67,7 +67,15 @@ fn print_initial_password(ctx: &Context, volume: &VolumePath) -> Result<(), CliE
     ctx.print(serde_json::json!({ "password": password.text }), &password.text)
 }
 
-#[cfg(not(feature = "serve"))]
+#[cfg(all(feature = "mount", not(feature = "serve")))]
+pub fn run(ctx: &Context, arguments: &TokenArguments) -> Result<(), CliError> {
+    match arguments.initial_password {
+        true => print_initial_password(ctx, &arguments.volume),
+        false => Err(crate::help::not_built_in("serve")),
+    }
+}
+
+#[cfg(not(feature = "mount"))]
 pub fn run(_: &Context, _: &TokenArguments) -> Result<(), CliError> {
     Err(crate::help::not_built_in("serve"))
 }

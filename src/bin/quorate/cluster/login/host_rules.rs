@@ -1,6 +1,6 @@
-//! Translates the user's `pg_hba.conf` for a server behind the endpoints. It does no I/O.
+//! Translates the user's `pg_hba.conf` into the rules that the server reads. It does no I/O.
 //!
-//! The server sees only the address from which an endpoint connects. So each address range of the file gets a source
+//! Behind the endpoints it sees only the address from which they connect. So each address range of the file gets a source
 //! address of its own, and a client connects from that of the narrowest range that it is in. Two ranges are either
 //! nested or apart. So a rule holds for exactly the sources of the ranges within its own.
 //!
@@ -11,7 +11,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 /// The source of a client that is in no range. Those of the ranges follow it.
 pub const OTHER_SOURCE: Ipv4Addr = Ipv4Addr::new(127, 64, 0, 1);
-/// The account as which `serve` itself logs in.
+/// The account as which this process logs in.
 pub const ADMIN: &str = "quorate_admin";
 const TOKEN_MEMBERS: &str = "+quorate_token";
 const RANGES_MAX: usize = 1000;
@@ -62,6 +62,8 @@ impl AddressRange {
 /// server refuses the source of a range that it has not heard of.
 #[derive(Clone, Default)]
 pub struct Sources {
+    /// Clients reach the server without an endpoint, so each rule keeps its address.
+    pub is_direct: bool,
     ranges: Vec<AddressRange>,
     /// A rule could not be given to the Unix socket. This stays set, because a server may still have those rules.
     needs_tcp: bool,
@@ -132,7 +134,11 @@ impl Sources {
             text += &format!("local {database} {ADMIN} peer map=quorate\nhost {database} {ADMIN} all reject\n");
         }
         for rule in &rules {
-            text.extend(self.within(rule.range).map(|source| rule.for_source(Some(source), token_port)));
+            let addresses = match self.is_direct {
+                true => vec![rule.line.fields()[3..rule.line.method_index()].join(" ")],
+                false => self.within(rule.range).map(|source| format!("{source}/32")).collect(),
+            };
+            text.extend(addresses.iter().map(|address| rule.for_source(Some(address), token_port)));
         }
         let of_socket = rules.iter().filter(|rule| rule.matches_plain_localhost());
         self.needs_tcp |= !of_socket.clone().all(HostRule::suits_socket);
@@ -141,7 +147,7 @@ impl Sources {
         }
         let warning = |rule: &HostRule| {
             format!(
-                "line {}: `serve` does not allow logins without credentials, and asks for a password instead",
+                "line {}: quorate does not allow logins without credentials, and asks for a password instead",
                 rule.line.number
             )
         };
@@ -164,7 +170,7 @@ impl HostRule {
             "" | "local" => return Ok(None),
             "host" | "hostssl" | "hostnossl" | "hostgssenc" | "hostnogssenc" => (),
             word if word.starts_with("include") => {
-                return Err("`serve` does not support include directives; copy those rules into this file".into());
+                return Err("quorate does not support include directives; copy those rules into this file".into());
             }
             word => return Err(format!("{word:?} is not a connection type; use host or hostssl")),
         }
@@ -178,10 +184,10 @@ impl HostRule {
         }
         let mut names = fields[1..3].iter().flat_map(|list| list.split(',')).map(str::trim);
         if let Some(name) = names.find(|name| name.starts_with('@') && !name.starts_with("@/")) {
-            return Err(format!("`serve` cannot find {name}; list the names here, or use the file's absolute path"));
+            return Err(format!("quorate cannot find {name}; list the names here, or use the file's absolute path"));
         }
         let address = fields[3];
-        let unknown = || format!("`serve` cannot match {address}; use `all` or a range such as 10.0.0.0/8");
+        let unknown = || format!("quorate cannot match {address}; use `all` or a range such as 10.0.0.0/8");
         let range = (address != "all").then(|| AddressRange::parse(&line.word(3), &line.word(4)).ok_or_else(unknown));
         Ok(Some(HostRule { range: range.transpose()?, method, line }))
     }
@@ -202,14 +208,14 @@ impl HostRule {
     }
 
     /// Without a source the rule is for the Unix socket.
-    fn for_source(&self, source: Option<Ipv4Addr>, token_port: Option<u16>) -> String {
+    fn for_source(&self, source: Option<&str>, token_port: Option<u16>) -> String {
         let fields = self.line.fields();
         let options = fields[self.line.method_index() + 1..].iter();
         let options = options.filter(|option| !self.is_open() || option.starts_with("client"));
         let options: String = options.map(|option| format!(" {option}")).collect();
         let number = self.line.number;
         let kind = if source.is_some() { fields[0] } else { "local" };
-        let address = source.map(|source| format!(" {source}/32")).unwrap_or_default();
+        let address = source.map(|source| format!(" {source}")).unwrap_or_default();
         let rule = |users: &str, method: &str| {
             format!("{kind} {} {users}{address} {method}{options} # line {number}\n", fields[1])
         };
@@ -253,6 +259,14 @@ mod tests {
         ] {
             assert_eq!(matched(&sources, &rules, client), lines, "{client}");
         }
+    }
+
+    #[test]
+    fn without_endpoints_a_rule_keeps_its_address_and_asks_for_a_password() {
+        let file = "local all all trust\nhost all all 10.0.0.0 255.0.0.0 trust\nhostssl all a all reject";
+        let text = Sources { is_direct: true, ..Sources::default() }.translate(file, None).unwrap().text;
+        let expected = ["host all all 10.0.0.0 255.0.0.0 scram-sha-256 # line 2", "hostssl all a all reject # line 3"];
+        assert_eq!(Vec::from_iter(text.lines().skip(4)), expected);
     }
 
     fn of_socket(sources: &mut Sources, file: &str) -> Vec<String> {

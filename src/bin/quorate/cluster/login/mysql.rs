@@ -4,7 +4,6 @@ use super::host_rules::ADMIN;
 use super::secret_files::{private_directory, write_as};
 use super::setup::LoginSetup;
 use crate::cluster::error::ClusterError;
-use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::offline::OfflineMysql;
@@ -176,13 +175,6 @@ pub fn init_file(launch: &Launch, mount: &ServerMount, [before, after]: [&str; 2
     let file = private_directory(mount, &launch.account)?.join("init.sql");
     write_as(&launch.account, &file, "277", text.as_bytes())?;
     Ok(format!("--init-file={}", file.display()))
-}
-
-/// Whether root gets in through the port without a password.
-pub fn root_is_open(launch: &Launch) -> Result<bool, ClusterError> {
-    let mut client = client(launch, Path::new("/dev/null"))?;
-    client.args(["--host=127.0.0.1", "--user=root", "--connect-timeout=3", "--execute=DO 1"]);
-    Ok(output(client.arg(format!("--port={}", launch.port))).is_ok())
 }
 
 #[cfg(test)]

@@ -2,12 +2,12 @@
 
 use super::hba;
 use super::password::hex;
-use super::secret_files::{private_directory, read_as, write_as};
+use super::secret_files::{read_as, write_as};
 use super::setup::LoginSetup;
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::server_mount::ServerMount;
-use crate::cluster::server::{marker_files, offline, options};
+use crate::cluster::server::{marker_files, offline};
 use crate::context::note;
 use std::path::{Path, PathBuf};
 
@@ -23,8 +23,8 @@ const ROLES: &str = "DO $$ BEGIN \
 pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<String, ClusterError> {
     if marker_files::stored(setup.store, launch.kind, "standby.signal")?.is_some() {
         return Err(ClusterError::new(
-            "the data files belong to a read-only replica: run them with `quorate postgres` without --password-file, \
-             promote that server, and then run this command again",
+            "the data files belong to a read-only replica: run them with `quorate postgres`, promote that server, and \
+             then run this command again",
         ));
     }
     let prepared = launch.prepare(setup.store, setup.mount)?;
@@ -54,22 +54,6 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<String, Cluster
     Ok(if has_one == "true" { String::new() } else { superuser.into() })
 }
 
-/// Gives the server of a copy rules without `trust`. Behind `serve` such a rule was not open, so nobody expects it to be.
-pub fn close_copy(setup: &LoginSetup<'_>, launch: &mut Launch) -> Result<(), ClusterError> {
-    launch.own_files(setup.mount)?;
-    let options = options::inherited(&marker_files::remembered_options(setup.store, launch.kind)?, &launch.options);
-    let file = rules_file(&Launch { options, ..launch.clone() }, setup.mount, "hba_file")?;
-    let Some(closed) = hba::closed(&hba::from_bytes(&read_as(&launch.account, &file)?)) else { return Ok(()) };
-    let own = private_directory(setup.mount, &launch.account)?.join("pg_hba.conf");
-    write_as(&launch.account, &own, "277", &hba::to_bytes(&closed))?;
-    launch.required.push(format!("--hba_file={}", own.display()));
-    note(format!(
-        "this server runs on a copy, so it asks for a password where {} says `trust`",
-        shown(&file, setup.mount)
-    ));
-    Ok(())
-}
-
 /// A file's name for the user. The path of a mount goes with the command, so it would not help.
 pub fn shown(file: &Path, mount: &ServerMount) -> String {
     match file.strip_prefix(mount.files()) {
@@ -86,11 +70,4 @@ pub fn literal(text: &str) -> String {
 /// The file that the user's options and settings name as `hba_file` or `ident_file`.
 pub fn rules_file(launch: &Launch, mount: &ServerMount, setting: &str) -> Result<PathBuf, ClusterError> {
     launch.postgres_setting(mount, setting).map(PathBuf::from)
-}
-
-/// Whether a rule lets clients of the port in without a password.
-pub fn trusts(launch: &Launch, mount: &ServerMount) -> Result<bool, ClusterError> {
-    let required = options::value_of(&launch.required, "hba-file").map(PathBuf::from);
-    let file = read_as(&launch.account, &required.map_or_else(|| rules_file(launch, mount, "hba_file"), Ok)?)?;
-    Ok(hba::lines(&hba::from_bytes(&file)).iter().any(|line| line.is_trust() && line.word(0) != "local"))
 }

@@ -1,7 +1,7 @@
-//! The logins of the servers that `serve` runs: their options, their rules, and the login of `serve` itself.
+//! The logins of all servers that quorate runs: their options, their rules, and the login of this process.
 //!
-//! `serve` logs in as `quorate_admin`, on a Unix socket. PostgreSQL knows it by the account of its process. MariaDB and
-//! MySQL know it by a secret that lasts as long as this process.
+//! This process logs in as `quorate_admin`, on a Unix socket. PostgreSQL knows it by its OS user. MariaDB and MySQL know it by a
+//! secret that lasts as long as this process.
 
 use super::accounts::{AccountSession, StoredToken};
 use super::guard::AccountGuard;
@@ -18,7 +18,7 @@ use crate::cluster::server::child::{output, output_unless};
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::server_mount::ServerMount;
-use crate::cluster::server::{marker_files, options};
+use crate::cluster::server::{marker_files, options, private};
 use crate::context::warn;
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -53,6 +53,8 @@ struct SharedLogins {
     rules: Mutex<Vec<u8>>,
     /// The file from which they were translated.
     user_rules: Mutex<String>,
+    /// The user's `pg_hba.conf` and `pg_ident.conf`, each with the bytes that were last read, even if those were refused.
+    user_files: Mutex<[(PathBuf, Vec<u8>); 2]>,
     /// Where PostgreSQL has tokens checked. It is not set for a server that was built without LDAP.
     token_port: OnceLock<u16>,
     guard: AccountGuard,
@@ -77,6 +79,7 @@ impl Logins {
             sources: Mutex::default(),
             rules: Mutex::default(),
             user_rules: Mutex::default(),
+            user_files: Mutex::default(),
             token_port: OnceLock::new(),
             guard: AccountGuard::default(),
             carried: Mutex::default(),
@@ -93,15 +96,13 @@ impl Logins {
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<(), ClusterError> {
         let SharedLogins { engine, given, secrets, secret, .. } = &*self.0;
+        private::check_login_options(*engine, &launch.options)?;
         launch.own_files(mount)?;
         LoginSetup { store, mount, given: given.as_ref(), secrets, is_stopped }.run(launch)?;
         let private = private_directory(mount, &launch.account)?;
         *self.0.private.lock() = Some(private.clone());
         if *engine == Engine::Postgres {
-            self.listen_for_tokens(launch)?;
-            self.write_rules(launch, mount)?;
-            self.equip(launch);
-            return Ok(());
+            return self.prepare_postgres(launch, store, mount);
         }
         if !self.0.carried.lock().is_empty() {
             marker_files::replace(&launch.account, &mount.data(launch.kind).join(HAS_TOKENS), "")?;
@@ -109,12 +110,17 @@ impl Logins {
         let options = format!("[client]\nuser={ADMIN}\npassword={secret}\n");
         write_as(&launch.account, &private.join("client.cnf"), "277", options.as_bytes())?;
         let mut before = mysql::refuse_empty_passwords(launch);
+        if launch.is_private {
+            launch.defaults.push(SCHEDULER.into());
+        } else {
+            // Only endpoints can hold logins while an expired token cannot be removed.
+            before += "UPDATE mysql.quorate_tokens SET expires = 0;\n";
+        }
         before.extend(
             RootPassword::read(launch, store, &mount.data(launch.kind))?.and_then(|root| root.restore_if_lost()),
         );
         let init_file = mysql::init_file(launch, mount, [&before, &mysql::create_admin(*engine, secret)])?;
         launch.required.push(init_file);
-        launch.defaults.push(SCHEDULER.into());
         mysql::use_own_tmpdir(launch, mount)
     }
 
@@ -122,6 +128,7 @@ impl Logins {
     pub fn prepare_at_standby(
         &self,
         launch: &mut Launch,
+        store: &Store,
         mount: &ServerMount,
         private: PathBuf,
     ) -> Result<(), ClusterError> {
@@ -130,7 +137,16 @@ impl Logins {
         let _turn = TURN.lock();
         launch.own_files(mount)?;
         *self.0.private.lock() = Some(make_private(private, &launch.account)?);
+        self.prepare_postgres(launch, store, mount)
+    }
+
+    fn prepare_postgres(&self, launch: &mut Launch, store: &Store, mount: &ServerMount) -> Result<(), ClusterError> {
         self.listen_for_tokens(launch)?;
+        let with_inherited = Launch { options: launch.user_options(store)?, ..launch.clone() };
+        let file = |setting| postgres::rules_file(&with_inherited, mount, setting).map(|path| (path, Vec::new()));
+        let files = [file("hba_file")?, file("ident_file")?];
+        *self.0.user_files.lock() = files;
+        self.0.sources.lock().is_direct = !launch.is_private;
         self.write_rules(launch, mount)?;
         self.equip(launch);
         Ok(())
@@ -155,10 +171,12 @@ impl Logins {
             launch.defaults.retain(|option| option != SCHEDULER);
         } else if let Ok(private) = self.private() {
             let private = private.display();
+            let of_user = options::value_of(&launch.options, "unix-socket-directories").filter(|list| !list.is_empty());
+            let of_user = of_user.map(|list| format!(",{list}")).unwrap_or_default();
             launch.required.extend([
                 format!("--hba_file={private}/pg_hba.conf"),
                 format!("--ident_file={private}/pg_ident.conf"),
-                format!("--unix_socket_directories={private}"),
+                format!("--unix_socket_directories={private}{of_user}"),
             ]);
         }
     }
@@ -176,6 +194,12 @@ impl Logins {
             ));
         }
         self.write_rules(launch, mount)
+    }
+
+    /// Whether the user's files of rules have changed since they were last read.
+    pub fn rules_are_edited(&self, account: &Account) -> bool {
+        let files = self.0.user_files.lock().clone();
+        files.iter().any(|(path, bytes)| read_as(account, path).is_ok_and(|now| now != *bytes))
     }
 
     /// The address from which an endpoint connects for this client.
@@ -328,7 +352,8 @@ impl Logins {
         &self.0.secrets
     }
 
-    fn private(&self) -> Result<PathBuf, ClusterError> {
+    /// The directory of the translated rules, and of PostgreSQL's socket.
+    pub fn private(&self) -> Result<PathBuf, ClusterError> {
         self.0.private.lock().clone().ok_or_else(|| ClusterError::new("the server has not started yet: try again"))
     }
 
@@ -349,8 +374,13 @@ impl Logins {
     fn write_rules(&self, launch: &Launch, mount: &ServerMount) -> Result<(), ClusterError> {
         let account = &launch.account;
         let private = self.private()?;
-        let file = postgres::rules_file(launch, mount, "hba_file")?;
-        let text = hba::from_bytes(&read_as(account, &file)?);
+        let [(file, _), (maps_file, _)] = self.0.user_files.lock().clone();
+        // The server starts without this file, too.
+        let mut maps = read_as(account, &maps_file).unwrap_or_default();
+        self.0.user_files.lock()[1].1.clone_from(&maps);
+        let bytes = read_as(account, &file)?;
+        let text = hba::from_bytes(&bytes);
+        self.0.user_files.lock()[0].1 = bytes;
         let mut sources = self.0.sources.lock().clone();
         let shown = postgres::shown(&file, mount);
         let rules = sources.translate(&text, self.0.token_port.get().copied());
@@ -359,13 +389,10 @@ impl Logins {
             warn(format!("{shown}, {warning}"));
         }
 
-        // The server starts without this file, too.
-        let mut maps = read_as(account, &postgres::rules_file(launch, mount, "ident_file")?).unwrap_or_default();
         let name = account.name()?;
         maps.extend(format!("\n\nquorate \"{name}\" {ADMIN}\n").bytes());
         write_as(account, &private.join("pg_ident.conf"), "277", &maps)?;
-        let head =
-            format!("# quorate writes this file from {file:?}. Edit that one, and send SIGHUP to `quorate serve`.\n");
+        let head = format!("# quorate writes this file from {file:?}. Edit that one, and reload the server.\n");
         let bytes = [head.into_bytes(), hba::to_bytes(&rules.text)].concat();
         write_as(account, &private.join("pg_hba.conf"), "277", &bytes)?;
         *self.0.rules.lock() = bytes;

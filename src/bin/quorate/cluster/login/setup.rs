@@ -6,12 +6,11 @@
 use super::password::Password;
 use super::{mysql, postgres};
 use crate::cluster::error::ClusterError;
-use crate::cluster::server::copy_identity::FileOrigin;
 use crate::cluster::server::kinds::{Engine, ServerKind};
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::marker_files;
 use crate::cluster::server::server_mount::ServerMount;
-use crate::context::{note, warn};
+use crate::context::note;
 use quorate::Store;
 use quorate::side_files::Secrets;
 
@@ -54,6 +53,10 @@ impl LoginSetup<'_> {
     }
 
     fn set_up(&self, launch: &Launch) -> Result<(), ClusterError> {
+        if !launch.is_private && marker_files::recovery_signal(self.store, launch.kind)?.is_some() {
+            note("the server is in recovery, so it has the passwords of its source, and asks for one at each login");
+            return Ok(());
+        }
         let failed = |e: ClusterError| ClusterError::new(format!("cannot set up the logins: {}", e.message));
         let open = match launch.kind.engine {
             Engine::Postgres => postgres::set_up(self, launch),
@@ -93,43 +96,5 @@ impl LoginSetup<'_> {
         };
         note(format!("the password for {superuser} is in {place}{advice}"));
         Ok(Some(password))
-    }
-
-    /// For the commands `postgres` and `mariadb`, which close the logins only if they get a password.
-    pub fn run_if_asked(&self, launch: &mut Launch) -> Result<(), ClusterError> {
-        if self.given.is_some() {
-            self.run(launch)?;
-        }
-        if !self.is_done(launch)? {
-            return Ok(());
-        }
-        if launch.kind.engine != Engine::Postgres {
-            // Nothing would end the tokens that `serve` has left.
-            let end_tokens = "UPDATE mysql.quorate_tokens SET expires = 0;\n";
-            launch.defaults.push(mysql::init_file(launch, self.mount, [end_tokens, ""])?);
-            return mysql::use_own_tmpdir(launch, self.mount);
-        }
-        match FileOrigin::of(self.store, launch.kind, launch.role)? {
-            FileOrigin::Itself => Ok(()),
-            FileOrigin::NewCopy | FileOrigin::Copy | FileOrigin::Temporary => postgres::close_copy(self, launch),
-        }
-    }
-
-    /// Warns if a server that is ready lets a client in without a password.
-    pub fn warn_if_open(&self, launch: &Launch) {
-        let kind = launch.kind;
-        let found = self.is_done(launch).and_then(|is_done| {
-            let remedy = if is_done { "change `trust` in pg_hba.conf" } else { "set one with --password-file" };
-            let is_open = match kind.engine {
-                Engine::Postgres => postgres::trusts(launch, self.mount)?,
-                Engine::Mariadb | Engine::Mysql => !is_done && mysql::root_is_open(launch)?,
-            };
-            Ok(is_open.then_some(remedy))
-        });
-        match found {
-            Ok(None) => (),
-            Ok(Some(remedy)) => warn(format!("every user of this machine can log in without a password: {remedy}")),
-            Err(e) => warn(format!("cannot tell whether {} asks for passwords: {}", kind.name, e.message)),
-        }
     }
 }

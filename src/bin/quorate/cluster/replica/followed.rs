@@ -67,7 +67,7 @@ impl ReplicaOrigin for FollowedVolume {
         let mut launch = self.launch(&fork, order.port)?;
         let mount = ServerMount::mount(&fork, &launch.account)?;
         let data = mount.data(launch.kind);
-        self.logins.prepare_at_standby(&mut launch, &mount, self.private.clone())?;
+        self.logins.prepare_at_standby(&mut launch, &fork, &mount, self.private.clone())?;
         let control = ControlFile::read(&launch, &data)?;
         let recipe = HotStandby::fed(order, &launch, &mount, &control)?;
         launch.defaults.extend(recipe.defaults());

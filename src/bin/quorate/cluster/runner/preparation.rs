@@ -84,20 +84,16 @@ impl Preparation<'_> {
         if let Some(found) = found {
             found.apply(launch, store, mount, &*config.notes, is_stopped)?;
         }
-        match &config.access {
-            ClientAccess::Direct { password, .. } => {
-                LoginSetup { store, mount, given: password.as_ref(), secrets: &Default::default(), is_stopped }
-                    .run_if_asked(launch)?;
-            }
-            ClientAccess::Endpoints(access) => {
-                let secrets = access.logins.secrets();
-                secrets.follow(&store.volume().view());
-                if is_new_fork {
-                    LoginSetup { store, mount, given: None, secrets, is_stopped }.keep_made_password(launch)?;
-                }
-                access.logins.prepare(launch, store, mount, is_stopped)?;
-                replica::record_writer_options(launch, &mount.data(config.kind));
-            }
+        let secrets = config.logins().secrets();
+        if config.role == ServerRole::Own {
+            secrets.follow(&store.volume().view());
+        }
+        if is_new_fork {
+            LoginSetup { store, mount, given: None, secrets, is_stopped }.keep_made_password(launch)?;
+        }
+        config.logins().prepare(launch, store, mount, is_stopped)?;
+        if config.endpoints().is_some() {
+            replica::record_writer_options(launch, &mount.data(config.kind));
         }
         Ok(port)
     }

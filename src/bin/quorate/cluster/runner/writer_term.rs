@@ -9,7 +9,6 @@ use crate::cluster::driver::DriverMessage;
 use crate::cluster::endpoint_control::EndpointControl;
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::secret_files::with_input;
-use crate::cluster::login::setup::LoginSetup;
 use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
@@ -259,8 +258,8 @@ impl RunnerTerm {
     }
 
     pub fn reload_logins(&self) {
-        if let (Some((_, server)), Some(mount), Some(access)) = (&self.prepared, &self.mount, self.config.endpoints()) {
-            access.logins.reload(&server.launch, mount).unwrap_or_else(warn);
+        if let (Some((_, server)), Some(mount)) = (&self.prepared, &self.mount) {
+            self.config.logins().reload(&server.launch, mount).unwrap_or_else(warn);
         }
     }
 
@@ -277,20 +276,6 @@ impl RunnerTerm {
                 access.logins.sql(&server.launch, &server.data, statement).map(drop)
             }
             _ => Ok(()),
-        }
-    }
-
-    /// Only a server without endpoints can have an open login.
-    pub fn warn_if_open(&self) {
-        if let (Some((_, server)), Some(mount), None) = (&self.prepared, &self.mount, self.config.endpoints()) {
-            LoginSetup {
-                store: &server.store,
-                mount,
-                given: None,
-                secrets: &Default::default(),
-                is_stopped: &|| false,
-            }
-            .warn_if_open(&server.launch);
         }
     }
 

@@ -86,6 +86,14 @@ impl Launch {
         output(ask.args(&self.options).args(["-C", name]))
     }
 
+    /// The user's options. A copy adds those of its origin that are safe to share.
+    pub fn user_options(&self, store: &Store) -> Result<Vec<OsString>, ClusterError> {
+        if self.role == ServerRole::Rehearsal || FileOrigin::of(store, self.kind, self.role)? == FileOrigin::Itself {
+            return Ok(self.options.clone());
+        }
+        Ok(options::inherited(&marker_files::remembered_options(store, self.kind)?, &self.options))
+    }
+
     /// PostgreSQL's client. It reads no settings of the user's, and never asks for a password.
     pub fn psql(&self) -> Result<Command, ClusterError> {
         let mut psql = self.account.command(&self.programs.path("psql")?);
@@ -162,11 +170,7 @@ impl Launch {
         volumes.push(store.volume().own_health().volume.to_string());
         links::follow_mount(self, mount, &volumes)?;
         let remembered = marker_files::remembered_options(store, kind)?;
-        let of_user = match origin {
-            FileOrigin::Itself => self.options.clone(),
-            _ if self.role == ServerRole::Rehearsal => self.options.clone(),
-            _ => options::inherited(&remembered, &self.options),
-        };
+        let of_user = self.user_options(store)?;
         if self.is_private {
             private::check_options(kind.engine, &of_user)?;
         }

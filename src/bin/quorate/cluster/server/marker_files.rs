@@ -44,6 +44,12 @@ pub fn version(store: &Store, kind: &ServerKind) -> Result<Option<String>, Clust
     Ok(stored(store, kind, "PG_VERSION")?.map(|text| String::from_utf8_lossy(&text).trim().into()))
 }
 
+/// The file by which the user keeps PostgreSQL in recovery, where it takes no writes.
+pub fn recovery_signal(store: &Store, kind: &ServerKind) -> Result<Option<&'static str>, ClusterError> {
+    let names = store.read()?.file_names(kind.directory)?;
+    Ok(["standby.signal", "recovery.signal"].into_iter().find(|signal| names.iter().any(|name| name == signal)))
+}
+
 pub fn remembered_options(store: &Store, kind: &ServerKind) -> Result<Vec<OsString>, ClusterError> {
     options_in(store, kind, OPTIONS)
 }

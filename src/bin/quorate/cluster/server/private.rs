@@ -6,7 +6,7 @@ use crate::cluster::error::ClusterError;
 use std::ffi::OsString;
 
 const MOVES_ADDRESS: &str = "would let clients bypass the endpoints: use --listen and --port before the `--`";
-const OPENS_LOGINS: &str = "would prevent `serve` from securing logins: remove it";
+const OPENS_LOGINS: &str = "would prevent quorate from securing logins: remove it";
 const MOVES_FILES: &str = "would run the server on files outside the volume: remove it";
 
 /// The names of refused options, and the reason.
@@ -29,6 +29,12 @@ pub fn check_options(engine: Engine, words: &[OsString]) -> Result<(), ClusterEr
         }
     }
     Ok(())
+}
+
+/// The part of that check which also holds for a server without endpoints.
+pub fn check_login_options(engine: Engine, words: &[OsString]) -> Result<(), ClusterError> {
+    let opening = parse(words).into_iter().find(|option| refusal(engine, &option.name) == Some(OPENS_LOGINS));
+    opening.map_or(Ok(()), |option| check_options(engine, &option.words))
 }
 
 fn refusal(engine: Engine, mut name: &str) -> Option<&'static str> {

@@ -6,6 +6,7 @@ use crate::cluster::config::{ClientAccess, ClusterConfig, ClusterOwner, ServerCh
 use crate::cluster::decisions::ClusterPolicy;
 use crate::cluster::driver::{ClusterDriver, DriverEnd, DriverMessage};
 use crate::cluster::login::password::Password;
+use crate::cluster::login::server_logins::Logins;
 use crate::cluster::report::ClusterStatus;
 use crate::cluster::role::RoleNews;
 use crate::cluster::server::account::Account;
@@ -21,6 +22,7 @@ use crate::input::volume_path::VolumePath;
 use crate::signals::stop_signals;
 use crossbeam_channel::Sender;
 use quorate::Volume;
+use quorate::side_files::Secrets;
 use rustix::process::geteuid;
 use serde_json::json;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGUSR1};
@@ -95,7 +97,8 @@ fn configure(ctx: &Context, kind: &'static ServerKind, arguments: &ServerArgumen
     let expects_serve = stored.is_on(Setting::Served);
     let owner =
         Box::new(SingleServer { ctx: ctx.clone(), volume: arguments.volume.clone(), kind, choice, expects_serve });
-    let access = ClientAccess::Direct { port, password };
+    let secrets = Secrets::new(arguments.volume.0.paths(), &ctx.open_reader(&arguments.volume)?.view());
+    let access = ClientAccess::Direct { port, logins: Logins::new(password, secrets, kind.engine)? };
     let allows_network = arguments.access.allow_network || stored.is_on(Setting::AllowNetwork);
     let notes = Box::new(NotesInSettings { ctx: ctx.clone(), path: arguments.volume.clone() });
     Ok(ClusterConfig {
