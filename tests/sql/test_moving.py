@@ -219,7 +219,9 @@ class Imports(ImportCase):
         self.assertTrue((source[0] / "bin.000001").exists())
 
     def check_running(self, engine):
-        start, client, source = self.old_mysql(engine, "--lower-case-table-names=1", "--innodb-page-size=8k")
+        of_version = "[mysqld-9.6]" if engine == "mysql" else "[mariadbd]"
+        options = "--lower-case-table-names=1", "--innodb-page-size=8k", of_version, "--default-time-zone=+09:00"
+        start, client, source = self.old_mysql(engine, *options)
         old, volume = start(), self.volume()
         run(*client, "CREATE DATABASE d; CREATE TABLE d.T AS SELECT 1 n; CREATE TABLE d.gone (n INT); CREATE TABLE d.a AS SELECT 7")
 
@@ -243,6 +245,7 @@ class Imports(ImportCase):
         self.assertNotIn("server_down", conditions(volume))
         rows = serve.sql("SELECT SUM(n) FROM d.T; SELECT * FROM d.b, d.last; SHOW TABLES IN d")
         self.assertEqual(rows.split(), ["7", "7", "8", "b", "last", "t"])
+        self.assertEqual(serve.sql("SELECT @@time_zone"), "+09:00")
         self.assertEqual(serve.sql("SELECT @@event_scheduler"), "OFF" if engine == "mariadb" else "ON")
 
     def check_data_elsewhere(self, engine, *options):

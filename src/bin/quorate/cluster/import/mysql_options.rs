@@ -84,8 +84,11 @@ pub fn take_over(
     let engine = import.kind.engine;
     let command_line = server.and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok());
     let given: Vec<&str> = command_line.iter().flat_map(|line| line.split_terminator('\0').skip(1)).collect();
-    let in_files = in_option_files(import.account, programs, engine, &given);
-    let mut words: Vec<&str> = in_files.iter().flat_map(|lines| lines.lines()).chain(given).collect();
+    // Only the old version knows its own groups, such as `[mysqld-8.0]`. A program in a container may not be found here.
+    let running = server.and_then(|pid| std::fs::read_link(format!("/proc/{pid}/exe")).ok());
+    let program = running.as_deref().filter(|path| path.is_file()).unwrap_or(programs.server());
+    let in_files = in_option_files(import.account, program, &given);
+    let mut words: Vec<&str> = in_files.iter().flatten().map(String::as_str).chain(given).collect();
     let directory = options::value_of(&words, "datadir").unwrap_or(USUAL_DIRECTORY.into());
     let are_its_own = command_line.is_some() || Path::new(&directory).canonicalize().is_ok_and(|path| path == data);
     if let Err(e) = &in_files {
@@ -150,19 +153,23 @@ fn moved_along(option: ServerOption, data: &Path) -> Vec<OsString> {
     }
 }
 
-/// One option a line, from the files that a server with these arguments reads.
-fn in_option_files(
-    account: &Account,
-    programs: &Programs,
-    engine: Engine,
-    arguments: &[&str],
-) -> Result<String, ClusterError> {
-    if arguments.contains(&"--no-defaults") {
-        return Ok(String::new());
+/// The options that `server` finds in its option files if it gets these arguments.
+fn in_option_files(account: &Account, server: &Path, arguments: &[&str]) -> Result<Vec<String>, ClusterError> {
+    let files = arguments.iter().filter(|word| word.starts_with("--defaults-") || **word == "--no-defaults");
+    let printed = output(account.command(server).args(files).arg("--print-defaults"))?;
+    Ok(split_options(printed.split_once('\n').unwrap_or_default().1))
+}
+
+/// The server prints its options with spaces between them, and does not quote their values.
+fn split_options(mut line: &str) -> Vec<String> {
+    let mut all = Vec::new();
+    while !line.is_empty() {
+        let begins_name = |at: &usize| line[at + 3..].starts_with(|first: char| first.is_ascii_alphabetic());
+        let end = line.match_indices(" --").map(|(at, _)| at).find(begins_name).unwrap_or(line.len());
+        all.push(line[..end].into());
+        line = line[end..].trim_start();
     }
-    let files = arguments.iter().filter(|word| word.starts_with("--defaults-"));
-    let groups: &[&str] = if engine == Engine::Mysql { &["mysqld", "server"] } else { &["--mysqld"] };
-    output(account.command(&programs.path("my_print_defaults")?).args(files).args(groups))
+    all
 }
 
 fn is_of_old_place(name: &str) -> bool {
@@ -194,7 +201,8 @@ fn choose(engine: Engine, mut old: Vec<ServerOption>) -> (Vec<ServerOption>, Vec
     }
     old.into_iter().partition(|option| {
         // Settings are not encrypted.
-        let is_secret = ["password", "filekey", "token"].iter().any(|ending| option.name.ends_with(ending));
+        let is_switch = ["", "on", "off", "0", "1", "true", "false", "force"].contains(&&*option.value.to_lowercase());
+        let is_secret = !is_switch && ["password", "filekey", "token"].iter().any(|end| option.name.ends_with(end));
         !is_secret
             && !OF_OLD_DISKS.iter().any(|begin| option.name.starts_with(begin))
             && !option.name.starts_with("ssl")
@@ -209,10 +217,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_printed_value_keeps_its_spaces() {
+        assert_eq!(split_options("--a=DO 1 -- why --b --c=--d"), ["--a=DO 1 -- why", "--b", "--c=--d"]);
+        assert!(split_options("").is_empty());
+    }
+
+    #[test]
     fn options_are_kept_unless_they_tie_the_server_to_its_old_place() {
         for (engine, old, kept, missed) in [
             (Engine::Mariadb, "--user=mysql --port=1 --userstat=1", "userstat event-scheduler", ""),
             (Engine::Mysql, "--sync_binlog=0 --innodb_flush_method=fsync", "", "sync-binlog innodb-flush-method"),
+            (Engine::Mysql, "--mysql-native-password=ON", "mysql-native-password", ""),
             (Engine::Mariadb, "--event_scheduler=ON --log-bin=bin", "event-scheduler log-bin", ""),
             (
                 Engine::Mysql,
