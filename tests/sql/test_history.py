@@ -148,6 +148,7 @@ class Rewinds(HistoryCase):
         serve.sql(f"CREATE TABLESPACE far LOCATION '{self.open_directory('far')}'; CREATE TABLE t TABLESPACE far AS SELECT 7")
         run(QUORATE, "snapshot", volume, "before")
         self.assertIn(str(self.dir / "far"), conditions(volume)["files_outside"])
+        until(lambda: serve.sql("SHOW full_page_writes") == "on", serve.log)
         for command in (
             ["backtrack", volume, "--to", "before"],
             ["fork", volume, "trial"],
@@ -190,6 +191,7 @@ class Rewinds(HistoryCase):
         shutil.chown(far, "mysql")
         serve = self.serve(volume, "mysql", "--", f"--innodb-directories={far}")
         serve.sql(f"CREATE DATABASE d; CREATE TABLE d.t (n INT) DATA DIRECTORY '{far}'")
+        self.assertEqual(serve.sql("SELECT @@innodb_doublewrite"), "ON")
         self.assertIn("data outside the volume", run(QUORATE, "cluster", "restart", volume, "--", status=1))
         run(QUORATE, "cluster", "restart", volume, "--no-rehearsal", "--")
         self.assertIn("keeping the option innodb-directories", serve.log())
@@ -202,6 +204,17 @@ class Rewinds(HistoryCase):
         serve.sql("ALTER TABLE d.t TABLESPACE innodb_system")
         run(QUORATE, "cluster", "restart", volume, "--")
         until(lambda: "files_outside" not in conditions(volume))
+
+    @pytest.mark.long
+    def test_mariadb_has_a_table_outside_only_with_its_doublewrite_buffer(self):
+        far, volume = self.open_directory("far"), self.served_volume("mariadb")
+        shutil.chown(far, "mysql")
+        create = f"CREATE OR REPLACE DATABASE d; CREATE TABLE d.t (n INT) DATA DIRECTORY '{far}'; SELECT @@innodb_doublewrite IN (1, 'ON')"
+        serve = self.serve(volume, "mariadb")
+        self.assertEqual((serve.sql(create), os.listdir(far)), ("0", []))
+        for options in ["--symbolic-links"], []:
+            run(QUORATE, "cluster", "restart", volume, "--no-rehearsal", "--", *options)
+            self.assertEqual((serve.sql(create), os.listdir(far / "d")), ("1", ["t.ibd"]))
 
 
 class Copies(HistoryCase):

@@ -292,7 +292,7 @@ class BinaryLog(ReplicaCase):
 
     def check_rows(self, engine, *engines):
         """The rows have no keys, so a transaction that is applied twice shows as one that is lost does."""
-        serve = self.cluster(engine)
+        serve = self.cluster(engine, *(["--", "--symbolic-links"] if engine == "mariadb" else []))
         serve.replicas(1)
         serve.sql("CREATE DATABASE d; USE d; CREATE TABLE mark AS SELECT 0 AS n; CREATE TABLE old (n int)")
         for name in engines:

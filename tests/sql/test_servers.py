@@ -152,7 +152,7 @@ class Servers(SingleServerCase):
         volume, outside = self.volume(), self.dir / "outside"
         outside.mkdir()
         outside.chmod(0o777)
-        options = ["--", f"--log-error={outside}/log.err", f"--tmpdir={outside}"]
+        options = ["--", f"--log-error={outside}/log.err", f"--tmpdir={outside}", "--symbolic-links"]
         server = self.serve("mariadb", volume, *options)
         mariadb(server, "CREATE DATABASE d")
         run(QUORATE, "snapshot", volume, "empty")

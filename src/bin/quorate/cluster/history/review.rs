@@ -16,9 +16,11 @@ use quorate::{ConditionKind, ReadTxn};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const PERIOD: Duration = Duration::from_secs(10);
+/// The time between two looks for a new tablespace.
+const TURN: Duration = Duration::from_millis(500);
 
 /// Those who follow the server now, and whom it follows. Its own replicas do not count.
 pub fn peers(logins: &Logins, launch: &Launch, data: &Path) -> Result<BTreeSet<String>, ClusterError> {
@@ -81,6 +83,8 @@ pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sende
                 volume.report(ConditionKind::FilesOutside, outside.clone());
                 told = outside;
             }
+            page_writes::protect_while_running(&launch, &volume, &data, pid, told.is_some())
+                .unwrap_or_else(|e| warn(format!("cannot enable full_page_writes: {e}")));
             if let Some(indexes) = &unchecked {
                 let outdated = match indexes.outdated() {
                     Ok(outdated) => Some(outdated),
@@ -97,11 +101,21 @@ pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sende
                     told_of_indexes = outdated;
                 }
             }
-            waited = dropped.recv_timeout(PERIOD);
+            // A checkpoint soon after CREATE TABLESPACE must already be followed by full pages.
+            let is_urgent = || {
+                launch.kind.engine == Engine::Postgres
+                    && told.is_none()
+                    && ReadTxn::of(volume.view())
+                        .and_then(|state| server_files::outside(&state))
+                        .is_ok_and(|it| it.is_some())
+            };
+            let end = Instant::now() + PERIOD;
+            waited = dropped.recv_timeout(TURN);
+            while waited == Err(RecvTimeoutError::Timeout) && Instant::now() < end && !is_urgent() {
+                waited = dropped.recv_timeout(TURN);
+            }
             if waited == Err(RecvTimeoutError::Timeout) {
                 drop::<Result<(), ClusterError>>(forget_peers_that_are_back(&launch, &data));
-                page_writes::protect_standbys(&launch, &volume, &data, pid)
-                    .unwrap_or_else(|e| warn(format!("cannot enable full_page_writes for an external replica: {e}")));
             }
         }
     })?;

@@ -118,7 +118,7 @@ pub const MARIADB: ServerKind = ServerKind {
               --pid-file=DATA/mariadb.pid",
     // With a binary log, recovery rolls back a commit that the log lacks. A kill of the command loses what is not flushed.
     defaults: "--sync-binlog=1 --character-set-server=utf8mb4 --innodb-doublewrite=0 --innodb-flush-method=O_DSYNC \
-               --innodb-flush-neighbors=0 --innodb-use-native-aio=0",
+               --innodb-flush-neighbors=0 --innodb-use-native-aio=0 --skip-symbolic-links",
     in_copy: &["--skip-slave-start", "--rpl-semi-sync-master-enabled=OFF"],
     in_temporary: &["--loose-wsrep-on=OFF"],
     temporary_defaults: &[],

@@ -177,7 +177,12 @@ impl Launch {
         let place: Vec<String> =
             kinds::arguments(kind.options, &mount.lasting_path(kind.directory), self.port).collect();
         let mut defaults: Vec<String> = kinds::arguments(kind.defaults, &data, self.port).collect();
-        page_writes::protect_archive(&Launch { options: of_user.clone(), ..self.clone() }, mount, &mut defaults);
+        page_writes::protect_at_start(
+            &Launch { options: of_user.clone(), ..self.clone() },
+            store,
+            mount,
+            &mut defaults,
+        )?;
         defaults.extend(recovery_log::needed(store, kind, &of_user)?);
         defaults.extend(self.defaults.iter().cloned());
         let file = self.defaults_file(mount, &place, &of_user, &mut defaults)?;

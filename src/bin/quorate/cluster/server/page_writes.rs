@@ -1,42 +1,69 @@
-//! Switches full page writes on when PostgreSQL's log leaves the volume. The mount tears no page, but the file system of a standby
-//! can, and a standby replays the log as the primary has written it.
+//! Keeps a server's own protection from torn pages wherever its pages or its log leave the volume. The mount tears no page, but
+//! another file system can, and a standby replays the log as the primary has written it.
 
 use super::child::output;
 use super::kinds::Engine;
 use super::launch::{Launch, ServerRole};
+use super::outside_files::named_paths;
 use super::server_mount::ServerMount;
 use super::{leftovers, options};
 use crate::cluster::error::ClusterError;
 use crate::context::note;
 use crate::server_files;
-use quorate::{ReadTxn, Volume};
+use quorate::{ReadTxn, Store, Volume};
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 
 const SETTING: &str = "full_page_writes";
+/// The defaults that hold only while all data is in the volume. MariaDB cannot switch its doublewrite buffer on while it runs, so
+/// it ignores `DATA DIRECTORY` as long as that is off.
+const UNPROTECTED: [&str; 3] = [SETTING, "innodb-doublewrite", "skip-symbolic-links"];
 /// The file of `ALTER SYSTEM`. If such a statement overwrites the new line, the next call adds it again.
 const ALTERED: &str = "postgresql.auto.conf";
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Restores PostgreSQL's own default, which is on, if the server archives its WAL.
-pub fn protect_archive(launch: &Launch, mount: &ServerMount, defaults: &mut Vec<String>) {
-    // If the settings cannot be read, the server reports why when it starts.
-    if launch.kind.engine == Engine::Postgres
-        && launch.role == ServerRole::Own
-        && launch.postgres_setting(mount, "archive_mode").is_ok_and(|mode| mode != "off")
-    {
-        defaults.retain(|option| !option.contains(SETTING));
+/// Restores the server's own default, which is safe, if it archives its WAL or may have data outside the volume.
+pub fn protect_at_start(
+    launch: &Launch,
+    store: &Store,
+    mount: &ServerMount,
+    defaults: &mut Vec<String>,
+) -> Result<(), ClusterError> {
+    // A temporary copy writes nothing outside.
+    if launch.role != ServerRole::Own {
+        return Ok(());
     }
+    let may_leave = match launch.kind.engine {
+        // If the settings cannot be read, the server reports why when it starts.
+        Engine::Postgres => launch.postgres_setting(mount, "archive_mode").is_ok_and(|mode| mode != "off"),
+        Engine::Mariadb | Engine::Mysql => {
+            options::value_of(&launch.options, "symbolic-links").is_some()
+                || named_paths(&launch.options).iter().any(|named| !named.is_read_only() && !named.is_written())
+        }
+    };
+    if may_leave || server_files::outside(&store.read()?)?.is_some() {
+        defaults.retain(|option| !UNPROTECTED.iter().any(|name| option.contains(name)));
+    }
+    Ok(())
 }
 
-/// Leaves the setting as it is if the user has chosen a value. It opens no session, so it can be called often.
-pub fn protect_standbys(launch: &Launch, volume: &Volume, data: &Path, server: u32) -> Result<(), ClusterError> {
+/// Switches full page writes on for a running PostgreSQL, unless the user has chosen a value. It opens no session, so it can be
+/// called often.
+pub fn protect_while_running(
+    launch: &Launch,
+    volume: &Volume,
+    data: &Path,
+    server: u32,
+    has_data_outside: bool,
+) -> Result<(), ClusterError> {
     if launch.kind.engine != Engine::Postgres || options::value_of(&launch.options, "full-page-writes").is_some() {
         return Ok(());
     }
-    if !log_is_streamed(&leftovers::titles(data)) {
-        return Ok(());
-    }
+    let cause = match has_data_outside {
+        true => "data lies outside the volume",
+        false if log_is_streamed(&leftovers::titles(data)) => "an external replica or archiver is streaming the WAL",
+        false => return Ok(()),
+    };
     let state = ReadTxn::of(volume.view())?;
     let text = |file| server_files::text(&state, &format!("postgres/{file}"), FILE_BYTES_MAX);
     if ["postgresql.conf", ALTERED].into_iter().filter_map(text).any(|text| is_set_in(&text)) {
@@ -47,8 +74,8 @@ pub fn protect_standbys(launch: &Launch, volume: &Volume, data: &Path, server: u
     // A server that has ended reads the file at its next start.
     Pid::from_raw(server as i32).into_iter().for_each(|pid| _ = kill_process(pid, Signal::HUP));
     note(format!(
-        "{SETTING} is now on because an external replica or archiver is streaming the WAL, and its file system may \
-         tear pages. If that file system never does, run ALTER SYSTEM SET {SETTING} = off"
+        "{SETTING} is now on because {cause}, and its file system may tear pages. If that file system never does, \
+         run ALTER SYSTEM SET {SETTING} = off"
     ));
     Ok(())
 }
