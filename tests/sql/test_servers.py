@@ -1,6 +1,7 @@
 """`quorate postgres` and `quorate mariadb`, with the servers and clients of the distribution."""
 
 import os
+import shutil
 import signal
 import subprocess
 import threading
@@ -153,17 +154,20 @@ class Servers(SingleServerCase):
         outside.mkdir()
         outside.chmod(0o777)
         options = ["--", f"--log-error={outside}/log.err", f"--tmpdir={outside}", "--symbolic-links"]
+        (outside / "#sql-of-another-server").touch()
+        shutil.chown(outside / "#sql-of-another-server", "mysql")
+        with mock.patch.dict(os.environ, TMPDIR=str(outside)):
+            self.stop(self.serve("mariadb", volume))
         server = self.serve("mariadb", volume, *options)
-        mariadb(server, "CREATE DATABASE d")
+        own = Path(mariadb(server, "CREATE DATABASE d; SELECT @@tmpdir"))
         run(QUORATE, "snapshot", volume, "empty")
 
         def refusal(volume, *more):
             return run(QUORATE, "mariadb", volume, "--port", free_port(), *more, status=1)
 
         self.assertIn("outside the clone", refusal(volume, "--at", "empty", *options))
-        (outside / "#sql-of-the-origin").touch()
         self.stop(self.serve("mariadb", volume, "--at", "empty", "--", f"--tmpdir={outside}"))
-        self.assertEqual(sorted(path.name for path in outside.iterdir()), ["#sql-of-the-origin", "log.err"])
+        self.assertEqual(sorted(path.name for path in outside.iterdir()), ["#sql-of-another-server", "log.err", own.name])
 
         for engine in ["MyISAM", "InnoDB"]:
             mariadb(server, f"CREATE OR REPLACE TABLE d.t(n int) ENGINE={engine} DATA DIRECTORY='{outside}'")

@@ -377,8 +377,6 @@ fn stop_cleanly(
     if launch.kind.engine == Engine::Postgres {
         return single_user(&prepared, &[], "", is_stopped).map(|_| String::new());
     }
-    // Each prepared server owns the directory for temporary files.
-    drop(prepared);
     let server = OfflineMysql::start(&launch, &store, term.mount(&store)?, is_stopped)?;
     let tables = server.run(mysql::TABLES)?;
     server.stop().map(|()| tables)

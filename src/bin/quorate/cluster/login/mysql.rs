@@ -156,15 +156,6 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<String, Cluster
     Ok(open)
 }
 
-/// A MariaDB that starts deletes the temporary files of all others in /tmp, and the procedure of a start would then fail.
-/// So the server gets a directory of its own there. TMPDIR and the user's option outrank it.
-pub fn use_own_tmpdir(launch: &mut Launch, mount: &ServerMount) -> Result<(), ClusterError> {
-    if !launch.account.has_tmpdir {
-        launch.defaults.push(format!("--tmpdir={}", mount.temporary_directory(&launch.account)?.display()));
-    }
-    Ok(())
-}
-
 /// Writes the file that closes the logins at each start, between `before` and `after`. Returns the option that names it.
 pub fn init_file(launch: &Launch, mount: &ServerMount, [before, after]: [&str; 2]) -> Result<String, ClusterError> {
     // The load of a dump may have replaced them.

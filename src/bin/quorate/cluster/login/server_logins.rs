@@ -121,7 +121,7 @@ impl Logins {
         );
         let init_file = mysql::init_file(launch, mount, [&before, &mysql::create_admin(*engine, secret)])?;
         launch.required.push(init_file);
-        mysql::use_own_tmpdir(launch, mount)
+        Ok(())
     }
 
     /// Does the same for a replica of PostgreSQL at a standby site. `private` must outlast all replicas, which share it.

@@ -45,8 +45,6 @@ pub struct ServerKind {
     pub temporary_defaults: &'static [&'static str],
     /// The settings that may name a place where it writes, each with the setting that switches it off. `-C` tells them.
     pub writing_settings: &'static [(&'static str, Option<&'static str>)],
-    /// At its start the server deletes the temporary files of all servers in its `--tmpdir`.
-    pub sweeps_tmpdir: bool,
     /// The files that name a running server.
     pub locks: &'static [&'static str],
     /// The signal for a clean shutdown that does not wait for clients.
@@ -90,7 +88,6 @@ pub const POSTGRES: ServerKind = ServerKind {
         ("log_directory", Some("logging_collector")),
         ("external_pid_file", None),
     ],
-    sweeps_tmpdir: false,
     read_only: "--default_transaction_read_only=on",
     ping: None,
     locks: &["postmaster.pid"],
@@ -123,7 +120,6 @@ pub const MARIADB: ServerKind = ServerKind {
     in_temporary: &["--loose-wsrep-on=OFF"],
     temporary_defaults: &[],
     writing_settings: &[],
-    sweeps_tmpdir: true,
     read_only: "--transaction-read-only",
     ping: Some("mariadb-admin"),
     locks: &["mariadb.pid", "mariadb.sock"],

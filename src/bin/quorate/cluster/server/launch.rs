@@ -139,6 +139,7 @@ impl Launch {
         // MariaDB's script would look for a server by itself.
         create.env("MYSQLD_BOOTSTRAP", self.programs.server());
         create.args(kinds::arguments(kind.create.1, &new, self.port)).args(options::of_creation(&self.options));
+        create.args(self.own_tmpdir(mount, &self.options)?);
         match locale.and_then(|name| name.strip_suffix("-x-icu")) {
             Some(name) => create.args(["--locale-provider=icu", "--icu-locale", name]),
             None => create.args(locale.map(|name| format!("--locale={name}"))),
@@ -234,16 +235,14 @@ impl Launch {
             && options::value_of(&of_user, "tmpdir").is_none();
         if hides_sorts {
             arguments.push(format!("--tmpdir={}", self.tmpdir_in_mount(mount)?.display()).into());
+        } else {
+            arguments.extend(self.own_tmpdir(mount, &of_user)?.map(OsString::from));
         }
-        let tmpdir = (self.role != ServerRole::Own && kind.sweeps_tmpdir && !hides_sorts)
-            .then(|| self.own_tmpdir(store, mount, &of_user))
-            .transpose()?;
-        arguments.extend(tmpdir.iter().map(|own| format!("--tmpdir={}", own.0.display()).into()));
         arguments.extend(last.iter().map(OsString::from));
 
         let to_remember = (self.role == ServerRole::Own).then(|| self.to_remember(&of_user, &remembered));
         let to_remember = to_remember.filter(|new| *new != remembered);
-        Prepared::new(self.clone(), store, mount, arguments, to_remember, (file, tmpdir))
+        Prepared::new(self.clone(), store, mount, arguments, to_remember, file)
     }
 
     /// Moves the defaults of PostgreSQL into a file. `place` stands there, too, so that a stored value shows.
@@ -288,29 +287,20 @@ impl Launch {
         Ok(path)
     }
 
-    /// A new directory in the one that the user has named for temporary files. Otherwise it lies in that of the mount,
-    /// which is removed after a kill, too.
-    fn own_tmpdir(
-        &self,
-        store: &Store,
-        mount: &ServerMount,
-        of_user: &[OsString],
-    ) -> Result<TemporaryFiles, ClusterError> {
-        let named = options::value_of(of_user, "tmpdir").and_then(|list| list.split(':').next().map(PathBuf::from));
-        let parent =
-            named.filter(|named| named.is_absolute()).map_or_else(|| mount.temporary_directory(&self.account), Ok)?;
-        let own = parent.join(format!("quorate-tmp-{}", store.volume().own_health().volume));
-        output(self.account.command(Path::new("mkdir")).args(["-m", "700"]).arg(&own))?;
-        Ok(TemporaryFiles(own))
-    }
-}
-
-/// The directory for a server's temporary files. Dropping it deletes it.
-pub struct TemporaryFiles(PathBuf);
-
-impl Drop for TemporaryFiles {
-    fn drop(&mut self) {
-        std::fs::remove_dir_all(&self.0)
-            .unwrap_or_else(|e| warn(format!("{}: {e}; delete it manually", self.0.display())));
+    /// A MariaDB or MySQL that starts deletes the temporary files of all servers in its `--tmpdir`. So this option gives it a
+    /// directory of its own in each one that it would use.
+    fn own_tmpdir(&self, mount: &ServerMount, of_user: &[OsString]) -> Result<Option<String>, ClusterError> {
+        if self.kind.engine == Engine::Postgres {
+            return Ok(None);
+        }
+        let of_variable = || std::env::var("TMPDIR").ok().filter(|_| self.account.has_tmpdir);
+        let named = options::value_of(of_user, "tmpdir").or_else(of_variable).filter(|list| !list.is_empty());
+        let own = |parent: &str| match parent.starts_with('/') && !Path::new(parent).starts_with(mount.home()) {
+            true => mount.temporary_directory(&self.account, parent.as_ref()).map(|own| own.display().to_string()),
+            // It lies among the server's own files.
+            false => Ok(parent.into()),
+        };
+        let all: Result<Vec<String>, _> = named.as_deref().unwrap_or("/tmp").split(':').map(own).collect();
+        Ok(Some(format!("--tmpdir={}", all?.join(":"))))
     }
 }

@@ -6,7 +6,7 @@ use super::process::{Prepared, ServerProcess};
 use super::server_log::ServerLog;
 use super::server_mount::ServerMount;
 use crate::cluster::error::ClusterError;
-use crate::cluster::login::mysql::{SESSION, client, use_own_tmpdir};
+use crate::cluster::login::mysql::{SESSION, client};
 use crate::cluster::login::secret_files::{private_directory, with_input};
 use quorate::Store;
 use std::path::Path;
@@ -64,7 +64,6 @@ impl<'a> OfflineMysql<'a> {
     ) -> Result<OfflineMysql<'a>, ClusterError> {
         let socket = format!("--socket={}", private_directory(mount, &launch.account)?.join("setup.sock").display());
         let mut launch = launch.clone();
-        use_own_tmpdir(&mut launch, mount)?;
         let closed = ["--skip-networking", "--skip-grant-tables", "--init-file=/dev/null", &socket];
         launch.required.extend(closed.iter().chain(launch.kind.in_copy).map(|&option| option.into()));
         let (log, stderr) = ServerLog::new()?;

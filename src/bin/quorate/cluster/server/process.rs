@@ -2,7 +2,7 @@
 
 use super::account::Account;
 use super::child::output;
-use super::launch::{Launch, TemporaryFiles};
+use super::launch::Launch;
 use super::leftovers::{self, end_servers};
 use super::server_mount::{self, ServerMount};
 use super::settings::DefaultsFile;
@@ -35,7 +35,6 @@ struct ServerStart {
     /// Options that are stored once the server has become ready with them.
     to_remember: Mutex<Option<Vec<OsString>>>,
     defaults: Option<DefaultsFile>,
-    _tmpdir: Option<TemporaryFiles>,
 }
 
 impl Prepared {
@@ -45,7 +44,7 @@ impl Prepared {
         mount: &ServerMount,
         arguments: Vec<OsString>,
         to_remember: Option<Vec<OsString>>,
-        (defaults, tmpdir): (Option<DefaultsFile>, Option<TemporaryFiles>),
+        defaults: Option<DefaultsFile>,
     ) -> Result<Prepared, ClusterError> {
         let ping = launch.kind.ping.map(|program| launch.programs.path(program)).transpose()?;
         let to_remember = Mutex::new(to_remember);
@@ -54,17 +53,7 @@ impl Prepared {
             copy_identity::volumes(store, launch.kind)?.iter().map(|volume| server_mount::home_of(volume)).collect();
         let visible = VisibleFiles { arguments: arguments.clone(), home: mount.home().into(), earlier_homes };
         let store = store.clone();
-        Ok(Prepared(Arc::new(ServerStart {
-            launch,
-            store,
-            data,
-            visible,
-            arguments,
-            ping,
-            to_remember,
-            defaults,
-            _tmpdir: tmpdir,
-        })))
+        Ok(Prepared(Arc::new(ServerStart { launch, store, data, visible, arguments, ping, to_remember, defaults })))
     }
 
     /// The server's program with `first`, and then all of its options. It is ended when the thread that starts it ends.

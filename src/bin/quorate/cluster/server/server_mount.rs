@@ -26,8 +26,8 @@ const TRIES_MAX: usize = 10;
 pub struct ServerMount {
     mount: Mount,
     place: MountPlace,
-    /// The directory for temporary files with its lock, once it is needed.
-    temporary: Mutex<Option<(PathBuf, File)>>,
+    /// The directories for temporary files, each with its lock.
+    temporary: Mutex<Vec<(PathBuf, File)>>,
 }
 
 /// A mount point, in the directory of its volume. Each process has its own: one that was paused and fenced must not reach
@@ -83,17 +83,18 @@ impl ServerMount {
         self.place.home.join(format!("{}.{name}", std::process::id()))
     }
 
-    /// A directory of the account in /tmp that lasts as long as the mount. A runtime directory is too small for sorts.
-    pub fn temporary_directory(&self, account: &Account) -> Result<PathBuf, ClusterError> {
+    /// A directory of the account in `parent` that lasts as long as the mount. A runtime directory is too small for sorts.
+    pub fn temporary_directory(&self, account: &Account, parent: &Path) -> Result<PathBuf, ClusterError> {
         let mut known = self.temporary.lock();
-        if let Some((path, _)) = &*known {
+        if let Some((path, _)) = known.iter().find(|(path, _)| path.parent() == Some(parent)) {
             return Ok(path.clone());
         }
-        let (path, lock) = runtime::create_locked(Path::new("/tmp"), "quorate-tmp-")?;
-        let link = self.beside(TEMPORARY);
+        let (path, lock) = runtime::create_locked(parent, "quorate-tmp-")?;
+        let link = self.beside(&format!("{}.{TEMPORARY}", known.len()));
         std::os::unix::fs::symlink(&path, &link).map_err(at_path(&link))?;
         std::os::unix::fs::fchown(&lock, Some(account.uid), Some(account.gid)).map_err(at_path(&path))?;
-        Ok(known.insert((path, lock)).0.clone())
+        known.push((path.clone(), lock));
+        Ok(path)
     }
 
     /// See [`Mount::cache_postgres`].
