@@ -141,6 +141,13 @@ class Rewinds(HistoryCase):
         until(lambda: "slot:new" not in conditions(serve.volume)["peers_stale"])
         self.assertIn("subscription:s", conditions(serve.volume)["peers_stale"])
 
+        # A successor may lack changes that the publisher has already sent to the original.
+        clone = self.dir / "clone"
+        run(QUORATE, "clone", serve.volume, clone)
+        run(QUORATE, "settings", clone, "replaces-origin=on")
+        self.assertEqual(self.serve(clone, "postgres", *SMALL).sql("SELECT subenabled FROM pg_subscription"), "f")
+        self.assertIn("subscription:s", conditions(clone)["peers_stale"])
+
     @pytest.mark.long
     def test_data_outside_of_the_volume_is_a_condition_and_stops_what_would_miss_it(self):
         serve = self.serve(self.served_volume(), "postgres", *SMALL)

@@ -8,7 +8,7 @@ use crate::cluster::server::control_data::ControlFile;
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::server_mount::ServerMount;
 use crate::cluster::server::{marker_files, offline};
-use crate::context::{note, warn};
+use crate::context::note;
 use crate::server_files::{self, peer};
 use quorate::{HistoryBreak, Store};
 use std::path::Path;
@@ -68,23 +68,9 @@ pub fn begin(
     rename_endings(launch, &data, HIDDEN_UNLOGGED, UNLOGGED)?;
     let values = |name| answer.split(name).skip(1).filter_map(|rest| rest.split('\t').next());
     let subscriptions: Vec<String> = values("subscription=").map(|name| peer("subscription", name)).collect();
-    let history = match found.history {
-        // A rewind to before a promotion brings back the files of the former primary.
-        ServerHistory::Successor { .. } if found.newest_break == Some(HistoryBreak::Rewind) => ServerHistory::Rewound,
-        history => history,
-    };
-    match history {
-        _ if subscriptions.is_empty() => (),
-        ServerHistory::Rewound => {
-            note_stale(subscriptions)?;
-            offline::single_user(&prepared, &[], DISABLE, is_stopped)?;
-        }
-        ServerHistory::Successor { .. } => warn(format!(
-            "these subscriptions continue without the changes that only the original volume received, so compare \
-             their tables: {}",
-            subscriptions.join(", ")
-        )),
-        _ => (),
+    if !subscriptions.is_empty() && !found.history.is_copy() {
+        note_stale(subscriptions)?;
+        offline::single_user(&prepared, &[], DISABLE, is_stopped)?;
     }
     let number = ControlData::read(launch, &data)?.timeline;
     note(format!("PostgreSQL continues on timeline {number}, without its previous replication slots"));
