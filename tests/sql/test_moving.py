@@ -18,6 +18,13 @@ from test_cluster import SMALL, conditions
 from test_history import HistoryCase
 from test_server_life import BINDIR
 
+# An index that was built in another order than its collation has now, and a query that looks up each of its keys.
+WORDS = "SELECT letter || n AS word FROM unnest('{a,B,c}'::text[]) letter, generate_series(1, 200) n"
+UNSORTED = f"""CREATE TABLE w (s text COLLATE "en-x-icu"); INSERT INTO w {WORDS}; CREATE INDEX w_s ON w (s COLLATE "C");
+    UPDATE pg_index SET indcollation = (SELECT oid::text::oidvector FROM pg_collation WHERE collname = 'en-x-icu')
+    WHERE indrelid = 'w'::regclass"""
+FOUND = f"SET enable_seqscan = off; SET jit = off; SELECT sum((SELECT count(*) FROM w WHERE s = word)) FROM ({WORDS}) words"
+
 
 class ImportCase(HistoryCase):
     def old_postgres(self):
@@ -115,27 +122,37 @@ class Imports(ImportCase):
         self.follow(self.volume())
         self.assertNotIn("idle-session timeout", (self.dir / "log/text").read_text())
 
-    def test_an_import_rebuilds_outdated_indexes_and_a_start_names_them(self):
-        outdate = "UPDATE pg_collation SET collversion = '1' WHERE collname = 'en-x-icu'"
-        files = "SELECT pg_relation_filenode('sorted'), pg_relation_filenode('numbers')"
+    def test_an_import_proves_or_rebuilds_each_index_with_text(self):
         cursor = self.old_postgres().cursor()
-        cursor.execute('CREATE TABLE w (s text COLLATE "en-x-icu", n int); CREATE INDEX sorted ON w (s); CREATE INDEX numbers ON w (n)')
-        cursor.execute(f"{outdate}; {files}")
-        old_sorted, old_numbers = cursor.fetchone()
+        cursor.execute(f"""{UNSORTED}; CREATE TABLE v (s text, n int[], e int); INSERT INTO v VALUES ('a', '{{1}}', 1);
+            CREATE FUNCTION helper(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1; END';
+            CREATE FUNCTION unqualified(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN helper($1); END';
+            CREATE INDEX sound ON v (s); CREATE INDEX numbers ON v USING gin (n); CREATE INDEX hashed ON v USING hash (s);
+            CREATE INDEX computed ON v (unqualified(e))""")
         self.control("stop")
         volume = self.volume()
         run(QUORATE, "cluster", "import", volume, self.data)
         serve = self.serve_import(volume)
-        new_sorted, new_numbers = map(int, serve.sql(files).split("|"))
-        self.assertEqual((new_sorted == old_sorted, new_numbers == old_numbers), (False, True), serve.log())
+        rebuilt = "SELECT relname FROM pg_class WHERE relkind = 'i' AND oid >= 16384 AND relfilenode <> oid ORDER BY 1"
+        self.assertEqual(serve.sql(f"{rebuilt}; {FOUND}").split(), ["computed", "hashed", "w_s", "600"], serve.log())
         self.assertNotIn("indexes_outdated", conditions(volume))
+        run(QUORATE, "cluster", "restart", volume, "--no-rehearsal")
+        self.assertEqual(serve.log().count("rebuilding indexes"), 1)
 
-        serve.sql(outdate)
-        run(QUORATE, "cluster", "restart", volume)
-        until(lambda: "rows: public.sorted in postgres" in conditions(volume).get("indexes_outdated", ""), serve.log)
-        self.assertEqual(int(serve.sql(files).split("|")[0]), new_sorted)
-        serve.sql('REINDEX INDEX sorted; ALTER COLLATION "en-x-icu" REFRESH VERSION')
-        until(lambda: "indexes_outdated" not in conditions(volume), serve.log)
+    def test_an_index_that_cannot_be_rebuilt_is_reported_and_not_used(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL)
+        serve.sql(f"""{UNSORTED}; INSERT INTO w VALUES ('a1'), ('a1'); UPDATE pg_index SET indisunique = true WHERE indrelid = 'w'::regclass;
+            UPDATE pg_collation SET collversion = '1' WHERE collname = 'en-x-icu'""")
+        serve.sql("\\connect template1\nALTER DATABASE postgres RENAME TO shop")
+        self.enterContext(mock.patch.dict(os.environ, PGDATABASE="shop"))
+        for _ in range(2):
+            run(QUORATE, "cluster", "restart", serve.volume)
+            self.assertRegex(conditions(serve.volume)["indexes_outdated"], "in shop: .*public.w_s: could not create unique index")
+            self.assertEqual(serve.sql(FOUND), "602")
+        serve.sql("DELETE FROM w WHERE s = 'a1'")
+        run(QUORATE, "cluster", "restart", serve.volume)
+        self.assertNotIn("indexes_outdated", conditions(serve.volume))
+        self.assertEqual(serve.sql(f"SELECT indisvalid FROM pg_index WHERE indrelid = 'w'::regclass; {FOUND}"), "t\n599")
 
     @pytest.mark.long
     def test_a_running_postgres_loses_no_commit_and_keeps_nothing_of_a_killed_import(self):
@@ -465,7 +482,7 @@ class Upgrades(HistoryCase):
         with closing(serve.connect(reader=True)) as reader:
             done = subprocess.run(self.upgrade(serve), capture_output=True, text=True, timeout=PATIENCE, check=False)
             self.assertIn("rebuilding indexes in german", serve.log())
-            self.assertNotIn("sort order", done.stderr)
+            self.assertNotIn("cannot rebuild", done.stderr)
             self.assertRaises(psycopg2.Error, reader.cursor().execute, "SELECT 1")
         snapshot = json.loads(done.stdout)["snapshot"]
         self.check(serve, "18")
@@ -496,9 +513,10 @@ class Upgrades(HistoryCase):
         self.assertNotIn("low: ", error)
         self.assertEqual(serve.status()["server_pid"], serve.facts["pid"])
         run(*self.upgrade(serve, "--no-rehearsal"))
-        until(lambda: "the partition public.high" in conditions(serve.volume).get("indexes_outdated", ""), serve.log)
-        serve.sql('WITH moved AS (DELETE FROM high RETURNING *) INSERT INTO tags TABLE moved; ALTER COLLATION "en-x-icu" REFRESH VERSION')
-        until(lambda: "indexes_outdated" not in conditions(serve.volume), serve.log)
+        self.assertIn("public.high: ", conditions(serve.volume)["indexes_outdated"])
+        serve.sql("WITH moved AS (DELETE FROM high RETURNING *) INSERT INTO tags TABLE moved")
+        run(QUORATE, "cluster", "restart", serve.volume)
+        self.assertNotIn("indexes_outdated", conditions(serve.volume))
         found = f'SELECT sum((SELECT count(*) FROM tags WHERE name = chr(n) COLLATE "en-x-icu")) FROM {characters}'
         self.assertEqual(serve.sql(found), "1001")
 

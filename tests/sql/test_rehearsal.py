@@ -11,7 +11,7 @@ from common import PATIENCE, POSTGRES_18, QUORATE, free_port, run, until
 from test_changes import settings
 from test_cluster import SMALL, conditions
 from test_history import warnings
-from test_moving import ImportCase
+from test_moving import FOUND, UNSORTED, ImportCase
 from test_server_life import BINDIR
 
 
@@ -207,23 +207,18 @@ class States(RehearsalCase):
         self.assertEqual((serve.sql("SELECT 1"), "indexes_outdated" in conditions(serve.volume)), ("1", False))
 
     @pytest.mark.long
-    def test_a_server_without_endpoints_rebuilds_and_reports_indexes(self):
-        outdate = "UPDATE pg_collation SET collversion = '1' WHERE collname = 'en-x-icu'"
-        self.old_postgres().cursor().execute(f'CREATE TABLE w (s text COLLATE "en-x-icu" PRIMARY KEY); {outdate}')
-        self.control("stop")
-        volume, port = self.volume(), free_port()
-        with open(self.etc / "pg_hba.conf", "a") as rules:
-            rules.write("host all all samenet md5\n")
-        self.assertIn("samenet", run(QUORATE, "cluster", "import", volume, self.data, status=1))
-        run(QUORATE, "cluster", "import", volume, self.data, "--no-rehearsal")
-        server = self.start("postgres", volume, "--port", port)
-        self.assertIn("rebuilding indexes in postgres", server.log())
-        self.assertNotIn("indexes_outdated", conditions(volume))
-        run("psql", "-h127.0.0.1", f"-p{port}", "-Upostgres", "-c", outdate, env=os.environ | {"PGPASSWORD": PASSWORD})
-        Path(server.facts["data"], "quorate.libraries").write_text("libicuuc.so.1")
-        self.stop(server)
-        self.start("postgres", volume, "--port", port)
-        self.assertIn("public.w_pkey", conditions(volume)["indexes_outdated"])
+    def test_other_libraries_make_a_single_server_rebuild_and_keep_replicas_from_starting(self):
+        serve = self.serve(self.served_volume(), "postgres", "--reader-port", free_port(), "--readers", 0, *SMALL)
+        self.assertLess(int(serve.sql(f"{UNSORTED}; \\connect\n{FOUND}")), 600)
+        Path(serve.facts["data"], "quorate.collations").write_text("glibc 2.17")
+        serve.sql("CHECKPOINT")
+        run(QUORATE, "settings", serve.volume, "readers=1")
+        serve.logged("built with glibc 2.17")
+        self.stop(serve)
+        for flags in ["--replica"], []:
+            server = self.start("postgres", serve.volume, "--port", free_port(), *flags)
+            self.assertEqual(run(*serve.client(), f"-p{server.facts['port']}", input=FOUND, env=serve.environment), "600")
+            self.stop(server)
 
 
 class Imports(RehearsalCase):

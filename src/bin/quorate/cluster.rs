@@ -5,7 +5,6 @@
 //! describes its cluster in a [`config::ClusterConfig`]. Nothing here reads a command line or prints a result.
 
 pub mod candidate;
-mod collations;
 pub mod config;
 pub mod control;
 pub mod decisions;
@@ -16,6 +15,7 @@ pub mod endpoint_control;
 pub mod error;
 pub mod history;
 pub mod import;
+mod indexes;
 pub mod isolation;
 mod local_socket;
 pub mod login;

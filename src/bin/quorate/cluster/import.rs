@@ -9,8 +9,8 @@ mod mysql_options;
 mod running_postgres;
 mod stopped_postgres;
 
-use super::collations::PENDING;
 use super::error::ClusterError;
+use super::indexes;
 use super::login::hba;
 use super::login::hba_logins::Rules;
 use super::rehearsal::ImportedFiles;
@@ -172,7 +172,7 @@ impl DatabaseImport<'_> {
         )?;
         if self.kind.engine == Engine::Postgres {
             // The source may have sorted text with other libraries.
-            self.in_data(&format!("[ -e {PENDING} ] || cat >{PENDING}"), "{}")?;
+            self.in_data(&format!("rm -f {}", indexes::RECORD), "")?;
             self.in_data("rm -f standby.signal; cat >>pg_hba.conf", &format!("\n{}\n", hba::IMPORTED))?;
         } else {
             mysql::untie(self)?;

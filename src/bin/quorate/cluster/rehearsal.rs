@@ -30,7 +30,7 @@ use super::server::server_log::ServerLog;
 use super::server::server_mount::ServerMount;
 use super::server::{copy_identity, marker_files, recorded};
 use super::upgrade::UpgradeOrder;
-use super::{collations, server};
+use super::{indexes, server};
 use crate::context::quietly;
 use parking_lot::Mutex;
 use quorate::{ForkError, Options, ReadTxn, Store, Volume};
@@ -333,7 +333,11 @@ impl Rehearsal<'_> {
             }
             _ => (),
         }
-        let rebuilt = collations::rebuild_if_due(config, after.server, after.is_stopped);
+        // Other steps would meet the same indexes of PostgreSQL at any start, so a failed rebuild is no reason to refuse them.
+        let outdates = config.kind.engine != Engine::Postgres
+            || matches!(self.step, PlannedStep::Upgrade(_) | PlannedStep::Import(_));
+        let rebuilt =
+            if outdates { indexes::rebuild_if_due(after.logins, after.server, after.is_stopped) } else { Ok(()) };
         let mut survey = after.survey(Some(access_of(config)?.writer.port()))?;
         if matches!(&self.step, PlannedStep::Import(files) if files.may_be_torn) {
             survey.failures.retain(|subject, why| !mysql::is_damaged_table(subject, why));

@@ -6,11 +6,11 @@ mod writer_term;
 
 pub use writer_term::{RunnerTerm, RunningServer};
 
-use super::collations;
 use super::config::{ClusterConfig, ServerChoice, StartPlan};
 use super::driver::{DriverMessage, HandOverPause};
 use super::endpoint_control::EndpointControl;
 use super::history::review;
+use super::indexes;
 use super::login::reloads;
 use super::rehearsal::{PlannedStep, Rehearsal};
 use super::report::StatusSource;
@@ -20,10 +20,10 @@ use super::server::server_log::ServerLog;
 use super::spawn;
 use super::upgrade::UpgradeOrder;
 use crate::cluster::error::ClusterError;
-use crate::cluster::server::process::ServerProcess;
+use crate::cluster::server::process::{Prepared, ServerProcess};
 use crate::context::{note, warn};
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
-use quorate::{Backtrack, HandOverError, View, Volume};
+use quorate::{Backtrack, ConditionKind, HandOverError, View, Volume};
 use std::ffi::OsString;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -119,8 +119,19 @@ impl ServerRunner {
     }
 }
 
+/// When the indexes are proven in a life of the server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IndexProof {
+    /// While the endpoints hold its clients.
+    BeforeClients,
+    /// It runs closed, only for that, and is then started again.
+    Closed,
+    Done,
+}
+
 /// One life of the server.
 struct ServerRun {
+    proof: IndexProof,
     process: ServerProcess,
     log: ServerLog,
     begun: Instant,
@@ -135,6 +146,34 @@ struct ServerRun {
     review: Option<Sender<()>>,
     /// The same for the watch of its reloads.
     reloads: Option<Sender<()>>,
+}
+
+impl ServerRun {
+    fn start(prepared: &Prepared, server: RunningServer, proof: IndexProof) -> Result<ServerRun, ClusterError> {
+        let (log, stderr) = ServerLog::new()?;
+        let process = match proof {
+            IndexProof::Closed => prepared.start_closed(stderr.into())?,
+            IndexProof::BeforeClients | IndexProof::Done => prepared.start_with(stderr.into())?,
+        };
+        Ok(ServerRun {
+            proof,
+            starting: Some(RunningServer { pid: process.pid(), ..server }),
+            process,
+            log,
+            begun: Instant::now(),
+            is_stopping: false,
+            hurry_at: None,
+            owes_reload: false,
+            review: None,
+            reloads: None,
+        })
+    }
+
+    /// Shuts a closed server down, and starts it for clients.
+    fn open(self, server: RunningServer, is_stopped: &dyn Fn() -> bool) -> Result<ServerRun, ClusterError> {
+        let prepared = self.process.shut_down(is_stopped)?;
+        Ok(ServerRun { owes_reload: self.owes_reload, ..ServerRun::start(&prepared, server, IndexProof::Done)? })
+    }
 }
 
 /// A choice of programs and options, until the server is ready and the choice is stored.
@@ -337,7 +376,12 @@ impl RunnerThread {
     }
 
     fn start(&mut self) {
-        match self.launch() {
+        let launched = self.launch();
+        self.enter(launched);
+    }
+
+    fn enter(&mut self, started: Result<ServerRun, ClusterError>) {
+        match started {
             Ok(run) => self.run = Some(run),
             Err(_) if self.is_stopped.load(Ordering::SeqCst) => self.tell(RunnerEvent::Ended(Ok(()))),
             Err(e) => self.failed_to_start(e),
@@ -358,21 +402,9 @@ impl RunnerThread {
             Some((order, former)) => term.upgrade(&order, &former, is_stopped)?,
             None => term.end_upgrade(),
         }
-        let (prepared, mut server) = term.prepare(&choice, is_stopped)?;
-        let (log, stderr) = ServerLog::new()?;
-        let process = prepared.start_with(stderr.into())?;
-        server.pid = process.pid();
-        Ok(ServerRun {
-            process,
-            log,
-            begun: Instant::now(),
-            starting: Some(server),
-            is_stopping: false,
-            hurry_at: None,
-            owes_reload: false,
-            review: None,
-            reloads: None,
-        })
+        let (prepared, server) = term.prepare(&choice, is_stopped)?;
+        let is_closed = indexes::need_closed_start(&server.launch, &server.store)?;
+        ServerRun::start(&prepared, server, if is_closed { IndexProof::Closed } else { IndexProof::BeforeClients })
     }
 
     /// A new version of MariaDB or MySQL converts the files even if it then fails, and the old one cannot run them any more.
@@ -441,8 +473,15 @@ impl RunnerThread {
             // The new files count from here on, because a rebuild writes to the tables that the old ones share.
             self.term.iter_mut().for_each(RunnerTerm::end_upgrade);
             let is_stopped = || self.is_stopped.load(Ordering::SeqCst);
-            // The review reports what is left.
-            collations::rebuild_if_due(&self.config, &server, &is_stopped).unwrap_or_else(warn);
+            if run.proof != IndexProof::Done {
+                let failure = indexes::rebuild_if_due(self.config.logins(), &server, &is_stopped).err();
+                let failure = failure.filter(|_| !is_stopped()).map(|e| e.message).inspect(|why| warn(why));
+                server.store.volume().report(ConditionKind::IndexesOutdated, failure);
+            }
+            if run.proof == IndexProof::Closed {
+                let opened = self.run.take().map(|closed| closed.open(server, &is_stopped));
+                return opened.into_iter().for_each(|opened| self.enter(opened));
+            }
             if self.config.role == ServerRole::Own {
                 run.review = review::watch(self.config.clone(), &server).inspect_err(|e| warn(e)).ok();
             }

@@ -3,7 +3,6 @@
 //! The new files grow in `postgres.next`, and share the tables with the old ones, which stay good until the new server is ready.
 //! Two renames exchange the directories. After a kill before the second the upgrade is undone, and otherwise it is finished.
 
-use super::collations;
 use super::error::ClusterError;
 use super::login::secret_files::{private_directory, write_as};
 use super::login::server_logins::Logins;
@@ -14,10 +13,10 @@ use super::server::kinds::{Engine, POSTGRES};
 use super::server::process::Prepared;
 use super::server::programs::Programs;
 use super::server::server_mount::ServerMount;
-use super::server::{leftovers, marker_files, offline};
+use super::server::{leftovers, offline};
 use crate::context::note;
 use crate::server_files;
-use quorate::Store;
+use quorate::{ConditionKind, Store};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -161,7 +160,6 @@ impl MajorUpgrade<'_> {
         let options = self.creation_options()?;
         self.create_files(&options)?;
         as_server(CARRY_OVER)?;
-        self.record_collations()?;
         self.convert(options.first()).map_err(|e| {
             let said =
                 e.message.lines().filter(|line| !line.is_empty() && !line.ends_with(" ok") && !line.starts_with("---"));
@@ -181,17 +179,6 @@ impl MajorUpgrade<'_> {
         // Before that version it is the default, and has no option.
         let options = options.filter(|option| *option != "--no-data-checksums" || self.programs.major_version() >= 18);
         Ok(options.map(String::from).collect())
-    }
-
-    fn record_collations(&self) -> Result<(), ClusterError> {
-        let answer = offline::single_user(self.prepared, &[], collations::ASK_VERSIONS, self.is_stopped)?;
-        let versions = answer.split('\t').skip_while(|word| !word.ends_with("versions")).nth(1);
-        let versions = versions.ok_or_else(|| ClusterError::new("PostgreSQL has not listed its collations"))?;
-        marker_files::replace(
-            &self.old.launch.account,
-            &self.mount.files().join(NEW).join(collations::PENDING),
-            versions,
-        )
     }
 
     fn create_files(&self, options: &[String]) -> Result<(), ClusterError> {
@@ -235,8 +222,8 @@ pub fn follow_up(logins: &Logins, server: &RunningServer) -> Vec<String> {
         WHERE current_setting('archive_mode') <> 'off';";
     let steps = logins.sql(&server.launch, &server.data, ARCHIVE);
     let steps = steps.unwrap_or_else(|e| format!("cannot check whether the log is archived: {e}"));
-    let outdated = collations::Indexes::new(logins, server).outdated();
-    let outdated = outdated.unwrap_or_else(|e| Some(format!("cannot check the collations: {e}")));
+    let health = server.store.volume().own_health();
+    let outdated = health.condition(ConditionKind::IndexesOutdated).map(|condition| condition.cause.clone());
     let statistics = analyze(logins, server)
         .map_err(|e| format!("queries may be slow until you run `vacuumdb --all --analyze-only`: {e}"));
     steps.lines().map(String::from).chain(outdated).chain(statistics.err()).collect()

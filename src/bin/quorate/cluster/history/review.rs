@@ -1,17 +1,16 @@
-//! Watches what a running server is tied to: files outside of its volume, the machine's collations, standbys, and peers that have
+//! Watches what a running server is tied to: files outside of its volume, standbys, and peers that have
 //! to come back after a rewind.
 
-use crate::cluster::collations::Indexes;
 use crate::cluster::config::ClusterConfig;
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::server_logins::Logins;
 use crate::cluster::runner::RunningServer;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::Launch;
-use crate::cluster::server::{mariadb_versions, page_writes};
+use crate::cluster::server::page_writes;
 use crate::context::warn;
 use crate::server_files::{self, peer};
-use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use crossbeam_channel::{RecvTimeoutError, Sender};
 use quorate::{ConditionKind, ReadTxn};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -39,10 +38,6 @@ pub fn peers(logins: &Logins, launch: &Launch, data: &Path) -> Result<BTreeSet<S
     Ok(rows.lines().filter_map(|row| row.split_once('\t')).map(|(kind, name)| peer(kind, name)).collect())
 }
 
-fn is_over(dropped: &Receiver<()>) -> bool {
-    dropped.try_recv().is_err_and(|e| e.is_disconnected())
-}
-
 /// Watches until the result is dropped.
 pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sender<()>, ClusterError> {
     let volume = server.store.volume().clone();
@@ -50,12 +45,6 @@ pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sende
     let data = server.data.clone();
     let pid = server.pid;
     let (handle, dropped) = crossbeam_channel::bounded(0);
-    // It is dropped once the indexes are sound, because the collations change only with a start.
-    let mut unchecked = Indexes::of(&config, server);
-    if launch.kind.engine == Engine::Mariadb {
-        let outdated = mariadb_versions::outdated(&launch, &server.store)?;
-        volume.report(ConditionKind::IndexesOutdated, outdated.inspect(|what| warn(what)));
-    }
     let forget_peers_that_are_back = move |launch: &Launch, data: &Path| {
         let Some(access) = config.endpoints() else { return Ok(()) };
         let mut stale = config.notes.read()?.stale_peers;
@@ -70,8 +59,6 @@ pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sende
     };
     crate::cluster::spawn("review", move || {
         let mut told = None;
-        let mut told_of_indexes = None;
-        let mut failures = 0;
         let mut waited = Err(RecvTimeoutError::Timeout);
         while waited == Err(RecvTimeoutError::Timeout) {
             // After a failure a condition stays as it is until the next turn. Others report a volume or server that is down.
@@ -85,22 +72,6 @@ pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sende
             }
             page_writes::protect_while_running(&launch, &volume, &data, pid, told.is_some())
                 .unwrap_or_else(|e| warn(format!("cannot enable full_page_writes: {e}")));
-            if let Some(indexes) = &unchecked {
-                let outdated = match indexes.outdated() {
-                    Ok(outdated) => Some(outdated),
-                    Err(e) => {
-                        // A single failure may have met a stop, or a database that was being dropped.
-                        failures += 1;
-                        (failures > 1).then(|| Some(format!("the sort order of the indexes cannot be checked: {e}")))
-                    }
-                };
-                if let Some(outdated) = outdated.filter(|_| !is_over(&dropped)) {
-                    outdated.iter().filter(|_| outdated != told_of_indexes).for_each(warn);
-                    volume.report(ConditionKind::IndexesOutdated, outdated.clone());
-                    unchecked.take_if(|_| outdated.is_none());
-                    told_of_indexes = outdated;
-                }
-            }
             // A checkpoint soon after CREATE TABLESPACE must already be followed by full pages.
             let is_urgent = || {
                 launch.kind.engine == Engine::Postgres

@@ -307,11 +307,16 @@ impl Logins {
 
     /// Runs statements on the writer. Each row is a line, with tabs between its columns.
     pub fn sql(&self, launch: &Launch, data: &Path, sql: &str) -> Result<String, ClusterError> {
-        self.with_login(|| self.sql_once(launch, data, sql))
+        match self.with_login(|| self.sql_once(launch, self.client(launch, data)?, sql)) {
+            // A session in that one makes CREATE DATABASE wait, so it is the second choice.
+            Err(e) if e.message.contains(r#"database "postgres" does not exist"#) => {
+                self.sql_once(launch, self.psql(launch, "template1")?, sql)
+            }
+            result => result,
+        }
     }
 
-    fn sql_once(&self, launch: &Launch, data: &Path, sql: &str) -> Result<String, ClusterError> {
-        let mut client = self.client(launch, data)?;
+    fn sql_once(&self, launch: &Launch, mut client: Command, sql: &str) -> Result<String, ClusterError> {
         match self.0.engine {
             Engine::Postgres => client.args(["-Aqt", "-F\t", "-v", "ON_ERROR_STOP=1"]),
             Engine::Mariadb | Engine::Mysql => client.args(["--batch", "--skip-column-names"]),

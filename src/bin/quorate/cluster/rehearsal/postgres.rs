@@ -2,8 +2,8 @@
 
 use super::SurveyedServer;
 use super::server_survey::{LOGINS_MAX, ServerSurvey, SurveyedAccount};
-use crate::cluster::collations::DATABASES;
 use crate::cluster::error::ClusterError;
+use crate::cluster::indexes;
 use crate::cluster::login::hba_logins::{PostgresRole, Rules};
 use crate::cluster::login::password::random_secret;
 use crate::cluster::login::{hba, setup};
@@ -82,7 +82,7 @@ pub fn survey(server: &SurveyedServer<'_>, endpoint: Option<u16>) -> Result<Serv
         }
         survey.accounts.insert(role.name, account);
     }
-    for database in texts(&parse(&server.sql(&format!("SELECT json_agg(datname) FROM ({DATABASES}) d"))?)?) {
+    for database in indexes::databases(&server.sql(indexes::DATABASES)?)? {
         match server.logins.sql_in(&server.server.launch, &database, LIBRARIES, server.is_stopped) {
             Ok(failed) => {
                 for (library, why) in parse(&failed)?.as_object().into_iter().flatten() {
@@ -145,11 +145,12 @@ pub fn check_position(server: &SurveyedServer<'_>, position: &str) -> Result<(),
 fn replace_passwords(server: &SurveyedServer<'_>) -> Result<String, ClusterError> {
     let password = random_secret()?;
     let sql = format!(
-        "SET password_encryption = 'scram-sha-256'; ALTER ROLE CURRENT_USER PASSWORD '{password}';
+        "SET ROLE NONE; SET default_transaction_read_only = off; SET statement_timeout = 0;
+        SET password_encryption = 'scram-sha-256'; ALTER ROLE CURRENT_USER PASSWORD '{password}';
         UPDATE pg_authid SET rolpassword = (SELECT rolpassword FROM pg_authid WHERE rolname = current_user)
         WHERE rolpassword IS NOT NULL"
     );
-    server.logins.sql_in(&server.server.launch, "postgres", &sql, server.is_stopped)?;
+    server.sql(&sql)?;
     Ok(password)
 }
 

@@ -9,6 +9,7 @@ use super::wal_cursor::{WalCursor, parse_position};
 use super::wal_feed::WalFeed;
 use crate::cluster::config::ClusterConfig;
 use crate::cluster::error::ClusterError;
+use crate::cluster::indexes;
 use crate::cluster::login::server_logins::Logins;
 use crate::cluster::login::setup::DONE;
 use crate::cluster::server::control_data::ControlFile;
@@ -65,6 +66,11 @@ impl ReplicaOrigin for FollowedVolume {
     fn set_up(&self, order: ReplicaOrder, _: WaitLimit<'_>) -> Result<ReplicaParts<'_>, ReplicaFailure> {
         let (fork, forked) = self.fork(order)?;
         let mut launch = self.launch(&fork, order.port)?;
+        indexes::check_read_only(
+            &launch,
+            &fork,
+            "install the same libraries at all sites, and restart the primary's server",
+        )?;
         let mount = ServerMount::mount(&fork, &launch.account)?;
         let data = mount.data(launch.kind);
         self.logins.prepare_at_standby(&mut launch, &fork, &mount, self.private.clone())?;

@@ -7,6 +7,7 @@ use super::lag::LogPosition;
 use super::life::{LogSupply, ReplicaOrigin, ReplicaParts};
 use super::recipe::{ReplicaFailure, ReplicaRecipe};
 use crate::cluster::error::ClusterError;
+use crate::cluster::indexes;
 use crate::cluster::login::server_logins::Logins;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
@@ -114,6 +115,7 @@ impl ReplicaOrigin for ReplicaSource {
         let mut recipe = self.recipe(order)?;
         let fork = self.fork(&mut *recipe, order, limit)?;
         let launch = self.launch(&*recipe, order);
+        indexes::check_read_only(&launch, &fork, "restart the server, which rebuilds them")?;
         let mount = ServerMount::mount(&fork, &launch.account)?;
         Ok(ReplicaParts { supply: LogSupply::Writer(self), recipe, logins: &self.logins, launch, mount, fork })
     }

@@ -5,13 +5,13 @@ use crate::cluster::error::ClusterError;
 use crate::cluster::history::{FoundHistory, ServerHistory};
 use crate::cluster::isolation::forwarder::PortForwarder;
 use crate::cluster::login::setup::LoginSetup;
-use crate::cluster::replica;
 use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::port::ReservedPort;
 use crate::cluster::server::server_mount::ServerMount;
 use crate::cluster::server::{copy_identity, mariadb_versions, marker_files, options, outside_files, private};
+use crate::cluster::{indexes, replica};
 use crate::context::{note, warn};
 use quorate::Store;
 use std::process::Command;
@@ -43,6 +43,9 @@ impl Preparation<'_> {
     pub fn run(&self, launch: &mut Launch) -> Result<Option<HeldPort>, ClusterError> {
         let Preparation { config, store, mount, is_stopped } = *self;
         let is_new = launch.create_files(mount, config.locale.as_deref(), is_stopped)?;
+        if is_new && config.kind.engine == Engine::Postgres {
+            indexes::record(launch, &mount.data(config.kind))?;
+        }
         if is_new && config.kind.engine == Engine::Postgres && store.volume().page_size() > 8 << 10 {
             note(
                 "the volume's pages are larger than PostgreSQL's: a large database is faster on a volume that is created with `--page-size 8KiB`",

@@ -3,7 +3,6 @@
 
 use super::RunnerEvent;
 use super::preparation::{HeldPort, Preparation};
-use crate::cluster::collations;
 use crate::cluster::config::{ClusterConfig, ServerChoice, StartPlan};
 use crate::cluster::driver::DriverMessage;
 use crate::cluster::endpoint_control::EndpointControl;
@@ -132,9 +131,6 @@ impl RunnerTerm {
         };
         if config.role == ServerRole::Own {
             mount.watch_space();
-        }
-        if config.role == ServerRole::Own && config.endpoints().is_none() {
-            collations::check_offline(&prepared, &server, is_stopped)?;
         }
         self.port = port;
         self.share_settings();

@@ -33,6 +33,8 @@ pub struct ServerKind {
     pub options: &'static str,
     /// The settings that suit a mount. The user's options and stored settings outrank them.
     pub defaults: &'static str,
+    /// The options with which it has no port, and runs no job.
+    pub closed: &'static str,
     /// The option that makes transactions read-only.
     pub read_only: &'static str,
     /// The program that succeeds once the server answers on a socket. PostgreSQL says so in its lock file.
@@ -88,6 +90,7 @@ pub const POSTGRES: ServerKind = ServerKind {
         ("log_directory", Some("logging_collector")),
         ("external_pid_file", None),
     ],
+    closed: "--listen_addresses= --max_logical_replication_workers=0 --cron.launch_active_jobs=off",
     read_only: "--default_transaction_read_only=on",
     ping: None,
     locks: &["postmaster.pid"],
@@ -120,6 +123,7 @@ pub const MARIADB: ServerKind = ServerKind {
     in_temporary: &["--loose-wsrep-on=OFF"],
     temporary_defaults: &[],
     writing_settings: &[],
+    closed: "--skip-networking --skip-slave-start --event-scheduler=OFF",
     read_only: "--transaction-read-only",
     ping: Some("mariadb-admin"),
     locks: &["mariadb.pid", "mariadb.sock"],

@@ -28,20 +28,9 @@ pub fn single_user(
     line: &str,
     is_stopped: &dyn Fn() -> bool,
 ) -> Result<String, ClusterError> {
-    single_user_in(prepared, options, "template1", line, is_stopped)
-}
-
-/// The same in this database.
-pub fn single_user_in(
-    prepared: &Prepared,
-    options: &[String],
-    database: &str,
-    line: &str,
-    is_stopped: &dyn Fn() -> bool,
-) -> Result<String, ClusterError> {
     prepared.clear()?;
     let mut single = prepared.command(&["--single"]);
-    single.args(SINGLE_USER.split(' ')).args(options).args(["--", database]);
+    single.args(SINGLE_USER.split(' ')).args(options).args(["--", "template1"]);
     output_unless(with_input(&mut single, format!("{line}\n").as_bytes())?, is_stopped)
 }
 

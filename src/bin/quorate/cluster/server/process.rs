@@ -97,9 +97,24 @@ impl Prepared {
 
     /// The same with another place for its log.
     pub fn start_with(&self, stderr: Stdio) -> Result<ServerProcess, ClusterError> {
+        self.spawn(stderr, &[])
+    }
+
+    /// Starts it without a port and without jobs, so that only this process uses its tables.
+    pub fn start_closed(&self, stderr: Stdio) -> Result<ServerProcess, ClusterError> {
+        let mut closed = Vec::from_iter(self.0.launch.kind.closed.split(' ').map(String::from));
+        // The first directory is the private one.
+        let sockets = options::value_of(&self.0.launch.required, "unix-socket-directories");
+        let private = sockets.as_deref().and_then(|list| list.split(',').next());
+        closed.extend(private.map(|private| format!("--unix_socket_directories={private}")));
+        self.spawn(stderr, &closed)
+    }
+
+    fn spawn(&self, stderr: Stdio, last: &[String]) -> Result<ServerProcess, ClusterError> {
         let old_lock = self.lock_file()?;
         self.clear()?;
-        let child = self.command(&[]).stderr(stderr).spawn().map_err(at_path(self.0.launch.programs.server()))?;
+        let child =
+            self.command(&[]).args(last).stderr(stderr).spawn().map_err(at_path(self.0.launch.programs.server()))?;
         Ok(ServerProcess { prepared: self.clone(), child, old_lock, was_ready: false })
     }
 
@@ -183,6 +198,17 @@ impl ServerProcess {
     pub fn stop(&mut self) -> Result<(), ClusterError> {
         let kind = self.prepared.0.launch.kind;
         self.signal(if self.was_ready { kind.stop } else { kind.abort })
+    }
+
+    /// Stops the server cleanly, and waits for that. Fails if `is_stopped` holds, but first gives it a few seconds.
+    pub fn shut_down(mut self, is_stopped: &dyn Fn() -> bool) -> Result<Prepared, ClusterError> {
+        const PATIENCE: Duration = Duration::from_secs(5);
+        let begun = Instant::now();
+        self.stop()?;
+        while self.ended()?.is_none() && !(begun.elapsed() > PATIENCE && (is_stopped() || self.hurry()?)) {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        if is_stopped() { Err(ClusterError::new("the command was stopped")) } else { Ok(self.prepared.clone()) }
     }
 
     /// Lets a PostgreSQL that is stopping wait no longer for others. It would until each consumer and its archive have all of its
