@@ -365,6 +365,14 @@ class SwitchedSites(SiteCase):
 
 @pytest.mark.long
 class SynchronousSites(SiteCase):
+    def test_a_primary_that_stays_in_recovery_is_reported(self):
+        near = self.primary("backup-sync=on")
+        (Path(near.facts["data"]) / "standby.signal").touch()
+        run(QUORATE, "cluster", "restart", near.volume, "--no-rehearsal")
+        until(lambda: "takes no writes" in conditions(near.volume).get("server_down", ""), near.log)
+        near.sql("SELECT pg_promote()")
+        until(lambda: "server_down" not in conditions(near.volume), near.log)
+
     def test_a_new_volume_with_a_key(self):
         self.with_key()
         near = self.primary("engine=postgres", "backup-sync=on", volume=self.volume())

@@ -20,6 +20,8 @@ pub struct ClusterStatus {
     pub server: ServerState,
     /// The server is hung, or has failed several times in a row.
     pub has_failed: bool,
+    /// The server answers, but only reads.
+    pub refuses_writes: bool,
     pub server_pid: Option<u32>,
     /// The server's directory, once it has run.
     pub data: Option<PathBuf>,
@@ -162,7 +164,7 @@ impl ClusterStatus {
     /// Whether the writer endpoint serves a new client, at once or after a start of the server.
     pub fn takes_writes(&self) -> bool {
         let is_down = self.has_failed || matches!(self.server, ServerState::Off | ServerState::Failed);
-        self.site.role == ServingRole::Primary && !is_down
+        self.site.role == ServingRole::Primary && !is_down && !self.refuses_writes
     }
 
     /// The same for the reader endpoint.

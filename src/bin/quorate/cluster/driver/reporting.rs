@@ -43,6 +43,7 @@ pub fn first_status(config: &ClusterConfig, policy: &ClusterPolicy) -> ClusterSt
         is_writer: false,
         server: ServerState::Off,
         has_failed: false,
+        refuses_writes: false,
         server_pid: None,
         data: None,
         problem: None,
@@ -96,6 +97,7 @@ impl ClusterDriver {
     pub(super) fn publish(&mut self, counts: &ConnectionCounts, load: &ClusterLoad) {
         let status = &mut self.status;
         status.is_writer = self.term.is_some();
+        status.refuses_writes = self.probe.refusal.is_some();
         enter(status, &self.decisions, &self.replicas, counts, load);
         self.candidate_problem.take_if(|(_, end)| std::time::Instant::now() >= *end);
         status.fail_over_problem = self.candidate_problem.as_ref().map(|(why, _)| why.clone());
@@ -113,7 +115,7 @@ impl ClusterDriver {
 
     /// The status with the most urgent reason why clients may fail.
     pub(super) fn shown_status(&self) -> ClusterStatus {
-        let problems = [&self.status.problem, &self.socket_problem, &self.file_problem];
+        let problems = [&self.status.problem, &self.probe.refusal, &self.socket_problem, &self.file_problem];
         ClusterStatus { problem: problems.into_iter().find_map(Option::clone), ..self.status.clone() }
     }
 
