@@ -50,6 +50,26 @@ class Steps(RehearsalCase):
         serve.connect(user="app", password="x", dbname="postgres").close()
 
     @pytest.mark.long
+    def test_a_server_in_recovery_restarts(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL)
+        (Path(serve.facts["data"]) / "standby.signal").touch()
+        run(QUORATE, "cluster", "restart", serve.volume, "--no-rehearsal")
+        run(QUORATE, "cluster", "restart", serve.volume)
+        self.assertEqual(serve.sql("SELECT pg_is_in_recovery()"), "t")
+
+    @pytest.mark.long
+    def test_rules_for_passwords_and_accounts_that_cannot_log_in_refuse_no_restart(self):
+        volume = self.served_volume("mariadb")
+        rules = "--plugin-load-add=simple_password_check", "--simple-password-check-letters-same-case=3"
+        serve = self.serve(volume, "mariadb", "--", *rules)
+        serve.sql("CREATE USER app IDENTIFIED BY 'ABC-def-1'; CREATE USER former IDENTIFIED BY 'ABC-def-2' WITH MAX_USER_CONNECTIONS -1")
+        run(QUORATE, "cluster", "restart", volume, "--", *rules, "--max-connections=50")
+        breaks_logins = "--init-connect=nonsense"
+        self.assertIn("'app' cannot log in", self.refusal(serve, "cluster", "restart", volume, "--", *rules, breaks_logins))
+        run(QUORATE, "cluster", "restart", volume, "--no-rehearsal", "--", *rules, breaks_logins)
+        run(QUORATE, "cluster", "restart", volume)
+
+    @pytest.mark.long
     def test_a_rewind_names_the_accounts_and_libraries_that_it_would_break_and_brings_the_options_back(self):
         library = self.own_library()
         serve = self.serve(self.served_volume(), "postgres", *SMALL, "--max_prepared_transactions=5")

@@ -175,7 +175,10 @@ impl Rehearsal<'_> {
             return Err(ClusterError::new(format!("that state has no {} database", kind.name)));
         }
         let original = store.read()?;
-        let (choice, former_tables) = self.change_files(&mut term, &store, is_stopped)?;
+        let plan = self.config.owner.plan_start();
+        let wanted = self.wanted(&original, &plan)?;
+        let is_unchanged = matches!(self.step, PlannedStep::Restart(_)) && wanted == plan.last_resort();
+        let (choice, former_tables) = self.change_files(&mut term, &store, [plan.last_resort(), wanted], is_stopped)?;
 
         let (prepared, server) = term.prepare(&choice, is_stopped)?;
         let (log, stderr) = ServerLog::new()?;
@@ -188,7 +191,7 @@ impl Rehearsal<'_> {
             let mut faults = log.missing_plugins();
             // `serve` does without its own plugin if it must.
             faults.retain(|fault| !self.step.is_failover() && !fault.contains(password_check(kind.engine).0));
-            faults.extend(self.faults(&config, &after, &original)?);
+            faults.extend(self.faults(&config, &after, &original, is_unchanged)?);
             faults.extend(mysql::lost_tables(&after, &former_tables)?);
             server_survey::verdict(&faults).map_err(ClusterError::new)
         });
@@ -227,25 +230,29 @@ impl Rehearsal<'_> {
         })
     }
 
+    /// The programs and options that the step would give the real server.
+    fn wanted(&self, state: &ReadTxn, plan: &StartPlan) -> Result<ServerChoice, ClusterError> {
+        let mut wanted = recorded::choice(self.config.kind, state, self.volume, plan)?;
+        match &self.step {
+            PlannedStep::Restart(Some(options)) => wanted.options.clone_from(options),
+            PlannedStep::Import(files) => wanted.options = server::options::merged(files.options, &wanted.options),
+            PlannedStep::TakeOver => wanted = plan.last_resort(),
+            _ => (),
+        }
+        Ok(wanted)
+    }
+
     /// Does to the fork's files what the step does before the server starts. Returns the programs and options for that start,
     /// and the tables that MariaDB or MySQL has with the former ones.
     fn change_files(
         &self,
         term: &mut RunnerTerm,
         store: &Store,
+        [former, mut wanted]: [ServerChoice; 2],
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<(ServerChoice, String), ClusterError> {
         let mut former_tables = String::new();
         let kind = self.config.kind;
-        let plan = self.config.owner.plan_start();
-        let mut wanted = recorded::choice(kind, &store.read()?, self.volume, &plan)?;
-        let former = plan.last_resort();
-        match &self.step {
-            PlannedStep::Restart(Some(options)) => wanted.options.clone_from(options),
-            PlannedStep::Import(files) => wanted.options = server::options::merged(files.options, &wanted.options),
-            PlannedStep::TakeOver => wanted = former.clone(),
-            _ => (),
-        }
         if kind.engine == Engine::Postgres {
             let programs = if matches!(self.step, PlannedStep::Upgrade(_)) { &former } else { &wanted };
             self.check_standbys(term, store, &ServerChoice { options: wanted.options.clone(), ..programs.clone() })?;
@@ -312,6 +319,7 @@ impl Rehearsal<'_> {
         config: &ClusterConfig,
         after: &SurveyedServer<'_>,
         original: &ReadTxn,
+        is_unchanged: bool,
     ) -> Result<Vec<String>, ClusterError> {
         let original = |name| marker_files::in_state(original, &format!("{}/{name}", config.kind.directory));
         let mut before = None;
@@ -338,7 +346,8 @@ impl Rehearsal<'_> {
             || matches!(self.step, PlannedStep::Upgrade(_) | PlannedStep::Import(_));
         let rebuilt =
             if outdates { indexes::rebuild_if_due(after.logins, after.server, after.is_stopped) } else { Ok(()) };
-        let mut survey = after.survey(Some(access_of(config)?.writer.port()))?;
+        // The running server's accounts cannot be tried, so only with a change can a failed login be blamed on the step.
+        let mut survey = after.survey(Some(access_of(config)?.writer.port()).filter(|_| !is_unchanged))?;
         if matches!(&self.step, PlannedStep::Import(files) if files.may_be_torn) {
             survey.failures.retain(|subject, why| !mysql::is_damaged_table(subject, why));
         }

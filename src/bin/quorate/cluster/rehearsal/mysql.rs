@@ -16,7 +16,8 @@ use std::path::Path;
 
 const OF_MARIADB: &str = "SELECT User, Host, COALESCE(NULLIF(JSON_VALUE(Priv, '$.plugin'), ''), 'mysql_native_password') AS plugin,
         COALESCE(JSON_VALUE(Priv, '$.authentication_string'), '') AS hash, Priv LIKE '%unix_socket%' AS by_socket,
-        COALESCE(JSON_EXTRACT(Priv, '$.account_locked'), '') = 'true' AS is_locked, JSON_VALUE(Priv, '$.ssl_type') > 1 AS needs_certificate,
+        COALESCE(JSON_EXTRACT(Priv, '$.account_locked'), '') = 'true' OR JSON_VALUE(Priv, '$.max_user_connections') < 0 AS is_locked,
+        JSON_VALUE(Priv, '$.ssl_type') > 1 AS needs_certificate,
         (User, Host) IN (SELECT User, Host FROM mysql.roles_mapping WHERE Role = 'quorate_token' AND Admin_option = 'N') AS has_tokens
     FROM mysql.global_priv WHERE COALESCE(JSON_EXTRACT(Priv, '$.is_role'), '') <> 'true'";
 const OF_MYSQL: &str = "SELECT User, Host, plugin, COALESCE(authentication_string, '') AS hash, plugin = 'auth_socket' AS by_socket,
@@ -153,7 +154,8 @@ pub fn survey(server: &SurveyedServer<'_>, endpoint: Option<u16>) -> Result<Serv
     let accounts = all.iter().map(|account| account.surveyed(account.refusal(launch.kind.engine, &all))).collect();
     let mut survey = ServerSurvey { accounts, failures: unreadable_tables(server)? };
     let Some(port) = endpoint else { return Ok(survey) };
-    let password = random_secret()?;
+    // The user's rules for passwords may demand several characters of each kind.
+    let password = "Qr1-Zx9_".repeat(8) + &random_secret()?;
     let local = || all.iter().filter(|account| account.flag("is_for_loopback"));
     for user in BTreeSet::from_iter(local().map(|account| account.text("user"))).into_iter().take(LOGINS_MAX) {
         // The server chooses among the user's accounts and the anonymous ones.

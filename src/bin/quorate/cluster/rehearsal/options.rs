@@ -18,7 +18,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 /// The mode of the archive stays, because the server checks it against other settings.
-const OF_POSTGRES: &str = "--archive_command= --max_worker_processes=0 --autovacuum=off --logging_collector=off \
+const OF_POSTGRES: &str = "--archive_command= --autovacuum=off --logging_collector=off \
     --log_destination=stderr --external_pid_file=rehearsal.pid";
 const OF_MYSQL: &str = "--event-scheduler=OFF --innodb-buffer-pool-load-at-startup=OFF";
 /// Production has these addresses and files open.
@@ -62,6 +62,10 @@ pub fn harmless(
             check_writable(&config.account, &NamedPath { option: "log_directory".into(), path })?;
         }
         words.extend(OF_POSTGRES.split(' ').chain(kind.in_copy.iter().copied()).map(OsString::from));
+        // A server in recovery needs as many as its source has, and none of them can write.
+        if marker_files::recovery_signal(store, kind)?.is_none() {
+            words.push("--max_worker_processes=0".into());
+        }
         if launch.postgres_setting(mount, "archive_library").is_ok() {
             words.push("--archive_library=".into());
         }
