@@ -12,7 +12,7 @@ from unittest import mock
 import psycopg2
 import pytest
 from cluster import PASSWORD
-from common import MYSQL, PATIENCE, POSTGRES_18, QUORATE, free_port, run, until
+from common import MYSQL, PATIENCE, POSTGRES_18, PROGRAMS, QUORATE, free_port, run, until
 from test_changes import settings
 from test_cluster import SMALL, conditions
 from test_history import HistoryCase
@@ -519,6 +519,16 @@ class Upgrades(HistoryCase):
         self.assertNotIn("indexes_outdated", conditions(serve.volume))
         found = f'SELECT sum((SELECT count(*) FROM tags WHERE name = chr(n) COLLATE "en-x-icu")) FROM {characters}'
         self.assertEqual(serve.sql(found), "1001")
+
+    @pytest.mark.long
+    def test_a_slot_with_changes_that_nobody_fetches_is_found_before_the_server_stops(self):
+        serve = self.serve(self.volume(), "postgres", "--bindir", PROGRAMS / "postgresql17/bin", *SMALL, "--wal_level=logical")
+        serve.sql("SELECT pg_create_logical_replication_slot('feed', 'test_decoding'); CREATE TABLE t AS SELECT 7")
+        self.assertIn("feed", run(*self.upgrade(serve), status=1))
+        self.assertEqual(serve.status()["server_pid"], serve.facts["pid"])
+        serve.sql("SELECT pg_logical_slot_get_changes('feed', NULL, NULL); CHECKPOINT")
+        run(*self.upgrade(serve))
+        self.assertEqual(serve.sql("SELECT slot_name FROM pg_replication_slots"), "feed")
 
     @pytest.mark.long
     def test_a_kill_leaves_one_whole_version_and_a_fork_is_upgraded_alone(self):

@@ -6,7 +6,6 @@ pub mod review;
 mod timeline;
 
 pub use classify::ServerHistory;
-pub use timeline::drop_slots;
 
 use super::error::ClusterError;
 use super::server::copy_identity::{self, FileOrigin};

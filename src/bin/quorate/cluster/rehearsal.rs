@@ -21,6 +21,7 @@ use super::login::server_logins::Logins;
 use super::login::setup;
 use super::report::SocketPaths;
 use super::runner::{RunnerTerm, RunningServer};
+use super::server::child::output;
 use super::server::kinds::Engine;
 use super::server::launch::ServerRole;
 use super::server::offline::{OfflineMysql, single_user};
@@ -37,6 +38,7 @@ use quorate::{ForkError, Options, ReadTxn, Store, Volume};
 use server_survey::ServerSurvey;
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, TcpListener};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -266,8 +268,7 @@ impl Rehearsal<'_> {
         match &self.step {
             PlannedStep::Upgrade(programs) => {
                 let former = harmless(term, &former)?;
-                // In the real upgrade the consumers of slots get the last log while the server stops.
-                super::history::drop_slots(&self.config.account, &term.mount(store)?.data(kind))?;
+                self.drop_active_slots(term.mount(store)?)?;
                 let order = UpgradeOrder { programs: programs.clone(), snapshot: "before-upgrade".into() };
                 term.upgrade(&order, &former, is_stopped)?;
                 wanted.bindir = Some(programs.directory()?);
@@ -286,6 +287,15 @@ impl Rehearsal<'_> {
             _ => (),
         }
         Ok((harmless(term, &wanted)?, former_tables))
+    }
+
+    /// In the real upgrade their consumers get the last log while the server stops. The other slots stay for `pg_upgrade` to check.
+    fn drop_active_slots(&self, mount: &ServerMount) -> Result<(), ClusterError> {
+        let Some(RunningServer { launch, data, .. }) = self.present else { return Ok(()) };
+        let active =
+            self.config.logins().sql(launch, data, "SELECT slot_name FROM pg_replication_slots WHERE active")?;
+        let slots = mount.data(self.config.kind).join("pg_replslot");
+        output(Command::new("rm").arg("-rf").args(active.lines().map(|name| slots.join(name)))).map(drop)
     }
 
     /// Fails if PostgreSQL's commits would wait for a synchronous standby that is not there. The fork's server waits for none.

@@ -87,7 +87,7 @@ fn rename_endings(launch: &Launch, data: &Path, from: &str, to: &str) -> Result<
 }
 
 /// Deletes the replication slots of a stopped server.
-pub fn drop_slots(account: &Account, data: &Path) -> Result<(), ClusterError> {
+fn drop_slots(account: &Account, data: &Path) -> Result<(), ClusterError> {
     output(account.command(Path::new("find")).arg(data.join("pg_replslot")).args(["-mindepth", "1", "-delete"]))
         .map(drop)
 }
