@@ -22,7 +22,9 @@ pub const AUTHORITY_FILE: &str = "serve-ca.crt";
 /// Where release 0.3.0 keeps the keys: one entry, with the fields of [`Issued`] in their order.
 pub const OLD_TABLE: Table<&str, (&str, &str, &str, &str, &str)> = Table::new("quorate.tls");
 pub const OLD_ENTRY: &str = "serve";
-const AUTHORITY_BYTES_MAX: u64 = 64 << 10;
+/// The stored file with every name that the user has given at any site, one on each line.
+const NAMES_FILE: &str = "serve-names";
+const FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// Certificates and keys as PEM.
 #[derive(Clone, PartialEq, Eq)]
@@ -79,9 +81,24 @@ pub struct AuthorityPlace<'a> {
 }
 
 impl AuthorityPlace<'_> {
-    /// The stored certificate if it has all `names`, or else a new one, which is stored.
+    /// The names that were ever given for this volume. It stores those that are new, so that a failover keeps them.
+    pub fn given_names(&self, given: &[String]) -> Vec<String> {
+        let stored = self.stored(NAMES_FILE).unwrap_or_default();
+        let all: BTreeSet<&str> = stored.lines().chain(given.iter().map(String::as_str)).collect();
+        let text: String = all.iter().flat_map(|name| [name, "\n"]).collect();
+        let store = || Ok::<_, ClusterError>(self.store.replace_file(NAMES_FILE, text.as_bytes())?.1.wait()?);
+        // Full disks must not stop the server.
+        if text != stored
+            && let Err(e) = store()
+        {
+            warn(format!("other sites will not get the certificate's names: {e}"));
+        }
+        all.into_iter().map(String::from).collect()
+    }
+
+    /// The stored certificate if it has all `names`, or else a new one that adds them, which is stored.
     pub fn certificate(&self, names: &BTreeSet<String>) -> Result<ServerCertificate, ClusterError> {
-        let published = self.published();
+        let published = self.stored(AUTHORITY_FILE);
         let copies = self.read_files()?;
         let in_table = self.read_old_table()?;
         // A disk that was away may have an earlier authority.
@@ -140,9 +157,9 @@ impl AuthorityPlace<'_> {
         Ok(())
     }
 
-    fn published(&self) -> Option<String> {
-        let file = self.store.read().and_then(|state| state.file(AUTHORITY_FILE)).ok()?;
-        std::io::read_to_string(file.take(AUTHORITY_BYTES_MAX)).ok()
+    fn stored(&self, name: &str) -> Option<String> {
+        let file = self.store.read().and_then(|state| state.file(name)).ok()?;
+        std::io::read_to_string(file.take(FILE_BYTES_MAX)).ok()
     }
 }
 
@@ -175,7 +192,8 @@ fn issue(former: Option<&Issued>, names: &BTreeSet<String>) -> Result<Issued, rc
     authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
 
-    let names: Vec<String> = names.iter().cloned().collect();
+    let former_names = former.into_iter().flat_map(|former| former.names.split_whitespace().map(String::from));
+    let names = Vec::from_iter(names | &former_names.collect());
     let key = KeyPair::generate()?;
     let mut leaf = CertificateParams::new(names.clone())?;
     leaf.distinguished_name.push(DnType::CommonName, "quorate serve");

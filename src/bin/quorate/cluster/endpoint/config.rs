@@ -78,7 +78,7 @@ impl EndpointConfig {
         listening: &[IpAddr],
     ) -> Result<ServerCertificate, ClusterError> {
         let Some((_, _, at_start)) = &self.given else {
-            return place.certificate(&authority::names(&self.names, listening));
+            return place.certificate(&authority::names(&place.given_names(&self.names), listening));
         };
         // A standby may have waited for months. Files that have gone bad since must not stop a fail-over.
         let read =

@@ -100,6 +100,23 @@ fn the_certificate_stays_and_new_names_keep_the_authority() {
 }
 
 #[test]
+fn a_site_that_takes_over_has_every_name_that_was_given() {
+    let store = &Store::temporary().unwrap();
+    let (_disks, directories) = disks();
+    let secrets = &Secrets::new(&directories, &store.volume().view());
+    let place = AuthorityPlace { store, secrets, is_copy: false };
+    // The other site got these keys before the name was given.
+    place.certificate(&authority::names(&["early.example".into()], &[])).unwrap();
+    place.given_names(&["db.example".into()]);
+    let certificate = place.certificate(&authority::names(&place.given_names(&["b.example".into()]), &[])).unwrap();
+    let published = std::io::read_to_string(store.read().unwrap().file(authority::AUTHORITY_FILE).unwrap()).unwrap();
+    for name in ["early.example", "db.example", "b.example"] {
+        assert!(is_trusted(&published, &certificate, name), "{name}");
+    }
+    assert!(!is_trusted(&published, &certificate, "other.example"));
+}
+
+#[test]
 fn a_bad_certificate_is_refused_with_its_cause() {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::default();
