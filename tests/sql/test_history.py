@@ -216,7 +216,8 @@ class Rewinds(HistoryCase):
     def test_mariadb_has_a_table_outside_only_with_its_doublewrite_buffer(self):
         far, volume = self.open_directory("far"), self.served_volume("mariadb")
         shutil.chown(far, "mysql")
-        create = f"CREATE OR REPLACE DATABASE d; CREATE TABLE d.t (n INT) DATA DIRECTORY '{far}'; SELECT CONCAT(@@innodb_doublewrite) IN ('1', 'ON')"
+        create = f"CREATE OR REPLACE DATABASE d; CREATE TABLE d.t (n INT) DATA DIRECTORY '{far}';"
+        create += "SELECT CONCAT(@@innodb_doublewrite) IN ('1', 'ON')"
         serve = self.serve(volume, "mariadb")
         self.assertEqual((serve.sql(create), os.listdir(far)), ("0", []))
         for options in ["--symbolic-links"], []:

@@ -141,7 +141,8 @@ class Imports(ImportCase):
 
     def test_an_index_that_cannot_be_rebuilt_is_reported_and_not_used(self):
         serve = self.serve(self.served_volume(), "postgres", *SMALL)
-        serve.sql(f"""{UNSORTED}; INSERT INTO w VALUES ('a1'), ('a1'); UPDATE pg_index SET indisunique = true WHERE indrelid = 'w'::regclass;
+        serve.sql(f"""{UNSORTED}; INSERT INTO w VALUES ('a1'), ('a1');
+            UPDATE pg_index SET indisunique = true WHERE indrelid = 'w'::regclass;
             UPDATE pg_collation SET collversion = '1' WHERE collname = 'en-x-icu'""")
         serve.sql("\\connect template1\nALTER DATABASE postgres RENAME TO shop")
         self.enterContext(mock.patch.dict(os.environ, PGDATABASE="shop"))

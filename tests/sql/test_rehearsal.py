@@ -243,6 +243,17 @@ class States(RehearsalCase):
 
 class Imports(RehearsalCase):
     @pytest.mark.long
+    def test_a_rule_that_no_server_would_start_with_is_refused(self):
+        self.old_postgres()
+        self.control("stop")
+        volume = self.volume()
+        with open(self.etc / "pg_hba.conf", "a") as rules:
+            rules.write("host all all samenet md5\n")
+        self.assertIn("samenet", run(QUORATE, "cluster", "import", volume, self.data, status=1))
+        run(QUORATE, "cluster", "import", volume, self.data, "--no-rehearsal")
+        self.assertIn("cannot match samenet", run(QUORATE, "postgres", volume, "--port", free_port(), status=1))
+
+    @pytest.mark.long
     def test_a_running_postgres_is_not_asked_to_stop_before_all_is_well(self):
         cursor, volume, rules = self.old_postgres().cursor(), self.volume(), self.etc / "pg_hba.conf"
         command = QUORATE, "cluster", "import", volume, f"postgresql://postgres@127.0.0.1:{self.port}"

@@ -400,7 +400,7 @@ impl RunnerThread {
         term.listen(&driver)?;
         match upgrade {
             Some((order, former)) => term.upgrade(&order, &former, is_stopped)?,
-            None => term.end_upgrade(),
+            None => _ = term.end_upgrade(),
         }
         let (prepared, server) = term.prepare(&choice, is_stopped)?;
         let is_closed = indexes::need_closed_start(&server.launch, &server.store)?;
@@ -471,7 +471,9 @@ impl RunnerThread {
             // The driver is gone only while the process ends.
             let _ = self.driver.send(DriverMessage::ServerAnswers);
             // The new files count from here on, because a rebuild writes to the tables that the old ones share.
-            self.term.iter_mut().for_each(RunnerTerm::end_upgrade);
+            if self.term.as_mut().is_some_and(RunnerTerm::end_upgrade) {
+                self.trial.iter_mut().for_each(|trial| trial.plan.fallback = None);
+            }
             let is_stopped = || self.is_stopped.load(Ordering::SeqCst);
             if run.proof != IndexProof::Done {
                 let failure = indexes::rebuild_if_due(self.config.logins(), &server, &is_stopped).err();

@@ -147,7 +147,7 @@ impl Sources {
         }
         let warning = |rule: &HostRule| {
             format!(
-                "line {}: quorate does not allow logins without credentials, and asks for a password instead",
+                "line {}: logins without credentials are not allowed, so this rule asks for a password instead",
                 rule.line.number
             )
         };

@@ -158,11 +158,12 @@ impl RunnerTerm {
         .run()
     }
 
-    /// From now on the files of an upgrade count. What cannot be removed now is at the next preparation.
-    pub fn end_upgrade(&mut self) {
-        if let (Some(_), Some(mount)) = (self.upgrade.take(), &self.mount) {
-            upgrade::settle(mount, &self.config.account).unwrap_or_else(warn);
-        }
+    /// From now on the files of an upgrade count. What cannot be removed now is at the next preparation. Returns whether
+    /// there was an upgrade.
+    pub fn end_upgrade(&mut self) -> bool {
+        let (Some(_), Some(mount)) = (self.upgrade.take(), &self.mount) else { return false };
+        upgrade::settle(mount, &self.config.account).unwrap_or_else(warn);
+        true
     }
 
     /// Returns whether there was an upgrade. The next preparation brings the old files back.
