@@ -9,6 +9,7 @@ from contextlib import closing
 from datetime import datetime, timezone
 from pathlib import Path
 from unittest import mock
+from urllib.parse import quote
 
 import psycopg2
 import pytest
@@ -24,9 +25,10 @@ def psql(server, sql, database="postgres"):
     return run("psql", *pg(server), "-AXqt", "-v", "ON_ERROR_STOP=1", database, input=sql)
 
 
-def rust_driver(server):
+def rust_driver(server, password=None):
     """Runs the crate `driver`, which adds three rows. Returns the number of all its rows."""
-    return int(run(PROGRAMS / "driver/debug/driver", server.facts["ready"]))
+    url = server.facts["ready"] + (f"?password={quote(password)}" if password else "")
+    return int(run(PROGRAMS / "driver/debug/driver", url))
 
 
 def my(server):
@@ -78,7 +80,7 @@ class Servers(SingleServerCase):
         self.assertEqual(psql(server, "SHOW shared_buffers"), "512MB")
         psql(server, "CREATE EXTENSION amcheck; CREATE TABLE t(n serial PRIMARY KEY, x text)")
         if LONG:
-            self.assertEqual(rust_driver(server), 3)
+            self.assertEqual(rust_driver(server, PASSWORD), 3)
         with open(Path(server.facts["data"]) / "postgresql.conf", "a") as settings:
             settings.write("data_directory = '/nowhere'\n")
 
@@ -88,7 +90,7 @@ class Servers(SingleServerCase):
             self.assertLessEqual(set(keys), set(map(int, psql(server, "SELECT n FROM t").split())))
             self.assertEqual(psql(server, "SELECT bt_index_check('t_pkey', true); SELECT * FROM verify_heapam('t')"), "")
         if LONG:
-            self.assertEqual(rust_driver(server), 6)
+            self.assertEqual(rust_driver(server, PASSWORD), 6)
 
         # A mistake is undone with a dump of a second server, which runs on the past.
         count, before = psql(server, "SELECT count(*) FROM t"), datetime.now(timezone.utc).isoformat()

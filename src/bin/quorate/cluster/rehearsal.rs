@@ -357,7 +357,7 @@ impl Rehearsal<'_> {
         let rebuilt =
             if outdates { indexes::rebuild_if_due(after.logins, after.server, after.is_stopped) } else { Ok(()) };
         // The running server's accounts cannot be tried, so only with a change can a failed login be blamed on the step.
-        let mut survey = after.survey(Some(access_of(config)?.writer.port()).filter(|_| !is_unchanged))?;
+        let mut survey = after.survey((!is_unchanged).then_some(access_of(config)?.writer.port()))?;
         if matches!(&self.step, PlannedStep::Import(files) if files.may_be_torn) {
             survey.failures.retain(|subject, why| !mysql::is_damaged_table(subject, why));
         }
