@@ -141,6 +141,13 @@ class Rewinds(HistoryCase):
         until(lambda: "slot:new" not in conditions(serve.volume)["peers_stale"])
         self.assertIn("subscription:s", conditions(serve.volume)["peers_stale"])
 
+        # A successor may lack changes that the publisher has already sent to the original.
+        clone = self.dir / "clone"
+        run(QUORATE, "clone", serve.volume, clone)
+        run(QUORATE, "settings", clone, "replaces-origin=on")
+        self.assertEqual(self.serve(clone, "postgres", *SMALL).sql("SELECT subenabled FROM pg_subscription"), "f")
+        self.assertIn("subscription:s", conditions(clone)["peers_stale"])
+
     @pytest.mark.long
     def test_data_outside_of_the_volume_is_a_condition_and_stops_what_would_miss_it(self):
         serve = self.serve(self.served_volume(), "postgres", *SMALL)
@@ -148,6 +155,7 @@ class Rewinds(HistoryCase):
         serve.sql(f"CREATE TABLESPACE far LOCATION '{self.open_directory('far')}'; CREATE TABLE t TABLESPACE far AS SELECT 7")
         run(QUORATE, "snapshot", volume, "before")
         self.assertIn(str(self.dir / "far"), conditions(volume)["files_outside"])
+        until(lambda: serve.sql("SHOW full_page_writes") == "on", serve.log)
         for command in (
             ["backtrack", volume, "--to", "before"],
             ["fork", volume, "trial"],
@@ -190,6 +198,7 @@ class Rewinds(HistoryCase):
         shutil.chown(far, "mysql")
         serve = self.serve(volume, "mysql", "--", f"--innodb-directories={far}")
         serve.sql(f"CREATE DATABASE d; CREATE TABLE d.t (n INT) DATA DIRECTORY '{far}'")
+        self.assertEqual(serve.sql("SELECT @@innodb_doublewrite"), "ON")
         self.assertIn("data outside the volume", run(QUORATE, "cluster", "restart", volume, "--", status=1))
         run(QUORATE, "cluster", "restart", volume, "--no-rehearsal", "--")
         self.assertIn("keeping the option innodb-directories", serve.log())
@@ -202,6 +211,18 @@ class Rewinds(HistoryCase):
         serve.sql("ALTER TABLE d.t TABLESPACE innodb_system")
         run(QUORATE, "cluster", "restart", volume, "--")
         until(lambda: "files_outside" not in conditions(volume))
+
+    @pytest.mark.long
+    def test_mariadb_has_a_table_outside_only_with_its_doublewrite_buffer(self):
+        far, volume = self.open_directory("far"), self.served_volume("mariadb")
+        shutil.chown(far, "mysql")
+        create = f"CREATE OR REPLACE DATABASE d; CREATE TABLE d.t (n INT) DATA DIRECTORY '{far}';"
+        create += "SELECT CONCAT(@@innodb_doublewrite) IN ('1', 'ON')"
+        serve = self.serve(volume, "mariadb")
+        self.assertEqual((serve.sql(create), os.listdir(far)), ("0", []))
+        for options in ["--symbolic-links"], []:
+            run(QUORATE, "cluster", "restart", volume, "--no-rehearsal", "--", *options)
+            self.assertEqual((serve.sql(create), os.listdir(far / "d")), ("1", ["t.ibd"]))
 
 
 class Copies(HistoryCase):

@@ -11,7 +11,7 @@ from common import PATIENCE, POSTGRES_18, QUORATE, free_port, run, until
 from test_changes import settings
 from test_cluster import SMALL, conditions
 from test_history import warnings
-from test_moving import ImportCase
+from test_moving import FOUND, UNSORTED, ImportCase
 from test_server_life import BINDIR
 
 
@@ -48,6 +48,26 @@ class Steps(RehearsalCase):
         self.assertEqual([serve.status()["server_pid"], int((logs / "pid").read_text())], [serve.facts["pid"]] * 2)
         self.assertEqual(set((logs / "archivers").read_text().split()), {str(rules.parent.resolve())})
         serve.connect(user="app", password="x", dbname="postgres").close()
+
+    @pytest.mark.long
+    def test_a_server_in_recovery_restarts(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL)
+        (Path(serve.facts["data"]) / "standby.signal").touch()
+        run(QUORATE, "cluster", "restart", serve.volume, "--no-rehearsal")
+        run(QUORATE, "cluster", "restart", serve.volume)
+        self.assertEqual(serve.sql("SELECT pg_is_in_recovery()"), "t")
+
+    @pytest.mark.long
+    def test_rules_for_passwords_and_accounts_that_cannot_log_in_refuse_no_restart(self):
+        volume = self.served_volume("mariadb")
+        rules = "--plugin-load-add=simple_password_check", "--simple-password-check-letters-same-case=3"
+        serve = self.serve(volume, "mariadb", "--", *rules)
+        serve.sql("CREATE USER app IDENTIFIED BY 'ABC-def-1'; CREATE USER former IDENTIFIED BY 'ABC-def-2' WITH MAX_USER_CONNECTIONS -1")
+        run(QUORATE, "cluster", "restart", volume, "--", *rules, "--max-connections=50")
+        breaks_logins = "--init-connect=nonsense"
+        self.assertIn("'app' cannot log in", self.refusal(serve, "cluster", "restart", volume, "--", *rules, breaks_logins))
+        run(QUORATE, "cluster", "restart", volume, "--no-rehearsal", "--", *rules, breaks_logins)
+        run(QUORATE, "cluster", "restart", volume)
 
     @pytest.mark.long
     def test_a_rewind_names_the_accounts_and_libraries_that_it_would_break_and_brings_the_options_back(self):
@@ -207,26 +227,32 @@ class States(RehearsalCase):
         self.assertEqual((serve.sql("SELECT 1"), "indexes_outdated" in conditions(serve.volume)), ("1", False))
 
     @pytest.mark.long
-    def test_a_server_without_endpoints_rebuilds_and_reports_indexes(self):
-        outdate = "UPDATE pg_collation SET collversion = '1' WHERE collname = 'en-x-icu'"
-        self.old_postgres().cursor().execute(f'CREATE TABLE w (s text COLLATE "en-x-icu" PRIMARY KEY); {outdate}')
+    def test_other_libraries_make_a_single_server_rebuild_and_keep_replicas_from_starting(self):
+        serve = self.serve(self.served_volume(), "postgres", "--reader-port", free_port(), "--readers", 0, *SMALL)
+        self.assertLess(int(serve.sql(f"{UNSORTED}; \\connect\n{FOUND}")), 600)
+        Path(serve.facts["data"], "quorate.collations").write_text("glibc 2.17")
+        serve.sql("CHECKPOINT")
+        run(QUORATE, "settings", serve.volume, "readers=1")
+        serve.logged("built with glibc 2.17")
+        self.stop(serve)
+        for flags in ["--replica"], []:
+            server = self.start("postgres", serve.volume, "--port", free_port(), *flags)
+            self.assertEqual(run(*serve.client(), f"-p{server.facts['port']}", input=FOUND, env=serve.environment), "600")
+            self.stop(server)
+
+
+class Imports(RehearsalCase):
+    @pytest.mark.long
+    def test_a_rule_that_no_server_would_start_with_is_refused(self):
+        self.old_postgres()
         self.control("stop")
-        volume, port = self.volume(), free_port()
+        volume = self.volume()
         with open(self.etc / "pg_hba.conf", "a") as rules:
             rules.write("host all all samenet md5\n")
         self.assertIn("samenet", run(QUORATE, "cluster", "import", volume, self.data, status=1))
         run(QUORATE, "cluster", "import", volume, self.data, "--no-rehearsal")
-        server = self.start("postgres", volume, "--port", port)
-        self.assertIn("rebuilding indexes in postgres", server.log())
-        self.assertNotIn("indexes_outdated", conditions(volume))
-        run("psql", "-h127.0.0.1", f"-p{port}", "-Upostgres", "-c", outdate, env=os.environ | {"PGPASSWORD": PASSWORD})
-        Path(server.facts["data"], "quorate.libraries").write_text("libicuuc.so.1")
-        self.stop(server)
-        self.start("postgres", volume, "--port", port)
-        self.assertIn("public.w_pkey", conditions(volume)["indexes_outdated"])
+        self.assertIn("cannot match samenet", run(QUORATE, "postgres", volume, "--port", free_port(), status=1))
 
-
-class Imports(RehearsalCase):
     @pytest.mark.long
     def test_a_running_postgres_is_not_asked_to_stop_before_all_is_well(self):
         cursor, volume, rules = self.old_postgres().cursor(), self.volume(), self.etc / "pg_hba.conf"

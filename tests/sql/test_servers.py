@@ -1,5 +1,7 @@
 """`quorate postgres` and `quorate mariadb`, with the servers and clients of the distribution."""
 
+import os
+import shutil
 import signal
 import subprocess
 import threading
@@ -7,9 +9,11 @@ from contextlib import closing
 from datetime import datetime, timezone
 from pathlib import Path
 from unittest import mock
+from urllib.parse import quote
 
 import psycopg2
 import pytest
+from cluster import PASSWORD
 from common import LONG, PATIENCE, PROGRAMS, QUORATE, Case, free_port, run, until
 
 
@@ -21,9 +25,10 @@ def psql(server, sql, database="postgres"):
     return run("psql", *pg(server), "-AXqt", "-v", "ON_ERROR_STOP=1", database, input=sql)
 
 
-def rust_driver(server):
+def rust_driver(server, password=None):
     """Runs the crate `driver`, which adds three rows. Returns the number of all its rows."""
-    return int(run(PROGRAMS / "driver/debug/driver", server.facts["ready"]))
+    url = server.facts["ready"] + (f"?password={quote(password)}" if password else "")
+    return int(run(PROGRAMS / "driver/debug/driver", url))
 
 
 def my(server):
@@ -34,10 +39,21 @@ def mariadb(server, sql):
     return run("mariadb", *my(server), "-BN", input=sql)
 
 
-class Servers(Case):
-    def serve(self, verb, volume, *more):
-        return self.start(verb, volume, "--port", free_port(), *more)
+class SingleServerCase(Case):
+    """Its servers get one password, which all clients find in the environment."""
 
+    def setUp(self):
+        super().setUp()
+        self.enterContext(mock.patch.dict(os.environ, PGPASSWORD=PASSWORD, MYSQL_PWD=PASSWORD))
+        self.password_file = self.dir / "password.txt"
+        self.password_file.touch(0o600)
+        self.password_file.write_text(PASSWORD)
+
+    def serve(self, verb, volume, *more):
+        return self.start(verb, volume, "--port", free_port(), "--password-file", self.password_file, *more)
+
+
+class Servers(SingleServerCase):
     def insert_until_killed(self, server):
         """Returns the keys whose commits were acknowledged."""
         keys, killer = [], threading.Timer(0.05, self.kill, [server])
@@ -64,7 +80,7 @@ class Servers(Case):
         self.assertEqual(psql(server, "SHOW shared_buffers"), "512MB")
         psql(server, "CREATE EXTENSION amcheck; CREATE TABLE t(n serial PRIMARY KEY, x text)")
         if LONG:
-            self.assertEqual(rust_driver(server), 3)
+            self.assertEqual(rust_driver(server, PASSWORD), 3)
         with open(Path(server.facts["data"]) / "postgresql.conf", "a") as settings:
             settings.write("data_directory = '/nowhere'\n")
 
@@ -74,7 +90,7 @@ class Servers(Case):
             self.assertLessEqual(set(keys), set(map(int, psql(server, "SELECT n FROM t").split())))
             self.assertEqual(psql(server, "SELECT bt_index_check('t_pkey', true); SELECT * FROM verify_heapam('t')"), "")
         if LONG:
-            self.assertEqual(rust_driver(server), 6)
+            self.assertEqual(rust_driver(server, PASSWORD), 6)
 
         # A mistake is undone with a dump of a second server, which runs on the past.
         count, before = psql(server, "SELECT count(*) FROM t"), datetime.now(timezone.utc).isoformat()
@@ -139,18 +155,21 @@ class Servers(Case):
         volume, outside = self.volume(), self.dir / "outside"
         outside.mkdir()
         outside.chmod(0o777)
-        options = ["--", f"--log-error={outside}/log.err", f"--tmpdir={outside}"]
+        options = ["--", f"--log-error={outside}/log.err", f"--tmpdir={outside}", "--symbolic-links"]
+        (outside / "#sql-of-another-server").touch()
+        shutil.chown(outside / "#sql-of-another-server", "mysql")
+        with mock.patch.dict(os.environ, TMPDIR=str(outside)):
+            self.stop(self.serve("mariadb", volume))
         server = self.serve("mariadb", volume, *options)
-        mariadb(server, "CREATE DATABASE d")
+        own = Path(mariadb(server, "CREATE DATABASE d; SELECT @@tmpdir"))
         run(QUORATE, "snapshot", volume, "empty")
 
         def refusal(volume, *more):
             return run(QUORATE, "mariadb", volume, "--port", free_port(), *more, status=1)
 
         self.assertIn("outside the clone", refusal(volume, "--at", "empty", *options))
-        (outside / "#sql-of-the-origin").touch()
         self.stop(self.serve("mariadb", volume, "--at", "empty", "--", f"--tmpdir={outside}"))
-        self.assertEqual(sorted(path.name for path in outside.iterdir()), ["#sql-of-the-origin", "log.err"])
+        self.assertEqual(sorted(path.name for path in outside.iterdir()), ["#sql-of-another-server", "log.err", own.name])
 
         for engine in ["MyISAM", "InnoDB"]:
             mariadb(server, f"CREATE OR REPLACE TABLE d.t(n int) ENGINE={engine} DATA DIRECTORY='{outside}'")

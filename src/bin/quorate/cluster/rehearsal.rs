@@ -21,6 +21,7 @@ use super::login::server_logins::Logins;
 use super::login::setup;
 use super::report::SocketPaths;
 use super::runner::{RunnerTerm, RunningServer};
+use super::server::child::output;
 use super::server::kinds::Engine;
 use super::server::launch::ServerRole;
 use super::server::offline::{OfflineMysql, single_user};
@@ -30,13 +31,14 @@ use super::server::server_log::ServerLog;
 use super::server::server_mount::ServerMount;
 use super::server::{copy_identity, marker_files, recorded};
 use super::upgrade::UpgradeOrder;
-use super::{collations, server};
+use super::{indexes, server};
 use crate::context::quietly;
 use parking_lot::Mutex;
 use quorate::{ForkError, Options, ReadTxn, Store, Volume};
 use server_survey::ServerSurvey;
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, TcpListener};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -175,7 +177,10 @@ impl Rehearsal<'_> {
             return Err(ClusterError::new(format!("that state has no {} database", kind.name)));
         }
         let original = store.read()?;
-        let (choice, former_tables) = self.change_files(&mut term, &store, is_stopped)?;
+        let plan = self.config.owner.plan_start();
+        let wanted = self.wanted(&original, &plan)?;
+        let is_unchanged = matches!(self.step, PlannedStep::Restart(_)) && wanted == plan.last_resort();
+        let (choice, former_tables) = self.change_files(&mut term, &store, [plan.last_resort(), wanted], is_stopped)?;
 
         let (prepared, server) = term.prepare(&choice, is_stopped)?;
         let (log, stderr) = ServerLog::new()?;
@@ -188,7 +193,7 @@ impl Rehearsal<'_> {
             let mut faults = log.missing_plugins();
             // `serve` does without its own plugin if it must.
             faults.retain(|fault| !self.step.is_failover() && !fault.contains(password_check(kind.engine).0));
-            faults.extend(self.faults(&config, &after, &original)?);
+            faults.extend(self.faults(&config, &after, &original, is_unchanged)?);
             faults.extend(mysql::lost_tables(&after, &former_tables)?);
             server_survey::verdict(&faults).map_err(ClusterError::new)
         });
@@ -227,25 +232,29 @@ impl Rehearsal<'_> {
         })
     }
 
+    /// The programs and options that the step would give the real server.
+    fn wanted(&self, state: &ReadTxn, plan: &StartPlan) -> Result<ServerChoice, ClusterError> {
+        let mut wanted = recorded::choice(self.config.kind, state, self.volume, plan)?;
+        match &self.step {
+            PlannedStep::Restart(Some(options)) => wanted.options.clone_from(options),
+            PlannedStep::Import(files) => wanted.options = server::options::merged(files.options, &wanted.options),
+            PlannedStep::TakeOver => wanted = plan.last_resort(),
+            _ => (),
+        }
+        Ok(wanted)
+    }
+
     /// Does to the fork's files what the step does before the server starts. Returns the programs and options for that start,
     /// and the tables that MariaDB or MySQL has with the former ones.
     fn change_files(
         &self,
         term: &mut RunnerTerm,
         store: &Store,
+        [former, mut wanted]: [ServerChoice; 2],
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<(ServerChoice, String), ClusterError> {
         let mut former_tables = String::new();
         let kind = self.config.kind;
-        let plan = self.config.owner.plan_start();
-        let mut wanted = recorded::choice(kind, &store.read()?, self.volume, &plan)?;
-        let former = plan.last_resort();
-        match &self.step {
-            PlannedStep::Restart(Some(options)) => wanted.options.clone_from(options),
-            PlannedStep::Import(files) => wanted.options = server::options::merged(files.options, &wanted.options),
-            PlannedStep::TakeOver => wanted = former.clone(),
-            _ => (),
-        }
         if kind.engine == Engine::Postgres {
             let programs = if matches!(self.step, PlannedStep::Upgrade(_)) { &former } else { &wanted };
             self.check_standbys(term, store, &ServerChoice { options: wanted.options.clone(), ..programs.clone() })?;
@@ -259,8 +268,7 @@ impl Rehearsal<'_> {
         match &self.step {
             PlannedStep::Upgrade(programs) => {
                 let former = harmless(term, &former)?;
-                // In the real upgrade the consumers of slots get the last log while the server stops.
-                super::history::drop_slots(&self.config.account, &term.mount(store)?.data(kind))?;
+                self.drop_active_slots(term.mount(store)?)?;
                 let order = UpgradeOrder { programs: programs.clone(), snapshot: "before-upgrade".into() };
                 term.upgrade(&order, &former, is_stopped)?;
                 wanted.bindir = Some(programs.directory()?);
@@ -279,6 +287,15 @@ impl Rehearsal<'_> {
             _ => (),
         }
         Ok((harmless(term, &wanted)?, former_tables))
+    }
+
+    /// In the real upgrade their consumers get the last log while the server stops. The other slots stay for `pg_upgrade` to check.
+    fn drop_active_slots(&self, mount: &ServerMount) -> Result<(), ClusterError> {
+        let Some(RunningServer { launch, data, .. }) = self.present else { return Ok(()) };
+        let active =
+            self.config.logins().sql(launch, data, "SELECT slot_name FROM pg_replication_slots WHERE active")?;
+        let slots = mount.data(self.config.kind).join("pg_replslot");
+        output(Command::new("rm").arg("-rf").args(active.lines().map(|name| slots.join(name)))).map(drop)
     }
 
     /// Fails if PostgreSQL's commits would wait for a synchronous standby that is not there. The fork's server waits for none.
@@ -312,6 +329,7 @@ impl Rehearsal<'_> {
         config: &ClusterConfig,
         after: &SurveyedServer<'_>,
         original: &ReadTxn,
+        is_unchanged: bool,
     ) -> Result<Vec<String>, ClusterError> {
         let original = |name| marker_files::in_state(original, &format!("{}/{name}", config.kind.directory));
         let mut before = None;
@@ -333,8 +351,13 @@ impl Rehearsal<'_> {
             }
             _ => (),
         }
-        let rebuilt = collations::rebuild_if_due(config, after.server, after.is_stopped);
-        let mut survey = after.survey(Some(access_of(config)?.writer.port()))?;
+        // Other steps would meet the same indexes of PostgreSQL at any start, so a failed rebuild is no reason to refuse them.
+        let outdates = config.kind.engine != Engine::Postgres
+            || matches!(self.step, PlannedStep::Upgrade(_) | PlannedStep::Import(_));
+        let rebuilt =
+            if outdates { indexes::rebuild_if_due(after.logins, after.server, after.is_stopped) } else { Ok(()) };
+        // The running server's accounts cannot be tried, so only with a change can a failed login be blamed on the step.
+        let mut survey = after.survey((!is_unchanged).then_some(access_of(config)?.writer.port()))?;
         if matches!(&self.step, PlannedStep::Import(files) if files.may_be_torn) {
             survey.failures.retain(|subject, why| !mysql::is_damaged_table(subject, why));
         }
@@ -377,8 +400,6 @@ fn stop_cleanly(
     if launch.kind.engine == Engine::Postgres {
         return single_user(&prepared, &[], "", is_stopped).map(|_| String::new());
     }
-    // Each prepared server owns the directory for temporary files.
-    drop(prepared);
     let server = OfflineMysql::start(&launch, &store, term.mount(&store)?, is_stopped)?;
     let tables = server.run(mysql::TABLES)?;
     server.stop().map(|()| tables)

@@ -4,7 +4,6 @@ use super::host_rules::ADMIN;
 use super::secret_files::{private_directory, write_as};
 use super::setup::LoginSetup;
 use crate::cluster::error::ClusterError;
-use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::Launch;
 use crate::cluster::server::offline::OfflineMysql;
@@ -157,15 +156,6 @@ pub fn set_up(setup: &LoginSetup<'_>, launch: &Launch) -> Result<String, Cluster
     Ok(open)
 }
 
-/// A MariaDB that starts deletes the temporary files of all others in /tmp, and the procedure of a start would then fail.
-/// So the server gets a directory of its own there. TMPDIR and the user's option outrank it.
-pub fn use_own_tmpdir(launch: &mut Launch, mount: &ServerMount) -> Result<(), ClusterError> {
-    if !launch.account.has_tmpdir {
-        launch.defaults.push(format!("--tmpdir={}", mount.temporary_directory(&launch.account)?.display()));
-    }
-    Ok(())
-}
-
 /// Writes the file that closes the logins at each start, between `before` and `after`. Returns the option that names it.
 pub fn init_file(launch: &Launch, mount: &ServerMount, [before, after]: [&str; 2]) -> Result<String, ClusterError> {
     // The load of a dump may have replaced them.
@@ -176,13 +166,6 @@ pub fn init_file(launch: &Launch, mount: &ServerMount, [before, after]: [&str; 2
     let file = private_directory(mount, &launch.account)?.join("init.sql");
     write_as(&launch.account, &file, "277", text.as_bytes())?;
     Ok(format!("--init-file={}", file.display()))
-}
-
-/// Whether root gets in through the port without a password.
-pub fn root_is_open(launch: &Launch) -> Result<bool, ClusterError> {
-    let mut client = client(launch, Path::new("/dev/null"))?;
-    client.args(["--host=127.0.0.1", "--user=root", "--connect-timeout=3", "--execute=DO 1"]);
-    Ok(output(client.arg(format!("--port={}", launch.port))).is_ok())
 }
 
 #[cfg(test)]

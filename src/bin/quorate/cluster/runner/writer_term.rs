@@ -3,13 +3,11 @@
 
 use super::RunnerEvent;
 use super::preparation::{HeldPort, Preparation};
-use crate::cluster::collations;
 use crate::cluster::config::{ClusterConfig, ServerChoice, StartPlan};
 use crate::cluster::driver::DriverMessage;
 use crate::cluster::endpoint_control::EndpointControl;
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::secret_files::with_input;
-use crate::cluster::login::setup::LoginSetup;
 use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
@@ -134,9 +132,6 @@ impl RunnerTerm {
         if config.role == ServerRole::Own {
             mount.watch_space();
         }
-        if config.role == ServerRole::Own && config.endpoints().is_none() {
-            collations::check_offline(&prepared, &server, is_stopped)?;
-        }
         self.port = port;
         self.share_settings();
         Ok(self.prepared.insert((prepared, server)).clone())
@@ -163,11 +158,12 @@ impl RunnerTerm {
         .run()
     }
 
-    /// From now on the files of an upgrade count. What cannot be removed now is at the next preparation.
-    pub fn end_upgrade(&mut self) {
-        if let (Some(_), Some(mount)) = (self.upgrade.take(), &self.mount) {
-            upgrade::settle(mount, &self.config.account).unwrap_or_else(warn);
-        }
+    /// From now on the files of an upgrade count. What cannot be removed now is at the next preparation. Returns whether
+    /// there was an upgrade.
+    pub fn end_upgrade(&mut self) -> bool {
+        let (Some(_), Some(mount)) = (self.upgrade.take(), &self.mount) else { return false };
+        upgrade::settle(mount, &self.config.account).unwrap_or_else(warn);
+        true
     }
 
     /// Returns whether there was an upgrade. The next preparation brings the old files back.
@@ -259,8 +255,8 @@ impl RunnerTerm {
     }
 
     pub fn reload_logins(&self) {
-        if let (Some((_, server)), Some(mount), Some(access)) = (&self.prepared, &self.mount, self.config.endpoints()) {
-            access.logins.reload(&server.launch, mount).unwrap_or_else(warn);
+        if let (Some((_, server)), Some(mount)) = (&self.prepared, &self.mount) {
+            self.config.logins().reload(&server.launch, mount).unwrap_or_else(warn);
         }
     }
 
@@ -277,20 +273,6 @@ impl RunnerTerm {
                 access.logins.sql(&server.launch, &server.data, statement).map(drop)
             }
             _ => Ok(()),
-        }
-    }
-
-    /// Only a server without endpoints can have an open login.
-    pub fn warn_if_open(&self) {
-        if let (Some((_, server)), Some(mount), None) = (&self.prepared, &self.mount, self.config.endpoints()) {
-            LoginSetup {
-                store: &server.store,
-                mount,
-                given: None,
-                secrets: &Default::default(),
-                is_stopped: &|| false,
-            }
-            .warn_if_open(&server.launch);
         }
     }
 

@@ -33,6 +33,8 @@ pub struct ServerKind {
     pub options: &'static str,
     /// The settings that suit a mount. The user's options and stored settings outrank them.
     pub defaults: &'static str,
+    /// The options with which it has no port, and runs no job.
+    pub closed: &'static str,
     /// The option that makes transactions read-only.
     pub read_only: &'static str,
     /// The program that succeeds once the server answers on a socket. PostgreSQL says so in its lock file.
@@ -45,8 +47,6 @@ pub struct ServerKind {
     pub temporary_defaults: &'static [&'static str],
     /// The settings that may name a place where it writes, each with the setting that switches it off. `-C` tells them.
     pub writing_settings: &'static [(&'static str, Option<&'static str>)],
-    /// At its start the server deletes the temporary files of all servers in its `--tmpdir`.
-    pub sweeps_tmpdir: bool,
     /// The files that name a running server.
     pub locks: &'static [&'static str],
     /// The signal for a clean shutdown that does not wait for clients.
@@ -90,7 +90,7 @@ pub const POSTGRES: ServerKind = ServerKind {
         ("log_directory", Some("logging_collector")),
         ("external_pid_file", None),
     ],
-    sweeps_tmpdir: false,
+    closed: "--listen_addresses= --max_logical_replication_workers=0 --cron.launch_active_jobs=off",
     read_only: "--default_transaction_read_only=on",
     ping: None,
     locks: &["postmaster.pid"],
@@ -118,12 +118,12 @@ pub const MARIADB: ServerKind = ServerKind {
               --pid-file=DATA/mariadb.pid",
     // With a binary log, recovery rolls back a commit that the log lacks. A kill of the command loses what is not flushed.
     defaults: "--sync-binlog=1 --character-set-server=utf8mb4 --innodb-doublewrite=0 --innodb-flush-method=O_DSYNC \
-               --innodb-flush-neighbors=0 --innodb-use-native-aio=0",
+               --innodb-flush-neighbors=0 --innodb-use-native-aio=0 --skip-symbolic-links",
     in_copy: &["--skip-slave-start", "--rpl-semi-sync-master-enabled=OFF"],
     in_temporary: &["--loose-wsrep-on=OFF"],
     temporary_defaults: &[],
     writing_settings: &[],
-    sweeps_tmpdir: true,
+    closed: "--skip-networking --skip-slave-start --event-scheduler=OFF",
     read_only: "--transaction-read-only",
     ping: Some("mariadb-admin"),
     locks: &["mariadb.pid", "mariadb.sock"],

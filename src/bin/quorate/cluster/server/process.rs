@@ -2,7 +2,7 @@
 
 use super::account::Account;
 use super::child::output;
-use super::launch::{Launch, TemporaryFiles};
+use super::launch::Launch;
 use super::leftovers::{self, end_servers};
 use super::server_mount::{self, ServerMount};
 use super::settings::DefaultsFile;
@@ -35,7 +35,6 @@ struct ServerStart {
     /// Options that are stored once the server has become ready with them.
     to_remember: Mutex<Option<Vec<OsString>>>,
     defaults: Option<DefaultsFile>,
-    _tmpdir: Option<TemporaryFiles>,
 }
 
 impl Prepared {
@@ -45,7 +44,7 @@ impl Prepared {
         mount: &ServerMount,
         arguments: Vec<OsString>,
         to_remember: Option<Vec<OsString>>,
-        (defaults, tmpdir): (Option<DefaultsFile>, Option<TemporaryFiles>),
+        defaults: Option<DefaultsFile>,
     ) -> Result<Prepared, ClusterError> {
         let ping = launch.kind.ping.map(|program| launch.programs.path(program)).transpose()?;
         let to_remember = Mutex::new(to_remember);
@@ -54,17 +53,7 @@ impl Prepared {
             copy_identity::volumes(store, launch.kind)?.iter().map(|volume| server_mount::home_of(volume)).collect();
         let visible = VisibleFiles { arguments: arguments.clone(), home: mount.home().into(), earlier_homes };
         let store = store.clone();
-        Ok(Prepared(Arc::new(ServerStart {
-            launch,
-            store,
-            data,
-            visible,
-            arguments,
-            ping,
-            to_remember,
-            defaults,
-            _tmpdir: tmpdir,
-        })))
+        Ok(Prepared(Arc::new(ServerStart { launch, store, data, visible, arguments, ping, to_remember, defaults })))
     }
 
     /// The server's program with `first`, and then all of its options. It is ended when the thread that starts it ends.
@@ -108,9 +97,24 @@ impl Prepared {
 
     /// The same with another place for its log.
     pub fn start_with(&self, stderr: Stdio) -> Result<ServerProcess, ClusterError> {
+        self.spawn(stderr, &[])
+    }
+
+    /// Starts it without a port and without jobs, so that only this process uses its tables.
+    pub fn start_closed(&self, stderr: Stdio) -> Result<ServerProcess, ClusterError> {
+        let mut closed = Vec::from_iter(self.0.launch.kind.closed.split(' ').map(String::from));
+        // The first directory is the private one.
+        let sockets = options::value_of(&self.0.launch.required, "unix-socket-directories");
+        let private = sockets.as_deref().and_then(|list| list.split(',').next());
+        closed.extend(private.map(|private| format!("--unix_socket_directories={private}")));
+        self.spawn(stderr, &closed)
+    }
+
+    fn spawn(&self, stderr: Stdio, last: &[String]) -> Result<ServerProcess, ClusterError> {
         let old_lock = self.lock_file()?;
         self.clear()?;
-        let child = self.command(&[]).stderr(stderr).spawn().map_err(at_path(self.0.launch.programs.server()))?;
+        let child =
+            self.command(&[]).args(last).stderr(stderr).spawn().map_err(at_path(self.0.launch.programs.server()))?;
         Ok(ServerProcess { prepared: self.clone(), child, old_lock, was_ready: false })
     }
 
@@ -194,6 +198,17 @@ impl ServerProcess {
     pub fn stop(&mut self) -> Result<(), ClusterError> {
         let kind = self.prepared.0.launch.kind;
         self.signal(if self.was_ready { kind.stop } else { kind.abort })
+    }
+
+    /// Stops the server cleanly, and waits for that. Fails if `is_stopped` holds, but first gives it a few seconds.
+    pub fn shut_down(mut self, is_stopped: &dyn Fn() -> bool) -> Result<Prepared, ClusterError> {
+        const PATIENCE: Duration = Duration::from_secs(5);
+        let begun = Instant::now();
+        self.stop()?;
+        while self.ended()?.is_none() && !(begun.elapsed() > PATIENCE && (is_stopped() || self.hurry()?)) {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        if is_stopped() { Err(ClusterError::new("the command was stopped")) } else { Ok(self.prepared.clone()) }
     }
 
     /// Lets a PostgreSQL that is stopping wait no longer for others. It would until each consumer and its archive have all of its
