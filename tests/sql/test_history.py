@@ -183,6 +183,7 @@ class Rewinds(HistoryCase):
         for named in bucket, volume:
             for command in "drill", "verify":
                 self.assertIn("is missing part", run(QUORATE, "backup", command, named, status=1))
+        self.assertIn("is missing part", run(QUORATE, "backup", "status", volume, status=1))
         run(QUORATE, "restore", bucket, restored, "--wait")
         run(QUORATE, "settings", restored, "replaces-origin=on")
         self.assertIn("could damage", run(*self.command(restored), status=1))

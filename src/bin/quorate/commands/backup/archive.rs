@@ -336,9 +336,7 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
     {
         verify_again(&archive, failure)?;
     }
-    if let Some(outside) = reader.as_ref().and_then(|reader| server_checks::outside(reader.view())) {
-        warn(format!("{outside}, so the backup is missing part of the database"));
-    }
+    reader.iter().try_for_each(|reader| server_checks::check_backup(ctx, &named.target, reader.view()))?;
     let status = archive.status()?;
     let stored = archive.forks()?;
     // The states are shown even if a fork is missing, because someone may be about to restore them.
