@@ -120,6 +120,8 @@ fn types_change_as_the_manual_says() {
         u32 => Option<u32>: OK, "value";
         Option<u32> => u32: "value", "value";
         String => u32: "value", "value";
+        Vec<u8> => std::collections::BTreeSet<u8>: "value", "value";
+        std::collections::HashSet<u8> => Vec<u8>: OK, OK;
     }
 }
 
@@ -206,6 +208,10 @@ fn a_read_refuses_to_lose_what_no_shape_shows() {
         struct Plain { id: u8, a: u32, c: Option<String> }
         struct Outer<T> { #[serde(alias = "old")] new: T }
         struct Former<T> { old: T }
+        #[serde(tag = "t")] enum Named { A, B, #[serde(other)] Unknown }
+        #[serde(tag = "t")] enum Renamed { A, C, #[serde(other)] Unknown }
+        enum Open { A, #[serde(other)] Unknown }
+        enum OpenAliased { A, #[serde(alias = "B")] C, #[serde(other)] Unknown }
         #[serde(untagged)] enum Ordered { Long(Old), Short(Fewer) }
         #[serde(untagged)] enum Reordered { Short(Fewer), Long(Old) }
     }
@@ -224,6 +230,9 @@ fn a_read_refuses_to_lose_what_no_shape_shows() {
         (reread::<Flat<Sparse>, Plain>(flat), "`value.b`"),
         (reread::<Untagged<Former<Old>>, Untagged<Outer<Unaliased>>>(&around(r#"{"old":_}"#)), "`value.old.b`"),
         (reread::<(Checked<3>, Old), (Checked<3>, Unaliased)>(&around(r#"["abc",_]"#)), "`value.1.b`"),
+        (reread::<Named, Renamed>(r#"{"t":"B"}"#), "no variant \"B\" for `value.t`"),
+        (reread::<Untagged<Vec<Two>>, Untagged<Vec<Open>>>(r#"["A","B"]"#), "no variant \"B\" for `value.1`"),
+        (reread::<Untagged<(u32, String)>, Untagged<Old>>(r#"[1,"x"]"#), "stored as a tuple"),
         (reread::<Untagged<u64>, Untagged<f64>>("9007199254740993"), "round `value`"),
         (reread::<Untagged<f64>, Untagged<f32>>("0.123456789012"), "round `value`"),
     ] {
@@ -233,6 +242,7 @@ fn a_read_refuses_to_lose_what_no_shape_shows() {
         (reread::<Untagged<Old>, Untagged<Aliased>>(OLD), r#"{"a":1,"c":"x"}"#),
         (reread::<Untagged<Old>, Untagged<Optional>>(OLD), r#"{"a":1,"b":"x","c":null,"d":0}"#),
         (reread::<Untagged<Old>, Untagged<Retired>>(OLD), r#"{"a":1}"#),
+        (reread::<Untagged<Vec<Two>>, Untagged<Vec<OpenAliased>>>(r#"["B","A"]"#), r#"["C","A"]"#),
         (reread::<Untagged<u32>, Untagged<f64>>("300"), "300.0"),
         (reread::<Content<Old>, Content<Fewer>>(&content), r#"{"t":"Second","c":{"a":1}}"#),
         (reread::<Flat<Old>, Flat<Fewer>>(flat), r#"{"id":7,"a":1}"#),

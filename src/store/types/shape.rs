@@ -170,6 +170,8 @@ impl ShapePair<'_> {
             (ANY | FREE, _) | (_, ANY | FREE) => Ok(Vec::new()),
             ("struct", "struct") | ("enum", "enum") if is_json => self.by_name(old, new, &field),
             ("struct" | "tuple", "struct" | "tuple") if !is_json => by_position(old, new, &field),
+            // The other way would drop repeated elements.
+            ("set", "list") => by_position(old, new, &field),
             (from, to) if from == to => by_position(old, new, &field),
             (_, "option") if is_json => {
                 Ok(new.parts.iter().map(|some| (old_index, some.node, field.clone())).collect())
@@ -264,7 +266,7 @@ impl ShapeNode {
     pub fn part(&self, name: &str, position: usize) -> Option<usize> {
         let part = match self.kind.as_str() {
             "struct" | "enum" => self.parts.iter().find(|part| part.names.iter().any(|known| known == name)),
-            "list" => self.parts.first(),
+            "list" | "set" => self.parts.first(),
             _ => self.parts.get(position),
         };
         part.map(|part| part.node)
@@ -277,7 +279,7 @@ impl ShapeNode {
             ("enum" | ANY, _) => format!("{own}::{}", self.parts[n].names.join("|")),
             ("tuple", _) => format!("{own}.{n}"),
             ("map", 0) => format!("{own}.keys()"),
-            ("map" | "list", _) => format!("{own}[]"),
+            ("map" | "list" | "set", _) => format!("{own}[]"),
             _ => own.into(),
         }
     }

@@ -14,8 +14,10 @@ use std::collections::{HashMap, HashSet};
 use std::mem::discriminant;
 use std::sync::Arc;
 
-/// The most fields of one value that are tested for whether the type knows them. Each test reads the value again.
+/// The most fields and variants of one value that are tested for whether the type knows them. Each test reads the value again.
 const PROBES_MAX: usize = 256;
+/// A name that no variant has, and that is longer than any.
+const UNKNOWN: &str = concat!(module_path!(), ": a variant that only `#[serde(other)]` accepts");
 
 /// What is known of a type with opaque parts, from all tables that the process has opened with it.
 #[derive(Clone)]
@@ -62,7 +64,7 @@ struct ValueComparison<'a> {
     parts: &'a OpaqueParts,
     /// The whole stored value.
     root: &'a Json,
-    /// The fields that were tested, each with the number of fields in its object. The elements of a list repeat them.
+    /// The names that were tested, a field's with the number of fields in its object. The elements of a list repeat them.
     probed: HashSet<(&'a str, usize)>,
 }
 
@@ -97,9 +99,22 @@ impl<'a> ValueComparison<'a> {
                 Ok(())
             }
             (Json::Array(stored), Json::Array(now)) => {
-                stored.iter().zip(now).enumerate().try_for_each(|(n, (stored, now))| {
-                    part("", n).map_or(Ok(()), |part| self.compare(part, stored, now, &format!("{at}/{n}")))
+                // A hash set is written in another order each time, so elements that are unchanged may have moved.
+                let (all_stored, all_now) = (HashSet::<&Json>::from_iter(stored), HashSet::<&Json>::from_iter(now));
+                let mut changed = stored.iter().enumerate().filter(|(_, element)| !all_now.contains(element));
+                let mut new = now.iter().filter(|element| !all_stored.contains(element));
+                changed.try_for_each(|(n, element)| match (part("", n), new.next().or(now.get(n))) {
+                    (Some(part), Some(now)) => self.compare(part, element, now, &format!("{at}/{n}")),
+                    _ => Ok(()),
                 })
+            }
+            (Json::Array(_), Json::Object(_)) if node.is_none() => {
+                Err(format!("`{}` was stored as a tuple, and is now a struct: use the former type", path_of(at)))
+            }
+            (Json::String(stored), Json::String(now))
+                if node.is_none() && stored != now && self.makes_no_difference((stored, 0), at, UNKNOWN.into()) =>
+            {
+                Err(format!("it has no variant {stored:?} for `{}`: add `#[serde(alias = {stored:?})]`", path_of(at)))
             }
             (Json::Number(stored), Json::Number(now)) if node.is_none() && is_rounded(stored, now) => {
                 Err(format!("it would round `{}` from {stored} to {now}: use the former number type", path_of(at)))
@@ -112,11 +127,18 @@ impl<'a> ValueComparison<'a> {
     /// it when writing. Nonsense in its place then makes a difference.
     fn is_lost(&mut self, object: &Map<String, Json>, name: &'a str, at: &str) -> bool {
         let is_settled = object[name].is_null() || self.parts.removed.contains(name);
-        if is_settled || self.probed.len() == PROBES_MAX || !self.probed.insert((name, object.len())) {
+        !is_settled && self.makes_no_difference((name, object.len()), at, nonsense())
+    }
+
+    /// Whether the value reads the same with `other` at `at`. False if a probe with this `key` was made before.
+    fn makes_no_difference(&mut self, key: (&'a str, usize), at: &str, other: Json) -> bool {
+        if self.probed.len() == PROBES_MAX || !self.probed.insert(key) {
             return false;
         }
         let mut altered = self.root.clone();
-        altered.pointer_mut(at).into_iter().for_each(|field| *field = nonsense());
+        if let Some(part) = altered.pointer_mut(at) {
+            *part = other;
+        }
         // Only lengths are compared, because a hash set is written in another order each time.
         let len = |json| (self.parts.reread)(json).map(|json| json.to_string().len());
         len(&altered).is_some_and(|altered| Some(altered) == len(self.root))

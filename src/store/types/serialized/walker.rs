@@ -373,7 +373,8 @@ impl<'de> Deserializer<'de> for Walker<'_> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> WalkResult<V::Value> {
-        let step = self.enter("list", type_name::<V>(), &[], 1)?;
+        let is_set = type_name::<V::Value>().split('<').next().is_some_and(|name| name.ends_with("Set"));
+        let step = self.enter(if is_set { "set" } else { "list" }, type_name::<V>(), &[], 1)?;
         visitor.visit_seq(self.parts(step.map_or(0, |_| 1)))
     }
 
