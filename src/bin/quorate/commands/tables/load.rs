@@ -38,7 +38,8 @@ const GIVING_BACK: Duration = Duration::from_secs(15);
 /// from column names, but not from keys or values.
 ///
 /// The first line counts as the header if it has only usual names such as `id` and `name`, or if one of its words stands
-/// above a column of numbers, dates or addresses. Any other file needs --header or --columns.
+/// above a column of numbers, dates or addresses and the file cannot be a list of keys and values. Any
+/// other file needs --header or --columns.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate load db notes notes.jsonl",

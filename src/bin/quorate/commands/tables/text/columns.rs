@@ -76,9 +76,14 @@ impl<R: Read> Columns<R> {
         }
         // No row has an empty key.
         let is_evident = names[0].is_empty() || names.iter().all(|name| is_usual_name(name));
+        // A code such as `A12` may stand among numbers. So may any word in a list of keys and values.
+        let may_prove = |n: &usize| {
+            let is_word = !is_blank(&names[*n]) && !names[*n].contains(|c: char| c.is_ascii_digit());
+            is_word && (*n == 0 || names.len() > 2 || is_usual_name(&names[*n]))
+        };
         let unproven = (matches!(first, FirstRow::Unknown) && !is_evident).then(|| UnprovenHeader {
             line,
-            columns: (0..names.len()).filter(|n| !is_blank(&names[*n])).map(|n| (n, false)).collect(),
+            columns: (0..names.len()).filter(may_prove).map(|n| (n, false)).collect(),
         });
         if unproven.is_some() && names.iter().any(|name| is_like_a_value(name)) {
             return Err(ambiguous(line, &names));
@@ -158,8 +163,9 @@ fn is_blank(text: &str) -> bool {
 
 /// Whether a text ends with a word that is far more often the name of a column than a value, as `first_name` does.
 fn is_usual_name(text: &str) -> bool {
-    const WORDS: &str = "address category city code comment country description email id key label name note notes \
-                         phone role status text title type url username value";
+    const WORDS: &str = "address age amount balance category city code comment count country date description email \
+                         id key label name note notes phone price qty quantity role score status text title total \
+                         type url username value";
     let last = text.rsplit([' ', '_']).next().unwrap_or_default();
     WORDS.split(' ').any(|word| word.eq_ignore_ascii_case(last))
 }

@@ -114,7 +114,7 @@ fn the_user_can_name_the_encoding() {
     assert_eq!(read("windows-1251", b"id,name\n\xc6\xf3\xea,1\n"), key("Жук"));
     assert_eq!(read("shift_jis", b"id,name\n\x93\xfa\x96{,1\n"), key("日本"));
     assert_eq!(read("latin1", b"\xef\xbb\xbfid,name\nZo\xc3\xab,1\n"), key("Zoë"));
-    assert_eq!(read("utf-16le", b"i\0,\0n\0\n\0\xeb\0,\x001\0"), key("ë"));
+    assert_eq!(read("utf-16le", b"i\0,\0i\0d\0\n\0\xeb\0,\x001\0"), key("ë"));
     assert_eq!(read("none", "id,name\n\u{fffd},1\n".as_bytes()), key("\u{fffd}"));
     for (label, text) in [
         ("none", &b"id,name\nZo\xeb,1\n"[..]),
@@ -146,6 +146,9 @@ fn a_first_line_is_the_header_only_if_that_is_evident_or_the_user_says_so() {
         "Ada,London\n",
         "name,Ada\ncity,London\n",
         "Ada,n/a\nBob,41\n",
+        "A12,Widget\n1002,Bolt\n",
+        "host,localhost\nport,5432\n",
+        "name,Ada\nage,36\n",
         "Ada,many\nBob,41\nCy,few\n",
         "Ada,many\nBob,\n",
         "user7,Ada\nuser12,Bob\n",
@@ -166,7 +169,8 @@ fn a_first_line_is_the_header_only_if_that_is_evident_or_the_user_says_so() {
         "id,Q1,sha256\n1,2,3\n",
         ",name\n0,Ada\n",
         "#,%\n1,2\n",
-        "Ort,PLZ\nUlm,89073\n",
+        "PLZ,Ort\n89073,Ulm\n",
+        "Ort,Land,PLZ\nUlm,BW,89073\n",
         "key,value\na,b\n",
         "First Name,home_city\nAda,London\n",
     ] {
