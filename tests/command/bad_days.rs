@@ -220,3 +220,35 @@ fn pages_from_before_the_first_key_stay_out_of_an_existing_backup() {
         assert!(!String::from_utf8_lossy(&bytes).contains(SECRET), "{}", object.display());
     }
 }
+
+#[test]
+#[cfg(feature = "encrypt")]
+fn a_fork_whose_backup_refuses_its_old_pages_can_be_resealed() {
+    let (_dir, url, at) = sites();
+    let (db, key) = (at("db"), at("key"));
+    ok(&["put", &db, "t", "k", "of the fork", "--fork", "trial"]);
+    ok(&["key", "new", &key]);
+    ok(&["key", "set", &db, &key]);
+    refuses(&["backup", "run", &db, &url, "--once", "--key", &key], &["trial", "reseal"]);
+    // Only the parent's pages stay unencrypted, which the bucket has already.
+    let resealed = run(&["reseal", &db, "--fork", "trial", "--key", &key]);
+    assert!(resealed.code == 3 && resealed.err.contains("the parent of the fork trial"), "{}", resealed.err);
+    ok(&["backup", "run", &db, &url, "--once", "--key", &key]);
+    assert_eq!(value(&[&url, "--fork", "trial", "--key", &key]), "of the fork");
+}
+
+#[test]
+fn a_fork_that_a_copy_has_put_over_a_later_one_is_backed_up() {
+    let (_dir, url, at) = sites();
+    let (db, copy) = (at("db"), at("copy"));
+    ok(&["put", &db, "t", "k", "never shipped", "--fork", "trial"]);
+    common::copy(Path::new(&db), Path::new(&copy));
+    ok(&["fork", &db, "trial", "--reset"]);
+    ["a", "b"].into_iter().for_each(|value| drop(ok(&["put", &db, "t", "k", value, "--fork", "trial"])));
+    ok(&["backup", "run", &db, &url, "--once"]);
+    common::copy(Path::new(&copy), Path::new(&db));
+    ok(&["put", &db, "t", "k", "restored"]);
+    ok(&["backup", "run", &db, &url, "--once", "--adopt"]);
+    ok(&["backup", "status", &db]);
+    assert_eq!(value(&[&url, "--fork", "trial"]), "never shipped");
+}

@@ -91,7 +91,8 @@ fn the_check_verify_and_repair_cover_the_copies_of_forks() {
         let url = format!("file://{}/bucket", dir.path().display());
         let shipped = run(&["backup", "run", db, &url, "--once"]);
         assert!(shipped.code == 3 && shipped.err.contains("the fork trial has no files"), "{}", shipped.err);
-        assert_eq!(run(&["restore", &url, &format!("{db}-restored")]).code, 3);
+        let refused = run(&["restore", &url, &format!("{db}-restored")]);
+        assert!(refused.code == 1 && refused.err.contains("lacks the fork trial"), "{}", refused.err);
     }
 }
 

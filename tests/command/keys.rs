@@ -81,7 +81,7 @@ fn reseal_names_the_backup_that_holds_the_old_log() {
     ok(&["key", "set", v, key]);
     let refused = super::run(&["reseal", v, "--key", key]);
     assert!(refused.code == 1 && refused.err.contains("kept for a backup that is behind"), "{}", refused.err);
-    ok(&["backup", "run", v, &bucket, "--once", "--key", key]);
+    ok(&["backup", "run", v, &bucket, "--once", "--plain", "--key", key]);
     ok(&["reseal", v, "--key", key]);
 }
 

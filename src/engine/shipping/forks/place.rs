@@ -32,6 +32,11 @@ fn files_in(az: &Path) -> impl Iterator<Item = (FileName, PathBuf)> {
     entries.flatten().filter_map(|entry| Some((FileName::parse(entry.file_name().to_str()?)?, entry.path())))
 }
 
+fn superblocks_in(az: &Path) -> impl Iterator<Item = Superblock> {
+    let files = files_in(az).filter(|(name, _)| matches!(name, FileName::Epoch(_)));
+    files.filter_map(|(_, path)| Superblock::newest(&left_over::read_superblock(&path).ok()?).ok())
+}
+
 impl VolumeDirs {
     pub fn root(azs: &Azs) -> VolumeDirs {
         VolumeDirs::at(azs.paths.clone())
@@ -87,11 +92,7 @@ impl VolumeDirs {
     /// The newest superblock in these directories. If the AZs hold different volumes, the volume that most AZs hold
     /// counts, because a disk that was unavailable may still hold an earlier fork with the same name.
     pub fn superblock(&self) -> Option<Superblock> {
-        let found = self.ask(|az| {
-            let files = files_in(az).filter(|(name, _)| matches!(name, FileName::Epoch(_)));
-            let all = files.filter_map(|(_, path)| Superblock::newest(&left_over::read_superblock(&path).ok()?).ok());
-            all.max_by_key(|own| (own.number, own.commit.changes, own.version))
-        });
+        let found = self.ask(|az| superblocks_in(az).max_by_key(|own| (own.number, own.commit.changes, own.version)));
         let votes = |id: Uuid| found.iter().filter(|other| other.geometry.log == id).count();
         found
             .iter()
@@ -120,7 +121,12 @@ impl VolumeDirs {
         let (readable, _) = with_short_timeout(|| each_az(parent.each_ref().map(Some), |az| fs::read_dir(az).is_ok()));
         let turn = DirectoryLocks::of_opening([0, 1, 2].map(|az| (readable[az] == Some(true)).then(|| &parent[az])))?;
         let is_here = match self.superblock() {
-            Some(own) => own.geometry.log == id,
+            Some(own) if own.geometry.log == id => true,
+            // A copy of the fork may have been put over a later fork of its name, whose superblocks are still there.
+            Some(_) => {
+                let logs = self.ask(|az| Some(Vec::from_iter(superblocks_in(az).map(|own| own.geometry.log))));
+                logs.iter().filter(|logs| logs.contains(&id)).count() >= 2
+            }
             // The fork cannot be read: it is damaged, or access is denied. Opening it later reports which.
             None => fork_places::names_at(&parent)?.contains(self.own_name()),
         };

@@ -206,6 +206,10 @@ impl ForkUpload {
         }
         let mut note = BackupNote::of(&self.backup(), last);
         note.error = Some(error.to_string());
+        // Retain no log for a backup that refuses it, so that a reseal can free the unencrypted pages.
+        if matches!(error.of_bucket(), Some(RemoteError::Plain { .. })) {
+            note.hold = 0;
+        }
         note.written_us = micros_of(wall_now()).max(note.written_us + 1);
         backup_files::write(&azs, &note)?;
         // If the writer cannot be notified, readers still find the backup note in the files.
