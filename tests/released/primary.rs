@@ -95,13 +95,15 @@ fn is_unmerged(at: &Path) -> bool {
     has_run && ReadTxn::of(view).unwrap().unfreed_pages().unwrap().1.is_some()
 }
 
-fn upgrade(archive: &Path) {
+/// From format 6 on, a backup knows where its volume lives. An unpacked archive is then a copy, which `adopts` it.
+fn upgrade(archive: &Path, adopts: bool) {
     let stored = Stored::extract(archive);
     let at = stored.0.path();
     assert!(is_unmerged(at));
     assert_volume(at, "db", &notes(&VERSIONS));
 
-    let store = Store::open(at.join("db"), &synchronous(at)).unwrap();
+    let backup = Backup::to(bucket(at)).plain(true).synchronous(LEASE).adopt(adopts);
+    let store = Store::open(at.join("db"), &options(at).backup(backup)).unwrap();
     assert_state(&store.read().unwrap(), &notes(&VERSIONS));
     let expected = write_on(&store);
     store.reset_fork("local").unwrap();
@@ -150,7 +152,7 @@ fn archives() -> impl Iterator<Item = PathBuf> {
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
 fn a_killed_primary_opens_whole_and_goes_on_with_its_bucket() {
-    archives().for_each(|archive| upgrade(&archive));
+    archives().for_each(|archive| upgrade(&archive, false));
 }
 
 #[test]
@@ -238,7 +240,7 @@ mod as_root {
             let archive = to.store(name, &at);
             // The volume must not find its bucket at the stored path.
             std::fs::remove_dir_all(at).unwrap();
-            upgrade(&archive);
+            upgrade(&archive, true);
             restore_and_take_over(&archive);
         }
     }
