@@ -212,13 +212,20 @@ fn the_files_that_came_last_win_although_the_others_are_whole() {
         second.close().unwrap();
         assert!(!slot(far, 3).join("seg-00000000").exists());
         Program::Tar.copy(&places.copy, &places.store);
+        if !is_far_copied {
+            // The missing disk may still have the newer state.
+            let (az, away) = (places.store.join("az-2"), places.store.with_extension("away"));
+            fs::rename(&az, &away).unwrap();
+            let refused = Volume::open(&places.store, &places.options).map(drop).unwrap_err().to_string();
+            assert!(refused.contains("an older copy was put over"), "{refused}");
+            fs::rename(&away, &az).unwrap();
+        }
         places.check(if is_far_copied { &[0, 2, 3] } else { &[0, 1][..=near_lives.min(1)] });
     }
 }
 
 #[test]
 #[ignore = "slow: .ci/tests runs it"]
-#[cfg_attr(quorate_posix, ignore = "needs Linux: fragments")]
 fn later_fragments_are_set_aside() {
     let places = Places::new(crate::cold::options());
     let code = || {

@@ -50,6 +50,17 @@ pub fn find<F: Fleet>(fleet: &F, files: [Option<&SlotFiles>; SLOTS]) -> Option<R
     None
 }
 
+/// Whether another program has put older files over all slots that hold the volume, and these are at least three. Unless
+/// [`find`] recognizes a whole copy there, the log may be a mixture, and a slot that is away may or may not have the rest.
+pub fn has_older_files(files: [Option<&SlotFiles>; SLOTS]) -> bool {
+    seeded_bug!(LastSegmentIgnored: return false);
+    let is_older = |(files, newest): (&SlotFiles, &Superblock)| {
+        newest.format >= 6 && files.last_segment.is_some_and(|recorded| recorded < newest.last_segment())
+    };
+    let slots = Vec::from_iter(files.into_iter().flatten().filter_map(|files| Some((files, files.newest()?))));
+    slots.len() >= READ_QUORUM && slots.into_iter().all(is_older)
+}
+
 /// The number of the newest of the `earlier` decisions whose files have overwritten the log of `later`. Without
 /// `needs_witnesses`, it is enough that this log is gone.
 fn overwriter<F: Fleet>(

@@ -76,6 +76,7 @@ pub fn a_copy_wins_over_log_in_other_segments() -> Passed {
         (3..).zip(lives).try_for_each(|(page, closes)| life(&testbed, page, *closes))?;
         unpack(&testbed, &copy);
         testbed.read_only(ALL).map_err(|e| format!("{e} ({lives:?})"))?;
+        ensure(testbed.try_read_only("ABCDE")?.is_err(), "script: the open is not refused without F")?;
         life(&testbed, 6, true)?;
         testbed.read_only("DEF")?;
     }
