@@ -108,7 +108,7 @@ pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
         let backup = Backup::to(Bucket::url(url).map_err(CliError::usage)?).rpo(super::RPO);
         options = options.backup(match arguments.lease {
             Some(lease) => backup.synchronous(lease).plain(ctx.key_files.is_empty()),
-            None => backup,
+            None => backup.plain(true),
         });
     }
     if let Some(address) = &arguments.address {

@@ -231,7 +231,8 @@ impl TortureRound<'_> {
             self.end_faults()?;
         }
         self.work(0..500)?;
-        let mut arguments = vec!["backup".into(), "run".into(), "--once".into(), self.volume(), self.url()];
+        let mut arguments =
+            vec!["backup".into(), "run".into(), "--once".into(), "--plain".into(), self.volume(), self.url()];
         arguments.extend(anew.then(|| "--anew".into()));
         let begun = self.now();
         let output = self.command(&arguments)?;
@@ -295,7 +296,7 @@ impl TortureRound<'_> {
     /// A planned switch while the clients go on. It loses nothing, so the ledger goes on, too.
     fn switch(&mut self) -> Result<(), Halt> {
         self.processes.take_down(Duty::Backup, Downtime::Operation);
-        let output = self.insist(&["switch".into(), self.volume()])?;
+        let output = self.insist(&["switch".into(), "--plain".into(), self.volume()])?;
         let end = output.lines.last().map(|facts| facts["switched"].to_string()).unwrap_or_default();
         self.take_down_writers();
         self.promote(&["--end".into(), end.into()])?;

@@ -45,6 +45,10 @@ impl TortureRound<'_> {
         })?;
         self.lists_of_copy(&source)?;
         self.insist(&["create".into(), target.clone()])?;
+        if name_of(&cluster.engine) != "postgres" {
+            // The files of a stopped MariaDB do not tell its options.
+            self.insist(&["settings".into(), target.clone(), "server-options=--lower-case-table-names=0".into()])?;
+        }
 
         // The server's OS user may not be able to enter the test's directories.
         let files = std::path::PathBuf::from(format!("/tmp/quorate-torture-{}", std::process::id()));
