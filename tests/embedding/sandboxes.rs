@@ -27,8 +27,11 @@ fn a_store_works_without_optional_calls(errno: i32) {
     }
     // The standard library has used this call before, and takes only this error for its absence now.
     refuse(SYS_statx, ENOSYS);
-    let fadvise = if cfg!(target_arch = "x86_64") { 221 } else { 223 };
-    [fadvise, SYS_inotify_init1].into_iter().for_each(|call| refuse(call, errno));
+    refuse(SYS_inotify_init1, errno);
+    // POSIX has this call, and only the implementation for Linux can do without it.
+    if !cfg!(quorate_posix) {
+        refuse(if cfg!(target_arch = "x86_64") { 221 } else { 223 }, errno);
+    }
     refuse_if(SYS_openat, (2, HAS_BITS, O_DIRECT | O_NOATIME), EINVAL);
     refuse_if(SYS_openat, (2, HAS_BITS, O_TMPFILE & !O_DIRECTORY), EOPNOTSUPP);
     #[cfg(target_arch = "x86_64")]

@@ -190,7 +190,7 @@ where
     New: Serialize + DeserializeOwned + 'static,
 {
     let store = Store::temporary().unwrap();
-    store.insert(table::<Json<Old>>(), 1, &serde_json::from_str::<Old>(json).unwrap()).unwrap().wait().unwrap();
+    store.insert(table::<Json<Old>>(), 1, serde_json::from_str::<Old>(json).unwrap()).unwrap().wait().unwrap();
     let held = store.get(table::<Json<New>>(), 1).map_err(|e| e.to_string())?;
     Ok(serde_json::to_string(&held.unwrap().value()).unwrap())
 }
