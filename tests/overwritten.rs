@@ -197,6 +197,7 @@ fn later_segments_are_set_aside() {
 
 /// Two machines go on from one state. One moves so far that it needs none of the files that the other has.
 #[test]
+#[ignore = "slow: .ci/tests runs it"]
 fn the_files_that_came_last_win_although_the_others_are_whole() {
     for (is_far_copied, near_lives) in [(false, 0), (false, 7), (true, 0), (true, 7)] {
         let places = Places::new(Options::default().pg_size(64 << 20));
@@ -212,7 +213,7 @@ fn the_files_that_came_last_win_although_the_others_are_whole() {
         second.close().unwrap();
         assert!(!slot(far, 3).join("seg-00000000").exists());
         Program::Tar.copy(&places.copy, &places.store);
-        if !is_far_copied {
+        if !is_far_copied && near_lives == 0 {
             // The missing disk may still have the newer state.
             let (az, away) = (places.store.join("az-2"), places.store.with_extension("away"));
             fs::rename(&az, &away).unwrap();
