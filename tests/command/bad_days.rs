@@ -252,3 +252,17 @@ fn a_fork_that_a_copy_has_put_over_a_later_one_is_backed_up() {
     ok(&["backup", "status", &db]);
     assert_eq!(value(&[&url, "--fork", "trial"]), "never shipped");
 }
+
+#[test]
+fn a_standby_that_is_refused_another_bucket_keeps_its_own() {
+    let (_dir, url, at) = sites();
+    let (db, far, older) = (at("db"), at("far"), format!("file://{}", at("older")));
+    common::copy(Path::new(&at("bucket")), Path::new(&at("older")));
+    ok(&["put", &db, "t", "k", "newer"]);
+    ok(&["backup", "run", &db, &url, "--once"]);
+    ok(&["follow", &far, "--from", &url, "--once"]);
+    refuses(&["follow", &far, "--from", &older, "--once"], &[&older]);
+    ok(&["promote", &far]);
+    assert_eq!(value(&[&older]), "shipped");
+    refuses(&["backup", "run", &db, &url, "--once"], &[&url]);
+}

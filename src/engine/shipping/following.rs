@@ -90,7 +90,7 @@ struct LocalVolume {
     geometry: Geometry,
     state: MirrorTarget,
     /// The term that the volume has followed, if it is a standby.
-    followed: Option<u64>,
+    followed: Option<Upstream>,
     /// Whether recovery has found the end of the volume's log.
     is_recovered: bool,
     cold: ColdSetting,
@@ -147,7 +147,7 @@ impl LocalVolume {
             },
         };
         let followed = match &own.upstream {
-            Some(upstream) if own.is_standby() => Some(upstream.term),
+            Some(upstream) if own.is_standby() => Some(upstream.clone()),
             _ => None,
         };
         Ok(Some(LocalVolume {
@@ -160,6 +160,11 @@ impl LocalVolume {
             slots: survey.ours(),
         }))
     }
+}
+
+/// What a standby finds in a bucket. A term counts even if its first upload is unfinished.
+fn found_in(log: &RemoteLog) -> FoundBackup {
+    FoundBackup { term: log.unfinished.unwrap_or(log.lineage.term), ..FoundBackup::of(&log.lineage) }
 }
 
 impl Following {
@@ -272,7 +277,16 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         let bucket = self.log.calls.name();
         let (common, is_bucket_behind) = self.compare((&own.history, own.end))?;
         let has_more = bytes_in(own.history.entries(), common, own.end) > 0;
-        if let Some(term) = local.followed {
+        if let Some(Upstream { url, term, .. }) = local.followed {
+            // The next step records the bucket, and a promotion fences only that one. So another bucket must be
+            // refused now, and not by the first poll. The root has decided for its forks.
+            if url != self.log.calls.0.own_url() && !local.geometry.is_fork && !self.mirror.options.destroys {
+                let standby = Applicant { term, role: Role::Standby, ..Applicant::reader(local.geometry) };
+                gate::admit(bucket.clone(), &standby, Some(&found_in(&self.log)))?;
+                if has_more {
+                    return Err(RemoteError::WouldDiscard { bucket, common }.into());
+                }
+            }
             self.mirror.set_term(term);
             // The first poll decides whether the bucket continues the standby's log.
             if local.is_recovered {
@@ -381,9 +395,8 @@ impl<M: StandbyVolume> Following<M> {
         seeded_bug!(ReopenedWithoutGate: return Ok(log));
         let own = self.mirror.state();
         let role = if self.may_discard { Role::Reader } else { role };
-        let found = FoundBackup { term: log.unfinished.unwrap_or(log.lineage.term), ..FoundBackup::of(&log.lineage) };
         let applicant = Applicant { geometry: own.geometry, term: own.term, reached: own.end, role };
-        gate::admit(log.calls.name(), &applicant, Some(&found))?;
+        gate::admit(log.calls.name(), &applicant, Some(&found_in(&log)))?;
         Ok(log)
     }
 
