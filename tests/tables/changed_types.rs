@@ -161,6 +161,8 @@ fn json_types_that_list_no_fields_work_and_are_checked_by_examples() {
         #[serde(tag = "kind")] enum Tagged<T> { Empty, Other { n: u8, on: bool }, Full { inner: T, at: Checked<20> } }
         #[serde(tag = "kind")] enum Short { Empty, Other { n: u8, on: bool } }
         #[serde(untagged)] enum Untagged { Number(u8), Text(String) }
+        #[serde(untagged)] enum Three<A, B, C> { A(A), B(B), C(C) }
+        struct Skipped { a: u32, #[serde(skip_serializing_if = "Option::is_none")] c: Option<String> }
         struct Holder<T> { free: serde_json::Value, items: Vec<T>, other: Untagged }
         struct Plain { id: Checked<36>, a: u32, b: Option<String> }
     }
@@ -171,16 +173,25 @@ fn json_types_that_list_no_fields_work_and_are_checked_by_examples() {
     assert_eq!(json::<Holder<Tagged<Old>>, Holder<Tagged<Unaliased>>>(), "value.items.0.inner.b");
     assert_eq!(json::<Holder<Old>, Holder<Unaliased>>(), "value.items[].b");
     assert_eq!(json::<Tagged<Old>, Short>(), "value::Full");
+    assert_eq!(json::<Flat<Old>, Flat<Fewer>>(), "value.b");
+    assert_eq!(json::<Flat<Old>, Flat<Skipped>>(), "value.b");
+    assert_eq!(json::<Tagged<Old>, Tagged<Skipped>>(), "value.inner.b");
+    assert_eq!(json::<Untagged, Three<f64, u8, String>>(), "value::u8");
+    assert_eq!(json::<Holder<Untagged>, Holder<Three<u8, u8, String>>>(), "value.items[]::u8");
+    assert_eq!(json::<Untagged, Three<u8, Checked<3>, String>>(), "value::a string");
+    assert_eq!(json::<Three<u8, String, f64>, Untagged>(), "value::f64");
     let safe = [
+        json::<Untagged, Three<u32, String, Old>>(),
+        json::<Three<u8, u8, Old>, Three<u8, u8, Aliased>>(),
+        json::<Tagged<Old>, Tagged<Fewer>>(),
         json::<Flat<Old>, Flat<Aliased>>(),
         json::<Flat<Old>, Flat<Optional>>(),
-        json::<Flat<Old>, Flat<Fewer>>(),
         json::<Tagged<Old>, Tagged<Aliased>>(),
         json::<Short, Tagged<Old>>(),
         json::<Plain, Flat<Old>>(),
         json::<Old, serde_json::Value>(),
     ];
-    assert_eq!(safe, [OK; 7]);
+    assert_eq!(safe, [OK; 9]);
 }
 
 /// Stores `json` as an `Old`, and reads it as a `New`. Returns the value, or the error of opening or of reading.
@@ -222,7 +233,7 @@ fn a_read_refuses_to_lose_what_no_shape_shows() {
     for (refused, field) in [
         (reread::<Untagged<Old>, Untagged<Unaliased>>(OLD), "`value.b`"),
         (reread::<Vec<Untagged<Old>>, Vec<Untagged<Unaliased>>>(&around("[1,_]")), "`value.1.b`"),
-        (reread::<Ordered, Reordered>(OLD), "`value.b`"),
+        (reread::<Ordered, Reordered>(OLD), "has moved"),
         (reread::<Content<Old>, Content<Unaliased>>(&content), "`value.c.b`"),
         (reread::<Content<Sparse>, Content<SparseRenamed>>(&content), "`value.c.b`"),
         (reread::<Tagged<Old>, Tagged<Unaliased>>(&tagged), "`value.inner.1.b`"),
@@ -245,7 +256,7 @@ fn a_read_refuses_to_lose_what_no_shape_shows() {
         (reread::<Untagged<Vec<Two>>, Untagged<Vec<OpenAliased>>>(r#"["B","A"]"#), r#"["C","A"]"#),
         (reread::<Untagged<u32>, Untagged<f64>>("300"), "300.0"),
         (reread::<Content<Old>, Content<Fewer>>(&content), r#"{"t":"Second","c":{"a":1}}"#),
-        (reread::<Flat<Old>, Flat<Fewer>>(flat), r#"{"id":7,"a":1}"#),
+        (reread::<Flat<Old>, Flat<Retired>>(flat), r#"{"id":7,"a":1}"#),
         (reread::<(Old, Untagged<()>), (Fewer, Untagged<()>)>(&around("[_,1]")), r#"[{"a":1},1]"#),
         (reread::<serde_json::Value, Fewer>(OLD), r#"{"a":1}"#),
     ] {

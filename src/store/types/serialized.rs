@@ -153,7 +153,7 @@ impl SerdeFormat {
             }),
             SerdeFormat::Postcard => postcard::to_vec(value).map_err(|e| match e {
                 postcard::SerializerError::SeqLengthUnknown => {
-                    "postcard cannot write `flatten`, or a list or map of unknown length; use `Json`".into()
+                    "postcard cannot write a list of unknown length; use `Json`".into()
                 }
                 postcard::SerializerError::Custom(e) => {
                     format!("{}; {}", e.message().unwrap_or_default(), self.remedy())

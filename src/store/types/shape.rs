@@ -9,6 +9,8 @@ const TEXT_MAX: usize = 1 << 20;
 
 /// The kind of a type that does not tell what it accepts.
 pub(crate) const ANY: &str = "any";
+/// The kind of an `untagged` enum. Its parts are named by what each variant expects.
+pub(crate) const UNTAGGED: &str = "untagged";
 /// The kind of `serde_json::Value`, which keeps whatever it reads.
 pub(crate) const FREE: &str = "json";
 
@@ -125,8 +127,9 @@ impl ShapeVersions {
             for (old, new) in version.iter().zip(&mut *new) {
                 // A field that has left and another that has come in separate versions are no rename.
                 let pairs = ShapePair { old, new, finds_renames: age == 0 }.check(0, 0)?;
-                let is_opaque =
-                    |(from, to): &(usize, usize)| old.nodes[*from].kind == ANY && new.nodes[*to].kind != FREE;
+                let is_opaque = |(from, to): &(usize, usize)| {
+                    matches!(&*old.nodes[*from].kind, ANY | UNTAGGED) && new.nodes[*to].kind != FREE
+                };
                 new.opaque.extend(pairs.into_iter().filter(is_opaque).map(|(_, to)| to));
             }
         }
@@ -167,7 +170,15 @@ impl ShapePair<'_> {
         match (old.kind.as_str(), new.kind.as_str()) {
             // The parts are the variants of an enum with a `tag`.
             (ANY, ANY) if !new.parts.is_empty() => self.by_name(old, new, &field),
-            (ANY | FREE, _) | (_, ANY | FREE) => Ok(Vec::new()),
+            (UNTAGGED, UNTAGGED) => {
+                by_position(old, new, &field).map_err(|ShapeChange { field, change }| ShapeChange {
+                    field,
+                    change: format!(
+                        "{change}: an `untagged` enum may only gain variants at its end, and of other types"
+                    ),
+                })
+            }
+            (ANY | UNTAGGED | FREE, _) | (_, ANY | UNTAGGED | FREE) => Ok(Vec::new()),
             ("struct", "struct") | ("enum", "enum") if is_json => self.by_name(old, new, &field),
             ("struct" | "tuple", "struct" | "tuple") if !is_json => by_position(old, new, &field),
             // The other way would drop repeated elements.
@@ -220,7 +231,7 @@ impl ShapePair<'_> {
 /// Pairs parts that are identified by their order. They may be renamed, but a name must not move.
 fn by_position(old: &ShapeNode, new: &ShapeNode, field: &str) -> Result<Vec<NodePair>, ShapeChange> {
     let changed = |field, change: &str| Err(ShapeChange { field, change: change.into() });
-    let is_longer = new.parts.len() > old.parts.len() && old.kind != "enum";
+    let is_longer = new.parts.len() > old.parts.len() && !matches!(&*old.kind, "enum" | UNTAGGED);
     if is_longer || new.parts.len() < old.parts.len() {
         let (long, short) = if is_longer { (new, old) } else { (old, new) };
         let is_odd = |part: &ShapePart| !part.names.is_empty() && short.part_named_like(part).is_none();
@@ -276,7 +287,7 @@ impl ShapeNode {
     pub fn path_of(&self, n: usize, own: &str) -> String {
         match (self.kind.as_str(), n) {
             ("struct", _) => format!("{own}.{}", self.parts[n].names.join("|")),
-            ("enum" | ANY, _) => format!("{own}::{}", self.parts[n].names.join("|")),
+            ("enum" | ANY | UNTAGGED, _) => format!("{own}::{}", self.parts[n].names.join("|")),
             ("tuple", _) => format!("{own}.{n}"),
             ("map", 0) => format!("{own}.keys()"),
             ("map" | "list" | "set", _) => format!("{own}[]"),

@@ -130,7 +130,10 @@ impl Serializer for Fingerprinter {
         self.parts("list")
     }
 
-    fn serialize_map(self, _len: Option<usize>) -> Result<HashedParts, Unstorable> {
+    fn serialize_map(self, len: Option<usize>) -> Result<HashedParts, Unstorable> {
+        if self.format == SerdeFormat::Postcard && len.is_none() {
+            return Err(Unstorable("postcard cannot write `flatten`, or a map of unknown length; use `Json`".into()));
+        }
         self.parts("map")
     }
 

@@ -19,7 +19,7 @@ const PROBES_MAX: usize = 256;
 /// A name that no variant has, and that is longer than any.
 const UNKNOWN: &str = concat!(module_path!(), ": a variant that only `#[serde(other)]` accepts");
 
-/// What is known of a type with opaque parts, from all tables that the process has opened with it.
+/// The facts about a type with opaque parts, from all tables that the process has opened with it.
 #[derive(Clone)]
 pub(super) struct OpaqueParts {
     pub shape: Shape,

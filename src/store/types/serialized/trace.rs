@@ -3,10 +3,12 @@
 //! Each part is reached by a walk of its own. So an enum is complete wherever it is nested, and a part that rejects
 //! made-up values, such as a UUID or a URL, hides no other field.
 
-use super::SerdeFormat;
 use super::opaque::{OpaqueParts, path_of};
 use super::walker::{AskedType, Guess, PathStep, WalkGoal, Walks};
-use crate::store::types::shape::{ANY, FREE, Shape, ShapeChange, ShapeExample, ShapeNode, ShapePart, ShapeVersions};
+use super::{SerdeFormat, fingerprint};
+use crate::store::types::shape::{
+    ANY, FREE, Shape, ShapeChange, ShapeExample, ShapeNode, ShapePart, ShapeVersions, UNTAGGED,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
@@ -32,6 +34,8 @@ pub struct SerdeType {
     /// Traces the type. The argument says whether to find its required fields, which takes a value for each of them.
     trace: fn(bool) -> Result<Shape, ShapeChange>,
     reread: Reread,
+    /// Whether the value that is read from some JSON may have fields that it does not write.
+    may_omit_fields: fn(&Json) -> bool,
     id: TypeId,
 }
 
@@ -41,7 +45,7 @@ impl SerdeType {
             SerdeFormat::Json => |finds_required| Tracer::<T>::trace(true, finds_required),
             SerdeFormat::Postcard => |_| Tracer::<T>::trace(false, false),
         };
-        SerdeType { trace, reread: reread::<T>, id: TypeId::of::<T>() }
+        SerdeType { trace, reread: reread::<T>, may_omit_fields: may_omit_fields::<T>, id: TypeId::of::<T>() }
     }
 
     /// Fails unless `types` read the values of all `versions`. Adds their shapes, and returns whether those are new.
@@ -67,7 +71,7 @@ impl SerdeType {
         Ok(is_new)
     }
 
-    /// Fails if the type ignores a field of the example, and has a new one next to it.
+    /// Fails if the type ignores a field of the example, and has or may have a new one next to it.
     fn check(&self, ShapeExample { json, fields }: &ShapeExample) -> Result<(), ShapeChange> {
         let Some(now) = (self.reread)(json) else { return Ok(()) };
         for field in fields.iter().filter(|field| is_ignored(self.reread, json, field)) {
@@ -75,6 +79,11 @@ impl SerdeType {
             let [old, new] = [json, &now].map(|json| json.pointer(object).and_then(Json::as_object));
             if let Some(added) = old.zip(new).and_then(|(old, new)| new.keys().find(|key| !old.contains_key(*key))) {
                 return Err(ShapeChange::renamed(path_of(field), added));
+            }
+            if (self.may_omit_fields)(json) {
+                let change = "is gone, and beside `flatten` or `skip_serializing_if` that cannot be told from a rename: give \
+                    a renamed field a `#[serde(alias)]`, or keep a removed one with `#[serde(default, skip_serializing)]`";
+                return Err(ShapeChange { field: path_of(field), change: change.into() });
             }
         }
         Ok(())
@@ -90,6 +99,11 @@ impl SerdeType {
 /// Reads JSON as a `T`, and writes it again.
 fn reread<T: Serialize + DeserializeOwned>(json: &Json) -> Option<Json> {
     catch_unwind(AssertUnwindSafe(|| serde_json::to_value(T::deserialize(json).ok()?).ok())).ok()?
+}
+
+/// Serde does not report a field that is skipped inside `flatten`. Postcard refuses both that and any other skipped field.
+fn may_omit_fields<T: Serialize + DeserializeOwned>(json: &Json) -> bool {
+    T::deserialize(json).is_ok_and(|value| fingerprint::of(&value, SerdeFormat::Postcard).is_err())
 }
 
 /// Whether a type accepts nonsense in place of the field at the JSON pointer `field`.
@@ -150,6 +164,9 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
                 tracer.shape.nodes[node].kind = ANY.into();
                 tracer.shape.opaque.insert(node);
                 parts = if is_json { tracer.add_examples(node, asked, &path) } else { Vec::new() };
+                if is_json && asked.is_buffered() {
+                    (tracer.shape.nodes[node].kind, parts) = (UNTAGGED.into(), tracer.untagged_variants(node, &path));
+                }
             } else if asked.kind == "struct" && finds_required {
                 tracer.find_required(&mut parts, &path);
             }
@@ -164,8 +181,7 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
         let new = self.shape.nodes.len();
         let is_variant = asked.visitor.is_empty() && asked.len > 0;
         // All enums with `untagged` or `content` have the same visitor, but each needs its own examples.
-        let is_buffered = asked.visitor.contains("::ContentVisitor");
-        let node = if is_variant || is_buffered { new } else { *self.known.entry(asked).or_insert(new) };
+        let node = if is_variant || asked.is_buffered() { new } else { *self.known.entry(asked).or_insert(new) };
         if node == new {
             self.shape.nodes.push(ShapeNode { kind: asked.kind.into(), parts: Vec::new() });
             self.pending.push_back((node, asked, path));
@@ -266,6 +282,17 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
         }
         let part = |name: &&str| ShapePart { names: vec![name.to_string()], node, is_required: false };
         variants.iter().filter(|_| asked.kind == ANY).map(part).collect()
+    }
+
+    /// A value reads as the first variant that accepts it, so their order matters. Of those that expect the same, the last
+    /// gets the plain name, because any earlier one may take its values.
+    fn untagged_variants(&mut self, node: usize, path: &[PathStep]) -> Vec<ShapePart> {
+        let expected = self.walks.untagged_variants::<T>(path);
+        let part = |(n, own): (usize, &String)| {
+            let later = expected[n + 1..].iter().filter(|other| *other == own).count();
+            ShapePart { names: vec![format!("{own}{}", "'".repeat(later))], node, is_required: false }
+        };
+        expected.iter().enumerate().map(part).collect()
     }
 
     /// Adds an example of each variant, if `path` leads to the `content` of an enum, which follows its `tag`.

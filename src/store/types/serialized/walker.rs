@@ -2,7 +2,7 @@
 //! values that it must pass on the way.
 
 use crate::store::types::shape::ANY;
-use serde::de::value::{MapDeserializer, SeqDeserializer};
+use serde::de::value::{BytesDeserializer, MapDeserializer, SeqDeserializer};
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer, Visitor};
 use std::any::type_name;
 use std::cell::{Cell, RefCell};
@@ -32,6 +32,12 @@ const BYTE_LENS: [usize; 4] = [16, 32, 12, 0];
 
 pub(super) type Names = &'static [&'static str];
 
+thread_local! {
+    /// Collects what was expected instead of a wrong value. An `untagged` enum drops the errors of its variants, so they
+    /// can only be seen when they are made.
+    static EXPECTED: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
+}
+
 /// Why a walk has ended without a value.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("the value is made up")]
@@ -43,6 +49,12 @@ pub(super) enum WalkEnd {
 
 impl de::Error for WalkEnd {
     fn custom<T>(_: T) -> WalkEnd {
+        WalkEnd::Other
+    }
+
+    fn invalid_type(_: de::Unexpected<'_>, expected: &dyn de::Expected) -> WalkEnd {
+        // The list is gone while the thread exits.
+        let _ = EXPECTED.try_with(|list| list.borrow_mut().as_mut().map(|list| list.push(expected.to_string())));
         WalkEnd::Other
     }
 
@@ -76,6 +88,13 @@ pub(super) struct AskedType {
     pub len: usize,
 }
 
+impl AskedType {
+    /// Whether it keeps its input to read it later, as an enum with `untagged` or `content` does.
+    pub fn is_buffered(&self) -> bool {
+        self.visitor.contains("::ContentVisitor")
+    }
+}
+
 /// What a walk does at the end of its path.
 pub(super) enum WalkGoal {
     /// Stops, and tells what the type has asked for.
@@ -84,6 +103,8 @@ pub(super) enum WalkGoal {
     Fields(Vec<&'static str>),
     /// Goes on, to make up a whole value.
     Value,
+    /// Passes a value that nothing accepts.
+    Reject,
 }
 
 /// What a walk has found at the end of its path.
@@ -133,6 +154,12 @@ impl Walks {
             }
         }
         (self.findings.get(), None)
+    }
+
+    /// What each variant of the `untagged` enum at the end of `path` expects. Empty for another type.
+    pub fn untagged_variants<T: DeserializeOwned>(&mut self, path: &[PathStep]) -> Vec<String> {
+        self.walk::<T>(path, WalkGoal::Reject);
+        EXPECTED.try_with(RefCell::take).ok().flatten().unwrap_or_default()
     }
 
     fn guess<V>(&self) -> Guess {
@@ -286,7 +313,7 @@ impl<'w> Walker<'w> {
     fn fields<'de, V: Visitor<'de>>(self, id: &'static str, names: Names, visitor: V) -> WalkResult<V::Value> {
         match (self.enter("struct", id, names, names.len())?, &self.walks.goal) {
             // By name a field is reached without values for the fields before it.
-            (Some(PathStep { position, name }), WalkGoal::Ask | WalkGoal::Fields(_)) => {
+            (Some(PathStep { position, name }), WalkGoal::Ask | WalkGoal::Fields(_) | WalkGoal::Reject) => {
                 visitor.visit_map(WalkedParts { of: self, positions: position..position + 1, names: vec![name] })
             }
             (None, WalkGoal::Fields(given)) if self.path.is_some() => {
@@ -345,6 +372,11 @@ impl<'de> Deserializer<'de> for Walker<'_> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> WalkResult<V::Value> {
         self.enter(ANY, type_name::<V>(), &[], 0)?;
+        if let (Some([]), WalkGoal::Reject) = (self.path, &self.walks.goal) {
+            self.walks.note(|findings| findings.is_done = true);
+            let _ = EXPECTED.try_with(|list| list.replace(Some(Vec::new())));
+            return visitor.visit_newtype_struct(BytesDeserializer::new(&[0xff]));
+        }
         self.walks.guess::<V>().deserialize_any(visitor)
     }
 
