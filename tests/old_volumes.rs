@@ -125,6 +125,27 @@ fn is_whole(at: &Path, facts: &Value, more: impl Fn(&Volume)) {
     volume.close().unwrap();
 }
 
+/// The two states share no file's name, so nothing shows which was put there last.
+#[test]
+#[ignore = "slow: .ci/tests runs it"]
+fn an_old_archive_over_a_much_newer_state_is_refused() {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/volumes/0.5.0/closed.tar.gz");
+    check_archive(&archive, |path, _| {
+        let at = common::placement(path);
+        // A takeover begins its epoch in a later segment.
+        let first = Volume::open(at.clone(), &options()).unwrap();
+        let second = Volume::take_over(at.clone(), &options()).unwrap();
+        drop(first);
+        let mut mtr = second.begin();
+        mtr.patch(PageId::ROOT, 4000, b"newer");
+        mtr.commit().unwrap().wait().unwrap();
+        second.close().unwrap();
+        extract(&archive, path);
+        let refused = Volume::open(at, &options()).map(drop).unwrap_err().to_string();
+        assert!(refused.contains("a copy was put over"), "{refused}");
+    });
+}
+
 /// The format version of each superblock of the volume.
 fn formats(at: &Path) -> Vec<u32> {
     let files = (0..6).flat_map(|slot| fs::read_dir(common::slot(at, slot)).unwrap()).map(|file| file.unwrap());

@@ -218,7 +218,7 @@ fn the_files_that_came_last_win_although_the_others_are_whole() {
             let (az, away) = (places.store.join("az-2"), places.store.with_extension("away"));
             fs::rename(&az, &away).unwrap();
             let refused = Volume::open(&places.store, &places.options).map(drop).unwrap_err().to_string();
-            assert!(refused.contains("an older copy was put over"), "{refused}");
+            assert!(refused.contains("a copy was put over"), "{refused}");
             fs::rename(&away, &az).unwrap();
         }
         places.check(if is_far_copied { &[0, 2, 3] } else { &[0, 1][..=near_lives.min(1)] });

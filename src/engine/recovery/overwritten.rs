@@ -50,15 +50,22 @@ pub fn find<F: Fleet>(fleet: &F, files: [Option<&SlotFiles>; SLOTS]) -> Option<R
     None
 }
 
-/// Whether another program has put older files over all slots that hold the volume, and these are at least three. Unless
-/// [`find`] recognizes a whole copy there, the log may be a mixture, and a slot that is away may or may not have the rest.
-pub fn has_older_files(files: [Option<&SlotFiles>; SLOTS]) -> bool {
+/// Whether another program has mixed the files of two states on all slots that hold the volume, and these are at least
+/// three. Unless [`find`] recognizes a whole copy there, it is unknown which state is meant.
+pub fn is_mixture(files: [Option<&SlotFiles>; SLOTS]) -> bool {
     seeded_bug!(LastSegmentIgnored: return false);
-    let is_older = |(files, newest): (&SlotFiles, &Superblock)| {
-        newest.format >= 6 && files.last_segment.is_some_and(|recorded| recorded < newest.last_segment())
+    let is_mixed = |files: &&SlotFiles| {
+        let is_behind = |s: &Superblock| s.format >= 6 && files.last_segment.is_some_and(|n| n < s.last_segment());
+        // A state of an older format has no `last-segment`, so either may have come last. A writer would have erased
+        // its superblocks before it logged anything (I65).
+        let is_far_from_older_format = |s: &Superblock| {
+            let is_far = |old: &Superblock| old.format < 6 && old.last_segment() < s.last_segment();
+            s.format >= 6 && s.proven_end() > s.history.last().begin && files.superblocks.iter().any(is_far)
+        };
+        files.newest().is_some_and(is_behind) || files.superblocks.iter().any(is_far_from_older_format)
     };
-    let slots = Vec::from_iter(files.into_iter().flatten().filter_map(|files| Some((files, files.newest()?))));
-    slots.len() >= READ_QUORUM && slots.into_iter().all(is_older)
+    let slots = Vec::from_iter(files.into_iter().flatten().filter(|files| files.newest().is_some()));
+    slots.len() >= READ_QUORUM && slots.iter().all(is_mixed)
 }
 
 /// The number of the newest of the `earlier` decisions whose files have overwritten the log of `later`. Without

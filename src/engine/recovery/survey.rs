@@ -88,11 +88,11 @@ impl Survey {
         let files = answers.each_ref().map(|answer| answer.as_ref().and_then(|a| a.as_ref().ok()));
         let sites = files.map(|files| files.map(|f| f.site.clone()).unwrap_or_default());
         let overwritten = overwritten::find(fleet, files);
-        let is_mixture = overwritten.is_none() && overwritten::has_older_files(files);
+        let is_mixture = overwritten.is_none() && overwritten::is_mixture(files);
         let mut statuses = answers.map(status);
         if is_mixture {
-            let what = "an older copy was put over the volume's files, but not all six slots have all of it: reconnect \
-                        a missing disk, or empty the directories and restore the copy again";
+            let what = "a copy was put over the volume's files, and the slots do not show which state is meant: \
+                        reconnect a missing disk, or empty the directories and restore the copy again";
             return Err(OpenError::Quorum { what: what.into(), slots: faults(&statuses) });
         }
         for status in &mut statuses {

@@ -21,7 +21,7 @@ pub struct SlotFiles {
     pub tails: Vec<u64>,
     /// The numbers of the protection groups for which the slot has a segment or a file of fragments.
     pub segments: Vec<u64>,
-    /// The length of the file `last-segment`, if it can be read.
+    /// The length of the file `last-segment`, if it exists.
     pub last_segment: Option<u64>,
     /// Why a superblock was rejected.
     pub fault: Option<SuperFault>,
@@ -65,7 +65,7 @@ pub fn read_files(dir: &dyn SlotDir) -> io::Result<SlotFiles> {
         }
     }
     // A running writer raises this before it writes a superblock, so it must be read after them.
-    files.last_segment = dir.last_segment().ok().flatten();
+    files.last_segment = dir.last_segment()?;
     if files.superblocks.is_empty() && !files.is_blank() {
         // Report a disk that fails its reads, rather than damaged files. `read_super` hides that: it reads around bad
         // blocks, and the blocks of the file that were never written can be read without the disk.
