@@ -6,6 +6,7 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 #[cfg(feature = "backup")]
 use crate::engine::shipping::{commit_mode, own_writer};
+use crate::engine::slot::fork_removal;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::placement::az_paths;
 use crate::engine::slot::side::backup_files;
@@ -62,9 +63,7 @@ impl Volume {
         // without keys refuses an encrypted one.
         let checked_open = || {
             Volume::check_backup(options, options.keys.is_some() || options.caretaker)?;
-            let opened = open()?;
-            set_commit_mode(&opened)?;
-            Ok(opened)
+            finish_open(open()?)
         };
         let opened = checked_open().inspect_err(|e| {
             let action = if matches!(e, OpenError::Key(_)) { Action::KeyRefused } else { action };
@@ -79,12 +78,7 @@ impl Volume {
         if let Some(ring) = w.key_store().ring() {
             w.record(Action::KeyUsed, &ring.list.ids().join(" "), None);
         }
-        let volume = Volume::from(opened);
-        if volume.handle.was_overwritten {
-            // After a failure the directories stay where no open accepts them. A creation of the same name tries again.
-            drop(volume.set_later_forks_aside());
-        }
-        volume
+        Volume::from(opened)
     }
 
     #[cfg(feature = "backup")]
@@ -153,7 +147,17 @@ pub(crate) fn open(at: &Placement, options: &Options, mode: OpenMode<'_>) -> Res
 
 /// Like `open`, but also applies the commit mode in the options.
 pub(crate) fn open_in_mode(at: &Placement, options: &Options, mode: OpenMode<'_>) -> Result<OpenVolume, OpenError> {
-    let opened = open(at, options, mode)?;
+    finish_open(open(at, options, mode)?)
+}
+
+/// Sets aside the forks of an overwritten history, and applies the commit mode in the options.
+fn finish_open(opened: OpenVolume) -> Result<OpenVolume, OpenError> {
+    let w = &opened.writer;
+    // Without the key it is unknown which forks are pinned.
+    if let Some(azs) = opened.azs().filter(|_| opened.was_overwritten && w.key_store().check_key().is_ok()) {
+        let pinned = Vec::from_iter(w.timeline.retention().named_forks());
+        fork_removal::set_later_aside(azs, &pinned)?;
+    }
     set_commit_mode(&opened)?;
     Ok(opened)
 }

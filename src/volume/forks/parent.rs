@@ -283,19 +283,6 @@ impl<'a> ParentHandle<'a> {
     }
 }
 
-impl Volume {
-    /// Sets aside the forks of a history that a copy of this volume has overwritten. Does not wait for other processes.
-    pub(in crate::volume) fn set_later_forks_aside(&self) -> Result<(), ForkError> {
-        let parent = ParentHandle::Writer(self);
-        let tree = ForkTree::of(parent.azs()?);
-        if tree.names()?.is_empty() {
-            return Ok(());
-        }
-        let _locks = DirectoryLocks::of_change_at_once(parent.azs()?)?;
-        Ok(tree.set_unpinned_aside(&parent.pins()?)?)
-    }
-}
-
 impl ForkParent for ParentHandle<'_> {
     fn pins(&self) -> Result<Vec<(Uuid, String)>, ForkError> {
         Ok(self.retention()?.named_forks().collect())

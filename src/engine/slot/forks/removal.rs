@@ -9,7 +9,7 @@ use crate::engine::format::superblock::Geometry;
 use crate::engine::slot::forks::directories::{ForkTree, REMOVED};
 use crate::engine::slot::forks::files::{ForkFiles, slots_in, unless_missing};
 use crate::engine::slot::forks::identity;
-use crate::engine::slot::forks::places::DirectoryLocks;
+use crate::engine::slot::forks::places::{DirectoryLocks, is_busy};
 use crate::engine::slot::forks::swap::ForkSwap;
 use crate::engine::slot::placement::{Azs, io_at};
 use crate::error::OpenError;
@@ -25,6 +25,16 @@ pub(crate) fn finish(parent: &Azs) -> Result<(), OpenError> {
     }
     let _lock = DirectoryLocks::of_change_at_once(parent)?;
     tree.finish_removals()
+}
+
+/// Sets aside the forks of a history that a copy of their parent has overwritten. While a fork is being opened or changed,
+/// this is left to the next creation of such a name.
+pub(crate) fn set_later_aside(parent: &Azs, pinned: &[(Uuid, String)]) -> Result<(), OpenError> {
+    match DirectoryLocks::of_change_at_once(parent) {
+        Ok(_locks) => ForkTree::of(parent).set_unpinned_aside(pinned),
+        Err(e) if is_busy(&e) => Ok(()),
+        Err(e) => Err(e),
+    }
 }
 
 impl ForkTree<'_> {
