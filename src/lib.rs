@@ -165,6 +165,6 @@ pub use base::{backoff, memory, printable};
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub use {
-    base::lsn::format::PROTOCOL, base::time::shift_wall_clock, error::older_releases, store::types::named,
-    volume::any_writer, volume::side_files,
+    base::lsn::format::PROTOCOL, base::time::shift_wall_clock, engine::slot::placement::ask_disk,
+    error::older_releases, store::types::named, volume::any_writer, volume::side_files,
 };

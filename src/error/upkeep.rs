@@ -16,8 +16,8 @@ pub enum ReplaceError {
     /// Slots are 0 to 5.
     #[error("there is no slot {0}: specify a number from 0 to 5")]
     NoSuchSlot(Slot),
-    /// The AZ's directory is missing, so there is no place for the slot's link.
-    #[error("slot {slot}: {az} does not exist; mount a disk at that path, and both of its copies will be rebuilt there", az = az.printable())]
+    /// The AZ's directory is unavailable, so there is no place for the slot's link.
+    #[error("slot {slot}: {az} is missing or does not respond; mount a disk at that path, and both of its copies will be rebuilt there", az = az.printable())]
     NoAz {
         /// The slot.
         slot: Slot,

@@ -17,6 +17,7 @@ mod forks;
 mod habits;
 mod help;
 mod history;
+mod hung_disk;
 mod interface;
 #[cfg(feature = "encrypt")]
 mod keys;

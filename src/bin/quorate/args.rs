@@ -82,7 +82,7 @@ pub struct Global {
     /// Shift this process's wall clock, for `torture`
     #[arg(long, global = true, hide = true, value_name = "SECONDS", default_value_t = 0)]
     pub clock_shift: i64,
-    /// Make calls hang on the directory that this link points to, for `torture`
+    /// Make calls hang on the directory that this link points to, for `torture`. It must be the first argument
     #[arg(long, global = true, hide = true, value_name = "LINK")]
     pub hung_disk: Option<PathBuf>,
 }

@@ -54,6 +54,13 @@ fn main() -> ExitCode {
     if is_json {
         context::print_json_to_stderr();
     }
+    // This precedes the parser, which looks at the volume's directories.
+    if std::env::args_os().nth(1).is_some_and(|flag| flag == "--hung-disk")
+        && let Some(Err(e)) = std::env::args_os().nth(2).map(|link| dev::torture::hung_disk::obey(link.as_ref()))
+    {
+        context::print_error(&CliError::new(e));
+        return ExitCode::FAILURE;
+    }
     let result = match help::parser().try_get_matches() {
         Ok(matches) => with_fork(matches).and_then(|matches| run(&matches)),
         // Help and version are "errors" that go to stdout.
@@ -130,7 +137,6 @@ fn run(matches: &ArgMatches) -> Result<(), CliError> {
     let is_export = matches!(cli.command, CliCommand::Sqlite(SqliteArguments { export: Some(_), .. }));
     let only_reads = traits.contains(&OnlyReads) || is_export;
     quorate::shift_wall_clock(cli.global.clock_shift);
-    cli.global.hung_disk.as_deref().map(dev::torture::hung_disk::obey).transpose().map_err(CliError::new)?;
     let ctx = Context::new(cli.global.json, cli.global.threads, cli.global.allow_volatile);
     let mut ctx = ctx.with_branch(cli.global.branch.clone());
     ctx.destroys = cli.global.destroy;

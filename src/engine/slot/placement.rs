@@ -325,6 +325,12 @@ pub(crate) fn in_time<T: Send + 'static>(
     on_disk(directory, ANSWER_MAX, move || Ok(call(&own))).map_err(io_at(directory))?
 }
 
+/// Looks at a path on a disk that may hang. None if the disk does not answer within 5 s, or is known to hang.
+#[cfg(feature = "cli")]
+pub fn ask_disk<T: Send + 'static>(path: &Path, call: impl FnOnce(&Path) -> T + Send + 'static) -> Option<T> {
+    in_time(path, |path| Ok(call(path))).ok()
+}
+
 /// Examines the file system and the disks below a directory. Refuses volatile and remote file systems unless they are
 /// allowed.
 pub(crate) fn probe(path: &Path, allow_volatile: bool, allow_remote: bool) -> Result<Probe, OpenError> {

@@ -13,7 +13,7 @@ use crate::context::{Context, note, warn};
 use crate::help::examples;
 use crate::input::common_flags::VOLUME;
 use crate::input::parse;
-use crate::input::volume_path::VolumePath;
+use crate::input::volume_path::{VolumePath, is_missing};
 use crate::output::render;
 use crate::signals;
 use clap::{Args, Subcommand, ValueEnum};
@@ -171,7 +171,7 @@ fn telling(ctx: &Context, once: bool) -> Options {
 pub fn telling_of(ctx: &Context, once: bool, volume: Option<VolumePath>) -> Options {
     let is_gone = |volume: &&VolumePath| {
         let paths = volume.0.paths();
-        2 * paths.iter().filter(|path| path.exists()).count() < paths.len()
+        2 * paths.iter().filter(|path| is_missing(path)).count() > paths.len()
     };
     ctx.options.clone().on_event(move |event| match event {
         Event::BackupFailed | Event::ConditionBegan { kind: ConditionKind::VerifyFailed } if once => (),

@@ -9,7 +9,7 @@ use crate::context::{Context, note, warn};
 use crate::help::examples;
 use crate::input::common_flags::VOLUME;
 use crate::input::past_state;
-use crate::input::volume_path::VolumePath;
+use crate::input::volume_path::{VolumePath, is_directory, is_missing, link_target};
 use crate::output::render;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Arg, Command};
@@ -62,7 +62,7 @@ pub fn fork(ctx: &Context, arguments: &ForkArguments) -> Result<(), CliError> {
         check_protection(ctx, path, &own, "remove")?;
         check_not_elsewhere(ctx, &reader, name)?;
         check_unreadable(ctx, &own, name)?;
-        let away = own.slots().into_iter().filter(|slot| !slot.exists()).filter_map(|slot| slot.read_link().ok());
+        let away = own.slots().into_iter().filter(|slot| !is_directory(slot)).filter_map(|slot| link_target(&slot));
         let away: Vec<_> = away.collect();
         reader.remove_fork(name, &ctx.options)?;
         for slot in away {
@@ -105,7 +105,7 @@ fn check_not_elsewhere(ctx: &Context, reader: &Reader, name: &str) -> Result<(),
 
 /// A fork that has lost its copies is removed together with its own forks, whose protection cannot be read.
 fn check_unreadable(ctx: &Context, own: &VolumePath, name: &str) -> Result<(), CliError> {
-    let has_forks = own.slots().iter().any(|slot| slot.with_file_name("forks").is_dir());
+    let has_forks = own.slots().iter().any(|slot| is_directory(&slot.with_file_name("forks")));
     if ctx.destroys || !has_forks || ctx.open_reader(own).is_ok() {
         return Ok(());
     }
@@ -206,7 +206,7 @@ pub fn note_names(names: &[String], what: &str) {
 fn existing(path: &VolumePath, name: &str) -> Result<VolumePath, ForkError> {
     let fork = path.0.fork(name)?;
     // The open tells why a directory cannot be seen.
-    let may_exist = fork.paths().iter().any(|az| !matches!(az.try_exists(), Ok(false)));
+    let may_exist = fork.paths().iter().any(|az| !is_missing(az));
     if may_exist { Ok(VolumePath(fork)) } else { Err(ForkError::Missing(name.into())) }
 }
 

@@ -14,10 +14,11 @@ use crate::context::Context;
 use crate::help::examples;
 use crate::input::common_flags::VOLUME;
 use crate::input::misnamed;
-use crate::input::volume_path::VolumePath;
+use crate::input::volume_path::{self, VolumePath};
 use crate::output::render;
-use quorate::{ConditionKind, Health, OpenError, Reader, Relation, SlotHealth, Volume};
+use quorate::{ConditionKind, Health, OpenError, Reader, Relation, SlotHealth, Volume, ask_disk};
 use serde_json::{Value, json};
+use std::ffi::OsString;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -162,15 +163,19 @@ fn check_io_uring() -> Result<&'static str, String> {
     return Err("this program was built without the feature io-uring".into());
 }
 
-/// The target of the symbolic link that `quorate replace` or `quorate move` put in the place of a directory.
 fn link_target(directory: &Path) -> Option<String> {
-    std::fs::read_link(directory).ok().map(|target| target.display().to_string())
+    volume_path::link_target(directory).map(|target| target.display().to_string())
 }
 
-/// Bytes that a slot's files take on its disk.
+/// The name of each file of a slot, and the bytes that it takes on the disk. Empty if the disk does not answer.
+fn files_of(slot: &Path) -> Vec<(OsString, u64)> {
+    let sized = |file: std::fs::DirEntry| Some((file.file_name(), file.metadata().ok()?.blocks() * 512));
+    ask_disk(slot, move |slot| slot.read_dir().into_iter().flatten().flatten().filter_map(sized).collect())
+        .unwrap_or_default()
+}
+
 fn allocated_bytes(slot: &Path) -> u64 {
-    let allocated = |entry: std::io::Result<std::fs::DirEntry>| Some(entry.ok()?.metadata().ok()?.blocks() * 512);
-    std::fs::read_dir(slot).map_or(0, |entries| entries.filter_map(allocated).sum())
+    files_of(slot).iter().map(|(_, bytes)| bytes).sum()
 }
 
 fn print_slots_of_unreadable_volume(ctx: &Context, volume: &VolumePath, e: &OpenError) -> Result<(), CliError> {
@@ -186,8 +191,11 @@ fn print_slots_of_unreadable_volume(ctx: &Context, volume: &VolumePath, e: &Open
         let fault = faults.iter().find(|(slot, _)| usize::from(slot.0) == i);
         let state = match fault {
             Some((_, fault)) => fault.to_string(),
-            None if path.is_dir() => "its directory exists".into(),
-            None => "its directory is missing".into(),
+            None => match ask_disk(path, Path::is_dir) {
+                Some(true) => "its directory exists".into(),
+                Some(false) => "its directory is missing".into(),
+                None => "its disk is not responding".into(),
+            },
         };
         let allocated = allocated_bytes(path);
         if ctx.json {

@@ -11,7 +11,7 @@ use crate::commands::{family, files};
 use crate::context::Context;
 use crate::help::examples;
 use crate::input::common_flags::{SOURCE, VOLUME};
-use crate::input::volume_path::VolumePath;
+use crate::input::volume_path::{VolumePath, real_path};
 use crate::output::render;
 use quorate::{Health, Keys, LogKind, Lsn, Options, Reader, Sealing};
 use serde_json::{Value, json};
@@ -143,7 +143,7 @@ fn set(keyless: Context, given: Options, path: &VolumePath, names: &[PathBuf]) -
 
 /// Refuses a new key whose file lies in the volume's directories, where a stolen disk would give it away.
 pub fn check_kept_elsewhere(names: &[PathBuf], volume: &VolumePath) -> Result<(), CliError> {
-    let directories = Vec::from_iter(volume.0.paths().iter().filter_map(|directory| directory.canonicalize().ok()));
+    let directories = Vec::from_iter(volume.0.paths().iter().filter_map(|directory| real_path(directory)));
     for name in names {
         let file = name.to_str().and_then(|name| name.strip_prefix("passphrase:")).map_or(&**name, Path::new);
         if file.canonicalize().is_ok_and(|file| directories.iter().any(|directory| file.starts_with(directory))) {

@@ -2,7 +2,7 @@
 //! three in the wrong order. The explanation contains the right command.
 
 use crate::cli_error::CliError;
-use crate::input::volume_path::VolumePath;
+use crate::input::volume_path::{VolumePath, is_directory};
 use quorate::{OpenError, Placement, SlotFault};
 use std::ffi::OsStr;
 use std::io;
@@ -86,7 +86,7 @@ fn is_denied(fault: &SlotFault) -> bool {
 
 /// The AZ whose slots lie directly in a directory.
 fn az_in(directory: &Path) -> Option<usize> {
-    (0..3).find(|az| [2 * az, 2 * az + 1].iter().any(|slot| directory.join(format!("slot-{slot}")).is_dir()))
+    (0..3).find(|az| [2 * az, 2 * az + 1].iter().any(|slot| is_directory(&directory.join(format!("slot-{slot}")))))
 }
 
 fn rightly_named(path: &VolumePath) -> Option<String> {

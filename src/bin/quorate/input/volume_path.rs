@@ -1,7 +1,7 @@
 //! The argument VOLUME: the one or three directories in which a volume lies.
 
 use clap::builder::{OsStringValueParser, TypedValueParser, ValueParser, ValueParserFactory};
-use quorate::Placement;
+use quorate::{Placement, ask_disk};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
@@ -34,8 +34,11 @@ impl VolumePath {
             return Ok(whole);
         }
         let hint = "specify one directory, or three separated by commas, ideally on three disks";
-        let are_directories = paths.len() == 3 && paths.iter().all(|path| path.is_dir());
-        if paths.len() > 1 && !are_directories && Path::new(text).is_dir() {
+        // The whole text leads through the disk of the first directory.
+        let whole_path = PathBuf::from(text);
+        let is_whole_directory = || ask_disk(&paths[0], move |_| whole_path.is_dir()) == Some(true);
+        if paths.len() > 1 && is_whole_directory() && !(paths.len() == 3 && paths.iter().all(|path| is_directory(path)))
+        {
             return Ok(whole);
         }
         if paths.iter().any(|path| path.as_os_str().is_empty()) {
@@ -78,6 +81,26 @@ impl VolumePath {
             az.join(format!("slot-{slot}"))
         })
     }
+}
+
+/// False also if its disk hangs.
+pub fn is_directory(path: &Path) -> bool {
+    ask_disk(path, Path::is_dir) == Some(true)
+}
+
+/// Whether a disk says that it has nothing at this path.
+pub fn is_missing(path: &Path) -> bool {
+    matches!(ask_disk(path, Path::try_exists), Some(Ok(false)))
+}
+
+/// The target of the symbolic link that `quorate replace` or `quorate move` put in the place of a directory.
+pub fn link_target(directory: &Path) -> Option<PathBuf> {
+    ask_disk(directory, Path::read_link)?.ok()
+}
+
+/// The path without links. None if it is missing, or if its disk hangs.
+pub fn real_path(path: &Path) -> Option<PathBuf> {
+    ask_disk(path, Path::canonicalize)?.ok()
 }
 
 fn split(text: &OsStr) -> Vec<PathBuf> {

@@ -2,25 +2,20 @@
 
 use crate::context::{note, warn};
 use crate::input::volume_path::VolumePath;
-use quorate::{Away, Health, SlotHealth, Volume};
+use quorate::{Away, Health, SlotHealth, Volume, ask_disk};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::{Once, mpsc};
-use std::time::Duration;
+use std::sync::Once;
 
-/// The longest wait for a look at the directories. A disk may hang.
-const CHECK_MAX: Duration = Duration::from_secs(1);
-
-/// The AZs that have no directory of a slot. Empty if a disk does not answer.
+/// The AZs that have no directory of a slot, without those whose disk does not answer.
 pub fn azs_without_slots(path: &VolumePath) -> Vec<usize> {
     let slots = path.slots();
-    let (send, answer) = mpsc::sync_channel(1);
-    let check = move || {
-        let is_bare = |az: &usize| slots[2 * az..][..2].iter().all(|slot| slot.symlink_metadata().is_err());
-        drop(send.send((0..3).filter(is_bare).collect()));
+    let is_bare = |az: &usize| {
+        let own = slots[2 * az..][..2].to_vec();
+        let has_none = move |_: &Path| own.iter().all(|slot| slot.symlink_metadata().is_err());
+        slots[2 * az].parent().and_then(|directory| ask_disk(directory, has_none)) == Some(true)
     };
-    let checking = std::thread::Builder::new().name("quorate-look".into()).spawn(check);
-    checking.ok().and_then(|_| answer.recv_timeout(CHECK_MAX).ok()).unwrap_or_default()
+    (0..3).filter(is_bare).collect()
 }
 
 /// Names each of these AZs in which the open has made slots.
@@ -55,7 +50,7 @@ pub fn warn_of_shared_disk(health: &Health) {
 
 /// Whether the bucket is a directory on a file system that also holds copies of the volume.
 pub fn is_on_volume_disk(bucket: &str, health: &Health) -> bool {
-    let device = |path: &Path| Some(path.metadata().ok()?.dev());
+    let device = |path: &Path| Some(ask_disk(path, Path::metadata)?.ok()?.dev());
     let Some(own) = bucket.strip_prefix("file://").and_then(|path| Path::new(path).ancestors().find_map(device)) else {
         return false;
     };

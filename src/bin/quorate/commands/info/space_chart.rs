@@ -2,14 +2,13 @@
 //! protection groups. Also as JSON.
 
 use crate::cli_error::CliError;
-use crate::commands::info::print_labelled;
+use crate::commands::info::{files_of, print_labelled};
 use crate::commands::repair::{cold, compact};
 use crate::context::Context;
 use crate::output::render;
 use quorate::{Cold, FormSpace, Health, SpaceUsage};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt;
 
 /// Characters of a bar.
 const WIDTH: usize = 32;
@@ -27,14 +26,13 @@ fn protection_groups(health: &Health) -> Vec<ProtectionGroup> {
     let mut bytes_by_number: BTreeMap<u64, u64> = BTreeMap::new();
     for slot in &health.slots {
         let mut own: BTreeMap<u64, u64> = BTreeMap::new();
-        for file in std::fs::read_dir(&slot.path).into_iter().flatten().flatten() {
-            let name = file.file_name();
+        for (name, allocated) in files_of(&slot.path) {
             let digits = name.to_str().and_then(|name| name.strip_prefix("seg-").or(name.strip_prefix("cold-")));
             let number = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
-            if let (Some(number), Ok(metadata)) = (number, file.metadata()) {
+            if let Some(number) = number {
                 let bytes = bytes_by_number.entry(number).or_default();
                 let sum = own.entry(number).or_default();
-                *sum += metadata.blocks() * 512;
+                *sum += allocated;
                 *bytes = (*bytes).max(*sum);
             }
         }

@@ -17,7 +17,7 @@ use crate::cli_error::CliError;
 use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::common_flags::VOLUME;
-use crate::input::volume_path::VolumePath;
+use crate::input::volume_path::{VolumePath, is_missing};
 use quorate::{AskError, Condition, ConditionKind, Fork, Health, Reader, Relation, RunningWriter};
 use serde_json::{Map, Value, json};
 use std::net::{SocketAddr, TcpListener};
@@ -122,7 +122,7 @@ impl<'a> Meter<'a> {
     pub fn read_first(&mut self) -> Result<Reading, CliError> {
         let reading = self.read();
         match reading.unreadable() {
-            Some(e) if !self.path.slots().iter().any(|slot| slot.exists()) => Err(e),
+            Some(e) if self.path.slots().iter().all(|slot| is_missing(slot)) => Err(e),
             _ => Ok(reading),
         }
     }

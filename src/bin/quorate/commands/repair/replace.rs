@@ -7,7 +7,7 @@ use crate::context::Context;
 use crate::help::examples;
 use crate::input::common_flags::{DAY, VOLUME};
 use crate::input::parse;
-use crate::input::volume_path::VolumePath;
+use crate::input::volume_path::{VolumePath, link_target, real_path};
 use crate::output::progress::wait_until_repaired;
 use crate::output::render;
 use quorate::{Relation, Slot, Volume};
@@ -66,8 +66,9 @@ pub fn run(ctx: &Context, arguments: &ReplaceArguments) -> Result<(), CliError> 
 
 /// Whether a slot has been moved to `directory`, or below it as to a mount point.
 fn lies_in(place: &Path, directory: &Path) -> bool {
-    let (Ok(real), Ok(directory)) = (place.canonicalize(), directory.canonicalize()) else { return false };
-    place.is_symlink() && (real == directory || place.file_name().is_some_and(|name| real == directory.join(name)))
+    let (Some(real), Some(directory)) = (real_path(place), real_path(directory)) else { return false };
+    link_target(place).is_some()
+        && (real == directory || place.file_name().is_some_and(|name| real == directory.join(name)))
 }
 
 fn replace(ctx: &Context, path: &VolumePath, slot: u8, directory: &Path) -> Result<(), CliError> {
@@ -75,7 +76,7 @@ fn replace(ctx: &Context, path: &VolumePath, slot: u8, directory: &Path) -> Resu
     settings::mend(ctx, path);
     let old = ctx.open_reader(path)?.replace(Slot(slot), directory)?;
     let link = &path.slots()[usize::from(slot)];
-    if link.is_symlink() {
+    if link_target(link).is_some() {
         let link = link.display();
         crate::context::note(format!("the copy is found through the symbolic link {link}, so that must stay in place"));
     }

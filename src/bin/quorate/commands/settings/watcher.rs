@@ -5,6 +5,7 @@ use super::{Settings, mend, read};
 use crate::cli_error::CliError;
 use crate::context::{Context, warn};
 use crate::input::volume_path::VolumePath;
+use quorate::ask_disk;
 use quorate::backoff::Backoff;
 use quorate::side_files::{READ_MIN, SETTINGS};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -12,6 +13,7 @@ use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use std::io::{PipeReader, PipeWriter};
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -43,7 +45,7 @@ pub fn watch(
     let ctx = ctx.clone();
     let path = path.clone();
     let follow = move || {
-        let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).ok();
+        let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).ok().map(Arc::new);
         let mut problem = None;
         let mut backoff = Backoff::new(MEND_MIN, QUIET_MAX);
         loop {
@@ -67,7 +69,7 @@ pub fn watch(
                 backoff.reset();
                 timeout
             };
-            if !wait(events, &stopped, pause) {
+            if !wait(events.map(Arc::as_ref), &stopped, pause) {
                 return;
             }
         }
@@ -77,12 +79,16 @@ pub fn watch(
 }
 
 /// Watches the slots and the AZs as they are now. Returns whether each change touches a slot with a watch.
-fn add_watches(events: &OwnedFd, path: &VolumePath) -> bool {
+fn add_watches(events: &Arc<OwnedFd>, path: &VolumePath) -> bool {
     let flags = WatchFlags::CREATE | WatchFlags::MOVED_TO | WatchFlags::DELETE | WatchFlags::MOVE_SELF;
     let add = |slot: &&std::path::PathBuf| {
-        // An AZ only tells of new slots. Without its watch they are found later.
-        let _ = slot.parent().map(|az| inotify::add_watch(events, az, flags));
-        inotify::add_watch(events, *slot, flags).is_ok()
+        let events = events.clone();
+        let is_added = ask_disk(slot, move |slot| {
+            // An AZ only tells of new slots. Without its watch they are found later.
+            let _ = slot.parent().map(|az| inotify::add_watch(&*events, az, flags));
+            inotify::add_watch(&*events, slot, flags).is_ok()
+        });
+        is_added == Some(true)
     };
     path.slots().iter().filter(add).count() >= READ_MIN
 }

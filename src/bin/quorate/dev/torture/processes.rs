@@ -119,6 +119,9 @@ impl NodeLaunch {
         // That name stays valid when the program's file is replaced.
         let mut command = Command::new("/proc/self/exe");
         signals::tie(&mut command).env_remove(keys::VARIABLE).env_remove(crate::AUDIT).stdin(Stdio::null());
+        if self.may_hang {
+            command.arg("--hung-disk").arg(self.logs.join(super::hung_disk::LINK));
+        }
         let flags = [
             (self.features.packed, "--pack"),
             (self.features.staggered, "--stagger"),
@@ -127,9 +130,6 @@ impl NodeLaunch {
         ];
         command.args(flags.into_iter().filter_map(|(is_on, flag)| is_on.then_some(flag)));
         command.args((self.clock_shift != 0).then(|| format!("--clock-shift={}", self.clock_shift)));
-        if self.may_hang {
-            command.arg("--hung-disk").arg(self.logs.join(super::hung_disk::LINK));
-        }
         command
     }
 

@@ -115,7 +115,9 @@ impl Observer {
     fn directory_times(&self) -> Vec<Option<SystemTime>> {
         let slots = self.path.slots();
         let directories = slots.iter().flat_map(|slot| slot.ancestors().take(2));
-        directories.map(|directory| directory.metadata().and_then(|metadata| metadata.modified()).ok()).collect()
+        directories
+            .map(|directory| quorate::ask_disk(directory, std::path::Path::metadata)?.ok()?.modified().ok())
+            .collect()
     }
 }
 

@@ -130,7 +130,7 @@ fn free_bytes(slot: &SlotHealth) -> Option<u64> {
     if slot.fault.is_some() || slot.away.is_some_and(|away| away != Away::Full) {
         return None;
     }
-    rustix::fs::statvfs(&slot.path).ok().map(|disk| disk.f_bavail * disk.f_frsize)
+    quorate::ask_disk(&slot.path, |slot| rustix::fs::statvfs(slot))?.ok().map(|disk| disk.f_bavail * disk.f_frsize)
 }
 
 fn backup(reading: &Reading, health: &Health) -> Html {
