@@ -86,13 +86,13 @@ fn a_text_is_loaded_whole_or_not_at_all() {
     let file = dir.path().join("users.csv");
     let load = |content: &[u8]| {
         fs::write(&file, content).unwrap();
-        run(&["load", v, "users", text(&file)])
+        run(&["load", v, "users", text(&file), "--header"])
     };
     let refused = load(b"id;name\r\n007;Zo\xeb\r\n8;Bob\r\n");
     assert!(refused.code == 1 && refused.err.contains("line 2: the line is not valid UTF-8"), "{}", refused.err);
     let loaded = load("id;name\r\n007;Zoë\r\n8;Bob\r\n".as_bytes());
     assert_eq!(loaded.out, "loaded users 2\n", "{}", loaded.err);
-    let refused = load(b"Ada,London\nBob,Paris\n");
+    let refused = with_input(&["load", v, "users", "-"], b"Ada,London,pending\nBob,Paris,41\nCy,Rome,7\n");
     assert!(
         refused.code == 1 && refused.err.contains("--header") && refused.err.contains("--columns"),
         "{}",
@@ -111,11 +111,11 @@ fn a_text_is_loaded_whole_or_not_at_all() {
         assert!(refused.err.contains(&format!("users.csv, line {line}: {why}")), "{}", refused.err);
     }
     fs::write(&file, b"id,name\n\xc6\xf3\xea,1\n").unwrap();
-    assert_eq!(ok(&["load", v, "words", text(&file), "--encoding", "windows-1251"]), "loaded words 1\n");
+    assert_eq!(ok(&["load", v, "words", text(&file), "--header", "--encoding", "windows-1251"]), "loaded words 1\n");
     assert_eq!(ok(&["scan", v, "words", "--from", "Ж"]), "Жук\t{\"name\":\"1\"}\n");
     fails(&["load", v, "words", text(&file), "--encoding", "klingon"], 2, &["\"klingon\" is not a known", "shift_jis"]);
     // Standard input cannot be read again.
-    let refused = with_input(&["load", v, "users", "-"], b"id,name\n9,Eve\n10,Dan\n9,Eva\n");
+    let refused = with_input(&["load", v, "users", "-", "--header"], b"id,name\n9,Eve\n10,Dan\n9,Eva\n");
     assert!(refused.err.contains("several entries have the key 9: keep only one"), "{}", refused.err);
     assert_eq!(ok(&["scan", v, "users"]).lines().count(), 2);
 }

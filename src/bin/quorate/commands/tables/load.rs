@@ -33,17 +33,13 @@ const GIVING_BACK: Duration = Duration::from_secs(15);
 /// `{"key_type":"u64","value_type":"quorate::Json"}`, as `dump` does. Types can be nested 32 levels deep. To start over,
 /// remove the table with `drop`.
 ///
-/// JSON Lines input has one `{"key": ..., "value": ...}` per line. CSV input starts with a header row, and is separated
-/// by commas, semicolons or tabs. The first column is the key, and the others become a JSON object. Spaces are trimmed
-/// from column names, but not from keys or values.
-///
-/// The first line counts as the header if it has only usual names such as `id` and `name`, or if one of its words stands
-/// above a column of numbers, dates or addresses and the file cannot be a list of keys and values. Any
-/// other file needs --header or --columns.
+/// JSON Lines input has one `{"key": ..., "value": ...}` per line. CSV input needs --header or --columns, and is
+/// separated by commas, semicolons or tabs. The first column is the key, and the others become a JSON object. Spaces are
+/// trimmed from column names, but not from keys or values.
 #[derive(clap::Args)]
 #[command(after_help = examples(&[
     "quorate load db notes notes.jsonl",
-    "quorate load db users users.csv --encoding windows-1252",
+    "quorate load db users users.csv --header --encoding windows-1252",
     "quorate load db users rows.csv --columns id,name,age",
 ]))]
 pub struct LoadArguments {

@@ -4,8 +4,8 @@
 //! `value_hex` in place of `value`: the stored bytes in hexadecimal digits. A first line with `key_type` and
 //! `value_type` tells the types of the table. Only this form can hold every entry, so [`to_line`] writes it.
 //!
-//! **Tables of text** (CSV), with columns separated by commas, semicolons or tabs: the first line names the columns,
-//! unless the user does. The first column is the key. The others become a JSON object of texts, also if there is only one.
+//! **Tables of text** (CSV), with columns separated by commas, semicolons or tabs: the user names the columns, or says
+//! that the first line does. The first column is the key. The others become a JSON object of texts, also if there is only one.
 
 mod columns;
 mod json;
@@ -46,10 +46,10 @@ pub struct TextEntry {
     pub value: Field,
 }
 
-/// What the user has said about the first row of a table of text.
+/// The meaning of the first row of a table of text, according to the user.
 #[derive(Default)]
 pub enum FirstRow {
-    /// It is the header if that is evident. Otherwise the text is refused.
+    /// The user has not said it, so a table of text is refused.
     #[default]
     Unknown,
     Header,
@@ -57,7 +57,7 @@ pub enum FirstRow {
     Data(Vec<String>),
 }
 
-/// What the user has said about a text.
+/// The flags that describe a text.
 #[derive(Default)]
 pub struct TextForm {
     pub encoding: Option<&'static Encoding>,

@@ -16,25 +16,6 @@ pub struct Columns<R> {
     origin: String,
     /// A space follows a separator of the names.
     is_spaced: bool,
-    unproven: Option<UnprovenHeader>,
-}
-
-/// A first line that may be a header or a row. It is a header if a column has a word there, and only values such as
-/// numbers below it.
-struct UnprovenHeader {
-    line: u64,
-    /// The columns that can still show this, and whether each has had a value.
-    columns: Vec<(usize, bool)>,
-}
-
-impl UnprovenHeader {
-    fn add_row(&mut self, values: &[String]) {
-        self.columns.retain_mut(|(n, has_value)| {
-            let text = values[*n].trim();
-            *has_value |= !is_blank(text);
-            is_blank(text) || is_like_a_value(text)
-        });
-    }
 }
 
 /// The values of a row, which has several lines if there are line breaks between quotes.
@@ -60,11 +41,19 @@ impl<R: Read> Columns<R> {
             None => find_separator(&text),
         };
         let separator = separator.map_err(|what| LineFault::new(line, what))?;
+        let shown = super::json::excerpt(&text);
         let input = RowText { lines, line, text, given: 0, fault: None };
         let mut reader = ReaderBuilder::new().delimiter(separator).has_headers(false).flexible(true).from_reader(input);
         let (mut names, origin, is_spaced) = match first {
             FirstRow::Data(names) => (names.clone(), "the list of columns".into(), false),
-            FirstRow::Header | FirstRow::Unknown => {
+            FirstRow::Unknown => {
+                let what = format!(
+                    "{shown} could be the header or the first row: if it is the header, add --header; if it is a row, \
+                     name the columns with --columns"
+                );
+                return Err(LineFault::new(line, what));
+            }
+            FirstRow::Header => {
                 let header = read_row(&mut reader)?.ok_or(LineFault::new(line, ONE_COLUMN))?;
                 let names = header.values.iter().map(|name| bare_name(name).into()).collect();
                 (names, format!("the header on line {line}"), header.is_spaced)
@@ -74,33 +63,16 @@ impl<R: Read> Columns<R> {
         if names.len() < 2 {
             return Err(LineFault::new(line, ONE_COLUMN));
         }
-        // No row has an empty key.
-        let is_evident = names[0].is_empty() || names.iter().all(|name| is_usual_name(name));
-        // A code such as `A12` may stand among numbers. So may any word in a list of keys and values.
-        let may_prove = |n: &usize| {
-            let is_word = !is_blank(&names[*n]) && !names[*n].contains(|c: char| c.is_ascii_digit());
-            is_word && (*n == 0 || names.len() > 2 || is_usual_name(&names[*n]))
-        };
-        let unproven = (matches!(first, FirstRow::Unknown) && !is_evident).then(|| UnprovenHeader {
-            line,
-            columns: (0..names.len()).filter(may_prove).map(|n| (n, false)).collect(),
-        });
-        if unproven.is_some() && names.iter().any(|name| is_like_a_value(name)) {
-            return Err(ambiguous(line, &names));
-        }
         let mut seen = HashSet::new();
         if let Some(name) = names[1..].iter().find(|name| !name.is_empty() && !seen.insert(*name)) {
             return Err(LineFault::new(line, format!("two columns are named {name:?}: rename one")));
         }
-        Ok(Columns { reader, names, origin, is_spaced, unproven })
+        Ok(Columns { reader, names, origin, is_spaced })
     }
 
     /// Reads the next row that is not empty.
     pub fn entry(&mut self) -> Result<Option<TextEntry>, LineFault> {
-        let Some(CsvRow { line, values, is_spaced }) = read_row(&mut self.reader)? else {
-            let unproven = self.unproven.take().filter(|it| !it.columns.iter().any(|(_, has_value)| *has_value));
-            return unproven.map_or(Ok(None), |header| Err(ambiguous(header.line, &self.names)));
-        };
+        let Some(CsvRow { line, values, is_spaced }) = read_row(&mut self.reader)? else { return Ok(None) };
         let fault = |what: String| Err(LineFault::new(line, what));
         if values.len() < self.names.len() {
             return fault(format!(
@@ -116,12 +88,6 @@ impl<R: Read> Columns<R> {
                  spaces, or put them between the value's quotes"
                     .into(),
             );
-        }
-        if let Some(header) = &mut self.unproven {
-            header.add_row(&values);
-            if header.columns.is_empty() {
-                return Err(ambiguous(header.line, &self.names));
-            }
         }
         let mut columns = values.into_iter().enumerate();
         let key = columns.next().map(|(_, key)| key).unwrap_or_default();
@@ -144,39 +110,6 @@ impl<R: Read> Columns<R> {
 fn bare_name(name: &str) -> &str {
     let name = name.trim();
     name.strip_prefix('"').and_then(|name| name.strip_suffix('"')).map_or(name, str::trim)
-}
-
-/// Whether a text is a number, a date, an ID, an address or JSON, which few columns have as their name.
-fn is_like_a_value(text: &str) -> bool {
-    let digits = text.chars().filter(char::is_ascii_digit).count();
-    let is_hex = text.len() >= 8 && text.chars().all(|c| c.is_ascii_hexdigit() || c == '-');
-    let is_numeric = digits > 0 && (is_hex || digits > 2 * text.chars().filter(|c| c.is_alphabetic()).count());
-    let is_address = text.contains("://") || text.split_once('@').is_some_and(|(_, host)| host.contains('.'));
-    let is_json = text.starts_with(['{', '[']) && serde_json::from_str::<Value>(text).is_ok();
-    is_numeric || is_address || is_json || ["true", "false", "null"].contains(&&*text.to_ascii_lowercase())
-}
-
-/// Whether a text stands for a missing value, in a column of any type.
-fn is_blank(text: &str) -> bool {
-    ["", "-", "?", "\\n", "n/a", "na", "nan", "none", "null", "unknown"].contains(&&*text.to_ascii_lowercase())
-}
-
-/// Whether a text ends with a word that is far more often the name of a column than a value, as `first_name` does.
-fn is_usual_name(text: &str) -> bool {
-    const WORDS: &str = "address age amount balance category city code comment count country date description email \
-                         id key label name note notes phone price qty quantity role score status text title total \
-                         type url username value";
-    let last = text.rsplit([' ', '_']).next().unwrap_or_default();
-    WORDS.split(' ').any(|word| word.eq_ignore_ascii_case(last))
-}
-
-fn ambiguous(line: u64, names: &[String]) -> LineFault {
-    let what = format!(
-        "{} could be the header or the first row: if it is the header, add --header; if it is a row, name the columns \
-         with --columns",
-        super::json::excerpt(&names.join(","))
-    );
-    LineFault::new(line, what)
 }
 
 const ONE_COLUMN: &str = "there is only one column, but the first line must name a key column and at least one value column: separate them \

@@ -1,13 +1,12 @@
 use super::*;
 use proptest::prelude::*;
 
-/// The entries of a text as lines, or its error.
+/// The entries of a text as lines, or its error. A table of text has a header.
 fn read(text: impl AsRef<[u8]>) -> Result<Vec<String>, String> {
-    read_as(text, FirstRow::Unknown)
-}
-
-fn read_with_header(text: impl AsRef<[u8]>) -> Result<Vec<String>, String> {
-    read_as(text, FirstRow::Header)
+    match read_as(&text, FirstRow::Unknown) {
+        Err(e) if e.contains("add --header") => read_as(text, FirstRow::Header),
+        result => result,
+    }
 }
 
 fn read_as(text: impl AsRef<[u8]>, first_row: FirstRow) -> Result<Vec<String>, String> {
@@ -76,9 +75,9 @@ fn names_lose_the_spaces_around_them_and_values_keep_theirs() {
         ("\tb, c\n7\tx\n", r#"2 7 {"b, c":"x"}"#),
         ("id,json\n7,\"\n{}\n\"\n", r#"2 7 {"json":"\n{}\n"}"#),
     ] {
-        assert_eq!(read_with_header(text), Ok(vec![entry.into()]), "{text:?}");
+        assert_eq!(read(text), Ok(vec![entry.into()]), "{text:?}");
     }
-    assert!(read_with_header("id,name, \"name \"\n").unwrap_err().contains("two columns are named \"name\""));
+    assert!(read("id,name, \"name \"\n").unwrap_err().contains("two columns are named \"name\""));
 }
 
 #[test]
@@ -106,8 +105,8 @@ fn a_stray_line_above_json_lines_is_named() {
 fn the_user_can_name_the_encoding() {
     let read = |label: &str, text: &[u8]| {
         let encoding = Encoding::for_label(label.as_bytes());
-        let entries =
-            TextEntries::new("f", text, &TextForm { encoding, ..TextForm::default() }).map_err(|e| e.message)?;
+        let first_row = if text.starts_with(b"{") { FirstRow::Unknown } else { FirstRow::Header };
+        let entries = TextEntries::new("f", text, &TextForm { encoding, first_row }).map_err(|e| e.message)?;
         entries.map(|entry| entry.map(|entry| entry.key).map_err(|e| e.message)).collect::<Result<Vec<_>, _>>()
     };
     let key = |key: &str| Ok(vec![Field::Text(key.into())]);
@@ -133,50 +132,14 @@ fn the_user_can_name_the_encoding() {
 }
 
 #[test]
-fn a_first_line_is_the_header_only_if_that_is_evident_or_the_user_says_so() {
-    for text in [
-        "1,Ada\n2,Bob\n",
-        "1,Ada\n",
-        "Ada,-3.5\nBob,4\n",
-        "Ada,2026-11-26T16:00:00Z\nBob,\n",
-        "Ada,ada@example.com\nBob,\n",
-        "Ada,TRUE\nBob,FALSE\n",
-        "Ada,admin\nBob,admin\n",
-        "Ada,London\nBob,Paris\n",
-        "Ada,London\n",
-        "name,Ada\ncity,London\n",
-        "Ada,n/a\nBob,41\n",
-        "A12,Widget\n1002,Bolt\n",
-        "host,localhost\nport,5432\n",
-        "name,Ada\nage,36\n",
-        "Ada,many\nBob,41\nCy,few\n",
-        "Ada,many\nBob,\n",
-        "user7,Ada\nuser12,Bob\n",
-        "c0ffee-decade,Ada\nx,Bob\n",
-        "Ada\t{\"age\":\"x\"}\nBob\t{}\n",
-    ] {
-        let error = read(text).unwrap_err();
-        assert!(
-            error.starts_with("f, line 1: ") && error.contains("could be the header or the first row"),
-            "{text:?}: {error}"
-        );
-        let rows = text.lines().count();
+fn a_first_line_is_the_header_only_if_the_user_says_so() {
+    for text in ["Ada,London,pending\nBob,Paris,41\nCy,Rome,7\n", "id,name,age\n1,Ada,36\n", "1,Ada,36\n"] {
+        let (first, rows) = (text.lines().next().unwrap(), text.lines().count());
+        let error = read_as(text, FirstRow::Unknown).unwrap_err();
+        assert!(error.starts_with(&format!("f, line 1: {first:?} could be the header or the first row")), "{error}");
         assert_eq!(read_as(text, FirstRow::Header).unwrap().len(), rows - 1, "{text:?}");
-        assert_eq!(read_as(text, FirstRow::Data(vec!["k".into(), "v".into()])).unwrap().len(), rows, "{text:?}");
+        assert_eq!(read_as(text, FirstRow::Data(["k", "v", "w"].map(Into::into).into())).unwrap().len(), rows);
     }
-    for text in [
-        "id,address2\n1,x\n",
-        "id,Q1,sha256\n1,2,3\n",
-        ",name\n0,Ada\n",
-        "#,%\n1,2\n",
-        "PLZ,Ort\n89073,Ulm\n",
-        "Ort,Land,PLZ\nUlm,BW,89073\n",
-        "key,value\na,b\n",
-        "First Name,home_city\nAda,London\n",
-    ] {
-        assert_eq!(read(text).unwrap().len(), 1, "{text:?}");
-    }
-    assert_eq!(read("who,age\nAda,\nBob,41\nCy,NA\n").unwrap().len(), 3);
 }
 
 #[test]
@@ -283,7 +246,7 @@ proptest! {
     #[test]
     fn any_text_is_entries_or_an_error(pieces in prop::collection::vec(prop::sample::select(PIECES.to_vec()), 0..30)) {
         let text = pieces.concat();
-        let entries = TextEntries::new("f", &text[..], &TextForm::default()).map_or(0, Iterator::count);
+        let entries = read(&text).map_or(0, |entries| entries.len());
         prop_assert!(entries <= text.len(), "{entries} entries");
     }
 }
