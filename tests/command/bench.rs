@@ -150,6 +150,8 @@ fn small_blocks_are_measured_only_where_a_volume_gets_them() {
 fn bench_leaves_a_volume_in_use_as_it_is() {
     let dir = common::dir();
     ok(&["create", text(dir.path()), "--page-size", "4KiB", "--window", "1h"]);
+    ok(&["fork", text(dir.path()), "trial"]);
+    ok(&["bench", text(dir.path()), "--fork", "trial", "--seconds", "1", "--only", "commit_1"]);
     let volume = quorate::Volume::open(dir.path(), &Default::default()).unwrap();
     let before = (volume.view().lsn(), std::fs::read_dir(dir.path()).unwrap().count());
     let all = json(&ok(&["bench", text(dir.path()), "--seconds", "1", "--json", "--only", "put_8_pages"]));

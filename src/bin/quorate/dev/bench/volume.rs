@@ -145,7 +145,9 @@ pub fn run(ctx: &Context, path: &VolumePath, time: Duration, only: &[String]) ->
 /// Makes a temporary volume like the one at `path`, in its directories.
 fn volume_like(ctx: &Context, path: &VolumePath) -> Result<ScratchVolume, CliError> {
     let model = ctx.open_reader(path)?.own_health();
-    let scratch = ScratchVolume::create(path, "bench")?;
+    // No volume may lie among the forks, so a fork's is made in the directories of its root.
+    let root = Volume::family(path.0.clone(), &ctx.options).swap_remove(0).placement;
+    let scratch = ScratchVolume::create(&VolumePath(root), "bench")?;
     let options = ctx.options.clone().page_size(model.page_size).pg_size(model.pg_size);
     let volume = Volume::create(scratch.path.0.clone(), &options.small_blocks(model.block_size == 512))?;
     volume.set_cold(model.cold.wanted)?;
