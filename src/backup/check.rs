@@ -249,7 +249,7 @@ impl Archive {
     /// object, and [`BackupError::ForkMissing`] a fork whose first upload has not finished.
     pub fn verify(&self, all: bool) -> Result<Checked, BackupError> {
         let checked = self.verify_objects(all)?;
-        self.check_has_forks()?;
+        self.check_forks(None)?;
         Ok(checked)
     }
 

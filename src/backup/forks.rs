@@ -1,6 +1,8 @@
 //! The named forks in a backup.
 
 use crate::backup::archive::Archive;
+use crate::base::states::Relation;
+use crate::config::placement::Placement;
 use crate::engine::checkpoint::fork_pin::is_left_out;
 use crate::engine::reader::open_without_parent;
 use crate::engine::remote::calls::Calls;
@@ -8,11 +10,12 @@ use crate::engine::remote::fork_list::{ForkState, ListedFork};
 use crate::engine::remote::log;
 use crate::engine::remote::objects::Lineage;
 use crate::engine::shipping::BackupResult;
-use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::error::{BackupError, FIRST_UPLOAD};
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::forks::{DEPTH_MAX, identity_of_copy};
 use crate::engine::shipping::stored_states::StoredStates;
 use crate::error::{KeyError, RemoteError};
+use crate::volume::Volume;
 use crate::volume::reader::Reader;
 use uuid::Uuid;
 
@@ -42,21 +45,30 @@ impl Archive {
         Ok(self.absent_forks()?.into_iter().map(|(_, name)| name).collect())
     }
 
-    /// Fails if the backup lacks a fork of its newest state that was created with a backup.
+    /// Fails if the backup lacks a fork of its newest state, or of `volume`, that was created with a backup. Returns the
+    /// names of the forks that were created without one.
     #[doc(hidden)]
-    pub fn check_has_forks(&self) -> Result<(), BackupError> {
-        let missing = self.absent_forks()?.into_iter().find(|(id, _)| !is_left_out(*id));
-        missing.map_or(Ok(()), |(_, name)| Err(BackupError::unfinished_fork(&name)))
+    pub fn check_forks(&self, volume: Option<&Placement>) -> Result<Vec<String>, BackupError> {
+        let of_state = self.absent_forks()?;
+        let of_volume = volume.map(|at| self.absent_forks_of(at)).transpose()?;
+        match of_state.iter().chain(of_volume.iter().flatten()).find(|(id, _)| !is_left_out(*id)) {
+            Some((_, name)) => Err(BackupError::ForkMissing { name: name.clone(), why: FIRST_UPLOAD.into() }),
+            None => Ok(of_volume.unwrap_or(of_state).into_iter().map(|(_, name)| name).collect()),
+        }
     }
 
-    /// Like `check_has_forks`, but only for the volume's own forks, and lets one pass that is about to be listed as stored.
-    pub(super) fn check_first_uploads(&self) -> BackupResult<()> {
-        for fork in self.states.log.lineage.forks.iter().filter(|fork| fork.state == ForkState::Pending) {
-            if self.open_fork(fork.id, false).is_err_and(|e| e.is_without_state()) {
-                return Err(BackupError::unfinished_fork(&fork.name));
+    fn absent_forks_of(&self, volume: &Placement) -> BackupResult<Vec<(Uuid, String)>> {
+        let (stored, keyless) = (self.forks()?, self.options.clone().keys(None).caretaker(true));
+        let mut absent = Vec::new();
+        for relative in Volume::family(volume.clone(), &self.options) {
+            relative.forks_unknown.map_or(Ok(()), Err)?;
+            if let Relation::Fork(name) = relative.relation
+                && !stored.contains(&name)
+            {
+                absent.push((open_without_parent(&relative.placement, &keyless)?.geometry().log, name));
             }
         }
-        Ok(())
+        Ok(absent)
     }
 
     fn absent_forks(&self) -> BackupResult<Vec<(Uuid, String)>> {
@@ -67,8 +79,8 @@ impl Archive {
             }
             newest => newest?.past.named_forks().collect(),
         };
-        held.retain(|(id, _)| self.stored_forks().all(|fork| fork.id != *id));
         self.each_fork(|listed, fork| {
+            held.retain(|(id, _)| *id != listed.id);
             held.extend(fork.absent_forks()?.iter().map(|(id, inner)| (*id, format!("{}/{inner}", listed.name))));
             Ok(())
         })?;
@@ -95,8 +107,13 @@ impl Archive {
         }
     }
 
+    /// The forks whose first upload has finished, even if the lineage does not say so yet. Any other error of such a fork
+    /// recurs when the caller opens it.
     fn stored_forks(&self) -> impl Iterator<Item = &ListedFork> {
-        self.states.log.lineage.forks.iter().filter(|fork| fork.state == ForkState::Stored)
+        self.states.log.lineage.forks.iter().filter(|fork| match fork.state {
+            ForkState::Pending => !self.open_fork(fork.id, false).is_err_and(|e| e.is_without_state()),
+            state => state == ForkState::Stored,
+        })
     }
 
     /// Calls `work` with the backup of each of the volume's own forks, which shows only that fork's own pages.

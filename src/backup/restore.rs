@@ -114,9 +114,9 @@ impl Archive {
 
     fn restore_to(&self, at: Option<Point>, to: &Placement, show: ShowDownload<'_>) -> BackupResult<Restored> {
         self.states.log.check_is_root()?;
-        if at.is_none() && !self.is_rescue {
+        if at.is_none() && !self.is_rescue && !self.states.log.lineage.forks.is_empty() {
             // Refuse before the download where that is possible.
-            self.check_first_uploads()?;
+            self.check_forks(None)?;
         }
         let opened = self.open_unfinished(self.locate_state(at.clone())?, to, new_id()?, None, show)?;
         let w = &opened.writer;

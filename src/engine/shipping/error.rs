@@ -134,12 +134,6 @@ impl BackupError {
         matches!(self, Self::Remote(RemoteError::NoBackup { .. } | RemoteError::Seeding { .. }))
     }
 
-    /// The error for a fork whose first upload has not finished.
-    #[doc(hidden)]
-    pub fn unfinished_fork(name: &str) -> BackupError {
-        Self::ForkMissing { name: name.into(), why: FIRST_UPLOAD.into() }
-    }
-
     /// Turns an error that says "no backup yet" into one that says "the backup is lost". It is for a fork whose backup
     /// is known to have been restorable.
     pub(crate) fn into_loss(self) -> BackupError {

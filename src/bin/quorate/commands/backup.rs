@@ -229,10 +229,8 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
             CliError::partial(format!("the log was shipped up to LSN {shipped}, but {}", lost.message))
         })?;
     }
-    // Other errors are left to the check above. A successor may have replaced the backup since.
-    if let Err(e @ backup::BackupError::ForkMissing { .. }) = stored().and_then(|stored| stored.check_has_forks()) {
-        return Err(CliError::partial(format!("the log was shipped up to LSN {shipped}, but {e}")));
-    }
+    let forks = stored().and_then(|stored| stored.check_forks(None));
+    forks.map_err(|e| CliError::partial(format!("the log was shipped up to LSN {shipped}, but {e}")))?;
     let text = format!("{} has everything up to LSN {shipped}", bucket.name());
     ctx.print(json!({ "bucket": bucket.name(), "shipped": shipped.0 }), text)
 }

@@ -79,26 +79,9 @@ impl Named {
         Ok((open(ctx, &url.ok_or_else(|| no_backup(&self.target))?, &ctx.options)?, Some(reader)))
     }
 
-    /// The forks of the volume, or of the backup's newest state, that are not among the `stored` ones. Fails if one of them
-    /// was created with a backup.
-    fn forks_left_out(&self, ctx: &Context, archive: &Archive, stored: &[String]) -> Result<Vec<String>, CliError> {
-        archive.check_has_forks()?;
-        let forks = match self.target.url() {
-            None => super::forks_but(ctx, &self.target, stored),
-            Some(_) => archive.forks_left_out().map_err(CliError::from),
-        };
-        let forks = forks.map_err(|e| CliError { message: format!("cannot list the forks: {}", e.message), ..e })?;
-        // A branch and a rescue are older than the volume on purpose.
-        let here = self.forks_here(ctx)?;
-        for name in forks.iter().filter(|_| ctx.reads_as_writer() && self.target.url().is_none()) {
-            let (parent, own) = name.rsplit_once('/').map_or((None, &**name), |(parent, own)| (Some(parent), own));
-            let parent = parent.and_then(|parent| here.get(parent)).unwrap_or(&self.target);
-            let siblings = ctx.open_reader(parent)?.forks();
-            if siblings.iter().any(|fork| fork.name.as_deref() == Some(own) && !fork.no_backup) {
-                return Err(BackupError::unfinished_fork(name).into());
-            }
-        }
-        Ok(forks)
+    /// The volume whose forks the backup must have, if one is named. A branch and a rescue are older on purpose.
+    fn volume(&self, ctx: &Context) -> Option<&Placement> {
+        (self.target.url().is_none() && ctx.reads_as_writer()).then_some(&self.target.0)
     }
 
     /// The forks of the volume by their names, if one is named.
@@ -109,7 +92,7 @@ impl Named {
 
     /// The forks that a check does not cover, and the end of its result line, which names them.
     fn unchecked_forks(&self, ctx: &Context, archive: &Archive) -> Result<(Vec<String>, String), CliError> {
-        let names = self.forks_left_out(ctx, archive, &archive.forks()?)?;
+        let names = archive.check_forks(self.volume(ctx))?;
         let text =
             names.iter().map(|name| format!("; the backup does not include the fork {name}: {LEFT_OUT}")).collect();
         Ok((names, text))
@@ -340,7 +323,7 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
     let status = archive.status()?;
     let stored = archive.forks()?;
     // The states are shown even if a fork is missing, because someone may be about to restore them.
-    let (forks, result) = match named.forks_left_out(ctx, &archive, &stored) {
+    let (forks, result) = match archive.check_forks(named.volume(ctx)).map_err(CliError::from) {
         Ok(forks) => (forks, Ok(())),
         Err(e) if ctx.json => return Err(e),
         Err(e) => (Vec::new(), Err(e)),
@@ -399,7 +382,7 @@ pub fn verify(ctx: &Context, named: &Named, all: bool) -> Result<(), CliError> {
         named.record(ctx, &result, record_verify);
     }
     let (archive, checked, lines) = result?;
-    // A missing fork is no damage, so it is not recorded.
+    // Only damage is recorded, and a missing fork is not damage.
     let (left_out, lacks) = named.unchecked_forks(ctx, &archive)?;
     let trail =
         lines.map(|lines| format!("; the audit trail has {}", render::count(lines, "line"))).unwrap_or_default();
