@@ -2,9 +2,9 @@
 //! clones that share blocks with their origin.
 
 use crate::base::lsn::PageId;
-use crate::config::keys::{KeySource, Keys};
 use crate::config::options::Options;
 use crate::config::placement::Placement;
+use crate::engine::slot::side::condition_files::OF_DAMAGE;
 use crate::engine::writer::append::content::{ChangeKind, MtrChange, MtrContent};
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{HistoryError, KeyError};
@@ -20,13 +20,12 @@ impl View {
     ///
     /// If each directory of the clone is on the same xfs or btrfs file system as the origin's, the files share their
     /// blocks (`FICLONE`): the clone then takes moments and almost no space, regardless of the volume's size. Otherwise
-    /// all pages are read, and written six times. Pages are also copied for views of a [`Reader`](crate::Reader), and
-    /// while fewer than four slots have all of the log.
+    /// all pages are read, and written six times. Pages are also copied for views of a [`Reader`](crate::Reader), for a
+    /// volume that is encrypted or known to be damaged, and while fewer than four slots have all of the log.
     ///
     /// The clone has the origin's page size, regardless of `options`. A clone that shares blocks has the origin's
     /// protection group size as well. The clone of an encrypted volume is encrypted: with the keys in `options`, or
-    /// else with those of this handle. It shares blocks only if its keys are among the origin's. It has no backup until
-    /// it is opened with one.
+    /// else with those of this handle. It has no backup until it is opened with one.
     ///
     /// ```
     /// # use quorate::{Options, PageId, Volume};
@@ -78,14 +77,13 @@ impl View {
     pub fn share_to(&self, to: impl Into<Placement>, options: &Options) -> Result<Option<Volume>, HistoryError> {
         self.state().reads().check_here()?;
         let Some(origin) = self.origin() else { return Ok(None) };
-        // Shared blocks keep their encryption, so a clone with other keys must be a copy.
-        let Ok(options) = self.options_of_clone(options) else { return Ok(None) };
-        let list = origin.writer.key_store().list();
-        let opens =
-            |key: &KeySource| list.as_ref().is_some_and(|list| list.unwrap(Some(&Keys(vec![key.clone()]))).is_ok());
-        if !options.keys.iter().flat_map(|keys| &keys.0).all(opens) {
+        // Shared blocks would give the clone the origin's data key, and damage that it does not know of.
+        let has_key = origin.writer.key_store().list().is_some() || options.keys.is_some();
+        let health = origin.health();
+        if has_key || OF_DAMAGE.into_iter().any(|kind| health.condition(kind).is_some()) {
             return Ok(None);
         }
+        let options = self.options_of_clone(options)?;
         let Some(clone) = origin.share(self.state(), &to.into(), &options)? else { return Ok(None) };
         super::shipping::set_commit_mode(&clone)?;
         let clone = Volume::from(clone);

@@ -105,6 +105,35 @@ fn a_clone_shares_the_fragments() {
 }
 
 #[test]
+#[cfg(feature = "encrypt")]
+#[ignore = "needs root"]
+fn a_clone_gets_neither_the_data_key_nor_the_damage_of_its_origin() {
+    let dir = common::dir();
+    let disk = Mount::of(dir.path(), "disk", 1000, "xfs");
+    let [sealed, damaged, first, second] = ["a", "b", "c", "d"].map(|name| disk.path.join(name));
+    [&first, &second].into_iter().for_each(|path| std::fs::create_dir(path).unwrap());
+    let volume =
+        Volume::create(&sealed, &options().keys(quorate::Keys::secret(quorate::Secret::new(&[1; 32])))).unwrap();
+    let clone = volume.view().clone_to(&first, &options()).unwrap();
+    let [own, other] = [&clone, &volume].map(|it| it.health().sealing.unwrap().data_key);
+    assert_ne!(own, other);
+
+    let volume = Volume::create(&damaged, &options()).unwrap();
+    let page = add_pages(&volume).unwrap()[0];
+    let at = volume.read(page).unwrap().lsn();
+    volume.close().unwrap();
+    let volume = Volume::open(&damaged, &options()).unwrap();
+    for slot in 0..6 {
+        let file = std::fs::File::options().write(true).open(crate::cold::slot(&damaged, slot).join("seg-00000000"));
+        std::os::unix::fs::FileExt::write_all_at(&file.unwrap(), &[0x55; 16], at.0).unwrap();
+    }
+    volume.scrub();
+    common::until(|| volume.health().condition(quorate::ConditionKind::NoGoodCopy).is_some());
+    let refusal = volume.view().clone_to(&second, &options()).unwrap_err();
+    assert_eq!(refusal.kind(), quorate::ErrorKind::Damaged, "{refusal}");
+}
+
+#[test]
 #[ignore = "needs root"]
 fn a_file_system_without_holes_keeps_full_copies() {
     let dir = common::dir();

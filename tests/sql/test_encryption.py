@@ -1,4 +1,4 @@
-"""The extension, the mount, and a clone that shares blocks, on an encrypted volume."""
+"""The extension, the mount, and a clone, on an encrypted volume."""
 
 import os
 
