@@ -74,12 +74,11 @@ pub enum RemoteError {
          then has no backup. In a program, use `Backup::adopt`"
     )]
     Diverged { bucket: String, shipped: Lsn },
-    /// The volume is a copy of the files of the backup's owner.
+    /// The volume is a copy of the files of the backup's owner, or the owner is a copy that has taken the backup over.
     #[error(
-        "{bucket} is the backup of {original}, and this volume is a copy of its files; use another prefix or none, or, \
-         only if that volume was moved here or is no longer in use, take over the backup with `backup run --adopt` \
-         (`Backup::adopt`)\
-         {IF_SYNCHRONOUS}"
+        "{bucket} is the backup of {original}, and this volume is a copy of its files, or their source; use another \
+         prefix or none, or, only if that volume is no longer in use, take over the backup with `backup run --adopt` \
+         (`Backup::adopt`){IF_SYNCHRONOUS}"
     )]
     Copied { bucket: String, original: String },
     /// The backup's owner is alive, and the volume was told to adopt the backup, or is a copy of the owner's disks.

@@ -95,13 +95,6 @@ impl Claimant<'_> {
             // A synchronous volume has watched the lease before it was opened.
             found.may_be_twin = kinship == Kinship::ItselfOrTwin && lineage.lease.is_none();
             seeded_bug!(CopyUnnoticed: found.original = None);
-            // Someone who has put an old copy in the owner's place must learn that the bucket has newer commits.
-            if found.original.as_ref().is_some_and(|original| *original == self.home.name())
-                && let Ok(log) = RemoteLog::of(self.calls, lineage.clone())
-                && let overlap @ Overlap::Behind { .. } = self.overlap(&log)?
-            {
-                self.admit(Some(&FoundBackup { original: None, overlap, ..found.clone() }))?;
-            }
         } else {
             found.replaced_at = self.replaced_at(&lineage)?;
         }

@@ -23,7 +23,7 @@ pub struct CutLogObject {
     pub has_clock_step: bool,
 }
 
-/// What the groups of a log object have shown so far.
+/// The properties of the groups that a log object has so far.
 #[derive(Default)]
 struct GroupFindings {
     has_plain_pages: bool,

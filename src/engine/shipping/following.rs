@@ -162,7 +162,7 @@ impl LocalVolume {
     }
 }
 
-/// What a standby finds in a bucket. A term counts even if its first upload is unfinished.
+/// The backup that a standby finds in a bucket. A term counts even if its first upload is unfinished.
 fn found_in(log: &RemoteLog) -> FoundBackup {
     FoundBackup { term: log.unfinished.unwrap_or(log.lineage.term), ..FoundBackup::of(&log.lineage) }
 }

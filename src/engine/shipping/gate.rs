@@ -7,7 +7,7 @@ use crate::engine::format::superblock::Geometry;
 use crate::engine::remote::objects::Lineage;
 use crate::error::RemoteError;
 
-/// What a volume knows about itself and the bucket.
+/// A volume that wants to use a bucket, and its record of that bucket.
 #[derive(Clone, Copy)]
 pub struct Applicant {
     pub geometry: Geometry,
@@ -34,7 +34,7 @@ pub struct ShipperRights {
     pub is_owner_silent: bool,
 }
 
-/// What the bucket holds, in relation to the volume.
+/// The backup in the bucket, in relation to the volume.
 #[derive(Clone)]
 pub struct FoundBackup {
     /// The layout and the identity of the backup's owner.
@@ -45,7 +45,7 @@ pub struct FoundBackup {
     pub replaced_at: Option<Lsn>,
     /// Where the owner lives, if the volume is a copy of its files.
     pub original: Option<String>,
-    /// The volume is the owner, or a copy of its disks that looks the same.
+    /// The volume is the owner, or a copy that looks the same.
     pub may_be_twin: bool,
     pub overlap: Overlap,
 }

@@ -1,5 +1,5 @@
-//! Finds out where a volume lives, and whether it is the owner of a backup or a copy of it. Only evidence that a copy
-//! cannot have counts, so it does not matter where the original is.
+//! Finds out where a volume lives, and whether it is the owner of a backup or a copy of it. A move to another file system
+//! makes a copy too, and differs only in that the original is gone from its place.
 
 use crate::base::lsn::{Slot, format};
 use crate::base::printable::{PrintablePath, printable};
@@ -7,14 +7,15 @@ use crate::engine::remote::home::Home;
 use crate::engine::slot::placement::{each_az, slot_path};
 use crate::engine::slot::side::backup_files;
 use crate::engine::slot::side::dir::{HAS_BIRTH_TIME, identity};
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-/// What a volume is to the owner of a backup that has the same identity.
+/// The relation of a volume to the owner of a backup that has the same identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kinship {
     Itself,
-    /// The owner after a reboot or on another machine, or else a copy of its disks. Only the bucket can tell which.
+    /// The owner after a reboot or a move, or else a copy that looks the same. Only the bucket can tell which.
     ItselfOrTwin,
     Copy,
 }
@@ -35,11 +36,31 @@ impl Home {
         Home { host, paths: paths.clone(), inodes, devices, boot, token }
     }
 
-    /// What a volume that lives here is to the one that lived at `recorded`.
+    /// The relation of the volume that lives here to the one that lived at `recorded`.
     pub fn kinship(&self, recorded: &Home) -> Kinship {
         match kinship(self, recorded) {
             Kinship::ItselfOrTwin if self.is_beside(recorded) => Kinship::Copy,
+            Kinship::Copy if self.host == recorded.host && recorded.is_vacated() => Kinship::ItselfOrTwin,
             kinship => kinship,
+        }
+    }
+
+    /// Whether the volume has left this home, which is on this machine. Each of its file systems must still be mounted
+    /// above its directory, because a volume on an unmounted disk looks gone too.
+    fn is_vacated(&self) -> bool {
+        let slots = first_slot_paths(&self.paths);
+        let mounted = each_az(slots.each_ref().map(Some), |slot| {
+            let devices = slot.ancestors().filter_map(|path| match path.metadata() {
+                Err(e) if e.kind() == ErrorKind::NotFound => None,
+                found => Some(found.map(|meta| device(&meta))),
+            });
+            devices.collect::<Result<Vec<_>, _>>().unwrap_or_default()
+        });
+        let is_mounted = |az: usize| mounted.0[az].as_ref().is_some_and(|above| above.contains(&self.devices[az]));
+        let mut known = (0..3).filter(|az| self.inodes[*az] != 0).peekable();
+        known.peek().is_some() && known.all(is_mounted) && {
+            let tenant = Home::of(&self.paths);
+            tenant.inodes == [0; 3] || kinship(&tenant, self) == Kinship::Copy
         }
     }
 
@@ -65,9 +86,16 @@ impl Home {
 
 /// The device and the identity of each AZ's first slot. Zeros for one that is missing or does not answer.
 fn first_slots(paths: &[PathBuf; 3]) -> [(u64, u64); 3] {
-    let slots = [0, 2, 4].map(|slot| slot_path(paths, Slot(slot)));
-    let found = each_az(slots.each_ref().map(Some), |slot| slot.metadata().ok()).0;
-    found.map(|meta| meta.flatten().map_or((0, 0), |meta| (meta.dev() % format::NUMBER_LIMIT, identity(&meta))))
+    let found = each_az(first_slot_paths(paths).each_ref().map(Some), |slot| slot.metadata().ok()).0;
+    found.map(|meta| meta.flatten().map_or((0, 0), |meta| (device(&meta), identity(&meta))))
+}
+
+fn first_slot_paths(paths: &[PathBuf; 3]) -> [PathBuf; 3] {
+    [0, 2, 4].map(|slot| slot_path(paths, Slot(slot)))
+}
+
+fn device(meta: &std::fs::Metadata) -> u64 {
+    meta.dev() % format::NUMBER_LIMIT
 }
 
 fn kinship(own: &Home, recorded: &Home) -> Kinship {
@@ -90,6 +118,31 @@ fn kinship(own: &Home, recorded: &Home) -> Kinship {
 mod tests {
     use super::Kinship::{Copy, Itself, ItselfOrTwin};
     use super::*;
+
+    #[test]
+    fn a_copy_counts_as_moved_only_if_the_original_has_left_a_mounted_disk_of_this_machine() {
+        let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let make = |name: &str| {
+            let paths = ["a", "b", "c"].map(|az| dir.path().join(name).join(az));
+            first_slot_paths(&paths).iter().for_each(|slot| std::fs::create_dir_all(slot).unwrap());
+            Home::of(&paths)
+        };
+        let [recorded, own] = ["old", "new"].map(make);
+        for az in &recorded.paths {
+            assert_eq!(own.kinship(&recorded), Copy, "{az:?} is still there");
+            std::fs::remove_dir_all(az).unwrap();
+        }
+        let like = || recorded.clone();
+        let [a, b, c] = recorded.devices;
+        for (story, recorded, expected) in [
+            ("a move", like(), ItselfOrTwin),
+            ("a move and a reboot", Home { boot: recorded.boot + 1, ..like() }, ItselfOrTwin),
+            ("an unmounted or renumbered disk", Home { devices: [a, b, c + 12345], ..like() }, Copy),
+            ("another machine", Home { host: "there".into(), ..like() }, Copy),
+        ] {
+            assert_eq!(own.kinship(&recorded), expected, "{story}");
+        }
+    }
 
     #[test]
     fn only_evidence_makes_a_volume_the_owner() {

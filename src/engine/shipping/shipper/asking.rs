@@ -4,7 +4,7 @@
 //! asked: the volume claims the next term with the purpose `Ask`, and waits. Every running shipper notices that claim
 //! within the lineage's `check_period`, and claims the term after it.
 //!
-//! The owner itself asks too, after a reboot or a remount, because a copy of its disks looks the same.
+//! The owner itself asks too, after a reboot, a remount or a move, because a copy can look the same.
 
 use super::Shipper;
 use crate::base::bugs::seeded_bug;
