@@ -41,6 +41,16 @@ pub enum KeyError {
     /// The keys exceed a limit.
     #[error("the keys cannot be set: {0}")]
     Limit(&'static str),
+    /// The volume was to get its first key, but its backup has not uploaded all commits in time.
+    #[error(
+        "the key was not set, because {bucket} lacks the newest commits, which could not be uploaded unencrypted \
+         afterwards: run `quorate backup run` first, with an --rpo of at most 10s if the volume is in use, or end the \
+         backup with `quorate backup stop`"
+    )]
+    Unshipped {
+        /// The backup's bucket.
+        bucket: String,
+    },
     /// A named fork could not be updated, so the keys were not changed.
     #[error(
         "the keys were not changed, because the fork {name} could not be updated: {why}; alternatively, remove that fork"

@@ -353,7 +353,7 @@ impl KeyError {
         match self {
             Self::Missing { .. } | Self::Wrong { .. } | Self::NotSealed | Self::Limit(_) => Invalid,
             Self::Damaged => Damaged,
-            Self::Unavailable { .. } | Self::Fork { .. } => Unavailable,
+            Self::Unavailable { .. } | Self::Unshipped { .. } | Self::Fork { .. } => Unavailable,
         }
     }
 }

@@ -541,14 +541,17 @@ impl Volume {
         self.handle.writer.compact(self.handle.azs(), timeout) && is_released
     }
 
-    /// Makes `keys` the volume's only user keys, without blocking commits. That adds, removes or rotates keys, or encrypts an
-    /// unencrypted volume. A new data key encrypts everything that is written from now on. Nothing is rewritten: see
+    /// Makes `keys` the volume's only user keys. That adds, removes or rotates keys, or encrypts an unencrypted volume. A
+    /// new data key encrypts everything that is written from now on. Nothing is rewritten: see
     /// [`reseal`](Volume::reseal). The named forks get the keys, too, whether they are open or not.
     ///
+    /// Commits go on, except when a volume with a backup gets its first key. They then wait until the backup has uploaded
+    /// the unencrypted ones, and the forks in the backup must be closed.
+    ///
     /// # Errors
-    /// [`HistoryError::Key`] if a key cannot be used: then nothing has changed. After another error, or a crash, either
-    /// the old keys or the new ones open the volume: keep both until a call has succeeded. After
-    /// [`HistoryError::Forks`], the new keys open it.
+    /// [`HistoryError::Key`] if a key cannot be used, or that backup does not catch up: then nothing has changed.
+    /// After another error, or a crash, either the old keys or the new ones open the volume: keep both until a call has
+    /// succeeded. After [`HistoryError::Forks`], the new keys open it.
     pub fn rekey(&self, keys: Keys) -> Result<(), HistoryError> {
         self.rekey_family(&keys)
     }

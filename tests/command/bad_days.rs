@@ -47,26 +47,46 @@ fn a_copy_cannot_take_the_backup_and_a_moved_volume_keeps_it() {
     ok(&["backup", "stop", &at("copy")]);
     assert!(common::bytes_below(Path::new(&at("bucket"))) == before);
 
-    fs::rename(at("db"), at("renamed")).unwrap();
-    common::copy(Path::new(&at("renamed")), Path::new(&at("db")));
-    refuses(&["backup", "run", &at("db"), &url, "--once"], &["is a copy of its files"]);
-    ok(&["backup", "run", &at("renamed"), &url, "--once"]);
-    // It makes no difference where the original is.
-    common::copy(Path::new(&at("renamed")), Path::new(&at("second")));
-    fs::create_dir(at("other")).and_then(|()| fs::rename(at("renamed"), at("other/db"))).unwrap();
-    refuses(&["backup", "run", &at("second"), &url, "--once"], &[&at("renamed"), "--adopt"]);
+    fs::create_dir(at("other")).and_then(|()| fs::rename(at("db"), at("other/db"))).unwrap();
+    ok(&["backup", "run", &at("other/db"), &url, "--once"]);
     let disks = ["a", "b", "c"].map(&at);
     disks.iter().for_each(|disk| fs::create_dir(disk).unwrap());
     ok(&["move", &at("other/db"), &disks.join(",")]);
     fs::remove_dir_all(at("other")).unwrap();
+    ok(&["backup", "run", &disks.join(","), &url, "--once"]);
     let copies = ["a2", "b2", "c2"].map(&at);
     disks.iter().zip(&copies).for_each(|(disk, copy)| common::copy(Path::new(disk), Path::new(copy)));
     refuses(&["backup", "run", &copies.join(","), &url, "--once"], &["is a copy of its files"]);
-    ok(&["backup", "run", &disks.join(","), &url, "--once"]);
     assert_eq!([value(&[&url]), value(&[&url, "--fork", "trial"])], ["shipped"; 2]);
 
     ok(&["backup", "run", &at("copy"), &url, "--once", "--adopt"]);
     assert_eq!([value(&[&url]), value(&[&url, "--fork", "trial"])], ["of the copy"; 2]);
+}
+
+#[test]
+fn a_volume_that_mv_takes_to_another_file_system_and_back_keeps_its_backup() {
+    let (_dir, url, at) = sites();
+    let memory = tempfile::tempdir_in("/dev/shm").unwrap();
+    let (db, there) = (at("db"), format!("{}/db", text(memory.path())));
+    let mv =
+        |from: &str, to: &str| assert!(std::process::Command::new("mv").args([from, to]).status().unwrap().success());
+    let ship = |volume: &str, new: &str| {
+        for fork in [&[][..], &["--fork", "trial"]] {
+            ok(&[&["put", volume, "t", "k", new, "--allow-volatile"], fork].concat());
+        }
+        ok(&["backup", "run", volume, &url, "--once", "--allow-volatile"]);
+        assert_eq!([value(&[&url]), value(&[&url, "--fork", "trial"])], [new; 2]);
+    };
+    common::copy(Path::new(&db), Path::new(&at("stale")));
+    ship(&db, "before");
+    mv(&db, &there);
+    refuses(&["backup", "run", &at("stale"), &url, "--once"], &["older copy"]);
+    ship(&there, "there");
+    mv(&there, &db);
+    ship(&db, "back");
+    mv(&db, &there);
+    mv(&there, &db);
+    ship(&db, "in its old place");
 }
 
 #[test]
@@ -203,38 +223,88 @@ fn a_fork_without_its_first_upload_fails_the_checks_and_the_restore() {
 
 #[test]
 #[cfg(feature = "encrypt")]
-fn pages_from_before_the_first_key_stay_out_of_an_existing_backup() {
-    const SECRET: &str = "a text that no thief may read";
+fn the_first_key_is_refused_until_the_backup_has_the_volume_and_its_forks() {
     let (_dir, url, at) = sites();
     let (db, key) = (at("db"), at("key"));
-    ok(&["fork", &db, "trial", "--remove"]);
-    ok(&["put", &db, "t", "k", SECRET]);
     ok(&["key", "new", &key]);
+    for fork in [&[][..], &["--fork", "trial"]] {
+        ok(&[&["put", &db, "t", "k", "last"], fork].concat());
+        refuses(&["key", "set", &db, &key], &["lacks the newest commits", "backup run"]);
+        ok(&["backup", "run", &db, &url, "--once"]);
+    }
+    let open =
+        quorate::Volume::open(quorate::Placement::from(&db).fork("trial").unwrap(), &Default::default()).unwrap();
+    refuses(&["key", "set", &db, &key], &["trial", "close it first"]);
+    open.close().unwrap();
+    ok(&["backup", "run", &db, &url, "--once"]);
     ok(&["key", "set", &db, &key]);
-    refuses(&["backup", "run", &db, &url, "--once", "--key", &key], &["not encrypted", "reseal", "--plain"]);
-    refuses(&["switch", &db, "--key", &key], &["not encrypted"]);
-    ok(&["reseal", &db, "--key", &key]);
     ok(&["backup", "run", &db, &url, "--once", "--key", &key]);
-    assert_eq!(value(&[&url, "--key", &key]), SECRET);
-    for (object, bytes) in common::bytes_below(Path::new(&at("bucket"))) {
-        assert!(!String::from_utf8_lossy(&bytes).contains(SECRET), "{}", object.display());
+    assert_eq!([value(&[&url, "--key", &key]), value(&[&url, "--fork", "trial", "--key", &key])], ["last"; 2]);
+}
+
+#[test]
+#[cfg(feature = "encrypt")]
+#[ignore = "slow: .ci/tests runs it"]
+fn commits_that_race_with_the_first_key_leave_no_gap_and_nothing_to_upload_unencrypted() {
+    use quorate::backup::{Backup, Bucket};
+    use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+    const TABLE: quorate::Table<&str, &str> = quorate::Table::new("t");
+    for is_own in [false, true] {
+        let (_dir, url, at) = sites();
+        let (db, key) = (at("db"), at("key"));
+        ok(&["key", "new", &key]);
+        let own = is_own.then(|| Backup::to(Bucket::url(&url).unwrap()));
+        let store = quorate::Store::open(&db, &quorate::Options::default().backup(own)).unwrap();
+        let beside = (!is_own).then(|| Child::spawn(&mut command(&["backup", "run", &db, &url, "--rpo", "1s"])));
+        store.insert(TABLE, "k", "live").unwrap().wait_shipped(common::PATIENCE).unwrap();
+        let is_set = AtomicBool::new(false);
+        std::thread::scope(|threads| {
+            let _stop = common::Raise(&is_set);
+            threads.spawn(|| {
+                while !is_set.load(SeqCst) {
+                    store.insert(TABLE, "k", "racing").unwrap().wait().unwrap();
+                }
+            });
+            ok(&["key", "set", &db, &key]);
+        });
+        drop(beside);
+        store.insert(TABLE, "k", "last").unwrap().wait().unwrap();
+        store.close().unwrap();
+        // Without --plain, a backup fails on an unencrypted page.
+        ok(&["backup", "run", &db, &url, "--once", "--key", &key]);
+        assert_eq!(value(&[&url, "--key", &key]), "last");
+        assert!(!ok(&["backup", "status", &db, "--key", &key]).contains("some states below"));
     }
 }
 
 #[test]
 #[cfg(feature = "encrypt")]
-fn a_fork_whose_backup_refuses_its_old_pages_can_be_resealed() {
-    let (_dir, url, at) = sites();
-    let (db, key) = (at("db"), at("key"));
-    ok(&["put", &db, "t", "k", "of the fork", "--fork", "trial"]);
-    ok(&["key", "new", &key]);
-    ok(&["key", "set", &db, &key]);
-    refuses(&["backup", "run", &db, &url, "--once", "--key", &key], &["trial", "reseal"]);
-    // Only the parent's pages stay unencrypted, which the bucket has already.
-    let resealed = run(&["reseal", &db, "--fork", "trial", "--key", &key]);
-    assert!(resealed.code == 3 && resealed.err.contains("the parent of the fork trial"), "{}", resealed.err);
-    ok(&["backup", "run", &db, &url, "--once", "--key", &key]);
-    assert_eq!(value(&[&url, "--fork", "trial", "--key", &key]), "of the fork");
+fn pages_from_before_the_first_key_stay_out_of_a_resumed_backup_until_they_are_resealed() {
+    const SECRET: &str = "a text that no thief may read";
+    for fork in [&[][..], &["--fork", "trial"]] {
+        let (_dir, url, at) = sites();
+        let (db, key) = (at("db"), at("key"));
+        if fork.is_empty() {
+            ok(&["fork", &db, "trial", "--remove"]);
+        }
+        ok(&["backup", "run", &db, &url, "--once"]);
+        ok(&["backup", "stop", &db]);
+        ok(&[&["put", &db, "t", "k", SECRET], fork].concat());
+        ok(&["key", "new", &key]);
+        ok(&["key", "set", &db, &key]);
+        refuses(&["backup", "run", &db, &url, "--once", "--key", &key], &["not encrypted", "reseal", "--plain"]);
+        if fork.is_empty() {
+            refuses(&["switch", &db, "--key", &key], &["not encrypted"]);
+        }
+        // A fork's parent keeps its unencrypted pages, which the bucket has already.
+        let resealed = run(&[&["reseal", &db, "--key", &key], fork].concat());
+        assert_eq!(resealed.code, if fork.is_empty() { 0 } else { 3 }, "{}", resealed.err);
+        ok(&["backup", "run", &db, &url, "--once", "--key", &key]);
+        assert_eq!(value(&[&[&*url, "--key", &key], fork].concat()), SECRET);
+        for (object, bytes) in common::bytes_below(Path::new(&at("bucket"))) {
+            assert!(!String::from_utf8_lossy(&bytes).contains(SECRET), "{}", object.display());
+        }
+    }
 }
 
 #[test]

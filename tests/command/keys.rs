@@ -77,11 +77,10 @@ fn reseal_names_the_backup_that_holds_the_old_log() {
     ok(&["key", "new", key]);
     ok(&["create", v]);
     ok(&["backup", "run", v, &bucket, "--once", "--rpo", "1s"]);
-    ok(&["put", v, "users", "7", "Ada"]);
     ok(&["key", "set", v, key]);
     let refused = super::run(&["reseal", v, "--key", key]);
     assert!(refused.code == 1 && refused.err.contains("kept for a backup that is behind"), "{}", refused.err);
-    ok(&["backup", "run", v, &bucket, "--once", "--plain", "--key", key]);
+    ok(&["backup", "run", v, &bucket, "--once", "--key", key]);
     ok(&["reseal", v, "--key", key]);
 }
 

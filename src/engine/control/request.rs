@@ -5,6 +5,7 @@ use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, Slot};
 use crate::base::time::{micros_of, time_of};
 use crate::engine::checkpoint::fork_pin::ForkPin;
+use crate::engine::disk::control_socket::REKEY;
 use crate::engine::format::backup_note::BackupNote;
 use crate::error::ErrorKind;
 use crate::error::refusal::Refusal;
@@ -178,7 +179,7 @@ impl Request {
                 ("hold_fork", [vec![fork.encode()], encode_state(at.as_ref()), vec![data_key]].concat())
             }
             Self::ReleaseFork { id } => ("release_fork", vec![id.to_string()]),
-            Self::Rekey { message } => ("rekey", vec![numbers(message.iter().copied().map(u64::from))]),
+            Self::Rekey { message } => (REKEY, vec![numbers(message.iter().copied().map(u64::from))]),
             Self::Reseal { timeout } => ("reseal", vec![time(timeout)]),
             Self::LetGo { only_if_idle: true } => ("let_go", vec!["idle".into()]),
             Self::LetGo { only_if_idle: false } => ("let_go", vec![]),
@@ -235,7 +236,7 @@ impl Request {
                 Self::HoldFork { fork, at: decode_state(kind, at)?, data_key }
             }
             ["release_fork", id] => Self::ReleaseFork { id: id.parse().ok()? },
-            ["rekey", message] => Self::Rekey { message: parse_all(message.split(' '))? },
+            [REKEY, message] => Self::Rekey { message: parse_all(message.split(' '))? },
             ["reseal", timeout] => Self::Reseal { timeout: time(timeout)? },
             ["let_go"] => Self::LetGo { only_if_idle: false },
             ["let_go", "idle"] => Self::LetGo { only_if_idle: true },

@@ -36,6 +36,8 @@ const STACK: usize = 512 << 10;
 /// The prefix of a control socket request that starts a SQLite transaction on its connection. The writer's name follows
 /// the prefix.
 pub const TRANSACTION: &str = "transaction\n";
+/// The name of the request that changes the keys. It may wait for a backup's requests, so it has a queue of its own.
+pub const REKEY: &str = "rekey";
 /// The handler for SQLite transactions, in a process that commits them. It receives the writer's name and the
 /// connection.
 pub static ON_TRANSACTION: std::sync::OnceLock<fn(&str, OwnedFd)> = std::sync::OnceLock::new();
@@ -114,8 +116,8 @@ pub struct ControlServer {
 }
 
 impl ControlServer {
-    /// Starts the server. Requests are answered in order, except that a status request is answered at once. The threads
-    /// sleep while idle. `admit` gets the connection and the first message of a member.
+    /// Starts the server. Requests are answered in order, except those for the status and for a key change. The
+    /// threads sleep while idle. `admit` gets the connection and the first message of a member.
     pub fn open(
         mut sockets: Vec<Listener>,
         answer: impl Fn(&str) -> Result<String, String> + Send + Sync + 'static,
@@ -129,9 +131,10 @@ impl ControlServer {
             // The thread holds the sender of the channel `closed` until it ends. The channel thus disconnects only
             // after the sockets are removed.
             let _open = open;
-            let mut requests = RequestQueue { answer: Arc::new(answer), queue: None };
+            let answer = Arc::new(answer);
+            let mut queues = [(); 2].map(|()| RequestQueue { answer: answer.clone(), queue: None });
             serve(&mut sockets, &taken, &woken, &mut |connection, owner| {
-                serve_one(connection, owner, &mut requests, &admit)
+                serve_one(connection, owner, &mut queues, &admit)
             });
             remove(sockets.into_iter(), REMOVAL_TIMEOUT);
         };
@@ -196,11 +199,12 @@ fn serve(
 fn serve_one(
     connection: OwnedFd,
     owner: u32,
-    requests: &mut RequestQueue,
+    queues: &mut [RequestQueue; 2],
     admit: &impl Fn(&OwnedFd, &str) -> Result<(), String>,
 ) -> io::Result<()> {
     set_socket_timeout(&connection, Timeout::Recv, Some(REQUEST_TIMEOUT))?;
     let (kind, request, _) = receive(&connection, true)?;
+    let requests = &mut queues[usize::from(request.starts_with(REKEY))];
     let refusal = match kind {
         Kind::Member => match panics::caught(|| admit(&connection, &request)).flatten() {
             Ok(()) => return Ok(()),

@@ -83,8 +83,6 @@ pub struct Shipper<'a> {
     /// Whether the backup's owner, which this volume is to replace, has shown no sign of life.
     is_owner_silent: bool,
     home: Home,
-    /// Whether the volume was unencrypted when this shipper started.
-    began_without_key: bool,
     /// Whether a failure to write the backup note has already been reported.
     has_reported_note_error: bool,
     /// When the shipper last tried to free space in the bucket and found nothing to delete.
@@ -123,7 +121,6 @@ impl<'a> Shipper<'a> {
             // The root volume has decided for its forks.
             is_owner_silent: is_fork && backup.adopt,
             home,
-            began_without_key: origin.reader().key_store.list().is_none(),
             has_reported_note_error: false,
             space_sought: None,
             plan: LineagePlan::default(),
@@ -352,11 +349,9 @@ impl<'a> Shipper<'a> {
                 complete == before.complete || has_caught_up(),
                 "I80: a lineage would count before it has caught up"
             );
-            // The owner of a key expects every upload to be encrypted, wherever it goes. Only a backup that was running
-            // when the volume got its first key finishes the log that it was about to ship.
-            let expects_encryption = self.origin.reader().key_store.list().is_some()
-                && (before.complete.is_none() || !self.began_without_key);
-            let is_allowed = if expects_encryption { self.backup.plain } else { self.backup.allows_plain() };
+            // The owner of a key expects every upload to be encrypted, wherever it goes.
+            let has_key = self.origin.reader().key_store.list().is_some();
+            let is_allowed = if has_key { self.backup.plain } else { self.backup.allows_plain() };
             let is_refused = object.has_plain_pages && !is_allowed;
             // Retain no log for a backup that refuses it, so that a reseal can free the unencrypted pages.
             self.note.hold = if is_refused { 0 } else { self.backup.hold };

@@ -14,7 +14,8 @@ use crate::engine::reader::open_without_parent;
 use crate::engine::recovery::read_keys;
 use crate::engine::seal::family::ForkKey;
 use crate::engine::slot::placement::Azs;
-use crate::error::{AskError, ForkError, ForksLeft, HistoryError, KeyError, OpenError};
+use crate::engine::slot::side::condition_files;
+use crate::error::{AskError, ErrorKind, ForkError, ForksLeft, HistoryError, KeyError, OpenError};
 use crate::health::condition::{Condition, ConditionKind};
 use crate::volume::Volume;
 use crate::volume::any_writer::AnyWriter;
@@ -22,13 +23,16 @@ use crate::volume::family;
 use crate::volume::forks::parent::ParentHandle;
 use crate::volume::reader::Reader;
 use crate::volume::secrets;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The maximum number of passes over the forks in one key change. Each pass finds the forks that were created or
 /// removed during the previous one.
 const WALKS_MAX: usize = 3;
 /// The minimum time to re-encrypt a fork that is opened just for that, because closing it discards unfinished work.
 const RESEAL_MIN: Duration = Duration::from_secs(10);
+/// The longest wait for a running backup before a volume gets its first key. It is above the default RPO.
+pub(crate) const BACKUP_WAIT_MAX: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The named forks of a volume, including forks of forks.
 #[derive(Clone, Debug)]
@@ -46,9 +50,10 @@ impl ForksOf {
     }
 
     /// Ensures that each fork can take part in a change of the volume's keys. `present` has the current keys, and is
-    /// `None` for an unencrypted volume.
-    pub fn prepare_rekey(&self, present: Option<Keys>) -> Result<(), KeyError> {
+    /// `None` for an unencrypted volume. The backup of its forks then gets `timeout` to catch up.
+    pub fn prepare_rekey(&self, present: Option<Keys>, timeout: Duration) -> Result<(), KeyError> {
         let options = self.options.clone().keys(present);
+        let deadline = clock::now() + timeout;
         let failures = family::on_forks(&self.at, &options, |fork| {
             Volume::end_lingering(fork, &options);
             if let Some(writer) = self.keyless_reader(fork)?.running_writer() {
@@ -58,7 +63,9 @@ impl ForksOf {
                     _ => (),
                 }
             }
-            if options.keys.is_some() && matches!(key_of(fork, &self.at)?, ForkKey::Own { .. }) {
+            if options.keys.is_none() {
+                self.await_backup(fork, deadline)?;
+            } else if matches!(key_of(fork, &self.at)?, ForkKey::Own { .. }) {
                 give_key_of_root(fork, &options)?;
             }
             Ok(())
@@ -66,6 +73,29 @@ impl ForksOf {
         match failures.into_iter().next() {
             Some((name, e)) => Err(KeyError::Fork { name, why: e.to_string() }),
             None => Ok(()),
+        }
+    }
+
+    /// Waits until the backup, if it includes the fork, has all of its log. The root's first key locks out a backup that runs
+    /// without it, so the fork may commit nothing more until it has the key too.
+    fn await_backup(&self, fork: &Placement, deadline: Instant) -> Result<(), OpenError> {
+        loop {
+            let reader = self.keyless_reader(fork)?;
+            let health = reader.health_of_log();
+            let Some(backup) = health.backup else { return Ok(()) };
+            let why = if health.holder.is_some() {
+                "it is open for writing, so its backup would miss its last unencrypted commits: close it first"
+            } else if reader.unsettled().is_some() {
+                "its backup cannot have its last commits until it has been opened for writing"
+            } else if backup.bytes_left == 0 {
+                return Ok(());
+            } else if clock::now() >= deadline {
+                return Err(KeyError::Unshipped { bucket: backup.bucket }.into());
+            } else {
+                clock::sleep(POLL_INTERVAL);
+                continue;
+            };
+            return Err(OpenError::of_kind(ErrorKind::Unavailable, why));
         }
     }
 
@@ -218,6 +248,13 @@ impl Volume {
         self.handle.writer.keys.is_in_family().then(|| ForksOf::new(azs))
     }
 
+    /// How long the volume's first key waits for the backup. Paused commits must not reach their own timeout meanwhile.
+    pub(in crate::volume) fn backup_wait(&self) -> Duration {
+        let writer = &self.handle.writer;
+        let runs = writer.backup.has_shipper() || self.handle.azs().is_some_and(condition_files::is_backup_running);
+        if runs { BACKUP_WAIT_MAX.min(writer.options.stall_max / 2) } else { Duration::ZERO }
+    }
+
     pub(in crate::volume) fn rekey_family(&self, keys: &Keys) -> Result<(), HistoryError> {
         let writer = &self.handle.writer;
         writer.check_open()?;
@@ -225,10 +262,12 @@ impl Volume {
         writer.key_store().check_key()?;
         if let Some(forks) = self.named_forks() {
             keys.ids()?;
-            forks.prepare_rekey(writer.key_store().user_keys_and(keys))?;
+            forks.prepare_rekey(writer.key_store().user_keys_and(keys), self.backup_wait())?;
         }
         self.handle.copy_fork_list();
+        let pause = writer.pause_for_first_key(self.backup_wait())?;
         writer.keys.rekey(keys)?;
+        drop(pause);
         let renewed = secrets::renew(&self.handle);
         if let Some(forks) = self.named_forks() {
             forks.finish_rekey(keys)?;

@@ -158,8 +158,11 @@ fn rekey(volume: &Volume, message: &[u8]) -> Result<(), Refusal> {
          `encrypt`";
     let writer = &volume.handle.writer;
     let ring = Keyring::from_message(writer.geometry.log, message, writer.key_store().ring().as_deref());
+    let ring = ring.ok_or_else(|| Refusal::new(ErrorKind::Invalid, WRONG))?;
     volume.handle.copy_fork_list();
-    writer.keys.rekey_to(&ring.ok_or_else(|| Refusal::new(ErrorKind::Invalid, WRONG))?)?;
+    let pause = writer.pause_for_first_key(volume.backup_wait()).map_err(|e| Refusal::new(e.kind(), e))?;
+    writer.keys.rekey_to(&ring)?;
+    drop(pause);
     Ok(super::secrets::renew(&volume.handle)?)
 }
 

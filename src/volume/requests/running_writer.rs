@@ -18,7 +18,7 @@ use crate::error::{AskError, KeyError};
 use crate::health::members::MemberInfo;
 use crate::health::{Health, Holder};
 use crate::os::process::is_stopped;
-use crate::volume::forks::keys::ForksOf;
+use crate::volume::forks::keys::{BACKUP_WAIT_MAX, ForksOf};
 use crate::volume::history::Point;
 use crate::volume::reader::Reader;
 use crate::volume::status::SILENT_AFTER;
@@ -225,7 +225,7 @@ impl RunningWriter {
         let KnownVolume { key_store, log, .. } = &**self.volume;
         let ring = Keyring::new(*log, keys)?;
         if let Some(forks) = &self.volume.forks {
-            forks.prepare_rekey(key_store.user_keys_and(keys))?;
+            forks.prepare_rekey(key_store.user_keys_and(keys), BACKUP_WAIT_MAX)?;
         }
         self.set_keyring(&ring)?;
         *key_store.user_keys.lock() = Some(keys.clone());

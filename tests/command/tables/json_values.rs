@@ -74,6 +74,6 @@ fn json_is_shown_and_taken_as_json() {
     fs::write(&file, "{\"key\":5,\"value_hex\":\"7b\"}\n").unwrap();
     fails(&["load", v, "json", text(&file)], 1, &["line 1", "this is not valid JSON"]);
     fs::write(&file, "id,name\n5,Eve\n").unwrap();
-    ok(&["load", v, "json", text(&file)]);
+    ok(&["load", v, "json", text(&file), "--header"]);
     assert_eq!(ok(&["get", v, "json", "5"]), "{\"name\":\"Eve\"}\n");
 }

@@ -24,6 +24,8 @@ def key_set(call, names):
     call.writes()
     for volume in call.family.volumes.values():
         call.destroys(removed, volume)
+    # The first key waits for the backup, which may be behind. A copy of a volume has the original's record of it.
+    call.may_fail_if(not call.family.keys and any(family.peer for family in world.families.values()))
     world.has_late_key |= not call.family.keys
     call.run(call.path, *keys)
     call.family.keys = keys

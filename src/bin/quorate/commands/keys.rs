@@ -69,7 +69,7 @@ pub enum KeyCommand {
     /// Replace the set of keys that open the volume
     ///
     /// Works while the volume is in use, and also applies to its named forks. On an unencrypted volume, this encrypts
-    /// all future writes.
+    /// all future writes. It first waits for the volume's backup to catch up, and the forks in the backup must be closed.
     #[command(after_help = examples(&["quorate key set db db.key", "quorate key set db new.key --key db.key"]))]
     Set {
         #[arg(help = VOLUME)]

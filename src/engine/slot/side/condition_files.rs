@@ -147,7 +147,6 @@ pub(crate) fn read_when_fenced(azs: &Azs) -> Vec<Condition> {
 }
 
 /// Whether another process ships the log.
-#[cfg(feature = "backup")]
 pub(crate) fn is_backup_running(azs: &Azs) -> bool {
     let file = ConditionFile { kind: ConditionKind::BackupStopped, mode: azs.file_mode };
     let copies = with_short_timeout(|| copies_of(&azs.side_dirs(), &[file]));

@@ -33,7 +33,7 @@ pub(super) enum AppendWait {
     Overlay,
     /// Another thread has not finished writing an earlier MTR into the log buffer.
     Publication,
-    /// A rewind or a hand-over is under way.
+    /// A rewind, a hand-over or the change to the volume's first key is under way.
     Pause,
     /// The ring is full.
     Ring,
@@ -142,7 +142,9 @@ impl<'a> AppendAdmission<'a> {
                 let late = backup.late("run the backup, or disable it with `quorate backup stop`");
                 AppendVerdict::Refuse(WriteError::Backup(late))
             }
-            AppendWait::Pause if self.is_late() => self.stalled("a rewind or a handover has taken more than"),
+            AppendWait::Pause if self.is_late() => {
+                self.stalled("a rewind, a handover or a key change has taken more than")
+            }
             _ => AppendVerdict::Wait(reason),
         }
     }

@@ -5,6 +5,10 @@
 //! 2. A filler is acknowledged. So no other writer has claimed the volume, and every later writer finds that manifest.
 //! 3. The new data key is used from the end of the log on.
 //! 4. Another manifest records that address. The old key is valid only below it.
+//!
+//! A backup uploads no unencrypted page of a volume that has a key, and one that runs without a key is locked out by step 1.
+//! So the first key waits until the backup has all pages, and no page is appended from then until step 3. After a crash,
+//! the next open finishes the change before it accepts commits.
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
@@ -14,15 +18,17 @@ use crate::engine::seal::family::ForkKey;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::{KeyList, Keyring, PLAIN};
 use crate::engine::seal::sealer::Sealer;
+use crate::engine::writer::Writer;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::checkpoint::Checkpointer;
-use crate::engine::writer::past::timeline::Timeline;
+use crate::engine::writer::past::timeline::{PagePause, Timeline};
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::{HistoryError, KeyError};
 use crate::health::event::Action;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// The keys with which a writer starts.
 pub(crate) struct KeysAtOpen {
@@ -67,6 +73,31 @@ impl KeysAtOpen {
             next = Some(new);
         }
         KeysAtOpen { sealer, named, next }
+    }
+}
+
+impl Writer {
+    /// Before the first key of a volume that has a backup, waits twice for at most `timeout` until the backup has the whole
+    /// log. The caller sets the key before it drops the result. A fork's backup is awaited before its root gets the key.
+    pub fn pause_for_first_key(&self, timeout: Duration) -> Result<Option<PagePause<'_>>, KeyError> {
+        if self.key_store().list().is_some() || self.geometry.is_fork {
+            return Ok(None);
+        }
+        let Some(note) = self.backup.note() else { return Ok(None) };
+        let wait = || {
+            let shipped = self.backup.wait_shipped(self.appender.appended(), timeout);
+            shipped.map_err(|_| KeyError::Unshipped { bucket: note.bucket.clone() })
+        };
+        // Commits go on during the first wait, so a backup that is far behind or failing holds none of them up.
+        wait()?;
+        let pause = self.timeline.pause_pages();
+        // `tail` takes the append lock, so every MTR that has not seen the pause lies below it.
+        if !self.log_buffer.wait_published(self.log_buffer.tail(), self.options.stall_max) {
+            return Err(KeyError::Unshipped { bucket: note.bucket });
+        }
+        self.replication.poll();
+        wait()?;
+        Ok(Some(pause))
     }
 }
 

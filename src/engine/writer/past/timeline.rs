@@ -14,6 +14,8 @@ pub(crate) struct Timeline {
     retention: Mutex<Retention>,
     /// The volume is being rewound: only the rewind appends.
     on: AtomicBool,
+    /// The number of [`PagePause`]s.
+    pauses: AtomicU64,
     /// Counts rewinds since the volume was opened. It reveals an MTR that began before the last rewind.
     timeline: AtomicU64,
     /// Whether a rewind is under way. Only one may run at a time.
@@ -30,15 +32,25 @@ pub(crate) struct Timeline {
     age_us: u64,
 }
 
+/// Keeps commits and the cleaner from appending pages until it is dropped.
+pub(crate) struct PagePause<'a>(&'a AtomicU64);
+
+impl Drop for PagePause<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
 impl Timeline {
     pub fn new(retention: Retention, (low, high): (u64, u64), age_us: u64) -> Timeline {
         let on = AtomicBool::new(false);
         let taken = AtomicBool::new(false);
-        let (timeline, from, end) = Default::default();
+        let (pauses, timeline, from, end) = Default::default();
         Timeline {
             retention: Mutex::new(retention),
             on,
             taken,
+            pauses,
             timeline,
             from,
             end,
@@ -70,6 +82,11 @@ impl Timeline {
         self.taken.store(false, Ordering::SeqCst);
     }
 
+    pub fn pause_pages(&self) -> PagePause<'_> {
+        self.pauses.fetch_add(1, Ordering::SeqCst);
+        PagePause(&self.pauses)
+    }
+
     pub fn is_on(&self) -> bool {
         self.on.load(Ordering::SeqCst)
     }
@@ -84,13 +101,13 @@ impl Timeline {
         if self.timeline() != timeline {
             return Err(WriteError::Rewound.into());
         }
-        if self.is_on() { Err(AppendError::Paused) } else { Ok(()) }
+        self.check_move()
     }
 
-    /// Fails if a rewind is under way, because the cleaner may not append an MTR that relocates pages then. Such an MTR
+    /// Fails during a rewind or a pause, because the cleaner may not append an MTR that relocates pages then. Such an MTR
     /// changes no contents, so a rewind that has already finished does not invalidate it.
     pub fn check_move(&self) -> Result<(), AppendError> {
-        if self.is_on() { Err(AppendError::Paused) } else { Ok(()) }
+        if self.is_on() || self.pauses.load(Ordering::SeqCst) > 0 { Err(AppendError::Paused) } else { Ok(()) }
     }
 
     /// Records the wall-clock time of an MTR.

@@ -107,8 +107,8 @@ pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
     if let Some(url) = &arguments.backup {
         let backup = Backup::to(Bucket::url(url).map_err(CliError::usage)?).rpo(super::RPO);
         options = options.backup(match arguments.lease {
-            Some(lease) => backup.synchronous(lease).plain(ctx.key_files.is_empty()),
-            None => backup.plain(true),
+            Some(lease) => backup.synchronous(lease),
+            None => backup,
         });
     }
     if let Some(address) = &arguments.address {

@@ -140,7 +140,21 @@ impl TortureRound<'_> {
         let key = self.new_key()?;
         self.keys.push(key);
         let keys = self.keys.iter().map(Into::into);
-        self.insist(&["key".into(), "set".into(), self.volume()].into_iter().chain(keys).collect::<Vec<_>>())?;
+        let set = Vec::from_iter(["key".into(), "set".into(), self.volume()].into_iter().chain(keys));
+        if self.processes.launch.keys.len() == 1 && self.features().shipping != BackupPlace::Off {
+            // The first key needs closed forks, and a backup that runs without it.
+            let first = self.processes.launch.keys.pop();
+            self.close_family()?;
+            self.persist("the first `quorate key set`", |round| {
+                round.processes.release(Duty::Backup, Downtime::GaveUp);
+                Ok(round.command(&set)?.succeeded())
+            })?;
+            self.processes.launch.keys.extend(first);
+            self.processes.running.values_mut().for_each(|process| process.may_be_stuck = true);
+            self.family.bring_up();
+        } else {
+            self.insist(&set)?;
+        }
         self.check_keys_of_forks()?;
         let reseal = ["reseal".into(), self.volume()];
         if self.random.index(2) == 0 && self.command(&reseal)?.succeeded().is_err() {
@@ -226,13 +240,14 @@ impl TortureRound<'_> {
     /// Runs the backup as a timer would. A run that fails or is killed must not spoil what was shipped before.
     fn back_up_once(&mut self, anew: bool) -> Result<(), Halt> {
         self.processes.take_down(Duty::Backup, Downtime::Operation);
+        // A volume that got its key later may still have unencrypted pages, which are not uploaded again.
+        let anew = anew && (self.features().encrypted || self.keys.is_empty());
         if anew && self.is_ongoing(InjectedFault::BucketAway) {
             // That flag asks for a new backup in the empty place.
             self.end_faults()?;
         }
         self.work(0..500)?;
-        let mut arguments =
-            vec!["backup".into(), "run".into(), "--once".into(), "--plain".into(), self.volume(), self.url()];
+        let mut arguments = vec!["backup".into(), "run".into(), "--once".into(), self.volume(), self.url()];
         arguments.extend(anew.then(|| "--anew".into()));
         let begun = self.now();
         let output = self.command(&arguments)?;
@@ -296,7 +311,7 @@ impl TortureRound<'_> {
     /// A planned switch while the clients go on. It loses nothing, so the ledger goes on, too.
     fn switch(&mut self) -> Result<(), Halt> {
         self.processes.take_down(Duty::Backup, Downtime::Operation);
-        let output = self.insist(&["switch".into(), "--plain".into(), self.volume()])?;
+        let output = self.insist(&["switch".into(), self.volume()])?;
         let end = output.lines.last().map(|facts| facts["switched"].to_string()).unwrap_or_default();
         self.take_down_writers();
         self.promote(&["--end".into(), end.into()])?;

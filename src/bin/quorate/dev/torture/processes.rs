@@ -152,11 +152,9 @@ impl NodeLaunch {
             Duty::Reader => command.arg("torture-node").arg(main),
             Duty::SqlWriter(_) => command.args(["torture-node", "--sql-writer"]).arg(main),
             Duty::StandbyReader => command.arg("torture-node").arg(standby),
-            // A round may give a volume its first key, and expects no gap in the backup then.
-            Duty::Backup => command
-                .args(["backup", "run", "--plain", "--rpo", &render::duration(super::RPO)])
-                .arg(main)
-                .arg(&self.url),
+            Duty::Backup => {
+                command.args(["backup", "run", "--rpo", &render::duration(super::RPO)]).arg(main).arg(&self.url)
+            }
             Duty::Standby => command.args(["follow", "--poll", "200ms", "--from", &self.url]).arg(standby),
         };
         if !matches!(duty, Duty::Backup | Duty::Standby | Duty::SqlWriter(_)) {
