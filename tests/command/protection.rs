@@ -33,9 +33,9 @@ fn tables_and_files_are_protected() {
         !rm DB file
         put DB t a 1
         !put DB t a 2
-        load DB t DIR/file
-        !load DB t DIR/file
-        load DB t DIR/more
+        load DB t DIR/file --header
+        !load DB t DIR/file --header
+        load DB t DIR/more --header
         !delete DB t a
         !drop DB t
         compact DB
