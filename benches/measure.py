@@ -43,8 +43,8 @@ SUBJECTS = {
         *[*equal_safety.SUBJECTS, engines.ENGINES, *mirrors.SUBJECTS, engines.LARGE_TABLES, databases.SQLITE, cluster.CLUSTER],
         *[failures.MEMBERS, failures.REPAIR, failures.BACKUP, failures.SYNCHRONOUS, failures.SLOTS],
         *[volume.ENCRYPTION, volume.OPTIONS, databases.WINDOW],
-        *[engines.SUSTAINED, engines.RAM_DISKS, volume.SCALE, volume.CHURN, cluster.ENDPOINT, *cold.SUBJECTS],
-        *[store.RUNS, store.WATCHES, small_store.SMALL],
+        *[engines.SUSTAINED, volume.CHURN, cluster.ENDPOINT, *cold.SUBJECTS],
+        *[store.RUNS, small_store.SMALL],
     ]
 }
 LOGS = build.TARGET / "measure"

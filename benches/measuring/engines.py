@@ -5,7 +5,7 @@ import re
 import statistics
 from typing import Any, NamedTuple
 
-from .build import ROCKSDB, ROOT
+from .build import ROCKSDB
 from .process import Failed
 from .subject import Job, Sizes, Subject, Table, number
 
@@ -53,7 +53,6 @@ SUSTAINED_WORKS = {
     "sustained_cached": "transactions that overwrite a cached table",
     "sustained_large": "transactions that insert into a large table",
 }
-RAM_WORKS = {"sustained_cached": SUSTAINED_WORKS["sustained_cached"]}
 
 
 class Metric(NamedTuple):
@@ -80,13 +79,12 @@ def kept(report: Any) -> dict[str, Any]:
     return {"versions": report["about"]["versions"], "works": report["works"]}
 
 
-def measure(job: Job, metrics: dict[str, str], *more: str, prefix: str = "", is_in_ram: bool = False) -> Any:
+def measure(job: Job, metrics: dict[str, str], *more: str, prefix: str = "") -> Any:
     """The program's flag for each size but the rounds begins with `prefix`."""
     report = job.at / "report.json"
     only = ",".join(dict.fromkeys(name.split()[0] for name in metrics))
     sizes = [f"--{'' if name == 'rounds' else prefix}{name}={value}" for name, value in job.sizes.items()]
-    program = job.programs["quorate-peers"]
-    start: list[object] = [ROOT / "benches/peers/ram.sh", program] if is_in_ram else [program, "--at", job.at]
+    start = (job.programs["quorate-peers"], "--at", job.at)
     job.runner.run(*start, "--json", report, "--only", only, *sizes, *more, LD_LIBRARY_PATH=str(ROCKSDB))
     results = kept(json.loads(report.read_text()))
     if missing := metrics.keys() - results["works"].keys():
@@ -120,29 +118,20 @@ def show_loads(results: Any, sizes: Sizes) -> Table:
     return table(results, LOADS, f"{text} Engines get {sizes['settle']} s for background work before space is measured.")
 
 
-def sustained_table(results: Any, labels: dict[str, str], text: str) -> Table:
-    def row(work: str) -> list[str]:
+def show_sustained(results: Any, sizes: Sizes) -> Table:
+    def row(work: str, label: str) -> list[str]:
         rate, p99, log = (metric(results, name).medians for name in [work, f"{work} p99", f"{work} log"])
         rates = [rate["quorate"], rate["RocksDB"], rate["quorate"] / rate["RocksDB"]]
-        return [labels[work], *map(number, [*rates, p99["quorate"], p99["RocksDB"], log["quorate"]])]
+        return [label, *map(number, [*rates, p99["quorate"], p99["RocksDB"], log["quorate"]])]
 
-    head = ["Workload", "quorate, /s", "RocksDB, /s", "Ratio", "quorate, p99, ms", "RocksDB, p99, ms", "Log bytes per insert"]
-    return Table(f"{text} Versions: {', '.join(results['versions'].values())}.", head, [row(work) for work in labels])
-
-
-def runs(sizes: Sizes) -> str:
     count = "One run" if sizes["rounds"] == 1 else f"Medians of {sizes['rounds']} runs"
-    return f"{count} of {sizes['seconds']:g} s per row, excluding the first quarter. Each transaction writes 100 values."
-
-
-def show_sustained(results: Any, sizes: Sizes) -> Table:
-    text = f"**Sustained commits** include the merges that short rounds hide. {runs(sizes)}"
-    large = f"The large table starts with {sizes['entries']:,} entries and is ten times the size of the cache."
-    return sustained_table(results, SUSTAINED_WORKS, f"{text} {large}")
-
-
-def show_ram(results: Any, sizes: Sizes) -> Table:
-    return sustained_table(results, RAM_WORKS, f"**On three RAM disks**, write bandwidth matters less. {runs(sizes)}")
+    text = (
+        f"**Sustained commits** include the merges that short rounds hide. {count} of {sizes['seconds']:g} s per row, excluding the "
+        f"first quarter. Each transaction writes 100 values. The large table starts with {sizes['entries']:,} entries and is ten "
+        f"times the size of the cache. Versions: {', '.join(results['versions'].values())}."
+    )
+    head = ["Workload", "quorate, /s", "RocksDB, /s", "Ratio", "quorate, p99, ms", "RocksDB, p99, ms", "Log bytes per insert"]
+    return Table(text, head, [row(work, label) for work, label in SUSTAINED_WORKS.items()])
 
 
 ENGINES = Subject(
@@ -170,14 +159,5 @@ SUSTAINED = Subject(
     sizes={"rounds": (1, 1), "seconds": (60.0, 0.4), "entries": (2_000_000, 20_000)},
     seconds=540,
     needs=("rocksdb",),
-    package="peers",
-)
-RAM_DISKS = Subject(
-    "ram",
-    lambda job: measure(job, RAM_WORKS, "--peers=quorate,rocksdb", prefix="sustained-", is_in_ram=True),
-    show_ram,
-    sizes={"rounds": (1, 1), "seconds": (60.0, 0.4)},
-    seconds=130,
-    needs=("rocksdb", "root", "loop", "mkfs.ext4"),
     package="peers",
 )

@@ -1,4 +1,4 @@
-"""The CPU cost of sorted runs and idle watches: benches/tables.rs."""
+"""The CPU cost of sorted runs: benches/tables.rs."""
 
 import re
 from typing import Any
@@ -47,17 +47,4 @@ def show_runs(results: Any, sizes: Sizes) -> Table:
     return Table(text, ["Measurement", "Before the merge", "After the merge"], rows)
 
 
-def measure_watches(job: Job) -> Any:
-    output = job.runner.run(job.programs["tables"], "watches", f"--rounds={job.sizes['rounds']}")
-    return {name: int(percent) for name, percent in re.findall(r"^(.+ commits): .*: ([-+]\d+) %$", output, re.MULTILINE)}
-
-
-def show_watches(results: Any, sizes: Sizes) -> Table:
-    places = ["another table", "between the watched keys"]
-    rows = [[place, *(f"{results[f'{place}, {commits} commits']}%" for commits in [1, 200])] for place in places]
-    text = f"CPU time that 10,000 idle watches add to 20,000 writes. Medians of {sizes['rounds']} rounds."
-    return Table(text, ["Location of the writes", "1 commit", "200 commits"], rows)
-
-
 RUNS = Subject("runs", measure_runs, show_runs, sizes={"rows": (10_000_000, 20_000)}, seconds=240)
-WATCHES = Subject("watches", measure_watches, show_watches, sizes={"rounds": (15, 1)}, seconds=90)

@@ -1,7 +1,6 @@
-"""A healthy volume: options, encryption, the size of commits, and constant overwriting."""
+"""A healthy volume: options, encryption, and constant overwriting."""
 
 import shutil
-import statistics
 from typing import Any
 
 from .subject import Job, Sizes, Subject, Table, median, number
@@ -13,19 +12,6 @@ OPTION_ROWS = [
     ("`pack(true)`: commit of 960 KiB of JSON", "--pack", "load_json"),
     ("`pack(true)`: cold read of JSON", "--pack", "read_cold_json"),
 ]
-# The label of each line of `quorate bench scale` that the page shows.
-SCALE_ROWS = {
-    "4 threads, 100 bytes": "4 threads",
-    "16 threads, 100 bytes": "16 threads",
-    "64 threads, 100 bytes": "64 threads",
-    "1 thread, 1024 bytes": "1 KiB per commit",
-    "1 thread, 4096 bytes": "4 KiB per commit",
-    "1 thread, 16384 bytes": "16 KiB per commit",
-    "1 thread, 131072 bytes": "128 KiB per commit",
-    "1 thread, 1024 MiB of pages": "1 GiB of pages",
-}
-# These lines all measure the same: one thread, 100 bytes, and 64 MiB of pages.
-SCALE_BASE = ["1 threads, 100 bytes", "1 thread, 100 bytes", "1 thread, 64 MiB of pages"]
 
 
 def measure_options(job: Job) -> Any:
@@ -74,21 +60,6 @@ def show_encryption(results: Any, sizes: Sizes) -> Table:
     return Table(text, ["Workload", "Time relative to no encryption"], rows)
 
 
-def measure_scale(job: Job) -> Any:
-    return job.runner.named(job.programs["quorate"], "bench", "scale", job.at, "--json", f"--seconds={job.sizes['seconds']}")
-
-
-def show_scale(results: Any, sizes: Sizes) -> Table:
-    keys = ["per_s", "p50_us", "p99_us", "cpu_us"]
-    usual = {key: statistics.median(results[name][key] for name in SCALE_BASE) for key in keys}
-    rows = [[label, *(number(results[name][key] / usual[key]) for key in keys)] for name, label in SCALE_ROWS.items()]
-    text = (
-        "Figures are relative to one thread that changes 100 bytes per commit in 64 MiB of pages. "
-        f"Each row uses a new volume and is the median of 5 rounds of {sizes['seconds'] / 5:g} s."
-    )
-    return Table(text, ["Variation", "Commit rate", "p50", "p99", "CPU time per commit"], rows)
-
-
 def measure_churn(job: Job) -> Any:
     minutes = f"--minutes={job.sizes['minutes']}"
     *samples, summary = job.runner.lines(job.programs["quorate"], "bench", "churn", job.at, "--json", minutes, "--times=100000")
@@ -114,5 +85,4 @@ def show_churn(results: Any, _: Sizes) -> Table:
 
 OPTIONS = Subject("options", measure_options, show_options, sizes={"rounds": (3, 1), "seconds": (2, 1)}, seconds=65)
 ENCRYPTION = Subject("encryption", measure_encryption, show_encryption, sizes={"rounds": (4, 1)}, seconds=25)
-SCALE = Subject("scale", measure_scale, show_scale, sizes={"seconds": (1, 1)}, seconds=45)
 CHURN = Subject("churn", measure_churn, show_churn, sizes={"minutes": (1.0, 0.3)}, seconds=65)
