@@ -7,7 +7,7 @@
 
 A side is quorate (this checkout), release (the last one), mirror, raid1c3, replicas, ext4, or NAME=DIR for a finished build with
 `quorate` and `libquorate_sqlite.so` in DIR. The first side is compared with the others. `benches/measure.py --list --only mirrors`
-shows the works and their sizes, and src/manual/performance.md explains the method.
+shows the works and their sizes, and benches/README.md explains the method.
 """
 
 import argparse
