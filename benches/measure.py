@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Measures the tables of src/manual/performance.md, and writes them, their charts and the README's figures.
+"""Measures the tables of src/manual/performance.md, and writes them, the README's figures and benches/results/README.md.
 
 The results of each table are stored in benches/results as soon as it is done. A table that fails keeps its old results, and the
-others continue. Use an idle machine; --list shows how long each table takes. Each row of the tables `library` and `mirrors` has a
+others continue. Use an idle machine; --list shows how long each table takes. Most tables consist of parts. Each part has a
 name, and is measured and stored like a table.
 """
 
@@ -40,11 +40,11 @@ from measuring.subject import Job, Sizes, Subject
 SUBJECTS = {
     subject.name: subject
     for subject in [
-        *[*equal_safety.SUBJECTS, engines.ENGINES, *mirrors.SUBJECTS, engines.LARGE_TABLES, databases.SQLITE, cluster.CLUSTER],
-        *[failures.MEMBERS, failures.REPAIR, failures.BACKUP, failures.SYNCHRONOUS, failures.SLOTS],
-        *[volume.ENCRYPTION, volume.OPTIONS, databases.WINDOW],
-        *[engines.SUSTAINED, volume.CHURN, cluster.ENDPOINT, *cold.SUBJECTS],
-        *[store.RUNS, small_store.SMALL],
+        *[*equal_safety.SUBJECTS, engines.ENGINES, engines.LARGE_TABLES, *mirrors.SUBJECTS],
+        *[cold.SPACE, databases.WINDOW, small_store.SMALL],
+        *[cluster.CLUSTER, failures.MEMBERS, failures.REPAIR, volume.OPTIONS, failures.SYNCHRONOUS],
+        *[engines.SUSTAINED, store.RUNS, databases.SQLITE, volume.CHURN, cold.SPEED, failures.SLOTS],
+        *[failures.BACKUP, volume.ENCRYPTION, cluster.ENDPOINT],
     ]
 }
 LOGS = build.TARGET / "measure"
@@ -67,7 +67,7 @@ def names(text: str) -> list[str]:
     for name in text.split(","):
         if not named(name):
             known = dict.fromkeys(word for subject in SUBJECTS.values() for word in [subject.group, subject.name] if word)
-            raise argparse.ArgumentTypeError(f"there is no table {name!r}; the tables and rows are {', '.join(known)}")
+            raise argparse.ArgumentTypeError(f"there is no table {name!r}; the tables and parts are {', '.join(known)}")
     return [subject.name for name in text.split(",") for subject in named(name)]
 
 
@@ -95,8 +95,8 @@ def arguments() -> argparse.Namespace:
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--list", action="store_true", help="show the tables with their times, sizes and needs")
     mode.add_argument("--build", action="store_true", help="build the benchmarks, and measure nothing")
-    mode.add_argument("--render", action="store_true", help="write tables and charts from the stored results")
-    mode.add_argument("--check", action="store_true", help="fail if a table or chart differs from the stored results")
+    mode.add_argument("--render", action="store_true", help="write the tables from the stored results")
+    mode.add_argument("--check", action="store_true", help="fail if a table differs from the stored results")
     mode.add_argument("--trial", type=Path, metavar="DIR", help="run with tiny sizes, and write to DIR, not to the repository")
     parser.add_argument("--at", type=Path, default="/var/tmp", metavar="DIR", help="a directory on the disk (default: %(default)s)")
     parser.add_argument("--only", type=names, action="extend", metavar="TABLES", help="these tables, separated by commas")
@@ -115,7 +115,7 @@ def show_list(subjects: list[Subject]) -> None:
     for subject in subjects:
         sizes = " ".join(f"{name}={default}" for name, (default, _) in subject.sizes.items())
         needs = f"; needs {', '.join(subject.needs)}" if subject.needs else ""
-        group = f"; a row of {subject.group}" if subject.group else ""
+        group = f"; a part of {subject.group}" if subject.group else ""
         print(f"{subject.name:<21}{subject.seconds:>4} s  {sizes}{group}{needs}")
     print(f"{'all':<21}{sum(subject.seconds for subject in subjects):>4} s")
 
@@ -193,11 +193,8 @@ def keep(root: Path, subject: Subject, result: results.Result) -> None:
 
 
 def write(root: Path) -> None:
-    files = pages.outdated(root, SUBJECTS)
-    for path, text in files.items():
+    for path, text in pages.outdated(root, SUBJECTS).items():
         results.replace(root / path, text)
-    if root == build.ROOT and files.keys() & pages.CHARTS.keys():
-        say("A chart has changed. For rustdoc, run: QUORATE_WRITE_LINKS=1 cargo test --test integration manual::")
 
 
 def check_disk(at: Path) -> None:

@@ -12,7 +12,6 @@ from .process import Failed
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
 ROCKSDB = Path(os.environ.get("ROCKSDB_LIB_DIR", TARGET / "rocksdb/lib")).resolve()
-POSTGRES_18 = TARGET / "postgresql18/bin"
 # Where .ci/servers installs MinIO.
 TESTS_MINIO = "/var/cache/quorate-ci/minio/bin"
 # Debian's Python can load extensions of SQLite.
@@ -69,11 +68,6 @@ CONDITIONS = {
     "md": (Path("/proc/mdstat").exists(), "md in the kernel (run `modprobe raid1`, or leave `mirror` out of --sides)"),
     "btrfs in the kernel": (Path("/sys/fs/btrfs").exists(), "btrfs in the kernel (run `modprobe btrfs`)"),
     "postgres": (bool(POSTGRES_SERVERS), "a server in /usr/lib/postgresql (install postgresql)"),
-    "postgres 18": (
-        (POSTGRES_18 / "postgres").exists(),
-        "PostgreSQL 18 where the account postgres can read it: "
-        + f"run `micromamba create -p {POSTGRES_18.parent} -c conda-forge postgresql=18`",
-    ),
     "rocksdb": (
         (ROCKSDB / "librocksdb.so").exists(),
         f"RocksDB 11.8 and libclang: run `micromamba create -p {TARGET}/rocksdb -c conda-forge rocksdb=11.8.1`, "

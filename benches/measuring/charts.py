@@ -8,7 +8,7 @@ WIDTH = 680
 RIGHT = 590
 
 
-def chart(panels: dict[str, Metric], footer: str = "quorate writes six copies, and the others write one.", left: int = 100) -> str:
+def chart(panels: dict[str, Metric], footer: str, left: int) -> str:
     """Draws one group of bars under each title, the best engine first. The bars begin at `left`."""
     lines = []
     top = 10
@@ -16,7 +16,7 @@ def chart(panels: dict[str, Metric], footer: str = "quorate writes six copies, a
         better = "higher" if metric.more_is_better else "lower"
         lines.append(f'<text x="10" y="{top + 14}" font-weight="bold">{title} ({better} is better)</text>')
         top += 24
-        values = {name: metric.medians[name] for name in metric.ranking() if name != "pages"}
+        values = {name: metric.medians[name] for name in metric.ranking()}
         for name, value in values.items():
             length = max(1, round((RIGHT - left) * value / max(values.values())))
             colour = "#1f5fa8" if name in OURS else "#b0b0b0"

@@ -25,8 +25,8 @@ LOOK = 0.0002
 WORKS = {"select-only": ("-S",), "tpcb-like": ()}
 # The label of each list of seconds.
 TIMES = {
-    "server": "next commit after the server is killed, s",
-    "serve": "next commit after `serve` is killed and a candidate takes over, s",
+    "server": "PostgreSQL killed: next commit, s",
+    "serve": "`serve` killed: next commit on a candidate, s",
     "replica": "first response from a new replica, s",
     "wake": "first response from a sleeping server, s",
 }
@@ -210,21 +210,21 @@ def measure(job: Job) -> Any:
 
 
 def show(results: Any, sizes: Sizes) -> Table:
-    def row(label: str, values: list[float], worst: Callable[[list[float]], float] = max) -> list[str]:
-        return [label, median(values), number(worst(values))]
+    def row(label: str, values: list[float]) -> list[str]:
+        return [label, f"{median(values)} (worst {number(max(values))})"]
 
     lag = results["lag"]
     rows = [row(label, results[name]) for name, label in TIMES.items()]
-    rows.append(["replica lag, ms (p50 and p99)", number(lag["p50"] * 1e3), number(lag["p99"] * 1e3)])
+    lag_ms = f"{number(lag['p50'] * 1e3)} (p99 {number(lag['p99'] * 1e3)})"
+    rows.append([f"replica lag at {number(lag['rate'])} transactions/s, ms", lag_ms])
     for past in results["past"]:
         rows.append(row(f"first response with `--at`, {number(past['bytes'] / 1e6)} MB database, s", past["seconds"]))
     text = (
-        f"PostgreSQL {results['version']} and pgbench at scale {sizes['scale']}, without TLS, in {sizes['rounds']} rounds. Each kill "
-        f"follows a checkpoint and {sizes['seconds']} s of load from {CLIENTS} clients; more log takes longer to recover. Replicas are "
-        f"measured at {number(lag['rate'])} transactions per second. Past states are taken after a checkpoint. Times in seconds "
-        "include starting `psql` and logging in."
+        f"PostgreSQL {results['version']} runs pgbench at scale {sizes['scale']} without TLS, in {sizes['rounds']} rounds. Its times "
+        f"include starting `psql`. Past states and kills follow a checkpoint, and kills also {sizes['seconds']} s of load from "
+        f"{CLIENTS} clients; more log takes longer to recover."
     )
-    return Table(text, ["Measurement", "Median", "Worst"], rows)
+    return Table(text, ["Measurement", "Result"], rows)
 
 
 def measure_endpoint(job: Job) -> Any:
@@ -246,8 +246,8 @@ def show_endpoint(results: Any, sizes: Sizes) -> Table:
 
     rows = [[work, median(one["direct"] for one in results[work]), ratio(work, "tcp"), ratio(work, "unix")] for work in WORKS]
     text = (
-        f"PostgreSQL {results['version']} and pgbench at scale {sizes['scale']}, with {CLIENTS} clients and without TLS. The three "
-        f"routes alternate every {sizes['seconds']} s for {sizes['rounds']} rounds. Endpoint throughput is relative to a direct "
+        f"**Endpoints:** PostgreSQL {results['version']} and pgbench at scale {sizes['scale']}, with {CLIENTS} clients and without TLS. "
+        f"The three routes alternate every {sizes['seconds']} s for {sizes['rounds']} rounds. Endpoint throughput is relative to a direct "
         "TCP connection, and is shown as the median and range."
     )
     return Table(text, ["Workload", "Direct, transactions/s", "TCP endpoint", "Unix socket endpoint"], rows)
@@ -259,6 +259,7 @@ ENDPOINT = Subject(
     show_endpoint,
     sizes={"rounds": (9, 1), "seconds": (1, 1), "scale": (7, 1)},
     seconds=65,
+    is_detail=True,
     needs=("root", "fuse", "postgres"),
 )
 CLUSTER = Subject(
@@ -267,5 +268,6 @@ CLUSTER = Subject(
     show,
     sizes={"rounds": (5, 1), "seconds": (3, 1), "scale": (7, 1), "large": (100, 2)},
     seconds=160,
+    group="failures",
     needs=("root", "fuse", "postgres"),
 )

@@ -23,10 +23,10 @@ def rows(results: Any, labels: dict[str, str]) -> list[list[str]]:
 
 def show_space(results: Any, sizes: Sizes) -> Table:
     labels = {
-        "log": f"per byte of log, {sizes['mb']:,} MB of incompressible pages",
-        "rows": f"per byte of keys and values, {sizes['rows']:,} synthetic JSON orders",
+        "log": f"bytes per byte of log, {sizes['mb']:,} MB of incompressible pages",
+        "rows": f"bytes per byte of keys and values, {sizes['rows']:,} synthetic JSON orders",
     }
-    return Table("Bytes on disk after closing the volume. The orders are loaded in key order and compressed.", HEAD, rows(results, labels))
+    return Table("Bytes on disk are counted after closing. The orders are loaded in key order and compressed.", HEAD, rows(results, labels))
 
 
 def show_speed(results: Any, sizes: Sizes) -> Table:
@@ -43,11 +43,15 @@ def show_speed(results: Any, sizes: Sizes) -> Table:
         "p99 of 16": "commit p99 relative to no encoding, 16 threads",
         "p99 of 1": "commit p99 relative to no encoding, 1 thread",
     }
-    text = f"Medians of {sizes['rounds']} rounds on {sizes['mb']:,} MB of pages, excluding the first half of the reads."
+    text = (
+        f"**Erasure coding:** medians of {sizes['rounds']} rounds on {sizes['mb']:,} MB of pages, excluding the first half of the "
+        "reads. With one directory missing, a third of all reads must be decoded. Encoding 1 GiB as `2+4` reads two copies, writes "
+        "3 GiB, and verifies the result on disk."
+    )
     return Table(text, HEAD, rows(results, labels))
 
 
-SUBJECTS = [
-    Subject("coldspace", partial(measure, "space"), show_space, sizes={"mb": (1500, 30), "rows": (10_000_000, 1000)}, seconds=180),
-    Subject("coldspeed", partial(measure, "speed"), show_speed, sizes={"mb": (512, 30), "rounds": (3, 1)}, seconds=420),
-]
+SPACE = Subject(
+    "coldspace", partial(measure, "space"), show_space, sizes={"mb": (1500, 30), "rows": (10_000_000, 1000)}, seconds=180, group="space"
+)
+SPEED = Subject("coldspeed", partial(measure, "speed"), show_speed, sizes={"mb": (512, 30), "rounds": (3, 1)}, seconds=420, is_detail=True)

@@ -45,9 +45,10 @@ def measure_sqlite(job: Job) -> Any:
 
 def show_sqlite(results: Any, sizes: Sizes) -> Table:
     text = (
-        f"SQLite {results['version']['text']}, called from Python, with {sizes['scale'] * 100_000:,} synthetic JSON orders. "
+        f"**SQLite** {results['version']['text']}, called from Python, with {sizes['scale'] * 100_000:,} synthetic JSON orders. "
         f"On plain files it uses WAL and `synchronous=FULL`. Means of {8 * sizes['rounds']} alternating rounds of {ROUND} s "
-        f"({2 * sizes['rounds']} for selects)."
+        f"({2 * sizes['rounds']} for selects). Inserts into plain files are slower right after the volume's turn, so their ratio "
+        "favors the volume. Space is measured immediately after closing the database, so it includes unreclaimed log."
     )
     rows = []
     for name, (label, _, _) in SQLITE_ROWS.items():
@@ -86,20 +87,22 @@ def measure_window(job: Job) -> Any:
 
 def show_window(results: Any, sizes: Sizes) -> Table:
     text = (
-        f"pgbench (tpcb-like) runs at scale {sizes['scale']} for {sizes['seconds']} s, followed by a checkpoint. "
-        "A longer run would spread the checkpoint's cost over more transactions."
+        f"History is what pgbench at scale {sizes['scale']} adds to the history window in {sizes['seconds']} s, with one "
+        "checkpoint. A longer run would spread the checkpoint's cost."
     )
-    labels = {"slow": f"4 clients, {RATE} transactions per second", "fast": "16 clients at full speed"}
-    rows = [[label, number(results[name]["log_bytes"] / results[name]["transactions"] / 1e3)] for name, label in labels.items()]
-    return Table(text, ["Workload", "History per transaction and copy, KB"], rows)
+    labels = {"slow": f"4 clients at {RATE}/s", "fast": "16 clients at full speed"}
+    kb = {label: results[name]["log_bytes"] / results[name]["transactions"] / 1e3 for name, label in labels.items()}
+    rows = [[f"history per transaction and copy, {label}, KB", number(value)] for label, value in kb.items()]
+    return Table(text, ["Measurement", "Six copies"], rows)
 
 
-SQLITE = Subject("sqlite", measure_sqlite, show_sqlite, sizes={"rounds": (3, 1), "scale": (20, 1)}, seconds=30, needs=(PYTHON,))
+SQLITE = Subject("sqlite", measure_sqlite, show_sqlite, sizes={"rounds": (3, 1), "scale": (20, 1)}, seconds=30, needs=(PYTHON,), is_detail=True)
 WINDOW = Subject(
     "window",
     measure_window,
     show_window,
     sizes={"seconds": (12, 1), "scale": (5, 1)},
     seconds=40,
+    group="space",
     needs=("root", "fuse", "unshare", "pgbench"),
 )

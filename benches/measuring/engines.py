@@ -11,39 +11,26 @@ from .subject import Job, Sizes, Subject, Table, number
 
 NAMES = {"rocksdb": "RocksDB", "lmdb": "LMDB", "sqlite": "SQLite"}
 # These write six copies.
-OURS = ("quorate", "pages", "floor")
+OURS = ("quorate", "floor")
+GROUP = "peers"
+PEERS = "quorate,floor,rocksdb,fjall,lmdb,redb,sqlite"
 
 # The label of each metric that the page shows.
 SHORT = {
     "commit_1 p50": "single commit, p50",
-    "commit_1 p99": "single commit, p99",
     "commit_16": "commits from 16 threads",
-    "commit_16_grouped": "16 threads, batched by the application",
-    "pipelined_64": "64 commits in flight",
+    "commit_16_grouped": "the same, batched by the application",
     "transactions": "transactions of 100 inserts",
-    "mixed_90_10": "16 threads, nine reads per commit",
-    "put_8_pages p50": "commit of 8 large values, p50",
     "batch_load": "commits of 64 large values",
-    "read_hot 1 thread": "cached read of a large value",
     "read_cold p50": "cold read of a large value, p50",
-    "read_cold p99": "cold read of a large value, p99",
     "reopen_after_kill": "open after a kill",
-    "open_journal full": "open after a kill, full journal (175,000 inserts)",
-    "open_journal merged": "open after a kill, journal merged",
-    "read_at full": "`read_at`, full journal",
-    "read_at merged": "`read_at`, journal merged",
 }
 LOADS = {
     "load random": "load in random order",
-    "load sorted": "load in key order",
-    "load random, on disk": "space after the random load",
-    "load sorted, on disk": "space after the sorted load",
-    "scan after a random load": "scan after the random load",
-    "scan after a burst": "first scan after a burst of inserts",
-    "get_hot 1 thread": "cached read, 64 per transaction",
+    "load random, on disk": "space after that load",
+    "scan after a random load": "cached scan",
     "get_hot alone": "cached read, one per transaction",
     "get_cold p50": "cold read, p50",
-    "get_cold p99": "cold read, p99",
 }
 
 # The label of each sustained workload.
@@ -67,8 +54,9 @@ class Metric(NamedTuple):
 
 
 def metric(results: Any, name: str) -> Metric:
+    """Leaves out `pages`, a volume without tables, which is no rival of the other engines."""
     work = results["works"][name]
-    medians = {NAMES.get(engine, engine): statistics.median(rounds) for engine, rounds in work["rounds"].items()}
+    medians = {NAMES.get(engine, engine): statistics.median(rounds) for engine, rounds in work["rounds"].items() if engine != "pages"}
     return Metric(work["unit"], work["more_is_better"], medians)
 
 
@@ -105,17 +93,23 @@ def table(results: Any, labels: dict[str, str], text: str) -> Table:
         best = cells[one.ranking()[0]]
         cells |= {engine: f"**{best}**" for engine in one.ranking() if cells[engine] == best}
         rows.append([f"{label}, {one.unit}", *(cells.get(engine, "-") for engine in engines)])
-    return Table(f"{text} Versions: {', '.join(results['versions'].values())}.", ["Workload", *engines], rows)
+    return Table(text, ["Workload", *engines], rows)
 
 
 def show_short(results: Any, sizes: Sizes) -> Table:
-    text = f"Medians of {sizes['rounds']} rounds of {sizes['seconds']} s. Each commit inserts a 100-byte value."
-    return table(results, SHORT, f"{text} Large values are 16 KiB each and total {sizes['data-mib']} MiB.")
+    text = (
+        f"Versions: {', '.join(results['versions'].values())}. Medians of {sizes['rounds']} rounds of {sizes['seconds']} s. "
+        f"Values have 100 bytes. Large ones have 16 KiB, and total {sizes['data-mib']} MiB."
+    )
+    return table(results, SHORT, text)
 
 
 def show_loads(results: Any, sizes: Sizes) -> Table:
-    text = f"The table has {sizes['entries']:,} entries of 116 bytes. Medians of {sizes['rounds']} rounds."
-    return table(results, LOADS, f"{text} Engines get {sizes['settle']} s for background work before space is measured.")
+    text = (
+        f"The last {len(LOADS)} rows have {sizes['rounds']} rounds on {sizes['entries']:,} entries of 116 bytes. "
+        f"Space is measured after {sizes['settle']} s, and includes preallocated space and unreclaimed log."
+    )
+    return table(results, LOADS, text)
 
 
 def show_sustained(results: Any, sizes: Sizes) -> Table:
@@ -136,19 +130,21 @@ def show_sustained(results: Any, sizes: Sizes) -> Table:
 
 ENGINES = Subject(
     "engines",
-    lambda job: measure(job, SHORT),
+    lambda job: measure(job, SHORT, f"--peers={PEERS},raft-engine"),
     show_short,
     sizes={"rounds": (3, 1), "seconds": (0.5, 0.05), "data-mib": (32, 2)},
     seconds=260,
+    group=GROUP,
     needs=("rocksdb",),
     package="peers",
 )
 LARGE_TABLES = Subject(
     "loads",
-    lambda job: measure(job, LOADS, "--peers=quorate,floor,rocksdb,fjall,lmdb,redb,sqlite"),
+    lambda job: measure(job, LOADS, f"--peers={PEERS}"),
     show_loads,
     sizes={"rounds": (3, 1), "seconds": (0.5, 0.05), "entries": (1_000_000, 20_000), "settle": (2, 0)},
     seconds=250,
+    group=GROUP,
     needs=("rocksdb",),
     package="peers",
 )
@@ -158,6 +154,7 @@ SUSTAINED = Subject(
     show_sustained,
     sizes={"rounds": (1, 1), "seconds": (60.0, 0.4), "entries": (2_000_000, 20_000)},
     seconds=540,
+    is_detail=True,
     needs=("rocksdb",),
     package="peers",
 )

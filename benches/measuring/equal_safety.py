@@ -12,6 +12,7 @@ from .subject import Job, Sizes, Subject, Table, number
 GROUP = "library"
 WORKLOADS = ("lone", "threads", "overwrites")
 NAMES = {"rocksdb": "RocksDB"}
+TAILS = ("p99", "p99.9")
 
 
 def measure(work: Work, job: Job) -> Any:
@@ -28,16 +29,16 @@ def summary(rows: list[Row]) -> list[Table]:
     def cells(row: Row, name: str, side: Figures) -> list[str]:
         is_ours = side is row.ours
         ratio = "-" if is_ours else tables.speed_ratio(row, name)
-        latencies = [number(side[quantile]["all"]) for quantile in embedded.QUANTILES]
+        latencies = [number(side[quantile]["all"]) for quantile in TAILS]
         written = number(sum(side["written_bytes"]) / sum(side["count"]) / 1e3)
-        return [row.work if is_ours else "", side_name(name), number(tables.rate(side)), ratio, *latencies, written, tables.rewrites(row, side)]
+        return [row.work if is_ours else "", side_name(name), number(tables.rate(side)), ratio, *latencies, written]
 
+    least = min(rows, key=lambda row: row.ours["rewrites"])
     text = (
-        "Sustained durable commits of 100-byte values on three modeled cloud disks. "
-        f"{storage.CLOUD.description()} The store has its default blocks. Ratios are quorate's rate to the side's, with 95% "
-        "confidence intervals. Below 1 quorate is slower. Bytes are per commit, summed over the disks."
+        f"Sustained durable commits of 100-byte values. {storage.CLOUD.description()} The store has its default blocks, and rewrote "
+        f"its log at least {tables.rewrites(least, least.ours)}. Bytes are per commit, summed over the disks."
     )
-    head = ["Workload", "Side", "Rate, /s", "Ratio", *(f"{name}, ms" for name in embedded.QUANTILES), "KB written", "Log rewritten"]
+    head = ["Modeled cloud disks", "Side", "Rate, /s", "Speedup of quorate", *(f"{name}, ms" for name in TAILS), "KB written"]
     return [Table(text, head, [cells(row, name, side) for row in rows for name, side in row.sides.items()])]
 
 

@@ -11,17 +11,11 @@ from .subject import Job, Sizes, Subject, Table, median, number
 FILE_SYSTEMS = ("root", "loop", "losetup", "mkfs.ext4", "fsfreeze")
 MIB = 1 << 20
 
-# The label of each result of benches/members.rs.
+# The label of each result of benches/members.rs that the page shows.
 MEMBER_ROWS = {
-    "acknowledged to read, 1 waiting": "visibility delay with 1 member, µs",
-    "acknowledged to read, 5 waiting": "visibility delay with 5 members, µs",
-    "a commit with 15 members": "commit latency with 15 members, relative to none",
-    "killed with 2 GiB": "failover from a killed writer with 2 GiB of memory, ms",
-    "killed with a full journal": "failover from a killed writer with a full journal, ms",
-    "killed while it hangs on a disk": "failover from a writer killed during hung I/O, ms",
-    "stopped": "failover from a stopped writer, ms",
-    "stopped beside a frozen AZ": "failover from a stopped writer with one directory frozen, ms",
-    "hand-over": "commit pause during a handover, ms",
+    "killed with 2 GiB": "member failover: killed writer with 2 GiB of memory, ms",
+    "stopped beside a frozen AZ": "member failover: stopped writer, one directory frozen, ms",
+    "hand-over": "member handover, ms",
 }
 
 
@@ -34,14 +28,9 @@ def measure_members(job: Job) -> Any:
 
 
 def show_members(results: Any, sizes: Sizes) -> Table:
-    def row(label: str, result: dict[str, float], unit: float = 1.0) -> list[str]:
-        return [label, number(result["p50"] / unit), f"{number(result['p10'] / unit)} to {number(result['p90'] / unit)}"]
-
-    # Results that are older than a row do not have it.
-    rows = [row(label, results[name]) for name, label in MEMBER_ROWS.items() if name in results]
-    idle = f"first commit after {sizes['pause']} idle seconds, relative to normal"
-    rows.append(row(idle, results["the first after a pause"], results["a commit"]["p50"]))
-    return Table(f"Each failover and handover is measured {sizes['rounds']} times.", ["Measurement", "p50", "p10 to p90"], rows)
+    rows = [[label, f"{number(results[name]['p50'])} (p90 {number(results[name]['p90'])})"] for name, label in MEMBER_ROWS.items()]
+    text = f"Members have {sizes['rounds']} rounds, and a failover ends with the new writer's first commit."
+    return Table(text, ["Measurement", "Result"], rows)
 
 
 def measure_repair(job: Job) -> Any:
@@ -50,17 +39,17 @@ def measure_repair(job: Job) -> Any:
 
 
 def show_repair(results: Any, sizes: Sizes) -> Table:
-    def rates(*keys: str) -> list[str]:
-        return [number(results[key] / MIB) for key in keys]
+    def beside(key: str, baseline: str) -> str:
+        return f"{number(results[key] / MIB)} (baseline {number(results[baseline] / MIB)})"
 
     rows = [
-        ["rebuilding a directory (two copies), MiB/s of log", *rates("rebuild_per_s", "floor_copy_per_s")],
-        ["rebuilding while 16 threads commit, MiB/s", *rates("rebuild_beside_per_s"), ""],
-        ["commit p99 relative to no repair", number(results["commit_p99_x"]), ""],
-        ["scrub, MiB/s across all copies", *rates("scrub_per_s", "floor_read_per_s")],
+        ["rebuilding a directory, MiB/s of log", beside("rebuild_per_s", "floor_copy_per_s")],
+        ["rebuilding while 16 threads commit, MiB/s", number(results["rebuild_beside_per_s"] / MIB)],
+        ["commit p99 relative to no repair", number(results["commit_p99_x"])],
+        ["scrub, MiB/s across all copies", beside("scrub_per_s", "floor_read_per_s")],
     ]
-    text = f"Medians of {sizes['rounds']} rounds on {sizes['mib']:,} MiB of log. The baseline only copies and reads with `O_DIRECT`."
-    return Table(text, ["Measurement", "quorate", "Baseline"], rows)
+    text = f"Repair has {sizes['rounds']} rounds on {sizes['mib']:,} MiB of log; its baseline only copies or reads with `O_DIRECT`."
+    return Table(text, ["Measurement", "Result"], rows)
 
 
 def measure_slots(job: Job) -> Any:
@@ -79,7 +68,12 @@ def show_slots(results: Any, sizes: Sizes) -> Table:
     for name in ["commit, 1 thread", "commit, 16 threads", "cold read"]:
         rounds = list(zip(results[name]["ill"], results[name]["healthy"], strict=True))
         rows.append([name, *(median(ill[quantile] / healthy[quantile] for ill, healthy in rounds) for quantile in [0, 1])])
-    text = f"Latency is relative to a healthy volume. Medians of {sizes['rounds']} alternating rounds of {sizes['seconds']} s."
+    text = (
+        f"**Hung and slow disks:** latency relative to a healthy volume, in medians of {sizes['rounds']} alternating rounds of "
+        f"{sizes['seconds']} s. For the commits, one copy's file system is frozen and another's device is limited to 20 writes per "
+        "second. Each commit must then wait for all four remaining copies, which on a shared disk can still be faster than writing "
+        "six. For the read, one device is limited to 200 reads per second."
+    )
     return Table(text, ["Workload", "p50", "p99"], rows)
 
 
@@ -119,8 +113,8 @@ def show_backup(results: Any, sizes: Sizes) -> Table:
         rows.append([f"time to first page when restoring from the {store} bucket, s", number(restore["first_page_s"])])
         rows.append([f"full restore from the {store} bucket, MiB/s", number(restore["mib"] / restore["whole_s"])])
     text = (
-        "The *near* bucket is MinIO on the same machine. The *far* bucket adds 20 ms per request and is limited to 50 MiB/s. "
-        f"`rpo` is 1 s. A volume of {sizes['mib']:,} MiB is restored once from each."
+        "**Backups:** the *near* bucket is MinIO on the same machine. The *far* bucket adds 20 ms per request and is limited to "
+        f"50 MiB/s. `rpo` is 1 s. A volume of {sizes['mib']:,} MiB is restored once from each."
     )
     return Table(text, ["Measurement", "Result"], rows)
 
@@ -131,10 +125,7 @@ def show_synchronous(results: Any, _sizes: Sizes) -> Table:
         ["plain write to the bucket, p50, ms", *(number(store["bare_us"] / 1000) for store in stores)],
         ["commit p50 relative to that write, 1 thread", *(number(store["one_us"] / store["bare_us"]) for store in stores)],
         ["commit p50 relative to that write, 16 threads", *(number(store["sixteen_us"] / store["bare_us"]) for store in stores)],
-        ["standby lag, p50, s", *(median(store["lags_s"]) for store in stores)],
         ["loss of the primary to next commit (one run), s", *(number(store["fail_over_s"]) for store in stores)],
-        ["manual promotion (one run), s", *(number(store["promotion_s"]) for store in stores)],
-        ["requests per promotion", *(str(store["promotion_requests"]) for store in stores)],
     ]
     text = (
         "The *near* bucket is MinIO on the same machine. The *far* bucket adds 50 ms to writes and "
@@ -149,6 +140,7 @@ MEMBERS = Subject(
     show_members,
     sizes={"rounds": (5, 1), "pause": (10, 1)},
     seconds=95,
+    group="failures",
     needs=FILE_SYSTEMS,
 )
 REPAIR = Subject(
@@ -157,6 +149,7 @@ REPAIR = Subject(
     show_repair,
     sizes={"mib": (768, 256), "rounds": (3, 1), "seconds": (1, 1)},
     seconds=80,
+    group="failures",
 )
 SLOTS = Subject(
     "slots",
@@ -164,6 +157,7 @@ SLOTS = Subject(
     show_slots,
     sizes={"rounds": (5, 1), "seconds": (0.8, 0.2)},
     seconds=50,
+    is_detail=True,
     needs=(*FILE_SYSTEMS, "blkio", "rocksdb"),
     package="peers",
 )
@@ -173,6 +167,7 @@ BACKUP = Subject(
     show_backup,
     sizes={"rounds": (3, 1), "mib": (256, 16)},
     seconds=75,
+    is_detail=True,
     needs=("minio", "mc"),
 )
 SYNCHRONOUS = Subject(

@@ -1,34 +1,25 @@
-"""Makes the text of the page, the README and the charts from the stored results."""
+"""Makes the text of the page, the README and the details from the stored results."""
 
 import re
 import textwrap
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from . import equal_safety, headline, machine, mirrors, results
-from .charts import chart
 from .comparison import tables
-from .engines import metric
 from .process import Failed
 from .subject import Subject, Table
 
 PAGE = "src/manual/performance.md"
 README = "README.md"
-COSTS = f"{results.DIRECTORY}/README.md"
+DETAILS = f"{results.DIRECTORY}/README.md"
 COLUMNS = 130
 BLOCK = re.compile(r"<!-- table (\w+) -->\n(.*?)<!-- end -->", re.DOTALL)
-# The tables of each group of subjects.
-SUMMARIES = {equal_safety.GROUP: equal_safety.summary, mirrors.GROUP: tables.summary}
-# The subject of each chart, and the metric under each of its titles.
-CHARTS = {
-    "src/manual/pictures/chart_commits.svg": (
-        "engines",
-        {"One durable insert, p50 in µs": "commit_1 p50", "Durable inserts per second from 16 threads": "commit_16"},
-    ),
-    "src/manual/pictures/chart_loads.svg": (
-        "loads",
-        {"Entries loaded per second, in random order": "load random", "Entries scanned per second": "scan after a random load"},
-    ),
+# The tables of each comparison. The subjects of any other group are joined into one table.
+SUMMARIES: dict[str, Callable[[list[tables.Row]], list[Table]]] = {
+    equal_safety.GROUP: equal_safety.summary,
+    mirrors.GROUP: partial(tables.summary, is_brief=True),
 }
 
 
@@ -44,6 +35,12 @@ def markdown(table: Table) -> str:
     return "\n".join([paragraph(table.text), "", row(table.head), rule, *map(row, table.rows)])
 
 
+def commands(group: str, stored: list[results.Result]) -> list[str]:
+    """A group's command stands for those of its subjects, unless they have changed a size."""
+    own = [result["command"] for result in stored]
+    return [f"benches/measure.py --only {group}", *(command for command in own if "--set" in command)] if group else own
+
+
 def source(commands: list[str], stored: list[results.Result], machines: dict[str, int]) -> str:
     """The note below a table: where, when and how it was measured."""
     used = sorted({machines[machine.description(result["machine"])] for result in stored})
@@ -51,19 +48,27 @@ def source(commands: list[str], stored: list[results.Result], machines: dict[str
     return f"Machine {' and '.join(map(str, used))}, {date}: " + ",\n".join(f"`{command}`" for command in commands)
 
 
-def block(subject: Subject, result: results.Result, machines: dict[str, int]) -> str:
-    table = subject.show(result["results"], result["sizes"])
-    return "\n\n".join([markdown(table), source([result["command"]], [result], machines)])
+def joined(parts: list[Table]) -> Table:
+    """One table with the texts, columns and rows of all parts. Columns are matched by their titles."""
+    columns = list(dict.fromkeys(title for part in parts for title in part.head[1:]))
+    rows = [dict(zip(["", *part.head[1:]], row, strict=True)) for part in parts for row in part.rows]
+    cells = [[row.get(title, "-") for title in ["", *columns]] for row in rows]
+    return Table(" ".join(part.text for part in parts), [parts[0].head[0], *columns], cells)
+
+
+def block(subjects: list[Subject], stored: dict[str, results.Result], machines: dict[str, int]) -> str:
+    """The table of one subject, or of a group."""
+    own = [stored[subject.name] for subject in subjects]
+    table = joined([subject.show(result["results"], result["sizes"]) for subject, result in zip(subjects, own, strict=True)])
+    return "\n\n".join([markdown(table), source(commands(subjects[0].group, own), own, machines)])
 
 
 def group_block(group: str, stored: list[results.Result], machines: dict[str, int], show: Callable[[list[tables.Row]], list[Table]]) -> str:
     """Tables of a comparison, with the rows whose results are stored."""
-    command = f"benches/measure.py --only {group}"
     if not stored:
-        return f"No results are stored. `{command}` measures them."
+        return f"No results are stored. `benches/measure.py --only {group}` measures them."
     rows = [tables.Row(**result["results"], sizes=result["sizes"]) for result in stored]
-    commands = [command, *(result["command"] for result in stored if "--set" in result["command"])]
-    return "\n\n".join([*map(markdown, show(rows)), source(commands, stored, machines)])
+    return "\n\n".join([*map(markdown, show(rows)), source(commands(group, stored), stored, machines)])
 
 
 def filled(path: Path, names: list[str], blocks: dict[str, str]) -> str:
@@ -89,22 +94,26 @@ def render(root: Path, subjects: dict[str, Subject]) -> dict[str, str]:
     for name in stored.keys() - subjects.keys():
         raise Failed(f"{results.DIRECTORY}/{name}.json belongs to no table: remove it")
     machines = machine.numbered(result["machine"] for result in stored.values())
-    blocks = {name: block(subjects[name], result, machines) for name, result in stored.items() if not subjects[name].group}
+    parts: dict[str, list[Subject]] = {}
+    for name, subject in subjects.items():
+        if name in stored and subject.group not in SUMMARIES:
+            parts.setdefault(subject.group or name, []).append(subject)
+    blocks = {name: block(some, stored, machines) for name, some in parts.items()}
+    details = [blocks.pop(name) for name, some in parts.items() if some[0].is_detail]
     blocks["machines"] = "\n".join(f"- Machine {number}: {text}." for text, number in machines.items())
     readme = {}
     if summary := headline.headline(stored):
         readme["headline"] = "\n\n".join([*map(markdown, summary[0]), paragraph(summary[1])])
     rows = {group: [stored[name] for name in subjects if subjects[name].group == group and name in stored] for group in SUMMARIES}
     blocks |= {group: group_block(group, rows[group], machines, show) for group, show in SUMMARIES.items()}
-    groups = list({subject.group for subject in subjects.values() if subject.group})
-    alone = [name for name, subject in subjects.items() if not subject.group]
-    files = {PAGE: filled(root / PAGE, ["machines", *groups, *alone], blocks), README: filled(root / README, ["headline"], readme)}
-    intro = paragraph(f"These are the details of the comparison in [the performance page](../../{PAGE}), which also lists the machines.")
+    names = dict.fromkeys(subject.group or name for name, subject in subjects.items() if not subject.is_detail)
+    files = {PAGE: filled(root / PAGE, ["machines", *names], blocks), README: filled(root / README, ["headline"], readme)}
+    intro = paragraph(
+        f"These figures add to [the performance page](../../{PAGE}), which lists the machines. "
+        "[Benchmarks](../README.md) explains the methods."
+    )
     costs = group_block(mirrors.GROUP, rows[mirrors.GROUP], machines, tables.details)
-    files[COSTS] = f"# Costs of databases\n\n{intro}\n\n{costs}\n"
-    for path, (name, panels) in CHARTS.items():
-        if name in stored:
-            files[path] = chart({title: metric(stored[name]["results"], work) for title, work in panels.items()})
+    files[DETAILS] = "\n\n".join(["# Detailed results", intro, "## Costs of databases", costs, "## Other tables", *details]) + "\n"
     return files
 
 

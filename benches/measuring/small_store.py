@@ -60,8 +60,8 @@ def show(results: Any, sizes: Sizes) -> Table:
 
     rows = [[label.format(**sizes), *(cell(results[engine][name], unit) for engine in ENGINES)] for name, (label, unit) in FIGURES.items()]
     text = (
-        "Each figure is what the engine adds to a program without one, with default options and features. quorate has six copies, "
-        f"and the others have one. The read is from the store with 1 MB, and its figures are medians of {sizes['rounds']} runs."
+        "Each figure is what the engine adds to a program, with default options and features. The read is from the store with 1 MB, "
+        f"and is the median of {sizes['rounds']} runs."
     )
     return Table(text, ["Cost", *ENGINES], rows)
 

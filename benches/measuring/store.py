@@ -43,8 +43,8 @@ def show_runs(results: Any, sizes: Sizes) -> Table:
     figures["close, s"] = [run["close"] for run in both]
     figures["reopen and first read, s"] = [run["open"] + run["first read"] for run in both]
     rows = [[label, number(before), number(after)] for label, (before, after) in figures.items()]
-    text = f"CPU time across all threads for a table built from {sizes['rows']:,} random inserts of 8-byte values, measured once."
+    text = f"**A large table:** CPU time across all threads, after {sizes['rows']:,} random inserts of 8-byte values, measured once."
     return Table(text, ["Measurement", "Before the merge", "After the merge"], rows)
 
 
-RUNS = Subject("runs", measure_runs, show_runs, sizes={"rows": (10_000_000, 20_000)}, seconds=240)
+RUNS = Subject("runs", measure_runs, show_runs, sizes={"rows": (10_000_000, 20_000)}, seconds=240, is_detail=True)

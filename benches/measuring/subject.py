@@ -1,4 +1,4 @@
-"""A subject is one table of the page: how it is measured, and how its results are shown."""
+"""A subject is one table, or some rows of one: how it is measured, and how its results are shown."""
 
 import math
 import statistics
@@ -46,8 +46,10 @@ class Subject:
     package: str = "quorate"
     # Further keys of `PACKAGES` in build.py.
     more_packages: tuple[str, ...] = ()
-    # The table that it shares with other subjects, if it is only a row.
+    # The table that it shares with other subjects, if it is only a part of one.
     group: str = ""
+    # Its table is for contributors, in benches/results/README.md, and not on the page.
+    is_detail: bool = False
     # Results with smaller sizes than these are for `--trial` only.
     least: Sizes = field(default_factory=dict)
 

@@ -56,7 +56,10 @@ def show_encryption(results: Any, sizes: Sizes) -> Table:
         "100 commits from each of 16 threads": "commits from 16 threads",
     }
     rows = [[label, number(results[name]["encrypted_us"] / results[name]["plain_us"])] for name, label in labels.items()]
-    text = f"Medians of alternating runs on {sizes['rounds']} pairs of 64 MiB volumes, using AWS-LC."
+    text = (
+        f"**Encryption:** medians of alternating runs on {sizes['rounds']} pairs of 64 MiB volumes, using AWS-LC. The pure Rust "
+        "cipher (feature `encrypt`) is slower. Pages are cached in decrypted form."
+    )
     return Table(text, ["Workload", "Time relative to no encryption"], rows)
 
 
@@ -71,9 +74,10 @@ def show_churn(results: Any, _: Sizes) -> Table:
     summary = results["summary"]
     samples = results["second_half"]
     text = (
-        f"{summary['live'] / 1e6:.0f} MB of pages are written {summary['user'] / summary['live']:.0f} times in "
+        f"**Continuous overwriting:** {summary['live'] / 1e6:.0f} MB of pages are written {summary['user'] / summary['live']:.0f} times in "
         f"{summary['seconds']:.0f} s, without a cache. A third of the writes are full pages, and the rest change 200 bytes. "
-        "Figures are medians over the second half of the run."
+        "Figures are medians over the second half of the run. Throttling keeps the log within its bound, whose fixed part dominates "
+        "in a volume this small. An append waits at most 100 ms, so the log can briefly exceed the bound on a busy disk."
     )
     rows = [
         ["pages written, MB/s", median(rate / 1e6 for rate in samples["user_per_s"])],
@@ -84,5 +88,5 @@ def show_churn(results: Any, _: Sizes) -> Table:
 
 
 OPTIONS = Subject("options", measure_options, show_options, sizes={"rounds": (3, 1), "seconds": (2, 1)}, seconds=65)
-ENCRYPTION = Subject("encryption", measure_encryption, show_encryption, sizes={"rounds": (4, 1)}, seconds=25)
-CHURN = Subject("churn", measure_churn, show_churn, sizes={"minutes": (1.0, 0.3)}, seconds=65)
+ENCRYPTION = Subject("encryption", measure_encryption, show_encryption, sizes={"rounds": (4, 1)}, seconds=25, is_detail=True)
+CHURN = Subject("churn", measure_churn, show_churn, sizes={"minutes": (1.0, 0.3)}, seconds=65, is_detail=True)

@@ -7,6 +7,7 @@ import os
 import sys
 import tempfile
 import unittest
+from dataclasses import replace
 from pathlib import Path
 from unittest import mock
 
@@ -65,6 +66,23 @@ class Measure(unittest.TestCase):
         page = pages.render(self.root, self.subjects)[pages.PAGE]
         self.assertIn("- Machine 2: 999 ", page)
         self.assertIn("Machine 2, 2020-01-02: `benches/measure.py --only a`", page)
+
+    def test_the_subjects_of_a_group_share_a_table_and_a_command(self):
+        results.replace(self.page, "<!-- table machines -->\n<!-- end -->\n<!-- table both -->\n<!-- end -->\n")
+        other = replace(good("b"), group="both", show=lambda *_: Table("More.", ["", "other"], [["size", "7"]]))
+        self.assertEqual(self.measure(replace(good("a"), group="both"), other), [])
+        for part in ["3 rounds. More.", "| | measured | other |", "| time | 12.5 | - |\n| size | - | 7 |", "--only both`"]:
+            self.assertIn(part, self.page.read_text())
+
+    def test_a_detail_is_written_beside_the_results_and_not_on_the_page(self):
+        results.replace(self.page, self.page.read_text().replace("<!-- table b -->\nold b\n<!-- end -->\n", ""))
+        self.assertEqual(self.measure(replace(good("b", 7), is_detail=True)), [])
+        self.assertIn("| time | 7.00 |", (self.root / pages.DETAILS).read_text())
+        self.assertNotIn("7.00", self.page.read_text())
+
+    def test_the_page_has_at_most_ten_tables(self):
+        page = (Path(__file__).resolve().parents[2] / pages.PAGE).read_text()
+        self.assertIn(page.count("\n|---|"), range(1, 11))
 
     def test_cpu_times_are_converted_to_seconds_and_the_first_is_kept(self):
         output = "a, b: 9.00s, with 500.00ms of CPU time\nc: 3.00s, with 2.00s of CPU time\nc: 1.00µs, with 1.00µs of CPU time\n"

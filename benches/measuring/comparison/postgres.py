@@ -1,7 +1,5 @@
 """PostgreSQL with pgbench."""
 
-from pathlib import Path
-
 from ..build import installed_postgres
 from ..process import free_port, password_flag
 from ..sides import OWN_MOUNTS, expect, wait_for
@@ -22,9 +20,9 @@ PEER_SETTINGS = {
 
 
 class Postgres(Server):
-    def __init__(self, place: Place, programs: Path | None = None) -> None:
+    def __init__(self, place: Place) -> None:
         super().__init__(place)
-        self.programs = programs or installed_postgres()
+        self.programs = installed_postgres()
         if place.side.quorate:
             volume = place.create_volume(f"--page-size={self.job.sizes['page']}KiB")
             self.ports.append(free_port())

@@ -79,15 +79,17 @@ def without_empty_columns(text: str, head: list[str], rows: list[list[str]]) -> 
     return Table(text, [head[column] for column in kept], [[row[column] for column in kept] for row in rows])
 
 
-def speeds(rows: list[Row]) -> Table:
+def speeds(rows: list[Row], is_brief: bool = False) -> Table:
+    """The performance page takes the brief form, because it explains ratios and the modeled disks once for all its tables."""
     first, *others = dict.fromkeys(name for row in rows for name in row.sides)
-    text = f"Speedup of {first} on {rows[0].disks}, with 95% confidence intervals. A value below 1 means that it is slower."
-    head = [rows[0].disks.capitalize(), first, *(f"Ratio to {name}" for name in others), "Mirror I/O ratio", "Log rewritten"]
-    cells = [
-        [row.work, speed(row, row.ours), *(speed_ratio(row, name) for name in others), operations_ratio(row), rewrites(row, row.ours)]
-        for row in rows
-    ]
-    return without_empty_columns(text + MODEL * (rows[0].disks == storage.MODELLED.label), head, cells)
+    text = f"Speedup of {first} on {rows[0].disks}"
+    head = [rows[0].disks.capitalize(), first, *(f"Ratio to {name}" for name in others)]
+    cells = [[row.work, speed(row, row.ours), *(speed_ratio(row, name) for name in others)] for row in rows]
+    if is_brief:
+        return without_empty_columns(f"{text}:", head, cells)
+    text += ", with 95% confidence intervals. A value below 1 means that it is slower." + MODEL * (rows[0].disks == storage.MODELLED.label)
+    cells = [[*some, operations_ratio(row), rewrites(row, row.ours)] for some, row in zip(cells, rows, strict=True)]
+    return without_empty_columns(text, [*head, "Mirror I/O ratio", "Log rewritten"], cells)
 
 
 def stalls(row: Row) -> Table:
@@ -124,8 +126,8 @@ def by_disks(rows: list[Row]) -> list[list[Row]]:
     return [[row for row in rows if row.disks == disks] for disks in dict.fromkeys(row.disks for row in rows)]
 
 
-def summary(rows: list[Row]) -> list[Table]:
-    return [*map(speeds, by_disks(rows)), *(stalls(row) for row in rows if "stalls" in row.ours)]
+def summary(rows: list[Row], is_brief: bool = False) -> list[Table]:
+    return [*(speeds(some, is_brief) for some in by_disks(rows)), *(stalls(row) for row in rows if "stalls" in row.ours)]
 
 
 def details(rows: list[Row]) -> list[Table]:

@@ -1,4 +1,4 @@
-"""The works that are compared. The performance page explains their sizes."""
+"""The works that are compared. benches/README.md explains the method."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -97,7 +97,6 @@ WORKS = {
         has_replicas=False,
     ),
     "pgload": Work("`pgbench -i`", Loads, LOAD, POSTGRES),
-    "pgload18": Work("`pgbench -i`, PostgreSQL 18", partial(Loads, programs=build.POSTGRES_18), LOAD, (*POSTGRES, "postgres 18")),
     "stall": Work(
         "pgbench, 4 clients",
         Postgres,
