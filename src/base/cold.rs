@@ -1,5 +1,6 @@
 //! The forms of cold log.
 
+use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// How a volume stores *cold* log, which is the log before the last checkpoint. Commits are always written to six copies. See
@@ -10,7 +11,7 @@ use std::fmt;
 /// assert_eq!("2+4".parse::<Cold>().unwrap(), Cold::TwoPlusFour);
 /// assert_eq!(Cold::TwoPlusFour.cost(), 3);
 /// ```
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Cold {
     /// Six full copies. Each slot has everything.

@@ -1,6 +1,7 @@
 //! The units that all modules share: log addresses ([`Lsn`]), page ids, slots and sets of slots, and the format's
 //! constants.
 
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::{Add, Sub};
 
@@ -8,7 +9,7 @@ use std::ops::{Add, Sub};
 /// records have higher ones.
 ///
 /// Positions in the log such as VCL and VDL are LSNs, too: they mean everything *below* the address. 0 means none.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Lsn(pub u64);
 
 impl Lsn {
@@ -109,7 +110,7 @@ impl fmt::Display for EpochNumber {
 }
 
 /// One of the six slots, each of which holds a copy of the log. AZ `k` holds slots `2k` and `2k + 1`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Slot(pub u8);
 
 impl Slot {

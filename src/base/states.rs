@@ -1,6 +1,7 @@
 //! States of the past, as plain data.
 
 use crate::base::lsn::{Lsn, Slot};
+use serde::{Deserialize, Serialize};
 use std::time::{Duration, SystemTime};
 
 /// Commits at the end of the log that may have been acknowledged, but are not known to be on four slots. This happens when
@@ -31,7 +32,7 @@ impl std::fmt::Display for Unsettled {
 
 /// Whether the wall clock ran steadily around a state.
 #[doc(alias = "ClockAnomaly")]
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Clock {
     /// Later commits have later times.
@@ -72,7 +73,7 @@ pub enum HistoryBreak {
 }
 
 /// A state with a name, kept until it is deleted.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Snapshot {
     /// Its name.
@@ -142,7 +143,7 @@ pub struct Branch {
 }
 
 /// The result of [`Volume::backtrack`](crate::Volume::backtrack).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Backtrack {
     /// The state that was restored: everything below this address.
@@ -157,7 +158,7 @@ pub struct Backtrack {
 }
 
 /// How a volume is related to the one whose [family](crate::Volume::family) it belongs to.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Relation {
     /// It is that volume.

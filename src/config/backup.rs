@@ -3,6 +3,7 @@
 use crate::base::time::NEVER;
 use crate::bucket::Bucket;
 use crate::config::ranges::OutOfRange;
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -51,7 +52,7 @@ pub struct Backup {
 }
 
 /// The response when a commit is older than the [`rpo`](Backup::rpo) and not yet in the bucket.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Late {
     /// Commits continue, and [`Event::BackupLate`](crate::Event::BackupLate) reports it.

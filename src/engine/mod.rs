@@ -20,8 +20,6 @@ pub(crate) mod follower;
 pub(crate) mod reader;
 
 /// The requests that other processes send to the writer, and its replies.
-pub(crate) mod control;
-
 /// Finds a past state, and compares two states.
 pub(crate) mod snapshots;
 
@@ -35,6 +33,8 @@ pub(crate) mod page;
 pub(crate) mod slot;
 
 /// Files, io_uring, worker threads, inotify. This layer handles names and bytes, and knows nothing of the protocol.
+pub(crate) mod control;
+
 pub(crate) mod disk;
 
 /// The log in a bucket: its objects, reading them, and the rules of ownership.

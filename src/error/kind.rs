@@ -9,6 +9,7 @@ use crate::error::{
 use ErrorKind::{
     Conflict, Damaged, Full, Invalid, NotFound, NotWriter, Other, OutcomeUnknown, Reopen, Retry, Unavailable,
 };
+use serde::{Deserialize, Serialize};
 use std::{fmt, io};
 
 /// Classifies errors by how a program should respond. Every error type in this crate has a `kind` method.
@@ -29,7 +30,7 @@ use std::{fmt, io};
 /// assert_eq!(count, 0);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ErrorKind {
     /// Another operation was in progress or took too long. Retry the call after a pause.

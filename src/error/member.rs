@@ -3,10 +3,11 @@
 use crate::base::lsn::{EpochNumber, Lsn};
 use crate::base::printable::readable;
 use crate::error::{OpenError, ReadError, WriteError};
+use serde::{Deserialize, Serialize};
 use std::time::{Duration, SystemTime};
 
 /// A member cannot follow the log. It refuses reads, holds no log, and does not take over.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
 #[error("the member is stuck at LSN {seen}: {cause}; {}", kind.action())]
 #[non_exhaustive]
 pub struct Stuck {
@@ -21,7 +22,7 @@ pub struct Stuck {
 }
 
 /// The kinds of [`Stuck`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum StuckKind {
     /// None of its keys opens the volume.

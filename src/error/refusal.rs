@@ -1,12 +1,13 @@
-//! The error with which a writer answers a request, and its form on the control socket.
+//! The error with which a writer answers a request, and its form in [`AskError::Refused`].
 
 use crate::error::{
     AskError, ColdError, ErrorKind, HandOverError, HistoryError, ReadError, RemoteError, ReplaceError, WriteError,
     older_releases,
 };
+use serde::{Deserialize, Serialize};
 
 /// A request was not carried out.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Refusal {
     /// Only for people.
     pub message: String,
@@ -16,7 +17,7 @@ pub(crate) struct Refusal {
 }
 
 /// The causes on which the process that has asked acts by itself.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum RefusalCause {
     /// The writer is closed, and has done nothing. The next one can be asked.
     Closed,

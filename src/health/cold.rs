@@ -1,9 +1,10 @@
 //! The state of cold log, and the space that each of its forms takes.
 
 use crate::base::cold::Cold;
+use serde::{Deserialize, Serialize};
 
 /// The form of the cold log, and the space of the slots' files.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ColdHealth {
     /// The form that was chosen.

@@ -6,6 +6,7 @@
 use crate::base::printable::steers;
 use crate::base::sort::sort_few_by_key;
 use crate::base::states::Relation;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::SystemTime;
 
@@ -13,7 +14,7 @@ use std::time::SystemTime;
 pub(crate) const TEXT_CHARS_MAX: usize = 1000;
 
 /// How urgent a [`Condition`] is. Values are ordered by urgency.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Severity {
     /// Nothing is at risk, and the state may be intended. The check says `OK`.
@@ -194,7 +195,7 @@ impl ConditionKind {
 }
 
 /// A problem that a volume currently has. See [`Health::conditions`](crate::Health::conditions).
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Condition {
     /// See [`ConditionKind::name`]. A process of a later release may report a name that this one does not know.

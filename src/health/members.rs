@@ -3,6 +3,7 @@
 use crate::base::lsn::Lsn;
 use crate::error::Stuck;
 use crate::health::condition::Condition;
+use serde::{Deserialize, Serialize};
 
 /// The source of a member's newest state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,7 +42,7 @@ pub struct MemberHealth {
 }
 
 /// A member, as the writer sees it.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct MemberInfo {
     /// Its process; 0 if the writer's namespace does not show it.

@@ -13,7 +13,6 @@ pub(crate) mod metrics;
 pub(crate) mod panics;
 pub(crate) mod relatives;
 pub(crate) mod side_facts;
-pub(crate) mod status;
 pub(crate) mod verification;
 
 pub use backup::{BackupHealth, Upstream};
@@ -26,6 +25,7 @@ use crate::error::{ReadError, describe_holder};
 use crate::health::commit_times::CommitTimes;
 use crate::health::condition::{Condition, ConditionKind, Severity};
 use crate::health::members::MemberInfo;
+use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -104,7 +104,7 @@ impl std::fmt::Display for Holder {
 }
 
 /// The progress of repair and scrubbing, and what was repaired since the volume was opened.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RepairHealth {
     /// There is something to repair, check or scrub now.
@@ -339,7 +339,7 @@ impl Health {
 }
 
 /// A range of the log that a slot is missing, or that has yet to be checked.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Gap {
     /// Where it begins.
     pub from: Lsn,
@@ -370,7 +370,7 @@ impl Gap {
 
 /// Why a slot is unavailable.
 #[doc(alias = "SlotUnavailable")]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Away {
     /// Its directory is missing, was replaced, or could not be reached.
@@ -471,7 +471,7 @@ pub struct Debt {
 
 /// How much space the log takes, in bytes of one copy. Live and dead space are estimated from samples.
 #[doc(alias = "LogSpace")]
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Space {
     /// Log that was written and not freed.

@@ -4,9 +4,8 @@
 //! So if a writer dies in the commit, the next one's state tells the outcome: the database is as it was, or has the changes.
 
 use crate::base::clock;
-use crate::engine::disk::connection::{Kind, send};
-use crate::engine::disk::control_socket;
-use crate::engine::disk::control_socket::TRANSACTION;
+use crate::engine::control::connection::{Packet, send};
+use crate::engine::control::control_socket;
 use crate::error::NotHere;
 use crate::os::process::is_stopped;
 use crate::os::socket::{SHUTDOWN_KEEPS_PACKETS, peer};
@@ -162,7 +161,7 @@ impl WriterConnection {
         }
         let socket = azs.iter().find_map(|az| control_socket::connect(az, epoch, Duration::from_millis(20)).ok());
         let Some(socket) = socket else { return Ok(None) };
-        if send(&socket, Kind::Request, &format!("{TRANSACTION}{name}"), None).is_err() {
+        if send(&socket, &Packet::Transaction(name), None).is_err() {
             return Ok(None);
         }
         let connection = WriterConnection { socket, member: member.clone(), epoch };

@@ -5,7 +5,7 @@
 use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::base::printable::printable;
-use crate::engine::disk::control_socket::ON_TRANSACTION;
+use crate::engine::control::control_socket::ON_TRANSACTION;
 use crate::engine::disk::limits::start_thread;
 use crate::os::socket::peer;
 use crate::sqlite::database::{Database, ParkedLock};

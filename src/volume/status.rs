@@ -4,10 +4,10 @@ use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::base::printable::readable;
 use crate::engine::control;
+use crate::engine::control::reply::ProcessStatus;
 use crate::engine::control::request::Request;
 use crate::engine::slot::lock_files;
 use crate::health::condition::{Condition, ConditionKind, in_order};
-use crate::health::status::ProcessStatus;
 use crate::health::{Debt, Gap, Health, Holder};
 use crate::os::process::is_stopped;
 use std::io::ErrorKind;
@@ -121,12 +121,8 @@ fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
         let mut failure = "is not accepting requests: it is opening or closing the volume".to_string();
         for az in azs {
             let left = SILENT_AFTER.saturating_sub(clock::since(begun)).max(POLL_INTERVAL);
-            match control::ask::<String>(az, holder.epoch, &Request::Status, left) {
-                Ok(Ok(text)) => {
-                    return ProcessStatus::decode(&text)
-                        .map(Some)
-                        .ok_or("sent a response that was not understood".into());
-                }
+            match control::ask(az, holder.epoch, &Request::Status, left) {
+                Ok(Ok(status)) => return Ok(Some(status)),
                 Ok(Err(_)) => return Ok(None),
                 Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                     return Err(format!("has the volume open, but has not responded in {}", readable(SILENT_AFTER)));
@@ -152,7 +148,7 @@ fn ask(holder: Holder, azs: &[&Path]) -> Result<Option<ProcessStatus>, String> {
 mod tests {
     use super::*;
     use crate::config::placement::Placement;
-    use crate::engine::disk::control_socket::{self, ControlServer};
+    use crate::engine::control::control_socket::{self, ControlServer};
     use crate::engine::slot::lock_files::WriterLocks;
     use crate::engine::slot::placement::Azs;
 
@@ -170,12 +166,12 @@ mod tests {
         let azs = Azs::create(&Placement::from(temp.path()), false, false, false).unwrap();
         let az = &*azs.paths[0];
         let asks = |epoch| ask(Holder { pid: std::process::id(), epoch, inherited: false }, &[az]);
-        // It has ended, it takes no requests, and it runs a release without this one.
+        // It has ended, it takes no requests, and it has closed the volume.
         assert_eq!(asks(1), Ok(None));
         let _without_socket = WriterLocks::take(&azs, 2, false, "").unwrap();
         assert_eq!(asks(2), Ok(None));
-        let _older = WriterLocks::take(&azs, 3, true, "").unwrap();
-        let refuses = |_: &str| Err("this process knows no such request".into());
+        let _closed = WriterLocks::take(&azs, 3, true, "").unwrap();
+        let refuses = |_| Err(crate::error::WriteError::Closed.into());
         let _server =
             ControlServer::open(vec![control_socket::listen(az, 3, 0o600).unwrap()], refuses, |_, _| Ok(())).unwrap();
         assert_eq!(asks(3), Ok(None));

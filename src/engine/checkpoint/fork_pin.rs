@@ -5,6 +5,7 @@
 
 use crate::engine::checkpoint::retention::{PINS_MAX, Pin, Retention};
 use crate::error::HistoryError;
+use serde::{Deserialize, Serialize};
 use uuid::{Builder, Uuid, Version};
 
 const PREFIX: char = '\u{1}';
@@ -29,7 +30,7 @@ pub fn created_us(id: Uuid) -> u64 {
 }
 
 /// Identifies the fork for which a parent pins (retains) a state.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ForkPin {
     /// The identity of the fork's log, which its restored copies and standbys share.
     pub id: Uuid,

@@ -1,48 +1,43 @@
-//! The requests that other processes send to the writer, and its replies.
+//! The messages between the writer and other processes, and the socket that carries them.
 //!
-//! Requests and replies are lines of text on the control socket. Both sides have the same
-//! [`PROTOCOL`](crate::base::lsn::format::PROTOCOL).
+//! Each message is a type whose encoding is derived. Both sides have the same
+//! [`PROTOCOL`](crate::base::lsn::format::PROTOCOL), which a change to any of these types raises.
 
+pub(crate) mod connection;
+pub(crate) mod control_socket;
+pub(crate) mod member_message;
 pub(crate) mod reply;
 pub(crate) mod request;
 
-use crate::engine::disk::control_socket;
 use crate::error::ErrorKind;
 use crate::error::refusal::Refusal;
-use reply::Reply;
+use connection::{Packet, receive, send};
 use request::Request;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+/// An encoded reply, whose type depends on the request.
+pub(crate) type Answer = Result<Vec<u8>, Refusal>;
+
 /// Asks the process that has the control socket of `epoch` in an AZ, and waits up to `timeout` for its reply.
-pub(crate) fn ask<R: Reply>(
+pub(crate) fn ask<R: DeserializeOwned>(
     az: &Path,
     epoch: u64,
     request: &Request,
     timeout: Duration,
 ) -> io::Result<Result<R, Refusal>> {
-    let text = match request.encode() {
-        Ok(text) => text,
-        Err(refusal) => return Ok(Err(refusal)),
-    };
+    let socket = control_socket::connect(az, epoch, timeout)?;
+    send(&socket, &Packet::Request(request.clone()), None)?;
     let unknown = || Refusal::new(ErrorKind::Other, "its response was not understood");
-    Ok(match control_socket::ask(az, epoch, &text, timeout)? {
-        Ok(reply) => R::decode(&reply).ok_or_else(unknown),
-        Err(refusal) => Err(Refusal::decode(&refusal)),
+    Ok(match receive(&socket, true)?.0 {
+        Packet::Answer(answer) => answer.and_then(|reply| postcard::from_bytes_exact(&reply).map_err(|_| unknown())),
+        _ => Err(unknown()),
     })
 }
 
-/// Answers the text of a request. `perform` returns an encoded [`Reply`].
-pub(crate) fn answer(text: &str, perform: impl FnOnce(Request) -> Result<String, Refusal>) -> Result<String, String> {
-    Request::decode(text).and_then(perform).map_err(|refusal| refusal.encode())
-}
-
-/// Formats numbers separated by spaces.
-fn numbers(all: impl IntoIterator<Item = u64>) -> String {
-    all.into_iter().map(|number| number.to_string()).collect::<Vec<_>>().join(" ")
-}
-
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+pub(crate) fn answer(reply: impl Serialize) -> Answer {
+    postcard::to_vec(&reply).map_err(|e| Refusal::new(ErrorKind::Other, format!("its response cannot be sent: {e}")))
 }

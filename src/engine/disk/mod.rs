@@ -11,8 +11,6 @@ pub(crate) mod alarm;
 pub(crate) mod block_size;
 pub(crate) mod boxed_answer;
 pub(crate) mod buffers;
-pub(crate) mod connection;
-pub(crate) mod control_socket;
 pub(crate) mod disk_threads;
 pub(crate) mod file;
 pub(crate) mod file_system;

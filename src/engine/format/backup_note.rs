@@ -3,13 +3,14 @@
 use crate::base::lsn::Lsn;
 use crate::config::backup::{Backup, Late};
 use crate::error::{RemoteError, Undecodable};
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The length of the backup note's file. The file is rewritten in place, so that no directory entry changes in the AZ.
 pub const FILE_BYTES: usize = 4096;
 const ERROR_CHARS_MAX: usize = 500;
 
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct BackupNote {
     pub bucket: String,
     /// The newest term in which this volume owned the bucket.

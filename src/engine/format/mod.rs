@@ -9,7 +9,6 @@ mod crc_of_zeros;
 pub(crate) mod erasure_code;
 pub(crate) mod file_name;
 pub(crate) mod group;
-pub(crate) mod member_message;
 pub(crate) mod pack;
 pub(crate) mod patch;
 pub(crate) mod record;

@@ -5,10 +5,10 @@ use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
 use crate::engine::cleaner::holds::HOLD_TIME;
-use crate::engine::disk::connection::{Kind, receive, send, send_message};
-use crate::engine::disk::control_socket;
+use crate::engine::control::connection::{Packet, receive, send, send_message};
+use crate::engine::control::control_socket;
+use crate::engine::control::member_message::MemberMessage;
 use crate::engine::disk::limits::{RESOURCE_TIMEOUT, start_thread};
-use crate::engine::format::member_message::MemberMessage;
 use crate::engine::log::board::{BOARD_BYTES, Board};
 use crate::engine::member::Membership;
 use crate::engine::member::directories::FoundWriter;
@@ -83,11 +83,13 @@ impl WriterLink {
         let socket = connected?;
         let volume = m.follower.reads.pages.reader.volume();
         let address = m.options.address.clone();
-        send(&socket, Kind::Member, &MemberMessage::Hello { volume, tier: m.options.tier, address }.encode(), None)?;
-        let (_, text, memory) = receive(&socket, true)?;
-        let (Some(MemberMessage::Welcome(history)), Some(memory)) = (MemberMessage::decode(&text), memory) else {
-            return Err(io::Error::other(text));
+        send(&socket, &Packet::Member(MemberMessage::Hello { volume, tier: m.options.tier, address }), None)?;
+        let (epochs, memory) = match receive(&socket, true)? {
+            (Packet::Member(MemberMessage::Welcome(epochs)), Some(memory)) => (epochs, memory),
+            (Packet::Answer(Err(refusal)), _) => return Err(io::Error::other(refusal.message)),
+            _ => return Err(io::ErrorKind::InvalidData.into()),
         };
+        let history = EpochHistory::from_entries(epochs).map_err(|_| io::ErrorKind::InvalidData)?;
         let board = Arc::new(Board::over(SharedMemory::open(&memory, BOARD_BYTES)?));
         let epoch = history.last().epoch;
         let address = writer.address.clone();

@@ -1,8 +1,8 @@
 //! Rules of members that need real threads and locks.
 
 use super::*;
-use crate::engine::disk::connection::{receive, send_message};
-use crate::engine::format::member_message::MemberMessage;
+use crate::engine::control::connection::{Packet, receive, send_message};
+use crate::engine::control::member_message::MemberMessage;
 use crate::engine::log::board::{BOARD_BYTES, Board};
 use crate::health::members::Via;
 use crate::os::shared_memory::{SharedMemory, wake_all};
@@ -27,7 +27,7 @@ fn options() -> Options {
 fn linked(at: Placement) -> Leaves {
     let publish = |volume| {
         let volume: Arc<OpenVolume> = Arc::new(volume);
-        volume.open_control_socket(|_| Err(String::new()));
+        volume.open_control_socket(|_| Err(crate::error::WriteError::Closed.into()));
         volume
     };
     let heir = Leaves(
@@ -132,9 +132,9 @@ fn an_heir_that_has_missed_a_writer_opens_with_the_long_timeout_and_beside_its_l
 /// Plays the heir of a hand-over: answers pings until it is told to take the volume. False if `is_over` comes first.
 fn is_told_to_take(link: &WriterLink, is_over: impl Fn() -> bool) -> bool {
     while !is_over() {
-        match receive(&link.socket, true).ok().and_then(|message| MemberMessage::decode(&message.1)) {
-            Some(MemberMessage::Ping) => send_message(&link.socket, &MemberMessage::Pong),
-            Some(MemberMessage::Take(_)) => return true,
+        match receive(&link.socket, true).map(|(packet, _)| packet) {
+            Ok(Packet::Member(MemberMessage::Ping)) => send_message(&link.socket, &MemberMessage::Pong),
+            Ok(Packet::Member(MemberMessage::Take(_))) => return true,
             _ => (),
         }
     }

@@ -6,6 +6,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, format};
 use crate::base::tagged_lsn::TaggedLsn;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -15,7 +16,7 @@ use uuid::Uuid;
 pub struct EpochHistory(Arc<[EpochEntry]>);
 
 /// The addresses of one writer: `[begin, end)`.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct EpochEntry {
     pub epoch: u64,
     pub begin: Lsn,

@@ -3,7 +3,7 @@
 use crate::base::lsn::Lsn;
 use crate::base::states::Unsettled;
 use crate::engine::checkpoint::retention::Retention;
-use crate::engine::control::{self, request::Request};
+use crate::engine::control::{self, reply::ProcessStatus, request::Request};
 use crate::engine::page::cache::PageIndex;
 use crate::engine::page::views::ReadPoint;
 use crate::engine::reader::ReadOnlyVolume;
@@ -52,7 +52,7 @@ impl ReadOnlyVolume {
     fn known_only_to_a_silent_writer(&self) -> Option<Unsettled> {
         let unsettled = LastChangeLsns::of(&self.recovered).awaiting_bucket_above(self.settled)?;
         let epoch = self.recovered.history.last().epoch;
-        let answers = |az: &PathBuf| control::ask::<String>(az, epoch, &Request::Status, STATUS_TIMEOUT).is_ok();
+        let answers = |az: &PathBuf| control::ask::<ProcessStatus>(az, epoch, &Request::Status, STATUS_TIMEOUT).is_ok();
         (!self.azs()?.present().into_iter().flatten().any(answers)).then_some(unsettled)
     }
 

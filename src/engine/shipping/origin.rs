@@ -6,6 +6,7 @@ use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
 use crate::config::options::Options;
 use crate::engine::control;
+use crate::engine::control::reply::ProcessStatus;
 use crate::engine::control::request::Request;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::member::Membership;
@@ -25,7 +26,6 @@ use crate::error::refusal::Refusal;
 use crate::error::{ErrorKind, FollowError, OpenError, ReadError, StuckKind};
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::event::Event;
-use crate::health::status::ProcessStatus;
 use crate::os::process::is_stopped;
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -117,7 +117,7 @@ pub struct JoinedOrigin<'a> {
 /// Fails if a process writes the volume and does not answer.
 pub fn check_writer(azs: &Azs) -> Result<(), String> {
     let Some(holder) = lock_files::holder(azs).0 else { return Ok(()) };
-    let answers = |az: &PathBuf| control::ask::<String>(az, holder.epoch, &Request::Status, ANSWER_MAX).is_ok();
+    let answers = |az: &PathBuf| control::ask::<ProcessStatus>(az, holder.epoch, &Request::Status, ANSWER_MAX).is_ok();
     if is_stopped(holder.pid) {
         Err(format!("{holder} is the volume's writer, but is stopped"))
     } else if azs.present().into_iter().flatten().any(answers) {
@@ -141,8 +141,9 @@ impl ReportedVolume {
         if is_stopped(holder.pid) {
             return Some(vec![Condition::new(ConditionKind::WriterSilent, format!("{holder} is stopped"))]);
         }
-        let ask = |az: &PathBuf| control::ask::<String>(az, holder.epoch, &Request::Status, ANSWER_MAX).ok()?.ok();
-        Some(ProcessStatus::decode(&self.azs.present().into_iter().flatten().find_map(ask)?)?.conditions)
+        let ask =
+            |az: &PathBuf| control::ask::<ProcessStatus>(az, holder.epoch, &Request::Status, ANSWER_MAX).ok()?.ok();
+        Some(self.azs.present().into_iter().flatten().find_map(ask)?.conditions)
     }
 }
 

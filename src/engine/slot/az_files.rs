@@ -2,8 +2,8 @@
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Slot, SlotSet};
-use crate::engine::disk::control_socket;
-use crate::engine::disk::control_socket::ControlServer;
+use crate::engine::control::control_socket;
+use crate::engine::control::control_socket::ControlServer;
 use crate::engine::slot::lock_files::WriterLocks;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::{backup_files, new_disks};

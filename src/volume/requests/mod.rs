@@ -6,12 +6,11 @@ pub(crate) mod running_writer;
 pub(crate) mod stop_server;
 
 use crate::base::lsn::Lsn;
-use crate::base::states::Snapshot;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::control;
-use crate::engine::control::reply::{ColdProgress, NewSnapshot, Reply, UpkeepProgress};
+use crate::engine::control::reply::{ColdProgress, UpkeepProgress};
 use crate::engine::control::request::{Request, StateName};
+use crate::engine::control::{Answer, answer};
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::seal::keyring::Keyring;
 #[cfg(feature = "backup")]
@@ -34,73 +33,64 @@ const REQUEST_WAIT_MAX: Duration = Duration::from_millis(500);
 /// Opens the volume's control socket, which does not keep the volume open.
 pub(super) fn open_control_socket(volume: &Arc<OpenVolume>) {
     let weak = Arc::downgrade(volume);
-    volume.open_control_socket(move |text| {
-        control::answer(text, |request| perform(Volume::borrowed(weak.upgrade().ok_or(WriteError::Closed)?), request))
+    volume.open_control_socket(move |request| {
+        perform(Volume::borrowed(weak.upgrade().ok_or(WriteError::Closed)?), request)
     });
 }
 
-/// Carries out a request, and returns its encoded reply.
-fn perform(volume: Volume, request: Request) -> Result<String, Refusal> {
-    Ok(match request {
-        Request::Metrics => volume.health().prometheus(),
-        Request::Members => volume.own_health().members.encode(),
-        Request::Snapshot { name } => {
-            let Snapshot { lsn, time, held, .. } = volume.snapshot(&name)?;
-            NewSnapshot { lsn, time, held }.encode()
-        }
-        Request::DeleteSnapshot { name } => volume.delete_snapshot(&name)?.encode(),
-        Request::ForgetRewinds => volume.forget_rewinds()?.encode(),
-        Request::SetWindow { time, bytes } => volume.set_window(time, bytes)?.encode(),
-        Request::Backtrack { to } => volume.backtrack(point_of(to))?.encode(),
-        Request::ShareTo { at, paths } => share_to(&volume, at.map(point_of), Placement::new(paths))?.encode(),
-        Request::HoldFork { fork, at, data_key } => volume.hold_fork(&fork, at.map(point_of), data_key)?.encode(),
-        Request::ReleaseFork { id } => volume.handle.release_fork(id)?.encode(),
-        Request::Rekey { message } => rekey(&volume, &message)?.encode(),
-        Request::Reseal { timeout } => volume.reseal_own(timeout.min(REQUEST_WAIT_MAX))?.encode(),
-        Request::LetGo { only_if_idle } => let_go::let_go(volume, only_if_idle).encode(),
-        Request::HandOver { to, timeout } => hand_over(&volume, to, timeout)?.encode(),
-        Request::StopServer { hold } => stop_server::perform(&volume, hold)?.encode(),
-        Request::Drill { time, slots } => volume.drill(&slots, time)?.encode(),
-        Request::Backup { note } => take_note(&volume, note)?.encode(),
+/// Carries out a request.
+#[allow(clippy::unit_arg, reason = "a request without a result has the reply `()`")]
+fn perform(volume: Volume, request: Request) -> Answer {
+    match request {
+        Request::Metrics => answer(volume.health().prometheus()),
+        Request::Members => answer(volume.own_health().members),
+        Request::Snapshot { name } => answer(volume.snapshot(&name)?),
+        Request::DeleteSnapshot { name } => answer(volume.delete_snapshot(&name)?),
+        Request::ForgetRewinds => answer(volume.forget_rewinds()?),
+        Request::SetWindow { time, bytes } => answer(volume.set_window(time, bytes)?),
+        Request::Backtrack { to } => answer(volume.backtrack(point_of(to))?),
+        Request::ShareTo { at, paths } => answer(share_to(&volume, at.map(point_of), Placement::new(paths))?),
+        Request::HoldFork { fork, at, data_key } => answer(volume.hold_fork(&fork, at.map(point_of), data_key)?),
+        Request::ReleaseFork { id } => answer(volume.handle.release_fork(id)?),
+        Request::Rekey { message } => answer(rekey(&volume, &message)?),
+        Request::Reseal { timeout } => answer(volume.reseal_own(timeout.min(REQUEST_WAIT_MAX))?),
+        Request::LetGo { only_if_idle } => answer(let_go::let_go(volume, only_if_idle)),
+        Request::HandOver { to, timeout } => answer(hand_over(&volume, to, timeout)?),
+        Request::StopServer { hold } => answer(stop_server::perform(&volume, hold)?),
+        Request::Drill { time, slots } => answer(volume.drill(&slots, time)?),
+        Request::Backup { note } => answer(take_note(&volume, note)?),
         #[cfg(feature = "backup")]
-        Request::SetUpstream { url } => volume.set_upstream(crate::bucket::Bucket::url(&url)?)?.encode(),
+        Request::SetUpstream { url } => answer(volume.set_upstream(crate::bucket::Bucket::url(&url)?)?),
         #[cfg(feature = "backup")]
         Request::SetCommitMode { bucket, lease, keep } => {
             let set = commit_mode::set_by_name(&volume.handle, &bucket, lease, keep);
-            set.map_err(|e| Refusal::new(e.kind(), e))?.encode()
+            answer(set.map_err(|e| Refusal::new(e.kind(), e))?)
         }
         #[cfg(feature = "backup")]
         Request::ForceAsynchronous => {
-            commit_mode::force_off(&volume.handle).map_err(|e| Refusal::new(e.kind(), e))?.encode()
+            answer(commit_mode::force_off(&volume.handle).map_err(|e| Refusal::new(e.kind(), e))?)
         }
         #[cfg(not(feature = "backup"))]
         Request::SetUpstream { .. } | Request::SetCommitMode { .. } | Request::ForceAsynchronous => {
-            return Err(Refusal::new(ErrorKind::Invalid, "it was built without the feature `backup`"));
+            Err(Refusal::new(ErrorKind::Invalid, "it was built without the feature `backup`"))
         }
-        Request::Confirm { timeout } => volume.confirm().wait_for(timeout.min(10 * REQUEST_WAIT_MAX))?.encode(),
-        Request::SetCold { cold } => volume.set_cold(cold)?.encode(),
-        Request::WaitCold { timeout, to } => wait_cold(&volume, timeout.min(REQUEST_WAIT_MAX), to)?.encode(),
-        Request::Scrub { with_forks } => {
-            if with_forks {
-                volume.scrub()
-            } else {
-                volume.scrub_own()
-            }
-            String::new()
-        }
+        Request::Confirm { timeout } => answer(volume.confirm().wait_for(timeout.min(10 * REQUEST_WAIT_MAX))?),
+        Request::SetCold { cold } => answer(volume.set_cold(cold)?),
+        Request::WaitCold { timeout, to } => answer(wait_cold(&volume, timeout.min(REQUEST_WAIT_MAX), to)?),
+        Request::Scrub { with_forks } => answer(if with_forks { volume.scrub() } else { volume.scrub_own() }),
         Request::WaitRepaired { timeout, with_forks } => {
             let timeout = timeout.min(REQUEST_WAIT_MAX);
             let is_done =
                 if with_forks { volume.wait_repaired(timeout) } else { volume.handle.writer.wait_repaired(timeout) };
-            UpkeepProgress::of(is_done, &volume.own_health()).encode()
+            answer(UpkeepProgress::of(is_done, volume.own_health()))
         }
         Request::Compact { timeout } => {
-            UpkeepProgress::of(volume.compact(timeout.min(REQUEST_WAIT_MAX)), &volume.own_health()).encode()
+            answer(UpkeepProgress::of(volume.compact(timeout.min(REQUEST_WAIT_MAX)), volume.own_health()))
         }
         // The engine answers status requests itself, so such a request gets here only after the volume was closed.
-        Request::Status => return Err(WriteError::Closed.into()),
-        Request::StopFollowing => return Err(Refusal::new(ErrorKind::Invalid, "the volume is not a standby")),
-    })
+        Request::Status => Err(WriteError::Closed.into()),
+        Request::StopFollowing => Err(Refusal::new(ErrorKind::Invalid, "the volume is not a standby")),
+    }
 }
 
 fn hand_over(volume: &Volume, to: Option<u32>, timeout: Duration) -> Result<u64, Refusal> {
@@ -127,7 +117,8 @@ fn name_of(point: Point) -> StateName {
     match point {
         Point::Lsn(lsn) => StateName::Lsn(lsn),
         Point::View(view) => StateName::Lsn(view.lsn()),
-        Point::Time(time) => StateName::Time(time),
+        // An earlier time cannot be encoded, and names no state either.
+        Point::Time(time) => StateName::Time(time.max(std::time::UNIX_EPOCH)),
         Point::Snapshot(name) => StateName::Snapshot(name),
     }
 }

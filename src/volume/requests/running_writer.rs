@@ -9,7 +9,7 @@ use crate::config::keys::Keys;
 use crate::config::placement::Placement;
 use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::control;
-use crate::engine::control::reply::{ColdProgress, NewSnapshot, Reply, UpkeepProgress};
+use crate::engine::control::reply::{ColdProgress, UpkeepProgress};
 use crate::engine::control::request::Request;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::seal::keyring::Keyring;
@@ -24,6 +24,7 @@ use crate::volume::reader::Reader;
 use crate::volume::status::SILENT_AFTER;
 #[cfg(doc)]
 use crate::{Options, Volume};
+use serde::de::DeserializeOwned;
 use std::io::ErrorKind;
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
@@ -155,8 +156,7 @@ impl RunningWriter {
     /// # Errors
     /// [`AskError`], as for all methods here.
     pub fn snapshot(&self, name: &str) -> Result<Snapshot, AskError> {
-        let NewSnapshot { lsn, time, held } = self.ask(Request::Snapshot { name: name.into() })?;
-        Ok(Snapshot { name: name.into(), lsn, time, held })
+        self.ask(Request::Snapshot { name: name.into() })
     }
 
     /// See [`Volume::delete_snapshot`].
@@ -193,13 +193,13 @@ impl RunningWriter {
 
     /// Asks the writer to call [`View::share_to`](crate::View::share_to) for a past state or the newest one, and to
     /// close the clone. Returns the state's LSN. `None` if the pages would have to be copied, if the writer's process
-    /// does not own the volume's directories, or if a path is not one line of UTF-8.
+    /// does not own the volume's directories, or if a path is not UTF-8.
     ///
     /// # Errors
     /// The process cannot be reached, or the call has failed there.
     #[doc(hidden)]
     pub fn share_to(&self, at: Option<Point>, to: &Placement) -> Result<Option<Lsn>, AskError> {
-        let text = |path| std::path::absolute(path).ok()?.to_str().filter(|p| !p.contains('\n')).map(String::from);
+        let text = |path| std::path::absolute(path).ok()?.to_str().map(String::from);
         let Some(paths) = to.paths().iter().map(text).collect() else { return Ok(None) };
         let lsn = self.ask(Request::ShareTo { at: at.map(name_of), paths })?;
         Ok((lsn != Lsn::NONE).then_some(lsn))
@@ -343,21 +343,17 @@ impl RunningWriter {
     }
 
     fn ask_progress(&self, request: Request, health: &mut Health) -> Result<bool, AskError> {
-        let progress: UpkeepProgress = self.ask(request)?;
-        let is_done = progress.is_done;
-        progress.enter(health);
-        Ok(is_done)
+        Ok(self.ask::<UpkeepProgress>(request)?.enter(health))
     }
 
-    pub(crate) fn ask<R: Reply>(&self, request: Request) -> Result<R, AskError> {
+    pub(crate) fn ask<R: DeserializeOwned>(&self, request: Request) -> Result<R, AskError> {
         self.ask_within(&request, ANSWER_MAX)
     }
 
     /// Sends a request through the first control socket that accepts a connection. If the writer is still opening the
     /// volume, waits for its control socket.
-    fn ask_within<R: Reply>(&self, request: &Request, timeout: Duration) -> Result<R, AskError> {
+    fn ask_within<R: DeserializeOwned>(&self, request: &Request, timeout: Duration) -> Result<R, AskError> {
         let pid = self.holder.pid;
-        request.encode().map_err(|refusal| refusal.by(pid))?;
         if is_stopped(pid) {
             return Err(AskError::Stopped { pid });
         }
@@ -395,7 +391,7 @@ impl RunningWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::disk::control_socket::{self, ControlServer};
+    use crate::engine::control::control_socket::{self, ControlServer};
     use crate::engine::slot::lock_files::WriterLocks;
     use crate::engine::slot::placement::Azs;
     use std::fs::File;
@@ -415,7 +411,7 @@ mod tests {
             crate::waits::let_time_pass(Duration::from_millis(100));
             ControlServer::open(
                 vec![control_socket::listen(&az, 7, 0o600).unwrap()],
-                |_| Ok(String::new()),
+                |_| control::answer(()),
                 |_, _| Ok(()),
             )
             .unwrap()

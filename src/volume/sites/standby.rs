@@ -13,8 +13,9 @@ use crate::config::backup::Backup;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::control;
+use crate::engine::control::control_socket::{self, ControlServer};
+use crate::engine::control::reply::ProcessStatus;
 use crate::engine::control::request::Request;
-use crate::engine::disk::control_socket::{self, ControlServer};
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::remote::calls::Calls;
 use crate::engine::shipping::BackupResult;
@@ -31,7 +32,6 @@ use crate::error::{NO_BACKUP_OF_FORK, OpenError};
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::condition_list::ConditionList;
 use crate::health::facts::Facts;
-use crate::health::status::ProcessStatus;
 use crate::health::{Upstream, panics};
 use crate::volume::Volume;
 use std::sync::{Arc, Weak};
@@ -497,16 +497,15 @@ fn open_control_socket(following: &Following, shared: &Arc<SharedStandby>) -> Op
     let perform = move |request| match request {
         Request::StopFollowing => {
             shared.change(|state| state.stop = state.stop.or(Some(StopRequester::OtherProcess)));
-            Ok(String::new())
+            control::answer(())
         }
         Request::Status => {
             let health = shared.health();
-            Ok(ProcessStatus { conditions: health.conditions, caught_up: health.level }.encode())
+            control::answer(ProcessStatus { conditions: health.conditions, caught_up: health.level })
         }
         _ => Err(Refusal::new(ErrorKind::NotWriter, ONLY)),
     };
-    let answer = move |text: &str| control::answer(text, &perform);
-    ControlServer::open(sockets.into_iter().flatten().flatten().collect(), answer, |_, _| Err(ONLY.into())).ok()
+    ControlServer::open(sockets.into_iter().flatten().flatten().collect(), perform, |_, _| Err(ONLY.into())).ok()
 }
 
 impl std::fmt::Debug for Following {

@@ -13,7 +13,10 @@ use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, Slot};
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::disk::control_socket::{self, ControlServer};
+use crate::engine::control::control_socket::{self, ControlServer};
+use crate::engine::control::reply::ProcessStatus;
+use crate::engine::control::request::Request;
+use crate::engine::control::{self, Answer};
 use crate::engine::disk::watch_thread::WatchSubscription;
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::reader::parent::base_of;
@@ -34,7 +37,6 @@ use crate::engine::writer::tickets::EndReason;
 use crate::error::{ColdError, ErrorKind, NO_BACKUP_OF_FORK, OpenError, ReplaceError, WriteError};
 use crate::health::condition::Condition;
 use crate::health::relatives::RelativesSurvey;
-use crate::health::status::{ProcessStatus, STATUS};
 use std::any::Any;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -336,7 +338,7 @@ impl OpenVolume {
     }
 
     /// Opens the control socket for other processes, unless [`Options::door`] is off. A volume also works without one.
-    pub fn open_control_socket(&self, answer: impl Fn(&str) -> Result<String, String> + Send + Sync + 'static) {
+    pub(crate) fn open_control_socket(&self, answer: impl Fn(Request) -> Answer + Send + Sync + 'static) {
         let Some(real) = &self.real else { return };
         if !self.writer.options.door {
             return;
@@ -352,7 +354,7 @@ impl OpenVolume {
         if !sockets.is_empty() {
             let member_server = self.member_server.clone();
             let writer = Arc::downgrade(&self.writer);
-            let admit = move |socket: &_, hello: &str| {
+            let admit = move |socket: &_, hello| {
                 let writer = writer.upgrade().ok_or("it has closed the volume")?;
                 let peers = ServerPeers {
                     core: writer.core.clone(),
@@ -363,12 +365,12 @@ impl OpenVolume {
             };
             let surroundings = self.surroundings();
             let writer = Arc::downgrade(&self.writer);
-            let answer = move |request: &str| {
-                if request == STATUS
+            let answer = move |request| {
+                if request == Request::Status
                     && let Some(writer) = writer.upgrade()
                 {
                     let conditions = writer.conditions.check_for_other(&surroundings);
-                    return Ok(ProcessStatus { conditions, caught_up: None }.encode());
+                    return control::answer(ProcessStatus { conditions, caught_up: None });
                 }
                 answer(request)
             };

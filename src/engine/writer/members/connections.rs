@@ -3,12 +3,13 @@
 
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
+use crate::config::options::ADDRESS_MAX;
 use crate::engine::cleaner::holds::Hold;
+use crate::engine::control::connection::{Packet, next_message, send, send_message};
+use crate::engine::control::member_message::MemberMessage;
 use crate::engine::disk::alarm::Alarm;
-use crate::engine::disk::connection::{Kind, next_message, send, send_message};
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::work_end::WorkEnd;
-use crate::engine::format::member_message::MemberMessage;
 use crate::engine::log::board::{BOARD_BYTES, Board};
 use crate::engine::writer::members::Members;
 use crate::engine::writer::replication::Replication;
@@ -23,6 +24,10 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+/// How many of the newest epochs a new member is told of.
+const EPOCHS_WELCOMED: usize = 64;
+/// The most bytes that are kept of the cause that a stuck member sends.
+const CAUSE_MAX: usize = 1000;
 /// The maximum number of members that a writer serves. Further members read new commits from the slots' files instead.
 const MEMBERS_MAX: usize = 15;
 /// The maximum number of messages per second from one member. A member that sends more loses its connection.
@@ -76,9 +81,10 @@ pub(crate) struct MemberReports {
 
 impl MemberServer {
     /// Answers a member's hello message, and keeps the connection.
-    pub fn admit(self: &Arc<Self>, peers: &ServerPeers, socket: &OwnedFd, hello: &str) -> io::Result<()> {
-        let Some(MemberMessage::Hello { volume, tier, address }) = MemberMessage::decode(hello) else {
-            return Err(io::Error::other("the member's first message is malformed"));
+    pub fn admit(self: &Arc<Self>, peers: &ServerPeers, socket: &OwnedFd, hello: MemberMessage) -> io::Result<()> {
+        let (volume, tier, address) = match hello {
+            MemberMessage::Hello { volume, tier, address } if address.len() <= ADDRESS_MAX => (volume, tier, address),
+            _ => return Err(io::Error::other("the member's first message is malformed")),
         };
         let mut state = self.0.lock();
         if volume != peers.core.geometry.volume || state.is_stopped {
@@ -101,8 +107,9 @@ impl MemberServer {
         connections.push(Arc::new(MemberConnection { number: *admitted, socket: socket.try_clone()?, info, reports }));
         peers.members.set_hold(*admitted, Hold { redo: Lsn::NONE, reported_at: peers.core.clock.now() });
         alarm.ring();
-        let welcome = MemberMessage::Welcome(peers.core.reads.pages.reader.history());
-        send(socket, Kind::Member, &welcome.encode(), Some(memory.as_fd()))
+        let history = peers.core.reads.pages.reader.history();
+        let newest = history.entries().iter().rev().take(EPOCHS_WELCOMED).rev().copied().collect();
+        send(socket, &Packet::Member(MemberMessage::Welcome(newest)), Some(memory.as_fd()))
     }
 
     fn start(self: &Arc<Self>, peers: &ServerPeers) -> io::Result<(OwnedFd, Arc<Alarm>)> {
@@ -212,7 +219,10 @@ impl MemberConnection {
                         // The background thread reports the changed condition.
                         peers.core.background.wake();
                     }
-                    reports.stuck = stuck;
+                    reports.stuck = stuck.map(|mut stuck| {
+                        stuck.cause.truncate(stuck.cause.floor_char_boundary(CAUSE_MAX));
+                        stuck
+                    });
                     peers.members.set_hold(self.number, Hold { redo, reported_at: now });
                 }
                 MemberMessage::BadCopy(lsn) if lsn < peers.core.tickets.vdl() => {

@@ -6,8 +6,8 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::sort::sort_few_by_key;
-use crate::engine::disk::connection::send_message;
-use crate::engine::format::member_message::MemberMessage;
+use crate::engine::control::connection::send_message;
+use crate::engine::control::member_message::MemberMessage;
 use crate::engine::writer::members::connections::{MemberConnection, MemberServer};
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;

@@ -4,12 +4,16 @@
 
 use crate::base::clock;
 use crate::base::locks::Mutex;
-use crate::engine::disk::connection::{Kind, receive, send};
+use crate::engine::control::Answer;
+use crate::engine::control::connection::{Packet, receive, send};
+use crate::engine::control::member_message::MemberMessage;
+use crate::engine::control::request::Request;
 use crate::engine::disk::disk_threads::clean_up;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::owner::Owner;
+use crate::error::ErrorKind;
+use crate::error::refusal::Refusal;
 use crate::health::panics;
-use crate::health::status::STATUS;
 use crate::os;
 use crate::os::socket::peer;
 use rustix::event::{PollFd, PollFlags};
@@ -33,11 +37,6 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 const REMOVAL_TIMEOUT: Duration = Duration::from_millis(500);
 const STACK: usize = 512 << 10;
 
-/// The prefix of a control socket request that starts a SQLite transaction on its connection. The writer's name follows
-/// the prefix.
-pub const TRANSACTION: &str = "transaction\n";
-/// The name of the request that changes the keys. It may wait for a backup's requests, so it has a queue of its own.
-pub const REKEY: &str = "rekey";
 /// The handler for SQLite transactions, in a process that commits them. It receives the writer's name and the
 /// connection.
 pub static ON_TRANSACTION: std::sync::OnceLock<fn(&str, OwnedFd)> = std::sync::OnceLock::new();
@@ -118,10 +117,10 @@ pub struct ControlServer {
 impl ControlServer {
     /// Starts the server. Requests are answered in order, except those for the status and for a key change. The
     /// threads sleep while idle. `admit` gets the connection and the first message of a member.
-    pub fn open(
+    pub(crate) fn open(
         mut sockets: Vec<Listener>,
-        answer: impl Fn(&str) -> Result<String, String> + Send + Sync + 'static,
-        admit: impl Fn(&OwnedFd, &str) -> Result<(), String> + Send + 'static,
+        answer: impl Fn(Request) -> Answer + Send + Sync + 'static,
+        admit: impl Fn(&OwnedFd, MemberMessage) -> Result<(), String> + Send + 'static,
     ) -> io::Result<ControlServer> {
         let (woken, wake) = io::pipe()?;
         let new = Arc::<Mutex<SocketChanges>>::default();
@@ -200,70 +199,70 @@ fn serve_one(
     connection: OwnedFd,
     owner: u32,
     queues: &mut [RequestQueue; 2],
-    admit: &impl Fn(&OwnedFd, &str) -> Result<(), String>,
+    admit: &impl Fn(&OwnedFd, MemberMessage) -> Result<(), String>,
 ) -> io::Result<()> {
     set_socket_timeout(&connection, Timeout::Recv, Some(REQUEST_TIMEOUT))?;
-    let (kind, request, _) = receive(&connection, true)?;
-    let requests = &mut queues[usize::from(request.starts_with(REKEY))];
-    let refusal = match kind {
-        Kind::Member => match panics::caught(|| admit(&connection, &request)).flatten() {
+    let is_permitted = || peer(&connection).map(|peer| [0, owner].contains(&peer.uid));
+    let [requests, key_changes] = queues;
+    let refusal = match (receive(&connection, true)?.0, ON_TRANSACTION.get()) {
+        (Packet::Member(hello), _) => match panics::caught(|| admit(&connection, hello)).flatten() {
             Ok(()) => return Ok(()),
             Err(why) => why,
         },
-        Kind::Request if request == STATUS => return reply(&*requests.answer, &connection, &request),
-        Kind::Request if [0, owner].contains(&peer(&connection)?.uid) => {
-            let Some((name, admit)) = request.strip_prefix(TRANSACTION).zip(ON_TRANSACTION.get()) else {
-                return requests.add(connection, request);
-            };
-            return panics::caught(|| admit(name, connection)).map_err(io::Error::other);
+        (Packet::Request(Request::Status), _) => return reply(&*requests.answer, &connection, Request::Status),
+        _ if !is_permitted()? => "only the volume's owner and root may send requests".into(),
+        (Packet::Request(request @ Request::Rekey { .. }), _) => return key_changes.add(connection, request),
+        (Packet::Request(request), _) => return requests.add(connection, request),
+        (Packet::Transaction(name), Some(admit)) => {
+            return panics::caught(|| admit(&name, connection)).map_err(io::Error::other);
         }
-        Kind::Request => "only the volume's owner and root may send requests".into(),
         _ => "this is not a valid request".into(),
     };
-    send(&connection, Kind::Refusal, &refusal, None)
+    refuse(&connection, refusal)
 }
 
-type Answerer = dyn Fn(&str) -> Result<String, String> + Send + Sync;
+fn refuse(connection: &OwnedFd, why: String) -> io::Result<()> {
+    send(connection, &Packet::Answer(Err(Refusal::new(ErrorKind::Other, why))), None)
+}
+
+type Answerer = dyn Fn(Request) -> Answer + Send + Sync;
 
 /// The queue of control socket requests that may take long. The first one starts a separate thread for them, so that a
 /// busy process is not mistaken for a hung one.
 struct RequestQueue {
     answer: Arc<Answerer>,
-    queue: Option<SyncSender<(OwnedFd, String)>>,
+    queue: Option<SyncSender<(OwnedFd, Request)>>,
 }
 
 impl RequestQueue {
-    fn add(&mut self, connection: OwnedFd, request: String) -> io::Result<()> {
+    fn add(&mut self, connection: OwnedFd, request: Request) -> io::Result<()> {
         if self.queue.is_none() {
-            let (queue, waiting) = sync_channel::<(OwnedFd, String)>(WAITING_MAX as usize);
+            let (queue, waiting) = sync_channel::<(OwnedFd, Request)>(WAITING_MAX as usize);
             let answer = self.answer.clone();
             // A process that hangs up early gets no answer.
             let work = move || {
                 for (connection, request) in waiting {
-                    let _ = reply(&*answer, &connection, &request);
+                    let _ = reply(&*answer, &connection, request);
                 }
             };
             if start_thread("quorate-requests", STACK, Duration::ZERO, work).is_ok() {
                 self.queue = Some(queue);
             }
         }
-        let Some(queue) = &self.queue else { return reply(&*self.answer, &connection, &request) };
+        let Some(queue) = &self.queue else { return reply(&*self.answer, &connection, request) };
         match queue.try_send((connection, request)) {
             Ok(()) => Ok(()),
-            Err(TrySendError::Full((connection, _)) | TrySendError::Disconnected((connection, _))) => send(
-                &connection,
-                Kind::Refusal,
-                &format!("{WAITING_MAX} requests are already waiting; try again later"),
-                None,
-            ),
+            Err(TrySendError::Full((connection, _)) | TrySendError::Disconnected((connection, _))) => {
+                refuse(&connection, format!("{WAITING_MAX} requests are already waiting; try again later"))
+            }
         }
     }
 }
 
-fn reply(answer: &Answerer, connection: &OwnedFd, request: &str) -> io::Result<()> {
-    match panics::caught(|| answer(request)).flatten() {
-        Ok(text) => send(connection, Kind::Answer, &text, None),
-        Err(text) => send(connection, Kind::Refusal, &text, None),
+fn reply(answer: &Answerer, connection: &OwnedFd, request: Request) -> io::Result<()> {
+    match panics::caught(|| answer(request)) {
+        Ok(answer) => send(connection, &Packet::Answer(answer), None),
+        Err(why) => refuse(connection, why),
     }
 }
 
@@ -273,30 +272,25 @@ pub fn connect(az: &Path, epoch: u64, timeout: Duration) -> io::Result<OwnedFd> 
     os::socket::connect(&open_directory(az)?, az, &name_of(epoch), timeout)
 }
 
-/// Sends a request to the control socket of `epoch` in an AZ, and waits up to `timeout` for the answer. The inner error
-/// is the other process's refusal.
-pub fn ask(az: &Path, epoch: u64, request: &str, timeout: Duration) -> io::Result<Result<String, String>> {
-    let socket = connect(az, epoch, timeout)?;
-    send(&socket, Kind::Request, request, None)?;
-    let (kind, text, _) = receive(&socket, true)?;
-    Ok(if kind == Kind::Answer { Ok(text) } else { Err(text) })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::disk::connection::{HEADER, TEXT_MAX};
+    use crate::engine::control::{self, answer, connection::PACKET_MAX};
     use std::os::unix::fs::FileTypeExt;
 
     const TIMEOUT: Duration = Duration::from_secs(60);
 
     fn server(az: &Path, epoch: u64) -> ControlServer {
-        let answer = |request: &str| match request {
-            "long" => Ok("x".repeat(TEXT_MAX)),
-            "no" => Err("refused".into()),
-            other => Ok(other.to_uppercase()),
+        let perform = |request| match request {
+            Request::Snapshot { name } if name == "long" => answer("x".repeat(PACKET_MAX - 8)),
+            Request::Snapshot { name } if name != "no" => answer(name.to_uppercase()),
+            _ => Err(Refusal::new(ErrorKind::Invalid, "refused")),
         };
-        ControlServer::open(vec![listen(az, epoch, 0o600).unwrap()], answer, |_, _| Ok(())).unwrap()
+        ControlServer::open(vec![listen(az, epoch, 0o600).unwrap()], perform, |_, _| Ok(())).unwrap()
+    }
+
+    fn ask(az: &Path, epoch: u64, name: &str, timeout: Duration) -> io::Result<Result<String, Refusal>> {
+        control::ask(az, epoch, &Request::Snapshot { name: name.into() }, timeout)
     }
 
     fn sockets(az: &Path) -> usize {
@@ -311,9 +305,9 @@ mod tests {
         std::fs::create_dir(&az).unwrap();
         let open = server(&az, 7);
         assert_eq!(ask(&az, 7, "hello", TIMEOUT).unwrap(), Ok("HELLO".into()));
-        assert_eq!(ask(&az, 7, "no", TIMEOUT).unwrap(), Err("refused".into()));
-        assert_eq!(ask(&az, 7, "long", TIMEOUT).unwrap().unwrap().len(), TEXT_MAX);
-        assert!(ask(&az, 7, &"x".repeat(TEXT_MAX + 1), TIMEOUT).is_err());
+        assert_eq!(ask(&az, 7, "no", TIMEOUT).unwrap(), Err(Refusal::new(ErrorKind::Invalid, "refused")));
+        assert_eq!(ask(&az, 7, "long", TIMEOUT).unwrap().unwrap().len(), PACKET_MAX - 8);
+        assert!(ask(&az, 7, &"x".repeat(PACKET_MAX), TIMEOUT).is_err());
         assert!(ask(&az, 8, "hello", TIMEOUT).is_err());
         drop(open);
         assert_eq!(sockets(&az), 0);
@@ -324,13 +318,13 @@ mod tests {
     fn the_status_is_answered_while_another_request_takes_long() {
         let temp = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let (release, released) = crossbeam_channel::bounded::<()>(0);
-        let answer = move |request: &str| Ok(format!("{}", request == STATUS || released.recv().is_ok()));
-        let _open = ControlServer::open(vec![listen(temp.path(), 1, 0o600).unwrap()], answer, |_, _| Ok(())).unwrap();
+        let perform = move |request| answer(request == Request::Status || released.recv().is_ok());
+        let _open = ControlServer::open(vec![listen(temp.path(), 1, 0o600).unwrap()], perform, |_, _| Ok(())).unwrap();
         let long = connect(temp.path(), 1, TIMEOUT).unwrap();
-        send(&long, Kind::Request, "snapshot", None).unwrap();
-        assert_eq!(ask(temp.path(), 1, STATUS, TIMEOUT).unwrap(), Ok("true".into()));
+        send(&long, &Packet::Request(Request::Metrics), None).unwrap();
+        assert_eq!(control::ask(temp.path(), 1, &Request::Status, TIMEOUT).unwrap(), Ok(true));
         release.send(()).unwrap();
-        assert_eq!(receive(&long, true).unwrap().1, "true");
+        assert_eq!(receive(&long, true).unwrap().0, Packet::Answer(answer(true)));
     }
 
     #[test]
@@ -339,7 +333,7 @@ mod tests {
         let _open = server(temp.path(), 1);
         let connect = || connect(temp.path(), 1, TIMEOUT).unwrap();
         let silent = connect();
-        for message in [&b"x"[..], &[0xFF; HEADER], &[0; HEADER]] {
+        for message in [&b"x"[..], &[0xFF; 64], &[0; 64]] {
             let socket = connect();
             os::socket::send(&socket, &[io::IoSlice::new(message)], None).unwrap();
         }
