@@ -47,96 +47,35 @@ fn markdown(text: &str, indent: &str) -> String {
     lines.join("\n") + "\n"
 }
 
-/// An argument's entry in a list. Required positional arguments appear only in the usage.
-fn item(argument: &Arg) -> Option<String> {
-    let mut help = argument.get_help()?.to_string();
+/// A global flag's entry in a list.
+fn flag(argument: &Arg) -> Option<String> {
     let is_built_in = ["help", "version"].contains(&argument.get_id().as_str());
-    if argument.is_hide_set() || is_built_in || argument.is_positional() && argument.is_required_set() {
-        return None;
-    }
-    if argument.get_action().takes_values() {
-        let values: Vec<_> = argument.get_possible_values().iter().map(|v| format!("`{}`", v.get_name())).collect();
-        if !values.is_empty() {
-            help += &format!(" [values: {}]", values.join(", "));
-        }
-        let default = argument.get_default_values().first().filter(|_| !argument.is_hide_default_value_set());
-        help.extend(default.map(|default| format!(" [default: {}]", default.display())));
-    }
+    let help = argument.get_help().filter(|_| !argument.is_hide_set() && !is_built_in)?;
     Some(markdown(&format!("- `{argument}`: {help}"), "  "))
 }
 
-fn name(command: &Command) -> &str {
-    command.get_bin_name().unwrap_or_default().trim_start_matches("quorate ")
-}
-
-fn link(command: &Command) -> String {
-    format!("[{}](#quorate-{})", name(command), name(command).replace(' ', "-"))
-}
-
-/// The list of a command's arguments. Those that an `earlier` command has described are not described again.
-fn arguments(command: &Command, earlier: &[&Command]) -> String {
-    let mut own: Vec<_> = command.get_arguments().filter_map(|argument| Some((argument, item(argument)?))).collect();
-    let mut shared = String::new();
-    for other in earlier {
-        let described: Vec<String> = other.get_arguments().filter_map(item).collect();
-        let same = own.extract_if(.., |(_, item)| described.contains(item));
-        // The usage already shows the positional ones.
-        let flags: Vec<_> = same.filter_map(|(argument, _)| Some(format!("`--{}`", argument.get_long()?))).collect();
-        if !flags.is_empty() {
-            shared += &format!("- {}: see {}\n", flags.join(", "), link(other));
-        }
-    }
-    own.into_iter().map(|(_, item)| item).chain([shared]).collect()
-}
-
-/// The summary of a command, the first paragraph of its details if they are wanted, and what it needs.
-fn description(command: &Command, with_details: bool) -> String {
-    let details = command.get_long_about().filter(|_| with_details).map(ToString::to_string).unwrap_or_default();
-    let mut paragraphs = details.split("\n\n").skip(1);
-    let mut text = format!("{}.", summary(command));
-    text.extend(paragraphs.next().map(|paragraph| format!(" {paragraph}")));
-    text.extend(paragraphs.next().map(|_| " See `--help` for details."));
-    text.extend(command.get_visible_aliases().map(|alias| format!(" Alias: `{alias}`.")));
-    let feature = features().find(|(needy, ..)| *needy == name(command));
-    text.extend(feature.map(|(_, feature, _)| format!(" Feature: `{feature}`.")));
-    text
-}
-
-fn section(command: &Command, earlier: &[&Command]) -> String {
+/// A command's entry in a list: its usage, its summary, and what it needs.
+fn entry(command: &Command) -> String {
     let mut form = usage(command).replace("quorate ", "").replace(" [OPTIONS]", "");
     if command.get_arguments().filter_map(Arg::get_help).any(|help| help.to_string() == SOURCE) {
         form = form.replace("<VOLUME>", "<VOLUME|URL>");
     }
-    let text = markdown(&format!("`{form}`: {}", description(command, true)), "");
-    let mut blocks = vec![format!("### quorate {}\n", name(command)), text];
-    blocks.extend(Some(arguments(command, earlier)).filter(|list| !list.is_empty()));
-    blocks.join("\n")
+    let mut text = format!("- `{form}`: {}.", summary(command));
+    text.extend(command.get_visible_aliases().map(|alias| format!(" Alias: `{alias}`.")));
+    let name = command.get_bin_name().unwrap_or_default().trim_start_matches("quorate ");
+    let feature = features().find(|(needy, ..)| *needy == name);
+    text.extend(feature.map(|(_, feature, _)| format!(" Feature: `{feature}`.")));
+    markdown(&text, "  ")
 }
 
 fn generated() -> String {
     let root = for_pages();
-    let mut groups: Vec<_> = groups(&root).collect();
-    // The tools for testing come last, and get one line each.
-    let (tools_title, tools) = groups.remove(groups.len() - 1);
-    let mut index = String::new();
-    for (title, commands) in &groups {
-        let links: Vec<_> = commands.iter().copied().map(link).collect();
-        let lines: Vec<_> = links.chunks(3).map(|some| some.join(", ")).collect();
-        index += &format!("- {title}: {}\n", lines.join(",\n  "));
-    }
-    index += &format!("- [{tools_title}](#{})\n", tools_title.to_lowercase().replace(' ', "-"));
-    let mut blocks = vec!["## By task\n".into(), index, "## Global flags\n".into(), arguments(&root, &[])];
-    let mut earlier = Vec::new();
-    for (title, commands) in groups {
+    let mut blocks = Vec::new();
+    for (title, commands) in groups(&root) {
         blocks.push(format!("## {title}\n"));
-        for command in commands.into_iter().flat_map(with_subcommands) {
-            blocks.push(section(command, &earlier));
-            earlier.push(command);
-        }
+        blocks.push(commands.into_iter().flat_map(with_subcommands).map(entry).collect());
     }
-    let line = |tool| markdown(&format!("- `{}`: {}", name(tool), description(tool, false)), "  ");
-    blocks.push(format!("## {tools_title}\n\nSee `--help` for the arguments of these commands.\n"));
-    blocks.push(tools.into_iter().flat_map(with_subcommands).map(line).collect());
+    blocks.extend(["## Global flags\n".into(), root.get_arguments().filter_map(flag).collect()]);
     blocks.join("\n")
 }
 
