@@ -57,7 +57,7 @@ pub struct CreateArguments {
     /// Write 512-byte blocks. Safe only on disks where a power failure cannot damage the sectors next to a write
     #[arg(long)]
     small_blocks: bool,
-    /// Amount of log stored in each file (a protection group): a multiple of 64MiB, up to 1024GiB
+    /// Amount of log stored in each file (a protection group): a multiple of 64MiB, up to 1TiB
     #[arg(long, value_name = "SIZE", default_value = "10GiB", value_parser = parse::pg_size)]
     pg_size: u64,
     /// How long past states are kept (the history window): 90s, 2h30m, 7d, or off [default: set by the template,

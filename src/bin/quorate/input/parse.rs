@@ -11,10 +11,10 @@ const NAME_MAX: usize = 255;
 
 /// A number of bytes with a binary unit. `16K` is refused, because it means 16,000 to some and 16,384 to others.
 pub fn size(text: &str) -> Result<u64, String> {
-    let refuse = || format!("{text}: expected a whole number followed by B, KiB, MiB or GiB, such as 16KiB");
+    let refuse = || format!("{text}: expected a whole number followed by B, KiB, MiB, GiB or TiB, such as 16KiB");
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit = &text[digits.len()..];
-    if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) || !matches!(unit, "B" | "KiB" | "MiB" | "GiB")
+    if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) || !matches!(unit, "B" | "KiB" | "MiB" | "GiB" | "TiB")
     {
         return Err(refuse());
     }
@@ -34,7 +34,7 @@ pub fn page_size(text: &str) -> Result<u32, String> {
 pub fn pg_size(text: &str) -> Result<u64, String> {
     let bytes = size(text)?;
     if !bytes.is_multiple_of(64 << 20) || !(64 << 20..=1 << 40).contains(&bytes) {
-        return Err(format!("{text}: the protection group size must be a multiple of 64MiB, from 64MiB to 1024GiB"));
+        return Err(format!("{text}: the protection group size must be a multiple of 64MiB, from 64MiB to 1TiB"));
     }
     Ok(bytes)
 }
@@ -145,7 +145,7 @@ mod tests {
         }
         assert!(page_size("12KiB").is_err() && page_size("128KiB").is_err() && page_size("64KiB").is_ok());
         assert!(pg_size("65MiB").is_err() && pg_size("0MiB").is_err() && pg_size("1088GiB").is_err());
-        assert_eq!([pg_size("64MiB"), pg_size("192MiB"), pg_size("1024GiB")], [64 << 20, 192 << 20, 1 << 40].map(Ok));
+        assert_eq!([pg_size("64MiB"), pg_size("192MiB"), pg_size("1TiB")], [64 << 20, 192 << 20, 1 << 40].map(Ok));
     }
 
     #[test]
