@@ -2,6 +2,14 @@
 //!
 //! A follower has no threads. Its caller supplies the epoch history and how far the log is acknowledged. The follower
 //! reads the groups from the shared log tail or from the slots, and verifies each one.
+//!
+//! What it shows is safe for three reasons (I69, see the protocol page):
+//!
+//! - It shows only whole MTRs that are proven durable, so every later opener keeps them.
+//! - It follows an epoch only as far as that epoch's end can no longer change. A new history must keep all that was
+//!   shown, or else the follower fails with [`FollowError::Diverged`].
+//! - Each record is verified against its address, and no address is used twice. Log that the writer has freed meanwhile
+//!   thus makes a read fail, but never gives a wrong page.
 
 mod groups;
 mod replay;

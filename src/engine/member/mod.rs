@@ -2,6 +2,11 @@
 //!
 //! The [`Supervisor`] changes the role. Each calling thread applies new commits from the shared log tail itself, so it
 //! waits for no other thread.
+//!
+//! Safety does not rest on this module. A member that becomes the writer opens the volume like any other process, so
+//! claims decide between candidates and fence the former writer (I8, see the protocol page). Taking a live writer for
+//! dead costs a failover, but no acknowledged commit. And the writer publishes the durable point in the shared log tail
+//! before it acknowledges a commit (I68), so a member that has caught up with that point misses none.
 
 mod directories;
 mod failure;

@@ -1,5 +1,12 @@
 //! Encryption at rest. Each record is encrypted (*sealed*) separately, and its checksum covers the ciphertext, so that
 //! repair needs no key. The keys are stored in the manifests, and are replicated and repaired with them.
+//!
+//! There are three levels of keys:
+//!
+//! 1. *User keys* lie outside the volume. Each wraps the newest data key, so a change of keys rewrites no records.
+//! 2. *Data keys* form the [`keyring`]. The newest wraps the older ones, which stay until no log needs them.
+//! 3. Each open derives a key of its own from the data key and a random number ([`sealer`]). Its nonce is the record's
+//!    address, which it uses only once. So no nonce repeats under one key, even in two copies of a volume that diverge.
 
 pub(crate) mod cipher;
 pub(crate) mod family;
