@@ -65,7 +65,9 @@ pub fn read_files(dir: &dyn SlotDir) -> io::Result<SlotFiles> {
         }
     }
     // A running writer raises this before it writes a superblock, so it must be read after them.
-    files.last_segment = dir.last_segment()?;
+    if names.contains(&FileName::LastSegment) {
+        files.last_segment = dir.last_segment()?;
+    }
     if files.superblocks.is_empty() && !files.is_blank() {
         // Report a disk that fails its reads, rather than damaged files. `read_super` hides that: it reads around bad
         // blocks, and the blocks of the file that were never written can be read without the disk.
