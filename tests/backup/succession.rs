@@ -89,20 +89,21 @@ fn a_volume_that_lacks_the_newest_state_is_readable_and_accepts_no_commit() {
 }
 
 #[test]
-fn a_copy_replaces_a_renamed_original_which_then_accepts_no_commit() {
+fn a_renamed_original_keeps_its_backup_from_a_copy() {
     let site = Site::new(4);
     let backup = || site.backup().claim_wait(3 * SECOND);
     let original = site.create("a");
     write_shipped(&original, 1);
     original.close().unwrap();
     common::copy(&site.dir("a"), &site.dir("copy"));
-    std::fs::rename(site.dir("a"), site.dir("renamed")).unwrap();
-    let copy = site.open("copy", backup());
-    write_shipped(&copy, 2);
-    copy.close().unwrap();
-    let original = site.open("renamed", backup());
-    assert!(matches!(refusal(&original), Some(RemoteError::Copied { .. })));
-    assert_eq!((number(&original.view()), newest(&site)), (1, 2));
+    for (from, to) in [("a", "renamed"), ("renamed", "far/away")] {
+        std::fs::rename(site.dir(from), site.dir(to)).unwrap();
+        assert!(matches!(refusal(&site.open("copy", backup())), Some(RemoteError::Copied { .. })), "{to}");
+    }
+    let original = site.open("far/away", backup());
+    write_shipped(&original, 2);
+    original.close().unwrap();
+    assert_eq!(newest(&site), 2);
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! Finds out where a volume lives, and whether it is the owner of a backup or a copy of it. A move to another file system
-//! makes a copy too, and differs only in that the original is gone from its place.
+//! makes a copy too, and differs only in that the original is gone.
 
 use crate::base::lsn::{Slot, format};
 use crate::base::printable::{PrintablePath, printable};
@@ -9,7 +9,10 @@ use crate::engine::slot::side::backup_files;
 use crate::engine::slot::side::dir::{HAS_BIRTH_TIME, identity};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+
+/// The most directories in which a renamed volume is looked for, below each directory above its former place.
+const SEARCHED_MAX: usize = 1000;
 
 /// The relation of a volume to the owner of a backup that has the same identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,19 +49,25 @@ impl Home {
     }
 
     /// Whether the volume has left this home, which is on this machine. Each of its file systems must still be mounted
-    /// above its directory, because a volume on an unmounted disk looks gone too.
+    /// above its directory, because a volume on an unmounted disk looks gone too. A disk that does not answer shows nothing.
     fn is_vacated(&self) -> bool {
-        let slots = first_slot_paths(&self.paths);
-        let mounted = each_az(slots.each_ref().map(Some), |slot| {
-            let devices = slot.ancestors().filter_map(|path| match path.metadata() {
-                Err(e) if e.kind() == ErrorKind::NotFound => None,
-                found => Some(found.map(|meta| device(&meta))),
-            });
-            devices.collect::<Result<Vec<_>, _>>().unwrap_or_default()
-        });
-        let is_mounted = |az: usize| mounted.0[az].as_ref().is_some_and(|above| above.contains(&self.devices[az]));
-        let mut known = (0..3).filter(|az| self.inodes[*az] != 0).peekable();
-        known.peek().is_some() && known.all(is_mounted) && {
+        let (slots, recorded) = (first_slot_paths(&self.paths), self.clone());
+        let known = [0, 1, 2].map(|az| (self.inodes[az] != 0).then_some(&slots[az]));
+        let has_left = move |slot: &Path| {
+            let az = first_slot_paths(&recorded.paths).iter().position(|own| own == slot).unwrap_or_default();
+            let wanted = (recorded.devices[az], recorded.inodes[az]);
+            let mut is_mounted = false;
+            for above in slot.ancestors() {
+                match above.metadata() {
+                    Err(e) if e.kind() != ErrorKind::NotFound => return false,
+                    Ok(meta) if device(&meta) == wanted.0 && is_below(above, slot, wanted) => return false,
+                    found => is_mounted |= found.is_ok_and(|meta| device(&meta) == wanted.0),
+                }
+            }
+            is_mounted
+        };
+        let answers = each_az(known, has_left).0;
+        known != [None; 3] && answers == known.map(|slot| slot.map(|_| true)) && {
             let tenant = Home::of(&self.paths);
             tenant.inodes == [0; 3] || kinship(&tenant, self) == Kinship::Copy
         }
@@ -88,6 +97,25 @@ impl Home {
 fn first_slots(paths: &[PathBuf; 3]) -> [(u64, u64); 3] {
     let found = each_az(first_slot_paths(paths).each_ref().map(Some), |slot| slot.metadata().ok()).0;
     found.map(|meta| meta.flatten().map_or((0, 0), |meta| (device(&meta), identity(&meta))))
+}
+
+/// Looks for a renamed `slot`, by its device and identity, in the [`SEARCHED_MAX`] directories that are nearest to `top`.
+fn is_below(top: &Path, slot: &Path, wanted: (u64, u64)) -> bool {
+    let name = slot.file_name().unwrap_or_default();
+    let mut directories = vec![top.to_path_buf()];
+    for next in 0..SEARCHED_MAX {
+        let Some(directory) = directories.get(next).cloned() else { break };
+        if !directory.metadata().is_ok_and(|meta| device(&meta) == wanted.0) {
+            continue;
+        }
+        if directory.join(name).metadata().is_ok_and(|meta| (device(&meta), identity(&meta)) == wanted) {
+            return true;
+        }
+        let entries = directory.read_dir().into_iter().flatten().flatten().take(SEARCHED_MAX);
+        let inner = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+        directories.extend(inner.map(|entry| entry.path()).take(SEARCHED_MAX.saturating_sub(directories.len())));
+    }
+    false
 }
 
 fn first_slot_paths(paths: &[PathBuf; 3]) -> [PathBuf; 3] {
