@@ -5,8 +5,10 @@ use crate::backup::quick_check;
 use crate::base::lsn::Lsn;
 use crate::base::states::{Clock, Moment};
 use crate::base::time::time_of;
+use crate::config::placement::Placement;
 use crate::engine::format::record::RecordKind;
 use crate::engine::format::sealed;
+use crate::engine::reader::open_without_parent;
 use crate::engine::remote::home::Home;
 use crate::engine::remote::log::{self, RemoteLog};
 use crate::engine::remote::objects::Lineage;
@@ -180,8 +182,8 @@ impl Archive {
     }
 
     /// Checks that this is the backup of `volume`, and not of a copy of its directories that has diverged. If the volume
-    /// ships to this bucket, it must also own the backup, and the bucket must have everything recorded as shipped. Open the
-    /// reader before the archive, since a backup may advance meanwhile. The forks are checked in the same way.
+    /// ships to this bucket, it must also own the backup and not be older, and the bucket must have everything recorded as
+    /// shipped. Open the reader before the archive, since a backup may advance meanwhile. The forks are checked in the same way.
     ///
     /// # Errors
     /// [`BackupError::Mismatch`], and the errors of the bucket.
@@ -235,6 +237,19 @@ impl Archive {
                  copy; put the newer one back, or upload the missing log with `quorate backup run`",
                 noted.shipped
             )))
+        } else if stored.lsn > health.vcl
+            && health.holder.is_none()
+            && let Some(azs) = volume.inner.azs()
+        {
+            // A writer may have come since the reader was opened.
+            let keyless = self.options.clone().keys(None).caretaker(true);
+            let now = open_without_parent(&Placement::from(azs.paths.clone()), &keyless)?.health();
+            let behind = RemoteError::Behind { bucket, shipped: stored.lsn, own: now.vcl };
+            if stored.lsn > now.vcl && now.holder.is_none() {
+                Err(BackupError::Mismatch(behind.to_string()))
+            } else {
+                Ok(())
+            }
         } else {
             Ok(())
         }

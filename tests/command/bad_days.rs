@@ -81,6 +81,9 @@ fn a_volume_that_mv_takes_to_another_file_system_and_back_keeps_its_backup() {
     ship(&db, "before");
     mv(&db, &there);
     refuses(&["backup", "run", &at("stale"), &url, "--once"], &["older copy"]);
+    for check in ["status", "verify", "drill"] {
+        refuses(&["backup", check, &at("stale")], &["older copy"]);
+    }
     ship(&there, "there");
     mv(&there, &db);
     ship(&db, "back");
