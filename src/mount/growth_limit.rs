@@ -118,7 +118,9 @@ impl Capacity {
         let per_byte = if is_coded { Cold::Off.cost() / health.cold.wanted.cost() } else { 1 };
         let own = health.device_bytes / slots.len().max(1) as u64;
         let in_fragments = (own + free_space(&slots)).saturating_sub(COLD_MAX + 2 * STRIPE) * per_byte;
-        let on_disks = if is_in_memory { u64::MAX } else { in_fragments.max(taken + free_space(&slots)) };
+        // Without a write quorum of disks to measure, a write fails for that reason and not for a lack of space.
+        let is_unknown = is_in_memory || slots.len() < WRITE_QUORUM;
+        let on_disks = if is_unknown { u64::MAX } else { in_fragments.max(taken + free_space(&slots)) };
         let log = on_disks.min(health.log_bytes_max);
         let past = health.history.held_by_window + health.history.held_by_snapshots;
         // The log grows to 1.35 times the pages with their deltas.

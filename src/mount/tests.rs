@@ -131,6 +131,15 @@ fn a_full_mount_is_a_condition_until_there_is_room_again() {
 }
 
 #[test]
+fn a_mount_whose_disks_cannot_be_found_is_not_full() {
+    let (dir, store, files) = mounted(Options::default());
+    let rename = |from, to| std::fs::rename(dir.path().join(from), dir.path().join(to)).unwrap();
+    [("az-0", "a"), ("az-1", "b")].into_iter().for_each(|(from, to)| rename(from, to));
+    assert!(files.quota.measure(store.volume()).free > 0);
+    [("az-0", "a"), ("az-1", "b")].into_iter().for_each(|(to, from)| rename(from, to));
+}
+
+#[test]
 fn a_full_mount_with_fragments_tells_of_a_missing_disk() {
     let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
     let options = Options::default().max_bytes(128 << 20).cold(crate::Cold::TwoPlusFour);
