@@ -42,7 +42,7 @@ impl<R: Read> Columns<R> {
         };
         let separator = separator.map_err(|what| LineFault::new(line, what))?;
         let shown = super::json::excerpt(&text);
-        let input = RowText { lines, line, text, given: 0, fault: None };
+        let input = RowText { lines, line, text, given: 0, is_tabbed: separator == b'\t', fault: None };
         let mut reader = ReaderBuilder::new().delimiter(separator).has_headers(false).flexible(true).from_reader(input);
         let (mut names, origin, is_spaced) = match first {
             FirstRow::Data(names) => (names.clone(), "the list of columns".into(), false),
@@ -147,14 +147,26 @@ fn read_row<R: Read>(reader: &mut Reader<RowText<R>>) -> Result<Option<CsvRow>, 
             return Ok(None);
         }
         input.given = 0;
+        let is_tabbed = input.is_tabbed;
         let text = std::mem::take(&mut input.text);
         let cells = cells(&text, &record).ok_or_else(|| LineFault::new(line, BAD_QUOTES))?;
+        // Many programs write tab-separated text without quoting, so a quote may be part of a value.
+        let is_row = |line: &str| line.matches('\t').count() + 1 == record.len();
+        if is_tabbed
+            && text.trim_end_matches(['\r', '\n']).contains(['\r', '\n'])
+            && text.split(['\r', '\n']).filter(|line| !line.is_empty()).all(is_row)
+        {
+            return Err(LineFault::new(line, ROWS_OR_QUOTES));
+        }
         if record.iter().any(|value| !value.is_empty()) {
             let is_spaced = cells[1..].iter().any(|cell| cell.starts_with(' '));
             return Ok(Some(CsvRow { line, values: record.iter().map(String::from).collect(), is_spaced }));
         }
     }
 }
+
+const ROWS_OR_QUOTES: &str = "the lines from here on could be several rows, or one row with line breaks between quotes: put \
+                              each value that begins with a quote between quotes and double its own, or use commas";
 
 const BAD_QUOTES: &str = "a quoted field in the row that begins here does not end with a closing quote: is a quote \
                           missing, or not doubled?";
@@ -183,6 +195,7 @@ struct RowText<R> {
     text: String,
     /// The bytes of `text` that the reader has taken.
     given: usize,
+    is_tabbed: bool,
     /// Why the last read failed.
     fault: Option<LineFault>,
 }

@@ -143,6 +143,13 @@ fn a_first_line_is_the_header_only_if_the_user_says_so() {
 }
 
 #[test]
+fn quotes_do_not_join_rows_that_are_separated_by_tabs() {
+    let error = read("id\tsize\tnote\n1\t\"\tditto\n2\t3\tb\n3\t\"\tditto\n").unwrap_err();
+    assert!(error.starts_with("f, line 2: the lines from here on could be several rows"), "{error}");
+    assert_eq!(read("id\tnote\n1\t\"a\nb\"\n"), Ok(vec![r#"2 1 {"note":"a\nb"}"#.into()]));
+}
+
+#[test]
 fn a_long_row_is_read_wherever_the_readers_buffer_ends() {
     for len in 8180..8200 {
         let rows = read(format!("id,name\r\n1,\"{}\"\r\n\r\n2,\"b\"\r\n", "a".repeat(len))).unwrap();
