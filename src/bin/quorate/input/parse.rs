@@ -14,7 +14,9 @@ pub fn size(text: &str) -> Result<u64, String> {
     let refuse = || format!("{text}: expected a whole number followed by B, KiB, MiB, GiB or TiB, such as 16KiB");
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit = &text[digits.len()..];
-    if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) || !matches!(unit, "B" | "KiB" | "MiB" | "GiB" | "TiB")
+    if digits.is_empty()
+        || !digits.bytes().all(|b| b.is_ascii_digit())
+        || !matches!(unit, "B" | "KiB" | "MiB" | "GiB" | "TiB")
     {
         return Err(refuse());
     }

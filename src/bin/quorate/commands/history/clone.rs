@@ -40,6 +40,10 @@ pub fn run(ctx: &Context, arguments: &CloneArguments) -> Result<(), CliError> {
     let health = Volume::open_read_only(target.0.clone(), &ctx.options)?.own_health();
     let id = health.volume.to_string();
     crate::commands::forks::note_left_out(ctx, origin, "cloned");
+    if let Some(sealing) = &health.sealing {
+        let ids = Vec::from_iter(sealing.keys.iter().map(|(id, _)| &**id));
+        note(format!("the clone opens only with the keys that were given: {}", ids.join(", ")));
+    }
     ctx.print(json!({ "cloned": id, "lsn": lsn }), format_args!("cloned the state at LSN {lsn} to volume {id}"))?;
     if health.whole() < health.slots.len() {
         return Err(CliError::partial(format!(
