@@ -123,6 +123,7 @@ pub use crate::{
     health::condition::{Condition, ConditionKind, Severity},
     health::event::{Action, Event},
     health::members::{MemberHealth, MemberInfo, Via},
+    health::roles::RoleChange,
     health::verification::{Difference, DifferenceKind, LogKind, LogRecord, Verification},
     health::{
         Away, AzHealth, BackupHealth, ColdHealth, Debt, FormSpace, Gap, Health, HistoryHealth, Holder, KeyUse, Limit,

@@ -293,12 +293,7 @@ groups:
         expr: quorate_condition{name="standby_stopped"} == 1
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "No process is updating the standby. Restart quorate follow, or run quorate promote."}
-      - alert: QuorateStandbySilent
-        expr: quorate_condition{name="standby_silent"} == 1
-        for: 1m
-        labels: {severity: warning}
-        annotations: {summary: "The standby process is suspended or hung. Resume it with kill -CONT, or restart quorate follow."}
+        annotations: {summary: "No process is updating the standby. Resume or restart quorate follow, or run quorate promote."}
       - alert: QuorateStandbyFailing
         expr: quorate_condition{name="standby_failing"} == 1
         for: 5m

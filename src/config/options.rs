@@ -10,6 +10,7 @@ use crate::config::backup::Backup;
 use crate::config::keys::Keys;
 use crate::config::ranges::OutOfRange;
 use crate::error::OpenError;
+use crate::health::condition::Condition;
 use crate::health::event::{Action, Event};
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,7 +99,9 @@ pub struct Options {
 
 /// A callback for events.
 #[derive(Clone)]
-pub(crate) struct OnEvent(pub(crate) Arc<dyn Fn(&Event) + Send + Sync>);
+pub(crate) struct OnEvent(Arc<EventHandler>);
+
+type EventHandler = dyn Fn(&Event, Option<&Condition>) + Send + Sync;
 
 impl std::fmt::Debug for OnEvent {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -516,7 +519,16 @@ impl Options {
     ///
     /// `f` may read, commit, and call [`Volume::health`](crate::Volume::health). It must not close the volume, and
     /// should not block for long, because checkpoints and repair wait meanwhile.
-    pub fn on_event(mut self, f: impl Fn(&Event) + Send + Sync + 'static) -> Options {
+    pub fn on_event(self, f: impl Fn(&Event) + Send + Sync + 'static) -> Options {
+        self.on_event_with_condition(move |event, _| f(event))
+    }
+
+    /// Like `on_event`, but [`Event::ConditionBegan`] comes with its condition, unless that has already cleared.
+    #[doc(hidden)]
+    pub fn on_event_with_condition(
+        mut self,
+        f: impl Fn(&Event, Option<&Condition>) + Send + Sync + 'static,
+    ) -> Options {
         self.on_event = Some(OnEvent(Arc::new(f)));
         self
     }
@@ -581,10 +593,18 @@ impl Options {
 
     /// Delivers an event in the calling thread.
     pub(crate) fn deliver(&self, event: Event) {
-        event.trace();
+        self.deliver_among(event, &[]);
+    }
+
+    /// The same for an event that may be the beginning of one of these conditions.
+    pub(crate) fn deliver_among(&self, event: Event, conditions: &[Condition]) {
+        let condition =
+            conditions.iter().find(|it| it.kind().is_some_and(|kind| event == Event::ConditionBegan { kind }));
+        #[cfg(feature = "tracing")]
+        event.trace(condition.map_or(&event, |condition| condition));
         if let Some(on_event) = &self.on_event {
             // A panic in the callback has been printed. It must not end the volume's thread.
-            let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| (on_event.0)(&event)));
+            let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| (on_event.0)(&event, condition)));
         }
     }
 

@@ -127,8 +127,6 @@ table! {
         "fix the cause or run `quorate backup run --anew`, then run `quorate backup verify` on the volume";
     StandbyStopped, "standby_stopped", Warning, "no process is keeping the standby up to date",
         "run `quorate follow` again, or `quorate promote`";
-    StandbySilent, "standby_silent", Warning, "the standby's process is stopped or hung",
-        "resume the process with `kill -CONT`, or terminate it and run `quorate follow` again";
     StandbyFailing, "standby_failing", Warning, "the standby cannot read its bucket or write its copies",
         "fix the cause; the standby retries automatically";
     StandbyBehind, "standby_behind", Warning, "the standby has been behind its bucket for too long",

@@ -2,6 +2,7 @@
 
 use crate::base::lsn::{EpochNumber, Lsn, Slot};
 use crate::health::condition::ConditionKind;
+use crate::health::roles::RoleChange;
 use crate::health::{Away, Limit};
 use std::collections::VecDeque;
 use std::fmt;
@@ -171,6 +172,11 @@ pub enum Event {
         /// The end of its own commits.
         vdl: Lsn,
     },
+    /// A site has become the primary or a standby.
+    RoleChanged {
+        /// The new role and its cause.
+        change: RoleChange,
+    },
     /// An action for the audit trail. It is reported only if an audit trail is configured.
     Audited {
         /// The action.
@@ -197,12 +203,16 @@ pub enum Event {
 }
 
 impl Event {
-    /// Reports the event through `tracing`, if that feature is on.
-    pub(crate) fn trace(&self) {
-        #[cfg(feature = "tracing")]
+    /// Reports the event through `tracing` in these words.
+    #[cfg(feature = "tracing")]
+    pub(crate) fn trace(&self, text: &dyn fmt::Display) {
         match self {
+            // Every switchover passes through this condition, and its caller gets any error.
+            Event::ConditionBegan { kind: ConditionKind::SwitchUnfinished } => {
+                tracing::info!(target: "quorate", "{text}")
+            }
             Event::ConditionBegan { kind } if kind.severity() == crate::health::condition::Severity::Critical => {
-                tracing::error!(target: "quorate", "{self}")
+                tracing::error!(target: "quorate", "{text}")
             }
             Event::Differs { .. }
             | Event::NoCopy { .. }
@@ -211,7 +221,7 @@ impl Event {
             | Event::BackupGap { .. }
             | Event::BackupDrilled { passed: false, .. }
             | Event::Audited { recorded: false, .. } => {
-                tracing::error!(target: "quorate", "{self}")
+                tracing::error!(target: "quorate", "{text}")
             }
             Event::SlotLeft { .. }
             | Event::ConditionBegan { .. }
@@ -222,9 +232,9 @@ impl Event {
             | Event::BackupFailed
             | Event::BackupNotDeleted
             | Event::BackupHoldEnded { .. } => {
-                tracing::warn!(target: "quorate", "{self}")
+                tracing::warn!(target: "quorate", "{text}")
             }
-            _ => tracing::info!(target: "quorate", "{self}"),
+            _ => tracing::info!(target: "quorate", "{text}"),
         }
     }
 }
@@ -301,6 +311,7 @@ impl fmt::Display for Event {
             }
             Event::ConditionBegan { kind } => write!(f, "{} [{}]: {}", kind.meaning(), kind.name(), kind.action()),
             Event::ConditionEnded { kind } => write!(f, "the condition {} has cleared", kind.name()),
+            Event::RoleChanged { change } => change.fmt(f),
             Event::Scrubbed => f.write_str("the scrub is complete"),
             Event::LimitMet { limit } => write!(f, "the volume is blocked by a resource limit: {limit}"),
             Event::LimitOver { limit } => write!(f, "the volume is no longer blocked by this limit: {limit}"),

@@ -5,6 +5,7 @@ use crate::base::printable::readable;
 use crate::error::older_releases;
 use crate::error::{SlotFault, Stuck};
 use crate::health::condition::{Condition, ConditionKind};
+use crate::health::roles::LeaseLoss;
 use crate::health::{BackupHealth, ColdHealth, Health, Limit, RepairHealth, Upstream};
 use std::time::{Duration, SystemTime};
 
@@ -59,8 +60,8 @@ pub(crate) struct Facts {
     pub is_synchronous: bool,
     /// How long the bucket of a synchronous volume has kept commits waiting.
     pub bucket_wait: Duration,
-    /// Its lease has run out, or its last open has failed because of the bucket.
-    pub is_bucket_away: bool,
+    /// Why it has no lease. An open that has failed because of the bucket counts, too.
+    pub lease_loss: Option<LeaseLoss>,
     pub upstream: Option<Upstream>,
     /// How long a standby has not had everything, and the longest pause between two of its polls.
     pub standby_lag: (Duration, Duration),
@@ -93,6 +94,8 @@ impl Facts {
         self.of_writer(&mut holds);
         self.of_members(now, &mut holds);
         self.of_buckets(&mut holds);
+        let is_explained = self.is_bucket_away() || self.is_fenced || self.ended.is_some();
+        found.extend(self.lease_loss.filter(|_| self.is_synchronous && !is_explained).and_then(LeaseLoss::condition));
         found.into_iter().map(|condition| self.with_fitting_action(condition)).collect()
     }
 
@@ -258,6 +261,11 @@ impl Facts {
         }
     }
 
+    fn is_bucket_away(&self) -> bool {
+        let is_slow = self.bucket_wait >= STANDSTILL_MAX && !self.lease_loss.is_some_and(LeaseLoss::is_handover);
+        self.is_synchronous && (is_slow || self.lease_loss == Some(LeaseLoss::Bucket))
+    }
+
     fn of_buckets(&self, holds: &mut impl FnMut(ConditionKind, Duration, String)) {
         match &self.backup {
             Some(BackupHealth { bucket, .. }) if self.is_switching => {
@@ -269,9 +277,7 @@ impl Facts {
                 let cause = format!("the volume was demoted in favor of a standby of {bucket} at LSN {shipped}");
                 holds(ConditionKind::VolumeFenced, Duration::ZERO, cause);
             }
-            Some(BackupHealth { bucket, trouble, .. })
-                if self.is_synchronous && (self.is_bucket_away || self.bucket_wait >= STANDSTILL_MAX) =>
-            {
+            Some(BackupHealth { bucket, trouble, .. }) if self.is_bucket_away() => {
                 let why = trouble.clone().unwrap_or_else(|| format!("{bucket} is not responding in time"));
                 holds(ConditionKind::BucketAway, self.bucket_wait, format!("nothing can be committed: {why}"));
             }
@@ -467,5 +473,42 @@ mod tests {
     fn a_backup_is_late_since_its_objective_has_passed() {
         let now = SystemTime::now();
         assert_eq!(Facts { backup: backup(70, None), ..Facts::default() }.conditions(now)[0].since, now - 60 * SECOND);
+    }
+
+    #[test]
+    fn only_a_lease_that_the_bucket_has_cost_is_blamed_on_it() {
+        let backup = BackupHealth {
+            bucket: "s3://b".into(),
+            lag: Duration::ZERO,
+            rpo: Duration::MAX,
+            shipped: crate::Lsn(1),
+            bytes_left: 0,
+            proved: None,
+            trouble: None,
+            not_deleted: None,
+            gap_below: None,
+            is_role_unknown: false,
+        };
+        for (loss, waited, expected) in [
+            (LeaseLoss::Bucket, 0, Some("bucket_away")),
+            (LeaseLoss::Paused, 0, Some("commits_stalled")),
+            (LeaseLoss::Paused, 9, Some("bucket_away")),
+            (LeaseLoss::Copies, 0, Some("commits_stalled")),
+            (LeaseLoss::Claimed, 9, Some("commits_stalled")),
+            (LeaseLoss::Failing(ConditionKind::ServerDown), 9, Some("commits_stalled")),
+            (LeaseLoss::SlowLink, 0, Some("commits_stalled")),
+            (LeaseLoss::Closing, 9, None),
+        ] {
+            let facts = Facts {
+                backup: Some(backup.clone()),
+                is_synchronous: true,
+                lease_loss: Some(loss),
+                bucket_wait: Duration::from_secs(waited),
+                ..Facts::default()
+            };
+            let found = facts.conditions(SystemTime::UNIX_EPOCH);
+            assert_eq!(Vec::from_iter(found.iter().map(|it| &*it.name)), Vec::from_iter(expected), "{loss:?}");
+            assert_eq!(found.iter().any(|it| it.action.contains("force")), expected == Some("bucket_away"));
+        }
     }
 }

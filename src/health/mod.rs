@@ -12,6 +12,7 @@ pub(crate) mod members;
 pub(crate) mod metrics;
 pub(crate) mod panics;
 pub(crate) mod relatives;
+pub(crate) mod roles;
 pub(crate) mod side_facts;
 pub(crate) mod verification;
 

@@ -109,6 +109,7 @@ pub mod monitoring {
     pub use crate::health::commit_times::CommitTimes;
     pub use crate::health::condition::{Condition, ConditionKind, Severity};
     pub use crate::health::event::{Action, Event};
+    pub use crate::health::roles::RoleChange;
     pub use crate::health::verification::{Difference, DifferenceKind, LogKind, LogRecord, Verification};
     pub use crate::health::{
         Away, AzHealth, BackupHealth, ColdHealth, Debt, FormSpace, Gap, Health, HistoryHealth, Holder, Limit,

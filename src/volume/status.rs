@@ -51,6 +51,12 @@ impl super::Volume {
     pub fn has_lost_lease(&self) -> bool {
         self.is_here() && self.handle.writer.backup.mode().has_lost_lease()
     }
+
+    /// Why the writer has no lease, if it needs one.
+    #[doc(hidden)]
+    pub fn why_no_lease(&self) -> Option<String> {
+        self.is_here().then(|| self.handle.writer.backup.mode().lease_loss())?.map(|loss| loss.to_string())
+    }
 }
 
 /// Adds to a reader's health what only the running writer or standby knows.
@@ -91,7 +97,10 @@ pub(super) fn add_to(health: &mut Health) {
             status.conditions
         }
         Ok(None) => Vec::new(),
-        Err(why) if is_standby => vec![Condition::new(ConditionKind::StandbySilent, format!("{holder} {why}"))],
+        Err(why) if is_standby => {
+            let action = "resume the process with `kill -CONT`, or terminate it and run `quorate follow` again".into();
+            vec![Condition { action, ..Condition::new(ConditionKind::StandbyStopped, format!("{holder} {why}")) }]
+        }
         Err(why) => vec![Condition::new(ConditionKind::WriterSilent, format!("{holder} {why}"))],
     };
     let is_failure =

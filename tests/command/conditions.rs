@@ -158,7 +158,7 @@ fn a_standby_that_is_blind_stopped_or_dead_is_seen() {
     fs::rename(at("away"), at("bucket")).unwrap();
     becomes_well(far);
     standby.signal(Signal::STOP);
-    shows(far, "standby_silent");
+    shows(far, "standby_stopped");
     drop(standby);
     shows(far, "standby_stopped");
     ok(&["switch", &at("a")]);

@@ -234,7 +234,6 @@ const _: () = { fn f(x: &quorate::ConditionKind) { match x {
     quorate::ConditionKind::DrillFailed {  } => {  }
     quorate::ConditionKind::VerifyFailed {  } => {  }
     quorate::ConditionKind::StandbyStopped {  } => {  }
-    quorate::ConditionKind::StandbySilent {  } => {  }
     quorate::ConditionKind::StandbyFailing {  } => {  }
     quorate::ConditionKind::StandbyBehind {  } => {  }
     quorate::ConditionKind::RestoreIncomplete {  } => {  }

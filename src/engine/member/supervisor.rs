@@ -114,7 +114,7 @@ fn supervise(m: &Arc<Membership>) {
         let events = supervisor.directories.events.clone();
         drop(supervisor);
         for event in conditions.update(m.conditions()) {
-            m.options.deliver(event);
+            m.options.deliver_among(event, &conditions.now());
         }
         let link = if let MemberRole::Linked(link) = m.role() { Some(link) } else { None };
         let watched =

@@ -18,6 +18,7 @@ use crate::engine::snapshots::{report, unshipped};
 use crate::health::BackupHealth;
 use crate::health::condition::in_order;
 use crate::health::facts::Facts;
+use crate::health::roles::LeaseLoss;
 use crate::health::{DURABILITY, Gap, Health, RepairHealth, Rescue, SlotHealth, Space, panics};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -175,7 +176,11 @@ impl ReadOnlyVolume {
                 && azs.as_ref().is_some_and(|azs| lock_files::is_left(azs, health.epoch)),
             is_fenced: azs.as_ref().is_some_and(|azs| azs.backup.fence.is_some()),
             is_switching: azs.iter().flat_map(|azs| &azs.backup.fence).any(|fence| fence.is_switching()),
-            is_bucket_away: azs.iter().flat_map(|azs| &azs.backup.note).any(|note| note.is_away),
+            lease_loss: azs
+                .iter()
+                .flat_map(|azs| &azs.backup.note)
+                .any(|note| note.is_away)
+                .then_some(LeaseLoss::Bucket),
             is_held: health.holder.is_some()
                 || is_fork_of_standby && azs.as_ref().is_some_and(fork_backup::is_parent_held),
             ..Facts::on_slots(&health)

@@ -57,6 +57,9 @@ pub struct SiteRecord {
     pub is_silent: bool,
     /// The site was the primary, and has stopped shipping its log to this bucket.
     pub has_left: bool,
+    /// A standby's answer to a change that its primary's `quorate serve` has proposed.
+    #[doc(hidden)]
+    pub verdict: Option<String>,
     /// The site has failed to serve as the primary. The flag is cleared once some primary has served for long enough
     /// afterward.
     pub(crate) has_failed: bool,
@@ -93,14 +96,15 @@ impl SiteRecord {
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
-        let flags = [self.is_primary, self.is_starting, self.is_silent, self.has_left, self.has_failed];
+        let flags =
+            [self.is_primary, self.is_starting, self.is_silent, self.has_left, self.has_failed, self.verdict.is_some()];
         let flags = flags.into_iter().rev().fold(0, |bits, flag| bits << 1 | u64::from(flag));
         out.extend([self.volume, self.process].map(Uuid::into_bytes).concat());
         put_numbers(
             out,
             &[self.version, self.term, self.lsn.0, self.tier.map_or(0, |tier| u64::from(tier) + 1), flags],
         );
-        for text in [&self.name, self.error.as_deref().unwrap_or_default()] {
+        for text in [&self.name, self.error.as_deref().unwrap_or_default()].into_iter().chain(self.verdict.as_deref()) {
             let text = String::from_iter(text.chars().take(TEXT_MAX));
             put_numbers(out, &[text.len() as u64]);
             out.extend(text.bytes());
@@ -111,7 +115,7 @@ impl SiteRecord {
         let volume = objects::uuid(rest)?;
         let process = objects::uuid(rest)?;
         let [version, term, lsn, tier, flags] = take_numbers(rest)?;
-        let [is_primary, is_starting, is_silent, has_left, has_failed] =
+        let [is_primary, is_starting, is_silent, has_left, has_failed, has_verdict] =
             std::array::from_fn(|bit| flags >> bit & 1 == 1);
         let mut text = || {
             let [len] = take_numbers(rest)?;
@@ -119,6 +123,7 @@ impl SiteRecord {
         };
         let name = text()?;
         let error = Some(text()?).filter(|error| !error.is_empty());
+        let verdict = if has_verdict { Some(text()?) } else { None };
         let tier = u8::try_from(tier).ok()?.checked_sub(1);
         let lsn = Lsn(lsn);
         Some(SiteRecord {
@@ -131,6 +136,7 @@ impl SiteRecord {
             is_starting,
             is_silent,
             has_left,
+            verdict,
             has_failed,
             term,
             version,
@@ -251,8 +257,13 @@ mod tests {
     fn a_table_is_read_as_it_was_written_and_no_part_of_it_is() {
         let first =
             SiteRecord { name: "a:/db".into(), is_primary: true, has_failed: true, term: 3, ..SiteRecord::default() };
-        let second =
-            SiteRecord { tier: Some(0), error: Some("voll: ö".into()), is_silent: true, ..SiteRecord::default() };
+        let second = SiteRecord {
+            tier: Some(0),
+            verdict: Some("7 passed".into()),
+            error: Some("voll: ö".into()),
+            is_silent: true,
+            ..SiteRecord::default()
+        };
         let table = Sites { records: vec![first, second], is_paused: true, secrets: Vec::new(), version: 9 };
         let bytes = table.encode();
         let with_secrets = Sites { secrets: vec![7; 40], ..table.clone() };

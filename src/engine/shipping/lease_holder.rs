@@ -9,8 +9,9 @@ use crate::base::bugs::seeded_bug;
 use crate::base::clock::lease_time;
 use crate::engine::remote::lease::{Renewal, Renewer};
 use crate::engine::remote::objects::Claim;
-use crate::engine::remote::{RemoteResult, ownership};
+use crate::engine::remote::ownership;
 use crate::engine::writer::monitor::backup_watch::BackupWatch;
+use crate::health::roles::LeaseLoss;
 use crossbeam_channel::Receiver;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,10 +31,10 @@ const LAPSES_MAX: u32 = 3;
 #[derive(Clone, Copy, Debug)]
 enum HolderEvent {
     /// The thread that renews the lease wakes up. `term` is the writer's term, or `None` while commits are failing.
-    /// `relief` is a standby that should take over.
+    /// `relief` is a standby that should take over, with the reason.
     Turn {
         term: Option<u64>,
-        relief: Option<Uuid>,
+        relief: Option<(Uuid, LeaseLoss)>,
     },
     Renewed,
     NotRenewed,
@@ -43,7 +44,7 @@ enum HolderEvent {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum HolderAction {
     Renew(u64),
-    Offer(Uuid),
+    Offer((Uuid, LeaseLoss)),
     /// Count the lease period from the time `begun`, and wake the thread that renews the lease again at `next`.
     Hold {
         begun: Duration,
@@ -78,7 +79,7 @@ impl HolderState {
         seeded_bug!(OfferNeverEnds: since_offer = self.offered.map_or(Duration::MAX, |_| Duration::ZERO));
         match event {
             HolderEvent::Turn { .. } if since_offer < OFFER_TIME => HolderAction::Doubt { next },
-            HolderEvent::Turn { relief: Some(site), .. } if since_offer >= OFFER_EVERY => HolderAction::Offer(site),
+            HolderEvent::Turn { relief: Some(relief), .. } if since_offer >= OFFER_EVERY => HolderAction::Offer(relief),
             HolderEvent::Turn { term: Some(term), .. } => HolderAction::Renew(term),
             HolderEvent::Turn { term: None, .. } => HolderAction::Wait { next },
             HolderEvent::Renewed => {
@@ -128,53 +129,76 @@ impl LeaseHolder {
         let watch = self.watch.clone();
         let mode = watch.mode();
         let relief = mode.succession(|succession| succession.relief);
-        let mut event = HolderEvent::Turn { term: mode.term_to_renew(self.lease), relief };
+        let term = mode.term_to_renew(self.lease);
+        // An offer remains the cause for as long as the other site may be taking over.
+        let blame = |cause: LeaseLoss| {
+            mode.succession(|succession| {
+                if cause == LeaseLoss::Bucket || !succession.loss.is_some_and(LeaseLoss::is_handover) {
+                    succession.loss = Some(cause);
+                }
+            })
+        };
+        let mut event = HolderEvent::Turn { term: term.ok(), relief };
         loop {
             event = match state.step(lease_time(), event) {
-                HolderAction::Renew(term) if self.renew(term) == Ok(true) => HolderEvent::Renewed,
-                HolderAction::Renew(_) => HolderEvent::NotRenewed,
-                HolderAction::Offer(site) => {
-                    self.offer(site);
+                HolderAction::Renew(term) => {
+                    // If the lease ends during this renewal, the bucket is too slow.
+                    let cause = mode.lease_loss().unwrap_or(LeaseLoss::Bucket);
+                    mode.succession(|succession| succession.loss = Some(cause));
+                    self.renew(term)
+                        .inspect_err(|cause| blame(*cause))
+                        .map_or(HolderEvent::NotRenewed, |()| HolderEvent::Renewed)
+                }
+                HolderAction::Offer((site, cause)) => {
+                    self.offer(site, cause);
                     HolderEvent::Offered
                 }
                 HolderAction::Hold { begun, next } => {
                     mode.renewed(begun, self.lease);
-                    mode.succession(|succession| succession.has_slow_link = state.lapses >= LAPSES_MAX);
+                    let is_late = mode.has_lost_lease();
+                    mode.succession(|succession| {
+                        succession.loss = is_late.then_some(LeaseLoss::Bucket);
+                        succession.has_slow_link = state.lapses >= LAPSES_MAX;
+                    });
                     return next;
                 }
                 HolderAction::Doubt { next } => {
                     mode.doubt();
                     return next;
                 }
-                HolderAction::Wait { next } => return next,
+                HolderAction::Wait { next } => {
+                    term.err().into_iter().for_each(blame);
+                    return next;
+                }
             };
         }
     }
 
     /// Ends the lease, and tells a standby to take over. If the request fails, the standbys wait for the lease to
     /// expire.
-    pub fn offer(&mut self, site: Uuid) {
-        if let Some(term) = self.watch.mode().end_lease() {
+    pub fn offer(&mut self, site: Uuid, cause: LeaseLoss) {
+        if let Some(term) = self.watch.mode().end_lease(cause) {
             drop(self.renewer.renew(&Renewal::offer(self.writer.0, term, Some(site))));
         }
     }
 
-    /// Renews the lease. Returns whether the renewal took effect: it was stored, and no other writer had a higher claim
-    /// afterwards (F6).
-    fn renew(&mut self, term: u64) -> RemoteResult<bool> {
+    /// Renews the lease. The renewal takes effect if it was stored, and no other writer had a higher claim afterwards
+    /// (F6). The shipper reports the bucket's errors.
+    fn renew(&mut self, term: u64) -> Result<(), LeaseLoss> {
+        let of_bucket = |_| LeaseLoss::Bucket;
         // A writer must not renew its lease if it cannot read the bucket, or sees an empty mount point in the bucket's
         // place. A damaged claim names no volume.
         let is_own = |claim: Claim| claim.volume == self.writer.0 || claim.volume.is_nil();
-        if !ownership::read_claim(&self.renewer.calls, term)?.is_some_and(is_own) {
-            return Ok(false);
+        if !ownership::read_claim(&self.renewer.calls, term).map_err(of_bucket)?.is_some_and(is_own) {
+            return Err(LeaseLoss::Bucket);
         }
         let renewal = Renewal { volume: self.writer.0, term, lease: Some(self.lease), address: self.address.clone() };
-        if !self.renewer.renew(&renewal)? {
-            return Ok(false);
+        if !self.renewer.renew(&renewal).map_err(of_bucket)? {
+            return Err(LeaseLoss::Claimed);
         }
         for next in term + 1..=term + OWN_CLAIMS_MAX {
-            match ownership::read_claim(&self.renewer.calls, next)? {
-                None => return Ok(true),
+            match ownership::read_claim(&self.renewer.calls, next).map_err(of_bucket)? {
+                None => return Ok(()),
                 // The higher claim does not replace this writer: either its own shipper is taking a term, or another
                 // backup of the same volume and epoch has taken one.
                 Some(claim) if (claim.volume, claim.epoch) == self.writer && !claim.promotes() => {
@@ -183,7 +207,7 @@ impl LeaseHolder {
                 Some(_) => break,
             }
         }
-        Ok(false)
+        Err(LeaseLoss::Claimed)
     }
 }
 
@@ -194,7 +218,7 @@ mod tests {
     #[test]
     fn a_holder_renews_offers_and_keeps_a_role_that_nobody_takes() {
         let at = Duration::from_secs;
-        let site = Uuid::max();
+        let site = (Uuid::max(), LeaseLoss::SlowLink);
         let well = Turn { term: Some(7), relief: None };
         let failing = Turn { term: Some(7), relief: Some(site) };
         let mut state = HolderState { lease: at(12), ..HolderState::default() };

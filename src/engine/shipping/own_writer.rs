@@ -30,9 +30,10 @@ use crate::engine::writer::Writer;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::monitor::commit_mode::CommitMode;
 use crate::error::{OpenError, RemoteError};
-use crate::health::condition::ConditionKind;
+use crate::health::condition::{Condition, ConditionKind};
 use crate::health::event::Event;
 use crate::health::panics;
+use crate::health::roles::LeaseLoss;
 use crossbeam_channel::{Receiver, Sender};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -163,12 +164,12 @@ impl ReportedSite for ReportedWriter {
     fn publish(&mut self, findings: SiteFindings) {
         if self.files.are_own() {
             let w = &self.files.writer;
-            let is_of_server = why_not_serving(&w.conditions.last_found())
-                .is_some_and(|condition| condition.kind() == Some(ConditionKind::ServerDown));
+            let failure = why_not_serving(&w.conditions.last_found()).and_then(Condition::kind);
             w.backup.mode().succession(|succession| {
-                let keeps_role = is_of_server && succession.waits_for_server;
+                let cause = failure.map(LeaseLoss::Failing).or(succession.has_slow_link.then_some(LeaseLoss::SlowLink));
+                let keeps_role = failure == Some(ConditionKind::ServerDown) && succession.waits_for_server;
                 seeded_bug!(RecoveryGivesWay: keeps_role = false);
-                succession.relief = if keeps_role { None } else { findings.relief };
+                succession.relief = if keeps_role { None } else { findings.relief.zip(cause) };
             });
             self.findings.set(&self.files.azs, findings.of_others);
         }
@@ -232,7 +233,7 @@ impl OwnWriter {
         let Some(site) = site_watch::successor(&table, self.writer.geometry.volume) else { return };
         drop(threads.renewal);
         if let Ok(mut holder) = threads.holder.join() {
-            holder.offer(site);
+            holder.offer(site, LeaseLoss::Closing);
         }
     }
 

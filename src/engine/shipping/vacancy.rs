@@ -46,6 +46,7 @@ use crate::engine::remote::calls::Calls;
 use crate::engine::remote::lease::{RENEWALS, Renewal};
 use crate::engine::remote::objects::{CLAIMS, Lineage};
 use crate::engine::remote::{RemoteResult, log};
+use crate::health::roles::RoleChange;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
@@ -73,6 +74,17 @@ pub struct Vacancy {
     /// Whether the bucket has all acknowledged commits. False if this takeover only completes a promotion that a user
     /// has started.
     pub has_all_commits: bool,
+}
+
+/// What a standby knows of the primary.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PrimaryState {
+    /// There is one, or a standby may still be taking over.
+    Present,
+    /// A listing of the bucket has shown that there is none, for this reason.
+    Absent(&'static str),
+    /// The bucket has not answered, so its silence says nothing about the primary.
+    Unknown,
 }
 
 /// How long the bucket must stay unchanged before the standby `own` takes over. `None` if taking over could lose
@@ -143,6 +155,8 @@ pub struct LeaseWatch {
     alive_at: Instant,
     /// When the bucket was last listed. `None` after an error.
     listed: Option<Instant>,
+    /// When the bucket last answered.
+    answered: Instant,
     /// Whether a takeover was already allowed when the standby began to list the bucket, because the primary had been
     /// silent for long enough.
     was_due: bool,
@@ -192,13 +206,19 @@ impl LeaseWatch {
             quiet_since: now,
             alive_at: now,
             listed: None,
+            answered: now,
             was_due: false,
         }
     }
 
     fn step(&mut self, now: Instant, tier: Option<u8>, event: WatchEvent) -> WatchAction {
         let lease = self.lease().unwrap_or(DEFAULT_LEASE);
-        let mut must_list = self.listed.is_none_or(|listed| now - listed >= LIST_EVERY);
+        // Only a listing shows that there is no primary, because the next renewal may have been deleted already.
+        let is_unconfirmed = |listed| self.why_vacant(listed).is_none() && self.why_vacant(now).is_some();
+        let mut must_list = self.listed.is_none_or(|listed| now - listed >= LIST_EVERY || is_unconfirmed(listed));
+        if !matches!(event, WatchEvent::Turn) {
+            self.answered = now;
+        }
         match event {
             WatchEvent::Turn if self.listed.is_some() => return WatchAction::ReadRenewal(self.seen.renewal + 1),
             // If the standby's request was slow, the bucket may have delayed the primary's renewal too. So restart the
@@ -275,8 +295,15 @@ impl LeaseWatch {
         is_other && !self.is_offered() && self.lease().is_none_or(|lease| now - self.alive_at < lease)
     }
 
-    /// Why there is no primary. `None` until a standby has had time to take over.
-    pub fn why_vacant(&self, now: Instant) -> Option<&'static str> {
+    pub fn primary_state(&self, now: Instant) -> PrimaryState {
+        match self.listed.filter(|_| now - self.answered <= VACANCY_MAX) {
+            Some(listed) => self.why_vacant(listed).map_or(PrimaryState::Present, PrimaryState::Absent),
+            None => PrimaryState::Unknown,
+        }
+    }
+
+    /// Why there is no primary, if nothing new has arrived by `now`. `None` until a standby has had time to take over.
+    fn why_vacant(&self, now: Instant) -> Option<&'static str> {
         let overdue = (now - self.alive_at).checked_sub(VACANCY_MAX)?;
         if self.is_offered() {
             Some("the primary has switched over")
@@ -285,19 +312,18 @@ impl LeaseWatch {
         }
     }
 
-    pub fn is_offered(&self) -> bool {
+    fn is_offered(&self) -> bool {
         self.renewal.as_ref().is_some_and(|renewal| renewal.ends(self.seen.lineage))
     }
 
-    /// Whether this site was the last primary, and has invited the standbys to take over.
-    pub fn has_switched(&self) -> bool {
-        self.is_offered() && self.lineage.as_ref().is_some_and(|lineage| lineage.geometry.volume == self.own)
-    }
-
-    /// Whether taking over would be a failover from another site. False if the primary has offered its role to the
-    /// standbys, or if this site wrote the newest lineage itself.
-    pub fn would_fail_over(&self) -> bool {
-        !self.is_offered() && self.lineage.as_ref().is_some_and(|lineage| lineage.geometry.volume != self.own)
+    /// The change of role that taking over would be now.
+    pub fn takeover(&self) -> RoleChange {
+        match (self.is_offered(), self.lineage.as_ref().is_some_and(|lineage| lineage.geometry.volume == self.own)) {
+            (false, false) => RoleChange::LeaseExpired,
+            (false, true) => RoleChange::Promoted,
+            (true, false) => RoleChange::OfferAccepted,
+            (true, true) => RoleChange::OfferExpired,
+        }
     }
 
     pub fn lease(&self) -> Option<Duration> {
@@ -355,7 +381,8 @@ mod tests {
             ("the standby was paused", 20, Renewed(renewal_of(1, "a")), List),
             ("the standby was paused", 20, listed(9), EndTurn),
             ("a slow bucket", 27, NoRenewal(DEFAULT_LEASE / 2), EndTurn),
-            ("too early", 33, nothing(), EndTurn),
+            ("too early", 33, nothing(), List),
+            ("too early", 33, listed(9), EndTurn),
             ("a stale read", 34, nothing(), List),
             ("a stale read", 34, listed(10), EndTurn),
             ("silence", 41, nothing(), List),
@@ -364,6 +391,21 @@ mod tests {
         for (case, second, event, action) in table {
             assert_eq!(watch.step(start + Duration::from_secs(second), Some(0), event), action, "{case}");
         }
+    }
+
+    #[test]
+    fn only_a_listing_shows_that_there_is_no_primary() {
+        let start = clock::now();
+        let at = |second| start + Duration::from_secs(second);
+        let mut watch = LeaseWatch::new(start, Uuid::max());
+        watch.step(start, None, listed(1));
+        assert_eq!(watch.primary_state(at(1)), PrimaryState::Present);
+        assert_eq!(watch.primary_state(at(20)), PrimaryState::Unknown);
+        assert_eq!(watch.step(at(20), None, WatchEvent::NoRenewal(Duration::ZERO)), WatchAction::List);
+        assert_eq!(watch.primary_state(at(20)), PrimaryState::Present);
+        watch.step(at(20), None, listed(1));
+        assert!(matches!(watch.primary_state(at(21)), PrimaryState::Absent(_)));
+        assert_eq!(watch.primary_state(at(30)), PrimaryState::Unknown);
     }
 
     #[test]

@@ -153,6 +153,7 @@ fn the_lease_ends_before_the_offer(trio: &mut ThreeSites) {
         newest.unwrap().flatten().is_some_and(|renewal| renewal.lease.is_none())
     };
     crate::waits::until(is_offered);
+    assert!(!trio.has(0, ConditionKind::BucketAway));
     trio.machines[0].network.cut();
     trio.expect_commit_at(1, 3);
 }
@@ -208,6 +209,10 @@ fn a_pause_lets_the_primary_restart(trio: &mut ThreeSites) {
 }
 
 fn conditions_last_until_their_causes_end(trio: &mut ThreeSites) {
+    // A standby without its link cannot tell whether there is a primary.
+    trio.machines[2].network.cut();
+    assert!(!trio.holds_within(25, |trio| trio.has(2, ConditionKind::NoPrimary)));
+    assert!(trio.has(2, ConditionKind::CheckIncomplete));
     trio.machines[2].kill();
     trio.expect(35, |trio| (0..2).all(|index| trio.has(index, ConditionKind::SiteNotReady)));
     Sites::forget(&trio.store.bucket(), "c").unwrap();

@@ -1,13 +1,12 @@
 //! The thread of a site. It performs the actions that [`RoleState`] chooses.
 
 use super::reports::ReportedStandby;
-use super::role::{RoleAction, RoleEvent, RoleState};
+use super::role::{RoleAction, RoleEvent, RoleState, Standing};
 use super::site::{SharedSite, SiteHealth, SiteRole};
 use super::standby::Standby;
-use crate::base::bugs::seeded_bug;
 use crate::base::clock;
 use crate::bucket::Bucket;
-use crate::config::options::{Options, TIER_MAX};
+use crate::config::options::Options;
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::superblock::Superblock;
 use crate::engine::member::Membership;
@@ -19,11 +18,12 @@ use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::site_reporter::SiteReporter;
 use crate::engine::shipping::site_watch::SiteFindings;
-use crate::engine::shipping::vacancy::{self, DEFAULT_LEASE, LeaseWatch, Vacancy};
+use crate::engine::shipping::vacancy::{self, DEFAULT_LEASE, LeaseWatch, PrimaryState, Vacancy};
 use crate::engine::shipping::{BackupResult, commit_mode};
 use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
 use crate::error::{OpenError, RemoteError};
+use crate::health::event::Event;
 use crate::volume::Volume;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -71,15 +71,23 @@ impl SiteKeeper {
     /// Performs the site's actions that are due, and updates its status. Returns the time until the next call is due.
     pub fn turn(&mut self) -> Duration {
         let error = self.act().err().filter(|e| !self.is_transient(e)).map(|e| e.to_string());
+        if let Some(change) = self.state.change.take() {
+            self.options.deliver(Event::RoleChanged { change });
+        }
         let now = clock::now();
-        let usual = self.watch.as_ref().map_or(CHECK_EVERY, |watch| watch.pause(now, self.tier()));
+        let usual = self.watch.as_ref().map_or(CHECK_EVERY, |watch| watch.pause(now, self.state.tier(self.standing())));
         let failure = self.state.failure.clone();
         let pause = if error.is_some() || failure.is_some() { RETRY_DELAY } else { usual };
         let primary = self.watch.as_ref().and_then(|watch| watch.primary(now));
-        let vacant = self.watch.as_ref().and_then(|watch| watch.why_vacant(now));
+        let known = self.watch.as_ref().map_or(PrimaryState::Present, |watch| watch.primary_state(now));
         let stuck = self.why_stuck();
         let mut reports = self.shared.context.reports.lock();
-        reports.no_primary = failure.clone().or(vacant.map(|why| format!("{why}, and no site has taken over")));
+        reports.is_primary_unknown = known == PrimaryState::Unknown;
+        reports.no_primary = match known {
+            PrimaryState::Present => failure.clone(),
+            PrimaryState::Absent(why) => failure.clone().or(Some(format!("{why}, and no site has taken over"))),
+            PrimaryState::Unknown => None,
+        };
         reports.lease = if primary.is_some() { self.watch.as_ref().and_then(LeaseWatch::lease) } else { None };
         reports.stuck = stuck;
         drop(reports);
@@ -112,29 +120,17 @@ impl SiteKeeper {
         candidates.find_map(|member| member.stuck()).map(|stuck| stuck.to_string())
     }
 
-    fn tier(&self) -> Option<u8> {
+    fn standing(&self) -> Standing {
         let is_stuck = self.why_stuck().is_some();
         let reports = self.shared.context.reports.lock();
-        // After a switchover to a standby that needs a manual promotion, this site must not take the primary role back.
-        let awaits_promotion =
-            reports.findings.awaits_promotion && self.watch.as_ref().is_some_and(LeaseWatch::has_switched);
-        seeded_bug!(PromotionNotAwaited: awaits_promotion = false);
-        if is_stuck
-            || awaits_promotion
-            || reports.findings.is_duplicate
-            || self.is_held_back(reports.findings.is_paused)
-        {
-            return None;
+        Standing {
+            tier: reports.tier,
+            is_stuck,
+            is_blocked: reports.why_blocked().is_some(),
+            is_duplicate: reports.findings.is_duplicate,
+            is_paused: reports.findings.is_paused,
+            others_need_promotion: reports.findings.awaits_promotion,
         }
-        // A site that is not ready still tries to take over, but after all ready sites.
-        let is_blocked = reports.why_blocked().is_some();
-        let configured = reports.tier?;
-        Some(self.state.tier(if is_blocked { TIER_MAX + 1 } else { configured }))
-    }
-
-    fn is_held_back(&self, is_paused: bool) -> bool {
-        seeded_bug!(PauseIgnored: return false);
-        is_paused && self.watch.as_ref().is_some_and(LeaseWatch::would_fail_over)
     }
 
     fn act(&mut self) -> BackupResult<()> {
@@ -145,7 +141,7 @@ impl SiteKeeper {
         let is_displaced = self.standby.take_if(|standby| standby.health().stopped).is_some();
         let mut event = if is_displaced { RoleEvent::Displaced } else { RoleEvent::Turn { has_writer } };
         loop {
-            event = match self.state.step(clock::now(), event) {
+            event = match self.state.step(clock::now(), self.standing(), event) {
                 RoleAction::ReadRole => self.read_role()?,
                 RoleAction::Follow => {
                     self.check_switch()?;
@@ -156,7 +152,11 @@ impl SiteKeeper {
                     self.follow()?
                 }
                 RoleAction::AskIfReplaced => self.ask_if_replaced()?,
-                RoleAction::WatchLease => self.watch_lease()?,
+                RoleAction::WatchLease(tier) => self.watch_lease(tier)?,
+                // If the table cannot be read, failover does not count as paused.
+                RoleAction::ReadPause => {
+                    RoleEvent::PauseRead(Sites::list(&self.calls).is_ok_and(|table| table.is_paused))
+                }
                 RoleAction::TakeOver(vacancy) => match self.take_over(vacancy) {
                     Ok(()) => RoleEvent::Promoted,
                     Err(BackupError::Remote(RemoteError::Outbid { .. })) => RoleEvent::NotPromoted { error: None },
@@ -212,11 +212,11 @@ impl SiteKeeper {
         }
     }
 
-    fn watch_lease(&mut self) -> BackupResult<RoleEvent> {
+    fn watch_lease(&mut self, tier: Option<u8>) -> BackupResult<RoleEvent> {
         if self.reporter.is_none() {
             self.reporter = Some(SiteReporter::start(self.calls.clone(), ReportedStandby::of(&self.shared.context))?);
         }
-        let tier = self.tier();
+
         let watch = match self.watch.take() {
             Some(watch) => watch,
             None => LeaseWatch::new(clock::now(), self.read_disks()?.1.geometry.volume),
@@ -224,18 +224,13 @@ impl SiteKeeper {
         let watch = self.watch.insert(watch);
         let vacancy = vacancy::poll(watch, &self.calls, tier)?;
         let has_primary = watch.is_held_by_other(clock::now());
-        // Only the process that follows the bucket has a current table of sites. Any other process must read the table
-        // here, to learn whether failover is paused. If that read fails, failover does not count as paused.
-        let is_paused =
-            vacancy.is_some() && self.standby.is_none() && Sites::list(&self.calls).is_ok_and(|table| table.is_paused);
-        let vacancy = if vacancy.is_some() && self.is_held_back(is_paused) { None } else { vacancy };
-        Ok(RoleEvent::Watched { vacancy, has_primary })
+        Ok(RoleEvent::Watched { vacancy, has_primary, takeover: watch.takeover() })
     }
 
     /// Makes blank directories a standby.
     pub fn create_standby(&mut self) -> BackupResult<()> {
         let event = self.follow()?;
-        self.state.step(clock::now(), event);
+        self.state.step(clock::now(), self.standing(), event);
         Ok(())
     }
 

@@ -34,6 +34,10 @@ pub(super) struct SiteReports {
     /// The conditions added by a layer above the engine, through `Site::report`.
     pub reported: Vec<Condition>,
     pub no_primary: Option<String>,
+    /// The bucket does not answer, so the site cannot tell whether there is a primary.
+    pub is_primary_unknown: bool,
+    /// See [`SiteRecord::verdict`].
+    pub verdict: Option<String>,
     /// The reason, if any, why this process's failover candidates would not open the volume.
     pub stuck: Option<String>,
     /// The lease period, while the primary renews the lease.
@@ -59,7 +63,20 @@ impl SiteReports {
             (ConditionKind::SiteNotReady, self.findings.of_others.as_ref()),
         ];
         let own = own.into_iter().filter_map(|(kind, cause)| Some(Condition::new(kind, cause?)));
-        self.reported.iter().cloned().chain(own).chain(self.condition_of_start()).collect()
+        self.reported
+            .iter()
+            .cloned()
+            .chain(own)
+            .chain(self.condition_of_doubt())
+            .chain(self.condition_of_start())
+            .collect()
+    }
+
+    fn condition_of_doubt(&self) -> Option<Condition> {
+        let cause = "the standby cannot read the lease, so it cannot tell whether there is a primary";
+        let action = "give this site its access to the bucket back, and check the primary at its own site";
+        self.is_primary_unknown
+            .then(|| Condition { action: action.into(), ..Condition::new(ConditionKind::CheckIncomplete, cause) })
     }
 
     /// A condition that keeps the health check from saying OK until the site knows whether it could take over.
@@ -123,6 +140,7 @@ impl ReportedSite for ReportedStandby {
             tier: reports.tier,
             error,
             is_starting,
+            verdict: reports.verdict.clone(),
             ..SiteRecord::default()
         })
     }

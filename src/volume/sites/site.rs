@@ -186,6 +186,12 @@ impl Site {
         self.shared.context.reports.lock().is_rehearsing = is_rehearsing;
     }
 
+    /// Sets the [`verdict`](crate::backup::SiteRecord::verdict) in the site's record.
+    #[doc(hidden)]
+    pub fn set_verdict(&self, verdict: Option<String>) {
+        self.shared.context.reports.lock().verdict = verdict;
+    }
+
     /// The site's current status.
     pub fn health(&self) -> SiteHealth {
         // Do not take the lock in a forked child process, where it may be held forever.

@@ -164,15 +164,16 @@ impl SharedStandby {
 
     /// Updates the standby's status, and delivers an event for each change in its conditions.
     fn publish(&self, options: &Options, change: impl FnOnce(&mut StandbyState)) {
-        let mut events = Vec::new();
+        let (mut events, mut conditions) = Default::default();
         self.change(|state| {
             change(state);
             let found = state.found(&self.context);
             events = state.list.update(found);
+            conditions = state.list.now();
             state.health.conditions = state.list.now();
         });
         for event in events {
-            options.deliver(event);
+            options.deliver_among(event, &conditions);
         }
     }
 

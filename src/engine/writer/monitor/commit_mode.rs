@@ -12,6 +12,7 @@ use crate::engine::writer::shared::WriterCore;
 use crate::engine::writer::tickets::EndReason;
 #[cfg(feature = "backup")]
 use crate::error::{ErrorKind, OpenError, WriteError};
+use crate::health::roles::LeaseLoss;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,8 +66,10 @@ struct ModeState {
 #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a shipper's threads read them"))]
 pub(crate) struct Succession {
     pub has_slow_link: bool,
-    /// The standby that should take over now.
-    pub relief: Option<uuid::Uuid>,
+    /// The standby that should take over now, and why.
+    pub relief: Option<(uuid::Uuid, LeaseLoss)>,
+    /// Why the lease is not being renewed. It is cleared by a renewal that comes in time.
+    pub loss: Option<LeaseLoss>,
     pub offers_at_close: bool,
     /// Whether the database server may be down without having failed, for example because it is recovering.
     pub waits_for_server: bool,
@@ -245,13 +248,16 @@ impl CommitMode {
 
 /// The methods for renewing and ending the primary's lease.
 impl CommitMode {
-    /// The term for which the primary should renew its lease. None while commits are failing, so that the lease expires
+    /// The term for which the primary should renew its lease. It fails while commits are failing, so that the lease expires
     /// and a standby takes over.
     #[cfg(feature = "backup")]
-    pub fn term_to_renew(&self, lease: Duration) -> Option<u64> {
-        let works = !self.core.tickets.is_over() && self.replication.lock().commit_mode().may_renew(lease);
+    pub fn term_to_renew(&self, lease: Duration) -> Result<u64, LeaseLoss> {
+        if self.core.tickets.is_over() || !self.replication.lock().commit_mode().has_copies(lease) {
+            return Err(LeaseLoss::Copies);
+        }
+        let works = self.replication.lock().commit_mode().may_renew(lease);
         let state = self.state.lock();
-        if works && state.fulfilled.is_some() { state.term } else { None }
+        state.term.filter(|_| works && state.fulfilled.is_some()).ok_or(LeaseLoss::Bucket)
     }
 
     /// Records a successful renewal for the period `lease`. `begun` is the [`lease_time`] at which it began.
@@ -270,7 +276,7 @@ impl CommitMode {
     /// None while the commit mode is changing, because the term's lineage may then allow commits that do not wait for
     /// the bucket (F11).
     #[cfg(feature = "backup")]
-    pub fn end_lease(&self) -> Option<u64> {
+    pub fn end_lease(&self, cause: LeaseLoss) -> Option<u64> {
         let mut state = self.state.lock();
         let is_steady = state.plan.lease.is_some() && state.fulfilled == Some(state.plan.number);
         let term = state.term?;
@@ -278,6 +284,7 @@ impl CommitMode {
             return None;
         }
         seeded_bug!(OfferWithLease: return Some(term));
+        state.succession.loss = Some(cause);
         state.offered = lease_time();
         state.expiry = Some(state.offered);
         drop(state);
@@ -308,7 +315,18 @@ impl CommitMode {
     }
 
     pub fn has_lost_lease(&self) -> bool {
+        self.lease_loss().is_some()
+    }
+
+    /// Why the lease has ended, if it has.
+    pub fn lease_loss(&self) -> Option<LeaseLoss> {
         let state = self.state.lock();
-        state.expiry.or(state.first_expiry).is_some_and(|expiry| expiry <= lease_time())
+        state.expiry.or(state.first_expiry).filter(|expiry| *expiry <= lease_time())?;
+        // Before its first renewal a writer waits for the bucket. Afterward, each attempt records a cause when it begins.
+        Some(state.succession.loss.unwrap_or(if state.expiry.is_some() {
+            LeaseLoss::Paused
+        } else {
+            LeaseLoss::Bucket
+        }))
     }
 }

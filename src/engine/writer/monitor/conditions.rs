@@ -268,10 +268,8 @@ impl ConditionWatch {
         drop(reports);
         let events = checks.list.update(found);
         // In a simulation, report no events from here, because asking for the volume's health must not change the run.
-        if !self.core.is_driven() {
-            for event in events {
-                self.replication.report(event);
-            }
+        if !self.core.is_driven() && !events.is_empty() {
+            self.replication.report_conditions(events, checks.list.now());
         }
     }
 
@@ -301,7 +299,10 @@ impl ConditionWatch {
         // `RepairHealth` counts every difference between copies that was ever found. A condition reports only the
         // differences that still exist.
         facts.repair.differences = damage.differing.len() as u64;
-        if let Err(WriteError::ReadOnly(why)) = self.core.check_open() {
+        // A demotion has conditions of its own, and reopening the volume would not help.
+        if let Err(WriteError::ReadOnly(why)) = self.core.check_open()
+            && !self.backup.was_demoted()
+        {
             facts.ended = Some(why);
         }
         facts.log_bytes = self.replication.log_bytes(tail);
@@ -309,7 +310,7 @@ impl ConditionWatch {
         facts.backup = self.backup.health(&kept);
         facts.is_fenced = self.backup.note().is_some_and(|note| note.is_fenced);
         facts.is_switching = self.backup.note().is_some_and(|note| note.is_switching());
-        facts.is_bucket_away = self.backup.mode().has_lost_lease();
+        facts.lease_loss = self.backup.mode().lease_loss();
         facts.is_held_for_backup = self.backup.holds_commits();
         if let Some(upstream) = &mut facts.upstream {
             upstream.trouble = self.replication.fetch_error();

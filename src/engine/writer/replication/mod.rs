@@ -24,6 +24,7 @@ use crate::engine::writer::replicator::stagger::LATE;
 use crate::engine::writer::shared::WriterCore;
 use crate::engine::writer::tickets::{Awaited, EndReason, Parked, Waiter};
 use crate::error::WriteError;
+use crate::health::condition::Condition;
 use crate::health::event::Event;
 use crate::health::panics;
 use std::sync::OnceLock;
@@ -85,6 +86,8 @@ pub(crate) struct Replication {
     events_pending: AtomicBool,
     /// Held by the one thread that delivers events.
     delivering: Mutex<()>,
+    /// The writer's conditions when they last changed, which have the causes of their events.
+    conditions: Mutex<Vec<Condition>>,
     fork_upkeep: OnceLock<Arc<dyn ForkUpkeep>>,
     /// The address ranges of all epochs, minus the freed ranges.
     kept: RwLock<Vec<EpochEntry>>,
@@ -152,6 +155,7 @@ impl Replication {
             hidden: AtomicBool::new(false),
             events_pending: AtomicBool::new(false),
             delivering: Mutex::default(),
+            conditions: Mutex::default(),
             fork_upkeep: OnceLock::new(),
             kept: RwLock::new(kept),
             poller: BlockingPool::new("quorate-pump", 1),
@@ -270,8 +274,9 @@ impl Replication {
             {
                 forks.check();
             }
+            let conditions = self.conditions.lock().clone();
             for event in events {
-                self.core.options.deliver(event);
+                self.core.options.deliver_among(event, &conditions);
             }
         }
     }
@@ -435,6 +440,12 @@ impl Replication {
     pub fn report(&self, event: Event) {
         self.lock().report(event);
         self.core.background.wake_now();
+    }
+
+    /// Reports the events that have led to these conditions.
+    pub fn report_conditions(&self, events: Vec<Event>, conditions: Vec<Condition>) {
+        *self.conditions.lock() = conditions;
+        events.into_iter().for_each(|event| self.report(event));
     }
 
     /// Records an action in the audit trail, if there is one.

@@ -169,7 +169,11 @@ impl CommitModeHandle<'_> {
     /// Whether commits are making enough progress for the primary to renew its lease. A wait for the bucket may exceed
     /// the lease period, because uploading a large commit can take that long.
     pub fn may_renew(&self, lease: Duration) -> bool {
-        let has_slots = self.copies.quorum.live().len() >= WRITE_QUORUM && self.stall.lasted() < lease;
-        has_slots && self.acknowledger.bucket_wait() < lease.max(self.stall.max() / 2)
+        self.has_copies(lease) && self.acknowledger.bucket_wait() < lease.max(self.stall.max() / 2)
+    }
+
+    /// Whether commits have reached four copies within the lease period.
+    pub fn has_copies(&self, lease: Duration) -> bool {
+        self.copies.quorum.live().len() >= WRITE_QUORUM && self.stall.lasted() < lease
     }
 }

@@ -93,7 +93,11 @@ impl<'a> Meter<'a> {
             }
         };
         let told = self.writer.as_ref().filter(|_| is_writer_asked).map(RunningWriter::prometheus);
-        let hiding = [ConditionKind::VolumeUnreadable, ConditionKind::WriterSilent, ConditionKind::StandbySilent];
+        let hiding = [ConditionKind::VolumeUnreadable, ConditionKind::WriterSilent];
+        // A standby that is stopped although its process holds the volume has not answered.
+        let hiding = hiding
+            .into_iter()
+            .chain(health.as_ref().ok().and_then(|it| it.holder).map(|_| ConditionKind::StandbyStopped));
         let is_blind = hiding.into_iter().any(|kind| own_condition(&conditions, kind).is_some());
         if is_blind {
             let earlier = self.last.conditions.iter().filter(|old| conditions.iter().all(|new| new.name != old.name));
