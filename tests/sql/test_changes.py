@@ -131,8 +131,9 @@ class Changes(ClusterCase):
         serve.sql("CREATE TABLE a AS SELECT 1; CREATE TABLE b AS SELECT 2")
         with closing(serve.connect(reader=True)) as idle, closing(serve.connect(reader=True)) as busy, closing(serve.connect()) as other:
             ask(busy, "BEGIN; SELECT 1")
-            run(QUORATE, "settings", serve.volume, "readers=2", "cool-down=1s", "reader-lag=1h")
+            run(QUORATE, "settings", serve.volume, "readers=2", "sleep-after=2s", "reader-lag=1h")
             serve.logged("closed 1 idle session")
+            run(QUORATE, "settings", serve.volume, "sleep-after=")
             self.assertRaises(psycopg2.Error, ask, idle, "SELECT pg_sleep(100)")
             self.assertEqual([ask(busy, "SELECT 1"), ask(other, "SELECT 1")], [1, 1])
         serve.replicas(2)
@@ -175,7 +176,7 @@ class Changes(ClusterCase):
         app = [*serve.client(reader=True), "-uapp", "d"]
         with subprocess.Popen(app, stdin=subprocess.PIPE, env=serve.environment):
             until(lambda: "app" in serve.sql("SHOW PROCESSLIST"))
-            run(QUORATE, "settings", serve.volume, "readers=1", "cool-down=1s", "reader-lag=1h")
+            run(QUORATE, "settings", serve.volume, "readers=1", "sleep-after=2s", "reader-lag=1h")
             serve.logged("closed 1 idle session")
         report = "CREATE TEMPORARY TABLE sums SELECT SUM(n) + @@read_only FROM t; SELECT * FROM sums"
         self.assertEqual(run(*app, input=report, env=serve.environment), "8")

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import subprocess
 from contextlib import closing
 from pathlib import Path
 
@@ -227,6 +228,25 @@ class States(RehearsalCase):
         self.assertEqual((serve.sql("SELECT 1"), "indexes_outdated" in conditions(serve.volume)), ("1", False))
 
     @pytest.mark.long
+    def test_a_database_that_allows_no_connections_is_rebuilt_and_stays_closed(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL)
+        serve.sql(f"CREATE DATABASE shut;\n\\connect shut\n{UNSORTED};\n\\connect postgres\nALTER DATABASE shut ALLOW_CONNECTIONS false")
+        Path(serve.facts["data"], "quorate.collations").write_text("glibc 2.17")
+        run(QUORATE, "cluster", "restart", serve.volume, "--no-rehearsal")
+        left = "SELECT datallowconn, setconfig FROM pg_database LEFT JOIN pg_db_role_setting ON setdatabase = oid WHERE datname = 'shut'"
+        self.assertEqual(serve.sql(left), "f|")
+        self.assertEqual(serve.sql(f"ALTER DATABASE shut ALLOW_CONNECTIONS true;\n\\connect shut\n{FOUND}"), "600")
+
+    @pytest.mark.long
+    def test_an_upgrade_does_not_mix_two_versions_in_an_archive(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL, "--archive_mode=on")
+        upgrade = "cluster", "upgrade", serve.volume, "--bindir", POSTGRES_18
+        serve.sql("ALTER SYSTEM SET archive_command = 'true'; SELECT pg_reload_conf()")
+        self.assertIn("empty archive_command", self.refusal(serve, *upgrade))
+        serve.sql("ALTER SYSTEM RESET archive_command; SELECT pg_reload_conf()")
+        self.assertIn("give its archive a new directory", warnings(*upgrade))
+
+    @pytest.mark.long
     def test_other_libraries_make_a_single_server_rebuild_and_keep_replicas_from_starting(self):
         serve = self.serve(self.served_volume(), "postgres", "--reader-port", free_port(), "--readers", 0, *SMALL)
         self.assertLess(int(serve.sql(f"{UNSORTED}; \\connect\n{FOUND}")), 600)
@@ -241,7 +261,87 @@ class States(RehearsalCase):
             self.stop(server)
 
 
+class Probes(RehearsalCase):
+    def reports(self, serve, text):
+        until(lambda: text in conditions(serve.volume).get("server_down", ""), serve.log)
+
+    def recovers(self, serve):
+        until(lambda: "server_down" not in conditions(serve.volume), serve.log)
+
+    @pytest.mark.long
+    def test_postgres_must_take_writes(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL)
+        (Path(serve.facts["data"]) / "standby.signal").touch()
+        run(QUORATE, "cluster", "restart", serve.volume, "--no-rehearsal")
+        self.reports(serve, "takes no writes")
+        run(QUORATE, "cluster", "restart", serve.volume, "--dry-run")
+        serve.sql("SELECT pg_promote()")
+        self.recovers(serve)
+        serve.sql("ALTER SYSTEM SET default_transaction_read_only = on; SELECT pg_reload_conf()")
+        self.reports(serve, "default_transaction_read_only")
+        serve.sql("ALTER SYSTEM RESET ALL; SELECT pg_reload_conf()")
+        self.recovers(serve)
+        serve.sql("ALTER ROLE quorate_admin SET session_preload_libraries = missing")
+        self.reports(serve, "cannot tell")
+
+    def check_mysql(self, engine):
+        serve = self.serve(self.served_volume(engine), engine)
+        serve.sql("SET GLOBAL read_only = ON")
+        self.reports(serve, "read_only")
+        serve.sql("SET GLOBAL read_only = OFF")
+        self.recovers(serve)
+        self.assertEqual(serve.sql("SELECT COUNT(*) FROM mysql.innodb_table_stats WHERE database_name = 'quorate'"), "0")
+        run(QUORATE, "cluster", "restart", serve.volume, "--no-rehearsal", "--", f"--innodb-force-recovery={5 if engine == 'mariadb' else 4}")
+        self.reports(serve, "takes no writes")
+
+    @pytest.mark.long
+    def test_mariadb_must_take_writes(self):
+        self.check_mysql("mariadb")
+
+    @pytest.mark.long
+    def test_mysql_must_take_writes(self):
+        self.check_mysql("mysql")
+
+
+class Leftovers(RehearsalCase):
+    @pytest.mark.long
+    def test_no_server_of_an_upgrade_outlives_a_kill(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL)
+
+        def of_upgrade():
+            found = subprocess.run(["pgrep", "-f", f"postgres .* -b .*{self.dir.name}"], capture_output=True, text=True, check=False)
+            return found.stdout
+
+        run(QUORATE, "cluster", "restart", serve.volume, "--no-rehearsal", *SMALL, f"--cluster_name={self.dir.name}")
+        self.spawn("", "", [QUORATE, "cluster", "upgrade", serve.volume, "--bindir", POSTGRES_18])
+        until(lambda: of_upgrade() and len(run("pgrep", "-f", f"{self.dir.name}: checkpointer").split()) > 1)
+        self.kill(serve)
+        until(lambda: not of_upgrade())
+
+
 class Imports(RehearsalCase):
+    def check_secret_options(self, engine, *options):
+        start, _, source = self.old_mysql(engine, "--report-password='a \\\\ # secret'", *options)
+        volume = self.volume()
+        old = start()
+        importer = self.spawn("", engine, [QUORATE, "cluster", "import", volume, *source, "--no-rehearsal"])
+        importer.logged("Shut down the old server")
+        self.stop(old)
+        self.assertEqual(importer.wait(PATIENCE), 0, importer.log())
+        serve = self.serve(volume, engine)
+        self.assertEqual(serve.sql("SELECT HEX(@@report_password)"), b"a \\ # secret".hex().upper())
+        self.assertNotIn("# secret", Path(f"/proc/{serve.facts['pid']}/cmdline").read_text())
+        return serve
+
+    @pytest.mark.long
+    def test_mariadb_keeps_a_secret_option_off_its_command_line(self):
+        self.check_secret_options("mariadb")
+
+    @pytest.mark.long
+    def test_mysql_keeps_its_options_for_passwords(self):
+        serve = self.check_secret_options("mysql", "--password_history=5")
+        self.assertEqual(serve.sql("SELECT @@password_history"), "5")
+
     @pytest.mark.long
     def test_a_rule_that_no_server_would_start_with_is_refused(self):
         self.old_postgres()

@@ -220,7 +220,8 @@ class Postgres(ReplicaCase):
             self.assertEqual(ask(session, "TABLE mark"), 1)
         self.successor(serve, old)
 
-        self.change(serve, "reader-connections=1", "cool-down=1s")
+        self.enterContext(closing(serve.connect()))  # It keeps the server awake.
+        self.change(serve, "reader-connections=1", "sleep-after=1s")
         with closing(serve.connect(reader=True)) as first, closing(serve.connect(reader=True)):
             serve.replicas(2)
             with closing(serve.connect(reader=True)) as third:

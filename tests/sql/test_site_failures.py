@@ -1,6 +1,8 @@
 """The role follows the service: sites whose servers hang, fail to start, stop or are lost."""
 
 import os
+import re
+import shlex
 import shutil
 import signal
 import socket
@@ -13,6 +15,7 @@ from pathlib import Path
 import psycopg2
 import pytest
 from common import PATIENCE, QUORATE, free_port, run, until
+from packages import ROOT
 from test_cluster import conditions
 from test_sites import SiteCase, probes, rows, settings
 
@@ -68,6 +71,38 @@ class FailingSites(SiteCase):
         os.kill(near.status()["server_pid"], signal.SIGSTOP)
         self.takes_over(far, "a hang")
         self.until_ready(far, "volume")
+        self.assertRegex(near.log(), r"offered the primary's role to another one, because .* server is not working")
+        self.assertRegex(near.log(), r"has not responded to new connections.*\[server_down\]")
+        self.assertNotRegex(near.log(), "bucket_away|--force")
+
+    def test_a_start_a_switch_and_a_rejoin_log_their_causes_and_no_warning(self):
+        self.with_key()
+        line = ["--from", self.url, "--create", "--engine", "postgres", "--password-file", self.password_file]
+        ports = {name: ["--port", free_port(), "--reader-port", free_port()] for name in "ab"}
+        near = self.again(str(self.dir / "a"), *line, *ports["a"], role=None)
+        near.logged("created a volume")
+        far = self.again(str(self.dir / "b"), *line, *ports["b"])
+        self.assertEqual(near.next_role(), "writer")
+        self.until_ready(near, "b")
+        run(QUORATE, "switch", near.volume)
+        self.assertEqual([near.next_role(), far.next_role()], ["standby", "writer"])
+        self.until_ready(far, "a")
+        logs = near.log() + far.log()
+        self.kill(far)
+        self.takes_over(near, "a kill")
+        back = self.again(far.volume)
+        self.until_ready(near, "b")
+        logs += back.log()
+        warnings = [line for line in logs.splitlines() if line.startswith('{"warning"')]
+        # The test has one disk, and on a busy machine a start may really take more than 30 s.
+        self.assertEqual([line for line in warnings if not re.search("on one device|is still catching up", line)], [])
+        for site, cause in [
+            (near, "because a switchover was requested"),
+            (far, "now the primary, because the last one has offered the role"),
+            (near, "now the primary, because the last one's lease has expired"),
+            (back, "now a standby, because"),
+        ]:
+            self.assertIn(cause, site.log())
 
     def test_a_hung_mariadb_gives_way(self):
         near, far = self.pair(engine="mariadb")
@@ -278,3 +313,74 @@ class FailingSites(SiteCase):
         near, far = self.pair()
         run("runuser", "-u", "postgres", "--", "chmod", "0", near.facts["data"])
         self.write([near, far], "CREATE TABLE t ()")
+
+
+@pytest.mark.long
+class Manual(SiteCase):
+    """Runs the commands of src/manual/sites.md. Each site has a directory with `db` and `db.key`."""
+
+    def setUp(self):
+        super().setUp()
+        self.with_key()
+        self.time = ""
+        line = ["--from", self.url, "--create", "--engine", "postgres", "--password-file", self.password_file]
+        for name, role in ("a", "writer"), ("b", "standby"):
+            (self.dir / name).mkdir()
+            shutil.copy(self.dir / "key", self.dir / name / "db.key")
+            self.again(str(self.dir / name / "db"), *line, "--port", free_port(), role=role)
+        self.until_both_work(self.sites[0])
+
+    def until_both_work(self, primary):
+        until(lambda: sorted(one["state"] for one in primary.status()["sites"].get("list", [])) == ["primary", "ready"])
+
+    def follow(self, heading, block, site):
+        """Runs a block of commands at a site, and returns the `serve` that it starts."""
+        section = (ROOT / "src/manual/sites.md").read_text().split(f"## {heading}\n")[1].split("\n## ")[0]
+        text = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)[block].replace("s3://backups/db", self.url).replace("10m ago", self.time)
+        home = Path(site.volume).parent
+        for program, *words in map(shlex.split, text.strip().splitlines()):
+            if words[0] == "serve":
+                self.sites.append(self.spawn(site.volume, "postgres", [QUORATE, "--json", *words, "--port", site.port()], cwd=home))
+                self.sites[-1].next_role()
+            else:
+                run(QUORATE if program == "quorate" else program, *words, cwd=home)
+        return self.sites[-1]
+
+    def check_failover(self, near, far, expected):
+        self.until_both_work(near)
+        near.sql("INSERT INTO t VALUES (100)")
+        self.kill(near)
+        self.assertEqual(self.write([far], "SELECT sum(n) FROM t"), [(100 + expected,)])
+
+    def test_the_bucket_is_gone(self):
+        near, far = self.sites
+        near.sql("CREATE TABLE t AS SELECT 1 AS n")
+        self.bucket.rename(self.dir / "lost")
+        until(lambda: "bucket_away" in conditions(near.volume))
+        self.stop(far)
+        self.follow("When the bucket is gone", 0, near)
+        self.write([near], "INSERT INTO t VALUES (2)")
+        self.assertNotIn("the lease was renewed", near.log())
+        self.check_failover(near, self.follow("When the bucket is gone", 1, far), 3)
+
+    def make_a_mistake(self, near):
+        near.sql("CREATE TABLE t AS SELECT 1 AS n")
+        time.sleep(2)
+        self.time = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+        time.sleep(2)
+        near.sql("UPDATE t SET n = 2")
+
+    def test_all_sites_are_rewound(self):
+        near, far = self.sites
+        run(QUORATE, "window", near.volume, "1d")
+        self.make_a_mistake(near)
+        self.follow("Take all sites back to a time", 0, near)
+        self.check_failover(near, far, 1)
+
+    def test_all_sites_are_restored(self):
+        near, far = self.sites
+        self.make_a_mistake(near)
+        self.stop(far)
+        self.stop(near)
+        near = self.follow("Take all sites back to a time", 1, near)
+        self.check_failover(near, self.follow("When the bucket is gone", 1, far), 1)

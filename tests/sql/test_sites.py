@@ -222,6 +222,63 @@ class AsynchronousSites(SiteCase):
         near.sql("UPDATE t SET n = 18")
         self.shows(far, "TABLE t", 18)
 
+    def test_a_change_that_a_site_could_not_follow_is_refused(self):
+        near, hidden = self.primary(), self.dir / "hidden"
+        hidden.mkdir()
+        library = shutil.copy(Path(run("pg_config", "--pkglibdir"), "auto_explain.so"), hidden)
+        hiding = ["unshare", "--mount", "sh", "-c", f'mount -t tmpfs none {hidden} && mount -t tmpfs none {POSTGRES_18} && exec "$@"', "sh"]
+        line = [QUORATE, "--json", "serve", self.dir / "far", "--from", self.url, "--port", free_port()]
+        self.sites.append(far := self.spawn(str(self.dir / "far"), "postgres", [*hiding, *line]))
+        far.next_role()
+        self.until_ready(near, "far")
+        server, restart = near.status()["server_pid"], [QUORATE, "cluster", "restart", near.volume, "--"]
+        refusal = run(QUORATE, "cluster", "upgrade", near.volume, "--bindir", POSTGRES_18, status=1)
+        self.assertRegex(refusal, "far could no longer take over: .*PostgreSQL 18")
+        self.assertRegex(run(*restart, f"--shared_preload_libraries={library}", status=1), "far could no longer take over: .*auto_explain")
+        self.assertEqual((near.status()["server_pid"], self.states(near)["far"]), (server, "ready"))
+        run(*restart, "--work_mem=7MB")
+        # A site with options of its own is not affected by the primary's.
+        settings(far, "server-options=--work_mem=8MB")
+        run(*restart, f"--shared_preload_libraries={library}")
+
+    def test_the_record_has_the_names_and_replaces_the_settings_file_of_format_5(self):
+        near = self.primary("reader-lag=7s", more=["--tls-name", "db.example"])
+        self.stop(near)
+        run(QUORATE, "export", near.volume, "serve-server", self.dir / "record")
+        record = json.loads((self.dir / "record").read_text())
+        (self.dir / "old").write_text(record.pop("settings"))
+        (self.dir / "record").write_text(json.dumps(record))
+        run(QUORATE, "import", near.volume, self.dir / "old", "--name", "serve-settings")
+        run(QUORATE, "import", near.volume, self.dir / "record", "--name", "serve-server")
+        run(QUORATE, "backup", "run", near.volume, self.url, "--once")
+        far = self.site("far")
+        self.assertEqual(settings(far)["reader_lag"], "7s")
+        show = ["openssl", "s_client", "-starttls", "postgres", "-connect"]
+        for is_reader in True, False:
+            far.replicas(1)
+            certificate = run(*show, f"127.0.0.1:{far.port(is_reader)}", input="")
+            self.assertIn("db.example", run("openssl", "x509", "-text", input=certificate))
+            if is_reader:
+                run(QUORATE, "promote", far.volume)
+                self.assertEqual(far.next_role(), "writer")
+        self.assertNotIn("serve-settings", run(QUORATE, "ls", far.volume))
+
+    def test_replicas_take_no_connection_under_old_rules_and_end_with_the_libraries(self):
+        near = self.primary()
+        near.sql(f"CREATE USER app PASSWORD '{PASSWORD}'")
+        far, data = self.site("far"), Path(near.facts["data"])
+        self.shows(far, "SELECT count(*) FROM pg_roles WHERE rolname = 'app'", 1)
+        session = self.session(far, user="app", dbname="postgres")
+        (data / "pg_hba.conf").write_text("host all app all reject\n" + (data / "pg_hba.conf").read_text())
+        near.sql("SELECT pg_reload_conf(); CHECKPOINT")
+        far.status_when(lambda now: now["replicas"][-1]["number"] > 1)
+        self.assertRaisesRegex(psycopg2.OperationalError, "rejects", far.connect, reader=True, user="app", dbname="postgres")
+        rows(session, "SELECT 1")
+        (data / "quorate.collations").write_text("glibc 2.17")
+        near.sql("CHECKPOINT")
+        far.status_when(lambda now: all(one["state"] == "starting" for one in now["replicas"]))
+        self.assertRaises(psycopg2.Error, rows, session, "SELECT 1")
+
     def test_a_site_without_the_programs_says_so(self):
         self.primary()
         far = self.site("far")
@@ -314,7 +371,7 @@ class AsynchronousSites(SiteCase):
         run(QUORATE, "put", near.volume, "t", "only", "here")
         run(QUORATE, "promote", far.volume)
         back = self.again(near.volume, role=None)
-        back.logged(f"`quorate follow {near.volume} --from {self.url} --once`")
+        back.logged(f"`quorate follow {near.volume} --from {self.url} --once --destroy`")
         self.assertIn(f"`quorate postgres {near.volume} --replica`", back.log())
         self.stop(self.start("postgres", near.volume, "--replica", "--port", free_port()))
         self.assertIn("refused", near.sql("SELECT 1", status=2))
@@ -365,14 +422,6 @@ class SwitchedSites(SiteCase):
 
 @pytest.mark.long
 class SynchronousSites(SiteCase):
-    def test_a_primary_that_stays_in_recovery_is_reported(self):
-        near = self.primary("backup-sync=on")
-        (Path(near.facts["data"]) / "standby.signal").touch()
-        run(QUORATE, "cluster", "restart", near.volume, "--no-rehearsal")
-        until(lambda: "takes no writes" in conditions(near.volume).get("server_down", ""), near.log)
-        near.sql("SELECT pg_promote()")
-        until(lambda: "server_down" not in conditions(near.volume), near.log)
-
     def test_a_new_volume_with_a_key(self):
         self.with_key()
         near = self.primary("engine=postgres", "backup-sync=on", volume=self.volume())

@@ -19,6 +19,7 @@ mod indexes;
 pub mod isolation;
 mod local_socket;
 pub mod login;
+pub mod proposal;
 pub mod rehearsal;
 mod replica;
 pub mod report;

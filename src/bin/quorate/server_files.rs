@@ -1,6 +1,7 @@
 //! Reads a database server's slots and outside paths from its stored files. It needs neither a mount nor a running server.
 
 use quorate::{ReadTxn, StoreError};
+use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 use std::io::Read;
 
@@ -13,11 +14,27 @@ const DATA_OPTIONS: &str = "innodb-data-home-dir innodb-data-file-path innodb-un
 const TABLE_LINKS: [&str; 5] = [".isl", ".MYD", ".MYI", ".MAD", ".MAI"];
 const LINK_BYTES_MAX: u64 = 4096;
 const RECORD_BYTES_MAX: u64 = 1 << 20;
-/// The stored file with the settings that other sites take over.
-pub const SHARED_SETTINGS: &str = "serve-settings";
+/// The stored file that describes the cluster: its names, programs, options and shared settings.
+pub const RECORD: &str = "serve-server";
+/// Where formats up to 5 have the shared settings.
+pub const OLD_SETTINGS: &str = "serve-settings";
 
+/// The cluster's record. It is empty if there is none.
+pub fn record(state: &ReadTxn) -> Result<Map<String, Value>, StoreError> {
+    let damaged = |e| StoreError::Other(format!("the volume's file {RECORD} cannot be read: {e}; remove it").into());
+    stored_text(state, RECORD)?.map_or(Ok(Map::new()), |text| serde_json::from_str(&text).map_err(damaged))
+}
+
+/// A line `NAME=VALUE` for each setting that other sites take over.
 pub fn shared_settings(state: &ReadTxn) -> Result<Option<String>, StoreError> {
-    let file = match state.file(SHARED_SETTINGS) {
+    match record(state)?.remove("settings") {
+        Some(Value::String(text)) => Ok(Some(text)),
+        _ => stored_text(state, OLD_SETTINGS),
+    }
+}
+
+fn stored_text(state: &ReadTxn, name: &str) -> Result<Option<String>, StoreError> {
+    let file = match state.file(name) {
         Err(StoreError::NoSuchFile(_)) => return Ok(None),
         file => file?,
     };

@@ -1,16 +1,19 @@
 //! Finds out whether this process could start the server after a failover. A candidate tells the writer if it could not, and a
 //! standby site tells the other sites.
 //!
-//! It rehearses the take-over at its start, and again when the programs, options or configuration files have changed.
+//! It rehearses the take-over at its start, and again when the programs, options or configuration files have changed. A standby
+//! site also rehearses each change that its primary proposes.
 
 use super::config::ClusterConfig;
 use super::control;
 use super::error::ClusterError;
 use super::login::server_logins::check_rules;
-use super::rehearsal::{PlannedStep, Rehearsal};
+use super::proposal::{Proposal, SiteVerdict};
+use super::rehearsal::{self, PlannedStep, Rehearsal};
 use super::server::child::output_unless;
 use super::server::kinds::Engine;
 use super::server::programs::Programs;
+use super::server::recorded::ServerRecord;
 use super::server::{environment, marker_files, recorded};
 use crate::context::warn;
 use crate::server_files;
@@ -45,21 +48,40 @@ pub enum Readiness {
     Failed(String),
 }
 
+#[derive(Default)]
+struct StandbyFindings {
+    readiness: Readiness,
+    /// The last proposal that was rehearsed to its end, and the result.
+    verdict: Option<(String, SiteVerdict)>,
+}
+
+impl StandbyFindings {
+    fn verdict_on(&self, proposal: &Proposal) -> SiteVerdict {
+        self.verdict.clone().filter(|(id, _)| id == proposal.id()).map_or(SiteVerdict::Running, |(_, verdict)| verdict)
+    }
+}
+
 /// Dropping it ends the checks of a standby site.
 pub struct StandbyCheck {
-    readiness: Arc<Mutex<Readiness>>,
+    findings: Arc<Mutex<StandbyFindings>>,
     _handle: Sender<()>,
 }
 
 impl StandbyCheck {
     pub fn start(config: Arc<ClusterConfig>, member: Member, volume: String) -> Result<StandbyCheck, ClusterError> {
-        let readiness = Arc::<Mutex<Readiness>>::default();
-        let _handle = spawn(config, member, volume, Some(readiness.clone()))?;
-        Ok(StandbyCheck { readiness, _handle })
+        let findings = Arc::<Mutex<StandbyFindings>>::default();
+        let _handle = spawn(config, member, volume, Some(findings.clone()))?;
+        Ok(StandbyCheck { findings, _handle })
     }
 
     pub fn readiness(&self) -> Readiness {
-        self.readiness.lock().clone()
+        self.findings.lock().readiness.clone()
+    }
+
+    /// The site's answer to the proposal in its newest state, if that has one.
+    pub fn verdict(&self, member: &Member) -> Result<Option<String>, ClusterError> {
+        let proposal = Proposal::in_state(&ReadTxn::of(member.view_settled())?)?;
+        Ok(proposal.map(|proposal| self.findings.lock().verdict_on(&proposal).encode(proposal.id())))
     }
 }
 
@@ -73,7 +95,7 @@ struct Candidate {
     /// Why this process could not take over, as the writer is told.
     failure: Option<String>,
     /// Set at a standby site.
-    of_site: Option<Arc<Mutex<Readiness>>>,
+    of_site: Option<Arc<Mutex<StandbyFindings>>>,
 }
 
 struct LastRehearsal {
@@ -92,7 +114,7 @@ fn spawn(
     config: Arc<ClusterConfig>,
     member: Member,
     volume: String,
-    of_site: Option<Arc<Mutex<Readiness>>>,
+    of_site: Option<Arc<Mutex<StandbyFindings>>>,
 ) -> Result<Sender<()>, ClusterError> {
     let (handle, dropped) = crossbeam_channel::bounded(0);
     let candidate = Candidate { config, member, volume, dropped, last: None, failure: None, of_site };
@@ -107,6 +129,7 @@ impl Candidate {
         let mut pause = if is_site { Duration::ZERO } else { SHORT_PERIOD };
         let mut has_failed = false;
         while self.dropped.recv_timeout(pause).is_err_and(|e| e.is_timeout()) {
+            self.answer_proposal();
             let server = if is_site { Some(Value::Null) } else { self.report() };
             let error = server.and_then(|server| self.check(&server).err());
             if self.is_dropped() {
@@ -130,13 +153,30 @@ impl Candidate {
         }
     }
 
+    /// The check reports a state that cannot be read.
+    fn proposal(&self) -> Option<Proposal> {
+        Proposal::in_state(&ReadTxn::of(self.member.view_settled()).ok()?).ok()?
+    }
+
+    fn answer_proposal(&self) {
+        let Some(findings) = &self.of_site else { return };
+        let Some(proposal) = self.proposal().filter(|it| findings.lock().verdict_on(it) == SiteVerdict::Running) else {
+            return;
+        };
+        let is_withdrawn = || self.proposal().is_none_or(|newest| newest.id() != proposal.id());
+        let rehearse = |step| self.rehearse(step, rehearsal::TIME_MAX, &is_withdrawn);
+        let result = proposal.step_at_standby(&self.config).and_then(|step| step.map_or(Ok(()), rehearse));
+        let verdict = result.map_or_else(|e| SiteVerdict::Failed(e.message), |()| SiteVerdict::Passed);
+        findings.lock().verdict = Some((proposal.id().into(), verdict));
+    }
+
     fn is_dropped(&self) -> bool {
         self.dropped.try_recv().is_err_and(|e| e.is_disconnected())
     }
 
     fn set_readiness(&self, readiness: Readiness) {
         if let Some(shared) = &self.of_site {
-            *shared.lock() = readiness;
+            shared.lock().readiness = readiness;
         }
     }
 
@@ -153,7 +193,8 @@ impl Candidate {
         let state = ReadTxn::of(self.member.view_settled())?;
         let inputs = self.read_inputs(&state, server)?;
         let has_run = match self.of_site {
-            Some(_) => server_files::has_server(&state),
+            // A first start may not have finished its files before it has left this record.
+            Some(_) => ServerRecord::read(&state, config.kind)?.is_some() && server_files::has_server(&state),
             None => config.owner.plan_start().proven.is_some(),
         };
         // No second server may run on files outside of the volume.
@@ -170,7 +211,8 @@ impl Candidate {
                     self.set_readiness(Readiness::Unknown);
                 }
                 let begun = Instant::now();
-                let result = self.rehearse();
+                let step = if self.of_site.is_some() { PlannedStep::Promotion } else { PlannedStep::TakeOver };
+                let result = self.rehearse(step, REHEARSAL_TIME_MAX, &|| false);
                 let life = if result.is_ok() { REHEARSAL_LIFE } else { PERIOD.max(10 * begun.elapsed()) };
                 self.last = Some(LastRehearsal { inputs, result: result.clone(), repeat_at: Instant::now() + life });
                 result
@@ -211,7 +253,12 @@ impl Candidate {
         Ok(digest.finish())
     }
 
-    fn rehearse(&self) -> Result<(), ClusterError> {
+    fn rehearse(
+        &self,
+        step: PlannedStep<'_>,
+        time_max: Duration,
+        is_needless: &dyn Fn() -> bool,
+    ) -> Result<(), ClusterError> {
         let Some(access) = self.config.endpoints() else { return Ok(()) };
         let begun = Instant::now();
         let reported = Cell::new(begun);
@@ -220,13 +267,13 @@ impl Candidate {
                 self.report();
                 reported.set(Instant::now());
             }
-            self.is_dropped() || self.member.writer().is_ok() || begun.elapsed() > REHEARSAL_TIME_MAX
+            self.is_dropped() || self.member.writer().is_ok() || begun.elapsed() > time_max || is_needless()
         };
         let place = Placement::new(access.logins.directories());
         let rehearsal = Rehearsal {
             config: &self.config,
             volume: &self.volume,
-            step: if self.of_site.is_some() { PlannedStep::Promotion } else { PlannedStep::TakeOver },
+            step,
             fork: &|options| Volume::open_read_only(place.clone(), options)?.scratch_fork(None, options),
             present: None,
             is_stopped: &is_stopped,

@@ -70,6 +70,21 @@ pub trait ClusterOwner: Send + Sync {
         None
     }
 
+    /// Whether this site's server options are those of all sites, and not its own.
+    fn shares_options(&self) -> bool {
+        true
+    }
+
+    /// Calls `propose` if other sites could take over, and fails unless each of them passes the proposal `id`.
+    fn ask_sites(
+        &self,
+        _id: &str,
+        _propose: &dyn Fn() -> Result<(), String>,
+        _is_stopped: &dyn Fn() -> bool,
+    ) -> Result<(), String> {
+        Ok(())
+    }
+
     /// The reports of all sites, for `quorate cluster status`. It may wait briefly for the bucket.
     fn sites(&self) -> serde_json::Value {
         serde_json::Value::Null

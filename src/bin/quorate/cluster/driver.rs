@@ -88,6 +88,8 @@ pub enum DriverMessage {
     Probed(u32, ProbeAnswer),
     /// The key for tokens has changed, which other sites must learn.
     TokenKeyChanged,
+    /// Stores or withdraws a change for the other sites to rehearse.
+    Propose(serde_json::Value, ChangeReply),
     /// The starting server answers. It may rebuild indexes before it gets clients.
     ServerAnswers,
     Replica(u32, ReplicaEvent),
@@ -255,13 +257,13 @@ impl ClusterDriver {
     fn load(&self, counts: &ConnectionCounts) -> ClusterLoad {
         let requests = self.shared.requests.load(Ordering::SeqCst);
         let misses_accounts = |at| self.config.endpoints().is_some_and(|access| access.logins.guard().is_missed_by(at));
-        let silent_since = if self.is_probed() { self.probe.silent_since } else { counts.writer_silent_since };
+
         ClusterLoad {
             connections: counts.on_writer_endpoint + counts.on_reader_endpoint + requests,
             on_reader_endpoint: counts.on_reader_endpoint,
             readers_on_writer: counts.readers_on_writer,
             admitted: counts.admitted,
-            silent_since: silent_since.map(|since| since.saturating_duration_since(self.begun)),
+            silent_since: self.probe.silent_since.map(|since| since.saturating_duration_since(self.begun)),
             lacks_space: self.term.as_ref().is_some_and(|term| term.lacks_space),
             may_receive: self.term.as_ref().is_some_and(|term| term.received_nothing_at != Some(counts.admitted)),
             replicas: self.replicas.loads(counts, misses_accounts),
@@ -280,6 +282,7 @@ impl ClusterDriver {
             DriverMessage::FilesChecked(pid, missing) => return Ok(self.hear_file_check(pid, missing)),
             DriverMessage::Probed(pid, answer) => self.hear_probe(pid, answer),
             DriverMessage::TokenKeyChanged => self.runner.order(RunnerOrder::ShareSettings),
+            DriverMessage::Propose(proposal, reply) => self.runner.order(RunnerOrder::Propose(proposal, reply)),
             DriverMessage::ServerAnswers => {
                 self.status.problem = None;
                 return Ok(ClusterEvent::ServerAnswers);
@@ -349,16 +352,13 @@ impl ClusterDriver {
                 warn(why);
                 ClusterEvent::Poll
             }
-            RoleNews::Lease(has_lease) => {
-                match has_lease {
-                    true => note("the lease was renewed, so the writer endpoint accepts connections again"),
-                    false => {
-                        warn("the lease has expired, so the writer endpoint refuses clients until the bucket responds")
-                    }
-                }
-                self.status.site.role = if has_lease { ServingRole::Primary } else { ServingRole::NoLease };
-                self.route();
-                ClusterEvent::Poll
+            RoleNews::LeaseLost(why) => {
+                warn(format!("the writer endpoint refuses clients: {why}"));
+                self.set_role(ServingRole::NoLease)
+            }
+            RoleNews::LeaseBack(why) => {
+                note(format!("{why}, so the writer endpoint accepts connections again"));
+                self.set_role(ServingRole::Primary)
             }
             RoleNews::NotPrimary => {
                 self.is_primary = false;
@@ -369,6 +369,12 @@ impl ClusterDriver {
                 self.stop()
             }
         }
+    }
+
+    fn set_role(&mut self, role: ServingRole) -> ClusterEvent {
+        self.status.site.role = role;
+        self.route();
+        ClusterEvent::Poll
     }
 
     fn size_cache(&self) {

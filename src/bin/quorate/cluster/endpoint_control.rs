@@ -3,12 +3,12 @@
 use super::error::ClusterError;
 use super::isolation::Isolation;
 use super::login::server_logins::Logins;
-use quorate::Store;
+use quorate::{Member, Store};
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// It is called on the endpoints' thread, and must not block.
 pub type EndpointObserver = Box<dyn Fn(EndpointEvent) + Send + Sync>;
@@ -21,7 +21,14 @@ pub trait EndpointStarter: Send + Sync {
     fn for_rehearsal(&self, listener: TcpListener, logins: Logins, isolation: Isolation) -> Box<dyn EndpointStarter>;
 
     /// Starts them at a standby site.
-    fn start_at_standby(&self, on_event: EndpointObserver) -> Result<Arc<dyn EndpointControl>, ClusterError>;
+    fn start_at_standby(
+        &self,
+        member: &Member,
+        on_event: EndpointObserver,
+    ) -> Result<Arc<dyn EndpointControl>, ClusterError>;
+
+    /// The names that this process was given for the certificate.
+    fn given_names(&self) -> &[String];
 }
 
 /// Running endpoints. Dropping them ends all sessions.
@@ -94,8 +101,6 @@ pub struct ConnectionCounts {
     pub admitted: u64,
     /// All that got an error from the endpoints, since the start.
     pub refused: u64,
-    /// Since this time the writer has been tried, and has not answered.
-    pub writer_silent_since: Option<Instant>,
 }
 
 impl ConnectionCounts {

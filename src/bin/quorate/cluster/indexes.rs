@@ -13,7 +13,7 @@ use super::server::kinds::Engine;
 use super::server::launch::Launch;
 use super::server::{mariadb_versions, marker_files};
 use crate::context::note;
-use quorate::Store;
+use quorate::{ReadTxn, Store};
 use std::path::Path;
 use std::process::Command;
 
@@ -32,6 +32,19 @@ const REFRESHES: &str = "SELECT format('ALTER COLLATION %s REFRESH VERSION', oid
 const REFRESH_OF_DEFAULT: &str =
     "UNION SELECT format('ALTER DATABASE %I REFRESH COLLATION VERSION', datname) FROM pg_database
     WHERE CASE WHEN datname = current_database() THEN datcollversion <> pg_database_collation_actual_version(oid) END";
+/// Opens the databases that allow no connections. Each gets a mark in the same transaction, so a kill cannot leave it open for good.
+const OPEN_ALL: &str = "DO $$ DECLARE closed name; BEGIN
+    FOR closed IN SELECT datname FROM pg_database WHERE NOT datallowconn AND datconnlimit <> -2 AND datname <> 'template0' LOOP
+      EXECUTE format('ALTER DATABASE %1$I ALLOW_CONNECTIONS true; ALTER DATABASE %1$I SET quorate.closed = on', closed);
+    END LOOP; END $$";
+/// `ALTER DATABASE` would refuse to close the session's own database.
+const CLOSE_AGAIN: &str = "DO $$ DECLARE opened name; BEGIN
+    FOR opened IN UPDATE pg_database SET datallowconn = false FROM pg_db_role_setting
+        WHERE setdatabase = pg_database.oid AND 'quorate.closed=on' = ANY (setconfig) RETURNING datname LOOP
+      EXECUTE format('ALTER DATABASE %I RESET quorate.closed', opened);
+    END LOOP; END $$";
+/// The text of [`RECORD`] while the indexes change from one set of libraries to another.
+const IN_PROGRESS: &str = "other libraries, and are being rebuilt";
 const UNPROVEN: &str = include_str!("indexes/unproven.sql");
 const REBUILD: &str = include_str!("indexes/rebuild.sql");
 
@@ -43,6 +56,11 @@ fn libraries(launch: &Launch) -> Result<String, ClusterError> {
 
 fn recorded(launch: &Launch, store: &Store) -> Result<Option<String>, ClusterError> {
     Ok(marker_files::stored(store, launch.kind, RECORD)?.map(|bytes| String::from_utf8_lossy(&bytes).into()))
+}
+
+/// The libraries under which the indexes of PostgreSQL are right in this state, if that is known.
+pub fn in_state(state: &ReadTxn) -> Result<Option<Vec<u8>>, ClusterError> {
+    marker_files::in_state(state, &format!("postgres/{RECORD}"))
 }
 
 /// Records that all indexes of a PostgreSQL are right with this machine's libraries.
@@ -111,12 +129,24 @@ pub fn rebuild_if_due(
         }
         run(&REBUILD.replace("UNPROVEN", UNPROVEN).replace("REFRESHES", &refreshes)).map(drop)
     };
+    let list = || databases(&logins.sql(launch, data, DATABASES)?);
+    let in_any = |sql| logins.sql_in(launch, list()?.first().map_or("template1", |name| name), sql, is_stopped);
+    if !is_recorded {
+        // This ends the replicas that have the former libraries. After a kill, a return to those libraries rebuilds again.
+        if recorded(launch, store)?.is_some() {
+            marker_files::replace(&launch.account, &data.join(RECORD), IN_PROGRESS)?;
+        }
+        in_any(OPEN_ALL)?;
+    }
     let mut failures = Vec::new();
-    for database in databases(&logins.sql(launch, data, DATABASES)?)? {
+    for database in list()? {
         match rebuild_in(&database) {
             Err(e) if !is_stopped() => failures.push(format!("cannot rebuild the indexes in {database}: {e}")),
             rebuilt => rebuilt?,
         }
+    }
+    if !is_recorded {
+        in_any(CLOSE_AGAIN)?;
     }
     if failures.is_empty() {
         return if is_recorded { Ok(()) } else { record(launch, data) };

@@ -71,12 +71,26 @@ pub enum PlannedStep<'a> {
     TakeOver,
     /// The same for a standby site, which takes its programs and options from the state.
     Promotion,
+    /// The same after a change that the primary has proposed. `upgrade` has the programs of a new major version.
+    PromotionAfter {
+        choice: ServerChoice,
+        upgrade: Option<Programs>,
+    },
     Import(ImportedFiles<'a>),
 }
 
 impl PlannedStep<'_> {
     fn is_failover(&self) -> bool {
-        matches!(self, PlannedStep::TakeOver | PlannedStep::Promotion)
+        matches!(self, PlannedStep::TakeOver | PlannedStep::Promotion | PlannedStep::PromotionAfter { .. })
+    }
+
+    fn upgrade(&self) -> Option<&Programs> {
+        match self {
+            PlannedStep::Upgrade(programs) | PlannedStep::PromotionAfter { upgrade: Some(programs), .. } => {
+                Some(programs)
+            }
+            _ => None,
+        }
     }
 }
 
@@ -180,7 +194,11 @@ impl Rehearsal<'_> {
         let plan = self.config.owner.plan_start();
         let wanted = self.wanted(&original, &plan)?;
         let is_unchanged = matches!(self.step, PlannedStep::Restart(_)) && wanted == plan.last_resort();
-        let (choice, former_tables) = self.change_files(&mut term, &store, [plan.last_resort(), wanted], is_stopped)?;
+        let choices = match &self.step {
+            PlannedStep::PromotionAfter { choice, .. } => [wanted, choice.clone()],
+            _ => [plan.last_resort(), wanted],
+        };
+        let (choice, former_tables) = self.change_files(&mut term, &store, choices, is_stopped)?;
 
         let (prepared, server) = term.prepare(&choice, is_stopped)?;
         let (log, stderr) = ServerLog::new()?;
@@ -256,7 +274,7 @@ impl Rehearsal<'_> {
         let mut former_tables = String::new();
         let kind = self.config.kind;
         if kind.engine == Engine::Postgres {
-            let programs = if matches!(self.step, PlannedStep::Upgrade(_)) { &former } else { &wanted };
+            let programs = if self.step.upgrade().is_some() { &former } else { &wanted };
             self.check_standbys(term, store, &ServerChoice { options: wanted.options.clone(), ..programs.clone() })?;
         } else if kind.engine == Engine::Mysql {
             let mount = term.mount(store)?;
@@ -266,16 +284,16 @@ impl Rehearsal<'_> {
             options::harmless(self.config, store, term.mount(store)?, self.volume, choice)
         };
         match &self.step {
-            PlannedStep::Upgrade(programs) => {
+            step if let Some(programs) = step.upgrade() => {
                 let former = harmless(term, &former)?;
-                self.drop_active_slots(term.mount(store)?)?;
+                self.drop_active_slots(store, term.mount(store)?)?;
                 let order = UpgradeOrder { programs: programs.clone(), snapshot: "before-upgrade".into() };
                 term.upgrade(&order, &former, is_stopped)?;
                 wanted.bindir = Some(programs.directory()?);
             }
             // The fork is in the state of a crash, from which other programs or options may not recover. If the former ones fail,
             // the restart may be meant to mend that, so the new ones get their chance.
-            PlannedStep::Restart(_) if wanted != former => {
+            PlannedStep::Restart(_) | PlannedStep::PromotionAfter { .. } if wanted != former => {
                 let stopped = harmless(term, &former).and_then(|former| stop_cleanly(term, &former, is_stopped));
                 former_tables = stopped.unwrap_or_default();
             }
@@ -290,10 +308,14 @@ impl Rehearsal<'_> {
     }
 
     /// In the real upgrade their consumers get the last log while the server stops. The other slots stay for `pg_upgrade` to check.
-    fn drop_active_slots(&self, mount: &ServerMount) -> Result<(), ClusterError> {
-        let Some(RunningServer { launch, data, .. }) = self.present else { return Ok(()) };
-        let active =
-            self.config.logins().sql(launch, data, "SELECT slot_name FROM pg_replication_slots WHERE active")?;
+    /// A standby site cannot tell them apart, and leaves that check to the primary.
+    fn drop_active_slots(&self, store: &Store, mount: &ServerMount) -> Result<(), ClusterError> {
+        const ACTIVE: &str = "SELECT slot_name FROM pg_replication_slots WHERE active";
+        let active = match self.present {
+            Some(RunningServer { launch, data, .. }) => self.config.logins().sql(launch, data, ACTIVE)?,
+            None if self.step.is_failover() => store.read()?.file_names("postgres/pg_replslot")?.join("\n"),
+            None => return Ok(()),
+        };
         let slots = mount.data(self.config.kind).join("pg_replslot");
         output(Command::new("rm").arg("-rf").args(active.lines().map(|name| slots.join(name)))).map(drop)
     }
@@ -335,7 +357,7 @@ impl Rehearsal<'_> {
         let mut before = None;
         let mut faults = Vec::new();
         match &self.step {
-            PlannedStep::TakeOver | PlannedStep::Promotion => return after.sql("SELECT 1").map(|_| Vec::new()),
+            step if step.is_failover() => return after.sql("SELECT 1").map(|_| Vec::new()),
             PlannedStep::Import(files) if config.kind.engine == Engine::Postgres => {
                 files.source_position.map_or(Ok(()), |position| postgres::check_position(after, position))?;
                 let (source, of_rules) =
@@ -346,8 +368,7 @@ impl Rehearsal<'_> {
             PlannedStep::Import(_) => before = Some(mysql::survey_of_source(after)?),
             PlannedStep::Upgrade(_) => {
                 let logins = &access_of(self.config)?.logins;
-                faults =
-                    self.present.map_or(Ok(Vec::new()), |server| super::upgrade::lost_positions(logins, server))?;
+                faults = self.present.map_or(Ok(Vec::new()), |server| super::upgrade::obstacles(logins, server))?;
             }
             _ => (),
         }

@@ -7,7 +7,8 @@ use super::error::ClusterError;
 use super::history::review;
 use super::login::accounts::{AccountSession, StoredToken};
 use super::login::server_logins::Logins;
-use super::rehearsal::{PlannedStep, Rehearsal};
+use super::proposal::Proposal;
+use super::rehearsal::{self, PlannedStep, Rehearsal};
 use super::report::StatusSource;
 use super::runner::RunningServer;
 use super::server::programs::Programs;
@@ -17,12 +18,13 @@ use crate::context::warn;
 use crate::server_files;
 use crossbeam_channel::Sender;
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use quorate::{Lsn, Options, Placement, Point, ReadTxn, Reader, Volume};
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The longest wait of a request for a server that sleeps or starts.
 const WAKE_MAX: Duration = Duration::from_secs(60);
@@ -142,7 +144,9 @@ impl ClusterAccess {
 
     /// Rehearses the step that `request` asks for. The answer has its `faults`, or why it was `skipped`.
     fn rehearse(&self, request: &Value, is_dry_run: bool, is_gone: &dyn Fn() -> bool) -> Result<Value, ClusterError> {
-        let has_problem = self.shared.status.lock().problem.is_some();
+        let status = self.shared.status.lock().clone();
+        // A server that only reads can still be compared with.
+        let has_problem = status.problem.is_some() && (status.has_failed || !status.refuses_writes);
         let is_down = has_problem && self.shared.server.lock().is_none();
         let mut parent = None;
         let step = match request["request"].as_str().unwrap_or_default() {
@@ -177,6 +181,7 @@ impl ClusterAccess {
         };
         // After the flush the fork has the newest commit, and the last edit of a configuration file.
         let result = present.map_or(Ok(()), RunningServer::flush).and_then(|()| rehearsal.run());
+        let result = result.and_then(|()| self.rehearse_at_sites(&rehearsal, named_state(request)));
         let mut faults = result.err().map(|e| e.message);
         // Otherwise the next start would make the change that is refused now.
         let plan = self.config.owner.plan_start();
@@ -190,6 +195,37 @@ impl ClusterAccess {
             };
         }
         Ok(json!({ "faults": faults }))
+    }
+
+    /// Has the other sites rehearse a step that changes the programs or options. `target` is the state that it goes back to.
+    fn rehearse_at_sites(&self, own: &Rehearsal<'_>, target: Option<Point>) -> Result<(), ClusterError> {
+        /// The record has room for one proposal.
+        static PROPOSING: Mutex<()> = Mutex::new(());
+        if self.volume.is_fork() {
+            return Ok(());
+        }
+        let proposal = {
+            let now = ReadTxn::of(self.volume.view())?;
+            let target =
+                ReadTxn::of(target.map_or_else(|| Ok(self.volume.view()), |point| self.volume.view_at(point))?)?;
+            Proposal::of_step(&self.config, &own.step, own.volume, [&now, &target])?
+        };
+        let Some(proposal) = proposal else { return Ok(()) };
+        let _alone = PROPOSING
+            .try_lock()
+            .ok_or_else(|| ClusterError::new("another rehearsal is running, so try again later"))?;
+        let store = |value: Value| {
+            let (reply, answer) = crossbeam_channel::bounded(1);
+            self.tell(DriverMessage::Propose(value, reply));
+            let stored = answer.recv_timeout(WAKE_MAX).map_err(ClusterError::new).flatten();
+            stored.map(drop).map_err(|e| format!("the change cannot be stored for the other sites: {e}"))
+        };
+        let is_stored = std::cell::Cell::new(false);
+        let begun = Instant::now();
+        let is_stopped = || (own.is_stopped)() || begun.elapsed() > rehearsal::TIME_MAX;
+        let propose = || store(proposal.0.clone()).inspect(|()| is_stored.set(true));
+        let verdict = self.config.owner.ask_sites(proposal.id(), &propose, &is_stopped);
+        verdict.and(if is_stored.get() { store(Value::Null) } else { Ok(()) }).map_err(ClusterError::new)
     }
 
     /// Opens the served volume or its parent. The keys may have changed since the start.

@@ -31,8 +31,10 @@ pub enum RoleNews {
     Standby(String),
     /// Why it cannot follow the writer, or become the writer.
     Problem(String),
-    /// The writer of a synchronous volume has lost its lease, or has it again.
-    Lease(bool),
+    /// The writer of a synchronous volume has lost its lease for this reason.
+    LeaseLost(String),
+    /// It may take clients again, for this reason.
+    LeaseBack(&'static str),
     /// No process of this site can write the volume now.
     NotPrimary,
     /// It can never take over.
@@ -67,8 +69,8 @@ pub fn watch(
             let not_here = match member.wait_writer(if stands_by || has_written { STANDBY_POLL } else { FIRST_POLL }) {
                 Ok(volume) => {
                     let epoch = volume.sync().id().epoch;
-                    tell(RoleNews::Writer(volume, epoch));
-                    let had_lease = wait_for_end(&member, epoch, tell);
+                    tell(RoleNews::Writer(volume.clone(), epoch));
+                    let had_lease = wait_for_end(&member, &volume, epoch, tell);
                     tell(RoleNews::Lost);
                     if !had_lease {
                         return tell(RoleNews::NotPrimary);
@@ -123,25 +125,22 @@ impl Wake for Unpark {
 
 /// A notice of a state that never comes wakes its task only when the volume ends, or the member changes its role. Returns
 /// whether the writer had its lease until then.
-fn wait_for_end(member: &Member, epoch: u64, tell: impl Fn(RoleNews)) -> bool {
+fn wait_for_end(member: &Member, volume: &Volume, epoch: u64, tell: impl Fn(RoleNews)) -> bool {
     let mut had_lease = true;
-    let mut is_synchronous = false;
+
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     loop {
         let mut never = member.news(Lsn(Lsn::MAX.0 - 1));
         let waits = Pin::new(&mut never).poll(&mut Context::from_waker(&waker)).is_pending();
-        let has_lease = match member.writer() {
-            _ if member.health().epoch != epoch => return had_lease,
-            Ok(volume) => {
-                is_synchronous = volume.uses_lease();
-                true
-            }
-            Err(NotHere::NoLease) => false,
-            Err(_) => return had_lease,
-        };
-        if std::mem::replace(&mut had_lease, has_lease) != has_lease {
-            tell(RoleNews::Lease(has_lease));
+        if member.health().epoch != epoch || !matches!(member.writer(), Ok(_) | Err(NotHere::NoLease)) {
+            return had_lease;
         }
-        thread::park_timeout(if is_synchronous || !has_lease || !waits { LEASE_POLL } else { MODE_POLL });
+        let loss = volume.why_no_lease();
+        let (has_lease, is_synchronous) = (loss.is_none(), volume.uses_lease());
+        if std::mem::replace(&mut had_lease, has_lease) != has_lease {
+            let back = if is_synchronous { "the lease was renewed" } else { "commits no longer wait for the bucket" };
+            tell(loss.map_or(RoleNews::LeaseBack(back), RoleNews::LeaseLost));
+        }
+        thread::park_timeout(if is_synchronous || !waits { LEASE_POLL } else { MODE_POLL });
     }
 }

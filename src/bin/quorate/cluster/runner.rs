@@ -7,7 +7,7 @@ mod writer_term;
 pub use writer_term::{RunnerTerm, RunningServer};
 
 use super::config::{ClusterConfig, ServerChoice, StartPlan};
-use super::driver::{DriverMessage, HandOverPause};
+use super::driver::{ChangeReply, DriverMessage, HandOverPause};
 use super::endpoint_control::EndpointControl;
 use super::history::review;
 use super::indexes;
@@ -60,6 +60,8 @@ pub enum RunnerOrder {
     /// The next start writes the server's runtime files again.
     ForgetPreparation,
     ShareSettings,
+    /// Stores or withdraws a change for the other sites to rehearse.
+    Propose(serde_json::Value, ChangeReply),
     Release,
 }
 
@@ -270,7 +272,11 @@ impl RunnerThread {
             }
             RunnerOrder::FreeMemory => self.term.iter().for_each(RunnerTerm::free_memory),
             RunnerOrder::ForgetPreparation => self.term.iter_mut().for_each(RunnerTerm::forget_preparation),
-            RunnerOrder::ShareSettings => self.term.iter().for_each(RunnerTerm::share_settings),
+            RunnerOrder::ShareSettings => self.term.iter_mut().for_each(RunnerTerm::share_settings),
+            RunnerOrder::Propose(proposal, reply) => {
+                // The request may have given up.
+                let _ = reply.send(self.term().and_then(|term| term.propose(proposal)).map(Into::into));
+            }
             RunnerOrder::Release => {
                 let volume = self.term.as_ref().map(|term| term.volume.clone());
                 let released = self.term.take().map_or(Ok(()), RunnerTerm::release);
@@ -364,7 +370,7 @@ impl RunnerThread {
     /// Stores the choice of a server that is ready. Returns why the change that was asked for has not been made whole.
     fn end_trial(&mut self) -> Option<String> {
         let trial = self.trial.take()?;
-        let recorded = self.term.as_ref()?.record_choice(&self.choice).map_err(|e| e.message);
+        let recorded = self.term.as_mut()?.record_choice(&self.choice).map_err(|e| e.message);
         let kept = recorded.and_then(|()| self.config.owner.keep_choice(&trial.plan, &self.choice));
         let Err(why) = kept else { return trial.failure };
         let why = format!(

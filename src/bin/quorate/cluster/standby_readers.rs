@@ -10,7 +10,7 @@ use super::error::ClusterError;
 use super::login::setup::DONE;
 use super::replica::{FollowedVolume, ReplicaEvent};
 use super::report::{ClusterStatus, ServerState};
-use super::server::marker_files;
+use super::server::{marker_files, recorded};
 use crate::context::{note, warn};
 use crossbeam_channel::Sender;
 use quorate::{Member, ReadTxn};
@@ -19,8 +19,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// WAL does not carry these files, so the replicas are renewed when one changes.
-const CONFIGURATION: [&str; 6] =
-    ["postgresql.conf", "postgresql.auto.conf", "pg_hba.conf", "pg_ident.conf", marker_files::OPTIONS, DONE];
+const CONFIGURATION: [&str; 4] = ["postgresql.conf", "postgresql.auto.conf", marker_files::OPTIONS, DONE];
+/// After a change of these, the earlier replicas also get no more connections.
+const RULES: [&str; 2] = ["pg_hba.conf", "pg_ident.conf"];
 /// They are also renewed after this time. A standby holds no state for a fork, so an old one reads more and more from the bucket.
 const AGE_MAX: Duration = Duration::from_hours(1);
 
@@ -35,6 +36,10 @@ pub struct StandbyReaders {
     events: VecDeque<ClusterEvent>,
     routes: ClusterRoutes,
     configuration: Vec<Option<Vec<u8>>>,
+    rules: Vec<Option<Vec<u8>>>,
+    /// The replicas up to this number have outdated rules.
+    last_outdated: u32,
+    names: Vec<String>,
     begun: Instant,
     renewed: Instant,
 }
@@ -52,7 +57,7 @@ impl StandbyReaders {
         config.isolation.forgo();
         // The receiver is gone only while the process ends.
         let on_event = move |event| _ = events.send(DriverMessage::Endpoint(event));
-        let endpoints = access.starter.start_at_standby(Box::new(on_event))?;
+        let endpoints = access.starter.start_at_standby(member, Box::new(on_event))?;
         let origin = FollowedVolume {
             config: config.clone(),
             member: member.clone(),
@@ -69,7 +74,10 @@ impl StandbyReaders {
             decisions: Decisions::new(policy),
             events: [ClusterEvent::Promoted].into(),
             routes: ClusterRoutes::default(),
-            configuration: configuration(&state)?,
+            configuration: read_files(&state, &CONFIGURATION)?,
+            rules: read_files(&state, &RULES)?,
+            last_outdated: 0,
+            names: recorded::names(&state)?,
             begun: Instant::now(),
             renewed: Instant::now(),
         })
@@ -77,8 +85,19 @@ impl StandbyReaders {
 
     /// Has the next step renew the replicas, if `state` or their age calls for that.
     pub fn review(&mut self, state: &ReadTxn) -> Result<(), ClusterError> {
-        let before = std::mem::replace(&mut self.configuration, configuration(state)?);
-        if before != self.configuration || self.renewed.elapsed() >= AGE_MAX {
+        let before = std::mem::replace(&mut self.configuration, read_files(state, &CONFIGURATION)?);
+        let has_new_rules = std::mem::replace(&mut self.rules, read_files(state, &RULES)?) != self.rules;
+        if has_new_rules {
+            self.last_outdated =
+                self.decisions.replica_states().map(|(number, _)| number).fold(self.last_outdated, u32::max);
+        }
+        let names = recorded::names(state)?;
+        if names != self.names {
+            self.endpoints.reload_certificate()?;
+            self.names = names;
+            self.replicas.reload();
+        }
+        if has_new_rules || before != self.configuration || self.renewed.elapsed() >= AGE_MAX {
             self.renewed = Instant::now();
             self.events.push_back(ClusterEvent::Reloaded);
         }
@@ -160,11 +179,13 @@ impl StandbyReaders {
     }
 
     fn route(&self) {
-        let replicas = self.replicas.ports(&self.routes.replicas);
+        let replicas = self
+            .replicas
+            .ports(&Vec::from_iter(self.routes.replicas.iter().copied().filter(|number| *number > self.last_outdated)));
         self.endpoints.route(&RoutedPorts { accepts: true, writer: None, replicas, awaits_replica: false });
     }
 }
 
-fn configuration(state: &ReadTxn) -> Result<Vec<Option<Vec<u8>>>, ClusterError> {
-    CONFIGURATION.iter().map(|file| marker_files::in_state(state, &format!("postgres/{file}"))).collect()
+fn read_files(state: &ReadTxn, files: &[&str]) -> Result<Vec<Option<Vec<u8>>>, ClusterError> {
+    files.iter().map(|file| marker_files::in_state(state, &format!("postgres/{file}"))).collect()
 }

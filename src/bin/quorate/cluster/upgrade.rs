@@ -93,7 +93,8 @@ pub fn target(server: &RunningServer, bindir: Option<&Path>) -> Result<Programs,
 
 /// A sentence for each position of logical replication that `pg_upgrade` would discard. Since PostgreSQL 17 it keeps those of slots
 /// and subscriptions. An earlier subscription also forgets its tables, and then skips all changes without an error.
-pub fn lost_positions(logins: &Logins, server: &RunningServer) -> Result<Vec<String>, ClusterError> {
+/// Another sentence is for an archive that would get the log of both versions.
+pub fn obstacles(logins: &Logins, server: &RunningServer) -> Result<Vec<String>, ClusterError> {
     const LOST: &str = "SELECT coalesce('subscription ' || subname, 'replication origin ' || roname)
         FROM pg_replication_origin LEFT JOIN pg_subscription ON roname = 'pg_' || oid
         WHERE subname IS NULL OR current_setting('server_version_num')::int < 170000
@@ -105,7 +106,10 @@ pub fn lost_positions(logins: &Logins, server: &RunningServer) -> Result<Vec<Str
              on empty tables or while its source takes no writes"
         )
     };
-    Ok(logins.sql(&server.launch, &server.data, LOST)?.lines().map(fault).collect())
+    const ARCHIVES: &str = "SELECT 'the WAL archive would mix two versions: empty ' || name || ' and reload, and give it a new directory after the upgrade'
+        FROM pg_settings WHERE name IN ('archive_command', 'archive_library') AND setting <> '' AND current_setting('archive_mode') <> 'off'";
+    let ask = |sql| logins.sql(&server.launch, &server.data, sql);
+    Ok(ask(LOST)?.lines().map(fault).chain(ask(ARCHIVES)?.lines().map(String::from)).collect())
 }
 
 pub fn is_unsettled(store: &Store) -> Result<bool, ClusterError> {
@@ -182,7 +186,7 @@ impl MajorUpgrade<'_> {
     }
 
     fn create_files(&self, options: &[String]) -> Result<(), ClusterError> {
-        let mut initdb = self.prepared.account().command(&self.programs.path("initdb")?);
+        let mut initdb = self.prepared.account().supervised(&self.programs.path("initdb")?);
         initdb.args(["--no-sync", "--auth=reject", "--locale=C"]).args(options).arg(self.mount.files().join(NEW));
         output_unless(&mut initdb, self.is_stopped).map(drop)
     }
@@ -195,7 +199,7 @@ impl MajorUpgrade<'_> {
         let of_user: Vec<_> = launch.options.iter().map(|word| word.to_string_lossy()).collect();
         let of_user =
             shlex::try_join(of_user.iter().map(AsRef::as_ref)).map_err(|e| ClusterError::new(e.to_string()))?;
-        let mut command = self.prepared.account().command(Path::new("env"));
+        let mut command = self.prepared.account().supervised(Path::new("env"));
         command.arg("-C").arg(&private).arg(self.programs.path("pg_upgrade")?).arg("--link").args(superuser);
         for (side, programs, data, more) in [
             ("old", &launch.programs, self.old.data.clone(), ""),
@@ -218,7 +222,7 @@ impl MajorUpgrade<'_> {
 
 /// The steps that are left to the user after an upgrade.
 pub fn follow_up(logins: &Logins, server: &RunningServer) -> Vec<String> {
-    const ARCHIVE: &str = "SELECT 'the archive gets the log of a new server now: give it a new directory, and take a new base backup' \
+    const ARCHIVE: &str = "SELECT 'the WAL is that of a new server: give its archive a new directory, and take a new base backup' \
         WHERE current_setting('archive_mode') <> 'off';";
     let steps = logins.sql(&server.launch, &server.data, ARCHIVE);
     let steps = steps.unwrap_or_else(|e| format!("cannot check whether the log is archived: {e}"));

@@ -41,7 +41,7 @@ pub enum BucketCommand {
     /// Stops commits and uploads the remaining log, so neither the volume nor the forks in its backup lose a commit. A
     /// running `serve` stops its server and becomes a standby, and another site takes over automatically. The
     /// command is refused if that site is not ready. If the standby uses `follow`, run `promote` there.
-    #[command(after_help = examples(&["quorate switch db", "quorate switch db --to berlin"]))]
+    #[command(after_help = examples(&["quorate switch db", "quorate switch db --to berlin --key db.key"]))]
     Switch {
         #[arg(help = VOLUME)]
         volume: VolumePath,
@@ -173,7 +173,7 @@ pub fn telling_of(ctx: &Context, once: bool, volume: Option<VolumePath>) -> Opti
         let paths = volume.0.paths();
         2 * paths.iter().filter(|path| is_missing(path)).count() > paths.len()
     };
-    ctx.options.clone().on_event(move |event| match event {
+    ctx.options.clone().on_event_with_condition(move |event, condition| match event {
         Event::BackupFailed | Event::ConditionBegan { kind: ConditionKind::VerifyFailed } if once => (),
         Event::BackupFailed => match volume.as_ref().filter(is_gone) {
             Some(volume) => warn(format!(
@@ -184,11 +184,11 @@ pub fn telling_of(ctx: &Context, once: bool, volume: Option<VolumePath>) -> Opti
             None => warn(event),
         },
         Event::BackupDrilled { passed: true, .. } | Event::BackupCaughtUp { .. } => note(event),
-        Event::Mended { .. } => crate::output::events::log(event),
+        Event::Mended { .. } => crate::output::events::log(event, condition),
         Event::Audited { recorded: true, .. } => (),
         // The command ends with the error of a member that is stuck.
         Event::ConditionBegan { kind: quorate::ConditionKind::MemberStuck } | Event::ConditionEnded { .. } => (),
-        _ => warn(event),
+        _ => warn(crate::output::events::text(event, condition)),
     })
 }
 

@@ -26,7 +26,7 @@ fn with_store(
     cache: u64,
     work: impl FnOnce(&Context, &Store) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
-    ctx.options = ctx.options.cache_bytes(cache).on_event(crate::output::events::log);
+    ctx.options = ctx.options.cache_bytes(cache).on_event_with_condition(crate::output::events::log);
     let volume = ctx.open_writer(path)?;
     crate::output::copies::warn_of_missing(&volume.own_health());
     let store = Store::over(volume.clone()).map_err(CliError::from);

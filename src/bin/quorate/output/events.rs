@@ -2,13 +2,14 @@
 
 use crate::context::{note, warn};
 use parking_lot::Mutex;
-use quorate::{ConditionKind, Event, Severity, Slot};
+use quorate::{Condition, ConditionKind, Event, Severity, Slot};
 use std::time::{Duration, Instant};
 
 /// A restore or a new disk causes a repair event for every MiB. Each slot gets at most one line in this time.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(600);
 
-pub fn log(event: &Event) {
+/// `condition` is the one that the event begins, if it is known.
+pub fn log(event: &Event, condition: Option<&Condition>) {
     static REPAIRS: Mutex<RepairLines> = Mutex::new(RepairLines([None; 6]));
     match *event {
         Event::Mended { slot, .. } if REPAIRS.lock().is_due(slot, Instant::now()) => {
@@ -20,17 +21,25 @@ pub fn log(event: &Event) {
         }
         // The writer rebuilds a copy by itself if it can. Only the check knows whether that has failed.
         Event::ConditionBegan { kind: kind @ ConditionKind::SlotUnavailable } => {
+            let cause = condition.map(|condition| format!(": {}", condition.cause)).unwrap_or_default();
             warn(format_args!(
-                "a copy is unavailable, and will be rebuilt once its disk can be written [{}]",
+                "a copy is unavailable, and will be rebuilt once its disk can be written [{}]{cause}",
                 kind.name()
             ));
         }
-        // A running process has this condition only while it starts as a standby.
+        // Every switchover passes through this condition, and its command reports a failure.
+        Event::ConditionBegan { kind: ConditionKind::SwitchUnfinished } => note("a switchover has stopped commits"),
+        // A running process has this condition only as a standby that is starting, or has reported an error of its bucket.
         Event::ConditionBegan { kind: ConditionKind::CheckIncomplete }
         | Event::ConditionEnded { kind: ConditionKind::CheckIncomplete } => (),
-        Event::ConditionBegan { kind } if kind.severity() > Severity::Notice => warn(event),
-        _ => note(event),
+        Event::ConditionBegan { kind } if kind.severity() > Severity::Notice => warn(text(event, condition)),
+        _ => note(text(event, condition)),
     }
+}
+
+/// The event in words, with the cause and the advice of its condition.
+pub fn text(event: &Event, condition: Option<&Condition>) -> String {
+    condition.map_or_else(|| event.to_string(), Condition::to_string)
 }
 
 /// The time of each slot's last line.

@@ -115,7 +115,8 @@ impl ClusterDriver {
 
     /// The status with the most urgent reason why clients may fail.
     pub(super) fn shown_status(&self) -> ClusterStatus {
-        let problems = [&self.status.problem, &self.probe.refusal, &self.socket_problem, &self.file_problem];
+        let problems =
+            [&self.status.problem, &self.probe.refusal, &self.socket_problem, &self.file_problem, &self.probe.failure];
         ClusterStatus { problem: problems.into_iter().find_map(Option::clone), ..self.status.clone() }
     }
 

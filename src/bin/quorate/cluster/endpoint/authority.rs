@@ -22,8 +22,6 @@ pub const AUTHORITY_FILE: &str = "serve-ca.crt";
 /// Where release 0.3.0 keeps the keys: one entry, with the fields of [`Issued`] in their order.
 pub const OLD_TABLE: Table<&str, (&str, &str, &str, &str, &str)> = Table::new("quorate.tls");
 pub const OLD_ENTRY: &str = "serve";
-/// The stored file with every name that the user has given at any site, one on each line.
-const NAMES_FILE: &str = "serve-names";
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// Certificates and keys as PEM.
@@ -78,24 +76,11 @@ pub struct AuthorityPlace<'a> {
     pub secrets: &'a Secrets,
     /// The store's contents come from another volume, so keys among them are not its own.
     pub is_copy: bool,
+    /// The names in the cluster's record.
+    pub names: &'a [String],
 }
 
 impl AuthorityPlace<'_> {
-    /// The names that were ever given for this volume. It stores those that are new, so that a failover keeps them.
-    pub fn given_names(&self, given: &[String]) -> Vec<String> {
-        let stored = self.stored(NAMES_FILE).unwrap_or_default();
-        let all: BTreeSet<&str> = stored.lines().chain(given.iter().map(String::as_str)).collect();
-        let text: String = all.iter().flat_map(|name| [name, "\n"]).collect();
-        let store = || Ok::<_, ClusterError>(self.store.replace_file(NAMES_FILE, text.as_bytes())?.1.wait()?);
-        // Full disks must not stop the server.
-        if text != stored
-            && let Err(e) = store()
-        {
-            warn(format!("other sites will not get the certificate's names: {e}"));
-        }
-        all.into_iter().map(String::from).collect()
-    }
-
     /// The stored certificate if it has all `names`, or else a new one that adds them, which is stored.
     pub fn certificate(&self, names: &BTreeSet<String>) -> Result<ServerCertificate, ClusterError> {
         let published = self.stored(AUTHORITY_FILE);

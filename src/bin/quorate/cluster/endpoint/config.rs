@@ -41,7 +41,7 @@ pub struct EndpointConfig {
     pub hold_timeout: Duration,
     /// The user's certificate: its file, that of its key, and what they held at the start.
     given: Option<(PathBuf, PathBuf, ServerCertificate)>,
-    names: Vec<String>,
+    pub(super) names: Vec<String>,
     /// That of the servers.
     pub isolation: Isolation,
 }
@@ -78,7 +78,7 @@ impl EndpointConfig {
         listening: &[IpAddr],
     ) -> Result<ServerCertificate, ClusterError> {
         let Some((_, _, at_start)) = &self.given else {
-            return place.certificate(&authority::names(&place.given_names(&self.names), listening));
+            return place.certificate(&authority::names(&[place.names, &self.names].concat(), listening));
         };
         // A standby may have waited for months. Files that have gone bad since must not stop a fail-over.
         let read =

@@ -13,7 +13,7 @@ pub enum LoginRefusal {
     NoServer { held: Duration, cause: String },
     #[error("`quorate serve` is shutting down: please reconnect")]
     Closing,
-    #[error("this site has lost its lease because its bucket is not responding: connect to another site, or try again")]
+    #[error("this site has lost its lease as the primary: connect to another site, or try again")]
     NoLease,
     #[error("the login took longer than {0:?}: reconnect, or raise --login-timeout for `quorate serve`")]
     TooSlow(Duration),

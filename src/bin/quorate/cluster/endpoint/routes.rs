@@ -83,8 +83,7 @@ struct RoutedServer {
     port: u16,
     /// Set from a failure to the next success.
     paused_until: Option<Instant>,
-    /// Set from a try to the next answer of any kind.
-    silent_since: Option<Instant>,
+
     doubts: u64,
     settled_doubts: u64,
 }
@@ -222,7 +221,6 @@ impl Routes {
         };
         // A server that has failed is tried by one connection in each pause.
         server.paused_until = server.paused_until.map(|_| now + pause);
-        server.silent_since.get_or_insert(now);
         let doubt = Some(server.doubts).filter(|doubts| *doubts > server.settled_doubts);
         let destination = Destination { port: server.port, is_replica: port != writer, doubt };
         self.set_stage(visit, VisitStage::Trying(destination.port));
@@ -252,13 +250,6 @@ impl Routes {
             visitor.thread_id.map(|id| id.to_string()).or(visitor.source.map(|source| source.to_string()))
         };
         self.readers_on_writer().filter_map(name).collect()
-    }
-
-    /// The server has answered a try, perhaps with a refusal.
-    pub fn hear(&mut self, port: u16) {
-        if let Some((server, _)) = self.server(port) {
-            server.silent_since = None;
-        }
     }
 
     /// The server has taken the connection. Returns whether it had failed before, so that others can follow now.
@@ -314,7 +305,6 @@ impl Routes {
             admitted: self.admitted,
             refused: self.refused,
             readers_on_writer: self.readers_on_writer().count(),
-            writer_silent_since: self.writer.and_then(|writer| writer.silent_since),
             ..Default::default()
         };
         for visitor in self.visitors.values() {

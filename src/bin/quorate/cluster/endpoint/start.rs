@@ -14,9 +14,10 @@ use crate::cluster::login::server_logins::Logins;
 use crate::cluster::server::account::Account;
 use crate::cluster::server::copy_identity::FileOrigin;
 use crate::cluster::server::launch::ServerRole;
+use crate::cluster::server::recorded;
 use parking_lot::Mutex;
-use quorate::Store;
 use quorate::side_files::Secrets;
+use quorate::{Member, ReadTxn, Store};
 use std::io;
 use std::net::{IpAddr, TcpListener};
 use std::os::fd::OwnedFd;
@@ -63,6 +64,7 @@ struct StartedEndpoints {
 
 /// The inputs of a standby's certificate. Its authority changes when the primary's keys arrive.
 struct StandbyPlace {
+    member: Member,
     secrets: Secrets,
     addresses: Vec<IpAddr>,
 }
@@ -78,7 +80,8 @@ impl EndpointStarter for BoundEndpoints {
     fn start(&self, store: &Store, on_event: EndpointObserver) -> Result<Arc<dyn EndpointControl>, ClusterError> {
         let is_copy = FileOrigin::of(store, self.config.engine.kind(), ServerRole::Own)? != FileOrigin::Itself;
         self.logins.secrets().follow(&store.volume().view());
-        let place = AuthorityPlace { store, secrets: self.logins.secrets(), is_copy };
+        let names = &recorded::names(&store.read()?)?;
+        let place = AuthorityPlace { store, secrets: self.logins.secrets(), is_copy, names };
         let certificate = self.config.certificate(&place, &self.addresses)?;
         let started = self.start_with(&certificate, on_event)?;
         let volume = store.volume().clone();
@@ -96,8 +99,20 @@ impl EndpointStarter for BoundEndpoints {
         Box::new(BoundEndpoints { config, listeners, addresses: Vec::new(), account: self.account.clone(), logins })
     }
 
-    fn start_at_standby(&self, on_event: EndpointObserver) -> Result<Arc<dyn EndpointControl>, ClusterError> {
-        let place = StandbyPlace { secrets: self.logins.secrets().clone(), addresses: self.addresses.clone() };
+    fn given_names(&self) -> &[String] {
+        &self.config.names
+    }
+
+    fn start_at_standby(
+        &self,
+        member: &Member,
+        on_event: EndpointObserver,
+    ) -> Result<Arc<dyn EndpointControl>, ClusterError> {
+        let place = StandbyPlace {
+            member: member.clone(),
+            secrets: self.logins.secrets().clone(),
+            addresses: self.addresses.clone(),
+        };
         let started = self.start_with(&place.certificate(&self.config)?, on_event)?;
         Ok(Arc::new(StartedEndpoints { standby: Some(place), ..started }))
     }
@@ -107,7 +122,8 @@ impl StandbyPlace {
     fn certificate(&self, config: &EndpointConfig) -> Result<ServerCertificate, ClusterError> {
         // A standby cannot be written, so its authority is published nowhere.
         let store = &Store::temporary()?;
-        config.certificate(&AuthorityPlace { store, secrets: &self.secrets, is_copy: true }, &self.addresses)
+        let names = &recorded::names(&ReadTxn::of(self.member.view_settled())?)?;
+        config.certificate(&AuthorityPlace { store, secrets: &self.secrets, is_copy: true, names }, &self.addresses)
     }
 }
 

@@ -127,9 +127,7 @@ impl ClientVisit {
                 Route::Try(destination) => {
                     let until = if destination.is_replica { Instant::now() + REPLICA_PAUSE } else { deadline };
                     let answered = timeout_at(until.into(), attempt(destination)).await;
-                    if answered.is_ok() {
-                        self.proxy.state.lock().routes.hear(destination.port);
-                    }
+
                     match answered.unwrap_or_else(|_| Err(io::Error::other("it is not responding"))) {
                         Ok((wire, answer)) => {
                             self.proxy.state.lock().routes.set_source(self.number, wire.socket().local_address());

@@ -44,6 +44,7 @@ pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sende
     let launch = server.launch.clone();
     let data = server.data.clone();
     let pid = server.pid;
+    let logins = config.logins().clone();
     let (handle, dropped) = crossbeam_channel::bounded(0);
     let forget_peers_that_are_back = move |launch: &Launch, data: &Path| {
         let Some(access) = config.endpoints() else { return Ok(()) };
@@ -70,7 +71,12 @@ pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sende
                 volume.report(ConditionKind::FilesOutside, outside.clone());
                 told = outside;
             }
+            // A page that has changed since the last checkpoint gets its full image only after the next one.
+            let checkpoint = |is_new: bool| {
+                if is_new && told.is_some() { logins.sql(&launch, &data, "CHECKPOINT").map(drop) } else { Ok(()) }
+            };
             page_writes::protect_while_running(&launch, &volume, &data, pid, told.is_some())
+                .and_then(checkpoint)
                 .unwrap_or_else(|e| warn(format!("cannot enable full_page_writes: {e}")));
             // A checkpoint soon after CREATE TABLESPACE must already be followed by full pages.
             let is_urgent = || {

@@ -8,7 +8,7 @@ use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::options::{self, ServerOption};
 use crate::cluster::server::outside_files::named_paths;
-use crate::cluster::server::programs::Programs;
+use crate::cluster::server::programs::{Programs, series_of};
 use crate::cluster::server::{persisted, private};
 use crate::context::{note, warn};
 use rustix::process::Pid;
@@ -87,7 +87,7 @@ pub fn take_over(
     // Only the old version knows its own groups, such as `[mysqld-8.0]`. A program in a container may not be found here.
     let running = server.and_then(|pid| std::fs::read_link(format!("/proc/{pid}/exe")).ok());
     let program = running.as_deref().filter(|path| path.is_file()).unwrap_or(programs.server());
-    let in_files = in_option_files(import.account, program, &given);
+    let in_files = in_option_files(import.account, programs, program, &given);
     let mut words: Vec<&str> = in_files.iter().flatten().map(String::as_str).chain(given).collect();
     let directory = options::value_of(&words, "datadir").unwrap_or(USUAL_DIRECTORY.into());
     let are_its_own = command_line.is_some() || Path::new(&directory).canonicalize().is_ok_and(|path| path == data);
@@ -154,10 +154,26 @@ fn moved_along(option: ServerOption, data: &Path) -> Vec<OsString> {
 }
 
 /// The options that `server` finds in its option files if it gets these arguments.
-fn in_option_files(account: &Account, server: &Path, arguments: &[&str]) -> Result<Vec<String>, ClusterError> {
+fn in_option_files(
+    account: &Account,
+    programs: &Programs,
+    server: &Path,
+    arguments: &[&str],
+) -> Result<Vec<String>, ClusterError> {
     let files = arguments.iter().filter(|word| word.starts_with("--defaults-") || **word == "--no-defaults");
-    let printed = output(account.command(server).args(files).arg("--print-defaults"))?;
-    Ok(split_options(printed.split_once('\n').unwrap_or_default().1))
+    let printed = output(account.command(server).args(files.clone()).arg("--print-defaults"))?;
+    let mut all = split_options(printed.split_once('\n').unwrap_or_default().1);
+    // MySQL hides both the name and the value of an option such as `password_history`.
+    if all.extract_if(.., |option| option.starts_with("--password=")).count() > 0 {
+        let series = series_of(&output(account.command(server).arg("--version"))?);
+        let mut print = account.command(&programs.path("my_print_defaults")?);
+        print
+            .args(files)
+            .args(["--show", "mysqld", "server"])
+            .args(series.map(|(major, minor)| format!("mysqld-{major}.{minor}")));
+        all.extend(output(&mut print)?.lines().filter(|option| option.starts_with("--password")).map(String::from));
+    }
+    Ok(all)
 }
 
 /// The server prints its options with spaces between them, and does not quote their values.
@@ -200,11 +216,7 @@ fn choose(engine: Engine, mut old: Vec<ServerOption>) -> (Vec<ServerOption>, Vec
         old.extend(options::parse(&["--event-scheduler=OFF"]));
     }
     old.into_iter().partition(|option| {
-        // Settings are not encrypted.
-        let is_switch = ["", "on", "off", "0", "1", "true", "false", "force"].contains(&&*option.value.to_lowercase());
-        let is_secret = !is_switch && ["password", "filekey", "token"].iter().any(|end| option.name.ends_with(end));
-        !is_secret
-            && !OF_OLD_DISKS.iter().any(|begin| option.name.starts_with(begin))
+        !OF_OLD_DISKS.iter().any(|begin| option.name.starts_with(begin))
             && !option.name.starts_with("ssl")
             && option.name != "plugin-dir"
             && !options::inherited(&option.words, &[]).is_empty()
@@ -238,8 +250,8 @@ mod tests {
             (
                 Engine::Mysql,
                 "--ssl-key=k --report-password=a --skip-grant-tables",
-                "",
-                "ssl-key report-password skip-grant-tables",
+                "report-password",
+                "ssl-key skip-grant-tables",
             ),
         ] {
             let chosen = choose(engine, options::parse(&Vec::from_iter(old.split(' '))));

@@ -309,7 +309,7 @@ impl Logins {
     pub fn sql(&self, launch: &Launch, data: &Path, sql: &str) -> Result<String, ClusterError> {
         match self.with_login(|| self.sql_once(launch, self.client(launch, data)?, sql)) {
             // A session in that one makes CREATE DATABASE wait, so it is the second choice.
-            Err(e) if e.message.contains(r#"database "postgres" does not exist"#) => {
+            Err(e) if e.message.contains(r#"database "postgres" "#) => {
                 self.sql_once(launch, self.psql(launch, "template1")?, sql)
             }
             result => result,

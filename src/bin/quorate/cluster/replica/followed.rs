@@ -63,6 +63,10 @@ impl FollowedVolume {
 }
 
 impl ReplicaOrigin for FollowedVolume {
+    fn state(&self) -> Result<ReadTxn, ClusterError> {
+        Ok(ReadTxn::of(self.member.view_settled())?)
+    }
+
     fn set_up(&self, order: ReplicaOrder, _: WaitLimit<'_>) -> Result<ReplicaParts<'_>, ReplicaFailure> {
         let (fork, forked) = self.fork(order)?;
         let mut launch = self.launch(&fork, order.port)?;

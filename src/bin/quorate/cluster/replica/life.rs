@@ -6,6 +6,7 @@ use super::recipe::{ReplicaFailure, ReplicaProgress, ReplicaRecipe};
 use super::replication_source::ReplicaSource;
 use super::wal_feed::WalFeed;
 use crate::cluster::error::ClusterError;
+use crate::cluster::indexes;
 use crate::cluster::login::server_logins::Logins;
 use crate::cluster::server::child::output;
 use crate::cluster::server::launch::Launch;
@@ -14,7 +15,7 @@ use crate::cluster::server::server_mount::ServerMount;
 use crate::cluster::server::session::{ClientSession, WaitLimit};
 use crossbeam_channel::Receiver;
 use parking_lot::Mutex;
-use quorate::Store;
+use quorate::{ReadTxn, Store};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -34,6 +35,9 @@ const FIRST_PAUSE: Duration = Duration::from_micros(500);
 pub trait ReplicaOrigin: Send + Sync + 'static {
     /// Forks and mounts it.
     fn set_up(&self, order: ReplicaOrder, limit: WaitLimit<'_>) -> Result<ReplicaParts<'_>, ReplicaFailure>;
+
+    /// Its newest state.
+    fn state(&self) -> Result<ReadTxn, ClusterError>;
 }
 
 pub struct ReplicaParts<'a> {
@@ -91,7 +95,7 @@ pub fn live(
         RunningReplica { supply, logins, state, woken, recipe, launch, data, fork: &fork, session: None, process };
     let lived = running.start(start).and_then(|()| {
         on_ready();
-        running.watch()
+        running.watch(origin)
     });
     running.session = None;
     lived.and(running.process.abort().map_err(ReplicaFailure::from))
@@ -146,9 +150,14 @@ impl RunningReplica<'_> {
         }
     }
 
-    fn watch(&mut self) -> Result<(), ReplicaFailure> {
+    fn watch(&mut self, origin: &dyn ReplicaOrigin) -> Result<(), ReplicaFailure> {
+        let libraries = indexes::in_state(&self.fork.read().map_err(ClusterError::from)?)?;
         let mut logged_in = Instant::now();
         while !self.state.is_stopped() {
+            // The process keeps the libraries that it has loaded, but replays the indexes that the writer builds with others.
+            if indexes::in_state(&origin.state()?)? != libraries {
+                return Err(ReplicaFailure::outdated("the writer has other libraries for comparing text now"));
+            }
             if logged_in.elapsed() >= LOGIN_PERIOD {
                 self.try_login();
                 logged_in = Instant::now();

@@ -15,7 +15,7 @@ use crate::cluster::server::outside_files::{PathRecord, named_paths};
 use crate::cluster::server::server_mount::ServerMount;
 use crate::cluster::server::session::{ClientSession, WaitLimit};
 use parking_lot::Mutex;
-use quorate::{Options, Store};
+use quorate::{Options, ReadTxn, Store};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,6 +111,10 @@ impl ReplicaSource {
 }
 
 impl ReplicaOrigin for ReplicaSource {
+    fn state(&self) -> Result<ReadTxn, ClusterError> {
+        Ok(ReadTxn::of(self.store.volume().view())?)
+    }
+
     fn set_up(&self, order: ReplicaOrder, limit: WaitLimit<'_>) -> Result<ReplicaParts<'_>, ReplicaFailure> {
         let mut recipe = self.recipe(order)?;
         let fork = self.fork(&mut *recipe, order, limit)?;

@@ -12,16 +12,17 @@ use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::leftovers::fuse_mounts;
-use crate::cluster::server::marker_files;
 use crate::cluster::server::process::Prepared;
 use crate::cluster::server::programs::Programs;
 use crate::cluster::server::recorded::{self, ServerRecord};
 use crate::cluster::server::server_mount::ServerMount;
 use crate::cluster::upgrade::{self, MajorUpgrade, UpgradeOrder};
 use crate::context::warn;
-use crate::server_files::SHARED_SETTINGS;
+use crate::server_files::{self, OLD_SETTINGS, RECORD};
 use crossbeam_channel::Sender;
 use quorate::{Backtrack, MemberInfo, Store, View, Volume};
+use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
@@ -55,6 +56,8 @@ pub struct RunnerTerm {
     store: Option<Store>,
     /// The snapshot before an upgrade whose server is not ready yet.
     upgrade: Option<String>,
+    /// The cluster's record as it was last written. The store may show that only later.
+    record: Option<Map<String, Value>>,
     pub volume: Volume,
     config: Arc<ClusterConfig>,
 }
@@ -71,6 +74,7 @@ impl RunnerTerm {
             port: None,
             store: None,
             upgrade: None,
+            record: None,
             volume,
             config,
         }
@@ -133,6 +137,7 @@ impl RunnerTerm {
             mount.watch_space();
         }
         self.port = port;
+        self.record_names(&server)?;
         self.share_settings();
         Ok(self.prepared.insert((prepared, server)).clone())
     }
@@ -179,18 +184,49 @@ impl RunnerTerm {
     }
 
     /// Records in the state how its server runs. A single run without `serve` leaves the record of `serve` as it is.
-    pub fn record_choice(&self, choice: &ServerChoice) -> Result<(), ClusterError> {
-        let Some((_, server)) = self.prepared.as_ref().filter(|_| self.config.role == ServerRole::Own) else {
+    pub fn record_choice(&mut self, choice: &ServerChoice) -> Result<(), ClusterError> {
+        let Some((_, server)) = self.prepared.clone().filter(|_| self.config.role == ServerRole::Own) else {
             return Ok(());
         };
         let is_stored = self.config.endpoints().is_some();
         if !is_stored && ServerRecord::read(&server.store.read()?, self.config.kind)?.is_some_and(|old| old.is_stored) {
             return Ok(());
         }
-        let volume = self.volume.own_health().volume.to_string();
-        self.write_beside_server(recorded::FILE, &ServerRecord::encode(&server.launch, &volume, choice, is_stored))?;
+        let mut fields = recorded::describe(self.config.kind, &server.launch.programs, choice);
+        fields["volume"] = self.volume.own_health().volume.to_string().into();
+        fields["user"] = server.launch.account.name().ok().into();
+        fields["stored"] = is_stored.into();
+        // A kill may have left one.
+        fields["proposal"] = Value::Null;
+        self.change_record(fields)?;
         // The settings must not get ahead of the record, or the next start would take that for a rewind.
         server.flush()
+    }
+
+    /// Adds the names that this process was given. Clients must not come to rely on a name that a failover would drop.
+    fn record_names(&mut self, server: &RunningServer) -> Result<(), ClusterError> {
+        let config = self.config.clone();
+        let Some(access) = config.endpoints().filter(|_| config.role == ServerRole::Own) else { return Ok(()) };
+        let stored = recorded::names(&server.store.read()?)?;
+        let given = access.starter.given_names();
+        if given.iter().all(|name| stored.contains(name)) {
+            return Ok(());
+        }
+        let names = BTreeSet::from_iter(stored.iter().chain(given));
+        let changed = self.change_record(json!({ "names": names })).and_then(|()| server.flush());
+        changed.map_err(|e| ClusterError::new(format!("the certificate's new names cannot be stored: {e}")))
+    }
+
+    /// Stores a change for the other sites to rehearse, or withdraws it with `Null`.
+    pub fn propose(&mut self, proposal: Value) -> Result<(), ClusterError> {
+        let files = self
+            .mount
+            .as_ref()
+            .ok_or_else(|| ClusterError::new("the server's files are not mounted"))?
+            .files()
+            .to_owned();
+        self.change_record(json!({ "proposal": proposal }))?;
+        output(Command::new("sync").arg(files)).map(drop)
     }
 
     /// Mounts the store, unless it is mounted. Somebody may have ended the last mount by force.
@@ -216,6 +252,7 @@ impl RunnerTerm {
     /// Only call it while no server runs.
     fn unmount(&mut self) -> Result<(), ClusterError> {
         self.prepared = None;
+        self.record = None;
         let Some(mount) = self.mount.take() else { return Ok(()) };
         mount.unmount()
     }
@@ -234,24 +271,38 @@ impl RunnerTerm {
     }
 
     /// Writes the settings for other sites into the volume.
-    pub fn share_settings(&self) {
+    pub fn share_settings(&mut self) {
         let Some(text) = self.config.owner.shared_settings() else { return };
-        self.write_beside_server(SHARED_SETTINGS, &text).unwrap_or_else(|e| {
+        self.change_record(json!({ "settings": text })).unwrap_or_else(|e| {
             warn(format!("other sites will not receive the settings until the server's next start: {e}"))
         });
     }
 
-    /// Writes a file that the server must not change, unless it has this text.
-    fn write_beside_server(&self, name: &str, text: &str) -> Result<(), ClusterError> {
-        let (Some(mount), Some(store)) = (&self.mount, &self.store) else { return Ok(()) };
-        if marker_files::in_state(&store.read()?, name)?.as_deref() == Some(text.as_bytes()) {
+    /// Sets these fields of the cluster's record, which the server must not change.
+    fn change_record(&mut self, fields: Value) -> Result<(), ClusterError> {
+        let (Some(mount), Some(store), Value::Object(fields)) = (&self.mount, &self.store, fields) else {
             return Ok(());
+        };
+        let old = match &self.record {
+            Some(record) => record.clone(),
+            None => server_files::record(&store.read()?)?,
+        };
+        let mut new = old.clone();
+        new.extend(fields);
+        if new != old {
+            // The server's account could have put a link there.
+            let script = r#"umask 077; cd "$0"; rm -f "$1.new"; dd of="$1.new" conv=excl status=none
+                mv -fT "$1.new" "$1"; shift; rm -f "$@""#;
+            let mut shell = Command::new("sh");
+            shell
+                .args(["-ec", script])
+                .arg(mount.files())
+                .arg(RECORD)
+                .args(new.contains_key("settings").then_some(OLD_SETTINGS));
+            output(with_input(&mut shell, format!("{}\n", json!(new)).as_bytes())?)?;
         }
-        let mut shell = Command::new("sh");
-        // The server's account could have put a link there.
-        let script = r#"umask 077 && rm -f "$0.new" && dd of="$0.new" conv=excl status=none && mv -fT "$0.new" "$0""#;
-        shell.args(["-c", script]);
-        output(with_input(shell.arg(mount.files().join(name)), text.as_bytes())?).map(drop)
+        self.record = Some(new);
+        Ok(())
     }
 
     pub fn reload_logins(&self) {

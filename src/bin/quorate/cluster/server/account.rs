@@ -1,12 +1,12 @@
 //! The account as which a server runs. The servers refuse to run as root.
 
-use super::child::output;
+use super::child::{SUPERVISOR, output};
 use super::environment;
 use crate::cluster::error::ClusterError;
 use crate::cluster::isolation::confinement::Confinement;
 use crate::context::warn;
 use crate::signals::tie_with;
-use rustix::process::{DumpableBehavior, Signal, getegid, geteuid, set_dumpable_behavior};
+use rustix::process::{DumpableBehavior, Signal, getegid, geteuid, getpid, set_child_subreaper, set_dumpable_behavior};
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -100,7 +100,18 @@ impl Account {
         self.command_ended_by(program, Signal::KILL)
     }
 
-    /// The same with another signal.
+    /// The same for a program that starts others, which may leave its process group as `pg_ctl`'s server does. All of them end
+    /// with it, or with this thread.
+    #[allow(unsafe_code, reason = "only the child itself can ask to adopt orphans")]
+    pub fn supervised(&self, program: &Path) -> Command {
+        let mut shell = self.command_ended_by(Path::new("sh"), Signal::TERM);
+        shell.args(["-c", SUPERVISOR]).arg(program);
+        // SAFETY: the closure makes two system calls, and does not allocate.
+        unsafe { shell.pre_exec(|| Ok(set_child_subreaper(Some(getpid()))?)) };
+        shell
+    }
+
+    /// Like `command`, with another signal.
     pub fn command_ended_by(&self, program: &Path, signal: Signal) -> Command {
         let mut command = Command::new(program);
         command.env_clear().envs(environment::passed(&self.variables, self.groups.is_none()));

@@ -10,6 +10,18 @@ use std::time::Duration;
 /// The time between two questions whether a program is to be stopped.
 const TURN: Duration = Duration::from_millis(20);
 
+/// A script that runs its arguments, and at its own end kills their descendants, one generation in each round. It must be the
+/// reaper of their orphans. SIGQUIT comes first, so that a PostgreSQL frees its shared memory.
+pub const SUPERVISOR: &str = r#"end() {
+        for signal in QUIT QUIT KILL KILL KILL KILL KILL KILL KILL KILL; do
+            left=; read -r left </proc/$$/task/$$/children
+            [ -n "$left" ] || break
+            kill -s $signal $left; sleep 0.1
+        done 2>/dev/null
+    }
+    trap end EXIT; trap 'exit 1' TERM
+    "$0" "$@" & wait $!"#;
+
 /// Dropping it kills the process.
 pub struct OwnedChild(pub Child);
 
@@ -28,7 +40,8 @@ pub fn output(command: &mut Command) -> Result<String, ClusterError> {
 
 /// The same for a program that leads its own group. Once `is_stopped` holds it kills the group, and fails.
 pub fn output_unless(command: &mut Command, is_stopped: &dyn Fn() -> bool) -> Result<String, ClusterError> {
-    let program = PathBuf::from(command.get_program());
+    let supervised = command.get_args().skip_while(|word| *word != SUPERVISOR).nth(1);
+    let program = PathBuf::from(supervised.unwrap_or(command.get_program()));
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(at_path(&program))?;
     let group = Pid::from_child(&child);
     let (sender, ended) = crossbeam_channel::bounded(1);

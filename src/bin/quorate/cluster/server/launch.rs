@@ -4,6 +4,7 @@ use super::account::Account;
 use super::child::{output, output_unless};
 use super::copy_identity::{self, FileOrigin};
 use super::kinds::{self, Engine, ServerKind};
+use super::options::ServerOption;
 use super::process::Prepared;
 use super::programs::Programs;
 use super::server_mount::ServerMount;
@@ -11,6 +12,7 @@ use super::settings::{DefaultsFile, warn_of_overruled};
 use super::{environment, leftovers, links, marker_files, memory_split, options, page_writes, private, recovery_log};
 use crate::cluster::error::ClusterError;
 use crate::cluster::isolation::Isolation;
+use crate::cluster::login::secret_files::{private_directory, write_as};
 use crate::context::{note, warn};
 use quorate::Store;
 use std::ffi::OsString;
@@ -135,7 +137,7 @@ impl Launch {
         output(Command::new("rm").arg("-rf").arg(&new))?;
         output(Command::new("mkdir").args(["-m", "700"]).arg(&new))?;
         output(Command::new("chown").arg(self.account.owner()).arg(&new))?;
-        let mut create = self.account.command(&self.programs.path(kind.create.0)?);
+        let mut create = self.account.supervised(&self.programs.path(kind.create.0)?);
         // MariaDB's script would look for a server by itself.
         create.env("MYSQLD_BOOTSTRAP", self.programs.server());
         create.args(kinds::arguments(kind.create.1, &new, self.port)).args(options::of_creation(&self.options));
@@ -223,7 +225,16 @@ impl Launch {
         arguments.extend(memory_split::options(kind, &chosen, setting).into_iter().map(OsString::from));
         arguments.extend(origin.options_before(kind).map(OsString::from));
         arguments.extend((self.role == ServerRole::ReadOnly).then(|| kind.read_only.into()));
-        arguments.extend(of_user.iter().cloned());
+        let (secret, open): (Vec<_>, Vec<_>) = options::parse(&of_user).into_iter().partition(ServerOption::is_secret);
+        if kind.engine == Engine::Postgres || secret.is_empty() {
+            arguments.extend(of_user.iter().cloned());
+        } else {
+            // Every user of the machine can read a program's arguments. The first one says which option file to read.
+            let file = private_directory(mount, &self.account)?.join("secrets.cnf");
+            write_as(&self.account, &file, "077", options::option_file(&secret).as_bytes())?;
+            arguments[0] = format!("--defaults-file={}", file.display()).into();
+            arguments.extend(open.into_iter().flat_map(|option| option.words));
+        }
         if self.is_private {
             arguments.extend(private::address_options(kind, self.port).into_iter().map(OsString::from));
         }

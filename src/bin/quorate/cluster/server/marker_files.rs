@@ -3,7 +3,9 @@
 use super::account::Account;
 use super::child::output;
 use super::kinds::ServerKind;
+use super::programs::Programs;
 use crate::cluster::error::{ClusterError, at_path};
+use crate::cluster::login::secret_files::with_input;
 use quorate::{ReadTxn, Store, StoreError};
 use std::ffi::{OsStr, OsString};
 use std::io::Read;
@@ -41,7 +43,7 @@ pub fn in_state(state: &ReadTxn, name: &str) -> Result<Option<Vec<u8>>, ClusterE
 
 /// The major version of PostgreSQL's files. The other servers have none.
 pub fn version(store: &Store, kind: &ServerKind) -> Result<Option<String>, ClusterError> {
-    Ok(stored(store, kind, "PG_VERSION")?.map(|text| String::from_utf8_lossy(&text).trim().into()))
+    Programs::needed_version(kind, &store.read()?)
 }
 
 /// The file by which the user keeps PostgreSQL in recovery, where it takes no writes.
@@ -59,7 +61,7 @@ pub fn origin_options(store: &Store, kind: &ServerKind) -> Result<Vec<OsString>,
 }
 
 pub fn remember_origin_options(account: &Account, data: &Path, options: &[OsString]) -> Result<(), ClusterError> {
-    write(account, &data.join(ORIGIN_OPTIONS), r"%s\0", options)
+    write_options(account, &data.join(ORIGIN_OPTIONS), options)
 }
 
 fn options_in(store: &Store, kind: &ServerKind, file: &str) -> Result<Vec<OsString>, ClusterError> {
@@ -69,16 +71,19 @@ fn options_in(store: &Store, kind: &ServerKind, file: &str) -> Result<Vec<OsStri
 }
 
 pub fn remember_options(account: &Account, data: &Path, options: &[OsString]) -> Result<(), ClusterError> {
-    write(account, &data.join(OPTIONS), r"%s\0", options)
+    write_options(account, &data.join(OPTIONS), options)
+}
+
+fn write_options(account: &Account, file: &Path, options: &[OsString]) -> Result<(), ClusterError> {
+    write(account, file, &Vec::from_iter(options.iter().flat_map(|word| [word.as_bytes(), &[0]].concat())))
 }
 
 /// Replaces a file of a mount, all at once and durably.
 pub fn replace(account: &Account, file: &Path, text: &str) -> Result<(), ClusterError> {
-    write(account, file, "%s", &[text.into()])
+    write(account, file, text.as_bytes())
 }
 
-fn write(account: &Account, file: &Path, format: &str, words: &[OsString]) -> Result<(), ClusterError> {
-    let script =
-        r#"file=$0; umask 077; { [ $# = 1 ] || printf "$@"; } >"$file.new" && mv "$file.new" "$file" && sync "$file""#;
-    output(account.command(Path::new("sh")).args(["-c", script]).arg(file).arg(format).args(words)).map(drop)
+fn write(account: &Account, file: &Path, bytes: &[u8]) -> Result<(), ClusterError> {
+    let script = r#"umask 077; cat >"$0.new" && mv "$0.new" "$0" && sync "$0""#;
+    output(with_input(account.command(Path::new("sh")).args(["-c", script]).arg(file), bytes)?).map(drop)
 }

@@ -40,6 +40,24 @@ impl ServerOption {
     pub fn is_of_binary_log(&self) -> bool {
         self.is_among(OF_BINARY_LOG)
     }
+
+    /// Whether the value is a password or a key of MariaDB or MySQL, and not the name of a file with one.
+    pub fn is_secret(&self) -> bool {
+        let is_switch = ["", "on", "off", "0", "1", "true", "false", "force"].contains(&&*self.value.to_lowercase());
+        let is_named =
+            ["password", "filekey", "token", "secret-key", "sst-auth"].iter().any(|end| self.name.ends_with(end));
+        is_named && !is_switch && !self.value.starts_with("FILE:")
+    }
+}
+
+/// Options as an option file of MariaDB or MySQL.
+pub fn option_file(options: &[ServerOption]) -> String {
+    let line = |option: &ServerOption| {
+        let word = option.words[0].to_string_lossy();
+        let name = word.trim_start_matches('-').split('=').next().unwrap_or_default();
+        format!("{name}=\"{}\"\n", option.value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n"))
+    };
+    format!("[mysqld]\n{}", String::from_iter(options.iter().map(line)))
 }
 
 /// Reads `--name=value`, `--name value`, `-c name=value`, `-Xvalue` and `-X value`.

@@ -48,26 +48,26 @@ pub fn protect_at_start(
 }
 
 /// Switches full page writes on for a running PostgreSQL, unless the user has chosen a value. It opens no session, so it can be
-/// called often.
+/// called often. Returns whether it has changed the setting.
 pub fn protect_while_running(
     launch: &Launch,
     volume: &Volume,
     data: &Path,
     server: u32,
     has_data_outside: bool,
-) -> Result<(), ClusterError> {
+) -> Result<bool, ClusterError> {
     if launch.kind.engine != Engine::Postgres || options::value_of(&launch.options, "full-page-writes").is_some() {
-        return Ok(());
+        return Ok(false);
     }
     let cause = match has_data_outside {
         true => "data lies outside the volume",
         false if log_is_streamed(&leftovers::titles(data)) => "an external replica or archiver is streaming the WAL",
-        false => return Ok(()),
+        false => return Ok(false),
     };
     let state = ReadTxn::of(volume.view())?;
     let text = |file| server_files::text(&state, &format!("postgres/{file}"), FILE_BYTES_MAX);
     if ["postgresql.conf", ALTERED].into_iter().filter_map(text).any(|text| is_set_in(&text)) {
-        return Ok(());
+        return Ok(false);
     }
     let append = format!(r#"printf "\n{SETTING} = 'on'\n" >>"$0" && sync "$0""#);
     output(launch.account.command(Path::new("sh")).args(["-c", &append]).arg(data.join(ALTERED)))?;
@@ -77,7 +77,7 @@ pub fn protect_while_running(
         "{SETTING} is now on because {cause}, and its file system may tear pages. If that file system never does, \
          run ALTER SYSTEM SET {SETTING} = off"
     ));
-    Ok(())
+    Ok(true)
 }
 
 fn is_set_in(configuration: &str) -> bool {

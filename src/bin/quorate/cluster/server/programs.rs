@@ -33,11 +33,16 @@ impl Programs {
         bindir: Option<&Path>,
         state: &ReadTxn,
     ) -> Result<Programs, ClusterError> {
-        let version = marker_files::in_state(state, &format!("{}/PG_VERSION", kind.directory))?;
-        Programs::for_version(kind, bindir, version.as_deref().map(String::from_utf8_lossy).as_deref().map(str::trim))
+        Programs::for_version(kind, bindir, Programs::needed_version(kind, state)?.as_deref())
     }
 
-    /// The same for files of the major version `needed`.
+    /// The major version of PostgreSQL's files. The other servers have none.
+    pub fn needed_version(kind: &ServerKind, state: &ReadTxn) -> Result<Option<String>, ClusterError> {
+        let version = marker_files::in_state(state, &format!("{}/PG_VERSION", kind.directory))?;
+        Ok(version.map(|text| String::from_utf8_lossy(&text).trim().into()))
+    }
+
+    /// The programs for files of the major version `needed`.
     pub fn for_version(
         kind: &'static ServerKind,
         bindir: Option<&Path>,
@@ -93,6 +98,11 @@ impl Programs {
     /// Where the server really lies. PATH may have links to only some programs.
     pub fn directory(&self) -> Result<PathBuf, ClusterError> {
         Ok(self.server.canonicalize().map_err(at_path(&self.server))?.with_file_name(""))
+    }
+
+    /// The directory, if the user has named it.
+    pub fn named_directory(&self) -> Option<PathBuf> {
+        self.server.parent().filter(|_| self.is_named).map(Into::into)
     }
 
     pub fn server(&self) -> &Path {

@@ -1,21 +1,20 @@
-//! Each state records the programs, the OS user and the options with which its server ran. A fork, a rewind, a restore and
-//! another site take them from there.
+//! Each state has one record of its cluster: the programs, the OS user and the options with which the server ran, the names of
+//! its certificate, and the settings that all sites share. A fork, a rewind, a restore and another site take them from there.
 //!
 //! The record lies beside the server's directory, where the server's OS user cannot change it.
 
 use super::kinds::{Engine, ServerKind};
-use super::launch::Launch;
+
+use super::options;
 use super::programs::Programs;
-use super::{marker_files, options};
 use crate::cluster::config::{ServerChoice, StartPlan};
 use crate::cluster::error::ClusterError;
+use crate::server_files;
 use quorate::ReadTxn;
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-
-pub const FILE: &str = "serve-server";
 
 pub struct ServerRecord {
     /// The identity of the volume on which the server ran.
@@ -23,10 +22,10 @@ pub struct ServerRecord {
     /// The OS user, unless it was the server's usual one.
     pub user: Option<String>,
     /// The first two numbers of the server's version.
-    series: Option<(u32, u32)>,
+    pub series: Option<(u32, u32)>,
     /// Where the programs were found.
     directory: Option<PathBuf>,
-    choice: ServerChoice,
+    pub choice: ServerChoice,
     /// The choice was stored in the settings. Otherwise it was that of a single run.
     pub is_stored: bool,
 }
@@ -34,36 +33,40 @@ pub struct ServerRecord {
 impl ServerRecord {
     /// None if no server of this kind has run on the state, or only under an earlier release.
     pub fn read(state: &ReadTxn, kind: &ServerKind) -> Result<Option<ServerRecord>, ClusterError> {
-        let Some(bytes) = marker_files::in_state(state, FILE)? else { return Ok(None) };
-        let damaged = |e| ClusterError::new(format!("the volume's file {FILE} cannot be read: {e}; remove it"));
-        let record: Value = serde_json::from_slice(&bytes).map_err(damaged)?;
+        Ok(ServerRecord::of(&server_files::record(state)?.into(), kind))
+    }
+
+    pub fn of(record: &Value, kind: &ServerKind) -> Option<ServerRecord> {
         let text = |name: &str| record[name].as_str();
         let options = record["options"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        Ok((record["engine"] == kind.directory).then(|| ServerRecord {
+        (record["engine"] == kind.directory).then(|| ServerRecord {
             volume: text("volume").unwrap_or_default().into(),
             user: text("user").filter(|user| *user != kind.user).map(Into::into),
             series: serde_json::from_value(record["series"].clone()).ok(),
             directory: text("directory").map(Into::into),
             choice: ServerChoice { bindir: text("bindir").map(Into::into), options: options.map(Into::into).collect() },
             is_stored: record["stored"] == true,
-        }))
+        })
     }
+}
 
-    /// The record of a server that is ready.
-    pub fn encode(launch: &Launch, volume: &str, choice: &ServerChoice, is_stored: bool) -> String {
-        let absolute = choice.bindir.as_ref().and_then(|path| std::path::absolute(path).ok());
-        let record = json!({
-            "engine": launch.kind.directory,
-            "volume": volume,
-            "user": launch.account.name().ok(),
-            "series": launch.programs.series(),
-            "directory": launch.programs.server().parent().and_then(Path::to_str),
-            "bindir": absolute.as_deref().and_then(Path::to_str),
-            "options": Vec::from_iter(choice.options.iter().map(|word| word.to_string_lossy())),
-            "stored": is_stored,
-        });
-        format!("{record}\n")
-    }
+/// The fields of a record that name these programs and options.
+pub fn describe(kind: &ServerKind, programs: &Programs, choice: &ServerChoice) -> Value {
+    let absolute = choice.bindir.as_ref().and_then(|path| std::path::absolute(path).ok());
+    json!({
+        "engine": kind.directory,
+        "series": programs.series(),
+        "directory": programs.server().parent().and_then(Path::to_str),
+        "bindir": absolute.as_deref().and_then(Path::to_str),
+        "options": Vec::from_iter(choice.options.iter().map(|word| word.to_string_lossy())),
+    })
+}
+
+/// Every name that was given for the certificate, at any site.
+pub fn names(state: &ReadTxn) -> Result<Vec<String>, ClusterError> {
+    let damaged =
+        |e| ClusterError::new(format!("the names in the volume's file {} are damaged: {e}", server_files::RECORD));
+    server_files::record(state)?.remove("names").map_or(Ok(Vec::new()), serde_json::from_value).map_err(damaged)
 }
 
 /// The programs and options for a start on this state, as the volume with the identity `volume`. The record differs from the
@@ -74,7 +77,18 @@ pub fn choice(
     volume: &str,
     plan: &StartPlan,
 ) -> Result<ServerChoice, ClusterError> {
-    let record = ServerRecord::read(state, kind)?;
+    let version = Programs::needed_version(kind, state)?;
+    Ok(choice_by(kind, ServerRecord::read(state, kind)?, version.as_deref(), volume, plan))
+}
+
+/// The same for a state with this record, and with files of that major version of PostgreSQL.
+pub fn choice_by(
+    kind: &'static ServerKind,
+    record: Option<ServerRecord>,
+    version: Option<&str>,
+    volume: &str,
+    plan: &StartPlan,
+) -> ServerChoice {
     let proven = plan.proven.clone().unwrap_or_default();
     let own = record.as_ref().filter(|record| record.volume == volume && record.is_stored && plan.proven.is_some());
     let mut choice = plan.wanted.clone();
@@ -84,7 +98,7 @@ pub fn choice(
     }
     let is_asked_for = plan.given.bindir.is_some() || choice.bindir != proven.bindir;
     if is_asked_for || own.is_some_and(|own| own.choice.bindir == choice.bindir) {
-        return Ok(choice);
+        return choice;
     }
     // None stands for the usual places.
     let mut places = vec![choice.bindir.clone(), None];
@@ -97,11 +111,11 @@ pub fn choice(
     // PostgreSQL's files name their own major version.
     let series = record.and_then(|record| record.series).filter(|_| kind.engine != Engine::Postgres);
     let fits = |place: &Option<PathBuf>| {
-        Programs::for_state(kind, place.as_deref(), state)
+        Programs::for_version(kind, place.as_deref(), version)
             .is_ok_and(|found| series.is_none() || found.series() == series)
     };
     choice.bindir = places.into_iter().find(fits).unwrap_or(choice.bindir);
-    Ok(choice)
+    choice
 }
 
 /// The programs with which a standby site runs its primary's state.

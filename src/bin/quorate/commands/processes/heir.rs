@@ -60,7 +60,7 @@ pub fn run(ctx: &Context, arguments: &RunArguments) -> Result<(), CliError> {
     let mut signals = stop_signals(&[])?;
     let options =
         ctx.options.clone().heir(arguments.heir).address(&arguments.address).silent_after(arguments.silent_after);
-    let member = Volume::join(arguments.volume.0.clone(), &options.on_event(crate::output::events::log));
+    let member = Volume::join(arguments.volume.0.clone(), &options.on_event_with_condition(crate::output::events::log));
     let member = member.map_err(|e| misnamed::explain(&arguments.volume, e))?;
     let result = take_turns(ctx, arguments, &member, &mut signals);
     member.leave().unwrap_or_else(warn);

@@ -141,12 +141,15 @@ impl ServeProcess {
         let cache = plan::cache(&settings.lock().chosen);
         let options = ctx.options.clone().cache_bytes(cache).heir(0).silent_after(self.silent_after);
         let runs_backup = settings.lock().chosen.get(Setting::Backup).is_some();
-        let options = options.address(self.owner.url() + MARK).on_event(move |event| match event {
-            // This process restarts its backup, and logs the failures of that itself.
-            Event::ConditionBegan { kind } | Event::ConditionEnded { kind }
-                if runs_backup && *kind == ConditionKind::BackupStopped => {}
-            _ => crate::output::events::log(event),
-        });
+        let options =
+            options.address(self.owner.url() + MARK).on_event_with_condition(move |event, condition| match event {
+                // This process restarts its backup, and logs the failures of that itself.
+                Event::ConditionBegan { kind } | Event::ConditionEnded { kind }
+                    if runs_backup && *kind == ConditionKind::BackupStopped => {}
+                // The site now becomes a standby, and reports any commits that keep it from that.
+                Event::ConditionBegan { kind: ConditionKind::VolumeFenced } => (),
+                _ => crate::output::events::log(event, condition),
+            });
         Volume::join(path.0.clone(), &options).map_err(|e| misnamed::explain(path, e))
     }
 
@@ -232,6 +235,7 @@ impl ServeProcess {
         }
         // This process is still the writer, so no fail-over candidate starts the server meanwhile.
         if let Ok(DriverEnd::Switch(successor, reply)) = &result {
+            note("this site is giving up the primary's role, because a switchover was requested");
             let end = site_role::switch(ctx, path, successor.as_deref()).inspect_err(|e| warn(&e.message));
             // The command may have given up.
             let _ = reply.send(end.map(|end| end.0.into()).map_err(|e| ClusterError::new(e.message)));
@@ -242,6 +246,9 @@ impl ServeProcess {
             }
             if !self.progress.is_restarted.load(Ordering::SeqCst) {
                 volume.offer_role_at_close();
+                if volume.uses_lease() {
+                    note("this site is stopping, so it offers the primary's role to any site that is ready");
+                }
             }
         }
         let is_last =

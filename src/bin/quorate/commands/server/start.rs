@@ -127,7 +127,7 @@ fn open(mut ctx: Context, arguments: &ServerArguments, config: &ClusterConfig) -
     if config.role != ServerRole::Own {
         return ctx.scratch_fork(&arguments.volume, arguments.at.as_deref(), cache);
     }
-    ctx.options = ctx.options.cache_bytes(cache).on_event(crate::output::events::log);
+    ctx.options = ctx.options.cache_bytes(cache).on_event_with_condition(crate::output::events::log);
     let volume = ctx.open_writer(&arguments.volume)?;
     if volume.own_health().history.window.is_none() {
         note(

@@ -4,7 +4,7 @@ use super::{Setting, Settings};
 use crate::cli_error::CliError;
 use crate::context::{Context, note, warn};
 use crate::input::volume_path::VolumePath;
-use crate::server_files::{self, SHARED_SETTINGS};
+use crate::server_files::{self, RECORD};
 use quorate::ReadTxn;
 
 /// These describe the one database and its backup, so no site can have other values.
@@ -19,13 +19,12 @@ pub const SHARED: [Setting; 7] = [
 ];
 
 /// A standby takes these, unless they were set there. Addresses, the binaries' directory and the cache belong to one machine.
-const INHERITED: [Setting; 12] = [
+const INHERITED: [Setting; 11] = [
     Setting::ServerOptions,
     Setting::User,
     Setting::Env,
     Setting::Readers,
     Setting::ReaderConnections,
-    Setting::CoolDown,
     Setting::ReaderLag,
     Setting::ReaderBytes,
     Setting::SleepAfter,
@@ -48,7 +47,8 @@ impl Settings {
         SHARED.into_iter().chain(inherited).map(line).collect()
     }
 
-    fn overrides(&self, setting: Setting) -> bool {
+    /// Whether this site keeps its own value of a setting.
+    pub fn overrides(&self, setting: Setting) -> bool {
         self.0.get(OVERRIDES).is_some_and(|names| names.split(' ').any(|name| name == setting.name()))
     }
 
@@ -118,7 +118,7 @@ pub fn adopt(ctx: &Context, path: &VolumePath, state: &ReadTxn, url: &str) -> Re
         }
         settings
             .take_shared(&text, fits_this_machine)
-            .map_err(|e| CliError::new(format!("the volume's {SHARED_SETTINGS}: {}", e.message)))
+            .map_err(|e| CliError::new(format!("the volume's {RECORD}: {}", e.message)))
     };
     let mut before = super::read_stored(ctx, path)?;
     super::storage::decrypt(ctx, path, &mut before);

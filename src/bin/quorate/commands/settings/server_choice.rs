@@ -19,7 +19,7 @@ pub fn inherited_user(ctx: &Context, path: &VolumePath, kind: &ServerKind) -> Re
     if !rustix::process::geteuid().is_root() {
         return Ok(None);
     }
-    let reader = ctx.open_state(path)?;
+    let reader = ctx.open_reader(path)?;
     let user = match ServerRecord::read(&ReadTxn::of(reader.view())?, kind)? {
         // The user has removed the setting.
         Some(record) if record.is_stored && record.volume == reader.own_health().volume.to_string() => None,

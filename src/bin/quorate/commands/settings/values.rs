@@ -47,10 +47,9 @@ table! {
     SocketDir, "socket-dir", whole_path, "the directory of the endpoints' Unix sockets";
     Readers, "readers", |text| kept(text, readers), "the number of replicas, or a range such as 1..5";
     ReaderConnections, "reader-connections", count, "connections per replica when scaling within that range";
-    CoolDown, "cool-down", |text| kept(text, parse::time), "how long a replica must be unneeded before it is removed";
     ReaderLag, "reader-lag", |text| kept(text, parse::time), "the lag above which a replica gets no new connections";
     ReaderBytes, "reader-bytes", reader_bytes, "the write limit of a replica; it is replaced at half the limit";
-    SleepAfter, "sleep-after", |text| kept(text, parse::window), "the servers stop after this long without connections";
+    SleepAfter, "sleep-after", |text| kept(text, parse::window), "the servers, or a surplus replica, stop after this long without connections";
     Connections, "max-connections", count, "the connection limit for the endpoints";
     User, "user", parse::name, "the OS user that runs the server when started as root";
     Env, "env", variables, "environment variables passed to the server, separated by commas";

@@ -155,7 +155,7 @@ impl TortureRound<'_> {
             vec![format!("port={}", cluster.writer_port), format!("reader-port={}", cluster.reader_port)];
         settings.extend(cluster.socket_dir.iter().map(|path| format!("socket-dir={path}")));
         // Within a range of readers, replicas come and go with the clients' sessions.
-        settings.extend(["reader-connections=1", "cool-down=1s", "cache=8MiB"].map(String::from));
+        settings.extend(["reader-connections=1", "cache=8MiB"].map(String::from));
         settings.extend(features.sleeps.then(|| "sleep-after=1s".into()));
         if features.shipping != BackupPlace::Off {
             settings.push(format!("backup={}", self.processes.launch.url));

@@ -33,7 +33,7 @@ fn disks() -> (tempfile::TempDir, [PathBuf; 3]) {
 
 fn key_of(store: &Store, directories: &[PathBuf], is_copy: bool) -> Option<Vec<u8>> {
     let secrets = &Secrets::new(directories, &store.volume().view());
-    Some(AuthorityPlace { store, secrets, is_copy }.certificate(&authority::names(&[], &[])).ok()?.key_pem)
+    Some(AuthorityPlace { store, secrets, is_copy, names: &[] }.certificate(&authority::names(&[], &[])).ok()?.key_pem)
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn the_certificate_stays_and_new_names_keep_the_authority() {
     let store = Store::temporary().unwrap();
     let (_root, directories) = disks();
     let secrets = &Secrets::new(&directories, &store.volume().view());
-    let place = AuthorityPlace { store: &store, secrets, is_copy: false };
+    let place = AuthorityPlace { store: &store, secrets, is_copy: false, names: &[] };
     let published = || std::io::read_to_string(store.read().unwrap().file(AUTHORITY_FILE).unwrap()).unwrap();
     let usual = authority::names(&[], &[]);
     let first = place.certificate(&usual).unwrap();
@@ -100,15 +100,14 @@ fn the_certificate_stays_and_new_names_keep_the_authority() {
 }
 
 #[test]
-fn a_site_that_takes_over_has_every_name_that_was_given() {
+fn a_new_certificate_keeps_the_earlier_names() {
     let store = &Store::temporary().unwrap();
     let (_disks, directories) = disks();
     let secrets = &Secrets::new(&directories, &store.volume().view());
-    let place = AuthorityPlace { store, secrets, is_copy: false };
-    // The other site got these keys before the name was given.
+    let place = AuthorityPlace { store, secrets, is_copy: false, names: &[] };
     place.certificate(&authority::names(&["early.example".into()], &[])).unwrap();
-    place.given_names(&["db.example".into()]);
-    let certificate = place.certificate(&authority::names(&place.given_names(&["b.example".into()]), &[])).unwrap();
+
+    let certificate = place.certificate(&authority::names(&["db.example".into(), "b.example".into()], &[])).unwrap();
     let published = std::io::read_to_string(store.read().unwrap().file(authority::AUTHORITY_FILE).unwrap()).unwrap();
     for name in ["early.example", "db.example", "b.example"] {
         assert!(is_trusted(&published, &certificate, name), "{name}");

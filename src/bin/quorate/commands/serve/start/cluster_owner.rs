@@ -18,11 +18,12 @@ use crate::input::volume_path::VolumePath;
 use crossbeam_channel::Sender;
 use parking_lot::Mutex;
 use quorate::Volume;
-use quorate::backup::Sites;
+use quorate::backup::{Sites, ship_most};
 use quorate::side_files::Secrets;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 #[derive(Clone)]
 pub struct ServeOwner {
@@ -182,6 +183,30 @@ impl ClusterOwner for ServeOwner {
         }
         let fingerprint = signed::own_fingerprint(&self.secrets);
         Some(format!("{}{}={fingerprint}\n", stored.shared_text(), secrets::FINGERPRINT))
+    }
+
+    fn shares_options(&self) -> bool {
+        !self.settings.lock().stored.overrides(Setting::ServerOptions)
+    }
+
+    fn ask_sites(
+        &self,
+        id: &str,
+        propose: &dyn Fn() -> Result<(), String>,
+        is_stopped: &dyn Fn() -> bool,
+    ) -> Result<(), String> {
+        let settings = self.settings.lock().chosen.clone();
+        let Some(url) = settings.get(Setting::Backup) else { return Ok(()) };
+        // An asynchronous backup may otherwise take its whole objective to ship the proposal.
+        let ship = || -> Result<(), CliError> {
+            if settings::health(&self.ctx, &self.path)?.synchronous.is_none() {
+                ship_most(&self.path.0, &settings.backup_to(url)?.drill(Duration::MAX), &self.ctx.options)?;
+            }
+            Ok(())
+        };
+        let send =
+            || propose().and_then(|()| ship().map_err(|e| format!("the other sites cannot be asked: {}", e.message)));
+        self.site_list.collect_verdicts(url, id, send, is_stopped)
     }
 
     fn sites(&self) -> Value {

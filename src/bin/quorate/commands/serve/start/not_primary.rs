@@ -10,12 +10,14 @@ use crate::cluster::candidate::{Readiness, StandbyCheck};
 use crate::cluster::config::ClusterOwner;
 use crate::cluster::control::{ControlSocket, NO_EPOCH};
 use crate::cluster::driver::{DriverMessage, reporting};
+use crate::cluster::login::setup::DONE;
 use crate::cluster::report::{ClusterStatus, ServingRole, SiteStatus, StatusSource};
+use crate::cluster::server::marker_files;
 use crate::cluster::server::recorded::programs_at_standby;
 use crate::cluster::standby_readers::StandbyReaders;
 use crate::cluster::{requests, systemd};
 use crate::commands::settings::{self, Setting, Settings, SettingsWatch, inherited};
-use crate::context::{note, warn};
+use crate::context::warn;
 use crate::input::engine::Engine;
 use parking_lot::Mutex;
 use quorate::backup::{Site, SiteRole};
@@ -108,8 +110,7 @@ impl<'a> StandbySite<'a> {
         site.set_rehearsing(true);
         let rescue = site_role::rescue_advice(&health, owner.kind, &owner.path).unwrap_or_default();
         while site.health().role == SiteRole::Replaced {
-            let problem = site.health().trouble.unwrap_or_else(|| why.clone());
-            self.status.problem = Some(problem + &rescue);
+            self.status.problem = site.health().trouble.map(|problem| problem + &rescue);
             if self.next_message().is_none() {
                 return Ok(None);
             }
@@ -118,6 +119,7 @@ impl<'a> StandbySite<'a> {
             *kept = None;
             return Err(CliError::new(why));
         }
+        self.status.problem = None;
         let followed = self.follow(site, &url);
         self.process.ports.close();
         self.status = waiting(self.process);
@@ -132,10 +134,12 @@ impl<'a> StandbySite<'a> {
         let member = self.process.join()?;
         let mut checked = Instant::now();
         while !matches!(member.writer(), Ok(_) | Err(NotHere::Elsewhere { .. })) {
-            self.status.problem = member.health().trouble;
-            let is_replaced = is_due(&mut checked, PERIOD)
-                && self.status.problem.is_some()
+            let problem = member.health().trouble;
+            let is_replaced = problem.is_some()
+                && (problem != self.status.problem || is_due(&mut checked, PERIOD))
                 && site_role::why_not_primary(&settings::health(&owner.ctx, &owner.path)?).is_some();
+            // A site that was replaced while it was down becomes a standby, which is no problem.
+            self.status.problem = problem.filter(|_| !is_replaced);
             if is_replaced || self.next_message().is_none() {
                 member.leave().unwrap_or_else(warn);
                 return Ok(None);
@@ -167,7 +171,6 @@ impl<'a> StandbySite<'a> {
         while let Some(message) = self.next_message() {
             let health = site.health();
             if health.role != SiteRole::Standby {
-                note("this site is no longer a standby");
                 // The member may lack the last commits.
                 let state = ReadTxn::of(owner.ctx.open_reader(&owner.path)?.view())?;
                 return self.adopt(&state, url);
@@ -177,6 +180,8 @@ impl<'a> StandbySite<'a> {
             if is_due(&mut reviewed, PERIOD) {
                 problem = self.review(&member, url, &mut readers).err();
                 secrets.check(&member);
+                // `review` reports a state that cannot be read.
+                site.set_verdict(start_check.verdict(&member).unwrap_or_default());
                 let since = port_error.map_or_else(Instant::now, |(_, since)| since);
                 port_error = ports.hold_closed(volume).err().map(|error| (error, since));
             }
@@ -226,7 +231,9 @@ impl<'a> StandbySite<'a> {
         let adopted = self.adopt(&state, url);
         let policy = owner.policy();
         let access = config.endpoints().filter(|_| config.kind.engine == Engine::Postgres && policy.readers.max > 0);
-        match (access, &mut *readers) {
+        // A replica needs the primary's logins.
+        let is_set_up = marker_files::in_state(&state, &format!("postgres/{DONE}"))?.is_some();
+        match (access.filter(|_| is_set_up), &mut *readers) {
             (Some(_), Some(readers)) => readers.review(&state)?,
             (Some(access), None) => {
                 // Messages of earlier replicas would be taken for those of the new ones.

@@ -176,7 +176,7 @@ pub fn policy(settings: &Settings, has_reader_endpoint: bool) -> ClusterPolicy {
         readers: ReaderRange { min, max },
         sleep_after: settings.time(Setting::SleepAfter),
         reader_connections: settings.parsed(Setting::ReaderConnections).unwrap_or(usual.reader_connections).max(1),
-        cool_down: settings.time(Setting::CoolDown).unwrap_or(usual.cool_down),
+        cool_down: settings.time(Setting::SleepAfter).map_or(usual.cool_down, |time| time.min(usual.cool_down)),
         reader_lag: settings.time(Setting::ReaderLag).unwrap_or(usual.reader_lag),
         reader_bytes: size(settings, Setting::ReaderBytes).unwrap_or(usual.reader_bytes),
     }

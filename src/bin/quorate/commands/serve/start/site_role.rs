@@ -37,7 +37,7 @@ pub fn rescue_advice(health: &Health, kind: &ServerKind, path: &VolumePath) -> O
     Some(format!(
         ". This site has commits that may not have reached the bucket: copy out the rows \
          you need with `quorate {command} {volume} --replica`, stop that server, then discard those commits with \
-         `quorate follow {volume} --from {url} --once`"
+         `quorate follow {volume} --from {url} --once --destroy`"
     ))
 }
 
@@ -57,7 +57,7 @@ fn try_start(ctx: &Context, path: &VolumePath, url: &str) -> Result<Result<Site,
         ));
     }
     let bucket = backup::bucket(url)?;
-    let options = ctx.options.clone().poll(POLL.0, POLL.1).on_event(crate::output::events::log);
+    let options = ctx.options.clone().poll(POLL.0, POLL.1).on_event_with_condition(crate::output::events::log);
     Ok(Site::start(path.0.clone(), bucket, &options).inspect(|site| site.set_rehearsing(true)))
 }
 
