@@ -246,7 +246,8 @@ fn a_standby_that_exits_without_an_answer_is_promoted() {
             let connection = net::accept(&socket).unwrap();
             let mut request = [0; 256];
             net::recv(&connection, &mut request, RecvFlags::empty()).unwrap();
-            if String::from_utf8_lossy(&request).contains("stop_following") {
+            // The protocol version is followed by two zeros in a request for the status. The other one is to stop.
+            if request[4..6] != [0, 0] {
                 return standby.kill();
             }
         }
