@@ -107,15 +107,16 @@ fn keys_from_behind(store: &Store) -> Result<Vec<u32>, StoreError> {
 
 pub fn a_page_that_is_split_off_is_named_above() -> Passed {
     play(|store| {
-        fill(store)?;
-        // A new table is built without splits, so the values grow afterwards.
-        let grow = |txn: &WriteTxn| {
-            let mut table = txn.table(TABLE)?;
-            (0..200).try_for_each(|key| table.insert(key, if key == 0 { LONG } else { &[8; 200] }))
-        };
-        store.update(grow)?.1.wait()?;
+        // Only a small direct commit inserts into the tree entry by entry.
+        for key in (0..60).step_by(2) {
+            let insert = |txn: &WriteTxn| {
+                let mut table = txn.table(TABLE)?;
+                table.insert(key, LONG).and_then(|()| table.insert(key + 1, &[8; 500][..]))
+            };
+            store.update(insert)?.1.wait()?;
+        }
         let read = store.read()?.table(TABLE)?;
-        (0..200).try_for_each(|key| {
+        (0..60).try_for_each(|key| {
             assert!(read.contains(key)?, "{key} is missing");
             Ok(())
         })
