@@ -151,7 +151,9 @@ impl StandbyRun {
         let followed = || -> BackupResult<()> {
             let at = self.directory.path().into();
             let calls = Calls(self.store.bucket());
-            let mut standby = Following::start_on(&at, &calls, &options().cold(self.wanted), |_, _| Ok(slots.clone()))?;
+            // The promoted history lacks log that the standby has.
+            let options = options().cold(self.wanted).destroy(true);
+            let mut standby = Following::start_on(&at, &calls, &options, |_, _| Ok(slots.clone()))?;
             for _ in 0..TURNS {
                 if !(standby.poll()? || standby.fill()? || standby.mirror.code()?) {
                     return standby.mirror.publish();
