@@ -170,6 +170,20 @@ fn tables_outlive_a_lost_directory() {
     store.close().unwrap();
 }
 
+/// Its pages may not have become durable, and would then seem to be missing.
+#[test]
+fn a_long_value_in_a_transaction_of_a_replaced_writer_fails_for_that_reason() {
+    let dir = common::dir();
+    let store = Store::create(dir.path(), &Options::default()).unwrap();
+    let txn = store.write().unwrap();
+    let mut table = txn.table(BULK).unwrap();
+    table.insert_with(1, |value| value.write_all(&vec![7; 5 << 20])).unwrap();
+    let successor = Volume::take_over(dir.path(), &Options::default()).unwrap();
+    until(|| store.volume().health().ended.is_some());
+    assert_eq!(table.get(1).map(drop).unwrap_err().kind(), quorate::ErrorKind::NotWriter);
+    successor.close().unwrap();
+}
+
 #[test]
 fn a_rewind_ends_open_transactions_and_the_store_goes_on() {
     let dir = common::dir();

@@ -389,11 +389,13 @@ impl Mtr {
         if self.content.timeline == self.writer.timeline.timeline() { Ok(()) } else { Err(WriteError::Rewound) }
     }
 
-    /// Whether the volume was rewound after the MTR began. This takes the append lock, because a rewind holds that lock
-    /// from replacing the pages until it has incremented the count of rewinds.
-    pub(crate) fn may_have_read_rewound_pages(&self) -> bool {
+    /// Fails if the newest state may lack pages that were appended in `timeline`. A rewind replaces them, and a writer that
+    /// has ended shows only those that are durable.
+    pub(crate) fn check_log_kept(&self, timeline: u64) -> Result<(), WriteError> {
+        self.writer.check_open()?;
+        // A rewind holds the append lock from replacing the pages until it has incremented the count of rewinds.
         let _append = self.writer.log_buffer.lock();
-        self.check_timeline().is_err()
+        if timeline == self.writer.timeline.timeline() { Ok(()) } else { Err(WriteError::Rewound) }
     }
 
     fn needs_zeros(&self, page: PageId) -> bool {
@@ -494,7 +496,7 @@ impl std::fmt::Debug for Mtr {
 }
 
 /// Copies a remembered error, which is not `Clone` because it can hold an I/O error.
-fn copy_error(e: &WriteError) -> WriteError {
+pub(crate) fn copy_error(e: &WriteError) -> WriteError {
     match e {
         WriteError::ImageLength { page, len, page_size } => {
             WriteError::ImageLength { page: *page, len: *len, page_size: *page_size }
@@ -508,6 +510,9 @@ fn copy_error(e: &WriteError) -> WriteError {
         WriteError::RootPage => WriteError::RootPage,
         WriteError::Rewound => WriteError::Rewound,
         WriteError::Forked => WriteError::Forked,
+        WriteError::Closed => WriteError::Closed,
+        WriteError::Moved => WriteError::Moved,
+        WriteError::ReadOnly(why) => WriteError::ReadOnly(why.clone()),
         other => WriteError::ReadOnly(other.to_string()),
     }
 }

@@ -16,6 +16,7 @@ use crate::store::tree::Stored;
 use crate::store::tree::blocks::Blocks;
 use crate::store::tree::pages::ReadPages;
 use crate::store::tree::staged_value::StagedPagesView;
+use crate::volume::mtr::copy_error;
 use crate::volume::view::View;
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -45,9 +46,8 @@ pub(crate) struct TxnSnapshot {
 /// A view, with a cache of what its readers have looked up. Cached items are never replaced, so threads share no lock.
 pub(crate) struct CachedView {
     pub view: View,
-    /// Whether a rewind has removed the staged pages that this view should contain. If so, reads fail: see
-    /// [`StagedPagesView::is_rewound`].
-    is_rewound: bool,
+    /// Reads fail with this error: see [`StagedPagesView::loss`].
+    loss: Option<Arc<WriteError>>,
     /// The catalog, and whether any table has a sorted run.
     catalog: OnceLock<Option<(Catalog, bool)>>,
     /// A cache of the sorted runs of the first few tables that were read in this state.
@@ -89,13 +89,13 @@ impl Deref for TxnSnapshot {
 
 impl TxnSnapshot {
     pub fn new(view: View) -> TxnSnapshot {
-        TxnSnapshot::of_staged(StagedPagesView { view, is_rewound: false })
+        TxnSnapshot::of_staged(StagedPagesView { view, loss: None })
     }
 
-    pub fn of_staged(StagedPagesView { view, is_rewound }: StagedPagesView) -> TxnSnapshot {
+    pub fn of_staged(StagedPagesView { view, loss }: StagedPagesView) -> TxnSnapshot {
         let state = CachedView {
             view,
-            is_rewound,
+            loss,
             catalog: OnceLock::new(),
             runs: OnceLock::new(),
             tables: Default::default(),
@@ -258,8 +258,8 @@ impl ReadPages for TxnSnapshot {
     }
 
     fn read(&self, page: PageId) -> Result<Bytes, StoreError> {
-        if self.is_rewound {
-            return Err(WriteError::Rewound.into());
+        if let Some(loss) = &self.loss {
+            return Err(copy_error(loss).into());
         }
         let read = self.view.read(page)?;
         if let Some(seen) = &self.seen {

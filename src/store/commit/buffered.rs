@@ -15,7 +15,7 @@ use crate::store::error::StoreError;
 use crate::store::locks::journals::Admission;
 use crate::store::locks::state::CommitState;
 use crate::store::locks::turns::{HeldTurn, TableScope};
-use crate::store::tree::edit::{of_commit, unless_rewound};
+use crate::store::tree::edit::{of_commit, unless_outdated};
 use crate::volume::commit::PageCommit;
 use crate::volume::mtr::Mtr;
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ impl StoreCommitter {
         let mtr = self.volume.begin();
         loop {
             let mut state = self.locks.lock_commits(&mtr)?;
-            let known = state.table(&self.volume, table).map_err(|e| unless_rewound(e, &mtr))?;
+            let known = state.table(&self.volume, table).map_err(|e| unless_outdated(e, &mtr))?;
             let Some(known) = known else { return Ok(None) };
             if !is_ready(&known.entry.types)? {
                 return Ok(None);
@@ -58,7 +58,7 @@ impl StoreCommitter {
             let batch = &mut JournalBatch::default();
             batch.push(JournalEntry::change(number, key, value));
             let commit = JournalCommit { batch, mtr: &mtr, seen: &BTreeMap::new(), txn: None };
-            match self.append_entries(state, commit).map_err(|e| unless_rewound(e, &mtr))? {
+            match self.append_entries(state, commit).map_err(|e| unless_outdated(e, &mtr))? {
                 CommitStep::Done(commit) => return Ok(Some(self.send(commit))),
                 CommitStep::Retry => (),
                 _ => return Ok(None),

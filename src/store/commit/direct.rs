@@ -15,7 +15,7 @@ use crate::store::commit::{CommitStep, HIDING_MAX, StoreCommitter};
 use crate::store::error::StoreError;
 use crate::store::locks::state::{CommitState, LongCommit};
 use crate::store::locks::turns::{HeldTurn, TableScope, TurnKind};
-use crate::store::tree::edit::{Edit, of_commit, unless_rewound};
+use crate::store::tree::edit::{Edit, of_commit, unless_outdated};
 use crate::volume::commit::PageCommit;
 use crate::volume::mtr::Mtr;
 use std::collections::BTreeMap;
@@ -73,7 +73,7 @@ impl StoreCommitter {
                 Err(e) => {
                     drop(locks);
                     if !e.is_full() || !self.merger.try_gain_space(steps) {
-                        return Err(unless_rewound(e, base.1));
+                        return Err(unless_outdated(e, base.1));
                     }
                 }
             }

@@ -51,7 +51,7 @@ use crate::store::locks::StoreLocks;
 use crate::store::locks::state::CommitState;
 use crate::store::locks::turns::{HeldTurn, TurnKind};
 use crate::store::transaction::staged::Stager;
-use crate::store::tree::edit::unless_rewound;
+use crate::store::tree::edit::unless_outdated;
 use crate::volume::Volume;
 use crate::volume::commit::PageCommit;
 use std::sync::Arc;
@@ -217,7 +217,7 @@ impl StoreCommitter {
                     self.merger.note_removal();
                     retries = SpaceRetries::default();
                 }
-                Err(e) => return Err(unless_rewound(e, &set.mtr)),
+                Err(e) => return Err(unless_outdated(e, &set.mtr)),
             }
         }
     }

@@ -17,7 +17,7 @@ use crate::store::error::StoreError;
 use crate::store::locks::StoreLocks;
 use crate::store::transaction::budget::TxnBudget;
 use crate::store::tree::blocks::Blocks;
-use crate::store::tree::edit::{Edit, of_commit, unless_rewound};
+use crate::store::tree::edit::{Edit, of_commit, unless_outdated};
 use crate::store::tree::pages::{PagesMut, ReadPages};
 use crate::store::tree::staged_value::{PageOwner, StagedPagesView};
 use crate::volume::Volume;
@@ -148,9 +148,9 @@ impl Stager {
     }
 
     pub fn view(&self, timeline: u64) -> StagedPagesView {
-        // Take the view before reading the number of rewinds, so that a rewind between the two is detected.
+        // Take the view first, so that a rewind or the writer's end between the two steps is detected.
         let view = self.volume.newest();
-        StagedPagesView { view, is_rewound: self.volume.begin().timeline() != timeline }
+        StagedPagesView { view, loss: self.volume.begin().check_log_kept(timeline).err().map(Arc::new) }
     }
 
     /// Starts a set of staged pages. The caller holds no lock, and `mtr` is called under the tree lock.
@@ -167,7 +167,7 @@ impl Stager {
         // them as abandoned.
         self.freeing.keep_staged(first);
         let staged = StagedPages { stager: self.lifetime.pin(self), catalog, mtr, first, last: first, used: IDS_AT };
-        catalog.begin_staging(&mut edit, first).map_err(|e| unless_rewound(e, &staged.mtr))?;
+        catalog.begin_staging(&mut edit, first).map_err(|e| unless_outdated(e, &staged.mtr))?;
         self.append(edit.finish())?;
         Ok(staged)
     }
@@ -223,7 +223,7 @@ impl TxnStager {
     pub fn new_table_number(&self) -> Result<u32, StoreError> {
         let _trees = self.stager.locks.lock_trees()?;
         let mut edit = Edit::new(self.volume(), self.mtr.again());
-        let number = self.catalog.new_number(&mut edit).map_err(|e| unless_rewound(e, &self.mtr))?;
+        let number = self.catalog.new_number(&mut edit).map_err(|e| unless_outdated(e, &self.mtr))?;
         self.stager.append(edit.finish())?;
         Ok(number)
     }
@@ -322,7 +322,7 @@ impl StagedPages {
         let (new, _) = edit.new_and_changed();
         let listed = new.into_iter().try_for_each(|page| self.add_to_list(&mut edit, page));
         let appended =
-            listed.map_err(|e| unless_rewound(e, &self.mtr)).and_then(|()| self.stager.append(edit.finish()));
+            listed.map_err(|e| unless_outdated(e, &self.mtr)).and_then(|()| self.stager.append(edit.finish()));
         if appended.is_err() {
             (self.last, self.used) = before;
         }
@@ -345,7 +345,7 @@ impl StagedPages {
     pub fn make<R>(&mut self, make: impl FnOnce(&mut Edit) -> Result<R, StoreError>) -> Result<R, StoreError> {
         self.mtr.check_timeline()?;
         let mut edit = self.edit();
-        let made = make(&mut edit).map_err(|e| unless_rewound(e, &self.mtr))?;
+        let made = make(&mut edit).map_err(|e| unless_outdated(e, &self.mtr))?;
         self.append_edit(edit)?;
         self.stager.payer.pay_if_due();
         Ok(made)

@@ -220,10 +220,10 @@ pub(crate) fn of_commit(e: WriteError) -> StoreError {
     }
 }
 
-/// Replaces a damage error with `Rewound` if a rewind since the MTR began may have caused it. Pages that a rewind
-/// removed or replaced look damaged.
-pub(crate) fn unless_rewound(e: StoreError, mtr: &Mtr) -> StoreError {
-    if e.kind() == ErrorKind::Damaged && mtr.may_have_read_rewound_pages() { WriteError::Rewound.into() } else { e }
+/// Replaces a damage error if a rewind since the MTR began, or the writer's end, may have caused it. The pages that these
+/// take away look damaged.
+pub(crate) fn unless_outdated(e: StoreError, mtr: &Mtr) -> StoreError {
+    if e.kind() == ErrorKind::Damaged { mtr.check_log_kept(mtr.timeline()).map_or_else(Into::into, |()| e) } else { e }
 }
 
 impl ReadPages for Edit {

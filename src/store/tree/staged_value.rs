@@ -1,5 +1,6 @@
 //! Values whose pages are written before the commit that puts them into a tree.
 
+use crate::error::WriteError;
 use crate::store::error::StoreError;
 use crate::store::tree::blocks::Blocks;
 use crate::store::tree::edit::Edit;
@@ -25,8 +26,8 @@ impl StagedValue {
 #[derive(Clone)]
 pub(crate) struct StagedPagesView {
     pub view: View,
-    /// Whether a rewind has removed the staged pages. Their ids may then have been reused.
-    pub is_rewound: bool,
+    /// Why the state may lack the staged pages: a rewind has removed them, or the writer has ended before they were durable.
+    pub loss: Option<Arc<WriteError>>,
 }
 
 /// Owns the staged pages of a long value until a commit puts the value into a tree.
