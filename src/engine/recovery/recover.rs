@@ -371,7 +371,9 @@ fn scan_log<F: Fleet>(
     let mut changes = Vec::new();
     let mut from = redo;
     let mut scanner = Scanner::new(fleet, survey);
-    scanner.has_followed_vdl = followed.is_some();
+    // A follower knows the highest VDL. A standby's groups carry the VDLs of its primary, and it writes many at once, so
+    // after a power cut one of them proves nothing about the others (I78, see the protocol page).
+    scanner.ignores_later_vdls = followed.is_some() || survey.upstream().is_some_and(|upstream| upstream.follows);
     if let Some(known) = followed.and_then(|w| w.read.as_ref()).filter(|known| (known.from..=known.to).contains(&redo))
     {
         changes = known.changes.clone();

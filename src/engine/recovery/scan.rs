@@ -48,9 +48,8 @@ pub struct Scanner<'a, F> {
     pub bytes_read: u64,
     /// The lowest and highest timestamps of the commits that were found.
     pub stamps: (u64, u64),
-    /// True if the highest proven VDL was read from the log tail that the last writer shared with its members. No
-    /// record can then prove a higher VDL.
-    pub has_followed_vdl: bool,
+    /// True if no record beyond the first missing group can prove that this group was durable.
+    pub ignores_later_vdls: bool,
 }
 
 /// A record that a scan has found: either a manifest, or a page change that the replay puts into the overlay.
@@ -103,7 +102,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
             last_source,
             bytes_read: 0,
             stamps: NO_STAMPS,
-            has_followed_vdl: false,
+            ignores_later_vdls: false,
         }
     }
 
@@ -184,7 +183,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
     /// a higher VDL, even if a group is damaged. Fails if a slot has a group of a newer epoch.
     fn scan_beyond(&mut self, history: &EpochHistory, end: Lsn, seen: &mut FoundGroups) -> Result<(), OpenError> {
         let open = history.last();
-        if self.has_followed_vdl {
+        if self.ignores_later_vdls {
             let after_close = end.ceil(self.geometry.block());
             return self.check_no_successor(open.epoch, [after_close, reach(end), reach(end) + format::EXTENT]);
         }
