@@ -106,6 +106,8 @@ pub fn run(ctx: &Context, arguments: &NodeArguments) -> Result<(), CliError> {
     }
     if let Some(url) = &arguments.backup {
         let backup = Backup::to(Bucket::url(url).map_err(CliError::usage)?).rpo(super::RPO);
+        // A directory takes unencrypted pages by default, and an object store does not.
+        let backup = backup.plain(ctx.key_files.is_empty() && !url.starts_with("file://"));
         options = options.backup(match arguments.lease {
             Some(lease) => backup.synchronous(lease),
             None => backup,
