@@ -57,7 +57,7 @@ impl LeaseLoss {
         !matches!(self, Self::Bucket | Self::Paused | Self::Copies)
     }
 
-    /// `None` for a loss that is no fault.
+    /// `None` for a loss that is not a fault.
     pub fn condition(self) -> Option<Condition> {
         let action = match self {
             Self::Bucket => return Some(Condition::new(ConditionKind::BucketAway, self)),

@@ -3,7 +3,7 @@
 //! A follower has no threads. Its caller supplies the epoch history and how far the log is acknowledged. The follower
 //! reads the groups from the shared log tail or from the slots, and verifies each one.
 //!
-//! What it shows is safe for three reasons (I69, see the protocol page):
+//! The states that it shows are safe for three reasons (I69, see the protocol page):
 //!
 //! - It shows only whole MTRs that are proven durable, so every later opener keeps them.
 //! - It follows an epoch only as far as that epoch's end can no longer change. A new history must keep all that was

@@ -76,7 +76,7 @@ pub struct Vacancy {
     pub has_all_commits: bool,
 }
 
-/// What a standby knows of the primary.
+/// The state of the primary, as far as a standby can tell.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PrimaryState {
     /// There is one, or a standby may still be taking over.

@@ -138,7 +138,7 @@ impl<'a> StandbySite<'a> {
             let is_replaced = problem.is_some()
                 && (problem != self.status.problem || is_due(&mut checked, PERIOD))
                 && site_role::why_not_primary(&settings::health(&owner.ctx, &owner.path)?).is_some();
-            // A site that was replaced while it was down becomes a standby, which is no problem.
+            // A site that was replaced while it was down becomes a standby, so this is not reported.
             self.status.problem = problem.filter(|_| !is_replaced);
             if is_replaced || self.next_message().is_none() {
                 member.leave().unwrap_or_else(warn);
