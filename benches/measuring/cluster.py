@@ -220,6 +220,7 @@ def show(results: Any, sizes: Sizes) -> Table:
     for past in results["past"]:
         rows.append(row(f"first response with `--at`, {number(past['bytes'] / 1e6)} MB database, s", past["seconds"]))
     text = (
+        "**Failover and repair:** results are medians. "
         f"PostgreSQL {results['version']} runs pgbench at scale {sizes['scale']} without TLS, in {sizes['rounds']} rounds. Its times "
         f"include starting `psql`. Past states and kills follow a checkpoint, and kills also {sizes['seconds']} s of load from "
         f"{CLIENTS} clients; more log takes longer to recover."
@@ -269,5 +270,6 @@ CLUSTER = Subject(
     sizes={"rounds": (5, 1), "seconds": (3, 1), "scale": (7, 1), "large": (100, 2)},
     seconds=160,
     group="failures",
+    is_detail=True,
     needs=("root", "fuse", "postgres"),
 )

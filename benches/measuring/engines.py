@@ -98,6 +98,9 @@ def table(results: Any, labels: dict[str, str], text: str) -> Table:
 
 def show_short(results: Any, sizes: Sizes) -> Table:
     text = (
+        "**Engines on one disk:** quorate writes six copies, and the other engines one. The *floor* only writes the same bytes to six "
+        "files and waits for four. All commits are durable. The engines are not tuned, which slows RocksDB's commits, and the others' "
+        "cold reads gain from kernel read-ahead. quorate loads with `Store::load`. Short rounds hide merges. "
         f"Versions: {', '.join(results['versions'].values())}. Medians of {sizes['rounds']} rounds of {sizes['seconds']} s. "
         f"Values have 100 bytes. Large ones have 16 KiB, and total {sizes['data-mib']} MiB."
     )
@@ -135,6 +138,7 @@ ENGINES = Subject(
     sizes={"rounds": (3, 1), "seconds": (0.5, 0.05), "data-mib": (32, 2)},
     seconds=260,
     group=GROUP,
+    is_detail=True,
     needs=("rocksdb",),
     package="peers",
 )
@@ -145,6 +149,7 @@ LARGE_TABLES = Subject(
     sizes={"rounds": (3, 1), "seconds": (0.5, 0.05), "entries": (1_000_000, 20_000), "settle": (2, 0)},
     seconds=250,
     group=GROUP,
+    is_detail=True,
     needs=("rocksdb",),
     package="peers",
 )

@@ -141,6 +141,7 @@ MEMBERS = Subject(
     sizes={"rounds": (5, 1), "pause": (10, 1)},
     seconds=95,
     group="failures",
+    is_detail=True,
     needs=FILE_SYSTEMS,
 )
 REPAIR = Subject(
@@ -150,6 +151,7 @@ REPAIR = Subject(
     sizes={"mib": (768, 256), "rounds": (3, 1), "seconds": (1, 1)},
     seconds=80,
     group="failures",
+    is_detail=True,
 )
 SLOTS = Subject(
     "slots",

@@ -60,12 +60,19 @@ def show(results: Any, sizes: Sizes) -> Table:
 
     rows = [[label.format(**sizes), *(cell(results[engine][name], unit) for engine in ENGINES)] for name, (label, unit) in FIGURES.items()]
     text = (
-        "Each figure is what the engine adds to a program, with default options and features. The read is from the store with 1 MB, "
-        f"and is the median of {sizes['rounds']} runs."
+        "**A small store:** each figure is what the engine adds to a program, with default options and features. The read is from the "
+        f"store with 1 MB, and is the median of {sizes['rounds']} runs."
     )
     return Table(text, ["Cost", *ENGINES], rows)
 
 
 SMALL = Subject(
-    "small", measure, show, sizes={"rounds": (15, 1), "stores": (100, 2)}, seconds=40, needs=("rocksdb", "strip"), package="peers"
+    "small",
+    measure,
+    show,
+    sizes={"rounds": (15, 1), "stores": (100, 2)},
+    seconds=40,
+    is_detail=True,
+    needs=("rocksdb", "strip"),
+    package="peers",
 )

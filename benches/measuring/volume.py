@@ -38,7 +38,7 @@ def show_options(results: Any, sizes: Sizes) -> Table:
         rounds = list(zip(results[f"{work} {flag}"], results[work], strict=True))
         rows.append([label, *(median(one[key] / usual[key] for one, usual in rounds) for key in ["p50_us", "cpu_us"])])
     text = (
-        "Each row changes one option, and times are relative to the defaults of a plain `Volume`. "
+        "**Options:** each row changes one option, and times are relative to the defaults of a plain `Volume`. "
         f"Medians of {sizes['rounds']} rounds of {sizes['seconds'] / 2:g} s."
     )
     return Table(text, ["Option and workload", "Latency, p50", "CPU time"], rows)
@@ -87,6 +87,6 @@ def show_churn(results: Any, _: Sizes) -> Table:
     return Table(text, ["Measurement", "Result"], rows)
 
 
-OPTIONS = Subject("options", measure_options, show_options, sizes={"rounds": (3, 1), "seconds": (2, 1)}, seconds=65)
+OPTIONS = Subject("options", measure_options, show_options, sizes={"rounds": (3, 1), "seconds": (2, 1)}, seconds=65, is_detail=True)
 ENCRYPTION = Subject("encryption", measure_encryption, show_encryption, sizes={"rounds": (4, 1)}, seconds=25, is_detail=True)
 CHURN = Subject("churn", measure_churn, show_churn, sizes={"minutes": (1.0, 0.3)}, seconds=65, is_detail=True)
