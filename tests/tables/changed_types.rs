@@ -194,6 +194,40 @@ fn json_types_that_list_no_fields_work_and_are_checked_by_examples() {
     assert_eq!(safe, [OK; 9]);
 }
 
+#[test]
+fn an_untagged_enum_inside_a_buffered_part_may_only_grow_at_its_end() {
+    types! {
+        #[serde(untagged)] enum Id { Number(u8), Text(String) }
+        #[serde(untagged)] enum Longer { Number(u32), Text(String), Real(f64) }
+        #[serde(untagged)] enum Shadowed { Real(f64), Number(u8), Text(String) }
+        struct Item<T> { name: String, sibling: Id, id: T }
+        struct Flat<T> { n: u8, #[serde(flatten)] rest: Item<T> }
+        struct Extra<T> { n: u8, #[serde(flatten)] rest: BTreeMap<String, T> }
+        #[serde(tag = "t")] enum Tagged<T> { Empty, Other { id: Id }, Full { id: T } }
+        #[serde(tag = "t", content = "c")] enum Content<T> { Empty, Other(Id), Full(T) }
+        enum Outer<T> { Empty, Full(BTreeMap<u32, T>) }
+        #[serde(tag = "t")] enum Tree<T> { Leaf { id: T }, Branch { children: Vec<Tree<T>> } }
+    }
+    macro_rules! around {
+        ($($type:ty: $field:literal;)*) => {$({
+            type Around<T> = $type;
+            let [shadowed, longer] = [(); 2].map(|()| Store::temporary().unwrap());
+            assert_eq!(change::<Json<Around<Id>>, Json<Around<Shadowed>>>(&shadowed), $field);
+            assert_eq!(change::<Json<Around<Id>>, Json<Around<Longer>>>(&longer), OK, $field);
+        })*};
+    }
+    around! {
+        Flat<T>: "value.id::u8";
+        Extra<T>: "value.1::u8";
+        Tagged<T>: "value.id::u8";
+        Content<T>: "value.c::u8";
+        Tagged<Option<Vec<Item<T>>>>: "value.id.0.id::u8";
+        Flat<BTreeMap<String, Option<T>>>: "value.id.1::u8";
+        Outer<Tagged<T>>: "value.Full.1.id::u8";
+        Tree<T>: "value.id::u8";
+    }
+}
+
 /// Stores `json` as an `Old`, and reads it as a `New`. Returns the value, or the error of opening or of reading.
 fn reread<Old, New>(json: &str) -> Result<String, String>
 where

@@ -10,6 +10,7 @@ mod opaque;
 #[cfg(test)]
 mod tests;
 mod trace;
+mod untagged;
 mod walker;
 
 pub use trace::SerdeType;

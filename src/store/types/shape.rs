@@ -48,6 +48,14 @@ pub(crate) struct ShapeExample {
     pub json: Json,
     /// The JSON pointers of those fields.
     pub fields: Vec<String>,
+    /// The JSON pointers of its `untagged` enums, each with what the variants expect.
+    pub untagged: Vec<(String, Vec<String>)>,
+}
+
+impl ShapeExample {
+    fn findings(&self) -> impl PartialEq {
+        (&self.fields, &self.untagged)
+    }
 }
 
 /// Why stored values would not read as they were meant.
@@ -71,7 +79,7 @@ impl ShapeChange {
 #[derive(Default)]
 pub(crate) struct ShapeVersions(pub Vec<Vec<Shape>>);
 
-type ShapeFields = (Vec<(String, Vec<(Vec<String>, usize)>)>, Vec<(Json, Vec<String>)>);
+type ShapeFields = (Vec<(String, Vec<(Vec<String>, usize)>)>, Vec<(Json, Vec<String>, Vec<(String, Vec<String>)>)>);
 
 impl ShapeVersions {
     /// Parses the result of [`text`](Self::text).
@@ -80,7 +88,8 @@ impl ShapeVersions {
             let part = |(names, node)| ShapePart { names, node, is_required: false };
             let node = |(kind, parts): (_, Vec<_>)| ShapeNode { kind, parts: parts.into_iter().map(part).collect() };
             let nodes: Vec<_> = nodes.into_iter().map(node).collect();
-            let examples = examples.into_iter().map(|(json, fields)| ShapeExample { json, fields }).collect();
+            let examples =
+                examples.into_iter().map(|(json, fields, untagged)| ShapeExample { json, fields, untagged }).collect();
             let is_closed = nodes.iter().flat_map(|node| &node.parts).all(|part| part.node < nodes.len());
             (is_closed && !nodes.is_empty()).then_some(Shape { nodes, examples, opaque: HashSet::new() })
         };
@@ -94,7 +103,9 @@ impl ShapeVersions {
             let parts =
                 |node: &ShapeNode| Vec::from_iter(node.parts.iter().map(|part| (part.names.clone(), part.node)));
             let nodes = Vec::from_iter(shape.nodes.iter().map(|node| (&node.kind, parts(node))));
-            let examples = Vec::from_iter(shape.examples.iter().map(|example| (&example.json, &example.fields)));
+            let examples = Vec::from_iter(
+                shape.examples.iter().map(|example| (&example.json, &example.fields, &example.untagged)),
+            );
             serde_json::json!([nodes, examples])
         };
         let mut text = String::new();
@@ -112,7 +123,8 @@ impl ShapeVersions {
     pub fn add(&mut self, version: Vec<Shape>) -> bool {
         // The values of examples do not count, because a default may be the present time.
         let is_same = |(a, b): (&Shape, &Shape)| {
-            a.nodes == b.nodes && a.examples.iter().map(|e| &e.fields).eq(b.examples.iter().map(|e| &e.fields))
+            a.nodes == b.nodes
+                && a.examples.iter().map(ShapeExample::findings).eq(b.examples.iter().map(ShapeExample::findings))
         };
         let is_known =
             self.0.iter().any(|known| known.len() == version.len() && known.iter().zip(&version).all(is_same));
@@ -170,14 +182,7 @@ impl ShapePair<'_> {
         match (old.kind.as_str(), new.kind.as_str()) {
             // The parts are the variants of an enum with a `tag`.
             (ANY, ANY) if !new.parts.is_empty() => self.by_name(old, new, &field),
-            (UNTAGGED, UNTAGGED) => {
-                by_position(old, new, &field).map_err(|ShapeChange { field, change }| ShapeChange {
-                    field,
-                    change: format!(
-                        "{change}: an `untagged` enum may only gain variants at its end, and of other types"
-                    ),
-                })
-            }
+            (UNTAGGED, UNTAGGED) => untagged_by_position(old, new, &field),
             (ANY | UNTAGGED | FREE, _) | (_, ANY | UNTAGGED | FREE) => Ok(Vec::new()),
             ("struct", "struct") | ("enum", "enum") if is_json => self.by_name(old, new, &field),
             ("struct" | "tuple", "struct" | "tuple") if !is_json => by_position(old, new, &field),
@@ -226,6 +231,31 @@ impl ShapePair<'_> {
             }),
         }
     }
+}
+
+/// The parts of an `untagged` enum whose variants expect these things. A value reads as the first variant that accepts it.
+/// Of those that expect the same, the last gets the plain name, because any earlier one may take its values.
+#[cfg(feature = "serde")]
+pub(crate) fn untagged_parts(expected: &[String], node: usize) -> Vec<ShapePart> {
+    let part = |(n, own): (usize, &String)| {
+        let later = expected[n + 1..].iter().filter(|other| *other == own).count();
+        ShapePart { names: vec![format!("{own}{}", "'".repeat(later))], node, is_required: false }
+    };
+    expected.iter().enumerate().map(part).collect()
+}
+
+/// Compares two `untagged` enums by what their variants expect.
+#[cfg(feature = "serde")]
+pub(crate) fn check_untagged(old: &[String], new: &[String], field: &str) -> Result<(), ShapeChange> {
+    let [old, new] = [old, new].map(|expected| ShapeNode { kind: UNTAGGED.into(), parts: untagged_parts(expected, 0) });
+    untagged_by_position(&old, &new, field).map(drop)
+}
+
+fn untagged_by_position(old: &ShapeNode, new: &ShapeNode, field: &str) -> Result<Vec<NodePair>, ShapeChange> {
+    by_position(old, new, field).map_err(|ShapeChange { field, change }| ShapeChange {
+        field,
+        change: format!("{change}: an `untagged` enum may only gain variants at its end, and of other types"),
+    })
 }
 
 /// Pairs parts that are identified by their order. They may be renamed, but a name must not move.

@@ -4,10 +4,10 @@
 //! made-up values, such as a UUID or a URL, hides no other field.
 
 use super::opaque::{OpaqueParts, path_of};
-use super::walker::{AskedType, Guess, PathStep, WalkGoal, Walks};
-use super::{SerdeFormat, fingerprint};
+use super::walker::{AskedType, Guess, PathStep, WalkGoal, Walks, expectations};
+use super::{SerdeFormat, fingerprint, untagged};
 use crate::store::types::shape::{
-    ANY, FREE, Shape, ShapeChange, ShapeExample, ShapeNode, ShapePart, ShapeVersions, UNTAGGED,
+    ANY, FREE, Shape, ShapeChange, ShapeExample, ShapeNode, ShapePart, ShapeVersions, UNTAGGED, untagged_parts,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -36,6 +36,7 @@ pub struct SerdeType {
     reread: Reread,
     /// Whether the value that is read from some JSON may have fields that it does not write.
     may_omit_fields: fn(&Json) -> bool,
+    check_untagged: fn(&ShapeExample) -> Result<(), ShapeChange>,
     id: TypeId,
 }
 
@@ -45,7 +46,13 @@ impl SerdeType {
             SerdeFormat::Json => |finds_required| Tracer::<T>::trace(true, finds_required),
             SerdeFormat::Postcard => |_| Tracer::<T>::trace(false, false),
         };
-        SerdeType { trace, reread: reread::<T>, may_omit_fields: may_omit_fields::<T>, id: TypeId::of::<T>() }
+        SerdeType {
+            trace,
+            reread: reread::<T>,
+            may_omit_fields: may_omit_fields::<T>,
+            check_untagged: untagged::check::<T>,
+            id: TypeId::of::<T>(),
+        }
     }
 
     /// Fails unless `types` read the values of all `versions`. Adds their shapes, and returns whether those are new.
@@ -60,6 +67,9 @@ impl SerdeType {
             for (each, old) in types.iter().zip(versions.0.last().into_iter().flatten()) {
                 old.examples.iter().try_for_each(|example| each.check(example))?;
             }
+            for (each, old) in versions.0.iter().flat_map(|version| types.iter().zip(version)) {
+                old.examples.iter().try_for_each(each.check_untagged)?;
+            }
         }
         for (n, (each, shape)) in types.iter().zip(shapes).enumerate() {
             if shape.nodes[0].kind == "Json" && !shape.opaque.is_empty() {
@@ -72,7 +82,7 @@ impl SerdeType {
     }
 
     /// Fails if the type ignores a field of the example, and has or may have a new one next to it.
-    fn check(&self, ShapeExample { json, fields }: &ShapeExample) -> Result<(), ShapeChange> {
+    fn check(&self, ShapeExample { json, fields, .. }: &ShapeExample) -> Result<(), ShapeChange> {
         let Some(now) = (self.reread)(json) else { return Ok(()) };
         for field in fields.iter().filter(|field| is_ignored(self.reread, json, field)) {
             let object = field.rsplit_once('/').map_or("", |(object, _)| object);
@@ -165,7 +175,8 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
                 tracer.shape.opaque.insert(node);
                 parts = if is_json { tracer.add_examples(node, asked, &path) } else { Vec::new() };
                 if is_json && asked.is_buffered() {
-                    (tracer.shape.nodes[node].kind, parts) = (UNTAGGED.into(), tracer.untagged_variants(node, &path));
+                    let expected = expectations(|| drop(tracer.walks.walk::<T>(&path, WalkGoal::Reject)));
+                    (tracer.shape.nodes[node].kind, parts) = (UNTAGGED.into(), untagged_parts(&expected, node));
                 }
             } else if asked.kind == "struct" && finds_required {
                 tracer.find_required(&mut parts, &path);
@@ -284,17 +295,6 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
         variants.iter().filter(|_| asked.kind == ANY).map(part).collect()
     }
 
-    /// A value reads as the first variant that accepts it, so their order matters. Of those that expect the same, the last
-    /// gets the plain name, because any earlier one may take its values.
-    fn untagged_variants(&mut self, node: usize, path: &[PathStep]) -> Vec<ShapePart> {
-        let expected = self.walks.untagged_variants::<T>(path);
-        let part = |(n, own): (usize, &String)| {
-            let later = expected[n + 1..].iter().filter(|other| *other == own).count();
-            ShapePart { names: vec![format!("{own}{}", "'".repeat(later))], node, is_required: false }
-        };
-        expected.iter().enumerate().map(part).collect()
-    }
-
     /// Adds an example of each variant, if `path` leads to the `content` of an enum, which follows its `tag`.
     fn add_examples_of_content(&mut self, path: &[PathStep]) -> Option<()> {
         let [above @ .., PathStep { position: 1, .. }] = path else { return None };
@@ -314,7 +314,7 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
     }
 
     fn add_example(&mut self, path: &[PathStep]) -> Option<()> {
-        if self.shape.examples.len() == EXAMPLES_MAX {
+        if self.shape.examples.len() >= EXAMPLES_MAX {
             return None;
         }
         let value = self.walks.walk::<T>(path, WalkGoal::Value).1?;
@@ -334,7 +334,8 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
         let mut fields = fields_in(json.pointer(&own)?, &own);
         fields.retain(|field| !is_ignored(reread::<T>, &json, field));
         fields.sort();
-        self.shape.examples.extend((!fields.is_empty()).then_some(ShapeExample { json, fields }));
+        self.shape.examples.extend(untagged::example::<T>(json.clone(), &own));
+        self.shape.examples.extend((!fields.is_empty()).then_some(ShapeExample { json, fields, untagged: Vec::new() }));
         Some(())
     }
 }

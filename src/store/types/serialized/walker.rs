@@ -11,7 +11,7 @@ use std::hash::BuildHasher;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// How often a walk is repeated with other guesses.
-const TRIES_MAX: usize = 256;
+pub(super) const TRIES_MAX: usize = 256;
 /// How deeply a made-up value may nest.
 const LEVELS_MAX: u32 = 16;
 /// Texts and lengths of bytes that common types accept: numbers, UUIDs, times, addresses and versions.
@@ -33,9 +33,21 @@ const BYTE_LENS: [usize; 4] = [16, 32, 12, 0];
 pub(super) type Names = &'static [&'static str];
 
 thread_local! {
-    /// Collects what was expected instead of a wrong value. An `untagged` enum drops the errors of its variants, so they
-    /// can only be seen when they are made.
+    /// Collects what was expected instead of the value of [`reject`]. An `untagged` enum drops the errors of its variants,
+    /// so they can only be seen when they are made.
     static EXPECTED: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
+}
+
+/// Passes a value that nothing accepts.
+pub(super) fn reject<'de, V: Visitor<'de>>(visitor: V) -> WalkResult<V::Value> {
+    let _ = EXPECTED.try_with(|list| list.replace(Some(Vec::new())));
+    visitor.visit_newtype_struct(BytesDeserializer::new(&[0xff]))
+}
+
+/// Runs `read`, and returns the expectation of each type that was offered the value of [`reject`].
+pub(super) fn expectations(read: impl FnOnce()) -> Vec<String> {
+    read();
+    EXPECTED.try_with(RefCell::take).ok().flatten().unwrap_or_default()
 }
 
 /// Why a walk has ended without a value.
@@ -52,9 +64,11 @@ impl de::Error for WalkEnd {
         WalkEnd::Other
     }
 
-    fn invalid_type(_: de::Unexpected<'_>, expected: &dyn de::Expected) -> WalkEnd {
-        // The list is gone while the thread exits.
-        let _ = EXPECTED.try_with(|list| list.borrow_mut().as_mut().map(|list| list.push(expected.to_string())));
+    fn invalid_type(found: de::Unexpected<'_>, expected: &dyn de::Expected) -> WalkEnd {
+        if matches!(found, de::Unexpected::NewtypeStruct | de::Unexpected::Bytes([0xff])) {
+            // The list is gone while the thread exits.
+            let _ = EXPECTED.try_with(|list| list.borrow_mut().as_mut().map(|list| list.push(expected.to_string())));
+        }
         WalkEnd::Other
     }
 
@@ -156,12 +170,6 @@ impl Walks {
         (self.findings.get(), None)
     }
 
-    /// What each variant of the `untagged` enum at the end of `path` expects. Empty for another type.
-    pub fn untagged_variants<T: DeserializeOwned>(&mut self, path: &[PathStep]) -> Vec<String> {
-        self.walk::<T>(path, WalkGoal::Reject);
-        EXPECTED.try_with(RefCell::take).ok().flatten().unwrap_or_default()
-    }
-
     fn guess<V>(&self) -> Guess {
         self.last.set(Some(type_name::<V>()));
         self.guesses.borrow().get(type_name::<V>()).cloned().unwrap_or_default()
@@ -184,7 +192,7 @@ pub(super) struct Guess {
 }
 
 impl Guess {
-    fn improve(&mut self, end: WalkEnd) {
+    pub fn improve(&mut self, end: WalkEnd) {
         match (end, self.fields.last_mut()) {
             (WalkEnd::MissingField(name), _) => drop(self.add(name)),
             (_, Some((_, last))) => last.improve(end),
@@ -374,8 +382,7 @@ impl<'de> Deserializer<'de> for Walker<'_> {
         self.enter(ANY, type_name::<V>(), &[], 0)?;
         if let (Some([]), WalkGoal::Reject) = (self.path, &self.walks.goal) {
             self.walks.note(|findings| findings.is_done = true);
-            let _ = EXPECTED.try_with(|list| list.replace(Some(Vec::new())));
-            return visitor.visit_newtype_struct(BytesDeserializer::new(&[0xff]));
+            return reject(visitor);
         }
         self.walks.guess::<V>().deserialize_any(visitor)
     }
