@@ -9,7 +9,6 @@ use crate::engine::remote::site_table::{self, SiteRecord, Sites};
 use crate::engine::seal::cipher;
 use crate::engine::seal::keyring::Keyring;
 use crate::engine::shipping::BackupResult;
-use crate::engine::shipping::home::Kinship;
 use crate::error::{ErrorKind, OpenError};
 use crate::health::Health;
 use crate::health::KeyUse;
@@ -135,9 +134,7 @@ impl Sites {
         let volume = own.volume;
         // A copy of the primary's files has the same identity, but does not speak for it.
         let home = Home::of(&[0, 1, 2].map(|az| own.azs.get(az).map(|az| az.path.clone()).unwrap_or_default()));
-        if log::newest_lineage(&Calls(bucket.clone()))?
-            .is_some_and(|lineage| home.kinship(&lineage.home) == Kinship::Copy)
-        {
+        if log::newest_lineage(&Calls(bucket.clone()))?.is_some_and(|lineage| home.is_copy_of(&lineage.home)) {
             return Ok(());
         }
         change(bucket, |table| {

@@ -96,11 +96,16 @@ fn a_renamed_original_keeps_its_backup_from_a_copy() {
     write_shipped(&original, 1);
     original.close().unwrap();
     common::copy(&site.dir("a"), &site.dir("copy"));
-    for (from, to) in [("a", "renamed"), ("renamed", "far/away")] {
+    let away = "far/".repeat(20) + "away";
+    (0..1100).for_each(|n| std::fs::create_dir_all(site.dir("far").join(n.to_string())).unwrap());
+    std::fs::create_dir_all(site.dir(&"far/".repeat(20))).unwrap();
+    for (from, to) in [("a", "renamed"), ("renamed", &away)] {
         std::fs::rename(site.dir(from), site.dir(to)).unwrap();
-        assert!(matches!(refusal(&site.open("copy", backup())), Some(RemoteError::Copied { .. })), "{to}");
+        let copy = site.open("copy", backup());
+        until(|| refusal(&copy).is_some());
+        assert!(matches!(refusal(&copy), Some(RemoteError::Copied { .. })), "{to}");
     }
-    let original = site.open("far/away", backup());
+    let original = site.open(&away, backup());
     write_shipped(&original, 2);
     original.close().unwrap();
     assert_eq!(newest(&site), 2);

@@ -89,17 +89,27 @@ impl Claimant<'_> {
         let mut found = FoundBackup::of(&lineage);
         self.admit(Some(&found))?;
         let is_mine = lineage.geometry.volume == self.own.geometry().volume;
+        let mut vacated = None;
         if is_mine {
             let kinship = self.home.kinship(&lineage.home);
             found.original = (kinship == Kinship::Copy).then(|| lineage.home.name());
             // A synchronous volume has watched the lease before it was opened.
-            found.may_be_twin = kinship == Kinship::ItselfOrTwin && lineage.lease.is_none();
+            found.may_be_twin =
+                matches!(kinship, Kinship::ItselfOrTwin | Kinship::MovedOrCopy) && lineage.lease.is_none();
+            // A fork is shipped only after its root was admitted, and the owner is asked only after the search.
+            let is_settled = adopt || self.rights.is_owner_silent || lineage.geometry.is_fork;
+            vacated = (kinship == Kinship::MovedOrCopy && !is_settled).then(|| lineage.home.clone());
             seeded_bug!(CopyUnnoticed: found.original = None);
         } else {
             found.replaced_at = self.replaced_at(&lineage)?;
         }
         self.admit(Some(&found))?;
-        let admit = |overlap| self.admit(Some(&FoundBackup { overlap, ..found.clone() }));
+        let admit = |overlap| {
+            // The search is slow, so it is left out for a volume that is refused in any case.
+            let renamed = vacated.as_ref().filter(|home| matches!(overlap, Overlap::Whole { .. }) && !home.is_gone());
+            let original = renamed.map(Home::name).or(found.original.clone());
+            self.admit(Some(&FoundBackup { overlap, original, ..found.clone() }))
+        };
         let log = if anew && (is_mine || adopt) {
             let (log, damage) = RemoteLog::rescue(self.calls, lineage)?;
             // If the bucket's log is damaged, ship the whole volume again, and keep the states before the damage as a

@@ -115,7 +115,7 @@ fn check_bucket(azs: &Azs, newest: &Superblock, options: &Options) -> Result<(),
 /// After a reboot or a remount, the volume may be a copy of the owner's disks. Fails if the lease is still being renewed.
 fn check_no_twin(azs: &Azs, own: Geometry, calls: &Calls, lineage: &Lineage) -> Result<(), OpenError> {
     let Some(lease) = lineage.lease.filter(|_| lineage.geometry.volume == own.volume) else { return Ok(()) };
-    if Home::of(&azs.paths).kinship(&lineage.home) != Kinship::ItselfOrTwin {
+    if matches!(Home::of(&azs.paths).kinship(&lineage.home), Kinship::Itself | Kinship::Copy) {
         return Ok(());
     }
     seeded_bug!(LiveOwnerIgnored: return Ok(()));

@@ -1,25 +1,31 @@
 //! Finds out where a volume lives, and whether it is the owner of a backup or a copy of it. A move to another file system
 //! makes a copy too, and differs only in that the original is gone.
 
+use crate::base::clock;
 use crate::base::lsn::{Slot, format};
 use crate::base::printable::{PrintablePath, printable};
 use crate::engine::remote::home::Home;
-use crate::engine::slot::placement::{each_az, slot_path};
+use crate::engine::slot::placement::{each_az, in_time, slot_path};
 use crate::engine::slot::side::backup_files;
 use crate::engine::slot::side::dir::{HAS_BIRTH_TIME, identity};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-/// The most directories in which a renamed volume is looked for, below each directory above its former place.
-const SEARCHED_MAX: usize = 1000;
+/// The longest search for a renamed volume. After it, the volume counts as present.
+const SEARCH_MAX: Duration = Duration::from_secs(120);
+/// How long one call of the search may keep the disk's thread, whose callers take a longer call for a hung disk.
+const SEARCH_STEP: Duration = Duration::from_millis(100);
 
 /// The relation of a volume to the owner of a backup that has the same identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kinship {
     Itself,
-    /// The owner after a reboot or a move, or else a copy that looks the same. Only the bucket can tell which.
+    /// The owner after a reboot, or else a copy that looks the same. Only the bucket can tell which.
     ItselfOrTwin,
+    /// A copy whose original has left its place. If [`Home::is_gone`] too, then it counts as `ItselfOrTwin`.
+    MovedOrCopy,
     Copy,
 }
 
@@ -43,9 +49,35 @@ impl Home {
     pub fn kinship(&self, recorded: &Home) -> Kinship {
         match kinship(self, recorded) {
             Kinship::ItselfOrTwin if self.is_beside(recorded) => Kinship::Copy,
-            Kinship::Copy if self.host == recorded.host && recorded.is_vacated() => Kinship::ItselfOrTwin,
+            Kinship::Copy if self.host == recorded.host && recorded.is_vacated() => Kinship::MovedOrCopy,
             kinship => kinship,
         }
+    }
+
+    /// Whether the volume that lives here is a copy of the one that lived at `recorded`. It may search whole file systems.
+    pub fn is_copy_of(&self, recorded: &Home) -> bool {
+        let kinship = self.kinship(recorded);
+        kinship == Kinship::Copy || kinship == Kinship::MovedOrCopy && !recorded.is_gone()
+    }
+
+    /// Whether the volume that has vacated this home was deleted, and not renamed. A rename stays within one file system,
+    /// and nothing but a search of all its directories can tell. False if that search does not finish.
+    pub fn is_gone(&self) -> bool {
+        let (slots, deadline) = (first_slot_paths(&self.paths), clock::now() + SEARCH_MAX);
+        let first_of_device = |az: &usize| self.inodes[*az] != 0 && !self.devices[..*az].contains(&self.devices[*az]);
+        (0..3).filter(first_of_device).all(|az| {
+            let mut pending = Vec::from_iter(slots[az].ancestors().map(PathBuf::from));
+            pending.reverse();
+            let mut search =
+                SlotSearch { device: self.devices[az], inodes: self.inodes, former: slots[az].clone(), pending };
+            while !search.pending.is_empty() {
+                match in_time(&slots[az], move |_| Ok(search.step())) {
+                    Ok(Some(rest)) if clock::now() < deadline => search = rest,
+                    _ => return false,
+                }
+            }
+            true
+        })
     }
 
     /// Whether the volume has left this home, which is on this machine. Each of its file systems must still be mounted
@@ -60,7 +92,7 @@ impl Home {
             for above in slot.ancestors() {
                 match above.metadata() {
                     Err(e) if e.kind() != ErrorKind::NotFound => return false,
-                    Ok(meta) if device(&meta) == wanted.0 && is_below(above, slot, wanted) => return false,
+                    Ok(meta) if device(&meta) == wanted.0 && identity(&meta) == wanted.1 => return false,
                     found => is_mounted |= found.is_ok_and(|meta| device(&meta) == wanted.0),
                 }
             }
@@ -99,23 +131,32 @@ fn first_slots(paths: &[PathBuf; 3]) -> [(u64, u64); 3] {
     found.map(|meta| meta.flatten().map_or((0, 0), |meta| (device(&meta), identity(&meta))))
 }
 
-/// Looks for a renamed `slot`, by its device and identity, in the [`SEARCHED_MAX`] directories that are nearest to `top`.
-fn is_below(top: &Path, slot: &Path, wanted: (u64, u64)) -> bool {
-    let name = slot.file_name().unwrap_or_default();
-    let mut directories = vec![top.to_path_buf()];
-    for next in 0..SEARCHED_MAX {
-        let Some(directory) = directories.get(next).cloned() else { break };
-        if !directory.metadata().is_ok_and(|meta| device(&meta) == wanted.0) {
-            continue;
+/// A search of one file system for the directories of slots, nearest to their former place first.
+struct SlotSearch {
+    device: u64,
+    inodes: [u64; 3],
+    /// The directories above this path are pending from the start.
+    former: PathBuf,
+    pending: Vec<PathBuf>,
+}
+
+impl SlotSearch {
+    /// Searches on for a while. `None` if a slot is found. A directory that this account cannot list is passed over.
+    fn step(mut self) -> Option<SlotSearch> {
+        let begun = clock::now();
+        while clock::since(begun) < SEARCH_STEP
+            && let Some(directory) = self.pending.pop()
+        {
+            let Some(meta) = directory.metadata().ok().filter(|meta| device(meta) == self.device) else { continue };
+            if self.inodes.contains(&identity(&meta)) {
+                return None;
+            }
+            let entries = directory.read_dir().into_iter().flatten().flatten();
+            let inner = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+            self.pending.extend(inner.map(|entry| entry.path()).filter(|path| !self.former.starts_with(path)));
         }
-        if directory.join(name).metadata().is_ok_and(|meta| (device(&meta), identity(&meta)) == wanted) {
-            return true;
-        }
-        let entries = directory.read_dir().into_iter().flatten().flatten().take(SEARCHED_MAX);
-        let inner = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
-        directories.extend(inner.map(|entry| entry.path()).take(SEARCHED_MAX.saturating_sub(directories.len())));
+        Some(self)
     }
-    false
 }
 
 fn first_slot_paths(paths: &[PathBuf; 3]) -> [PathBuf; 3] {
@@ -144,7 +185,7 @@ fn kinship(own: &Home, recorded: &Home) -> Kinship {
 
 #[cfg(test)]
 mod tests {
-    use super::Kinship::{Copy, Itself, ItselfOrTwin};
+    use super::Kinship::{Copy, Itself, ItselfOrTwin, MovedOrCopy};
     use super::*;
 
     #[test]
@@ -163,8 +204,8 @@ mod tests {
         let like = || recorded.clone();
         let [a, b, c] = recorded.devices;
         for (story, recorded, expected) in [
-            ("a move", like(), ItselfOrTwin),
-            ("a move and a reboot", Home { boot: recorded.boot + 1, ..like() }, ItselfOrTwin),
+            ("a move", like(), MovedOrCopy),
+            ("a move and a reboot", Home { boot: recorded.boot + 1, ..like() }, MovedOrCopy),
             ("an unmounted or renumbered disk", Home { devices: [a, b, c + 12345], ..like() }, Copy),
             ("another machine", Home { host: "there".into(), ..like() }, Copy),
         ] {
