@@ -14,7 +14,8 @@ use crate::engine::reader::open_without_parent;
 use crate::engine::recovery::read_keys;
 use crate::engine::seal::family::ForkKey;
 use crate::engine::slot::placement::Azs;
-use crate::engine::slot::side::condition_files;
+use crate::engine::slot::side::{backup_files, condition_files};
+use crate::engine::writer::past::timeline::PagePause;
 use crate::error::{AskError, ErrorKind, ForkError, ForksLeft, HistoryError, KeyError, OpenError};
 use crate::health::condition::{Condition, ConditionKind};
 use crate::volume::Volume;
@@ -248,8 +249,23 @@ impl Volume {
         self.handle.writer.keys.is_in_family().then(|| ForksOf::new(azs))
     }
 
+    /// Before a volume gets its first key, lets the backup catch up with it. No page is appended until the result is dropped.
+    pub(in crate::volume) fn pause_for_first_key(&self) -> Result<Option<PagePause<'_>>, KeyError> {
+        let writer = &self.handle.writer;
+        if writer.key_store().list().is_some() || writer.geometry.is_fork {
+            return Ok(None);
+        }
+        // Without a control socket, the writer knows nothing of a backup that has begun since the open.
+        let stored = || Some(backup_files::read_note(&self.handle.azs()?.paths)?.bucket.clone());
+        let Some(bucket) = writer.backup.note().map(|note| note.bucket).or_else(stored) else { return Ok(None) };
+        let pause = writer.pause_until_shipped(self.backup_wait()).ok_or(KeyError::Unshipped { bucket })?;
+        // A fork may have been opened or created during that wait.
+        self.named_forks().map_or(Ok(()), |forks| forks.prepare_rekey(None, Duration::ZERO))?;
+        Ok(Some(pause))
+    }
+
     /// How long the volume's first key waits for the backup. Paused commits must not reach their own timeout meanwhile.
-    pub(in crate::volume) fn backup_wait(&self) -> Duration {
+    fn backup_wait(&self) -> Duration {
         let writer = &self.handle.writer;
         let runs = writer.backup.has_shipper() || self.handle.azs().is_some_and(condition_files::is_backup_running);
         if runs { BACKUP_WAIT_MAX.min(writer.options.stall_max / 2) } else { Duration::ZERO }
@@ -265,7 +281,7 @@ impl Volume {
             forks.prepare_rekey(writer.key_store().user_keys_and(keys), self.backup_wait())?;
         }
         self.handle.copy_fork_list();
-        let pause = writer.pause_for_first_key(self.backup_wait())?;
+        let pause = self.pause_for_first_key()?;
         writer.keys.rekey(keys)?;
         drop(pause);
         let renewed = secrets::renew(&self.handle);

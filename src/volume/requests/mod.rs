@@ -151,7 +151,7 @@ fn rekey(volume: &Volume, message: &[u8]) -> Result<(), Refusal> {
     let ring = Keyring::from_message(writer.geometry.log, message, writer.key_store().ring().as_deref());
     let ring = ring.ok_or_else(|| Refusal::new(ErrorKind::Invalid, WRONG))?;
     volume.handle.copy_fork_list();
-    let pause = writer.pause_for_first_key(volume.backup_wait()).map_err(|e| Refusal::new(e.kind(), e))?;
+    let pause = volume.pause_for_first_key().map_err(|e| Refusal::new(e.kind(), e))?;
     writer.keys.rekey_to(&ring)?;
     drop(pause);
     Ok(super::secrets::renew(&volume.handle)?)

@@ -77,27 +77,18 @@ impl KeysAtOpen {
 }
 
 impl Writer {
-    /// Before the first key of a volume that has a backup, waits twice for at most `timeout` until the backup has the whole
-    /// log. The caller sets the key before it drops the result. A fork's backup is awaited before its root gets the key.
-    pub fn pause_for_first_key(&self, timeout: Duration) -> Result<Option<PagePause<'_>>, KeyError> {
-        if self.key_store().list().is_some() || self.geometry.is_fork {
-            return Ok(None);
-        }
-        let Some(note) = self.backup.note() else { return Ok(None) };
-        let wait = || {
-            let shipped = self.backup.wait_shipped(self.appender.appended(), timeout);
-            shipped.map_err(|_| KeyError::Unshipped { bucket: note.bucket.clone() })
-        };
+    /// Waits twice for at most `timeout` until the backup has the whole log. No page is appended until the result is dropped.
+    /// `None` if the backup has not caught up.
+    pub fn pause_until_shipped(&self, timeout: Duration) -> Option<PagePause<'_>> {
+        let wait = || self.backup.wait_shipped(self.appender.appended(), timeout).ok();
         // Commits go on during the first wait, so a backup that is far behind or failing holds none of them up.
         wait()?;
         let pause = self.timeline.pause_pages();
         // `tail` takes the append lock, so every MTR that has not seen the pause lies below it.
-        if !self.log_buffer.wait_published(self.log_buffer.tail(), self.options.stall_max) {
-            return Err(KeyError::Unshipped { bucket: note.bucket });
-        }
+        self.log_buffer.wait_published(self.log_buffer.tail(), self.options.stall_max).then_some(())?;
         self.replication.poll();
         wait()?;
-        Ok(Some(pause))
+        Some(pause)
     }
 }
 
