@@ -550,7 +550,8 @@ impl Options {
     }
 
     /// Lets [`Volume::follow`](crate::Volume::follow) discard acknowledged commits that the bucket lacks, and demote a
-    /// primary that no standby has replaced. It applies until the standby has first caught up.
+    /// primary that no standby has replaced. It applies until the standby has first caught up. It also lets a promotion
+    /// drop the commits after a hole in the standby's log.
     #[cfg(feature = "backup")]
     pub fn destroy(mut self, allow: bool) -> Options {
         self.destroys = allow;

@@ -139,6 +139,52 @@ fn a_standby_keeps_the_commits_that_an_adoption_cuts_off() {
 }
 
 #[test]
+fn no_promotion_drops_the_commits_after_a_hole_in_the_standby_unasked() {
+    use std::os::unix::fs::FileExt;
+    const TABLE: quorate::Table<&str, &str> = quorate::Table::new("t");
+    let (_dir, url, at) = sites();
+    let store = quorate::Store::open(at("db"), &Default::default()).unwrap();
+    for new in ["before", "in the hole", "after", "last"] {
+        store.insert(TABLE, "k", new).unwrap().wait().unwrap();
+    }
+    ok(&["backup", "run", &at("db"), &url, "--once"]);
+    ok(&["follow", &at("far"), "--from", &url, "--once"]);
+    let mut damaged = 0;
+    for file in common::bytes_below(Path::new(&at("far"))).into_keys() {
+        for (offset, bytes) in common::data(&file).1 {
+            if let Some(n) = bytes.windows(11).position(|found| found == b"in the hole") {
+                fs::File::options().write(true).open(&file).unwrap().write_all_at(b"?", offset + n as u64).unwrap();
+                damaged += 1;
+            }
+        }
+    }
+    assert_eq!(damaged, 6);
+    refuses(&["promote", &at("far"), "--force"], &["would drop the commits", "--destroy"]);
+    common::copy(Path::new(&at("far")), Path::new(&at("forced")));
+    ok(&["promote", &at("forced"), "--force", "--destroy"]);
+    ok(&["promote", &at("far")]);
+    assert_eq!([value(&[&at("forced")]), value(&[&at("far")])], ["before", "last"]);
+}
+
+#[test]
+fn two_buckets_that_take_turns_keep_their_states_and_get_the_newest() {
+    let (_dir, first, at) = sites();
+    let (db, second) = (at("db"), format!("file://{}", at("second")));
+    let mut shipped = Vec::new();
+    for (round, url) in [&second, &first, &second, &first].into_iter().enumerate() {
+        ok(&["put", &db, "t", "k", "overwritten"]);
+        ok(&["put", &db, "t", "k", &round.to_string()]);
+        ok(&["compact", &db]);
+        let lsn = super::json(&ok(&["backup", "run", &db, url, "--once", "--json"]))["shipped"].to_string();
+        ok(&["backup", "verify", &db]);
+        shipped.push((url, lsn));
+    }
+    for (round, (url, lsn)) in shipped.iter().enumerate() {
+        assert_eq!(value(&[url, "--at", lsn]), round.to_string());
+    }
+}
+
+#[test]
 fn a_lost_object_of_a_fork_stops_a_switchover_until_the_old_primary_has_repaired_it() {
     let (_dir, url, at) = sites();
     ok(&["put", &at("db"), "t", "k", "last", "--fork", "trial"]);
@@ -243,6 +289,19 @@ fn the_first_key_is_refused_until_the_backup_has_the_volume_and_its_forks() {
     ok(&["key", "set", &db, &key]);
     ok(&["backup", "run", &db, &url, "--once", "--key", &key]);
     assert_eq!([value(&[&url, "--key", &key]), value(&[&url, "--fork", "trial", "--key", &key])], ["last"; 2]);
+}
+
+#[test]
+#[cfg(feature = "encrypt")]
+fn the_first_key_is_refused_if_its_writer_cannot_see_the_backup() {
+    let dir = common::dir();
+    let (db, bucket) = (dir.path().join("db"), dir.path().join("bucket"));
+    let volume = quorate::Volume::create(&db, &quorate::Options::default().door(false)).unwrap();
+    ok(&["backup", "run", text(&db), &format!("file://{}", text(&bucket)), "--once"]);
+    let key = dir.path().join("key");
+    ok(&["key", "new", text(&key)]);
+    let refusal = volume.rekey(quorate::Keys::file(key)).unwrap_err().to_string();
+    assert!(refusal.contains("lacks the newest commits"), "{refusal}");
 }
 
 #[test]

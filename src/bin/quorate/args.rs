@@ -76,7 +76,7 @@ pub struct Global {
     /// Allow directories that do not survive a reboot, such as those on a tmpfs
     #[arg(long, global = true)]
     pub allow_volatile: bool,
-    /// Override deletion protection, or let `follow` discard commits
+    /// Override deletion protection, or let `follow` and `promote` discard commits
     #[arg(long, global = true)]
     pub destroy: bool,
     /// Shift this process's wall clock, for `torture`

@@ -117,7 +117,7 @@ pub const GROUPS: &[(&str, &[CommandRow])] = &[
         ("restore", &[OnlyReads, NoFork(HAS_FORKS)]),
         ("follow", &[NoKey, NoFork(OPENS_NO_VOLUME), MayDestroy]),
         ("switch", &[MayDestroy]),
-        ("promote", &[NoKey]),
+        ("promote", &[NoKey, MayDestroy]),
     ]),
     ("Failover between processes", &[
         ("run", &[NoKey]),

@@ -156,6 +156,18 @@ pub fn recover<F: VolumeAccess>(fleet: &F) -> Result<Recovered, OpenError> {
     recover_any(fleet, survey, None)
 }
 
+/// The LSNs of the commits that a standby would give up if it became a writer now: its log ends at a missing group, and
+/// later groups remain. A write that was torn by a power cut looks the same as damage on all copies (I78).
+#[cfg(feature = "backup")]
+pub fn stranded_commits<F: VolumeAccess>(fleet: &F) -> Option<(Lsn, Lsn)> {
+    // The writer's open meets any other error again, and may be allowed to get around it.
+    let Recovered { survey, history, log_end, .. } = recover(fleet).ok()?;
+    match Scanner::new(fleet, &survey).scan_open_epoch(&history, log_end.vcl, Lsn::NONE, &mut Vec::new()) {
+        Err(OpenError::Lost { known, .. }) => Some((log_end.end, known)),
+        _ => None,
+    }
+}
+
 /// [`recover`], also for a clone that is not finished.
 pub fn recover_any<F: VolumeAccess>(
     fleet: &F,

@@ -10,6 +10,7 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::format::superblock::Superblock;
 use crate::engine::reader::open_without_parent;
+use crate::engine::recovery::recover::stranded_commits;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log;
 use crate::engine::shipping::commit_mode;
@@ -20,6 +21,7 @@ use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::placement::az_paths;
 use crate::engine::slot::side::{backup_files, left_out_files};
+use crate::engine::slot::workers::start;
 use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::error::{ErrorKind, OpenError};
 use crate::health::Health;
@@ -40,6 +42,20 @@ pub fn open(at: &Placement, options: &Options, bucket: &str, kind: HistoryBreak)
         volume.record_break(kind);
     }
     Ok(volume)
+}
+
+/// Fails if the promotion would drop commits that have reached the standby. A switchover has fetched all commits.
+pub fn check_drops_nothing(standby: &VolumeDirs, options: &Options, kind: HistoryBreak) -> Result<(), OpenError> {
+    if options.destroys || kind == HistoryBreak::Switch {
+        return Ok(());
+    }
+    let workers = start(&standby.azs(options)?, &options.clone().keys(None).caretaker(true))?;
+    let Some((from, to)) = stranded_commits(&*workers) else { return Ok(()) };
+    let why = format!(
+        "no copy has the standby's log at LSN {from}, after a power cut or damage, so a promotion would drop the commits \
+         from there to LSN {to}: let `quorate follow` fetch them again, or add --destroy (`Options::destroy`)"
+    );
+    Err(OpenError::of_kind(ErrorKind::Invalid, why))
 }
 
 /// Makes the forks of a standby writable, except for the forks in `skipped`. A fork may never have reached this
@@ -91,6 +107,7 @@ fn open_fork(
         }
         return backup_files::remove_fence(&fork.azs(options)?);
     }
+    check_drops_nothing(fork, options, kind)?;
     open_forks(fork, options, kind, skipped)?;
     let volume = open(&fork.placement(), options, "", kind)?;
     // An error of the close is ignored, because the open has already made the fork writable.

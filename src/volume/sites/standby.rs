@@ -214,7 +214,8 @@ impl Volume {
     /// and commits that the standby has not fetched are missing.
     ///
     /// # Errors
-    /// The errors of [`Volume::open`]. The volume must be a standby that is not following right now.
+    /// The errors of [`Volume::open`]. The volume must be a standby that is not following right now. If its log
+    /// has a hole on all copies, the commits after the hole are dropped only with [`Options::destroy`].
     pub fn promote_alone(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
         let at = at.into();
         let reader = Volume::open_read_only(at.clone(), options)?;
@@ -230,6 +231,7 @@ impl Volume {
         let root = reader.inner.azs().map(VolumeDirs::root);
         drop(reader);
         if let Some(root) = root {
+            promotion::check_drops_nothing(&root, options, HistoryBreak::Promotion)?;
             promotion::open_forks(&root, options, HistoryBreak::Promotion, &[].into())?;
         }
         promotion::open(&at, options, &upstream.url, HistoryBreak::Promotion)
@@ -348,7 +350,9 @@ impl Standby {
         let kind = if loses_nothing { HistoryBreak::Switch } else { HistoryBreak::Promotion };
         // Commits to forks do not wait for the bucket, so only a switchover guarantees that forks lose nothing.
         let of_forks = if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion };
-        promotion::open_forks(&VolumeDirs::root(&following.mirror.azs), &options, of_forks, &skipped)?;
+        let root = VolumeDirs::root(&following.mirror.azs);
+        promotion::check_drops_nothing(&root, &options, kind)?;
+        promotion::open_forks(&root, &options, of_forks, &skipped)?;
         // Record the promotion as a `HistoryBreak`, which tells programs that the contents may differ from what they
         // last saw. Do so before opening the volume, because the open may make the volume a primary and then fail. The
         // promotion is valid even if recording fails.

@@ -97,7 +97,7 @@ pub fn follow(ctx: &Context, arguments: &FollowArguments) -> Result<(), CliError
 
 /// Makes a standby of the bucket `url` a writer. With `alone` the bucket is not asked.
 pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, alone: bool) -> Result<(), CliError> {
-    let options = ctx.options.clone().caretaker(false);
+    let options = ctx.options.clone().caretaker(false).destroy(ctx.destroys);
     // A missing key must not stop the standby.
     let reader = Volume::open_read_only(path.0.clone(), &options)?;
     if reader.is_fork() {
@@ -208,7 +208,7 @@ fn explain_refusal(error: BackupError) -> CliError {
 
 /// Promotes a fork that its parent's promotion has skipped. False if `path` is no such fork.
 pub fn promote_fork(ctx: &Context, path: &VolumePath, alone: bool) -> Result<bool, CliError> {
-    let options = ctx.options.clone().caretaker(false);
+    let options = ctx.options.clone().caretaker(false).destroy(ctx.destroys);
     if !Volume::promote_fork(&path.0, alone, &options)? {
         return Ok(false);
     }
