@@ -159,6 +159,7 @@ fn no_promotion_drops_the_commits_after_a_hole_in_the_standby_unasked() {
         }
     }
     assert_eq!(damaged, 6);
+    refuses(&["verify", &at("far")], &["let `quorate follow` fetch it"]);
     refuses(&["promote", &at("far"), "--force"], &["would drop the commits", "--destroy"]);
     common::copy(Path::new(&at("far")), Path::new(&at("forced")));
     ok(&["promote", &at("forced"), "--force", "--destroy"]);

@@ -20,6 +20,7 @@ use crate::engine::recovery::survey::Survey;
 use crate::engine::recovery::unlock;
 use crate::engine::slot::access::VolumeAccess;
 use crate::error::{OpenError, ReadError, SlotFaults};
+use crate::health::Gap;
 
 /// A volume as recovered from all reachable slots: the log up to its end, and the states built from it.
 pub struct Recovered {
@@ -156,14 +157,13 @@ pub fn recover<F: VolumeAccess>(fleet: &F) -> Result<Recovered, OpenError> {
     recover_any(fleet, survey, None)
 }
 
-/// The LSNs of the commits that a standby would give up if it became a writer now: its log ends at a missing group, and
-/// later groups remain. A write that was torn by a power cut looks the same as damage on all copies (I78).
-#[cfg(feature = "backup")]
-pub fn stranded_commits<F: VolumeAccess>(fleet: &F) -> Option<(Lsn, Lsn)> {
-    // The writer's open meets any other error again, and may be allowed to get around it.
-    let Recovered { survey, history, log_end, .. } = recover(fleet).ok()?;
-    match Scanner::new(fleet, &survey).scan_open_epoch(&history, log_end.vcl, Lsn::NONE, &mut Vec::new()) {
-        Err(OpenError::Lost { known, .. }) => Some((log_end.end, known)),
+/// The commits that a standby has lost sight of: its log ends at a group that no slot has, and later groups remain. A write
+/// that was torn by a power cut looks the same as damage on all copies (I78).
+pub fn stranded_commits<F: Fleet>(fleet: &F, recovered: &Recovered) -> Option<Gap> {
+    let Recovered { survey, history, log_end, .. } = recovered;
+    survey.upstream().filter(|upstream| upstream.follows)?;
+    match Scanner::new(fleet, survey).scan_open_epoch(history, log_end.vcl, Lsn::NONE, &mut Vec::new()) {
+        Err(OpenError::Lost { lsn, known, .. }) => Some(Gap { from: lsn, to: known }),
         _ => None,
     }
 }

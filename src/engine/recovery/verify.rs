@@ -16,7 +16,7 @@ use crate::engine::format::superblock::{self, Superblock};
 use crate::engine::page::log_source::ReadFaults;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::EpochEntry;
-use crate::engine::recovery::recover::Recovered;
+use crate::engine::recovery::recover::{Recovered, stranded_commits};
 use crate::engine::recovery::walk::{BadCopy, ValidCopy, Walk};
 use crate::engine::slot::read_around;
 use crate::error::{ReadError, SlotFault, SlotFaults};
@@ -63,6 +63,16 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
         comparison.lagging = SlotSet::NONE;
         while at < entry.end.min(settled) {
             at = comparison.compare_group(*entry, at, &mut found);
+        }
+    }
+    if let Some(first) = stranded_commits(fleet, recovered) {
+        clock::sleep(RECHECK_DELAY);
+        let is_lasting = stranded_commits(fleet, recovered).is_some_and(|again| again.from == first.from);
+        for slot in slots.iter().filter(|_| is_lasting) {
+            let file = FileName::segment_of(first.from, recovered.survey.geometry.pg_size).0.to_string();
+            let what = "no copy has this record, so the standby cannot read the commits after it".into();
+            let missing = file_difference(slot, file, DifferenceKind::Missing, what);
+            found.add(Difference { lsn: first.from, end: first.to, unfinished: true, ..missing });
         }
     }
     found

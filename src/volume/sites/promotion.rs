@@ -10,7 +10,7 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::format::superblock::Superblock;
 use crate::engine::reader::open_without_parent;
-use crate::engine::recovery::recover::stranded_commits;
+use crate::engine::recovery::recover::{recover, stranded_commits};
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log;
 use crate::engine::shipping::commit_mode;
@@ -24,9 +24,9 @@ use crate::engine::slot::side::{backup_files, left_out_files};
 use crate::engine::slot::workers::start;
 use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::error::{ErrorKind, OpenError};
-use crate::health::Health;
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::event::Action;
+use crate::health::{Gap, Health};
 use crate::volume::{Volume, shipping};
 use std::collections::BTreeSet;
 use uuid::Uuid;
@@ -50,7 +50,9 @@ pub fn check_drops_nothing(standby: &VolumeDirs, options: &Options, kind: Histor
         return Ok(());
     }
     let workers = start(&standby.azs(options)?, &options.clone().keys(None).caretaker(true))?;
-    let Some((from, to)) = stranded_commits(&*workers) else { return Ok(()) };
+    // The open meets an error of the recovery again, and may be allowed to get around it.
+    let stranded = recover(&*workers).ok().and_then(|recovered| stranded_commits(&*workers, &recovered));
+    let Some(Gap { from, to }) = stranded else { return Ok(()) };
     let why = format!(
         "no copy has the standby's log at LSN {from}, after a power cut or damage, so a promotion would drop the commits \
          from there to LSN {to}: let `quorate follow` fetch them again, or add --destroy (`Options::destroy`)"

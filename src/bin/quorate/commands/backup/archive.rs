@@ -358,10 +358,18 @@ pub fn status(ctx: &Context, named: &Named) -> Result<(), CliError> {
     line("restore test", status.proved.map_or("never: run `quorate backup drill`".into(), render::local))?;
     status.branches.iter().try_for_each(|term| line("branch", format!("read or restore it with --branch {term}")))?;
     let here = named.forks_here(ctx)?;
+    let has_moved = own
+        .as_ref()
+        .zip(named.url.as_deref())
+        .is_some_and(|(own, url)| super::bucket(url).is_ok_and(|bucket| bucket.name() != own.bucket));
+    if has_moved {
+        line("note", "the volume backs up to another bucket now, so this one gets no new commits".into())?;
+    }
     for name in &stored {
         let own = archive.fork(name)?.status()?;
         // The volume's check reports a fork that cannot be opened.
         let backup = here.get(name).and_then(|path| ctx.open_reader(path).ok()?.own_health().backup);
+        let backup = backup.filter(|_| !has_moved);
         let lag =
             backup.map(|it| format!("; lag {}, {} to ship", render::duration(it.lag), render::bytes(it.bytes_left)));
         let lag = lag.unwrap_or_default();
