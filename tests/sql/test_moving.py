@@ -522,6 +522,30 @@ class Upgrades(HistoryCase):
         self.assertEqual(serve.sql(found), "1001")
 
     @pytest.mark.long
+    def test_one_that_would_outdate_generated_values_is_refused_and_no_function_runs_as_the_superuser(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL)
+        # PostgreSQL 18 has another German stemmer.
+        serve.sql("""CREATE ROLE app; GRANT CREATE ON SCHEMA public TO app; SET ROLE app;
+            CREATE FUNCTION unprivileged(text) RETURNS text IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
+                IF current_user <> 'app' THEN RAISE 'runs as %', current_user; END IF; RETURN $1; END $$;
+            CREATE TABLE names (name text, words tsvector GENERATED ALWAYS AS (to_tsvector('german', name)) STORED);
+            CREATE TABLE sound (name text, padded char(9) GENERATED ALWAYS AS (lower(unprivileged(name))) STORED)
+                PARTITION BY LIST (unprivileged(name));
+            CREATE TABLE part PARTITION OF sound FOR VALUES IN ('Haus');
+            INSERT INTO names VALUES ('Mueller'), ('Haus'), (NULL); INSERT INTO sound VALUES ('Haus');
+            ALTER TABLE names ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY""")
+        error = run(*self.upgrade(serve), status=1)
+        self.assertRegex(error, "public.names: 1 of its rows .* generated column words")
+        self.assertNotIn("public.part", error)
+        run(*self.upgrade(serve, "--no-rehearsal"))
+        self.assertIn("public.names: ", conditions(serve.volume)["indexes_outdated"])
+        serve.sql("UPDATE names SET name = name")
+        run(QUORATE, "cluster", "restart", serve.volume)
+        self.assertNotIn("indexes_outdated", conditions(serve.volume))
+        left = "SELECT count(*) FROM pg_matviews; SELECT relforcerowsecurity FROM pg_class WHERE relname = 'names'"
+        self.assertEqual(serve.sql(f"SELECT name FROM names WHERE words @@ plainto_tsquery('german', 'Mueller'); {left}"), "Mueller\n0\nt")
+
+    @pytest.mark.long
     def test_a_slot_with_changes_that_nobody_fetches_is_found_before_the_server_stops(self):
         serve = self.serve(self.volume(), "postgres", "--bindir", PROGRAMS / "postgresql17/bin", *SMALL, "--wal_level=logical")
         serve.sql("SELECT pg_create_logical_replication_slot('feed', 'test_decoding'); CREATE TABLE t AS SELECT 7")

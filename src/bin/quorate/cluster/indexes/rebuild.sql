@@ -8,7 +8,9 @@ DO $$
 DECLARE
   item record;
   statement text;
-  misplaced bigint;
+  wrong_rows bigint;
+  target record;
+  counter regclass;
   failures text;
   -- The functions of an index run as its owner, and may count on the database's search path.
   path text = coalesce((
@@ -24,7 +26,7 @@ BEGIN
   END;
   FOR item IN UNPROVEN LOOP
     COMMIT;
-    IF item.proof = 'amcheck' THEN
+    IF item.fits_amcheck THEN
       BEGIN
         PERFORM pg_temp.amcheck(item.relation, true);
         CONTINUE;
@@ -33,13 +35,28 @@ BEGIN
       END;
     END IF;
     BEGIN
-      IF item.proof = 'bounds' THEN
-        -- The planner would take a condition in WHERE for impossible. Moving the rows would fire triggers, so that is left to the user.
-        EXECUTE format('SELECT count(*) FILTER (WHERE NOT (%s)) FROM ONLY %s',
-          coalesce(pg_get_partition_constraintdef(item.relation), 'true'), item.relation) INTO misplaced;
-        IF misplaced > 0 THEN
-          RAISE '% of its rows belong to another partition in the new sort order, so take them out, and insert them again afterward',
-            misplaced;
+      IF item.wrong IS NOT NULL THEN
+        -- The user's functions must not run as the superuser, so a materialized view of the table's owner counts. The planner would
+        -- take a condition in WHERE for impossible. Changing the rows would fire triggers, so that is left to the user.
+        BEGIN
+          SELECT relnamespace::regnamespace AS schema, relowner::regrole AS owner, relforcerowsecurity AS hides_rows
+            INTO target FROM pg_class WHERE oid = item.relation;
+          EXECUTE format('CREATE MATERIALIZED VIEW %s.quorate_wrong_rows AS SELECT count(*) FILTER (WHERE %s) FROM ONLY %s WITH NO DATA',
+            target.schema, item.wrong, item.relation);
+          counter = target.schema || '.quorate_wrong_rows';
+          EXECUTE format('ALTER MATERIALIZED VIEW %s OWNER TO %s', counter, target.owner);
+          IF target.hides_rows THEN
+            EXECUTE format('ALTER TABLE %s NO FORCE ROW LEVEL SECURITY', item.relation);
+          END IF;
+          statement = format('REFRESH MATERIALIZED VIEW %1$s; TABLE %1$s', counter);
+          PERFORM set_config('search_path', path, true);
+          EXECUTE statement INTO wrong_rows;
+          RAISE SQLSTATE 'QUNDO';
+        EXCEPTION WHEN SQLSTATE 'QUNDO' THEN
+          -- That has undone all but the count.
+        END;
+        IF wrong_rows > 0 THEN
+          RAISE '% of its rows %', wrong_rows, item.advice;
         END IF;
       ELSE
         statement = 'REINDEX INDEX ' || item.relation;
