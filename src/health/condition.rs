@@ -144,7 +144,7 @@ table! {
     MountStuck, "mount_stuck", Critical, "the mount cannot commit writes that it has already acknowledged",
         "fix the cause, and the mount will retry; if the writer has shut down, stop the programs and mount again";
     ServerDown, "server_down", Critical, "the database should be served, but `quorate serve` or its server is not working",
-        "fix the cause shown in the server's log; `quorate serve` retries automatically";
+        "fix that cause; `quorate serve` starts a server again if it has exited, and its log shows why";
     ReplicaFailing, "replica_failing", Warning, "`quorate serve` cannot keep a replica running",
         "fix the cause, or set `readers` to 0; `quorate serve` retries automatically";
     FailOverBlocked, "fail_over_blocked", Warning, "this site, or a second `quorate serve`, could not take over",

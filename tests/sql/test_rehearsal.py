@@ -279,10 +279,22 @@ class Probes(RehearsalCase):
         self.recovers(serve)
         serve.sql("ALTER SYSTEM SET default_transaction_read_only = on; SELECT pg_reload_conf()")
         self.reports(serve, "default_transaction_read_only")
+        serve.sql("ALTER SYSTEM RESET ALL; ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (gone)'; SELECT pg_reload_conf()")
+        self.reports(serve, "synchronous_standby_names")
         serve.sql("ALTER SYSTEM RESET ALL; SELECT pg_reload_conf()")
         self.recovers(serve)
         serve.sql("ALTER ROLE quorate_admin SET session_preload_libraries = missing")
         self.reports(serve, "cannot tell")
+
+    @pytest.mark.long
+    def test_a_single_server_must_take_writes(self):
+        for engine, option in ("postgres", "--default_transaction_read_only=on"), ("mariadb", "--read-only"):
+            (self.dir / engine).mkdir()
+            server = self.start(engine, volume := self.served_volume(engine, self.dir / engine), "--port", free_port(), "--", option)
+            server.volume = volume
+            self.reports(server, "takes no writes")
+            self.stop(server)
+            shutil.rmtree(self.dir / engine)
 
     def check_mysql(self, engine):
         serve = self.serve(self.served_volume(engine), engine)

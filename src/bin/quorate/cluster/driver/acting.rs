@@ -40,9 +40,13 @@ impl ClusterDriver {
                 note(format!("{} is still stopping: a second Ctrl-C or SIGTERM kills it", self.config.kind.name));
             }
             ClusterAction::ReportSilence(true) => {
+                let remedy = if self.config.endpoints().is_some() {
+                    "run `quorate cluster restart`"
+                } else {
+                    "restart this command"
+                };
                 let why = format!(
-                    "{} has not responded to new connections, or not committed, for over {} s: if it is hung, run `quorate cluster \
-                     restart`",
+                    "{} has not responded to new connections, or not committed, for over {} s: if it is hung, {remedy}",
                     self.config.kind.name,
                     SILENCE_MAX.as_secs()
                 );

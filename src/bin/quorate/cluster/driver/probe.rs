@@ -10,6 +10,7 @@ use super::{ClusterDriver, DriverMessage};
 use crate::cluster::login::server_logins::SQL_TIME_MAX;
 use crate::cluster::report::{ServerState, ServingRole};
 use crate::cluster::server::kinds::Engine;
+use crate::cluster::server::launch::ServerRole;
 use crate::context::warn;
 use std::time::{Duration, Instant};
 
@@ -30,6 +31,12 @@ const WRITE_PERIOD: Duration = Duration::from_mins(5);
 const READ_ONLY_POSTGRES: &str = "SELECT 'refused: default_transaction_read_only is on' FROM pg_settings \
     WHERE name = 'default_transaction_read_only' AND reset_val = 'on' AND NOT pg_is_in_recovery() \
     AND source NOT IN ('database', 'database user');";
+/// This session's commits do not wait for a synchronous standby, but those of clients do.
+const LACKS_STANDBY: &str = r"SELECT 'refused: commits wait for a standby of synchronous_standby_names, and too few are connected'
+    FROM pg_settings, current_setting('synchronous_standby_names') AS names
+    WHERE name = 'synchronous_commit' AND reset_val NOT IN ('off', 'local') AND names <> '' AND NOT pg_is_in_recovery()
+    AND (SELECT count(*) FROM pg_stat_replication WHERE sync_state IN ('sync', 'quorum'))
+        < coalesce(substring(names FROM '(?i)^[[:space:]]*(?:any|first)?[[:space:]]*([0-9]+)[[:space:]]*[(]')::int, 1);";
 const READ_ONLY_MYSQL: &str = "SELECT 'refused: it is set to read_only' FROM DUAL \
     WHERE (@@read_only NOT IN ('0', 'OFF') OR @@innodb_read_only) AND NOT EXISTS \
     (SELECT 1 FROM information_schema.processlist WHERE command LIKE 'Slave\\_%' OR user = 'system user' AND command = 'Connect');";
@@ -123,7 +130,7 @@ impl ClusterDriver {
         let runs = matches!(self.status.server, ServerState::Running | ServerState::Stopping);
         let has_server =
             self.status.server_pid.is_some() && self.term.as_ref().is_some_and(|term| term.server.is_some());
-        let may_ask = runs && has_server && !self.probe.is_asking && self.endpoints().is_some();
+        let may_ask = runs && has_server && !self.probe.is_asking && self.config.role == ServerRole::Own;
         may_ask.then(|| self.probe.answered.map_or(self.begun, |answered| answered + PERIOD))
     }
 
@@ -131,8 +138,7 @@ impl ClusterDriver {
         if self.next_probe().is_none_or(|due| Instant::now() < due) {
             return;
         }
-        let server = self.term.as_ref().and_then(|term| term.server.as_ref());
-        let Some((server, access)) = server.zip(self.config.endpoints()) else { return };
+        let Some(server) = self.term.as_ref().and_then(|term| term.server.as_ref()) else { return };
         // Without a lease a write could wait for the bucket, and pass for a hang.
         let writes = self.status.site.role == ServingRole::Primary
             && self.probe.written.is_none_or(|written| written.elapsed() >= WRITE_PERIOD);
@@ -140,7 +146,7 @@ impl ClusterDriver {
             self.probe.written = Some(Instant::now());
         }
         let engine = self.config.kind.engine;
-        let logins = access.logins.clone();
+        let logins = self.config.logins().clone();
         let launch = server.launch.clone();
         let data = server.data.clone();
         let pid = server.pid;
@@ -159,7 +165,8 @@ impl ClusterDriver {
             };
             let answer = if engine == Engine::Postgres {
                 run(
-                    &[if writes { WRITE_OF_POSTGRES } else { "" }, READ_ONLY_POSTGRES, OF_POSTGRES].concat(),
+                    &[if writes { WRITE_OF_POSTGRES } else { "" }, READ_ONLY_POSTGRES, LACKS_STANDBY, OF_POSTGRES]
+                        .concat(),
                     ProbeAnswer::Failed,
                 )
             } else {
