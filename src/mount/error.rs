@@ -99,11 +99,12 @@ pub(super) struct MountNotices {
     notify: Box<dyn Fn(Notice) + Send + Sync>,
     /// When `Failed`, `NotCommitted` and `PartOfPage` were last reported.
     last: [Mutex<Option<Instant>>; 3],
+    pub link_check: Mutex<Option<std::sync::Weak<super::LinkCheck>>>,
 }
 
 impl MountNotices {
     pub fn new(notify: impl Fn(Notice) + Send + Sync + 'static) -> MountNotices {
-        MountNotices { notify: Box::new(notify), last: Default::default() }
+        MountNotices { notify: Box::new(notify), last: Default::default(), link_check: Mutex::default() }
     }
 
     pub fn report(&self, notice: Notice) {

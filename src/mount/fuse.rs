@@ -369,8 +369,13 @@ impl fuser::Filesystem for Fuse {
         reply: ReplyEntry,
     ) {
         let mode = libc::S_IFLNK | 0o777;
-        let target = target.as_os_str().as_bytes();
-        self.entry(reply, (at, name), |name| self.files.make(name, [mode, by.uid, by.gid, 0], target));
+        let check = self.notices.link_check.lock().as_ref().and_then(std::sync::Weak::upgrade);
+        self.entry(reply, (at, name), |name| {
+            if check.is_some_and(|check| !check(name.1, target)) {
+                return Err(Errno::EPERM.into());
+            }
+            self.files.make(name, [mode, by.uid, by.gid, 0], target.as_os_str().as_bytes())
+        });
     }
 
     fn create(

@@ -57,6 +57,10 @@ pub use temporary::TEMPORARY_DIRECTORY;
 /// Threads that answer the kernel. An fsync keeps one until it returns.
 const THREADS: usize = 8;
 
+/// Gets the name and the target of a symbolic link, and returns whether the link may be created.
+#[doc(hidden)]
+pub type LinkCheck = dyn Fn(&str, &Path) -> bool + Send + Sync;
+
 /// A mounted store. Dropping it unmounts.
 ///
 /// The files are for other processes. A process that is killed while it waits for its own mount cannot exit.
@@ -180,6 +184,12 @@ impl Mount {
     #[doc(hidden)]
     pub fn watch_space_for_server(&self) {
         self.files.stored.quota.watch_for_server(self.files.stored.store.volume());
+    }
+
+    /// Lets each new symbolic link wait for `check`, until that is dropped. It must not use the link's directory.
+    #[doc(hidden)]
+    pub fn check_links(&self, check: &Arc<LinkCheck>) {
+        *self.notices.link_check.lock() = Some(Arc::downgrade(check));
     }
 
     /// Unmounts, and waits until everything that was written is durable.

@@ -155,7 +155,6 @@ class Rewinds(HistoryCase):
         serve.sql(f"CREATE TABLESPACE far LOCATION '{self.open_directory('far')}'; CREATE TABLE t TABLESPACE far AS SELECT 7")
         run(QUORATE, "snapshot", volume, "before")
         self.assertIn(str(self.dir / "far"), conditions(volume)["files_outside"])
-        until(lambda: serve.sql("SHOW full_page_writes") == "on", serve.log)
         for command in (
             ["backtrack", volume, "--to", "before"],
             ["fork", volume, "trial"],
@@ -192,6 +191,15 @@ class Rewinds(HistoryCase):
         until(lambda: "files_outside" not in conditions(volume))
         run(QUORATE, "fork", volume, "trial")
         self.assertIn("outside the volume", run(QUORATE, "backtrack", volume, "--to", "before", status=1))
+
+    def test_the_first_change_after_a_checkpoint_in_a_new_tablespace_outside_has_its_full_page(self):
+        serve = self.serve(self.served_volume(), "postgres", *SMALL)
+        place = serve.sql("SHOW data_directory") + "/near"
+        run("mkdir", place, user="postgres")
+        change = "CREATE TABLESPACE {0} LOCATION '{1}'; CREATE TABLE {0} TABLESPACE {0} AS SELECT 7 n; CHECKPOINT;"
+        change += "EXPLAIN (ANALYZE, WAL) UPDATE {0} SET n = 8"
+        self.assertNotIn("fpi=", serve.sql(change.format("near", place)))
+        self.assertIn("fpi=1", serve.sql(change.format("far", self.open_directory("far"))))
 
     @pytest.mark.long
     def test_a_table_of_mysql_outside_is_not_forgotten_with_its_option(self):

@@ -222,15 +222,22 @@ class AsynchronousSites(SiteCase):
         near.sql("UPDATE t SET n = 18")
         self.shows(far, "TABLE t", 18)
 
-    def test_a_change_that_a_site_could_not_follow_is_refused(self):
-        near, hidden = self.primary(), self.dir / "hidden"
-        hidden.mkdir()
-        library = shutil.copy(Path(run("pg_config", "--pkglibdir"), "auto_explain.so"), hidden)
-        hiding = ["unshare", "--mount", "sh", "-c", f'mount -t tmpfs none {hidden} && mount -t tmpfs none {POSTGRES_18} && exec "$@"', "sh"]
-        line = [QUORATE, "--json", "serve", self.dir / "far", "--from", self.url, "--port", free_port()]
-        self.sites.append(far := self.spawn(str(self.dir / "far"), "postgres", [*hiding, *line]))
+    def site_without(self, near, *directories, engine="postgres"):
+        """A site named `far` that is ready, and for which these directories are empty."""
+        script = "".join(f"mount -t tmpfs none {directory} && " for directory in directories) + 'exec "$@"'
+        line = [QUORATE, "--json", "serve", self.dir / "far", "--from", self.url, "--port", self.ports.setdefault("far", free_port())]
+        self.sites.append(far := self.spawn(str(self.dir / "far"), engine, ["unshare", "--mount", "sh", "-c", script, "sh", *line]))
         far.next_role()
         self.until_ready(near, "far")
+        return far
+
+    def own_library(self):
+        (self.dir / "own").mkdir()
+        return Path(shutil.copy(Path(run("pg_config", "--pkglibdir"), "auto_explain.so"), self.dir / "own"))
+
+    def test_a_change_that_a_site_could_not_follow_is_refused(self):
+        near, library = self.primary(), self.own_library()
+        far = self.site_without(near, library.parent, POSTGRES_18)
         server, restart = near.status()["server_pid"], [QUORATE, "cluster", "restart", near.volume, "--"]
         refusal = run(QUORATE, "cluster", "upgrade", near.volume, "--bindir", POSTGRES_18, status=1)
         self.assertRegex(refusal, "far could no longer take over: .*PostgreSQL 18")
@@ -241,18 +248,94 @@ class AsynchronousSites(SiteCase):
         settings(far, "server-options=--work_mem=8MB")
         run(*restart, f"--shared_preload_libraries={library}")
 
-    def test_the_record_has_the_names_and_replaces_the_settings_file_of_format_5(self):
-        near = self.primary("reader-lag=7s", more=["--tls-name", "db.example"])
+    def test_a_start_makes_no_change_that_a_site_could_not_follow(self):
+        near, library = self.primary("backup-sync=on", "backup-lease=1h"), self.own_library()
+        self.site_without(near, library.parent)
+        preload = f"--shared_preload_libraries={library}"
+        for stored, flags in ("", ["--", preload]), (preload, []):
+            self.kill(near)
+            settings(near, f"server-options={stored}")
+            near = self.again(near.volume, *flags, role="writer")
+            self.assertRegex(near.log(), "far could no longer take over: .*auto_explain.*was undone")
+            self.assertEqual((near.sql("SHOW shared_preload_libraries"), settings(near)["server_options"]), ("", None))
+        self.kill(near)
+        near = self.again(near.volume, "--", "--work_mem=7MB", role="writer")
+        self.assertEqual(near.sql("SHOW work_mem"), "7MB")
+        self.until_ready(near, "far")
+
+    def test_a_rewind_that_a_site_could_not_follow_is_refused(self):
+        library = self.own_library()
+        near = self.primary(more=["--", f"--shared_preload_libraries={library}"])
+        near.sql("CREATE TABLE t AS SELECT 7")
+        restart, rewind = [QUORATE, "cluster", "restart", near.volume, "--no-rehearsal", "--"], [QUORATE, "backtrack", near.volume, "--to"]
+        run(QUORATE, "snapshot", near.volume, "library")
+        run(*restart, "--wal_level=replica")
+        run(QUORATE, "snapshot", near.volume, "plain")
+        run(*restart, "--wal_level=logical")
+        near.sql("SELECT pg_create_logical_replication_slot('feed', 'pgoutput')")
+        far = self.site_without(near, library.parent)
+        # No server could run the present slot with the past options, so that is not the site's fault.
+        run(*rewind, "plain")
+        self.until_ready(near, "far")
+        self.assertRegex(run(*rewind, "library", status=1), "far could no longer take over: .*auto_explain")
+        self.stop(far)
+        run(QUORATE, "cluster", "upgrade", near.volume, "--bindir", POSTGRES_18, "--no-rehearsal")
+        settings(far, f"bindir={POSTGRES_18}")
+        far = self.site_without(near, run("pg_config", "--bindir"))
+        self.assertRegex(run(*rewind, "plain", status=1), r"far could no longer take over: the volume needs PostgreSQL \d+")
+        self.stop(far)
+        settings(far, "bindir=")
+        far = self.site_without(near)
+        run(*rewind, "plain")
+        self.until_ready(near, "far")
+        # An upgrade that is cut short leaves this behind.
+        settings(near, f"bindir={POSTGRES_18}")
+        run(QUORATE, "switch", near.volume)
+        self.assertEqual((far.next_role(), far.sql("TABLE t; SELECT version() LIKE '% 18.%'")), ("writer", "7\nf"))
+        self.until_ready(far, "volume")
+
+    def test_a_newer_mariadb_must_be_at_every_site(self):
+        programs = self.dir / "programs"
+        programs.mkdir()
+        for name in "mariadb", "mariadb-admin", "mariadb-upgrade", "mariadb-check":
+            (programs / name).symlink_to(shutil.which(name))
+        (programs / "mariadbd").write_text(
+            f'#!/bin/sh\n[ "$1" != --version ] || exec echo mariadbd Ver 99.1.0-MariaDB\nexec {shutil.which("mariadbd")} "$@" --max-error-count=77'
+        )
+        (programs / "mariadbd").chmod(0o755)
+        near = self.primary(engine="mariadb")
+        far = self.site_without(near, programs, engine="mariadb")
+        refusal, restart = "far could no longer take over: it has no MariaDB 99.1", [QUORATE, "cluster", "restart", near.volume]
+        settings(near, f"bindir={programs}")
+        self.assertIn(refusal, run(*restart, status=1))
+        self.stop(near)
+        near = self.again(near.volume, "--bindir", programs, engine="mariadb", role="writer")
+        self.assertIn(refusal, near.log())
+        self.assertEqual(near.sql("SELECT @@max_error_count"), "64")
+        self.stop(far)
+        far = self.site_without(near, engine="mariadb")
+        settings(near, f"bindir={programs}")
+        run(*restart)
+        self.until_ready(near, "far")
+        run(QUORATE, "switch", near.volume)
+        self.assertEqual((far.next_role(), far.sql("SELECT @@max_error_count")), ("writer", "77"))
+
+    def test_the_record_has_the_names_and_replaces_the_files_of_format_5(self):
+        near = self.primary("reader-lag=7s", more=["--tls-name", "db.example", "--", "--work_mem=7MB"])
         self.stop(near)
         run(QUORATE, "export", near.volume, "serve-server", self.dir / "record")
         record = json.loads((self.dir / "record").read_text())
         (self.dir / "old").write_text(record.pop("settings"))
+        self.assertEqual(record.pop("last_options"), {"postgres": ["--work_mem=7MB"]})
+        (self.dir / "options").write_text("--maintenance_work_mem=9MB\0")
         (self.dir / "record").write_text(json.dumps(record))
+        run(QUORATE, "import", near.volume, self.dir / "options", "--name", "postgres/quorate.options")
         run(QUORATE, "import", near.volume, self.dir / "old", "--name", "serve-settings")
         run(QUORATE, "import", near.volume, self.dir / "record", "--name", "serve-server")
         run(QUORATE, "backup", "run", near.volume, self.url, "--once")
         far = self.site("far")
         self.assertEqual(settings(far)["reader_lag"], "7s")
+        self.shows(far, "SHOW maintenance_work_mem", "9MB")
         show = ["openssl", "s_client", "-starttls", "postgres", "-connect"]
         for is_reader in True, False:
             far.replicas(1)
@@ -261,7 +344,7 @@ class AsynchronousSites(SiteCase):
             if is_reader:
                 run(QUORATE, "promote", far.volume)
                 self.assertEqual(far.next_role(), "writer")
-        self.assertNotIn("serve-settings", run(QUORATE, "ls", far.volume))
+        self.assertNotRegex(run(QUORATE, "ls", far.volume), "serve-settings|quorate.options")
 
     def test_replicas_take_no_connection_under_old_rules_and_end_with_the_libraries(self):
         near = self.primary()

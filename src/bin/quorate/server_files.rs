@@ -18,6 +18,8 @@ const RECORD_BYTES_MAX: u64 = 1 << 20;
 pub const RECORD: &str = "serve-server";
 /// Where formats up to 5 have the shared settings.
 pub const OLD_SETTINGS: &str = "serve-settings";
+/// Where they have the options of the last start, in the server's directory. A zero byte ends each word.
+pub const OLD_OPTIONS: &str = "quorate.options";
 
 /// The cluster's record. It is empty if there is none.
 pub fn record(state: &ReadTxn) -> Result<Map<String, Value>, StoreError> {
@@ -31,6 +33,15 @@ pub fn shared_settings(state: &ReadTxn) -> Result<Option<String>, StoreError> {
         Some(Value::String(text)) => Ok(Some(text)),
         _ => stored_text(state, OLD_SETTINGS),
     }
+}
+
+/// The options with which the server in this directory last became ready, under any command.
+pub fn last_options(state: &ReadTxn, server: &str) -> Result<Vec<String>, StoreError> {
+    if let Some(words) = record(state)?.get("last_options").and_then(|all| all[server].as_array()) {
+        return Ok(words.iter().filter_map(Value::as_str).map(Into::into).collect());
+    }
+    let old = stored_text(state, &format!("{server}/{OLD_OPTIONS}"))?.unwrap_or_default();
+    Ok(old.split_terminator('\0').map(Into::into).collect())
 }
 
 fn stored_text(state: &ReadTxn, name: &str) -> Result<Option<String>, StoreError> {
@@ -52,23 +63,25 @@ pub fn has_server(state: &ReadTxn) -> bool {
 /// Says which data of a server lies outside of the volume, if any does.
 pub fn outside(state: &ReadTxn) -> Result<Option<String>, StoreError> {
     for server in SERVERS {
-        let record = |name| text(state, &format!("{server}/{name}"), RECORD_BYTES_MAX).unwrap_or_default();
         // Without this record the directory may be anything.
-        let volumes = volumes(&record("quorate.paths"));
+        let volumes = volumes(&text(state, &format!("{server}/quorate.paths"), RECORD_BYTES_MAX).unwrap_or_default());
         if volumes.is_empty() {
             continue;
         }
         let links =
             links(state, server)?.into_iter().filter_map(|name| Some((text(state, &name, LINK_BYTES_MAX)?, name)));
         let links = links.filter(|(target, _)| !target.contains('\0'));
-        let leaves =
-            |path: &str| path.starts_with('/') && volumes.iter().all(|volume| stored_name(path, volume).is_none());
-        if let Some((path, name)) = links.chain(data_options(&record("quorate.options"))).find(|(path, _)| leaves(path))
-        {
+        let options = data_options(&last_options(state, server)?.join("\0"));
+        if let Some((path, name)) = links.chain(options).find(|(path, _)| is_outside(path, &volumes)) {
             return Ok(Some(format!("{name} points to {}, outside the volume", path.trim_end())));
         }
     }
     Ok(None)
+}
+
+/// Whether a path leads through the mount of none of these volumes.
+pub fn is_outside(path: &str, volumes: &[String]) -> bool {
+    path.starts_with('/') && volumes.iter().all(|volume| stored_name(path, volume).is_none())
 }
 
 /// The stored files that may be links to data.
@@ -170,6 +183,17 @@ mod tests {
         ] {
             assert_eq!(stored_name(path, "id"), name, "{path}");
         }
+    }
+
+    #[test]
+    fn the_record_outranks_the_file_of_options_of_format_5() {
+        let store = quorate::Store::temporary().unwrap();
+        let last = || last_options(&store.read().unwrap(), "mariadb").unwrap();
+        crate::store::put(&store, "mariadb/quorate.options", &b"--a\0\0--b=1\0"[..]).unwrap();
+        crate::store::put(&store, RECORD, &br#"{"last_options": {"postgres": ["--c"]}}"#[..]).unwrap();
+        assert_eq!(last(), ["--a", "", "--b=1"]);
+        crate::store::put(&store, RECORD, &br#"{"last_options": {"mariadb": []}}"#[..]).unwrap();
+        assert_eq!(last(), [""; 0]);
     }
 
     #[test]

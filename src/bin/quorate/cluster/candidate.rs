@@ -227,7 +227,7 @@ impl Candidate {
         let plan = owner.plan_start();
         let mut digest = DefaultHasher::new();
         let (programs, choice) = if self.of_site.is_some() {
-            marker_files::in_state(state, &format!("{}/{}", kind.directory, marker_files::OPTIONS))?.hash(&mut digest);
+            server_files::last_options(state, kind.directory)?.hash(&mut digest);
             (recorded::programs_at_standby(kind, state, &plan)?, plan.wanted)
         } else {
             let choice = plan.last_resort();

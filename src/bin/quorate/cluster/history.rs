@@ -12,7 +12,7 @@ use super::server::copy_identity::{self, FileOrigin};
 use super::server::kinds::{Engine, ServerKind};
 use super::server::launch::{Launch, ServerRole};
 use super::server::server_mount::ServerMount;
-use super::server::{marker_files, options};
+use super::server::{marker_files, options, recorded};
 use crate::context::warn;
 use crate::server_files;
 use classify::{HistoryFacts, LastStart};
@@ -113,12 +113,9 @@ impl FoundHistory {
     pub fn inherited_options(&self, store: &Store, kind: &ServerKind) -> Result<Vec<OsString>, ClusterError> {
         let is_successor = matches!(self.history, ServerHistory::Successor { .. });
         if is_successor && self.was_copy() {
-            Ok(options::merged(
-                &marker_files::origin_options(store, kind)?,
-                &marker_files::remembered_options(store, kind)?,
-            ))
+            Ok(options::merged(&marker_files::origin_options(store, kind)?, &recorded::last_options(store, kind)?))
         } else if !self.notes.has_options && (is_successor || self.notes.replaces_origin) {
-            marker_files::remembered_options(store, kind)
+            recorded::last_options(store, kind)
         } else {
             Ok(Vec::new())
         }
@@ -154,7 +151,7 @@ impl FoundHistory {
         if is_successor {
             copy_identity::take_over(launch, store, mount)?;
         } else if self.history.is_copy() && !self.was_copy() {
-            let of_origin = marker_files::remembered_options(store, launch.kind)?;
+            let of_origin = recorded::last_options(store, launch.kind)?;
             marker_files::remember_origin_options(&launch.account, &mount.data(launch.kind), &of_origin)?;
         }
         let highest = self.notes.highest_beginning;

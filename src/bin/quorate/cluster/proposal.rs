@@ -4,7 +4,7 @@
 //! takeover after that change, with the programs and options that it would then choose. It answers in the bucket's table of sites.
 //! The change is refused if a site that could take over now fails, or does not answer.
 
-use super::config::{ClusterConfig, ServerChoice};
+use super::config::{ClusterConfig, ServerChoice, StartPlan};
 use super::error::ClusterError;
 use super::login::password::random_secret;
 use super::rehearsal::PlannedStep;
@@ -12,7 +12,7 @@ use super::server::kinds::Engine;
 use super::server::programs::Programs;
 use super::server::recorded::{self, ServerRecord};
 use crate::server_files;
-use quorate::ReadTxn;
+use quorate::{ReadTxn, Store};
 use serde_json::{Value, json};
 
 /// A standby's answer to a proposal.
@@ -44,7 +44,7 @@ impl SiteVerdict {
 }
 
 /// A step, and the record that it would leave.
-pub struct Proposal(pub Value);
+pub struct Proposal(Value);
 
 impl Proposal {
     /// None if the step leaves the programs and options as they are. `target` is the state that the server would start on.
@@ -76,13 +76,65 @@ impl Proposal {
         let record = recorded::describe(kind, &programs?, &choice);
         let present = server_files::record(now)?;
         let differs = |field: &str| present.get(field) != record.get(field);
-        if !differs("series") && (name == "rewind" || !differs("bindir") && !differs("options")) {
+        if !["series", "bindir", "options"].into_iter().any(differs) {
             return Ok(None);
         }
+        // A standby need not have the past state, so it tries that state's options on the present one if the programs can run both.
+        let is_same_version = if kind.engine == Engine::Postgres {
+            version == Programs::needed_version(kind, now)?
+        } else {
+            !differs("series")
+        };
+        let name = if name == "rewind" && is_same_version { "restart" } else { name };
+        Proposal::new(config, name, version.as_deref(), &record).map(Some)
+    }
+
+    /// None unless the server has last run at this site, and `choice` is a change since then. A site that takes over must not wait.
+    pub fn of_start(
+        config: &ClusterConfig,
+        choice: &ServerChoice,
+        plan: &StartPlan,
+        store: &Store,
+    ) -> Result<Option<Proposal>, ClusterError> {
+        let kind = config.kind;
+        let state = store.read()?;
+        let volume = store.volume().own_health().volume.to_string();
+        let Some(last) = ServerRecord::read(&state, kind)?.filter(|last| last.volume == volume) else {
+            return Ok(None);
+        };
+        let version = Programs::needed_version(kind, &state)?;
+        let programs = Programs::for_version(kind, choice.bindir.as_deref(), version.as_deref())?;
+        let is_asked_for = plan.proven.as_ref().is_some_and(|proven| proven != choice && *proven != plan.wanted);
+        if !is_asked_for && (kind.engine == Engine::Postgres || programs.series() == last.series) {
+            return Ok(None);
+        }
+        Proposal::new(config, "restart", version.as_deref(), &recorded::describe(kind, &programs, choice)).map(Some)
+    }
+
+    fn new(
+        config: &ClusterConfig,
+        step: &str,
+        version: Option<&str>,
+        record: &Value,
+    ) -> Result<Proposal, ClusterError> {
         let shares_options = config.owner.shares_options();
-        Ok(Some(Proposal(json!({
-            "id": random_secret()?, "step": name, "version": version, "record": record, "shares_options": shares_options,
-        }))))
+        Ok(Proposal(json!({
+            "id": random_secret()?, "step": step, "version": version, "record": record, "shares_options": shares_options,
+        })))
+    }
+
+    /// Fails unless each site that could take over passes it. `store` puts it into the cluster's record, and withdraws it with `Null`.
+    pub fn put_to_sites(
+        &self,
+        config: &ClusterConfig,
+        store: &dyn Fn(Value) -> Result<(), ClusterError>,
+        is_stopped: &dyn Fn() -> bool,
+    ) -> Result<(), ClusterError> {
+        let store = |value| store(value).map_err(|e| format!("the change cannot be stored for the other sites: {e}"));
+        let is_stored = std::cell::Cell::new(false);
+        let propose = || store(self.0.clone()).inspect(|()| is_stored.set(true));
+        let verdict = config.owner.ask_sites(self.id(), &propose, is_stopped);
+        verdict.and(if is_stored.get() { store(Value::Null) } else { Ok(()) }).map_err(ClusterError::new)
     }
 
     pub fn in_state(state: &ReadTxn) -> Result<Option<Proposal>, ClusterError> {
@@ -93,8 +145,8 @@ impl Proposal {
         self.0["id"].as_str().unwrap_or_default()
     }
 
-    /// The step that this standby has to rehearse. Fails if it lacks the programs. A rewind needs no more than those, because
-    /// a standby need not have the past state.
+    /// The step that this standby has to rehearse. Fails if it lacks the programs. A rewind to another version
+    /// needs no more than those.
     pub fn step_at_standby(&self, config: &ClusterConfig) -> Result<Option<PlannedStep<'static>>, ClusterError> {
         let kind = config.kind;
         let record = ServerRecord::of(&self.0["record"], kind);

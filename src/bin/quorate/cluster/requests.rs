@@ -217,15 +217,21 @@ impl ClusterAccess {
         let store = |value: Value| {
             let (reply, answer) = crossbeam_channel::bounded(1);
             self.tell(DriverMessage::Propose(value, reply));
-            let stored = answer.recv_timeout(WAKE_MAX).map_err(ClusterError::new).flatten();
-            stored.map(drop).map_err(|e| format!("the change cannot be stored for the other sites: {e}"))
+            answer.recv_timeout(WAKE_MAX).map_err(ClusterError::new).flatten().map(drop)
         };
-        let is_stored = std::cell::Cell::new(false);
         let begun = Instant::now();
         let is_stopped = || (own.is_stopped)() || begun.elapsed() > rehearsal::TIME_MAX;
-        let propose = || store(proposal.0.clone()).inspect(|()| is_stored.set(true));
-        let verdict = self.config.owner.ask_sites(proposal.id(), &propose, &is_stopped);
-        verdict.and(if is_stored.get() { store(Value::Null) } else { Ok(()) }).map_err(ClusterError::new)
+        let verdict = proposal.put_to_sites(&self.config, &store, &is_stopped);
+        // The sites have tried past options on the present state. Their failure says nothing if this site has it, too.
+        if verdict.is_err()
+            && matches!(own.step, PlannedStep::Rewind)
+            && let Some(step) = proposal.step_at_standby(&self.config)?
+            && (Rehearsal { step, fork: &|options| self.volume.scratch_fork(None, options), ..*own }).run().is_err()
+            && !is_stopped()
+        {
+            return Ok(());
+        }
+        verdict
     }
 
     /// Opens the served volume or its parent. The keys may have changed since the start.

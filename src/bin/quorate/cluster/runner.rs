@@ -12,6 +12,7 @@ use super::endpoint_control::EndpointControl;
 use super::history::review;
 use super::indexes;
 use super::login::reloads;
+use super::proposal::Proposal;
 use super::rehearsal::{PlannedStep, Rehearsal};
 use super::report::StatusSource;
 use super::server::kinds::Engine;
@@ -23,6 +24,7 @@ use crate::cluster::error::ClusterError;
 use crate::cluster::server::process::{Prepared, ServerProcess};
 use crate::context::{note, warn};
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use quorate::mount::LinkCheck;
 use quorate::{Backtrack, ConditionKind, HandOverError, View, Volume};
 use std::ffi::OsString;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -37,6 +39,8 @@ const READY_PAUSE_MAX: Duration = Duration::from_millis(200);
 const CONSUMER_WAIT_MAX: Duration = Duration::from_secs(5);
 const HURRY_PAUSE: Duration = Duration::from_millis(200);
 const HAND_OVER_MAX: Duration = Duration::from_secs(5);
+/// The time for which a start waits for the rehearsals of other sites.
+const SITES_PATIENCE: Duration = Duration::from_secs(300);
 /// The time for which the backup may hold up a standby.
 const SERVICES_PATIENCE: Duration = Duration::from_secs(1);
 
@@ -148,6 +152,8 @@ struct ServerRun {
     review: Option<Sender<()>>,
     /// The same for the watch of its reloads.
     reloads: Option<Sender<()>>,
+    /// The same for the check of new tablespaces.
+    _link_check: Option<Arc<LinkCheck>>,
 }
 
 impl ServerRun {
@@ -168,6 +174,7 @@ impl ServerRun {
             owes_reload: false,
             review: None,
             reloads: None,
+            _link_check: None,
         })
     }
 
@@ -388,7 +395,11 @@ impl RunnerThread {
 
     fn enter(&mut self, started: Result<ServerRun, ClusterError>) {
         match started {
-            Ok(run) => self.run = Some(run),
+            Ok(run) => {
+                let starting = self.term.as_ref().zip(run.starting.as_ref());
+                let _link_check = starting.and_then(|(term, server)| term.protect_new_tablespaces(server));
+                self.run = Some(ServerRun { _link_check, ..run });
+            }
             Err(_) if self.is_stopped.load(Ordering::SeqCst) => self.tell(RunnerEvent::Ended(Ok(()))),
             Err(e) => self.failed_to_start(e),
         }
@@ -401,6 +412,9 @@ impl RunnerThread {
         let is_stopped = &|| flag.load(Ordering::SeqCst);
         let upgrade = self.upgrade.take();
         self.rehearse_new_programs(is_stopped)?;
+        if upgrade.is_none() {
+            self.rehearse_at_sites(is_stopped)?;
+        }
         let term = self.term()?;
         term.reserve_space_for_wal(false);
         term.listen(&driver)?;
@@ -430,6 +444,27 @@ impl RunnerThread {
             is_stopped,
         };
         rehearsal.run().map_err(|e| ClusterError::new(format!("the new binaries failed on a temporary fork: {e}")))
+    }
+
+    /// Flags, edited settings or a new package can change the programs or options without a request. If a site could not follow,
+    /// the server starts as it last ran.
+    fn rehearse_at_sites(&mut self, is_stopped: &dyn Fn() -> bool) -> Result<(), ClusterError> {
+        let (Some(trial), Some(term)) = (&mut self.trial, &mut self.term) else { return Ok(()) };
+        if trial.is_requested || term.volume.is_fork() || self.config.owner.shared_settings().is_none() {
+            return Ok(());
+        }
+        let store = term.store()?;
+        let Some(proposal) = Proposal::of_start(&self.config, &self.choice, &trial.plan, &store)? else {
+            return Ok(());
+        };
+        term.mount(&store)?;
+        let term = std::cell::RefCell::new(term);
+        let end = Instant::now() + SITES_PATIENCE;
+        let is_stopped = || is_stopped() || Instant::now() >= end;
+        proposal.put_to_sites(&self.config, &|value| term.borrow_mut().propose(value), &is_stopped).map_err(|e| {
+            trial.plan.fallback = Some(trial.plan.last_resort());
+            ClusterError::new(format!("the new binaries or options are refused: {e}"))
+        })
     }
 
     /// The cause may lie in what was prepared, and the user may mend it meanwhile.

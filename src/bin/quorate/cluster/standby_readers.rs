@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// WAL does not carry these files, so the replicas are renewed when one changes.
-const CONFIGURATION: [&str; 4] = ["postgresql.conf", "postgresql.auto.conf", marker_files::OPTIONS, DONE];
+const CONFIGURATION: [&str; 3] = ["postgresql.conf", "postgresql.auto.conf", DONE];
 /// After a change of these, the earlier replicas also get no more connections.
 const RULES: [&str; 2] = ["pg_hba.conf", "pg_ident.conf"];
 /// They are also renewed after this time. A standby holds no state for a fork, so an old one reads more and more from the bucket.
@@ -74,7 +74,7 @@ impl StandbyReaders {
             decisions: Decisions::new(policy),
             events: [ClusterEvent::Promoted].into(),
             routes: ClusterRoutes::default(),
-            configuration: read_files(&state, &CONFIGURATION)?,
+            configuration: read_configuration(&state)?,
             rules: read_files(&state, &RULES)?,
             last_outdated: 0,
             names: recorded::names(&state)?,
@@ -85,7 +85,7 @@ impl StandbyReaders {
 
     /// Has the next step renew the replicas, if `state` or their age calls for that.
     pub fn review(&mut self, state: &ReadTxn) -> Result<(), ClusterError> {
-        let before = std::mem::replace(&mut self.configuration, read_files(state, &CONFIGURATION)?);
+        let before = std::mem::replace(&mut self.configuration, read_configuration(state)?);
         let has_new_rules = std::mem::replace(&mut self.rules, read_files(state, &RULES)?) != self.rules;
         if has_new_rules {
             self.last_outdated =
@@ -184,6 +184,11 @@ impl StandbyReaders {
             .ports(&Vec::from_iter(self.routes.replicas.iter().copied().filter(|number| *number > self.last_outdated)));
         self.endpoints.route(&RoutedPorts { accepts: true, writer: None, replicas, awaits_replica: false });
     }
+}
+
+fn read_configuration(state: &ReadTxn) -> Result<Vec<Option<Vec<u8>>>, ClusterError> {
+    let options = crate::server_files::last_options(state, "postgres")?.join("\0");
+    Ok([read_files(state, &CONFIGURATION)?, vec![Some(options.into())]].concat())
 }
 
 fn read_files(state: &ReadTxn, files: &[&str]) -> Result<Vec<Option<Vec<u8>>>, ClusterError> {

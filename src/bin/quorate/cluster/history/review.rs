@@ -15,11 +15,9 @@ use quorate::{ConditionKind, ReadTxn};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const PERIOD: Duration = Duration::from_secs(10);
-/// The time between two looks for a new tablespace.
-const TURN: Duration = Duration::from_millis(500);
 
 /// Those who follow the server now, and whom it follows. Its own replicas do not count.
 pub fn peers(logins: &Logins, launch: &Launch, data: &Path) -> Result<BTreeSet<String>, ClusterError> {
@@ -71,26 +69,14 @@ pub fn watch(config: Arc<ClusterConfig>, server: &RunningServer) -> Result<Sende
                 volume.report(ConditionKind::FilesOutside, outside.clone());
                 told = outside;
             }
-            // A page that has changed since the last checkpoint gets its full image only after the next one.
+            // `ALTER SYSTEM` may have removed the setting. A page that has changed since gets its image only after a checkpoint.
             let checkpoint = |is_new: bool| {
                 if is_new && told.is_some() { logins.sql(&launch, &data, "CHECKPOINT").map(drop) } else { Ok(()) }
             };
             page_writes::protect_while_running(&launch, &volume, &data, pid, told.is_some())
                 .and_then(checkpoint)
                 .unwrap_or_else(|e| warn(format!("cannot enable full_page_writes: {e}")));
-            // A checkpoint soon after CREATE TABLESPACE must already be followed by full pages.
-            let is_urgent = || {
-                launch.kind.engine == Engine::Postgres
-                    && told.is_none()
-                    && ReadTxn::of(volume.view())
-                        .and_then(|state| server_files::outside(&state))
-                        .is_ok_and(|it| it.is_some())
-            };
-            let end = Instant::now() + PERIOD;
-            waited = dropped.recv_timeout(TURN);
-            while waited == Err(RecvTimeoutError::Timeout) && Instant::now() < end && !is_urgent() {
-                waited = dropped.recv_timeout(TURN);
-            }
+            waited = dropped.recv_timeout(PERIOD);
             if waited == Err(RecvTimeoutError::Timeout) {
                 drop::<Result<(), ClusterError>>(forget_peers_that_are_back(&launch, &data));
             }

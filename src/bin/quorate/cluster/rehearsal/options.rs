@@ -12,7 +12,7 @@ use crate::cluster::server::options::{self, ServerOption};
 use crate::cluster::server::outside_files::{NamedPath, named_paths};
 use crate::cluster::server::programs::Programs;
 use crate::cluster::server::server_mount::ServerMount;
-use crate::cluster::server::{copy_identity, marker_files, persisted, private};
+use crate::cluster::server::{copy_identity, marker_files, persisted, private, recorded};
 use quorate::Store;
 use std::ffi::OsString;
 use std::path::Path;
@@ -51,7 +51,7 @@ pub fn harmless(
     let kind = config.kind;
     let mut launch = launch(config, store, mount, choice)?;
     if copy_identity::are_from_elsewhere(store, kind, volume)? {
-        launch.options = options::inherited(&marker_files::remembered_options(store, kind)?, &choice.options);
+        launch.options = options::inherited(&recorded::last_options(store, kind)?, &choice.options);
     }
     private::check_options(kind.engine, &launch.options)?;
 

@@ -14,7 +14,7 @@ use crate::cluster::login::server_logins::Logins;
 use crate::cluster::login::setup::DONE;
 use crate::cluster::server::control_data::ControlFile;
 use crate::cluster::server::launch::{Launch, ServerRole};
-use crate::cluster::server::recorded::programs_at_standby;
+use crate::cluster::server::recorded::{self, programs_at_standby};
 use crate::cluster::server::server_mount::ServerMount;
 use crate::cluster::server::session::WaitLimit;
 use crate::cluster::server::{marker_files, options};
@@ -41,7 +41,7 @@ impl FollowedVolume {
         }
         let plan = self.config.owner.plan_start();
         let programs = programs_at_standby(kind, &fork.read()?, &plan)?;
-        let given = options::merged(&marker_files::remembered_options(fork, kind)?, &plan.wanted.options);
+        let given = options::merged(&recorded::last_options(fork, kind)?, &plan.wanted.options);
         Ok(Launch {
             is_private: true,
             isolation: self.config.isolation.clone(),

@@ -10,7 +10,9 @@ use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::port::ReservedPort;
 use crate::cluster::server::server_mount::ServerMount;
-use crate::cluster::server::{copy_identity, mariadb_versions, marker_files, options, outside_files, private};
+use crate::cluster::server::{
+    copy_identity, mariadb_versions, marker_files, options, outside_files, private, recorded,
+};
 use crate::cluster::{indexes, replica};
 use crate::context::{note, warn};
 use quorate::Store;
@@ -69,7 +71,7 @@ impl Preparation<'_> {
             add_options_of_origin(launch, &found.inherited_options(store, config.kind)?);
         }
         if config.role == ServerRole::Own && history != (ServerHistory::Copy { is_new: true }) {
-            keep_options_with_data(launch, &marker_files::remembered_options(store, config.kind)?);
+            keep_options_with_data(launch, &recorded::last_options(store, config.kind)?);
         }
         if config.kind.engine == Engine::Mysql && !limits_binary_log(launch, store)? {
             note(

@@ -12,14 +12,16 @@ use crate::cluster::server::child::output;
 use crate::cluster::server::kinds::Engine;
 use crate::cluster::server::launch::{Launch, ServerRole};
 use crate::cluster::server::leftovers::fuse_mounts;
+use crate::cluster::server::page_writes;
 use crate::cluster::server::process::Prepared;
 use crate::cluster::server::programs::Programs;
 use crate::cluster::server::recorded::{self, ServerRecord};
 use crate::cluster::server::server_mount::ServerMount;
 use crate::cluster::upgrade::{self, MajorUpgrade, UpgradeOrder};
 use crate::context::warn;
-use crate::server_files::{self, OLD_SETTINGS, RECORD};
+use crate::server_files::{self, OLD_OPTIONS, OLD_SETTINGS, RECORD};
 use crossbeam_channel::Sender;
+use quorate::mount::LinkCheck;
 use quorate::{Backtrack, MemberInfo, Store, View, Volume};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
@@ -183,19 +185,25 @@ impl RunnerTerm {
         recorded::choice(self.config.kind, &self.store()?.read()?, &self.volume.own_health().volume.to_string(), plan)
     }
 
-    /// Records in the state how its server runs. A single run without `serve` leaves the record of `serve` as it is.
+    /// Records in the state how its server runs. A single run without `serve` leaves the choice of `serve` as it is.
     pub fn record_choice(&mut self, choice: &ServerChoice) -> Result<(), ClusterError> {
-        let Some((_, server)) = self.prepared.clone().filter(|_| self.config.role == ServerRole::Own) else {
+        let Some((prepared, server)) = self.prepared.clone().filter(|_| self.config.role == ServerRole::Own) else {
             return Ok(());
         };
+        let kind = self.config.kind;
+        let state = server.store.read()?;
         let is_stored = self.config.endpoints().is_some();
-        if !is_stored && ServerRecord::read(&server.store.read()?, self.config.kind)?.is_some_and(|old| old.is_stored) {
-            return Ok(());
+        let mut fields = json!({});
+        if is_stored || ServerRecord::read(&state, kind)?.is_none_or(|old| !old.is_stored) {
+            fields = recorded::describe(kind, &server.launch.programs, choice);
+            fields["volume"] = self.volume.own_health().volume.to_string().into();
+            fields["user"] = server.launch.account.name().ok().into();
+            fields["stored"] = is_stored.into();
         }
-        let mut fields = recorded::describe(self.config.kind, &server.launch.programs, choice);
-        fields["volume"] = self.volume.own_health().volume.to_string().into();
-        fields["user"] = server.launch.account.name().ok().into();
-        fields["stored"] = is_stored.into();
+        // Single runs can put the files of several engines into one volume.
+        fields["last_options"] = server_files::record(&state)?.remove("last_options").filter(Value::is_object).into();
+        fields["last_options"][kind.directory] =
+            prepared.to_remember().iter().map(|word| word.to_string_lossy()).collect();
         // A kill may have left one.
         fields["proposal"] = Value::Null;
         self.change_record(fields)?;
@@ -262,6 +270,11 @@ impl RunnerTerm {
         self.mount.iter().for_each(|mount| mount.reserve_space_for_wal(is_on && self.config.endpoints().is_some()));
     }
 
+    /// See [`page_writes::protect_new_tablespaces`].
+    pub fn protect_new_tablespaces(&self, server: &RunningServer) -> Option<Arc<LinkCheck>> {
+        page_writes::protect_new_tablespaces(self.mount.as_ref()?, self.config.logins(), server)
+    }
+
     /// The mount's free bytes, if they are known and may be too few for the files that a server creates at startup.
     pub fn low_space(&self) -> Option<u64> {
         const START_BYTES: u64 = 32 << 20;
@@ -293,12 +306,15 @@ impl RunnerTerm {
             // The server's account could have put a link there.
             let script = r#"umask 077; cd "$0"; rm -f "$1.new"; dd of="$1.new" conv=excl status=none
                 mv -fT "$1.new" "$1"; shift; rm -f "$@""#;
+            let server = self.config.kind.directory;
+            let has_options = new.get("last_options").is_some_and(|all| all[server].is_array());
             let mut shell = Command::new("sh");
             shell
                 .args(["-ec", script])
                 .arg(mount.files())
                 .arg(RECORD)
-                .args(new.contains_key("settings").then_some(OLD_SETTINGS));
+                .args(new.contains_key("settings").then_some(OLD_SETTINGS))
+                .args(has_options.then(|| format!("{server}/{OLD_OPTIONS}")));
             output(with_input(&mut shell, format!("{}\n", json!(new)).as_bytes())?)?;
         }
         self.record = Some(new);

@@ -5,6 +5,7 @@ use super::kinds::ServerKind;
 use super::launch::{Launch, ServerRole};
 use super::marker_files::{self, COPY, stored};
 use super::outside_files::{PathRecord, check_files, dropped_with_data, named_paths, stored_paths};
+use super::recorded;
 use super::server_mount::ServerMount;
 use crate::cluster::error::ClusterError;
 use quorate::Store;
@@ -114,7 +115,7 @@ pub fn keep_apart(
     let mut checked = record.check_options(&volume, &named, is_temporary);
     if is_temporary || origin == FileOrigin::NewCopy || record.is_new_copy(&volume) {
         checked = checked.and_then(|()| check_files(mount.files(), &data, keeps_logs));
-        if let Some(option) = dropped_with_data(&marker_files::remembered_options(store, kind)?, options).first() {
+        if let Some(option) = dropped_with_data(&recorded::last_options(store, kind)?, options).first() {
             checked = Err(ClusterError::new(format!(
                 "the original server has data outside the volume, in its {} {}, which a copy or replica must not \
                  share; keep all tables and logs in the volume",

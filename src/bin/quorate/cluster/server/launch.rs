@@ -9,7 +9,9 @@ use super::process::Prepared;
 use super::programs::Programs;
 use super::server_mount::ServerMount;
 use super::settings::{DefaultsFile, warn_of_overruled};
-use super::{environment, leftovers, links, marker_files, memory_split, options, page_writes, private, recovery_log};
+use super::{
+    environment, leftovers, links, marker_files, memory_split, options, page_writes, private, recorded, recovery_log,
+};
 use crate::cluster::error::ClusterError;
 use crate::cluster::isolation::Isolation;
 use crate::cluster::login::secret_files::{private_directory, write_as};
@@ -93,7 +95,7 @@ impl Launch {
         if self.role == ServerRole::Rehearsal || FileOrigin::of(store, self.kind, self.role)? == FileOrigin::Itself {
             return Ok(self.options.clone());
         }
-        Ok(options::inherited(&marker_files::remembered_options(store, self.kind)?, &self.options))
+        Ok(options::inherited(&recorded::last_options(store, self.kind)?, &self.options))
     }
 
     /// PostgreSQL's client. It reads no settings of the user's, and never asks for a password.
@@ -172,7 +174,7 @@ impl Launch {
         let mut volumes = if takes_links { copy_identity::volumes(store, kind)? } else { Vec::new() };
         volumes.push(store.volume().own_health().volume.to_string());
         links::follow_mount(self, mount, &volumes)?;
-        let remembered = marker_files::remembered_options(store, kind)?;
+        let remembered = recorded::last_options(store, kind)?;
         let of_user = self.user_options(store)?;
         if self.is_private {
             private::check_options(kind.engine, &of_user)?;
@@ -252,8 +254,7 @@ impl Launch {
         arguments.extend(last.iter().map(OsString::from));
 
         let to_remember = (self.role == ServerRole::Own).then(|| self.to_remember(&of_user, &remembered));
-        let to_remember = to_remember.filter(|new| *new != remembered);
-        Prepared::new(self.clone(), store, mount, arguments, to_remember, file)
+        Prepared::new(self.clone(), store, mount, arguments, to_remember.unwrap_or_default(), file)
     }
 
     /// Moves the defaults of PostgreSQL into a file. `place` stands there, too, so that a stored value shows.

@@ -12,9 +12,7 @@ use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-/// The options with which the server last became ready. A zero byte ends each.
-pub const OPTIONS: &str = "quorate.options";
-/// The same of a copy's origin, for the day on which the copy replaces it.
+/// The options of a copy's origin, for the day on which the copy replaces it. A zero byte ends each.
 const ORIGIN_OPTIONS: &str = "quorate.origin";
 /// The identity of a volume that is a copy, and whose server stays away from the origin's replication.
 pub const COPY: &str = "quorate.copy";
@@ -52,30 +50,15 @@ pub fn recovery_signal(store: &Store, kind: &ServerKind) -> Result<Option<&'stat
     Ok(["standby.signal", "recovery.signal"].into_iter().find(|signal| names.iter().any(|name| name == signal)))
 }
 
-pub fn remembered_options(store: &Store, kind: &ServerKind) -> Result<Vec<OsString>, ClusterError> {
-    options_in(store, kind, OPTIONS)
-}
-
 pub fn origin_options(store: &Store, kind: &ServerKind) -> Result<Vec<OsString>, ClusterError> {
-    options_in(store, kind, ORIGIN_OPTIONS)
-}
-
-pub fn remember_origin_options(account: &Account, data: &Path, options: &[OsString]) -> Result<(), ClusterError> {
-    write_options(account, &data.join(ORIGIN_OPTIONS), options)
-}
-
-fn options_in(store: &Store, kind: &ServerKind, file: &str) -> Result<Vec<OsString>, ClusterError> {
-    let bytes = stored(store, kind, file)?.unwrap_or_default();
+    let bytes = stored(store, kind, ORIGIN_OPTIONS)?.unwrap_or_default();
     let words = bytes.split_inclusive(|byte| *byte == 0).filter_map(|word| word.strip_suffix(&[0]));
     Ok(words.map(|word| OsStr::from_bytes(word).into()).collect())
 }
 
-pub fn remember_options(account: &Account, data: &Path, options: &[OsString]) -> Result<(), ClusterError> {
-    write_options(account, &data.join(OPTIONS), options)
-}
-
-fn write_options(account: &Account, file: &Path, options: &[OsString]) -> Result<(), ClusterError> {
-    write(account, file, &Vec::from_iter(options.iter().flat_map(|word| [word.as_bytes(), &[0]].concat())))
+pub fn remember_origin_options(account: &Account, data: &Path, options: &[OsString]) -> Result<(), ClusterError> {
+    let bytes = Vec::from_iter(options.iter().flat_map(|word| [word.as_bytes(), &[0]].concat()));
+    write(account, &data.join(ORIGIN_OPTIONS), &bytes)
 }
 
 /// Replaces a file of a mount, all at once and durably.

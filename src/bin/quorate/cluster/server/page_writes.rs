@@ -6,13 +6,17 @@ use super::kinds::Engine;
 use super::launch::{Launch, ServerRole};
 use super::outside_files::named_paths;
 use super::server_mount::ServerMount;
-use super::{leftovers, options};
+use super::{copy_identity, leftovers, options};
 use crate::cluster::error::ClusterError;
-use crate::context::note;
+use crate::cluster::login::server_logins::Logins;
+use crate::cluster::runner::RunningServer;
+use crate::context::{note, warn};
 use crate::server_files;
+use quorate::mount::LinkCheck;
 use quorate::{ReadTxn, Store, Volume};
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
+use std::sync::Arc;
 
 const SETTING: &str = "full_page_writes";
 /// The defaults that hold only while all data is in the volume. MariaDB cannot switch its doublewrite buffer on while it runs, so
@@ -78,6 +82,36 @@ pub fn protect_while_running(
          run ALTER SYSTEM SET {SETTING} = off"
     ));
     Ok(true)
+}
+
+/// Until the result is dropped, `CREATE TABLESPACE` gets its link to a place outside only once full page writes are on.
+///
+/// That needs no checkpoint. A recovery that begins before the link creates the tablespace's pages anew, and each checkpoint that
+/// begins after it is followed by full pages.
+pub fn protect_new_tablespaces(mount: &ServerMount, logins: &Logins, server: &RunningServer) -> Option<Arc<LinkCheck>> {
+    if server.launch.kind.engine != Engine::Postgres || server.launch.role != ServerRole::Own {
+        return None;
+    }
+    let (logins, RunningServer { launch, store, data, pid, .. }) = (logins.clone(), server.clone());
+    let protect = move |target: &str| {
+        let volumes = copy_identity::volumes(&store, launch.kind)?;
+        if server_files::is_outside(target, &volumes)
+            && protect_while_running(&launch, store.volume(), &data, pid, true)?
+        {
+            // The server passes the signal on before it answers a new connection, even if it refuses that.
+            drop(logins.sql(&launch, &data, "SELECT"));
+        }
+        Ok(())
+    };
+    let check: Arc<LinkCheck> = Arc::new(move |name, target| {
+        // The link of a tablespace is named by its number.
+        let result = if name.parse::<u32>().is_ok() { protect(&target.to_string_lossy()) } else { Ok(()) };
+        result
+            .inspect_err(|e: &ClusterError| warn(format!("a tablespace is refused, because {SETTING} stays off: {e}")))
+            .is_ok()
+    });
+    mount.check_links(&check);
+    Some(check)
 }
 
 fn is_set_in(configuration: &str) -> bool {

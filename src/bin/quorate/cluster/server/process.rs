@@ -11,7 +11,6 @@ use crate::cluster::error::{ClusterError, at_path};
 use crate::cluster::isolation::confinement::{Confinement, VisibleFiles};
 use crate::context::warn;
 use crate::server_files::is_shut_down;
-use parking_lot::Mutex;
 use quorate::Store;
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsString;
@@ -32,8 +31,8 @@ struct ServerStart {
     arguments: Vec<OsString>,
     /// The program that succeeds once the server answers.
     ping: Option<PathBuf>,
-    /// Options that are stored once the server has become ready with them.
-    to_remember: Mutex<Option<Vec<OsString>>>,
+    /// The options for the cluster's record, once the server has become ready with them.
+    to_remember: Vec<OsString>,
     defaults: Option<DefaultsFile>,
 }
 
@@ -43,11 +42,10 @@ impl Prepared {
         store: &Store,
         mount: &ServerMount,
         arguments: Vec<OsString>,
-        to_remember: Option<Vec<OsString>>,
+        to_remember: Vec<OsString>,
         defaults: Option<DefaultsFile>,
     ) -> Result<Prepared, ClusterError> {
         let ping = launch.kind.ping.map(|program| launch.programs.path(program)).transpose()?;
-        let to_remember = Mutex::new(to_remember);
         let data = mount.data(launch.kind);
         let earlier_homes =
             copy_identity::volumes(store, launch.kind)?.iter().map(|volume| server_mount::home_of(volume)).collect();
@@ -75,6 +73,10 @@ impl Prepared {
 
     pub fn arguments(&self) -> &[OsString] {
         &self.0.arguments
+    }
+
+    pub fn to_remember(&self) -> &[OsString] {
+        &self.0.to_remember
     }
 
     /// Ends the sessions that a dead server has left on these files, and removes its lock files. In a copy they name the
@@ -144,14 +146,7 @@ impl ServerProcess {
 
     /// Whether the server has begun to take connections. It waits for 3 s at most.
     pub fn is_ready(&mut self) -> bool {
-        if !self.was_ready && self.answers() {
-            self.was_ready = true;
-            let ServerStart { launch, data, to_remember, .. } = &*self.prepared.0;
-            if let Some(options) = to_remember.lock().take() {
-                let remembered = marker_files::remember_options(&launch.account, data, &options);
-                remembered.unwrap_or_else(|e| warn(format!("cannot save the server's options: {}", e.message)));
-            }
-        }
+        self.was_ready = self.was_ready || self.answers();
         self.was_ready
     }
 

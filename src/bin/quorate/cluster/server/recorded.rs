@@ -4,13 +4,12 @@
 //! The record lies beside the server's directory, where the server's OS user cannot change it.
 
 use super::kinds::{Engine, ServerKind};
-
 use super::options;
 use super::programs::Programs;
 use crate::cluster::config::{ServerChoice, StartPlan};
 use crate::cluster::error::ClusterError;
 use crate::server_files;
-use quorate::ReadTxn;
+use quorate::{ReadTxn, Store};
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::os::unix::fs::MetadataExt;
@@ -62,6 +61,11 @@ pub fn describe(kind: &ServerKind, programs: &Programs, choice: &ServerChoice) -
     })
 }
 
+/// The options with which the server last became ready. They include those that it took from an origin or for a single run.
+pub fn last_options(store: &Store, kind: &ServerKind) -> Result<Vec<OsString>, ClusterError> {
+    Ok(server_files::last_options(&store.read()?, kind.directory)?.into_iter().map(Into::into).collect())
+}
+
 /// Every name that was given for the certificate, at any site.
 pub fn names(state: &ReadTxn) -> Result<Vec<String>, ClusterError> {
     let damaged =
@@ -96,7 +100,11 @@ pub fn choice_by(
         let past = options_after_rewind(&own.choice.options, &proven.options, &choice.options);
         choice.options = options::merged(&past, &plan.given.options);
     }
-    let is_asked_for = plan.given.bindir.is_some() || choice.bindir != proven.bindir;
+    // An upgrade that was cut short leaves its `bindir`, while another site goes on with the former version.
+    let is_superseded = kind.engine == Engine::Postgres
+        && plan.proven.is_some()
+        && record.as_ref().is_some_and(|record| record.volume != volume);
+    let is_asked_for = plan.given.bindir.is_some() || choice.bindir != proven.bindir && !is_superseded;
     if is_asked_for || own.is_some_and(|own| own.choice.bindir == choice.bindir) {
         return choice;
     }

@@ -8,12 +8,13 @@ use crate::cluster::error::{ClusterError, at_path};
 use crate::context::warn;
 use parking_lot::Mutex;
 use quorate::Store;
-use quorate::mount::{Mount, Notice};
+use quorate::mount::{LinkCheck, Mount, Notice};
 use rustix::process::geteuid;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// The link to the newest mount point of a volume.
 const LINK: &str = "files";
@@ -100,6 +101,11 @@ impl ServerMount {
     /// See [`Mount::cache_postgres`].
     pub fn cache_postgres(&self, block_size: u64) -> bool {
         self.mount.cache_postgres(block_size)
+    }
+
+    /// See [`Mount::check_links`].
+    pub fn check_links(&self, check: &Arc<LinkCheck>) {
+        self.mount.check_links(check);
     }
 
     /// See [`Mount::reserve_space_for_wal`].

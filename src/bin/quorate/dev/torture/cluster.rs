@@ -154,7 +154,7 @@ impl TortureRound<'_> {
         let mut settings =
             vec![format!("port={}", cluster.writer_port), format!("reader-port={}", cluster.reader_port)];
         settings.extend(cluster.socket_dir.iter().map(|path| format!("socket-dir={path}")));
-        // Within a range of readers, replicas come and go with the clients' sessions.
+        // Within a range of readers, replicas come with the clients' sessions. In a round with sleep they also go with them.
         settings.extend(["reader-connections=1", "cache=8MiB"].map(String::from));
         settings.extend(features.sleeps.then(|| "sleep-after=1s".into()));
         if features.shipping != BackupPlace::Off {
