@@ -300,7 +300,8 @@ class AsynchronousSites(SiteCase):
         for name in "mariadb", "mariadb-admin", "mariadb-upgrade", "mariadb-check":
             (programs / name).symlink_to(shutil.which(name))
         (programs / "mariadbd").write_text(
-            f'#!/bin/sh\n[ "$1" != --version ] || exec echo mariadbd Ver 99.1.0-MariaDB\nexec {shutil.which("mariadbd")} "$@" --max-error-count=77'
+            '#!/bin/sh\n[ "$1" != --version ] || exec echo mariadbd Ver 99.1.0-MariaDB\n'
+            f'exec {shutil.which("mariadbd")} "$@" --max-error-count=77'
         )
         (programs / "mariadbd").chmod(0o755)
         near = self.primary(engine="mariadb")

@@ -240,6 +240,7 @@ mod tests {
             (Engine::Mariadb, "--user=mysql --port=1 --userstat=1", "userstat event-scheduler", ""),
             (Engine::Mysql, "--sync_binlog=0 --innodb_flush_method=fsync", "", "sync-binlog innodb-flush-method"),
             (Engine::Mysql, "--mysql-native-password=ON", "mysql-native-password", ""),
+            (Engine::Mysql, "--secure_file_priv=/files", "secure-file-priv", ""),
             (Engine::Mariadb, "--event_scheduler=ON --log-bin=bin", "event-scheduler log-bin", ""),
             (
                 Engine::Mysql,
