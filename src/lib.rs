@@ -116,8 +116,8 @@ pub use crate::{
     config::placement::AsPlacement,
     error::{
         AskError, Branches, CloseError, ColdError, CommitId, FollowError, ForkError, ForksLeft, HandOverError,
-        HistoryError, KeyError, NotHere, OpenError, ReadError, RemoteError, ReplaceError, SlotFault, SlotFaults, Stuck,
-        StuckKind, SuperFault, Undecodable, WriteError,
+        HistoryError, KeyError, NotHere, OpenError, ReadError, Reason, RemoteError, ReplaceError, SlotFault,
+        SlotFaults, Stuck, StuckKind, SuperFault, Undecodable, WriteError,
     },
     health::commit_times::CommitTimes,
     health::condition::{Condition, ConditionKind, Severity},
@@ -167,5 +167,5 @@ pub use base::{backoff, memory, printable};
 #[doc(hidden)]
 pub use {
     base::lsn::format::PROTOCOL, base::time::shift_wall_clock, engine::slot::placement::ask_disk,
-    error::older_releases, store::types::named, volume::any_writer, volume::side_files,
+    health::stored_cause::CauseKind, store::types::named, volume::any_writer, volume::side_files,
 };

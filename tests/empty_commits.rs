@@ -132,7 +132,7 @@ fn the_error_leaves_no_outcome_in_doubt() {
     new.insert(ROLES, "ada", "admin").unwrap().wait().unwrap();
     let taken = old.update(|txn| txn.table(ROLES)?.take("ada"));
     let refused = taken.map_err(|e| e.to_string()).and_then(|(_, commit)| match commit.wait() {
-        Err(quorate::StoreError::Write(WriteError::ReadOnly(why))) => Err::<(), _>(why),
+        Err(quorate::StoreError::Write(WriteError::ReadOnly(why))) => Err::<(), _>(why.to_string()),
         other => panic!("{other:?}"),
     });
     assert!(refused.unwrap_err().contains("taken over"));

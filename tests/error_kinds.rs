@@ -190,9 +190,12 @@ fn a_wrong_key_is_invalid() {
 #[test]
 fn a_doubt_survives_each_wrapping_and_the_control_socket() {
     let unknown = || WriteError::Unknown { unknown: CommitId { lsn: Lsn(8), epoch: 1 }, why: "a reason".into() };
-    let full = || RemoteError::Unavailable { bucket: "b".into(), call: "find room for x".into(), why: "full".into() };
-    assert_eq!(full().kind(), ErrorKind::Full);
-    assert_eq!(kind(Err::<(), _>(WriteError::NotShipped(full()))), ErrorKind::OutcomeUnknown);
+    let away = || RemoteError::Unavailable { bucket: "b".into(), call: "find room for x".into(), why: "full".into() };
+    assert_eq!(away().kind(), ErrorKind::Unavailable, "the wording decides nothing");
+    assert_eq!(kind(Err::<(), _>(WriteError::NotShipped(away()))), ErrorKind::OutcomeUnknown);
+    for why in [unknown().into(), HistoryError::Write(unknown()).into(), HandOverError::Late.into()] {
+        assert_eq!(AskError::Refused { pid: 1, why }.kind(), ErrorKind::OutcomeUnknown);
+    }
     let doubts: [Box<dyn Error + Send + Sync>; 5] = [
         unknown().into(),
         HistoryError::Write(unknown()).into(),
@@ -201,8 +204,6 @@ fn a_doubt_survives_each_wrapping_and_the_control_socket() {
         CloseError::NotDurable("a reason".into()).into(),
     ];
     for doubt in doubts {
-        let refused = AskError::Refused { pid: 1, why: format!("{doubt} [outcome_unknown/lasting]") };
-        assert_eq!(refused.kind(), ErrorKind::OutcomeUnknown, "{refused}");
         assert_eq!(kind(Err::<(), _>(StoreError::Other(io::Error::other(doubt).into()))), ErrorKind::OutcomeUnknown);
     }
     assert_eq!(AskError::Io { pid: 1, source: io::ErrorKind::TimedOut.into() }.kind(), ErrorKind::OutcomeUnknown);

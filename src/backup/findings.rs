@@ -6,6 +6,7 @@ use crate::engine::shipping::error::BackupError;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files;
 use crate::health::condition::ConditionKind;
+use crate::health::stored_cause::StoredCause;
 
 /// Records the result of [`Archive::drill`](super::Archive::drill) in the volume that the backup belongs to. A `failure`
 /// raises the condition `drill_failed` until a later restore test passes. A running backup records its own tests.
@@ -13,7 +14,20 @@ use crate::health::condition::ConditionKind;
 /// # Errors
 /// Fewer than two of the volume's directories can be written.
 pub fn record_drill(at: impl Into<Placement>, options: &Options, failure: Option<&str>) -> Result<(), BackupError> {
-    record(&at.into(), options, ConditionKind::DrillFailed, failure.map(|why| format!("the drill failed: {why}")))
+    record(
+        &at.into(),
+        options,
+        ConditionKind::DrillFailed,
+        failure.map(|why| format!("the drill failed: {why}").into()),
+    )
+}
+
+/// Like [`record_drill`], for a failure that is [`BackupError::Differs`].
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub fn record_difference(at: Placement, options: &Options, failure: Option<&str>) -> Result<(), BackupError> {
+    let cause = failure.map(|why| StoredCause::new(crate::CauseKind::Differs, format!("the drill failed: {why}")));
+    record(&at, options, ConditionKind::DrillFailed, cause)
 }
 
 /// Records the result in the same way for [`Archive::verify`](super::Archive::verify) and the condition `verify_failed`.
@@ -21,11 +35,16 @@ pub fn record_drill(at: impl Into<Placement>, options: &Options, failure: Option
 /// # Errors
 /// Fewer than two of the volume's directories can be written.
 pub fn record_verify(at: impl Into<Placement>, options: &Options, failure: Option<&str>) -> Result<(), BackupError> {
-    let cause = failure.map(|why| format!("the backup verification failed: {why}"));
+    let cause = failure.map(|why| format!("the backup verification failed: {why}").into());
     record(&at.into(), options, ConditionKind::VerifyFailed, cause)
 }
 
-fn record(at: &Placement, options: &Options, kind: ConditionKind, cause: Option<String>) -> Result<(), BackupError> {
+fn record(
+    at: &Placement,
+    options: &Options,
+    kind: ConditionKind,
+    cause: Option<StoredCause>,
+) -> Result<(), BackupError> {
     let azs = Azs::open(at, options.allow_volatile, options.allow_remote)?;
     Ok(condition_files::set(&azs, kind, cause)?)
 }

@@ -18,9 +18,9 @@ use crate::engine::shipping::site_reporter::{FindingsFile, SiteReporter};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files::Armed;
 use crate::engine::slot::side::{backup_files, condition_files, inventory_file};
-use crate::error::older_releases::INCOMPLETE;
 use crate::error::{ErrorKind, NO_BACKUP_OF_FORK, OpenError, RemoteError};
 use crate::health::condition::ConditionKind;
+use crate::health::stored_cause::StoredCause;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -115,7 +115,7 @@ pub fn ship(
         && condition_files::read_of(&azs, [ConditionKind::VerifyFailed]).is_empty()
     {
         // The caller gets the error, whether or not it can be recorded.
-        drop(condition_files::set(&azs, ConditionKind::VerifyFailed, Some(format!("{INCOMPLETE}{damage}"))));
+        drop(condition_files::set(&azs, ConditionKind::VerifyFailed, Some(StoredCause::incomplete(damage))));
     }
     let shipped = shipped?;
     ended?;

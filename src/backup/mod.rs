@@ -48,6 +48,9 @@ pub use crate::volume::sites::standby::{Standby, StandbyHealth};
 pub use archive::Archive;
 pub use check::{ArchiveStatus, Checked};
 pub use commit_mode::{force_asynchronous, set_commit_mode};
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub use findings::record_difference;
 pub use findings::{record_drill, record_verify};
 pub use member_backup::{ship, stop};
 pub use restore::Restored;

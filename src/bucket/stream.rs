@@ -3,9 +3,9 @@
 use crate::base::locks::Mutex;
 use crate::base::printable::printable;
 use crate::bucket::ObjectStore;
-use crate::bucket::error::store_error;
 #[cfg(feature = "backup")]
 use crate::bucket::error::text_of;
+use crate::bucket::error::{ObjectStoreError, store_error};
 use bytes::{Buf, BufMut};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
@@ -220,7 +220,9 @@ fn accepted(answer: Message) -> io::Result<Message> {
             .find(|(place, _)| *place == answer.numbers[0])
             .map_or(ErrorKind::Other, |(_, kind)| kind),
     };
-    Err(io::Error::new(kind, excerpt(&answer.text)))
+    let text = excerpt(&answer.text);
+    // The remote side sends the remedy for a failure of its storage.
+    Err(if answer.kind == FAILED { io::Error::new(kind, ObjectStoreError(text)) } else { io::Error::new(kind, text) })
 }
 
 /// Text of the other side, fit for one line of a message.
@@ -285,7 +287,7 @@ pub(crate) fn answer_all(
 /// The text of another store's error may have a path of this machine, so only its kind is sent.
 #[cfg(feature = "backup")]
 fn failed(error: io::Error) -> Message {
-    let why = text_of(&error).map_or_else(|| error.kind().to_string(), String::from);
+    let why = text_of(&error).map_or_else(|| format!("{}; check that machine's disk", error.kind()), String::from);
     let place = FAILURES.iter().position(|kind| *kind == error.kind()).map_or(0, |index| index as u64 + 1);
     Message { numbers: [place, 0], ..Message::new(FAILED, &format!("the remote side's storage failed: {why}")) }
 }

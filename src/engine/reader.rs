@@ -494,7 +494,7 @@ impl ReadOnlyVolume {
     /// Records a condition that `verify` found in a side file in the AZs, or clears it if there is no `cause`.
     pub fn record_finding(&self, kind: ConditionKind, cause: Option<String>) -> Result<(), OpenError> {
         let Some((_, azs)) = self.real_slots() else { return Ok(()) };
-        condition_files::set(&azs.only(self.recovered.survey.ours()), kind, cause)
+        condition_files::set(&azs.only(self.recovered.survey.ours()), kind, cause.map(Into::into))
     }
 }
 

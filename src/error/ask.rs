@@ -1,6 +1,6 @@
 //! The errors of a request to the writer in another process.
 
-use crate::error::refusal::{Refusal, RefusalCause};
+use crate::error::reason::{Reason, RefusalCause};
 use crate::error::{ForksLeft, KeyError, describe_holder};
 use std::io;
 
@@ -32,12 +32,12 @@ pub enum AskError {
         pid: u32,
     },
     /// The writer refused the request or could not carry it out.
-    #[error("{} (reported by {}, which has the volume open for writing)", Refusal::decode(.why).message, describe_holder(*.pid))]
+    #[error("{why} (reported by {}, which has the volume open for writing)", describe_holder(*.pid))]
     Refused {
         /// The process.
         pid: u32,
-        /// Its reason, and in brackets a code for [`kind`](AskError::kind).
-        why: String,
+        /// Its reason.
+        why: Reason,
     },
     /// The writer did not respond, so the request may or may not have taken effect.
     #[error("{} has the volume open for writing, but did not respond: {source}; check whether the request took effect", describe_holder(*.pid))]
@@ -58,7 +58,7 @@ pub enum AskError {
 
 impl AskError {
     pub(crate) fn cause_of_refusal(&self) -> Option<RefusalCause> {
-        if let AskError::Refused { why, .. } = self { Some(Refusal::decode(why).cause) } else { None }
+        if let AskError::Refused { why, .. } = self { Some(why.cause) } else { None }
     }
 
     /// Whether the writer was opening the volume or had closed it, and has done nothing.

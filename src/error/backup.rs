@@ -1,8 +1,7 @@
 //! The errors of a bucket.
 
 use crate::base::lsn::Lsn;
-use crate::error::Undecodable;
-use crate::error::older_releases::{self, GIVEN_UP};
+use crate::error::{ErrorKind, Reason, Undecodable};
 
 const MEND: &str =
     "put it back, upload the volume again with `backup run --anew`, or try an earlier state with `--at` or `--rescue`";
@@ -23,8 +22,8 @@ pub enum RemoteError {
     #[error("{0}")]
     Url(String),
     /// A request failed, even after retries.
-    #[error("{bucket}: cannot {call}: {why}{}", remedy(bucket, why))]
-    Unavailable { bucket: String, call: String, why: String },
+    #[error("{bucket}: cannot {call}: {why}")]
+    Unavailable { bucket: String, call: String, why: Reason },
     /// The bucket has no backup.
     #[error("{bucket} has no backup; check the URL, or create one with `quorate backup run`")]
     NoBackup { bucket: String },
@@ -114,14 +113,14 @@ pub enum RemoteError {
     OtherPromoted { bucket: String, by: String },
     /// A standby was promoted, or is about to be.
     #[error(
-        "{GIVEN_UP}: it was demoted in favor of a standby of {bucket}, which has everything up to LSN {shipped}; \
+        "the volume takes no commits: it was demoted in favor of a standby of {bucket}, which has everything up to LSN {shipped}; \
          write to the site that is now the primary; this volume is still readable (for a server: `quorate postgres \
          VOLUME --replica`), so save any later commits before `quorate follow --destroy` discards them"
     )]
     Fenced { bucket: String, shipped: Lsn },
     /// A switchover has started. It is still running, has failed, or was killed.
     #[error(
-        "{GIVEN_UP}: a switchover to a standby of {bucket} has started; unless `quorate switch` has printed the last \
+        "the volume takes no commits: a switchover to a standby of {bucket} has started; unless `quorate switch` has printed the last \
          LSN, run it again before you promote"
     )]
     Switching { bucket: String },
@@ -145,20 +144,11 @@ pub enum RemoteError {
 impl RemoteError {
     /// The store has no room for an object.
     pub(crate) fn is_full(&self) -> bool {
-        older_releases::is_store_full(self)
+        matches!(self, RemoteError::Unavailable { why, .. } if why.kind == ErrorKind::Full)
     }
 
     /// An object is lost or damaged.
     pub(crate) fn is_damage(&self) -> bool {
         matches!(self, RemoteError::Lost { .. } | RemoteError::Damaged { .. })
-    }
-}
-
-/// The usual remedy, unless `why` has its own behind a semicolon.
-fn remedy(bucket: &str, why: &str) -> &'static str {
-    match bucket.starts_with("file://") {
-        _ if older_releases::has_advice(why) => "",
-        true => "; check that its parent directory exists, and check free space and permissions",
-        false => "; check the address, the credentials and the network",
     }
 }

@@ -52,7 +52,7 @@ impl OpenError {
 mod tests {
     use super::*;
     use crate::base::lsn::{Lsn, PageId};
-    use crate::error::{KeyError, ReadError, older_releases};
+    use crate::error::{KeyError, ReadError, Reason};
 
     /// Wraps an error, and returns the kind after checking that the wrapper hides nothing.
     fn wrapped<E: StepError>(source: E) -> ErrorKind {
@@ -70,7 +70,7 @@ mod tests {
         let table = [
             (wrapped(HistoryError::Busy), ErrorKind::Retry),
             (wrapped(WriteError::Conflict(PageId(1))), ErrorKind::Conflict),
-            (wrapped(WriteError::ReadOnly(older_releases::TAKEN_OVER.into())), ErrorKind::NotWriter),
+            (wrapped(WriteError::ReadOnly(Reason::new(ErrorKind::NotWriter, "x"))), ErrorKind::NotWriter),
             (wrapped(ColdError::Write(WriteError::OutOfSpace { needed: 1 })), ErrorKind::Full),
             (wrapped(HistoryError::Late("a checkpoint".into())), ErrorKind::OutcomeUnknown),
             (wrapped(HistoryError::Key(KeyError::NotSealed)), ErrorKind::Invalid),

@@ -41,6 +41,9 @@ pub enum KeyError {
     /// The keys exceed a limit.
     #[error("the keys cannot be set: {0}")]
     Limit(&'static str),
+    /// The keys were changed while a named fork was being created with the former ones.
+    #[error("the new fork has the volume's former keys: create it again")]
+    Changed,
     /// The volume was to get its first key, but its backup has not uploaded all commits in time.
     #[error(
         "the key was not set, because {bucket} lacks the newest commits, which could not be uploaded unencrypted \

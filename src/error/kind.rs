@@ -1,7 +1,5 @@
 //! The kind of each error of this module. No match has a wildcard, so that a new variant must choose its kind.
 
-use crate::error::older_releases::kind_of_read_only;
-use crate::error::refusal::Refusal;
 use crate::error::{
     AskError, CloseError, ColdError, FollowError, ForkError, HandOverError, HistoryError, KeyError, NotHere, OpenError,
     ReadError, RemoteError, ReplaceError, SlotFault, SlotFaults, Stuck, StuckKind, SuperFault, Undecodable, WriteError,
@@ -60,6 +58,7 @@ pub enum ErrorKind {
 }
 
 impl ErrorKind {
+    #[cfg(test)]
     pub(super) const ALL: [ErrorKind; 11] =
         [Retry, Conflict, NotWriter, Full, OutcomeUnknown, Invalid, Damaged, NotFound, Reopen, Unavailable, Other];
 
@@ -177,7 +176,7 @@ impl SlotFault {
             Self::Claimed => Retry,
             Self::Foreign(_) | Self::Swapped(_) => Invalid,
             Self::Blank | Self::NoSuperblock | Self::Apart { .. } | Self::NoCopy | Self::Damaged(_) => Damaged,
-            Self::TooFewFragments(_) => Damaged,
+            Self::UnknownKey | Self::TooFewFragments(_) => Damaged,
             Self::Missing | Self::NotMounted(_) | Self::TimedOut(_) => Unavailable,
         }
     }
@@ -217,7 +216,7 @@ impl WriteError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Read(e) => e.kind(),
-            Self::ReadOnly(why) => kind_of_read_only(why),
+            Self::ReadOnly(why) if why.kind == NotWriter => NotWriter,
             Self::Undecodable(e) => e.kind(),
             Self::Backup(_) => Retry,
             Self::BackupRefused(e) => e.kind(),
@@ -227,7 +226,7 @@ impl WriteError {
             // The commit that is not shipped is in the log, whatever the bucket's fault, and may not be acknowledged.
             Self::Unknown { .. } | Self::NotShipped(_) => OutcomeUnknown,
             Self::NoSuchPage(_) => NotFound,
-            Self::Forked | Self::Closed => Reopen,
+            Self::ReadOnly(_) | Self::Forked | Self::Closed => Reopen,
             Self::ImageLength { .. }
             | Self::PatchRange { .. }
             | Self::PatchOrder { .. }
@@ -312,10 +311,10 @@ impl ReplaceError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Io { source, .. } => of_own_call(source),
-            Self::ReadOnly(why) => kind_of_read_only(why),
+            Self::ReadOnly(why) if why.kind == NotWriter => NotWriter,
             Self::Busy(_) => Retry,
             Self::Missing(_) => NotFound,
-            Self::Forked | Self::Closed => Reopen,
+            Self::ReadOnly(_) | Self::Forked | Self::Closed => Reopen,
             Self::NoAz { .. } | Self::TooFew { .. } => Unavailable,
             Self::NoSuchSlot(_)
             | Self::Foreign { .. }
@@ -338,7 +337,7 @@ impl AskError {
         match self {
             Self::Key(e) => e.kind(),
             Self::Forks(e) => e.kind(),
-            Self::Refused { why, .. } => Refusal::decode(why).kind,
+            Self::Refused { why, .. } => why.kind,
             Self::Opening { .. } => Retry,
             Self::NoDoor { .. } | Self::Stopped { .. } => Unavailable,
             // This user may not connect, so nothing was asked.
@@ -352,7 +351,7 @@ impl KeyError {
     /// The error's kind, which indicates how to respond.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::Missing { .. } | Self::Wrong { .. } | Self::NotSealed | Self::Limit(_) => Invalid,
+            Self::Missing { .. } | Self::Wrong { .. } | Self::NotSealed | Self::Limit(_) | Self::Changed => Invalid,
             Self::Damaged => Damaged,
             Self::Unavailable { .. } | Self::Unshipped { .. } | Self::Fork { .. } => Unavailable,
         }

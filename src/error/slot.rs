@@ -40,7 +40,9 @@ pub enum SlotFault {
     #[error("it holds the files of slot {0}: swap the directories back")]
     Swapped(Slot),
     /// It has files but no valid superblock.
-    #[error("it has files but no valid superblock; move them away to have it rebuilt from the other copies")]
+    #[error(
+        "it has files but no valid superblock; move them away to have it rebuilt from the other copies (check the disk first: a failing one can return wrong data)"
+    )]
     NoSuperblock,
     /// Its superblock cannot be used by this version.
     #[error("its superblock: {0}")]
@@ -66,6 +68,9 @@ pub enum SlotFault {
     /// Its copy of the record fails verification: corrupted, torn, or replaced by something else.
     #[error("its copy is damaged: {0}")]
     Damaged(String),
+    /// Its copy of the record has a valid checksum, but none of the keys that this handle knows decrypts it.
+    #[error("its copy is damaged: it was not encrypted with any of the volume's keys")]
+    UnknownKey,
     /// It has a fragment in place of a copy, which may well be good. Holds the number of good ones that are needed.
     #[error("it has a fragment, but fewer than {0} slots have a good one")]
     TooFewFragments(usize),

@@ -3,8 +3,7 @@
 use crate::base::cold::{ALL, Cold};
 use crate::base::lsn::Slot;
 use crate::base::printable::PrintablePath;
-use crate::error::older_releases::read_only;
-use crate::error::{ReadError, WriteError};
+use crate::error::{ReadError, Reason, WriteError};
 use std::io;
 use std::path::PathBuf;
 
@@ -100,8 +99,8 @@ pub enum ReplaceError {
     #[error("another call is replacing slot {0}; wait for it, and check the slot's directory")]
     Busy(Slot),
     /// The volume no longer accepts writes.
-    #[error("{}", read_only(.0))]
-    ReadOnly(String),
+    #[error("{}", .0.of_read_only_handle())]
+    ReadOnly(Reason),
     /// This process was forked from the one that opened the volume, and has none of its threads.
     #[error("{}", ReadError::Forked)]
     Forked,

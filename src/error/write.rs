@@ -2,8 +2,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{EpochNumber, Lsn, PageId};
-use crate::error::older_releases::read_only;
-use crate::error::{ReadError, RemoteError};
+use crate::error::{ReadError, Reason, RemoteError};
 
 /// The writer has encoded something that its own decoder refuses, or reads differently. It was not stored. This is a bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -135,8 +134,8 @@ pub enum WriteError {
     },
     /// This handle no longer accepts writes, because too few slots could be written for too long, or another process took
     /// over.
-    #[error("{}", read_only(.0))]
-    ReadOnly(String),
+    #[error("{}", .0.of_read_only_handle())]
+    ReadOnly(Reason),
     /// A page that the commit needs could not be read.
     #[error(transparent)]
     Read(#[from] ReadError),

@@ -147,7 +147,7 @@ fn page(u: &mut Unstructured<'_>, pages: &PageModel) -> arbitrary::Result<PageId
 /// one shows its durable state.
 fn deviates(volume: &Volume, what: &str) -> Box<dyn Error> {
     match volume.health().ended {
-        Some(ended) => WriteError::ReadOnly(ended).into(),
+        Some(ended) => WriteError::ReadOnly(ended.into()).into(),
         None => panic!("{what}"),
     }
 }

@@ -6,6 +6,7 @@
 use crate::base::printable::steers;
 use crate::base::sort::sort_few_by_key;
 use crate::base::states::Relation;
+use crate::health::stored_cause::{CauseKind, StoredCause};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::SystemTime;
@@ -204,6 +205,8 @@ pub struct Condition {
     pub since: SystemTime,
     /// The cause, in one line of at most 1,000 characters.
     pub cause: String,
+    #[doc(hidden)]
+    pub cause_kind: Option<CauseKind>,
     /// The steps that resolve it.
     pub action: String,
     /// The volume of the family that has it. The cause of a parent's or a fork's condition begins with this, too.
@@ -223,9 +226,18 @@ impl Condition {
             severity: kind.severity(),
             since,
             cause,
+            cause_kind: None,
             action: kind.action().into(),
             relation: Relation::Itself,
         }
+    }
+
+    pub(crate) fn of_stored(kind: ConditionKind, since: SystemTime, cause: StoredCause) -> Condition {
+        Condition { cause_kind: cause.kind, ..Condition::at(kind, since, cause.text) }
+    }
+
+    pub(crate) fn stored_cause(&self) -> StoredCause {
+        StoredCause { kind: self.cause_kind, text: self.cause.clone() }
     }
 
     /// The condition's kind, or `None` if only a later release knows it.

@@ -2,8 +2,7 @@
 
 use crate::base::lsn::{SLOTS, Slot};
 use crate::base::printable::readable;
-use crate::error::older_releases;
-use crate::error::{SlotFault, Stuck};
+use crate::error::Stuck;
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::roles::LeaseLoss;
 use crate::health::{BackupHealth, ColdHealth, Health, Limit, RepairHealth, Upstream};
@@ -25,6 +24,8 @@ pub(crate) struct Facts {
     pub unusable: Vec<(Slot, String)>,
     /// How many of them the writer has stopped using because their disk is full.
     pub unusable_and_full: usize,
+    /// One of them is blank.
+    pub has_blank: bool,
     pub full: Vec<Slot>,
     /// A slot that can be used has a gap.
     pub has_gaps: bool,
@@ -156,15 +157,12 @@ impl Facts {
         let with_same_cause = self.unusable.chunk_by(|a, b| a.1 == b.1);
         let unusable = joined(with_same_cause.map(|group| {
             let slots = Vec::from_iter(group.iter().map(|(slot, _)| format!("slot {slot}")));
-            let why = &group[0].1;
-            let may_be_failing = older_releases::is_fault(why, &SlotFault::NoSuperblock);
-            let hint = if may_be_failing { " (check the disk first: a failing one can return wrong data)" } else { "" };
-            format!("{}: {why}{hint}", slots.join(", "))
+            format!("{}: {}", slots.join(", "), group[0].1)
         }));
         let left = SLOTS - self.unusable.len();
         if left < SLOTS_NEEDED {
-            let has_blank = self.unusable.iter().any(|(_, why)| older_releases::is_fault(why, &SlotFault::Blank));
-            let hope = if has_blank { "; a blank slot becomes usable once a writer has opened the volume" } else { "" };
+            let hope =
+                if self.has_blank { "; a blank slot becomes usable once a writer has opened the volume" } else { "" };
             let cause = format!("only {left} of six copies can be used, but writing needs {SLOTS_NEEDED}{hope}");
             holds(ConditionKind::NoWriteQuorum, cause);
         }
@@ -343,6 +341,7 @@ mod tests {
     use crate::base::lsn::Lsn;
     use crate::engine::format::backup_note::BackupNote;
     use crate::engine::snapshots::unshipped;
+    use crate::error::SlotFault;
     use crate::health::Gap;
     use crate::health::event::Event;
 
@@ -358,7 +357,11 @@ mod tests {
     }
 
     fn backup(lag: u32, trouble: Option<&str>) -> Option<BackupHealth> {
-        let note = BackupNote { rpo: 10 * SECOND, error: trouble.map(String::from), ..BackupNote::default() };
+        let note = BackupNote {
+            rpo: 10 * SECOND,
+            error: trouble.map(|text| text.to_string().into()),
+            ..BackupNote::default()
+        };
         Some(unshipped::health(&note, lag * SECOND, &[], Lsn::NONE))
     }
 

@@ -14,6 +14,7 @@ pub(crate) mod panics;
 pub(crate) mod relatives;
 pub(crate) mod roles;
 pub(crate) mod side_facts;
+pub(crate) mod stored_cause;
 pub(crate) mod verification;
 
 pub use backup::{BackupHealth, Upstream};

@@ -216,7 +216,7 @@ impl QueueThread {
             let Some(files) = weak.upgrade() else { return Ok(()) };
             files.commit_queue().map_err(|e| match e {
                 StoreError::Write(e) => e,
-                other => WriteError::ReadOnly(other.to_string()),
+                other => WriteError::ReadOnly(other.to_string().into()),
             })
         });
         files.open_queue();

@@ -125,8 +125,8 @@ pub mod errors {
 
     pub use crate::error::{
         AskError, Branches, CloseError, ColdError, FollowError, ForkError, ForksLeft, HandOverError, HistoryError,
-        KeyError, NotHere, OpenError, ReadError, RemoteError, ReplaceError, SlotFault, SlotFaults, Stuck, StuckKind,
-        SuperFault, Undecodable, WriteError,
+        KeyError, NotHere, OpenError, ReadError, Reason, RemoteError, ReplaceError, SlotFault, SlotFaults, Stuck,
+        StuckKind, SuperFault, Undecodable, WriteError,
     };
     pub use crate::store::types::{DecodeError, EncodeError};
     #[doc(no_inline)]

@@ -513,6 +513,6 @@ pub(crate) fn copy_error(e: &WriteError) -> WriteError {
         WriteError::Closed => WriteError::Closed,
         WriteError::Moved => WriteError::Moved,
         WriteError::ReadOnly(why) => WriteError::ReadOnly(why.clone()),
-        other => WriteError::ReadOnly(other.to_string()),
+        other => WriteError::ReadOnly(other.to_string().into()),
     }
 }

@@ -59,6 +59,7 @@ fn a_bucket_without_space_for_a_byte_is_pruned() {
 
     // The space goes to somebody else, so no line tells of the deleting. The young states are there all the same.
     let error = remote(aged.prune(|_, request, store| full_above(0, request, store)).0);
+    assert_eq!(error.kind(), quorate::ErrorKind::Full, "{error}");
     assert!(error.to_string().contains("find room") && aged.site.bytes_stored() < most, "{error}");
     assert_eq!(aged.site.number_at(std::time::SystemTime::now()).unwrap(), 9);
     aged.site.ship("a", &aged.site.backup().keep(HOUR)).unwrap();

@@ -14,14 +14,6 @@ mod base {
     pub(crate) mod lsn;
 }
 
-/// The models print no errors.
-mod error {
-    pub(crate) mod older_releases {
-        pub(crate) const CLOSED: &str = "";
-        pub(crate) const TAKEN_OVER: &str = "";
-    }
-}
-
 #[path = "../../src/engine"]
 mod engine {
     pub(crate) mod log;

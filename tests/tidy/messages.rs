@@ -30,7 +30,7 @@ fn decides_by_text(line: &str) -> bool {
 }
 
 #[test]
-fn one_file_decides_by_the_text_of_a_message() {
+fn no_file_decides_by_the_text_of_a_message() {
     // These test the product, and check its messages.
     let tests = ["sim/", "explore/", "fuzzing/", "bin/quorate/dev/"];
     let all = sources("").into_iter().chain(sources("bin"));
@@ -39,5 +39,5 @@ fn one_file_decides_by_the_text_of_a_message() {
         .map(|source| source.name)
         .filter(|name| !OF_OTHER_PROGRAMS.contains(&&**name) && !tests.iter().any(|folder| name.starts_with(folder)))
         .collect();
-    assert_eq!(found, ["error/older_releases.rs"]);
+    assert!(found.is_empty(), "{found:?}");
 }

@@ -24,6 +24,8 @@ pub struct CliError {
     pub message: String,
     /// The volume was found, and the key does not fit it.
     pub is_of_key: bool,
+    /// A drill has found a page that differs between the backup and the volume.
+    pub is_difference: bool,
     /// For `--json`. None if the error is one of the command itself.
     pub kind: Option<ErrorKind>,
     pub second_try: SecondTry,
@@ -78,6 +80,7 @@ impl CliError {
             exit_status: 1,
             message: message.to_string(),
             is_of_key: false,
+            is_difference: false,
             kind: None,
             second_try: SecondTry::Useless,
         }
@@ -141,6 +144,7 @@ impl From<OpenError> for CliError {
 impl From<BackupError> for CliError {
     fn from(e: BackupError) -> CliError {
         match e {
+            BackupError::Differs { .. } => CliError { is_difference: true, ..CliError::of_library(e) },
             BackupError::NotKept(_) => CliError::with_local_times(e),
             BackupError::Key(KeyError::Wrong { .. }) => CliError { is_of_key: true, ..CliError::of_library(e) },
             _ => CliError::of_library(e),

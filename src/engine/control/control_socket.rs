@@ -12,7 +12,7 @@ use crate::engine::disk::disk_threads::clean_up;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::owner::Owner;
 use crate::error::ErrorKind;
-use crate::error::refusal::Refusal;
+use crate::error::reason::Reason;
 use crate::health::panics;
 use crate::os;
 use crate::os::socket::peer;
@@ -222,7 +222,7 @@ fn serve_one(
 }
 
 fn refuse(connection: &OwnedFd, why: String) -> io::Result<()> {
-    send(connection, &Packet::Answer(Err(Refusal::new(ErrorKind::Other, why))), None)
+    send(connection, &Packet::Answer(Err(Reason::new(ErrorKind::Other, why))), None)
 }
 
 type Answerer = dyn Fn(Request) -> Answer + Send + Sync;
@@ -284,12 +284,12 @@ mod tests {
         let perform = |request| match request {
             Request::Snapshot { name } if name == "long" => answer("x".repeat(PACKET_MAX - 8)),
             Request::Snapshot { name } if name != "no" => answer(name.to_uppercase()),
-            _ => Err(Refusal::new(ErrorKind::Invalid, "refused")),
+            _ => Err(Reason::new(ErrorKind::Invalid, "refused")),
         };
         ControlServer::open(vec![listen(az, epoch, 0o600).unwrap()], perform, |_, _| Ok(())).unwrap()
     }
 
-    fn ask(az: &Path, epoch: u64, name: &str, timeout: Duration) -> io::Result<Result<String, Refusal>> {
+    fn ask(az: &Path, epoch: u64, name: &str, timeout: Duration) -> io::Result<Result<String, Reason>> {
         control::ask(az, epoch, &Request::Snapshot { name: name.into() }, timeout)
     }
 
@@ -305,7 +305,7 @@ mod tests {
         std::fs::create_dir(&az).unwrap();
         let open = server(&az, 7);
         assert_eq!(ask(&az, 7, "hello", TIMEOUT).unwrap(), Ok("HELLO".into()));
-        assert_eq!(ask(&az, 7, "no", TIMEOUT).unwrap(), Err(Refusal::new(ErrorKind::Invalid, "refused")));
+        assert_eq!(ask(&az, 7, "no", TIMEOUT).unwrap(), Err(Reason::new(ErrorKind::Invalid, "refused")));
         assert_eq!(ask(&az, 7, "long", TIMEOUT).unwrap().unwrap().len(), PACKET_MAX - 8);
         assert!(ask(&az, 7, &"x".repeat(PACKET_MAX), TIMEOUT).is_err());
         assert!(ask(&az, 8, "hello", TIMEOUT).is_err());

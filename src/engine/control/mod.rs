@@ -10,7 +10,7 @@ pub(crate) mod reply;
 pub(crate) mod request;
 
 use crate::error::ErrorKind;
-use crate::error::refusal::Refusal;
+use crate::error::reason::Reason;
 use connection::{Packet, receive, send};
 use request::Request;
 use serde::Serialize;
@@ -20,7 +20,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// An encoded reply, whose type depends on the request.
-pub(crate) type Answer = Result<Vec<u8>, Refusal>;
+pub(crate) type Answer = Result<Vec<u8>, Reason>;
 
 /// Asks the process that has the control socket of `epoch` in an AZ, and waits up to `timeout` for its reply.
 pub(crate) fn ask<R: DeserializeOwned>(
@@ -28,10 +28,10 @@ pub(crate) fn ask<R: DeserializeOwned>(
     epoch: u64,
     request: &Request,
     timeout: Duration,
-) -> io::Result<Result<R, Refusal>> {
+) -> io::Result<Result<R, Reason>> {
     let socket = control_socket::connect(az, epoch, timeout)?;
     send(&socket, &Packet::Request(request.clone()), None)?;
-    let unknown = || Refusal::new(ErrorKind::Other, "its response was not understood");
+    let unknown = || Reason::new(ErrorKind::Other, "its response was not understood");
     Ok(match receive(&socket, true)?.0 {
         Packet::Answer(answer) => answer.and_then(|reply| postcard::from_bytes_exact(&reply).map_err(|_| unknown())),
         _ => Err(unknown()),
@@ -39,5 +39,5 @@ pub(crate) fn ask<R: DeserializeOwned>(
 }
 
 pub(crate) fn answer(reply: impl Serialize) -> Answer {
-    postcard::to_vec(&reply).map_err(|e| Refusal::new(ErrorKind::Other, format!("its response cannot be sent: {e}")))
+    postcard::to_vec(&reply).map_err(|e| Reason::new(ErrorKind::Other, format!("its response cannot be sent: {e}")))
 }

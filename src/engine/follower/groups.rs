@@ -60,7 +60,7 @@ impl GroupSource {
                         self.ahead = (at, bytes);
                         return Ok(Some(found));
                     }
-                    Ok((Err(fault), _)) => (fault == RecordFault::Seal, SlotFault::Damaged(fault.to_string())),
+                    Ok((Err(fault), _)) => (fault == RecordFault::Seal, fault.into()),
                     Err(e) => (false, SlotFault::Io(e)),
                 };
                 faults.push((Slot(self.slot as u8), fault));

@@ -3,6 +3,7 @@
 use crate::base::lsn::Lsn;
 use crate::config::backup::{Backup, Late};
 use crate::error::{RemoteError, Undecodable};
+use crate::health::stored_cause::StoredCause;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -43,7 +44,7 @@ pub struct BackupNote {
     pub written_us: u64,
     /// When a restore test last passed, in seconds since 1970.
     pub proved: u64,
-    pub error: Option<String>,
+    pub error: Option<StoredCause>,
 }
 
 impl BackupNote {
@@ -83,7 +84,8 @@ impl BackupNote {
             _ => &optional[..],
         };
         let numbers: Vec<String> = numbers.iter().chain(&flags).chain(optional).map(u64::to_string).collect();
-        let error = self.error.iter().flat_map(|text| text.chars().filter(|c| !c.is_control()));
+        let error = self.error.as_ref().map(StoredCause::encode).unwrap_or_default();
+        let error = error.chars().filter(|c| !c.is_control());
         format!("{}\n{}\n{}", numbers.join(" "), self.bucket, error.take(ERROR_CHARS_MAX).collect::<String>())
     }
 
@@ -116,7 +118,7 @@ impl BackupNote {
             wants_checkpoint: checkpoint == 1,
             written_us,
             proved,
-            error: (!error.is_empty()).then(|| error.into()),
+            error: (!error.is_empty()).then(|| StoredCause::decode(error)),
         })
     }
 
@@ -146,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_note_returns_from_its_file_unless_that_is_torn() {
-        let (bucket, error) = ("ä".repeat(512), Some("𝄞".repeat(ERROR_CHARS_MAX)));
+        let (bucket, error) = ("ä".repeat(512), Some("𝄞".repeat(ERROR_CHARS_MAX).into()));
         let note = BackupNote { bucket, error, hold: u64::MAX, late: Late::Hold, ..BackupNote::default() };
         let mut file = note.to_file().unwrap();
         assert_eq!(BackupNote::of_file(&file), Some(note));

@@ -2,8 +2,7 @@
 //! log, or changed the keys.
 
 use crate::base::lsn::Lsn;
-use crate::engine::format::record::RecordFault;
-use crate::error::{FollowError, KeyError, OpenError, ReadError, Stuck, StuckKind, older_releases};
+use crate::error::{FollowError, KeyError, OpenError, ReadError, SlotFault, Stuck, StuckKind};
 use std::time::Duration;
 
 /// An error in following the log is persistent once it has occurred this many times, and has lasted for
@@ -28,7 +27,7 @@ pub(super) struct FollowFailure {
 
 fn is_of_unknown_key(error: &FollowError) -> bool {
     let FollowError::Read(ReadError::Lost { slots, .. }) = error else { return false };
-    slots.0.iter().any(|(_, fault)| older_releases::is_damage(fault, &RecordFault::Seal))
+    slots.0.iter().any(|(_, fault)| matches!(fault, SlotFault::UnknownKey))
 }
 
 impl FollowFailure {
@@ -82,7 +81,7 @@ impl FollowFailure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::SlotFault;
+    use crate::engine::format::record::RecordFault;
 
     #[test]
     fn an_error_lasts_by_its_kind_or_by_attempts_and_time() {
@@ -92,7 +91,7 @@ mod tests {
             'k' => OpenError::Key(KeyError::Missing { needed: Vec::new() }).into(),
             'u' => OpenError::Key(KeyError::Unavailable { id: "kms".into(), why: "down".into() }).into(),
             's' => {
-                let faults = vec![(crate::base::lsn::Slot(0), SlotFault::Damaged(RecordFault::Seal.to_string()))];
+                let faults = vec![(crate::base::lsn::Slot(0), RecordFault::Seal.into())];
                 ReadError::Lost { page: crate::PageId::ROOT, lsn: Lsn(9), slots: crate::error::SlotFaults(faults) }
                     .into()
             }

@@ -108,6 +108,12 @@ impl ReadPart {
 /// The approximate length of a record that holds a node of the page table.
 pub const NODE: usize = page_table::FANOUT as usize * 8 + 128;
 
+impl From<RecordFault> for SlotFault {
+    fn from(fault: RecordFault) -> SlotFault {
+        if fault == RecordFault::Seal { SlotFault::UnknownKey } else { SlotFault::Damaged(fault.to_string()) }
+    }
+}
+
 impl LogReader {
     pub fn new(geometry: Geometry, dirs: SlotDirs, history: EpochHistory) -> LogReader {
         LogReader {
@@ -326,7 +332,7 @@ impl LogReader {
             let sum = self
                 .key_store
                 .verify(bytes.get(pos..).unwrap_or_default(), at, self.seed, brief)
-                .map_err(|b| SlotFault::Damaged(b.fault.to_string()))?;
+                .map_err(|b| SlotFault::from(b.fault))?;
             // Check the group's epoch: within one of its gaps, a slot may still hold groups from a branch that the
             // volume has abandoned.
             if !self.history.read().holds(sum.header.epoch, at) {
@@ -512,11 +518,11 @@ impl LogReader {
     pub fn check(&self, bytes: &[u8], lsn: Lsn) -> Result<OwnedRecord, SlotFault> {
         let record = record::decode(bytes, lsn, self.seed).map_err(|f| match f {
             RecordFault::Length if bytes.iter().take(record::HEADER).all(|&b| b == 0) => SlotFault::NoCopy,
-            fault => SlotFault::Damaged(fault.to_string()),
+            fault => fault.into(),
         })?;
         if !self.history.read().holds(record.epoch, lsn) {
             return Err(SlotFault::Damaged(format!("epoch {} does not hold it", EpochNumber(record.epoch))));
         }
-        OwnedRecord::open(&record, &self.key_store).map_err(|fault| SlotFault::Damaged(fault.to_string()))
+        OwnedRecord::open(&record, &self.key_store).map_err(SlotFault::from)
     }
 }

@@ -15,6 +15,7 @@ use crate::engine::slot::reserve::REMOVALS_FREE_SPACE_MIN;
 use crate::engine::slot::side::condition_files;
 use crate::engine::slot::{fork_backup, lock_files};
 use crate::engine::snapshots::{report, unshipped};
+use crate::error::SlotFault;
 use crate::health::BackupHealth;
 use crate::health::condition::in_order;
 use crate::health::facts::Facts;
@@ -183,6 +184,7 @@ impl ReadOnlyVolume {
                 .then_some(LeaseLoss::Bucket),
             is_held: health.holder.is_some()
                 || is_fork_of_standby && azs.as_ref().is_some_and(fork_backup::is_parent_held),
+            has_blank: r.survey.faults().0.iter().any(|(_, fault)| matches!(fault, SlotFault::Blank)),
             ..Facts::on_slots(&health)
         };
         let has_bucket = health.backup.is_some() || health.upstream.is_some();

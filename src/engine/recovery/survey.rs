@@ -408,6 +408,7 @@ pub fn clone_fault(fault: &SlotFault) -> SlotFault {
         SlotFault::Apart { epoch, volume } => SlotFault::Apart { epoch: *epoch, volume: *volume },
         SlotFault::Claimed => SlotFault::Claimed,
         SlotFault::NoCopy => SlotFault::NoCopy,
+        SlotFault::UnknownKey => SlotFault::UnknownKey,
         SlotFault::Damaged(what) => SlotFault::Damaged(what.clone()),
         SlotFault::TooFewFragments(needed) => SlotFault::TooFewFragments(*needed),
     }

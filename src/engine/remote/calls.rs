@@ -4,8 +4,7 @@ use crate::base::backoff::Backoff;
 use crate::base::clock;
 use crate::bucket::{Bucket, ObjectStore};
 use crate::engine::remote::RemoteResult;
-use crate::error::RemoteError;
-use crate::error::older_releases::FIND_SPACE;
+use crate::error::{self, Reason, RemoteError};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::time::Duration;
@@ -59,8 +58,12 @@ impl Calls {
 
     pub fn unavailable(&self, operation: &str, name: &str, error: &io::Error) -> RemoteError {
         let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-        let operation = if is_full && operation == "create" { FIND_SPACE } else { operation };
-        RemoteError::Unavailable { bucket: self.name(), call: format!("{operation} {name}"), why: error.to_string() }
+        let (operation, kind) = match operation {
+            "create" if is_full => ("find room for", error::ErrorKind::Full),
+            _ => (operation, error::ErrorKind::Unavailable),
+        };
+        let why = Reason::new(kind, self.0.with_remedy(error));
+        RemoteError::Unavailable { bucket: self.name(), call: format!("{operation} {name}"), why }
     }
 
     /// Creates an object. Returns false if the name exists with other bytes. Equal bytes come from an earlier try.

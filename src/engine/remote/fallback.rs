@@ -198,7 +198,7 @@ fn explain(calls: &Calls, error: RemoteError) -> RemoteError {
     match error {
         RemoteError::Lost { bucket, .. } if log::highest(calls, LINEAGES) == Ok(0) => RemoteError::Moved { bucket },
         RemoteError::Unavailable { bucket, call, why } => {
-            let why = format!("{why}; part of the volume is still there: make it reachable, or {MOVED}");
+            let why = format!("{why}; part of the volume is still there: make it reachable, or {MOVED}").into();
             RemoteError::Unavailable { bucket, call, why }
         }
         other => other,

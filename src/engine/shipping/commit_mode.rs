@@ -133,7 +133,7 @@ fn note_failure(azs: &Azs, error: &OpenError) {
         && !matches!(error, OpenError::Backup(RemoteError::Fenced { .. }))
     {
         let written_us = micros_of(wall_now()).max(note.written_us + 1);
-        let note = BackupNote { is_away: true, error: Some(error.to_string()), written_us, ..(*note).clone() };
+        let note = BackupNote { is_away: true, error: Some(error.to_string().into()), written_us, ..(*note).clone() };
         // A failure to write the backup note is ignored, so that the caller gets the original error.
         drop(backup_files::write(azs, &note));
     }

@@ -2,7 +2,6 @@
 
 use crate::base::lsn::{Lsn, PageId};
 use crate::error::ErrorKind;
-use crate::error::older_releases::DIFFERS;
 use crate::error::{CloseError, FollowError, HistoryError, KeyError, OpenError, ReadError, RemoteError, WriteError};
 
 pub(crate) const FIRST_UPLOAD: &str = "its first upload has not finished";
@@ -24,7 +23,9 @@ pub enum BackupError {
     #[error("{0}")]
     Mismatch(String),
     /// A restore test (drill) found that the bucket's data differs from the volume's.
-    #[error("page {page} at LSN {lsn} {DIFFERS}; report this, and run `backup run --anew`")]
+    #[error(
+        "page {page} at LSN {lsn} differs between the backup and the volume; report this, and run `backup run --anew`"
+    )]
     Differs {
         /// The page that differs between the volume and the bucket.
         page: PageId,

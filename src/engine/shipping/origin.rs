@@ -22,7 +22,7 @@ use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::backup_files;
 use crate::engine::writer::monitor::commit_mode::CommitMode;
-use crate::error::refusal::Refusal;
+use crate::error::reason::Reason;
 use crate::error::{ErrorKind, FollowError, OpenError, ReadError, StuckKind};
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::event::Event;
@@ -173,10 +173,10 @@ pub fn tell_writer(azs: &Azs, note: Option<&BackupNote>) -> Result<Option<Lsn>, 
     let request = Request::Backup { note: note.cloned() };
     let mut answers =
         azs.present().into_iter().flatten().map(|az| control::ask(az, holder.epoch, &request, ANSWER_MAX));
-    let unanswered = || Err(Refusal::new(ErrorKind::Unavailable, "it does not accept requests"));
+    let unanswered = || Err(Reason::new(ErrorKind::Unavailable, "it does not accept requests"));
     match answers.find_map(Result::ok).unwrap_or_else(unanswered) {
         Ok(vdl) => Ok(Some(vdl)),
-        Err(Refusal { kind, message, .. }) => {
+        Err(Reason { kind, message, .. }) => {
             Err(OpenError::of_kind(kind, format!("{holder} is the volume's writer, but cannot be notified: {message}")))
         }
     }

@@ -218,7 +218,7 @@ impl OwnWriter {
             // error in its health, and when it is closed.
             drop(self.files.write(&note));
         }
-        drop(condition_files::set(self.azs(), ConditionKind::BackupStopped, Some(cause)));
+        drop(condition_files::set(self.azs(), ConditionKind::BackupStopped, Some(cause.into())));
     }
 
     /// Offers the primary role to a standby that is ready, if that was requested. After an error the standbys wait for

@@ -487,7 +487,7 @@ impl<'a> Shipper<'a> {
         {
             // The backup note could not be written. The shipped log is still in the bucket, but the next writer may not
             // retain the unshipped log for the backup.
-            self.note.error = Some(format!("the backup status cannot be written: {e}"));
+            self.note.error = Some(format!("the backup status cannot be written: {e}").into());
             drop(self.origin.deliver_note(&self.note, false));
             self.origin.report(Event::BackupFailed);
         }
@@ -521,7 +521,7 @@ impl<'a> Shipper<'a> {
         let caller_gets_error = !continues && self.origin.is_awaited() && !matches!(error, BackupError::Remote(_));
         // Do not send `BackupFailed` if the volume was fenced, which is no failure of the bucket. The writer reports
         // the fencing, and a caller that waits for the shipper gets it as an error.
-        if self.note.error.replace(error.to_string()) == self.maintenance.error()
+        if self.note.error.replace(error.to_string().into()) == self.maintenance.error()
             && !caller_gets_error
             && !self.note.is_fenced
         {

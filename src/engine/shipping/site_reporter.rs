@@ -258,7 +258,7 @@ impl FindingsFile {
         if stored != wanted {
             // Ignore a failure: the write is retried at the next report, and other conditions report disks that refuse
             // writes.
-            drop(condition_files::set(azs, kind, wanted));
+            drop(condition_files::set(azs, kind, wanted.map(Into::into)));
         }
     }
 }

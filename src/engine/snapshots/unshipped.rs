@@ -6,8 +6,8 @@ use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::page::log_reader::LogReader;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
-use crate::error::older_releases;
 use crate::health::BackupHealth;
+use crate::health::stored_cause::CauseKind;
 use std::time::Duration;
 
 /// The first range of log in `[from, to)`. It lies in one epoch.
@@ -37,8 +37,10 @@ pub fn age(reader: &LogReader, note: &BackupNote, durable: Lsn, wall_us: u64) ->
 
 /// Reports the health of a backup. `kept` is the epoch history without the ranges of log that were freed.
 pub fn health(note: &BackupNote, lag: Duration, kept: &[EpochEntry], durable: Lsn) -> BackupHealth {
-    let not_deleted = note.error.as_deref().and_then(older_releases::not_deleted);
-    let error = if not_deleted.is_some() { None } else { note.error.clone() };
+    let (error, not_deleted) = match note.error.clone() {
+        Some(cause) if cause.kind == Some(CauseKind::NotDeleted) => (None, Some(cause.text)),
+        other => (other.map(|cause| cause.text), None),
+    };
     BackupHealth {
         bucket: note.bucket.clone(),
         lag,
@@ -47,7 +49,7 @@ pub fn health(note: &BackupNote, lag: Duration, kept: &[EpochEntry], durable: Ls
         bytes_left: bytes_in(kept, note.position, durable),
         proved: (note.proved > 0).then(|| time_of(note.proved.saturating_mul(1_000_000))),
         trouble: if note.is_fenced { Some(note.fenced().to_string()) } else { error },
-        not_deleted: not_deleted.map(Into::into),
+        not_deleted,
         gap_below: Some(note.gap_below).filter(|lsn| !lsn.is_none()),
         is_role_unknown: false,
     }

@@ -14,7 +14,7 @@ use crate::engine::writer::clock::Driver;
 use crate::engine::writer::clock::VolumeClock;
 use crate::engine::writer::tickets::{CommitTickets, EndReason};
 use crate::engine::writer::wake::{BackgroundWaker, Progress};
-use crate::error::{KeyError, ReadError, WriteError};
+use crate::error::{ErrorKind, KeyError, ReadError, Reason, WriteError};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -42,6 +42,17 @@ pub(crate) struct WriterCore {
     /// The simulator's driver. None on real disks, where threads do the work.
     #[cfg(feature = "sim")]
     driver: Option<Arc<dyn Driver>>,
+}
+
+impl EndReason {
+    /// The error of a write after this end.
+    pub fn refusal(&self) -> WriteError {
+        WriteError::ReadOnly(match self {
+            EndReason::Demoted(why) => Reason::new(ErrorKind::NotWriter, why),
+            EndReason::Fenced(_) => Reason::of_ended_writer(ErrorKind::NotWriter, self),
+            EndReason::Stalled(_) | EndReason::Closed => Reason::of_ended_writer(ErrorKind::Reopen, self),
+        })
+    }
 }
 
 impl WriterCore {
@@ -114,7 +125,7 @@ impl WriterCore {
             None => Ok(()),
             Some(EndReason::Closed) => Err(WriteError::Closed),
             Some(EndReason::Fenced(_)) if self.is_gate_closed() => Err(WriteError::Moved),
-            Some(ended) => Err(WriteError::ReadOnly(ended.to_string())),
+            Some(ended) => Err(ended.refusal()),
         }
     }
 

@@ -9,7 +9,6 @@ use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{EpochNumber, Lsn};
 use crate::base::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::base::sync::{Arc, Condvar, Mutex};
-use crate::error::older_releases::{CLOSED, TAKEN_OVER};
 use std::collections::BTreeMap;
 use std::task::Waker;
 
@@ -294,6 +293,8 @@ pub enum EndReason {
     Stalled(String),
     /// Another process has a higher epoch.
     Fenced(u64),
+    /// The volume was demoted in favor of a standby.
+    Demoted(String),
     /// The volume was closed, or its last handle was dropped.
     Closed,
 }
@@ -301,9 +302,9 @@ pub enum EndReason {
 impl std::fmt::Display for EndReason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            EndReason::Stalled(why) => f.write_str(why),
-            EndReason::Fenced(epoch) => write!(f, "{TAKEN_OVER} (epoch {})", EpochNumber(*epoch)),
-            EndReason::Closed => f.write_str(CLOSED),
+            EndReason::Stalled(why) | EndReason::Demoted(why) => f.write_str(why),
+            EndReason::Fenced(epoch) => write!(f, "another process has taken over (epoch {})", EpochNumber(*epoch)),
+            EndReason::Closed => f.write_str("the volume was closed"),
         }
     }
 }

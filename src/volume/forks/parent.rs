@@ -16,9 +16,8 @@ use crate::engine::slot::fork_places::{self, DirectoryLocks};
 use crate::engine::slot::forks::directories::ForkTree;
 use crate::engine::slot::forks::procedures::{ForkChange, ForkParent, Removed, is_unwritable};
 use crate::engine::slot::placement::Azs;
-use crate::error::older_releases::is_former_keys;
-use crate::error::refusal::RefusalCause;
-use crate::error::{AskError, ForkError, HistoryError, OpenError};
+use crate::error::reason::RefusalCause;
+use crate::error::{AskError, ForkError, HistoryError, KeyError, OpenError};
 use crate::health::event::{Action, Event};
 use crate::volume::Volume;
 use crate::volume::any_writer::AnyWriter;
@@ -141,7 +140,7 @@ impl<'a> ParentHandle<'a> {
     pub fn hold(self, fork: ForkPin, at: Option<Point>, data_key: Option<u32>) -> Result<(), ForkError> {
         let held = self.with_writer(|writer| writer.hold_fork(&fork, at.clone(), data_key));
         held.map_err(|e| match e {
-            ForkError::History(HistoryError::Key(e)) if is_former_keys(&e) => ForkError::KeysChanged,
+            ForkError::History(HistoryError::Key(KeyError::Changed)) => ForkError::KeysChanged,
             ForkError::Ask(e) if e.cause_of_refusal() == Some(RefusalCause::FormerKeys) => ForkError::KeysChanged,
             other => other,
         })

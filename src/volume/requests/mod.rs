@@ -17,7 +17,7 @@ use crate::engine::seal::keyring::Keyring;
 use crate::engine::shipping::commit_mode;
 use crate::engine::slot::placement::each_az;
 use crate::engine::writer::lifecycle::open::OpenVolume;
-use crate::error::refusal::Refusal;
+use crate::error::reason::Reason;
 use crate::error::{ErrorKind, HandOverError, WriteError};
 use crate::health::members::MemberInfo;
 use crate::health::{ColdHealth, Health};
@@ -64,15 +64,15 @@ fn perform(volume: Volume, request: Request) -> Answer {
         #[cfg(feature = "backup")]
         Request::SetCommitMode { bucket, lease, keep } => {
             let set = commit_mode::set_by_name(&volume.handle, &bucket, lease, keep);
-            answer(set.map_err(|e| Refusal::new(e.kind(), e))?)
+            answer(set.map_err(|e| Reason::new(e.kind(), e))?)
         }
         #[cfg(feature = "backup")]
         Request::ForceAsynchronous => {
-            answer(commit_mode::force_off(&volume.handle).map_err(|e| Refusal::new(e.kind(), e))?)
+            answer(commit_mode::force_off(&volume.handle).map_err(|e| Reason::new(e.kind(), e))?)
         }
         #[cfg(not(feature = "backup"))]
         Request::SetUpstream { .. } | Request::SetCommitMode { .. } | Request::ForceAsynchronous => {
-            Err(Refusal::new(ErrorKind::Invalid, "it was built without the feature `backup`"))
+            Err(Reason::new(ErrorKind::Invalid, "it was built without the feature `backup`"))
         }
         Request::Confirm { timeout } => answer(volume.confirm().wait_for(timeout.min(10 * REQUEST_WAIT_MAX))?),
         Request::SetCold { cold } => answer(volume.set_cold(cold)?),
@@ -82,24 +82,31 @@ fn perform(volume: Volume, request: Request) -> Answer {
             let timeout = timeout.min(REQUEST_WAIT_MAX);
             let is_done =
                 if with_forks { volume.wait_repaired(timeout) } else { volume.handle.writer.wait_repaired(timeout) };
-            answer(UpkeepProgress::of(is_done, volume.own_health()))
+            progress(&volume, is_done)
         }
-        Request::Compact { timeout } => {
-            answer(UpkeepProgress::of(volume.compact(timeout.min(REQUEST_WAIT_MAX)), volume.own_health()))
-        }
+        Request::Compact { timeout } => progress(&volume, volume.compact(timeout.min(REQUEST_WAIT_MAX))),
         // The engine answers status requests itself, so such a request gets here only after the volume was closed.
         Request::Status => Err(WriteError::Closed.into()),
-        Request::StopFollowing => Err(Refusal::new(ErrorKind::Invalid, "the volume is not a standby")),
+        Request::StopFollowing => Err(Reason::new(ErrorKind::Invalid, "the volume is not a standby")),
     }
 }
 
-fn hand_over(volume: &Volume, to: Option<u32>, timeout: Duration) -> Result<u64, Refusal> {
+/// Fails if the volume was closed meanwhile, so that the next writer is asked.
+fn progress(volume: &Volume, is_done: bool) -> Answer {
+    let health = volume.own_health();
+    match volume.handle.writer.check_open() {
+        Err(closed @ WriteError::Closed) => Err(closed.into()),
+        _ => answer(UpkeepProgress::of(is_done, health)),
+    }
+}
+
+fn hand_over(volume: &Volume, to: Option<u32>, timeout: Duration) -> Result<u64, Reason> {
     let is_chosen = |member: &MemberInfo| member.can_take_over() && to.is_none_or(|pid| pid == member.pid);
     let prepare = volume.handle.before_hand_over.lock().clone();
     let _prepared = match prepare {
         // Do not stop the database server if no failover candidate could take over.
         Some(_) if !volume.own_health().members.iter().any(is_chosen) => return Err(HandOverError::NoHeir.into()),
-        Some(prepare) => Some(prepare().map_err(|why| Refusal::new(ErrorKind::Retry, why))?),
+        Some(prepare) => Some(prepare().map_err(|why| Reason::new(ErrorKind::Retry, why))?),
         None => None,
     };
     Ok(volume.handle.hand_over(to, timeout)?)
@@ -123,7 +130,7 @@ fn name_of(point: Point) -> StateName {
     }
 }
 
-fn share_to(volume: &Volume, at: Option<Point>, to: Placement) -> Result<Lsn, Refusal> {
+fn share_to(volume: &Volume, at: Option<Point>, to: Placement) -> Result<Lsn, Reason> {
     // The user who owns the volume's directories may send requests to a writer that runs as root, and must not be able
     // to make it create files with root's rights.
     let me = rustix::process::geteuid().as_raw();
@@ -140,18 +147,18 @@ fn share_to(volume: &Volume, at: Option<Point>, to: Placement) -> Result<Lsn, Re
         None => volume.view(),
     };
     let Some(clone) = view.share_to(to, &Options::default())? else { return Ok(Lsn::NONE) };
-    clone.close().map_err(|e| Refusal::new(e.kind(), e))?;
+    clone.close().map_err(|e| Reason::new(e.kind(), e))?;
     Ok(view.lsn())
 }
 
-fn rekey(volume: &Volume, message: &[u8]) -> Result<(), Refusal> {
+fn rekey(volume: &Volume, message: &[u8]) -> Result<(), Reason> {
     const WRONG: &str = "the request was not made with the volume's current key, or this process was built without the feature \
          `encrypt`";
     let writer = &volume.handle.writer;
     let ring = Keyring::from_message(writer.geometry.log, message, writer.key_store().ring().as_deref());
-    let ring = ring.ok_or_else(|| Refusal::new(ErrorKind::Invalid, WRONG))?;
+    let ring = ring.ok_or_else(|| Reason::new(ErrorKind::Invalid, WRONG))?;
     volume.handle.copy_fork_list();
-    let pause = writer.pause_for_first_key(volume.backup_wait()).map_err(|e| Refusal::new(e.kind(), e))?;
+    let pause = writer.pause_for_first_key(volume.backup_wait()).map_err(|e| Reason::new(e.kind(), e))?;
     writer.keys.rekey_to(&ring)?;
     drop(pause);
     Ok(super::secrets::renew(&volume.handle)?)
@@ -159,11 +166,11 @@ fn rekey(volume: &Volume, message: &[u8]) -> Result<(), Refusal> {
 
 /// Stores the progress record (`BackupNote`) of a backup that another process runs. Returns the end of the acknowledged
 /// commits.
-fn take_note(volume: &Volume, note: Option<BackupNote>) -> Result<Lsn, Refusal> {
+fn take_note(volume: &Volume, note: Option<BackupNote>) -> Result<Lsn, Reason> {
     let w = &volume.handle.writer;
     let is_other = |note: &BackupNote| w.backup.note().is_some_and(|own| own.bucket != note.bucket);
     if w.backup.has_shipper() && note.as_ref().is_none_or(|note| is_other(note) && !note.is_fenced) {
-        return Err(Refusal::new(ErrorKind::Invalid, "it ships the log itself; open it without `Options::backup`"));
+        return Err(Reason::new(ErrorKind::Invalid, "it ships the log itself; open it without `Options::backup`"));
     }
     if w.backup.mode().lease().is_none() || note.as_ref().is_some_and(|note| note.is_fenced) {
         w.backup.set(note);
@@ -171,7 +178,7 @@ fn take_note(volume: &Volume, note: Option<BackupNote>) -> Result<Lsn, Refusal> 
     Ok(w.tickets.vdl())
 }
 
-fn wait_cold(volume: &Volume, timeout: Duration, to: Lsn) -> Result<ColdProgress, Refusal> {
+fn wait_cold(volume: &Volume, timeout: Duration, to: Lsn) -> Result<ColdProgress, Reason> {
     let w = &volume.handle.writer;
     let is_done = w.cold.wait(to.min(w.appended()), timeout)?;
     let Health { cold, device_bytes, .. } = volume.own_health();

@@ -9,7 +9,7 @@ use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::slot::lock_files;
 use crate::engine::slot::placement::Azs;
 use crate::error::ErrorKind;
-use crate::error::refusal::Refusal;
+use crate::error::reason::Reason;
 use crate::health::panics;
 use crate::os::process::is_stopped;
 use crate::volume::Volume;
@@ -24,13 +24,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const FORCED_STOP_MAX: Duration = Duration::from_secs(10);
 
 /// Handles a request to stop the database server, in the writer's process. Returns once the server has stopped.
-pub(super) fn perform(volume: &Volume, hold: Duration) -> Result<(), Refusal> {
+pub(super) fn perform(volume: &Volume, hold: Duration) -> Result<(), Reason> {
     let stop = volume.handle.before_hand_over.lock().clone();
     let Some(stop) = stop else { return Ok(()) };
     if !volume.takes_writes() {
         return Ok(());
     }
-    let stopped = stop().map_err(|why| Refusal::new(ErrorKind::Retry, why))?;
+    let stopped = stop().map_err(|why| Reason::new(ErrorKind::Retry, why))?;
     let weak = Arc::downgrade(&volume.handle);
     let wait_for_fence = move || {
         let begun = clock::now();
@@ -44,7 +44,7 @@ pub(super) fn perform(volume: &Volume, hold: Duration) -> Result<(), Refusal> {
         }
         drop(stopped);
     };
-    panics::spawn("quorate-stopped", None, wait_for_fence).map(drop).map_err(|e| Refusal::new(ErrorKind::Retry, e))
+    panics::spawn("quorate-stopped", None, wait_for_fence).map(drop).map_err(|e| Reason::new(ErrorKind::Retry, e))
 }
 
 /// Asks the writer to stop its database server, if there is a writer. Fails if the server may

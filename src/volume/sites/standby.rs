@@ -27,7 +27,7 @@ use crate::engine::shipping::site_reporter::{SiteReporter, site_name};
 use crate::engine::shipping::vacancy::Vacancy;
 use crate::engine::slot::side::{backup_files, break_files};
 use crate::error::ErrorKind;
-use crate::error::refusal::Refusal;
+use crate::error::reason::Reason;
 use crate::error::{NO_BACKUP_OF_FORK, OpenError};
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::condition_list::ConditionList;
@@ -504,7 +504,7 @@ fn open_control_socket(following: &Following, shared: &Arc<SharedStandby>) -> Op
             let health = shared.health();
             control::answer(ProcessStatus { conditions: health.conditions, caught_up: health.level })
         }
-        _ => Err(Refusal::new(ErrorKind::NotWriter, ONLY)),
+        _ => Err(Reason::new(ErrorKind::NotWriter, ONLY)),
     };
     ControlServer::open(sockets.into_iter().flatten().flatten().collect(), perform, |_, _| Err(ONLY.into())).ok()
 }

@@ -147,11 +147,8 @@ fn repair_one(ctx: &Context, path: &VolumePath, wait: bool, left: &dyn Fn() -> D
         match wait.then(|| writer.scrub_own().map_err(CliError::from)) {
             Some(Ok(())) => {
                 unheard_since = None;
+                // If this writer closes the volume, the next one begins the scrub anew.
                 let (health, repaired) = wait_until_repaired(ctx, &ctx.other_writer(path, writer), "repair", left())?;
-                // The next writer begins the scrub anew.
-                if let Some(closed) = check_takes_writes(&health).err().filter(|e| e.second_try != SecondTry::Useless) {
-                    return Err(closed);
-                }
                 end_scrub(ctx, path, &health, repaired)?;
             }
             Some(Err(e)) if e.second_try != SecondTry::Useless && !writer.refuses_requests() => {

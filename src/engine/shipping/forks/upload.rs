@@ -205,7 +205,7 @@ impl ForkUpload {
             self.family.options.deliver(Event::BackupFailed);
         }
         let mut note = BackupNote::of(&self.backup(), last);
-        note.error = Some(error.to_string());
+        note.error = Some(error.to_string().into());
         // Retain no log for a backup that refuses it, so that a reseal can free the unencrypted pages.
         if matches!(error.of_bucket(), Some(RemoteError::Plain { .. })) {
             note.hold = 0;

@@ -17,10 +17,10 @@ use crate::engine::shipping::{BackupResult, wall_seconds};
 use crate::engine::slot::side::condition_files;
 use crate::engine::slot::side::inventory_file::{self, PassTimes, StoredInventory};
 use crate::error::OpenError;
-use crate::error::older_releases::{INCOMPLETE, UNCHECKED, is_found_by_backup};
 use crate::health::condition::ConditionKind;
 use crate::health::event::Event;
 use crate::health::panics;
+use crate::health::stored_cause::{CauseKind, StoredCause};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -52,7 +52,7 @@ pub(super) struct InventorySchedule {
     running: Option<Arc<PassResult>>,
     due: Instant,
     /// The finding of the last pass, if the volume's directories could not store it.
-    unrecorded: Option<String>,
+    unrecorded: Option<StoredCause>,
 }
 
 /// The time from the end of a pass to the next one. `restore_tests` is the period of those.
@@ -143,16 +143,17 @@ impl Drop for InventorySchedule {
 /// The condition's next cause, given the `recorded` one and the one that a pass has `found`. A cause that
 /// `backup verify` has recorded stays, because that command checks more. A pass that could not check the backup
 /// replaces no cause.
-fn next_cause(recorded: Option<String>, found: Option<String>) -> Option<String> {
+fn next_cause(recorded: Option<StoredCause>, found: Option<StoredCause>) -> Option<StoredCause> {
     let Some(recorded) = recorded else { return found };
-    let is_unchecked = found.as_ref().is_some_and(|found| found.starts_with(UNCHECKED));
-    if is_found_by_backup(&recorded) && !is_unchecked { found } else { Some(recorded) }
+    let is_unchecked = found.as_ref().is_some_and(|found| found.kind == Some(CauseKind::Unchecked));
+    let is_of_pass = matches!(recorded.kind, Some(CauseKind::Incomplete | CauseKind::Unchecked));
+    if is_of_pass && !is_unchecked { found } else { Some(recorded) }
 }
 
 /// Raises or ends the condition.
-fn record(origin: &dyn Origin, found: Option<String>) -> Result<(), OpenError> {
+fn record(origin: &dyn Origin, found: Option<StoredCause>) -> Result<(), OpenError> {
     let kind = ConditionKind::VerifyFailed;
-    let recorded = condition_files::read_of(origin.azs(), [kind]).pop().map(|condition| condition.cause);
+    let recorded = condition_files::read_of(origin.azs(), [kind]).pop().map(|condition| condition.stored_cause());
     let cause = next_cause(recorded.clone(), found);
     if cause == recorded {
         return Ok(());
@@ -185,7 +186,7 @@ impl Shipper<'_> {
     pub(super) fn finish_looking_for_lost_objects(&mut self) -> BackupResult<()> {
         self.make_final_pass();
         match self.inventory.unrecorded.take() {
-            Some(finding) if self.origin.is_awaited() => Err(BackupError::Mismatch(finding)),
+            Some(finding) if self.origin.is_awaited() => Err(BackupError::Mismatch(finding.text)),
             _ => Ok(()),
         }
     }
@@ -243,9 +244,11 @@ impl Shipper<'_> {
         self.inventory.store(self.origin);
         let found = match outcome {
             PassOutcome::Complete => None,
-            PassOutcome::Incomplete(why) => Some(format!("{INCOMPLETE}{why}")),
+            PassOutcome::Incomplete(why) => Some(StoredCause::incomplete(why)),
             PassOutcome::Unknown(_) if !is_overdue && !self.backup.is_brief => return,
-            PassOutcome::Unreadable(why) | PassOutcome::Unknown(why) => Some(format!("{UNCHECKED}{why}")),
+            PassOutcome::Unreadable(why) | PassOutcome::Unknown(why) => {
+                Some(StoredCause::new(CauseKind::Unchecked, format!("the backup cannot be checked: {why}")))
+            }
         };
         // If the volume's directories cannot be written, the next pass tries again.
         let is_recorded = record(self.origin, found.clone()).is_ok();
@@ -278,9 +281,9 @@ mod tests {
 
     #[test]
     fn a_pass_replaces_only_the_findings_of_other_passes() {
-        let lost = Some(format!("{INCOMPLETE}a"));
-        let unchecked = Some(format!("{UNCHECKED}b"));
-        let damaged = Some("a record is damaged".to_string());
+        let lost = Some(StoredCause::incomplete("a"));
+        let unchecked = Some(StoredCause::new(CauseKind::Unchecked, "b"));
+        let damaged = Some("a record is damaged".to_string().into());
         for (recorded, found, next) in [
             (&None, &unchecked, &unchecked),
             (&unchecked, &lost, &lost),

@@ -6,10 +6,10 @@ use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::{BackupResult, wall_seconds};
 use crate::engine::slot::side::condition_files;
 use crate::error::RemoteError;
-use crate::error::older_releases::NOT_DELETED;
 use crate::health::condition::ConditionKind;
 use crate::health::event::Event;
 use crate::health::panics;
+use crate::health::stored_cause::{CauseKind, StoredCause};
 use std::thread::JoinHandle;
 
 /// A background thread of the shipper. For a restore test the LSN is that of the state being read. For the deletion of
@@ -22,8 +22,8 @@ pub struct Maintenance {
     /// No restore test begins before this time, in seconds since 1970.
     pub next_test: u64,
     /// The last errors of deleting expired objects and of restore tests. A successful upload does not clear them.
-    prune_error: Option<String>,
-    test_error: Option<String>,
+    prune_error: Option<StoredCause>,
+    test_error: Option<StoredCause>,
 }
 
 impl Maintenance {
@@ -45,7 +45,7 @@ impl Maintenance {
         self.is_idle() && !(now + 1..now + period + 24 * 3600).contains(&self.next_test)
     }
 
-    pub fn error(&self) -> Option<String> {
+    pub fn error(&self) -> Option<StoredCause> {
         self.test_error.clone().or_else(|| self.prune_error.clone())
     }
 }
@@ -68,7 +68,8 @@ impl Shipper<'_> {
 
     /// Records the result of a deletion. An object store that refuses deletions does not stop uploads.
     pub(super) fn deleted(&mut self, refusal: Option<RemoteError>) {
-        let before = std::mem::replace(&mut self.maintenance.prune_error, refusal.map(|e| format!("{NOT_DELETED}{e}")));
+        let error = refusal.map(|e| StoredCause::new(CauseKind::NotDeleted, e));
+        let before = std::mem::replace(&mut self.maintenance.prune_error, error);
         if self.note.error.is_none() || self.note.error == before {
             self.note.error = self.maintenance.error();
         }
@@ -82,9 +83,12 @@ impl Shipper<'_> {
         for (tested, thread) in ended {
             // Skip a thread that has panicked, because the panic has already been recorded as a condition.
             let Ok(result) = thread.join() else { continue };
-            let error = result.as_ref().err().map(BackupError::to_string);
+            let error = result.as_ref().err().map(|e| e.to_string().into());
             if let Some(lsn) = tested {
-                let failure = error.as_ref().map(|e| format!("the drill failed: {e}"));
+                let failure = result.as_ref().err().map(|e| StoredCause {
+                    kind: matches!(e, BackupError::Differs { .. }).then_some(CauseKind::Differs),
+                    text: format!("the drill failed: {e}"),
+                });
                 // Ignore a failure to record the condition: the backup note cannot be written then either, and
                 // `send_note` reports that.
                 drop(condition_files::set(self.origin.azs(), ConditionKind::DrillFailed, failure));
@@ -106,7 +110,7 @@ impl Shipper<'_> {
                 Ok(()) => continue,
                 Err(e) if fails => return Err(e),
                 Err(e) => {
-                    self.note.error = Some(e.to_string());
+                    self.note.error = Some(e.to_string().into());
                     self.origin.report(Event::BackupFailed);
                 }
             }

@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn a_caller_who_waits_gets_an_error_unless_the_bucket_was_in_order() {
         let bucket = String::new;
-        let away = RemoteError::Unavailable { bucket: bucket(), call: String::new(), why: String::new() };
+        let away = RemoteError::Unavailable { bucket: bucket(), call: String::new(), why: "".into() };
         // The order, whether a caller waits, and whether the bucket was in order.
         let cases = [
             (ShipperOrder::Continue, false, false),

@@ -18,6 +18,7 @@ use crate::engine::slot::forks::places::parent_of;
 use crate::engine::slot::placement::Azs;
 use crate::error::OpenError;
 use crate::health::condition::{Condition, ConditionKind, TEXT_CHARS_MAX};
+use crate::health::stored_cause::StoredCause;
 #[cfg(feature = "backup")]
 use crate::os;
 use crate::os::process::{has_open, is_stopped};
@@ -107,7 +108,7 @@ impl SideFile for ConditionFile {
             // does not show when the backup's process died.
             let since = if kind == ConditionKind::BackupStopped { wall_now() } else { file.modified };
             Some(Recorded {
-                condition: Condition::at(kind, since, cause),
+                condition: Condition::of_stored(kind, since, StoredCause::decode(&cause)),
                 is_locked: file.locker.is_some(),
                 is_of_process: false,
             })
@@ -116,7 +117,7 @@ impl SideFile for ConditionFile {
 
     fn store(&self, dir: &dyn SideDir, recorded: &Recorded) -> io::Result<()> {
         let write = |bytes: &[u8]| dir.write(&self.name(), bytes, SideAccess::Mode(self.mode), SideWriteMode::InPlace);
-        write_cause(&recorded.condition.cause, write)
+        write_cause(&recorded.condition.stored_cause().encode(), write)
     }
 
     fn choose(&self, copies: &[SideCopy<Recorded>]) -> Option<Recorded> {
@@ -191,13 +192,13 @@ pub(super) fn fill(from: &SideDirs, to: &SideDirs, mode: u32) -> Result<(), Side
 }
 
 /// Records the condition durably, or ends it if there is no `cause`.
-pub(crate) fn set(azs: &Azs, kind: ConditionKind, cause: Option<String>) -> Result<(), OpenError> {
+pub(crate) fn set(azs: &Azs, kind: ConditionKind, cause: Option<StoredCause>) -> Result<(), OpenError> {
     let file = ConditionFile { kind, mode: azs.file_mode };
     Ok(match cause {
-        Some(cause) => file.write(
-            &azs.side_dirs(),
-            Recorded { condition: Condition::new(kind, cause), is_locked: false, is_of_process: false },
-        ),
+        Some(cause) => {
+            let condition = Condition::of_stored(kind, wall_now(), cause);
+            file.write(&azs.side_dirs(), Recorded { condition, is_locked: false, is_of_process: false })
+        }
         None => azs.side_dirs().change(move |dir| dir.remove(&file.name())).map(drop),
     }?)
 }
@@ -292,6 +293,6 @@ impl Armed {
     /// process has the files locked.
     pub fn end(self, azs: &Azs, failure: Option<String>) -> Result<(), OpenError> {
         let is_alone = self.files.iter().all(|armed| os::lock::is_only_sharer(&armed.file).unwrap_or(true));
-        if is_alone { set(azs, self.kind, failure) } else { Ok(()) }
+        if is_alone { set(azs, self.kind, failure.map(Into::into)) } else { Ok(()) }
     }
 }

@@ -416,7 +416,7 @@ impl Appender {
     pub fn prepare_table(&self, records: Vec<(RecordFields, Bytes)>) -> Result<PreparedMtr, AppendError> {
         let mut append = self.core.log_buffer.lock();
         if let Some(ended) = self.core.tickets.ended() {
-            return Err(WriteError::ReadOnly(ended.to_string()).into());
+            return Err(ended.refusal().into());
         }
         let planned = records
             .into_iter()

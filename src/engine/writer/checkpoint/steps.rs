@@ -19,7 +19,6 @@ use crate::engine::writer::checkpoint::FrozenLayer;
 use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::engine::writer::shared::WriterCore;
 use crate::engine::writer::tickets::EndReason;
-use crate::error::older_releases::FORMER_KEYS;
 use crate::error::{HistoryError, KeyError, ReadError, WriteError};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -140,7 +139,7 @@ impl Checkpoint {
                 let is_former = owner.core.key_store().newest_number() != number;
                 seeded_bug!(PinUnderFormerKey: is_former = false);
                 if is_former {
-                    return Err(KeyError::Limit(FORMER_KEYS).into());
+                    return Err(KeyError::Changed.into());
                 }
             }
             change.apply(&mut past, wall_us, age_us)?;

@@ -233,6 +233,6 @@ impl<'a> AppendAdmission<'a> {
     /// Builds the error that refuses an append after a timeout. Its message is `why`, followed by the time that the
     /// append has waited.
     fn stalled(&self, why: &str) -> AppendVerdict {
-        AppendVerdict::Refuse(WriteError::ReadOnly(format!("{why} {}", readable(self.core.options.stall_max))))
+        AppendVerdict::Refuse(WriteError::ReadOnly(format!("{why} {}", readable(self.core.options.stall_max)).into()))
     }
 }

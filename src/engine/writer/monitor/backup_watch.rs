@@ -46,8 +46,6 @@ pub(crate) struct BackupWatch {
     wanted: AtomicU64,
     /// The volume is being closed, so the shipper is to finish.
     is_closing: AtomicBool,
-    /// A fence has ended the volume. It is set first, so that no check sees the end without its cause.
-    was_demoted: AtomicBool,
 }
 
 #[derive(Default)]
@@ -117,20 +115,9 @@ fn unbroken_from(history: &[EpochEntry], kept: &[EpochEntry], position: Lsn, tai
 
 impl BackupWatch {
     pub fn new(core: Arc<WriterCore>, replication: Arc<Replication>, checkpointer: Arc<Checkpointer>) -> BackupWatch {
-        let (state, gate, wanted, is_closing, was_demoted) = Default::default();
+        let (state, gate, wanted, is_closing) = Default::default();
         let mode = CommitMode::new(core.clone(), replication.clone());
-        BackupWatch {
-            mode,
-            core,
-            replication,
-            checkpointer,
-            state,
-            gate,
-            bell: Progress::new(),
-            wanted,
-            is_closing,
-            was_demoted,
-        }
+        BackupWatch { mode, core, replication, checkpointer, state, gate, bell: Progress::new(), wanted, is_closing }
     }
 
     /// Sets how much log is kept for the backup. The amount comes from the backup's note, which the open has read from
@@ -145,8 +132,7 @@ impl BackupWatch {
         let vdl = self.core.tickets.vdl();
         let history = self.core.reads.pages.reader.history();
         if let Some(fence) = note.as_ref().filter(|note| note.is_fenced && !self.core.tickets.is_over()) {
-            self.was_demoted.store(true, Ordering::SeqCst);
-            self.core.tickets.end(EndReason::Stalled(fence.fenced().to_string()));
+            self.core.tickets.end(EndReason::Demoted(fence.fenced().to_string()));
             self.replication.lock().report(Event::Fenced { shipped: fence.shipped, vdl: self.core.tickets.vdl() });
             self.replication.record(crate::health::event::Action::Fenced, &fence.bucket, None);
         }
@@ -213,10 +199,6 @@ impl BackupWatch {
         &self.mode
     }
 
-    pub fn was_demoted(&self) -> bool {
-        self.was_demoted.load(Ordering::SeqCst)
-    }
-
     pub fn holds_commits(&self) -> bool {
         self.gate.load(Ordering::Relaxed)
     }
@@ -236,7 +218,7 @@ impl BackupWatch {
         let note = self.state.lock().note.clone().unwrap_or_default();
         let why = match note.error {
             _ if note.is_paused => "a standby is being promoted; wait for the outcome".into(),
-            Some(error) => error,
+            Some(error) => error.text,
             None => otherwise.into(),
         };
         RemoteError::Late { bucket: note.bucket, shipped: note.shipped, why }

@@ -11,7 +11,7 @@ use crate::engine::writer::shared::WriterCore;
 #[cfg(feature = "backup")]
 use crate::engine::writer::tickets::EndReason;
 #[cfg(feature = "backup")]
-use crate::error::{ErrorKind, OpenError, WriteError};
+use crate::error::{ErrorKind, OpenError};
 use crate::health::roles::LeaseLoss;
 use std::sync::Arc;
 use std::time::Duration;
@@ -101,7 +101,7 @@ impl CommitMode {
             return Ok(());
         }
         if let Some(ended) = self.core.tickets.ended() {
-            let kind = WriteError::ReadOnly(ended.to_string()).kind();
+            let kind = ended.refusal().kind();
             let why = format!("its writer has shut down ({ended}): stop that process, and try again");
             return Err(OpenError::of_kind(kind, why));
         }

@@ -14,6 +14,7 @@ use crate::engine::writer::past::timeline::Timeline;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::replicator::facts::HealthFacts;
 use crate::engine::writer::shared::WriterCore;
+use crate::engine::writer::tickets::EndReason;
 use crate::error::WriteError;
 use crate::health::Away;
 use crate::health::condition::{Condition, ConditionKind};
@@ -301,9 +302,9 @@ impl ConditionWatch {
         facts.repair.differences = damage.differing.len() as u64;
         // A demotion has conditions of its own, and reopening the volume would not help.
         if let Err(WriteError::ReadOnly(why)) = self.core.check_open()
-            && !self.backup.was_demoted()
+            && !matches!(self.core.tickets.ended(), Some(EndReason::Demoted(_)))
         {
-            facts.ended = Some(why);
+            facts.ended = Some(why.message);
         }
         facts.log_bytes = self.replication.log_bytes(tail);
         facts.is_cut_short = self.timeline.retention().cut_short;

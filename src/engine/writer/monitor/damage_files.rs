@@ -38,7 +38,7 @@ impl DamageFiles {
             // If the damage file cannot be written, the next call tries again.
             if is_known
                 && state != self.written[i]
-                && with_short_timeout(|| condition_files::set(&azs.only(live), kind, cause)).is_ok()
+                && with_short_timeout(|| condition_files::set(&azs.only(live), kind, cause.map(Into::into))).is_ok()
             {
                 self.written[i] = state;
             }

@@ -13,9 +13,11 @@ use crate::input::restore_point;
 use crate::input::volume_path::VolumePath;
 use crate::output::progress::{RepairProgress, wait_until_repaired};
 use crate::output::render;
-use quorate::backup::{Archive, BackupError, Bucket, Checked, Drilled, Restored, record_drill, record_verify};
+use quorate::backup::{
+    Archive, BackupError, Bucket, Checked, Drilled, Restored, record_difference, record_drill, record_verify,
+};
 use quorate::{
-    Cold, Condition, ConditionKind, ErrorKind, Health, Lsn, Moment, Options, Placement, Point, Reader, View,
+    CauseKind, Cold, Condition, ConditionKind, ErrorKind, Health, Lsn, Moment, Options, Placement, Point, Reader, View,
 };
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -291,7 +293,7 @@ pub fn restore(ctx: &Context, arguments: &RestoreArguments) -> Result<(), CliErr
 /// since. The quick check comes first, because it finds a missing object at a fraction of the cost.
 pub fn verify_again(archive: &Archive, failure: &Condition) -> Result<(), BackupError> {
     archive.verify_objects(false)?;
-    if !quorate::older_releases::is_found_by_backup(&failure.cause) {
+    if !matches!(failure.cause_kind, Some(CauseKind::Incomplete | CauseKind::Unchecked)) {
         archive.verify_objects(true)?;
     }
     Ok(())
@@ -456,10 +458,12 @@ fn recorded_drill(
     drill: impl FnOnce(bool) -> Result<PassedDrill, CliError>,
 ) -> Result<PassedDrill, CliError> {
     let failed = named.health_of_owner(ctx).and_then(|health| health.condition(ConditionKind::DrillFailed).cloned());
-    let has_differed = failed.is_some_and(|failed| quorate::older_releases::is_difference(&failed.cause));
+    let has_differed = failed.is_some_and(|failed| failed.cause_kind == Some(CauseKind::Differs));
     let result = drill(has_differed);
     // Another failure must not take the place of a difference, which only a comparison ends.
-    if result.is_ok() || !has_differed {
+    if result.as_ref().is_err_and(|e| e.is_difference) {
+        named.record(ctx, &result, record_difference);
+    } else if result.is_ok() || !has_differed {
         named.record(ctx, &result, record_drill);
     }
     result

@@ -176,10 +176,7 @@ impl Compacted {
 pub fn check_takes_writes(health: &Health) -> Result<(), CliError> {
     match &health.ended {
         None => Ok(()),
-        Some(why) => Err(CliError {
-            second_try: if quorate::older_releases::is_closed(why) { SecondTry::MayRepeat } else { SecondTry::Useless },
-            ..CliError::new(format!("the volume no longer accepts writes: {why}; run this again"))
-        }),
+        Some(why) => Err(CliError::new(format!("the volume no longer accepts writes: {why}; run this again"))),
     }
 }
 

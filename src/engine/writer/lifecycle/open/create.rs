@@ -156,7 +156,7 @@ impl OpenVolume {
             match self.writer.tickets.status(end) {
                 CommitStatus::Durable => return Ok(()),
                 CommitStatus::Waiting => (),
-                CommitStatus::Ended(ended) => return Err(failed(WriteError::ReadOnly(ended.to_string()))),
+                CommitStatus::Ended(ended) => return Err(failed(ended.refusal())),
             }
         }
     }

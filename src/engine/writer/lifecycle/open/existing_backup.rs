@@ -47,7 +47,7 @@ fn check_reachable(bucket: &Bucket) -> Result<(), RemoteError> {
         }
         (None, _) => return Ok(()),
     };
-    Err(RemoteError::Unavailable { bucket: bucket.name().into(), call: "list its objects".into(), why })
+    Err(RemoteError::Unavailable { bucket: bucket.name().into(), call: "list its objects".into(), why: why.into() })
 }
 
 impl OpenVolume {
