@@ -3,12 +3,18 @@
 use crate::base::time::micros_of;
 use crate::health::condition::{Condition, ConditionKind, Severity};
 use crate::health::{BackupHealth, Debt, Health, SlotHealth};
+use serde::{Deserialize, Serialize};
+use std::fmt;
 
-/// The label of a sample, and its value.
-type Sample = (Option<(&'static str, String)>, f64);
+/// The label of a sample, as its name and value, and the sample's value.
+pub type Sample = (Option<(String, String)>, f64);
 
 /// Name, help text and samples of a metric. Counters end in `_total`.
-type MetricFamily = (&'static str, &'static str, Vec<Sample>);
+type MetricFamily<Text = &'static str> = (Text, Text, Vec<Sample>);
+
+/// Metrics, named without the prefix `quorate_`. They print in Prometheus's text format.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+pub struct Metrics(Vec<MetricFamily<String>>);
 
 /// The metrics whose values only the writer knows. A reader beside a writer gives no samples of them, because zeros
 /// would look like a restart of the counters, and would end alerts.
@@ -43,34 +49,85 @@ fn condition_families(conditions: &[Condition]) -> Vec<MetricFamily> {
     };
     let of_later_releases = conditions.iter().filter(|c| c.kind().is_none()).map(|c| c.name.as_str());
     let names = ConditionKind::ALL.iter().map(|kind| kind.name()).chain(of_later_releases);
-    let sample = |name: &str| (Some(("name", name.into())), conditions.iter().any(|c| c.name == name).into());
+    let sample = |name: &str| (Some(("name".into(), name.into())), conditions.iter().any(|c| c.name == name).into());
     vec![
         ("status", "0 if the volume is healthy, 1 with a warning, 2 with a critical condition", vec![(None, status)]),
         ("condition", "1 while the condition is active", names.map(sample).collect()),
     ]
 }
 
-fn as_text(families: Vec<MetricFamily>) -> String {
-    let mut text = String::new();
-    for (name, help, samples) in families {
-        let plain = (name, if name.ends_with("_total") { "counter" } else { "gauge" });
-        let (family, kind) = name.strip_suffix("_bucket").map_or(plain, |family| (family, "histogram"));
-        if !help.is_empty() {
-            text += &format!("# HELP quorate_{family} {help}\n# TYPE quorate_{family} {kind}\n");
-        }
-        for (label, value) in samples {
-            let label = label.map(|(name, value)| format!("{{{name}=\"{value}\"}}")).unwrap_or_default();
-            text += &format!("quorate_{name}{label} {value}\n");
-        }
+/// The name of a sample with its label.
+fn series(name: &str, label: &Option<(String, String)>) -> String {
+    label.as_ref().map_or(name.into(), |(label, value)| format!("{name}{{{label}=\"{value}\"}}"))
+}
+
+impl FromIterator<MetricFamily> for Metrics {
+    fn from_iter<I: IntoIterator<Item = MetricFamily>>(families: I) -> Metrics {
+        Metrics(families.into_iter().map(|(name, help, samples)| (name.into(), help.into(), samples)).collect())
     }
-    text
+}
+
+impl fmt::Display for Metrics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (name, help, samples) in &self.0 {
+            let plain = (&**name, if name.ends_with("_total") { "counter" } else { "gauge" });
+            let (family, kind) = name.strip_suffix("_bucket").map_or(plain, |family| (family, "histogram"));
+            if !help.is_empty() {
+                writeln!(f, "# HELP quorate_{family} {help}\n# TYPE quorate_{family} {kind}")?;
+            }
+            samples.iter().try_for_each(|(label, value)| writeln!(f, "quorate_{} {value}", series(name, label)))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(feature = "cli")]
+impl Metrics {
+    /// The metrics of these conditions alone.
+    pub fn of_conditions(conditions: &[Condition]) -> Metrics {
+        condition_families(conditions).into_iter().collect()
+    }
+
+    /// The metrics of a volume that cannot be opened: nothing writes it, and no slot is in use.
+    pub fn of_unreadable_volume() -> Metrics {
+        let all = Health::in_forked_child(uuid::Uuid::nil(), 0).families().into_iter();
+        all.filter(|family| ["writer", "slots_whole", "slot_up"].contains(&family.0)).collect()
+    }
+
+    /// Adds each metric of `other` of which there is no sample yet.
+    pub fn or(mut self, other: Metrics) -> Metrics {
+        for family in other.0 {
+            match self.0.iter_mut().find(|known| known.0 == family.0) {
+                Some(known) if known.2.is_empty() => *known = family,
+                Some(_) => (),
+                None => self.0.push(family),
+            }
+        }
+        self
+    }
+
+    /// Each sample's name with its label, such as `slot_up{slot="0"}`, and its value.
+    pub fn samples(&self) -> impl Iterator<Item = (String, f64)> {
+        self.0.iter().flat_map(|(name, _, samples)| samples.iter().map(|(label, value)| (series(name, label), *value)))
+    }
+
+    /// The value of the sample with this name and label.
+    pub fn get(&self, series: &str) -> Option<f64> {
+        self.samples().find(|sample| sample.0 == series).map(|sample| sample.1)
+    }
+
+    /// The histogram of commits: each bucket's limit in seconds, and the number of timed commits below it.
+    pub fn commit_buckets(&self) -> Vec<(f64, f64)> {
+        let samples = self.0.iter().filter(|family| family.0 == "commit_seconds_bucket").flat_map(|family| &family.2);
+        samples.filter_map(|(label, count)| Some((label.as_ref()?.1.parse().ok()?, *count))).collect()
+    }
 }
 
 impl Condition {
     /// The metrics of these conditions alone, in Prometheus's text format. They can be served while a volume cannot be
     /// opened. [`Health::prometheus`] includes them.
     pub fn prometheus(conditions: &[Condition]) -> String {
-        as_text(condition_families(conditions))
+        Metrics::from_iter(condition_families(conditions)).to_string()
     }
 }
 
@@ -79,13 +136,13 @@ impl Health {
         let is_standby = self.upstream.as_ref().is_some_and(|upstream| upstream.follows);
         let one = |value: u64| vec![(None, value as f64)];
         let slots = |of: &dyn Fn(&SlotHealth) -> u64| {
-            self.slots.iter().map(|slot| (Some(("slot", slot.slot.to_string())), of(slot) as f64)).collect()
+            self.slots.iter().map(|slot| (Some(("slot".into(), slot.slot.to_string())), of(slot) as f64)).collect()
         };
         let (space, repair, commits) = (&self.space, &self.repair, &self.commits);
         let bucket = |i: usize| {
             let limit =
                 if i + 1 == commits.buckets.len() { "+Inf".into() } else { (f64::from(32 << i) / 1e6).to_string() };
-            (Some(("le", limit)), commits.buckets[..=i].iter().sum::<u64>() as f64)
+            (Some(("le".into(), limit)), commits.buckets[..=i].iter().sum::<u64>() as f64)
         };
         let lag = self.members.iter().map(|member| member.bytes_behind).max().unwrap_or(0);
         let behind = |slot: &SlotHealth| slot.scl.map_or(0, |scl| self.vcl.0.saturating_sub(scl.0));
@@ -169,7 +226,12 @@ impl Health {
 
     /// The metrics in Prometheus's text format.
     pub fn prometheus(&self) -> String {
-        as_text(self.families())
+        self.metrics().to_string()
+    }
+
+    #[doc(hidden)]
+    pub fn metrics(&self) -> Metrics {
+        self.families().into_iter().collect()
     }
 
     /// Sends the same metrics to the recorder of the `metrics` crate, with the label `volume`. Call it before each scrape, or
@@ -178,7 +240,7 @@ impl Health {
     pub fn record_metrics(&self) {
         for (name, _, samples) in self.families() {
             for (label, value) in samples {
-                let labels: Vec<_> = label.into_iter().chain([("volume", self.volume.to_string())]).collect();
+                let labels: Vec<_> = label.into_iter().chain([("volume".into(), self.volume.to_string())]).collect();
                 ::metrics::gauge!(format!("quorate_{name}"), &labels).set(value);
             }
         }
@@ -202,6 +264,17 @@ mod tests {
         for (limit, count) in [("0.000032", 1), ("0.000064", 3), ("0.000128", 4), ("8.388608", 4), ("+Inf", 5)] {
             assert!(health.prometheus().contains(&format!("_bucket{{le=\"{limit}\"}} {count}\n")), "{limit}");
         }
+    }
+
+    #[cfg(feature = "cli")]
+    #[test]
+    fn a_metric_comes_from_the_first_source_with_samples() {
+        let now = Metrics::from_iter([("a", "x", vec![(None, 1.0)]), ("b_total", "y", Vec::new())]);
+        let earlier = [("a", "x", 0.0), ("b_total", "y", 7.0), ("c", "", 3.0)];
+        let earlier = Metrics::from_iter(earlier.map(|(name, help, value)| (name, help, vec![(None, value)])));
+        let text = now.to_string();
+        assert_eq!(now.clone().or(Metrics::default()).to_string(), text);
+        assert_eq!(now.or(earlier).to_string(), format!("{text}quorate_b_total 7\nquorate_c 3\n"));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use uuid::Uuid;
 pub(crate) enum Request {
     /// Asks for the conditions of a writer or standby. Every user who can reach the socket may. Reply: `ProcessStatus`.
     Status,
-    /// Asks for the writer's metrics. Reply: `String`.
+    /// Asks for the writer's metrics. Reply: `Metrics`.
     Metrics,
     /// Lists the members. Reply: `Vec<MemberInfo>`.
     Members,

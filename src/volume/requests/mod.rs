@@ -42,7 +42,7 @@ pub(super) fn open_control_socket(volume: &Arc<OpenVolume>) {
 #[allow(clippy::unit_arg, reason = "a request without a result has the reply `()`")]
 fn perform(volume: Volume, request: Request) -> Answer {
     match request {
-        Request::Metrics => answer(volume.health().prometheus()),
+        Request::Metrics => answer(volume.health().metrics()),
         Request::Members => answer(volume.own_health().members),
         Request::Snapshot { name } => answer(volume.snapshot(&name)?),
         Request::DeleteSnapshot { name } => answer(volume.delete_snapshot(&name)?),

@@ -16,6 +16,7 @@ use crate::engine::seal::keyring::Keyring;
 use crate::engine::slot::lock_files;
 use crate::error::{AskError, KeyError};
 use crate::health::members::MemberInfo;
+use crate::health::metrics::Metrics;
 use crate::health::{Health, Holder};
 use crate::os::process::is_stopped;
 use crate::volume::forks::keys::{BACKUP_WAIT_MAX, ForksOf};
@@ -132,6 +133,11 @@ impl RunningWriter {
     /// # Errors
     /// [`AskError`].
     pub fn prometheus(&self) -> Result<String, AskError> {
+        Ok(self.metrics()?.to_string())
+    }
+
+    #[doc(hidden)]
+    pub fn metrics(&self) -> Result<Metrics, AskError> {
         self.ask_within(&Request::Metrics, SILENT_AFTER)
     }
 

@@ -1,7 +1,6 @@
 //! The command `metrics`, and the readings that `top` and `drill` compare.
 
 mod charts;
-mod exposition;
 mod hour;
 pub mod html;
 pub mod http;
@@ -18,7 +17,7 @@ use crate::context::{Context, warn};
 use crate::help::examples;
 use crate::input::common_flags::VOLUME;
 use crate::input::volume_path::{VolumePath, is_missing};
-use quorate::{AskError, Condition, ConditionKind, Fork, Health, Reader, Relation, RunningWriter};
+use quorate::{AskError, Condition, ConditionKind, Fork, Health, Metrics, Reader, Relation, RunningWriter};
 use serde_json::{Map, Value, json};
 use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
@@ -43,15 +42,14 @@ pub struct Meter<'a> {
 
 #[derive(Default)]
 struct Sighting {
-    text: String,
+    metrics: Metrics,
     conditions: Vec<Condition>,
 }
 
 /// The metrics at one moment.
 pub struct Reading {
     pub conditions: Vec<Condition>,
-    /// In Prometheus's format.
-    pub text: String,
+    pub metrics: Metrics,
     /// None if the volume cannot be read.
     health: Option<Health>,
     forks: Vec<Fork>,
@@ -85,14 +83,14 @@ impl<'a> Meter<'a> {
             Ok(health) => {
                 let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
                 let is_asked = !is_standby && own_condition(&health.conditions, ConditionKind::WriterSilent).is_none();
-                (health.conditions.clone(), health.prometheus(), is_asked)
+                (health.conditions.clone(), health.metrics(), is_asked)
             }
             Err(e) => {
                 let unreadable = crate::commands::info::check::unreadable(&e.message, e.is_of_key);
-                (vec![unreadable], exposition::of_unreadable_volume(), true)
+                (vec![unreadable], Metrics::of_unreadable_volume(), true)
             }
         };
-        let told = self.writer.as_ref().filter(|_| is_writer_asked).map(RunningWriter::prometheus);
+        let told = self.writer.as_ref().filter(|_| is_writer_asked).map(RunningWriter::metrics);
         let hiding = [ConditionKind::VolumeUnreadable, ConditionKind::WriterSilent];
         // A standby that is stopped although its process holds the volume has not answered.
         let hiding = hiding
@@ -104,14 +102,14 @@ impl<'a> Meter<'a> {
             conditions.extend(earlier.cloned().collect::<Vec<_>>());
         }
         let lacks_values = is_blind || matches!(told, Some(Err(AskError::Io { .. } | AskError::Stopped { .. })));
-        let earlier = if lacks_values { self.last.text.as_str() } else { "" };
+        let earlier = if lacks_values { self.last.metrics.clone() } else { Metrics::default() };
         let told = told.and_then(Result::ok).unwrap_or_default();
-        let text = exposition::merged([&Condition::prometheus(&conditions), &told, &on_slots, earlier]);
+        let metrics = Metrics::of_conditions(&conditions).or(told).or(on_slots).or(earlier);
         if !is_blind {
-            self.last = Sighting { text: text.clone(), conditions: conditions.clone() };
+            self.last = Sighting { metrics: metrics.clone(), conditions: conditions.clone() };
         }
         let epoch = self.writer.as_ref().map_or(0, |writer| writer.holder().epoch);
-        Reading { conditions, text, health: health.ok(), forks: self.forks.clone(), epoch, at: Instant::now() }
+        Reading { conditions, metrics, health: health.ok(), forks: self.forks.clone(), epoch, at: Instant::now() }
     }
 
     /// A reading of the slots as they are now. No file stays open to keep a disk from being unmounted.
@@ -167,16 +165,12 @@ impl Reading {
         condition.map(|condition| CliError::new(&condition.cause))
     }
 
-    fn samples(&self) -> impl Iterator<Item = (&str, f64)> {
-        exposition::samples(&self.text)
-    }
-
     pub fn facts(&self) -> Value {
-        self.samples().map(|(name, value)| (name.into(), value.into())).collect::<Map<_, _>>().into()
+        self.metrics.samples().map(|(name, value)| (name, value.into())).collect::<Map<_, _>>().into()
     }
 
     pub fn get(&self, name: &str) -> f64 {
-        self.samples().find(|sample| sample.0 == name).map_or(0.0, |sample| sample.1)
+        self.metrics.get(name).unwrap_or(0.0)
     }
 
     /// The growth of a counter in a second. Each writer counts from 0.
@@ -186,17 +180,11 @@ impl Reading {
     }
 
     pub fn commits(&self, before: &Reading) -> CommitReadings {
-        let timed = self.rate(before, "commit_seconds_count");
-        let quantile = |share: f64| {
-            let mut buckets = self.samples().filter(|(name, _)| name.starts_with("commit_seconds_bucket"));
-            buckets
-                .find(|(name, _)| timed > 0.0 && self.rate(before, name) >= timed * share)?
-                .0
-                .split('"')
-                .nth(1)?
-                .parse()
-                .ok()
-        };
+        let old = if before.epoch == self.epoch { before.metrics.commit_buckets() } else { Vec::new() };
+        let mut buckets = self.metrics.commit_buckets();
+        buckets.iter_mut().zip(old).for_each(|(new, old)| new.1 -= old.1);
+        let timed = buckets.last().map_or(0.0, |all| all.1);
+        let quantile = |share: f64| Some(buckets.iter().find(|(_, count)| timed > 0.0 && *count >= timed * share)?.0);
         CommitReadings { per_second: self.rate(before, "commits_total"), times: [0.5, 0.99, 1.0].map(quantile) }
     }
 }
@@ -232,7 +220,7 @@ pub fn run(ctx: &Context, arguments: &MetricsArguments) -> Result<(), CliError> 
     let mut meter = Meter::new(ctx, path);
     let first = meter.read_first()?;
     let Some(address) = listen else {
-        ctx.print_lines(first.facts(), first.text.lines())?;
+        ctx.print_lines(first.facts(), first.metrics.to_string().lines())?;
         return first.unreadable().map_or(Ok(()), Err);
     };
     first.unreadable().into_iter().for_each(|e| warn(e.message));
@@ -241,7 +229,7 @@ pub fn run(ctx: &Context, arguments: &MetricsArguments) -> Result<(), CliError> 
     let sampler = Sampler::start(ctx, path, None, |_| ())?;
     ctx.print(json!({ "listening": address.to_string() }), format_args!("serving http://{address}/metrics"))?;
     http::serve(&listener, None, |resource| match resource {
-        Resource::Metrics => Some(meter.read_anew().text),
+        Resource::Metrics => Some(meter.read_anew().metrics.to_string()),
         Resource::StatusPage => {
             Some(status_page::render(path, &meter.read_anew(), sampler.charts(), html::Html::default()))
         }

@@ -188,14 +188,17 @@ impl Canvas<'_> {
 mod tests {
     use super::super::hour::Observation;
     use super::*;
+    use quorate::{Condition, ConditionKind, Metrics};
 
     /// From pairs of a second and the bytes on disk. The volume is unreadable where they are unknown.
     fn hour(points: &[(u64, Option<u32>)]) -> LastHour {
         let mut hour = LastHour::default();
         for (second, bytes) in points {
-            let unreadable = "quorate_condition{name=\"volume_unreadable\"} 1".into();
-            let metrics = bytes.map_or(unreadable, |bytes| format!("quorate_disk_bytes {bytes}"));
-            hour.record(Duration::from_secs(*second), Observation::parse(&metrics, None));
+            let metrics = match bytes {
+                Some(bytes) => Metrics::from_iter([("disk_bytes", "", vec![(None, f64::from(*bytes))])]),
+                None => Metrics::of_conditions(&[Condition::new(ConditionKind::VolumeUnreadable, "")]),
+            };
+            hour.record(Duration::from_secs(*second), Observation::of(&metrics, None));
         }
         hour
     }

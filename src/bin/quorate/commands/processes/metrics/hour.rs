@@ -1,7 +1,6 @@
 //! The last hour of measurements, for the charts of the status page. This module is pure: the caller supplies the time.
 
-use super::exposition;
-use quorate::ConditionKind;
+use quorate::{ConditionKind, Metrics};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -47,20 +46,16 @@ pub struct Observation {
 }
 
 impl Observation {
-    /// Parses metrics in Prometheus format. `epoch` identifies the writer that supplied them, if one did.
-    pub fn parse(metrics: &str, epoch: Option<u64>) -> Observation {
-        let samples = Vec::from_iter(exposition::samples(metrics));
-        let get = |name: &str| samples.iter().find(|sample| sample.0 == name).map(|sample| sample.1);
-        let bucket = |&(name, count): &(&str, f64)| {
-            Some((name.strip_prefix("commit_seconds_bucket")?.split('"').nth(1)?.parse().ok()?, count))
-        };
+    /// `epoch` identifies the writer that supplied the metrics, if one did.
+    pub fn of(metrics: &Metrics, epoch: Option<u64>) -> Observation {
+        let get = |name: &str| metrics.get(name);
         let totals = epoch.and_then(|epoch| {
             Some(CommitTotals {
                 epoch,
                 commits: get("commits_total")?,
                 timed: get("commit_seconds_count")?,
                 seconds: get("commit_seconds_sum")?,
-                buckets: samples.iter().filter_map(bucket).collect(),
+                buckets: metrics.commit_buckets(),
             })
         });
         let gauges = Gauges {
@@ -138,11 +133,14 @@ mod tests {
     fn writer(epoch: u64, fast: u32, slow: u32) -> Observation {
         let all = fast + slow;
         let sum = f64::from(fast) / 4.0 + f64::from(slow) * 16.0;
-        let metrics = format!(
-            "quorate_commits_total {all}\nquorate_commit_seconds_count {all}\nquorate_commit_seconds_sum {sum}\n\
-             quorate_commit_seconds_bucket{{le=\"0.5\"}} {fast}\nquorate_commit_seconds_bucket{{le=\"+Inf\"}} {all}\n"
-        );
-        Observation::parse(&metrics, Some(epoch))
+        let bucket = |limit: &str, count: u32| (Some(("le".into(), limit.into())), count.into());
+        let metrics = Metrics::from_iter([
+            ("commits_total", "", vec![(None, all.into())]),
+            ("commit_seconds_count", "", vec![(None, all.into())]),
+            ("commit_seconds_sum", "", vec![(None, sum)]),
+            ("commit_seconds_bucket", "", vec![bucket("0.5", fast), bucket("+Inf", all)]),
+        ]);
+        Observation::of(&metrics, Some(epoch))
     }
 
     #[test]
@@ -172,12 +170,13 @@ mod tests {
 
     #[test]
     fn missing_metrics_are_unknown() {
-        let metrics = "quorate_members 0\nquorate_member_lag_bytes 0\nquorate_disk_bytes 7\n\
-            quorate_condition{name=\"disk_full\"} 1\nquorate_condition{name=\"backup_late\"} 0\n";
-        let observation = Observation::parse(metrics, None);
+        let values = [("members", 0.0), ("member_lag_bytes", 0.0), ("disk_bytes", 7.0)];
+        let metrics = Metrics::from_iter(values.map(|(name, value)| (name, "", vec![(None, value)])));
+        let conditions = Metrics::of_conditions(&[quorate::Condition::new(ConditionKind::DiskFull, "")]);
+        let observation = Observation::of(&metrics.or(conditions), None);
         assert_eq!(observation.gauges, Gauges { disk_bytes: Some(7.0), ..Gauges::default() });
         assert_eq!(observation.conditions, [ConditionKind::DiskFull]);
-        assert_eq!(Observation::parse(&exposition::of_unreadable_volume(), None).gauges, Gauges::default());
+        assert_eq!(Observation::of(&Metrics::of_unreadable_volume(), None).gauges, Gauges::default());
     }
 
     #[test]

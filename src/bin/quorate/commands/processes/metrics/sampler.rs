@@ -79,7 +79,7 @@ struct LastOpen {
 impl Observer {
     fn observe(&mut self) -> Observation {
         if let Some(health) = self.written.as_ref().map(Volume::own_health) {
-            return Observation::parse(&health.prometheus(), Some(health.epoch));
+            return Observation::of(&health.metrics(), Some(health.epoch));
         }
         self.ask_writer().unwrap_or_else(|| self.read_disks())
     }
@@ -87,9 +87,9 @@ impl Observer {
     /// None without an answer. Opening the volume then finds the reason, and reports it as a condition.
     fn ask_writer(&mut self) -> Option<Observation> {
         let writer = self.writer.as_ref()?;
-        let metrics = writer.prometheus().ok()?;
+        let metrics = writer.metrics().ok()?;
         self.opened = None;
-        Some(Observation::parse(&metrics, Some(writer.holder().epoch)))
+        Some(Observation::of(&metrics, Some(writer.holder().epoch)))
     }
 
     fn read_disks(&mut self) -> Observation {
@@ -103,7 +103,7 @@ impl Observer {
         let reading = meter.read_anew();
         self.writer = meter.writer;
         let health = reading.health.as_ref();
-        let mut observation = Observation::parse(&reading.text, None);
+        let mut observation = Observation::of(&reading.metrics, None);
         observation.gauges.standby_lag =
             health.and_then(|health| Some(health.caught_up?.elapsed().ok()?.as_secs_f64()));
         let expires = if health.is_some_and(is_at_rest) { Duration::MAX } else { now() + REOPEN_AFTER };

@@ -117,7 +117,7 @@ impl RunningServices {
             let sampler = Sampler::start(&ctx, &path, written.clone(), add_lags)?;
             let mut meter = Meter::new(&ctx, &path);
             http::serve(&listener, Some(stopped.as_fd()), |resource| match resource {
-                Resource::Metrics => Some(meter.read_anew().text + &status::metrics(&source())),
+                Resource::Metrics => Some(meter.read_anew().metrics.to_string() + &status::metrics(&source())),
                 Resource::StatusPage => {
                     let sections = [status::sections(&source()), status::sites(owner.read_sites())];
                     Some(status_page::render(
