@@ -113,6 +113,9 @@ impl From<AskError> for CliError {
     fn from(e: AskError) -> CliError {
         use io::ErrorKind::{BrokenPipe, ConnectionReset, InvalidData};
         let second_try = match &e {
+            AskError::Refused { pid, why } if *pid == std::process::id() => {
+                return CliError { kind: Some(e.kind()), ..CliError::new(why) };
+            }
             _ if e.is_between_writers() => SecondTry::Safe,
             // The writer has hung up.
             AskError::Io { source, .. } if matches!(source.kind(), BrokenPipe | ConnectionReset | InvalidData) => {

@@ -31,11 +31,18 @@ pub(crate) fn ask<R: DeserializeOwned>(
 ) -> io::Result<Result<R, Reason>> {
     let socket = control_socket::connect(az, epoch, timeout)?;
     send(&socket, &Packet::Request(request.clone()), None)?;
-    let unknown = || Reason::new(ErrorKind::Other, "its response was not understood");
     Ok(match receive(&socket, true)?.0 {
-        Packet::Answer(answer) => answer.and_then(|reply| postcard::from_bytes_exact(&reply).map_err(|_| unknown())),
-        _ => Err(unknown()),
+        Packet::Answer(answer) => reply_of(answer),
+        _ => Err(not_understood()),
     })
+}
+
+pub(crate) fn reply_of<R: DeserializeOwned>(answer: Answer) -> Result<R, Reason> {
+    postcard::from_bytes_exact(&answer?).map_err(|_| not_understood())
+}
+
+fn not_understood() -> Reason {
+    Reason::new(ErrorKind::Other, "its response was not understood")
 }
 
 pub(crate) fn answer(reply: impl Serialize) -> Answer {

@@ -9,6 +9,7 @@ use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::checkpoint::fork_pin::{self, ForkPin};
 use crate::engine::checkpoint::retention::Retention;
+use crate::engine::control::request::Request;
 use crate::engine::disk::disk_threads::hangs;
 use crate::engine::recovery::choose::branches;
 use crate::engine::seal::key_store::KeyStore;
@@ -138,7 +139,10 @@ impl<'a> ParentHandle<'a> {
     }
 
     pub fn hold(self, fork: ForkPin, at: Option<Point>, data_key: Option<u32>) -> Result<(), ForkError> {
-        let held = self.with_writer(|writer| writer.hold_fork(&fork, at.clone(), data_key));
+        let held = self.with_writer(|writer| match writer {
+            AnyWriter::Here(volume) => Ok(volume.hold_fork(&fork, at.clone(), data_key)?),
+            AnyWriter::Elsewhere { writer, .. } => Ok(writer.hold_fork(&fork, at.clone(), data_key)?),
+        });
         held.map_err(|e| match e {
             ForkError::History(HistoryError::Key(KeyError::Changed)) => ForkError::KeysChanged,
             ForkError::Ask(e) if e.cause_of_refusal() == Some(RefusalCause::FormerKeys) => ForkError::KeysChanged,
@@ -288,7 +292,10 @@ impl ForkParent for ParentHandle<'_> {
     }
 
     fn release(&self, id: Uuid) -> Result<(), ForkError> {
-        self.with_writer(|writer| writer.release_fork(id))
+        self.with_writer(|writer| match writer {
+            AnyWriter::Here(volume) => Ok(volume.release_fork(id)?),
+            AnyWriter::Elsewhere { writer, .. } => Ok(writer.ask(Request::ReleaseFork { id })?),
+        })
     }
 
     fn has_writer(&self, name: &str) -> Result<bool, ForkError> {

@@ -1,6 +1,8 @@
 //! The writer in another process, with a method for each request.
 
 use super::{REQUEST_WAIT_MAX, name_of};
+#[cfg(doc)]
+use crate::Options;
 use crate::base::clock;
 use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, Slot};
@@ -19,12 +21,11 @@ use crate::health::members::MemberInfo;
 use crate::health::metrics::Metrics;
 use crate::health::{Health, Holder};
 use crate::os::process::is_stopped;
+use crate::volume::Volume;
 use crate::volume::forks::keys::{BACKUP_WAIT_MAX, ForksOf};
 use crate::volume::history::Point;
 use crate::volume::reader::Reader;
 use crate::volume::status::SILENT_AFTER;
-#[cfg(doc)]
-use crate::{Options, Volume};
 use serde::de::DeserializeOwned;
 use std::io::ErrorKind;
 use std::panic::AssertUnwindSafe;
@@ -62,6 +63,8 @@ struct KnownVolume {
     forks: Option<ForksOf>,
     /// A scrub of the forks was requested, so waiting for the repair also waits for the forks.
     scrubs_forks: AtomicBool,
+    /// The volume, if this process is its writer. Requests then need no socket.
+    here: Option<Volume>,
 }
 
 impl Reader {
@@ -90,13 +93,21 @@ impl Reader {
             log: self.inner.geometry().log,
             is_fork: self.is_fork(),
             forks: self.inner.azs().map(ForksOf::new),
-            scrubs_forks: AtomicBool::new(false),
+            ..KnownVolume::default()
         };
         Some(RunningWriter { holder: health.holder?, azs, volume: Arc::new(AssertUnwindSafe(volume)) })
     }
 }
 
 impl RunningWriter {
+    /// Carries out the requests in this process. It cannot change the keys.
+    #[cfg(feature = "cli")]
+    pub(crate) fn here(volume: &Volume) -> RunningWriter {
+        let holder = Holder { pid: std::process::id(), epoch: volume.epoch(), inherited: false };
+        let known = KnownVolume { here: Some(volume.clone()), scrubs_forks: true.into(), ..KnownVolume::default() };
+        RunningWriter { holder, azs: Vec::new(), volume: Arc::new(AssertUnwindSafe(known)) }
+    }
+
     /// The writer's process and epoch.
     pub fn holder(&self) -> Holder {
         self.holder
@@ -214,10 +225,6 @@ impl RunningWriter {
     /// Asks the writer to retain a past state, or the newest one, for a fork.
     pub(crate) fn hold_fork(&self, fork: &ForkPin, at: Option<Point>, data_key: Option<u32>) -> Result<(), AskError> {
         self.ask(Request::HoldFork { fork: fork.clone(), at: at.map(name_of), data_key })
-    }
-
-    pub(crate) fn release_fork(&self, id: uuid::Uuid) -> Result<(), AskError> {
-        self.ask(Request::ReleaseFork { id })
     }
 
     /// See [`Volume::rekey`]. The reader must have been opened with a current key. The new keys stay in this process.
@@ -360,6 +367,9 @@ impl RunningWriter {
     /// volume, waits for its control socket.
     fn ask_within<R: DeserializeOwned>(&self, request: &Request, timeout: Duration) -> Result<R, AskError> {
         let pid = self.holder.pid;
+        if let Some(volume) = &self.volume.here {
+            return control::reply_of(super::perform(volume.clone(), request.clone())).map_err(|why| why.by(pid));
+        }
         if is_stopped(pid) {
             return Err(AskError::Stopped { pid });
         }

@@ -37,7 +37,7 @@ pub struct SnapshotArguments {
 /// `quorate snapshot`: names the newest state, so that it is kept.
 pub fn snapshot(ctx: &Context, arguments: &SnapshotArguments) -> Result<(), CliError> {
     let SnapshotArguments { volume: path, name } = arguments;
-    let snapshot = ctx.change(path, |writer| writer.snapshot(name))?;
+    let snapshot = ctx.change(path, |writer| Ok(writer.ask().snapshot(name)?))?;
     let facts = json!({ "snapshot": snapshot.name, "lsn": snapshot.lsn.0, "time": render::rfc3339(snapshot.time) });
     ctx.print(facts, format_args!("snapshot {name} at LSN {}", snapshot.lsn))
 }
@@ -108,7 +108,8 @@ pub fn delete_snapshot(ctx: &Context, arguments: &ForgetArguments) -> Result<(),
     let Some(name) = &arguments.name else {
         let count = ctx.change(path, |writer| {
             let count = writer.health()?.history.rewinds;
-            writer.forget_rewinds().map(|()| count)
+            writer.ask().forget_rewinds()?;
+            Ok(count)
         })?;
         let text = match count {
             0 => "no state was kept to undo a rewind; each fork keeps its own".into(),
@@ -116,7 +117,7 @@ pub fn delete_snapshot(ctx: &Context, arguments: &ForgetArguments) -> Result<(),
         };
         return ctx.print(json!({ "forgot_rewinds": count }), text);
     };
-    ctx.change(path, |writer| writer.delete_snapshot(name))?;
+    ctx.change(path, |writer| Ok(writer.ask().delete_snapshot(name)?))?;
     ctx.print(json!({ "forgot": name }), format_args!("deleted snapshot {name}"))
 }
 
@@ -155,7 +156,7 @@ pub fn set_window(ctx: &Context, arguments: &WindowArguments) -> Result<(), CliE
         Ok(old.window.is_some_and(|window| time < window || bytes < old.window_bytes))
     };
     Protection::read(ctx, path)?.check_if(is_smaller, "reduce the duration or size of the history window")?;
-    ctx.change(path, |writer| writer.set_window(time, bytes))?;
+    ctx.change(path, |writer| Ok(writer.ask().set_window(time, bytes)?))?;
     let facts = json!({ "window_seconds": time.as_secs(), "window_bytes": bytes });
     if time.is_zero() {
         return ctx.print(facts, "the history window is off");
@@ -257,7 +258,7 @@ pub fn backtrack(ctx: &Context, arguments: &BacktrackArguments) -> Result<(), Cl
             let quorate::Moment { lsn, time, clock, .. } = found.moment;
             return Ok((RestoreOutcome { lsn: lsn.0, time, clock, undo: Some(undo) }, found.description, server));
         }
-        Ok((outcome(writer.backtrack(found.point)?), found.description, Ok(())))
+        Ok((outcome(writer.ask().backtrack(found.point)?), found.description, Ok(())))
     })?;
     super::server_checks::record_stale(ctx, path, peers);
     outcome.print(ctx, &description).and(server)

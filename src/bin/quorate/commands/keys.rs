@@ -127,11 +127,17 @@ fn set(keyless: Context, given: Options, path: &VolumePath, names: &[PathBuf]) -
         // Members need a moment to find a writer that has only just opened the volume. A writer that cannot list its
         // members is warned of below.
         let (members, joining) = match writer.here() {
-            Some(_) => (Vec::new(), lock_out::JOINING),
-            None => (writer.members().unwrap_or_default(), Duration::ZERO),
+            Some(volume) => {
+                volume.rekey(keys.clone())?;
+                (Vec::new(), lock_out::JOINING)
+            }
+            None => {
+                let members = writer.ask().members().unwrap_or_default();
+                writer.ask().rekey(&keys)?;
+                (members, Duration::ZERO)
+            }
         };
-        writer.rekey(&keys)?;
-        lock_out::warn_of_members(members, joining, || writer.members());
+        lock_out::warn_of_members(members, joining, || writer.ask().members());
         Ok(())
     })?;
     for writer in forks.iter().filter_map(|(_, fork)| keyless.running_writer(fork).ok().flatten()) {

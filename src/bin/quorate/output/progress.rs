@@ -172,11 +172,18 @@ pub fn wait_until_repaired(
     command: &'static str,
     timeout: Duration,
 ) -> Result<(Health, bool), CliError> {
+    const TURN: Duration = Duration::from_millis(200);
     let start = Instant::now();
     let mut progress = RepairProgress::new(ctx, command);
     let (mut last_change, mut last_counts) = (start, (0, 0));
     loop {
-        let (repaired, health) = volume.wait_repaired(Duration::from_millis(200))?;
+        let mut health = volume.health()?;
+        let mut repaired = volume.ask().wait_repaired(TURN, &mut health)?;
+        if repaired {
+            // Read the health again, because the faults seen before the wait may have been repaired.
+            health = volume.health()?;
+            repaired = volume.ask().wait_repaired(TURN, &mut health)?;
+        }
         let repair = &health.repair;
         progress.show(repair)?;
         let counts = (repair.bytes_left, repair.mends);

@@ -133,7 +133,7 @@ fn reseal_one(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
         let health = || {
             writer.here().map_or_else(|| keyless.open_reader(path).map(|it| it.own_health()), |it| Ok(it.own_health()))
         };
-        wait(ctx, || Ok((writer.reseal_own(TURN)?, health()?)))?;
+        wait(ctx, || Ok((writer.ask().reseal_own(TURN)?, health()?)))?;
         writer.here().into_iter().for_each(|volume| finish_coding(ctx, volume));
         Ok(())
     })

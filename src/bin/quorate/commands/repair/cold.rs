@@ -77,7 +77,10 @@ fn set_form(ctx: &Context, path: &VolumePath, form: Cold, left: &dyn Fn() -> Dur
     let before = found.device_bytes;
     let earlier = found.cold.wanted;
     let health = ctx.across_writers(path, SecondTry::MayRepeat, || {
-        ctx.with_any_writer(path, |writer| writer.set_cold(form).and_then(|()| wait(ctx, writer, left())))
+        ctx.with_any_writer(path, |writer| {
+            writer.ask().set_cold(form)?;
+            wait(ctx, writer, left())
+        })
     });
     let health = health.inspect_err(|_| {
         if earlier != form && has_stored(ctx, path, form) {
@@ -116,8 +119,13 @@ fn wait(ctx: &Context, writer: &AnyWriter, timeout: Duration) -> Result<Health, 
     let begun = Instant::now();
     let mut progress = Spinner::new(ctx, "cold");
     loop {
-        let is_done;
-        (is_done, health) = writer.wait_cold(REPORT_INTERVAL.min(timeout.saturating_sub(begun.elapsed())), health)?;
+        let turn = REPORT_INTERVAL.min(timeout.saturating_sub(begun.elapsed()));
+        let is_done = writer.ask().wait_cold(turn, &mut health)?;
+        if !is_done {
+            // Erasure coding first waits for the repair of missing copies, and would look stalled meanwhile. So report
+            // the repair's progress too.
+            writer.ask().wait_repaired(Duration::ZERO, &mut health)?;
+        }
         let stage = if health.cold.present == health.cold.wanted { "" } else { " to convert back to full copies" };
         let repair = match health.repair.bytes_left {
             0 => String::new(),

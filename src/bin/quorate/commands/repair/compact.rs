@@ -105,16 +105,19 @@ pub fn compact(ctx: &Context, volume: &AnyWriter, timeout: Duration) -> Result<C
     let start = Instant::now();
     let is_damaged =
         |health: &Health| health.upstream.is_none() && health.condition(ConditionKind::NoGoodCopy).is_some();
-    let found = volume.compact(Duration::ZERO)?.1;
+    let mut found = volume.health()?;
+    volume.ask().compact(Duration::ZERO, &mut found)?;
     let before = found.device_bytes;
     if is_damaged(&found) {
         // Only a scrub finds all damaged log, and ends the condition.
-        volume.scrub_own()?;
+        volume.ask().scrub_own()?;
         wait_until_repaired(ctx, volume, "scrub", timeout)?;
     }
     let mut progress = Spinner::new(ctx, "compact");
     let (finished, health) = loop {
-        let (finished, health) = volume.compact(REPORT_INTERVAL.min(timeout.saturating_sub(start.elapsed())))?;
+        let mut health = volume.health()?;
+        let finished =
+            volume.ask().compact(REPORT_INTERVAL.min(timeout.saturating_sub(start.elapsed())), &mut health)?;
         check_takes_writes(&health)?;
         if finished || start.elapsed() >= timeout {
             break (finished, health);
