@@ -11,128 +11,55 @@
 //! The pool serves all volumes of the process. If no thread can be started, the caller makes the call itself.
 
 use crate::base::clock;
-use crate::base::locks::Mutex;
 use crate::engine::disk::ANSWER_MAX;
 use crate::engine::disk::boxed_answer::BoxedAnswer;
-use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::process_wide::ProcessWide;
 use crate::engine::disk::short_timeout::AnswerDeadline;
-use crate::health::panics;
-use std::collections::VecDeque;
+use crate::engine::disk::thread_pool::{AdmittedJob, JobTag, PoolState, ThreadPool};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
 /// The most calls that run in one directory at a time. Further calls wait in a queue.
 const THREADS_MAX: usize = 16;
-/// A thread ends after this time without a call.
-const IDLE_TIMEOUT: Duration = Duration::from_millis(250);
-const STACK: usize = 256 << 10;
 
 static POOL: ProcessWide<(), DiskPool> = ProcessWide::new();
 
-#[derive(Default)]
-struct DiskPool(Mutex<DiskPoolState>);
-
-#[derive(Default)]
-struct DiskPoolState {
-    running: Vec<Arc<DiskCall>>,
-    waiting: VecDeque<DiskTask>,
-    /// The idle threads. The one that was used last is used first, so that the others end.
-    idle: Vec<(ThreadId, SyncSender<DiskTask>)>,
-}
+type DiskPool = ThreadPool<Arc<DiskCall>>;
 
 struct DiskCall {
     directory: PathBuf,
     queued_at: Instant,
+    /// See [`clean_up`].
+    is_cleanup: bool,
     is_abandoned: AtomicBool,
 }
 
-struct DiskTask {
-    call: Arc<DiskCall>,
-    /// See [`clean_up`].
-    is_cleanup: bool,
-    work: Box<dyn FnOnce() + Send>,
-}
+impl JobTag for Arc<DiskCall> {
+    const IDLE_TIMEOUT: Duration = Duration::from_millis(250);
 
-impl DiskPoolState {
-    fn hangs(&self, directory: &Path, timeout: Duration) -> bool {
-        self.running.iter().any(|call| {
-            call.is_abandoned.load(Ordering::Relaxed)
-                && directory.starts_with(&call.directory)
-                && clock::since(call.queued_at) >= timeout.max(ANSWER_MAX)
-        })
-    }
-
-    fn may_begin(&self, task: &DiskTask) -> bool {
-        let beside = || self.running.iter().filter(|call| call.directory.as_os_str() == task.call.directory);
+    fn may_run_beside(&self, admitted: &[AdmittedJob<Self>]) -> bool {
+        let beside = || admitted.iter().filter(|job| job.tag.directory.as_os_str() == self.directory);
         beside().count() < THREADS_MAX
-            && !(task.is_cleanup && beside().any(|call| call.is_abandoned.load(Ordering::Relaxed)))
+            && !(self.is_cleanup && beside().any(|job| job.tag.is_abandoned.load(Ordering::Relaxed)))
     }
 }
 
 impl DiskPool {
     fn get() -> Arc<DiskPool> {
-        POOL.get_or_make(Some(()), || Ok(DiskPool::default())).unwrap_or_default()
+        let new = || DiskPool::new("quorate-disk");
+        POOL.get_or_make(Some(()), || Ok(new())).unwrap_or_else(|_| Arc::new(new()))
     }
 
-    fn begin(self: &Arc<DiskPool>, task: DiskTask) {
-        let mut state = self.0.lock();
-        if !state.may_begin(&task) {
-            return state.waiting.push_back(task);
-        }
-        state.running.push(task.call.clone());
-        let idle = state.idle.pop();
-        drop(state);
-        if let Some((_, thread)) = idle {
-            let Ok(()) = thread.send(task) else {
-                unreachable!("a thread that is taken from the list awaits its task")
-            };
-            return;
-        }
-        let pool = self.clone();
-        let starter = std::thread::current().id();
-        let serve =
-            move || if std::thread::current().id() == starter { pool.run(task, None) } else { pool.serve(task) };
-        if let Err(not_started) = start_thread("quorate-disk", STACK, Duration::ZERO, serve) {
-            (not_started.work)();
-        }
-    }
-
-    fn serve(&self, mut task: DiskTask) {
-        let (send, tasks) = sync_channel(1);
-        let own = std::thread::current().id();
-        loop {
-            self.run(task, Some((own, send.clone())));
-            task = match tasks.recv_timeout(IDLE_TIMEOUT) {
-                Ok(next) => next,
-                Err(_) if self.0.lock().idle.extract_if(.., |(id, _)| *id == own).next().is_some() => return,
-                Err(_) => {
-                    let Ok(next) = tasks.recv() else { unreachable!("this thread holds a sender") };
-                    next
-                }
-            };
-        }
-    }
-
-    /// Runs a task, and then those that have waited for it. Afterwards lists the thread as `idle`.
-    fn run(&self, mut task: DiskTask, idle: Option<(ThreadId, SyncSender<DiskTask>)>) {
-        loop {
-            let DiskTask { call, is_cleanup, work } = task;
-            let is_wanted = is_cleanup || !call.is_abandoned.load(Ordering::Relaxed);
-            // A panic is reported as a condition, and the caller gets no answer.
-            drop(panics::caught(|| if is_wanted { work() } else { drop(work) }));
-            let mut state = self.0.lock();
-            state.running.retain(|other| !Arc::ptr_eq(other, &call));
-            let next = state.waiting.iter().position(|task| state.may_begin(task));
-            let Some(next) = next.and_then(|at| state.waiting.remove(at)) else { return state.idle.extend(idle) };
-            state.running.push(next.call.clone());
-            task = next;
-        }
+    fn hangs(&self, directory: &Path, timeout: Duration) -> bool {
+        self.lock().admitted.iter().any(|AdmittedJob { tag: call, .. }| {
+            call.is_abandoned.load(Ordering::Relaxed)
+                && directory.starts_with(&call.directory)
+                && clock::since(call.queued_at) >= timeout.max(ANSWER_MAX)
+        })
     }
 }
 
@@ -152,14 +79,24 @@ impl DiskCalls {
     }
 
     fn begin(&mut self, i: usize, directory: &Path, is_cleanup: bool, work: Box<dyn FnOnce() -> BoxedAnswer + Send>) {
-        let call = DiskCall { directory: directory.into(), queued_at: clock::now(), is_abandoned: false.into() };
+        let call =
+            DiskCall { directory: directory.into(), queued_at: clock::now(), is_cleanup, is_abandoned: false.into() };
         let call = Arc::new(call);
         self.unanswered.push((i, call.clone()));
         let send = self.send.clone();
+        let own = call.clone();
         // `work` is dropped before the answer is sent, so the caller is the last holder of what they have shared. An
         // answer that comes too late is dropped, which releases any lock in it.
-        let work = Box::new(move || drop(send.map(|send| send.send((i, work())))));
-        self.pool.begin(DiskTask { call, is_cleanup, work });
+        let job = move || {
+            if is_cleanup || !own.is_abandoned.load(Ordering::Relaxed) {
+                drop(send.map(|send| send.send((i, work()))));
+            }
+        };
+        let mut state = self.pool.lock();
+        let number = state.add(call, Box::new(job));
+        if self.pool.provide_threads(&mut state).is_err() {
+            PoolState::run_here(&mut state, number);
+        }
     }
 
     fn next(&mut self, timeout: Duration) -> Option<(usize, BoxedAnswer)> {
@@ -168,10 +105,6 @@ impl DiskCalls {
         let (i, answer) = self.answers.recv_timeout(timeout).ok()?;
         self.unanswered.retain(|(other, _)| *other != i);
         Some((i, answer))
-    }
-
-    fn hangs(&self, directory: &Path, timeout: Duration) -> bool {
-        self.pool.0.lock().hangs(directory, timeout)
     }
 }
 
@@ -190,7 +123,7 @@ pub(crate) fn no_answer() -> io::Error {
 
 /// Whether calls on the directory fail at once, because an earlier one has not returned. This touches no disk.
 pub(crate) fn hangs(directory: &Path) -> bool {
-    DiskPool::get().0.lock().hangs(directory, ANSWER_MAX)
+    DiskPool::get().hangs(directory, ANSWER_MAX)
 }
 
 /// Makes a call that may block on the disk of `directory`, and waits up to `timeout` for it.
@@ -200,7 +133,7 @@ pub(crate) fn on_disk<T: Send + 'static>(
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let mut calls = DiskCalls::new(1);
-    if !calls.hangs(directory, timeout) {
+    if !calls.pool.hangs(directory, timeout) {
         calls.begin(0, directory, false, Box::new(move || BoxedAnswer::new(call())));
     }
     calls.next(timeout).ok_or_else(no_answer)?.1.into_inner()
@@ -233,7 +166,7 @@ fn begin_all(
 ) -> DiskCalls {
     let mut calls = DiskCalls::new(directories.len());
     for (i, directory) in directories.iter().enumerate() {
-        if let Some(directory) = directory.filter(|directory| !calls.hangs(directory, timeout)) {
+        if let Some(directory) = directory.filter(|directory| !calls.pool.hangs(directory, timeout)) {
             let call = call.clone();
             calls.begin(i, directory, false, Box::new(move || call(i)));
         }
@@ -259,7 +192,7 @@ pub(crate) fn clean_up<F: FnOnce() + Send + 'static>(work: impl IntoIterator<Ite
         calls.begin(i, &directory, true, work);
     }
     let deadline = clock::now() + timeout;
-    while calls.unanswered.iter().any(|(_, call)| !calls.hangs(&call.directory, ANSWER_MAX))
+    while calls.unanswered.iter().any(|(_, call)| !calls.pool.hangs(&call.directory, ANSWER_MAX))
         && calls.next(deadline.saturating_duration_since(clock::now())).is_some()
     {}
 }

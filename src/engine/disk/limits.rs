@@ -73,20 +73,8 @@ pub(crate) const PAUSE: Duration = Duration::from_millis(10);
 /// How long an open waits for a thread, or for a file descriptor.
 pub(crate) const RESOURCE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The error when a thread could not be started. It hands back the closure that the thread should have run.
-pub(crate) struct NoThread<F> {
-    pub work: F,
-    source: io::Error,
-}
-
-impl<F> From<NoThread<F>> for io::Error {
-    fn from(e: NoThread<F>) -> io::Error {
-        io::Error::new(e.source.kind(), format!("{}: {}", Limit::Threads, e.source))
-    }
-}
-
 /// Starts a thread that is never joined. If the process may have no more threads, it tries again for at most `timeout`.
-pub(crate) fn start_thread<F>(name: &str, stack: usize, timeout: Duration, work: F) -> Result<Thread, NoThread<F>>
+pub(crate) fn start_thread<F>(name: &str, stack: usize, timeout: Duration, work: F) -> io::Result<Thread>
 where
     F: FnOnce() + Send + 'static,
 {
@@ -107,8 +95,7 @@ where
             Err(e) => e,
         };
         if clock::since(begun) >= timeout {
-            let Some(work) = cell.lock().take() else { unreachable!("no thread has taken the work") };
-            return Err(NoThread { work, source });
+            return Err(io::Error::new(source.kind(), format!("{}: {source}", Limit::Threads)));
         }
         clock::sleep(PAUSE);
     }

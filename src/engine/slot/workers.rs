@@ -77,10 +77,10 @@ impl Worker {
     fn send(&self, task: SlotTask) -> bool {
         let dir = self.dir.clone();
         let hangs = self.hangs.clone();
-        self.tasks.push(Box::new(move || {
+        self.tasks.push(move || {
             task(&dir);
             hangs.store(false, Ordering::SeqCst);
-        }))
+        })
     }
 }
 

@@ -3,7 +3,8 @@
 use crate::base::locks::Mutex;
 use crate::config::options::Options;
 use crate::config::placement::{AsPlacement, Placement};
-use crate::engine::writer::pool::{BlockingPool, PoolJob};
+use crate::engine::disk::thread_pool::PoolJob;
+use crate::engine::writer::pool::BlockingPool;
 use crate::error::WriteError;
 use crate::store::api::Store;
 use crate::store::api::member::StoreMember;
