@@ -11,7 +11,6 @@ pub mod memory;
 pub(crate) mod page;
 pub mod printable;
 pub(crate) mod secret;
-pub(crate) mod sort;
 pub mod spans;
 pub(crate) mod states;
 pub(crate) mod sync;

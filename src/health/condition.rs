@@ -4,7 +4,6 @@
 //! Tests then ask for its alert and its row in the manual.
 
 use crate::base::printable::steers;
-use crate::base::sort::sort_few_by_key;
 use crate::base::states::Relation;
 use crate::health::stored_cause::{CauseKind, StoredCause};
 use serde::{Deserialize, Serialize};
@@ -264,6 +263,6 @@ pub(crate) fn in_order(all: impl IntoIterator<Item = Condition>) -> Vec<Conditio
             list.push(condition);
         }
     }
-    sort_few_by_key(&mut list, |condition| (std::cmp::Reverse(condition.severity), condition.kind()));
+    list.sort_by_key(|condition| (std::cmp::Reverse(condition.severity), condition.kind()));
     list
 }

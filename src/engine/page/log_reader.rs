@@ -4,7 +4,6 @@
 use crate::base::cold::Cold;
 use crate::base::locks::RwLock;
 use crate::base::lsn::{EpochNumber, Lsn, PageId, Slot, format};
-use crate::base::sort::sort_few_by_key;
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::checkpoint::page_table::{self, TableRoot};
 use crate::engine::checkpoint::pending::{self, PendingChanges};
@@ -244,7 +243,7 @@ impl LogReader {
             let problem = self.fallback.as_ref().and_then(|fallback| fallback.missing_log_error());
             faults.extend(problem.map(|e| (Slot(0), SlotFault::Bucket(e))));
         }
-        sort_few_by_key(&mut faults, |(slot, _)| *slot);
+        faults.sort_by_key(|(slot, _)| *slot);
         Err(faults)
     }
 

@@ -4,7 +4,6 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
-use crate::base::sort::sort_few_by_key;
 use crate::engine::disk::{self, FilePart, SlotDir, SlotDirs};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::stripe::StripeHeader;
@@ -180,7 +179,7 @@ impl LogSource {
         let first = (reads % SLOTS as u64) as u8;
         let mut order = Slot::ALL.map(|s| Slot((s.0 + first) % SLOTS as u8));
         if avoided.union(slow) != SlotSet::NONE {
-            sort_few_by_key(&mut order, |s| if avoided.contains(*s) { 2 } else { u8::from(slow.contains(*s)) });
+            order.sort_by_key(|s| if avoided.contains(*s) { 2 } else { u8::from(slow.contains(*s)) });
         }
         let slots = FragmentReads {
             dirs: &self.dirs,

@@ -2,7 +2,6 @@
 
 use crate::base::locks::RwLock;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
-use crate::base::sort::sort_few_by_key;
 use crate::engine::disk::{self, FilePart, SlotDirs};
 use crate::engine::format::erasure_code::{CELL, ErasureCode};
 use crate::engine::format::file_name::FileName;
@@ -176,7 +175,7 @@ impl FragmentReads<'_> {
         for run in header.runs(range_of(header, at, len)) {
             let own = Some(header.slot_of(run.fragment)).filter(|slot| !self.avoided.contains(*slot));
             let mut slots: Vec<Slot> = self.slots().filter(|slot| Some(*slot) != left_out).collect();
-            sort_few_by_key(&mut slots, |slot| Some(*slot) != own);
+            slots.sort_by_key(|slot| Some(*slot) != own);
             let mut unasked = slots.iter().copied();
             let mut cells: [Option<Vec<u8>>; SLOTS] = Default::default();
             let mut payloads = vec![0; run.columns.len() * PAYLOAD];

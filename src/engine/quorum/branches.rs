@@ -7,7 +7,6 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{EpochNumber, Lsn, SLOTS, Slot, SlotSet};
-use crate::base::sort::sort_few_by_key;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::{READ_QUORUM, WRITE_QUORUM};
 use std::cmp::Ordering;
@@ -136,7 +135,7 @@ pub fn choose_history(
     let voters: SlotSet = Slot::ALL.into_iter().filter(|s| slot_evidence[s.index()].is_some()).collect();
     let mut branches: Vec<PossibleHistory> =
         decisions.iter().map(|(number, h)| branch(*number, h, slot_evidence)).collect();
-    sort_few_by_key(&mut branches, |b| std::cmp::Reverse(b.number));
+    branches.sort_by_key(|b| std::cmp::Reverse(b.number));
     branches.dedup_by_key(|b| b.number);
     let undisputed = branches.iter().find(|b| b.diverged == SlotSet::NONE).cloned();
     seeded_bug!(HighestGoesOn: undisputed = branches.first().map(|b| PossibleHistory { diverged: SlotSet::NONE, ..b.clone() }));

@@ -2,7 +2,6 @@
 //! the error if too few succeeded.
 
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
-use crate::base::sort::sort_few_by_key;
 use crate::engine::disk::{self, Fleet, SlotDir};
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::recovery::survey::Survey;
@@ -49,7 +48,7 @@ pub fn too_few<T>(what: &str, answers: Answers<T>, survey: Option<&Survey>) -> O
             faults.push((slot, disk::fault_of(e)));
         }
     }
-    sort_few_by_key(&mut faults, |(slot, _)| *slot);
+    faults.sort_by_key(|(slot, _)| *slot);
     OpenError::Quorum { what: what.into(), slots: SlotFaults(faults) }
 }
 

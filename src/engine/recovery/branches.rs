@@ -2,7 +2,6 @@
 //! open does not use diverged slots (I60 to I63, see the protocol page).
 
 use crate::base::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
-use crate::base::sort::sort_few_by_key;
 use crate::base::states::Branch;
 use crate::config::options::EPOCHS_LISTED;
 use crate::engine::checkpoint::manifest::Manifest;
@@ -122,7 +121,7 @@ impl<'a> Evidence<'a> {
             in_work: in_work == Some(b.number),
         };
         let mut all: Vec<Branch> = found.all.iter().map(branch).collect();
-        sort_few_by_key(&mut all, |b| !b.in_work);
+        all.sort_by_key(|b| !b.in_work);
         all
     }
 

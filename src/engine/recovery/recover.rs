@@ -3,7 +3,6 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId, format};
-use crate::base::sort::sort_few_by_key;
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::checkpoint::manifest::Manifest;
 use crate::engine::checkpoint::preamble;
@@ -292,7 +291,7 @@ pub(super) fn read_manifest(
         let found = survey.faults().0;
         faults.retain(|(slot, _)| !found.iter().any(|(s, _)| s == slot));
         faults.extend(found);
-        sort_few_by_key(&mut faults, |(slot, _)| *slot);
+        faults.sort_by_key(|(slot, _)| *slot);
         lost(lsn, faults)
     })?;
     // Use this manifest's keyring, replacing that of any manifest that was tried before.

@@ -3,7 +3,6 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId, SLOTS, Slot, SlotSet, format};
-use crate::base::sort::sort_few_by_key;
 use crate::engine::checkpoint::retention::NO_STAMPS;
 use crate::engine::disk::{self, Fleet, SlotDir};
 use crate::engine::format::file_name::FileName;
@@ -391,7 +390,7 @@ impl<'a, F: Fleet> Scanner<'a, F> {
             frames.iter().map(|(slot, frame)| (*slot, frame.get(from..).unwrap_or_default())).collect();
         let record = lost_record::find(&copies, lost.at, epoch, self.seed, self.geometry.group_alignment());
         faults.extend(record.faults);
-        sort_few_by_key(&mut faults, |(slot, _)| *slot);
+        faults.sort_by_key(|(slot, _)| *slot);
         OpenError::Lost { lsn: record.lsn, page: record.page, known: lost.vdl_floor, slots: SlotFaults(faults) }
     }
 }

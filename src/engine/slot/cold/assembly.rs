@@ -2,7 +2,6 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
-use crate::base::sort::sort_few_by_key;
 use crate::engine::checkpoint::freed::bytes_in;
 use crate::engine::disk::buffers::in_huge_pages;
 use crate::engine::format::erasure_code::{CELL, ErasureCode};
@@ -285,7 +284,7 @@ impl StripeAssembly {
                 None => counted.push((header, 1)),
             }
         }
-        sort_few_by_key(&mut counted, |(_, count)| SLOTS - count);
+        counted.sort_by_key(|(_, count)| SLOTS - count);
         counted.into_iter().map(|(header, _)| header).collect()
     }
 

@@ -2,7 +2,6 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{SLOTS, Slot, SlotSet};
-use crate::base::sort::sort_few_by_key;
 use crate::engine::format::stripe::slot_of;
 use crate::engine::repair::copies::SlotCopy;
 use crate::engine::slot::cold::assembly::{SolvedStripe, StripeAssembly, StripeSpec};
@@ -118,7 +117,7 @@ impl StripeSearch {
     fn in_order(&self, slots: SlotSet) -> impl Iterator<Item = Slot> + use<> {
         let mut all: [Slot; SLOTS] = std::array::from_fn(|fragment| slot_of(self.spec.at, fragment));
         if let SearchPurpose::Repair { lacking } = self.purpose {
-            sort_few_by_key(&mut all, |slot| lacking.contains(*slot));
+            all.sort_by_key(|slot| lacking.contains(*slot));
         }
         all.into_iter().filter(move |slot| slots.contains(*slot))
     }

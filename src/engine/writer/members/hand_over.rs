@@ -5,7 +5,6 @@
 //! own fence check finds that claim. If the handover fails and the writer is not fenced, the gate opens again.
 
 use crate::base::bugs::seeded_bug;
-use crate::base::sort::sort_few_by_key;
 use crate::engine::control::connection::send_message;
 use crate::engine::control::member_message::MemberMessage;
 use crate::engine::writer::members::connections::{MemberConnection, MemberServer};
@@ -57,7 +56,7 @@ fn ready_heir(
     heirs.retain(|connection| {
         to.is_none_or(|pid| pid == connection.info.pid) && connection.reports.lock().stuck.is_none()
     });
-    sort_few_by_key(&mut heirs, |connection| connection.info.tier);
+    heirs.sort_by_key(|connection| connection.info.tier);
     for (i, heir) in heirs.iter().enumerate() {
         heir.reports.lock().answer = None;
         send_message(&heir.socket, &MemberMessage::Ping);

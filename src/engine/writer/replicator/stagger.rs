@@ -4,7 +4,6 @@
 //! share one. So the other two get several small groups in one write, or get them at once if one of the four is late.
 
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet};
-use crate::base::sort::sort_few_by_key;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::QuorumState;
 use std::cmp::Reverse;
@@ -70,7 +69,7 @@ impl Stagger {
     /// in three AZs need three.
     fn ranking(&self, quorum: &QuorumState) -> [Slot; SLOTS] {
         let mut slots = Slot::ALL;
-        sort_few_by_key(&mut slots, |slot| (Reverse(quorum.cursor(*slot)), self.ended[slot.az()], *slot));
+        slots.sort_by_key(|slot| (Reverse(quorum.cursor(*slot)), self.ended[slot.az()], *slot));
         slots
     }
 

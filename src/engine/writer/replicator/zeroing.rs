@@ -28,7 +28,6 @@
 //!   ext4 cannot move written blocks to another offset without writing them again.
 
 use crate::base::lsn::{Lsn, SLOTS, Slot};
-use crate::base::sort::sort_few_by_key;
 use crate::base::sync::Arc;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::QuorumState;
@@ -246,7 +245,7 @@ impl Zeroing {
             return;
         }
         let mut order = Slot::ALL;
-        sort_few_by_key(&mut order, |slot| (copies.quorum.zeroed_to(*slot), *slot));
+        order.sort_by_key(|slot| (copies.quorum.zeroed_to(*slot), *slot));
         for slot in order {
             if copies.quorum.zeroed_to(slot) >= wanted {
                 return;
