@@ -49,7 +49,8 @@ impl PrintablePath for Path {
     }
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
+/// Two lowercase hexadecimal digits for each byte.
+pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

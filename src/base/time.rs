@@ -31,26 +31,18 @@ pub(crate) fn micros_of(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).map_or(0, |d| u64::try_from(d.as_micros()).unwrap_or(u64::MAX))
 }
 
+/// The last microsecond of the year 9999. RFC 3339 has no later one.
+const LATEST_US: u64 = 253_402_300_799_999_999;
+
 /// A time as in RFC 3339, in UTC and whole seconds.
 pub(crate) fn utc(wall_us: u64) -> String {
-    let seconds = wall_us / 1_000_000;
-    // Years begin in March here, so that a leap day is the last day of its year. Day 0 is 0000-03-01, and 400 years have
-    // 146,097 days.
-    let days = seconds / 86_400 + 719_468;
-    let (cycle, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let (day, month) = (day - (153 * month + 2) / 5 + 1, if month < 10 { month + 3 } else { month - 9 });
-    let year = 400 * cycle + year + u64::from(month <= 2);
-    let (hour, minute, second) = (seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
+    humantime::format_rfc3339_seconds(time_of(wall_us.min(LATEST_US))).to_string()
 }
 
 /// Like [`utc`], with microseconds.
 #[cfg(any(test, feature = "backup"))]
 pub(crate) fn utc_exact(wall_us: u64) -> String {
-    utc(wall_us).replace('Z', &format!(".{:06}Z", wall_us % 1_000_000))
+    humantime::format_rfc3339_micros(time_of(wall_us.min(LATEST_US))).to_string()
 }
 
 #[cfg(test)]
@@ -70,6 +62,6 @@ mod tests {
             assert_eq!(utc(seconds * 1_000_000 + 999_999), text);
         }
         assert_eq!(utc_exact(61_000_250), "1970-01-01T00:01:01.000250Z");
-        assert!(utc(u64::MAX).ends_with('Z'));
+        assert_eq!(utc(u64::MAX), "9999-12-31T23:59:59Z");
     }
 }

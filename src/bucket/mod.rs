@@ -11,6 +11,7 @@ mod ssh;
 pub(crate) mod stream;
 
 use crate::error::RemoteError;
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use std::io;
 use std::ops::Range;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -192,28 +193,14 @@ fn cloud(scheme: &str, bucket: &str, prefix: &str) -> Result<Arc<dyn ObjectStore
 
 /// A path as text. `%`, control characters and bytes that are not UTF-8 become `%` and two hexadecimal digits.
 fn escape(path: &Path) -> String {
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("%{byte:02X}")).collect::<String>();
+    let hex = |bytes: &[u8]| percent_encode(bytes, NON_ALPHANUMERIC).to_string();
     let one = |c: char| if c == '%' || c.is_control() { hex(c.to_string().as_bytes()) } else { c.to_string() };
     let chunks = path.as_os_str().as_bytes().utf8_chunks();
     chunks.map(|chunk| chunk.valid().chars().map(one).collect::<String>() + &hex(chunk.invalid())).collect()
 }
 
 fn unescape(text: &str) -> PathBuf {
-    let mut path = Vec::new();
-    let mut rest = text.as_bytes();
-    while let Some((&first, behind)) = rest.split_first() {
-        let digit = |i: usize| char::from(*behind.get(i)?).to_digit(16);
-        if first == b'%'
-            && let (Some(high), Some(low)) = (digit(0), digit(1))
-        {
-            path.push((high * 16 + low) as u8);
-            rest = &behind[2..];
-        } else {
-            path.push(first);
-            rest = behind;
-        }
-    }
-    std::ffi::OsString::from_vec(path).into()
+    std::ffi::OsString::from_vec(percent_decode_str(text).collect()).into()
 }
 
 #[cfg(test)]

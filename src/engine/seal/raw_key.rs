@@ -50,7 +50,7 @@ impl RawKey {
 
 impl KeyProvider for RawKey {
     fn id(&self) -> String {
-        cipher::derive(&self.0, &[], &[b"quorate id 1"]).bytes()[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+        crate::base::printable::hex(&cipher::derive(&self.0, &[], &[b"quorate id 1"]).bytes()[..8])
     }
 
     fn wrap(&self, of: &KeyUse, key: &[u8; 32]) -> Result<Vec<u8>, KeyFault> {

@@ -13,6 +13,7 @@ use crate::help::examples;
 use crate::input::common_flags::{SOURCE, VOLUME};
 use crate::input::volume_path::{VolumePath, real_path};
 use crate::output::render;
+use quorate::printable::hex;
 use quorate::{Health, Keys, LogKind, Lsn, Options, Reader, Sealing};
 use serde_json::{Value, json};
 use std::io::Write;
@@ -231,7 +232,6 @@ fn list(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
 
 fn export(ctx: &Context, path: &VolumePath, file: Option<&Path>) -> Result<(), CliError> {
     let Sealing { data_key, keys, .. } = sealing_at(ctx, path)?.ok_or_else(not_encrypted)?;
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let keys: Vec<Value> = keys.iter().map(|(id, wrapped)| json!({ "id": id, "wrapped": hex(wrapped) })).collect();
     let all = json!({ "log": data_key.log.to_string(), "number": data_key.number, "keys": keys });
     let Some(file) = file else { return ctx.print_data(all) };

@@ -37,7 +37,7 @@ struct Statement(*mut ffi::sqlite3_stmt);
 
 /// The URI of a name, in which no character has a meaning.
 pub fn uri(name: &[u8]) -> String {
-    name.iter().fold("file:".into(), |uri, byte| uri + &format!("%{byte:02x}"))
+    format!("file:{}", percent_encoding::percent_encode(name, percent_encoding::NON_ALPHANUMERIC))
 }
 
 /// Whether the text ends with a whole statement.
