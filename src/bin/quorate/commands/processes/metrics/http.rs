@@ -10,6 +10,8 @@ const HTTP: RequestLoop = RequestLoop {
     clients_max: 32,
     is_complete: |request| request.windows(4).any(|end| end == b"\r\n\r\n"),
 };
+/// The most headers of a request.
+const HEADERS_MAX: usize = 100;
 
 const TEXT: &str = "text/plain; version=0.0.4";
 const HTML: &str = "text/html; charset=utf-8";
@@ -33,14 +35,17 @@ pub fn serve(listener: &TcpListener, stop: Option<BorrowedFd<'_>>, mut get: impl
 
 /// The root has the page for a browser, and the metrics for all others.
 fn route(request: &[u8]) -> Option<Resource> {
-    let request = String::from_utf8_lossy(request);
-    let path = request.strip_prefix("GET ").or(request.strip_prefix("HEAD "))?.split([' ', '?']).next()?;
-    let takes_html = |line: &str| line.starts_with("accept:") && line.contains("text/html");
-    match path {
+    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+    let mut parsed = httparse::Request::new(&mut headers);
+    parsed.parse(request).ok().filter(|_| matches!(parsed.method, Some("GET" | "HEAD")))?;
+    let takes_html = |header: &httparse::Header<'_>| {
+        header.name.eq_ignore_ascii_case("accept") && String::from_utf8_lossy(header.value).contains("text/html")
+    };
+    match parsed.path?.split('?').next()? {
         "/primary" => Some(Resource::Primary),
         "/replica" => Some(Resource::Replica),
         "/status" => Some(Resource::StatusPage),
-        "/" if request.to_ascii_lowercase().lines().any(takes_html) => Some(Resource::StatusPage),
+        "/" if parsed.headers.iter().any(takes_html) => Some(Resource::StatusPage),
         "/" | "/metrics" => Some(Resource::Metrics),
         _ => None,
     }
@@ -88,7 +93,7 @@ mod tests {
             ("", None),
         ];
         for (request, resource) in cases {
-            assert_eq!(route(request.as_bytes()), resource, "{request}");
+            assert_eq!(route(format!("{request}\r\n\r\n").as_bytes()), resource, "{request}");
         }
     }
 
