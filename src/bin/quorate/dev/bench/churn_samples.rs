@@ -243,7 +243,7 @@ pub fn write_svg(path: &Path, samples: &[ChurnSample], live: u64) -> Result<(), 
     ];
     let times: Vec<f64> = samples.iter().map(|s| s.seconds).collect();
     let title = format!("quorate bench churn, {} live", render::bytes(live));
-    std::fs::write(path, plot::render(&title, &times, &plots)).map_err(at_path(path))
+    plot::render(&title, &times, &plots).and_then(|svg| std::fs::write(path, svg)).map_err(at_path(path))
 }
 
 #[cfg(test)]

@@ -1,15 +1,13 @@
 //! Draws lines over time as an SVG: plots one below the other, with axes, grid lines and a legend.
 
-use crate::dev::svg;
+use crate::dev::svg::{self, Area, Drawn, FONT};
+use plotters::prelude::*;
 
-const WIDTH: f64 = 900.0;
+const WIDTH: u32 = 900;
 /// The height of one plot, with its title and its axis.
-const HEIGHT: f64 = 260.0;
-/// Space to the left, to the right, above and below the field with the lines.
-const MARGINS: [f64; 4] = [70.0, 210.0, 34.0, 36.0];
-const COLOURS: [&str; 6] = ["#1f5fa8", "#c8501e", "#2e8b57", "#7a3e9d", "#b8860b", "#555555"];
-/// The approximate number of grid lines of an axis.
-const GRID_LINES: f64 = 5.0;
+const HEIGHT: u32 = 260;
+const LEGEND_WIDTH: u32 = 220;
+const COLOURS: [RGBColor; 6] = [svg::BLUE, svg::ORANGE, svg::GREEN, svg::PURPLE, svg::GOLD, svg::GREY];
 
 /// One line of a plot.
 pub struct Curve {
@@ -25,61 +23,36 @@ pub struct Plot {
 }
 
 /// Renders plots that share the same times, in seconds.
-pub fn render(title: &str, times: &[f64], plots: &[Plot]) -> String {
-    let mut elements = vec![svg::label((MARGINS[0], 20.0), "start", title)];
-    for (i, plot) in plots.iter().enumerate() {
-        draw_plot(&mut elements, 30.0 + HEIGHT * i as f64, times, plot);
-    }
-    svg::picture(WIDTH, HEIGHT * plots.len() as f64 + 30.0, &elements)
+pub fn render(title: &str, times: &[f64], plots: &[Plot]) -> std::io::Result<String> {
+    svg::picture(title, (WIDTH, HEIGHT * plots.len() as u32 + 30), |area| {
+        area.split_evenly((plots.len(), 1)).iter().zip(plots).try_for_each(|(area, plot)| draw(area, times, plot))
+    })
 }
 
-fn draw_plot(elements: &mut Vec<String>, top: f64, times: &[f64], plot: &Plot) {
-    let [left, right, above, below] = MARGINS;
-    let (width, height) = (WIDTH - left - right, HEIGHT - above - below);
-    let highest = |values: &[f64]| values.iter().copied().filter(|v| v.is_finite()).fold(0.0, f64::max);
-    let (end, highest) = (highest(times), plot.lines.iter().map(|line| highest(&line.values)).fold(0.0, f64::max));
-    let (time_step, value_step) = (grid_step(end), grid_step(highest));
-    // The vertical axis ends with a grid line, the horizontal one with the last time.
-    let highest = value_step * (highest / value_step).ceil().max(1.0);
-    let end = if end > 0.0 { end } else { 1.0 };
-    let x = |time: f64| left + width * time / end;
-    let y = |value: f64| top + above + height * (1.0 - value / highest);
-    elements.push(svg::label((left, top + above - 10.0), "start", plot.title));
-    for value in grid(value_step, highest) {
-        elements.push(svg::grid_line((x(0.0), y(value)), (x(end), y(value))));
-        elements.push(svg::label((left - 6.0, y(value) + 4.0), "end", &label(value, value_step)));
+fn draw(area: &Area<'_>, times: &[f64], plot: &Plot) -> Drawn {
+    let mut chart = ChartBuilder::on(area)
+        .caption(plot.title, FONT)
+        .margin(8)
+        .margin_right(LEGEND_WIDTH)
+        .x_label_area_size(24)
+        .y_label_area_size(60)
+        .build_cartesian_2d(axis(times), axis(plot.lines.iter().flat_map(|line| &line.values)))?;
+    chart.configure_mesh().max_light_lines(0).x_label_formatter(&|seconds| format!("{seconds} s")).draw()?;
+    for (line, colour) in plot.lines.iter().zip(COLOURS) {
+        let points = times.iter().copied().zip(line.values.iter().copied()).filter(|(_, value)| value.is_finite());
+        let series = match line.dashed {
+            true => chart.draw_series(DashedLineSeries::new(Vec::from_iter(points), 6, 4, colour.stroke_width(2)))?,
+            false => chart.draw_series(LineSeries::new(points, colour.stroke_width(2)))?,
+        };
+        series.label(line.name).legend(move |(x, y)| PathElement::new([(x, y), (x + 20, y)], colour.stroke_width(2)));
     }
-    for time in grid(time_step, end) {
-        elements.push(svg::grid_line((x(time), y(0.0)), (x(time), y(highest))));
-        elements.push(svg::label((x(time), y(0.0) + 16.0), "middle", &format!("{} s", label(time, time_step))));
-    }
-    for (i, line) in plot.lines.iter().enumerate() {
-        let colour = COLOURS[i % COLOURS.len()];
-        let finite = times.iter().zip(&line.values).filter(|(_, value)| value.is_finite());
-        elements.push(svg::polyline(finite.map(|(time, value)| (x(*time), y(*value))), colour, line.dashed));
-        let from = WIDTH - right + 14.0;
-        let at = top + above + 8.0 + 18.0 * i as f64;
-        elements.push(svg::polyline([(from, at), (from + 24.0, at)], colour, line.dashed));
-        elements.push(svg::label((from + 30.0, at + 4.0), "start", line.name));
-    }
+    let beside = SeriesLabelPosition::Coordinate(chart.plotting_area().dim_in_pixel().0 as i32, 0);
+    chart.configure_series_labels().position(beside).draw()
 }
 
-/// The distance between two grid lines: 1, 2 or 5 times a power of ten.
-fn grid_step(highest: f64) -> f64 {
-    let rough = if highest > 0.0 { highest / GRID_LINES } else { 1.0 };
-    let power = 10_f64.powf(rough.log10().floor());
-    [1.0, 2.0, 5.0].map(|n| n * power).into_iter().find(|step| *step >= rough).unwrap_or(10.0 * power)
-}
-
-/// The values at the grid lines.
-fn grid(step: f64, highest: f64) -> impl Iterator<Item = f64> {
-    (0..=(highest / step + 1e-6) as u32).map(move |n| f64::from(n) * step)
-}
-
-/// A value with as many decimals as the step needs.
-fn label(value: f64, step: f64) -> String {
-    let digits = (-step.log10().floor()).clamp(0.0, 9.0) as usize;
-    format!("{value:.digits$}")
+/// From zero to the highest finite value.
+fn axis<'a>(values: impl IntoIterator<Item = &'a f64>) -> std::ops::Range<f64> {
+    0.0..values.into_iter().copied().filter(|value| value.is_finite() && *value > 0.0).reduce(f64::max).unwrap_or(1.0)
 }
 
 #[cfg(test)]
@@ -87,13 +60,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn grid_lines_are_round_and_few() {
-        for (highest, want) in [(0.0, 1.0), (1.0, 0.2), (5.0, 1.0), (7.0, 2.0), (191.0, 50.0), (0.013, 0.005)] {
-            assert!((grid_step(highest) - want).abs() < want * 1e-9, "{highest}: {}", grid_step(highest));
+    fn an_axis_is_finite_and_never_empty() {
+        for (values, end) in [(&[][..], 1.0), (&[0.0], 1.0), (&[0.013, f64::NAN], 0.013), (&[f64::INFINITY, 7.0], 7.0)]
+        {
+            assert_eq!(axis(values), 0.0..end);
         }
-        let labels: Vec<String> = grid(0.5, 2.0).map(|v| label(v, 0.5)).collect();
-        assert_eq!(labels, ["0.0", "0.5", "1.0", "1.5", "2.0"]);
-        assert_eq!(label(150.0, 50.0), "150");
     }
 
     #[test]
@@ -103,15 +74,14 @@ mod tests {
             Plot { title: "one & <two>", lines: vec![line("a", &[0.0, 5.0, f64::NAN, 10.0])] },
             Plot { title: "flat", lines: vec![line("b", &[0.0; 4])] },
         ];
-        let svg = render("title", &[0.0, 1.0, 2.0, 4.0], &plots);
-        // The field begins at 70 and is 620 wide; it is 190 high and ends at 30 + 34 + 190.
-        assert!(svg.contains("points=\"70.0,254.0 225.0,159.0 690.0,64.0\""), "{svg}");
-        assert!(svg.contains("points=\"70.0,514.0 225.0,514.0 380.0,514.0 690.0,514.0\""), "{svg}");
-        assert!(svg.contains("one &amp; &lt;two>") && svg.matches("dasharray").count() == 2, "{svg}");
-        // Every opened tag is closed.
-        let count = |what: &str| svg.matches(what).count();
-        assert_eq!((count("<svg"), count("<text")), (count("</svg>"), count("</text>")));
+        let svg = render("title", &[0.0, 1.0, 2.0, 4.0], &plots).unwrap();
+        let curve = svg.lines().find(|line| line.contains("#1F5FA8")).unwrap().split("points=").nth(1).unwrap();
+        let numbers = Vec::from_iter(curve.split([' ', ',', '"']).filter_map(|number| number.parse::<i32>().ok()));
+        let [left, bottom, x, y, right, top] = numbers[..] else { panic!("{curve}") };
+        assert!(left < right && (left + (right - left) / 4).abs_diff(x) <= 1, "{curve}");
+        assert!(top < bottom && top.midpoint(bottom).abs_diff(y) <= 1, "{curve}");
+        assert!(svg.contains("one &amp; &lt;two&gt;") && svg.trim_end().ends_with("</svg>"), "{svg}");
         assert!(!svg.contains("NaN") && !svg.contains("inf"), "{svg}");
-        render("nothing", &[], &plots);
+        render("nothing", &[], &plots).unwrap();
     }
 }

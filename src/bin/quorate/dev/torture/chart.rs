@@ -1,19 +1,18 @@
 //! Collects what has happened in a torture test, and draws it over time as an SVG.
 
-use crate::dev::svg;
+use crate::dev::svg::{self, Area, Drawn, FONT};
+use plotters::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-const WIDTH: f64 = 1200.0;
+const WIDTH: u32 = 1200;
 /// The space for the names of the lanes.
-const LEFT: f64 = 220.0;
-const RIGHT: f64 = 30.0;
-const LANE_HEIGHT: f64 = 15.0;
-/// The height of a factor of ten in latency.
-const DECADE: f64 = 36.0;
-/// The latencies that the plot shows, as powers of ten of a second.
-const DECADES: Range<i32> = -4..1;
+const LEFT: u32 = 220;
+const LANE_HEIGHT: u32 = 15;
+const PLOT_HEIGHT: u32 = 240;
+/// The latencies that the plot shows, in seconds.
+const LATENCIES: Range<f64> = 1e-4..10.0;
 /// The number of points of the plot, however long the test runs.
 const POINTS: u32 = 480;
 
@@ -26,12 +25,12 @@ pub enum LaneKind {
 }
 
 impl LaneKind {
-    fn heading_and_colour(self) -> (&'static str, &'static str) {
+    fn heading_and_colour(self) -> (&'static str, RGBColor) {
         match self {
-            LaneKind::Round => ("Rounds", "#777777"),
-            LaneKind::Fault => ("Faults", "#c8501e"),
-            LaneKind::Operation => ("Operations", "#1f5fa8"),
-            LaneKind::Condition => ("Conditions reported by info --check", "#b8860b"),
+            LaneKind::Round => ("Rounds", svg::GREY),
+            LaneKind::Fault => ("Faults", svg::ORANGE),
+            LaneKind::Operation => ("Operations", svg::BLUE),
+            LaneKind::Condition => ("Conditions reported by info --check", svg::GOLD),
         }
     }
 }
@@ -89,52 +88,62 @@ impl TimeLine {
         }
     }
 
-    pub fn to_svg(&self, title: &str, end: Duration) -> String {
-        let x = |time: Duration| LEFT + (WIDTH - LEFT - RIGHT) * time.div_duration_f64(end.max(self.step));
-        let mut parts = vec![svg::text((10.0, 22.0), "font-size=\"15\" font-weight=\"bold\"", title)];
-        let mut y = self.draw_latencies(&mut parts, 56.0, &x);
+    pub fn to_svg(&self, title: &str, end: Duration) -> std::io::Result<String> {
+        let seconds = 0.0..end.max(self.step).as_secs_f64();
+        let headings = BTreeSet::from_iter(self.lanes.keys().map(|(kind, _)| kind)).len();
+        let height = PLOT_HEIGHT + LANE_HEIGHT * (self.lanes.len() + 2 * headings) as u32 + 50;
+        svg::picture(title, (WIDTH, height), |area| {
+            let (plot, lanes) = area.margin(0, 0, 0, 30).split_vertically(PLOT_HEIGHT);
+            self.draw_latencies(&plot, seconds.clone())?;
+            self.draw_lanes(lanes, seconds)
+        })
+    }
+
+    fn draw_lanes(&self, mut rest: Area<'_>, seconds: Range<f64>) -> Drawn {
         let mut last_kind = None;
         for ((kind, name), times) in &self.lanes {
             let (heading, colour) = kind.heading_and_colour();
             if last_kind.replace(*kind) != Some(*kind) {
-                parts.push(svg::text((10.0, y + 22.0), "font-weight=\"bold\"", heading));
-                y += 28.0;
+                rest.draw(&Text::new(heading, (10, 14), FONT))?;
+                rest = rest.margin(2 * LANE_HEIGHT, 0, 0, 0);
             }
-            parts.push(svg::label((LEFT - 8.0, y + 11.0), "end", name));
-            parts.push(svg::grid_line((LEFT, y + 7.0), (WIDTH - RIGHT, y + 7.0)));
-            for time in times {
-                let width = (x(time.end) - x(time.start) - 1.0).max(1.5);
-                parts.push(svg::bar((x(time.start), y + 1.0), width, colour));
-            }
-            y += LANE_HEIGHT;
+            let lane;
+            (lane, rest) = rest.split_vertically(LANE_HEIGHT);
+            let mut chart =
+                ChartBuilder::on(&lane).y_label_area_size(LEFT).build_cartesian_2d(seconds.clone(), -1..1)?;
+            chart.configure_mesh().max_light_lines(0).y_labels(1).y_label_formatter(&|_| name.clone()).draw()?;
+            // A moment must be visible too.
+            let shortest = 2.0 * seconds.end / f64::from(WIDTH);
+            chart.draw_series(times.iter().map(|time| {
+                let (start, end) = (time.start.as_secs_f64(), time.end.as_secs_f64());
+                Rectangle::new([(start, -1), (end.max(start + shortest), 1)], colour.filled())
+            }))?;
         }
-        for time in (0..=10).map(|tenth| end * tenth / 10) {
-            parts.insert(0, svg::grid_line((x(time), 56.0), (x(time), y + 6.0)));
-            parts.push(svg::label((x(time), y + 20.0), "middle", &format!("{} s", time.as_secs())));
-        }
-        svg::picture(WIDTH, y + 32.0, &parts)
+        Ok(())
     }
 
-    /// Draws the plot from `top` on, and returns where it ends.
-    fn draw_latencies(&self, parts: &mut Vec<String>, top: f64, x: &impl Fn(Duration) -> f64) -> f64 {
-        let lowest = f64::from(DECADES.start);
-        let highest = f64::from(DECADES.end);
-        let y = |seconds: f64| top + DECADE * (highest - seconds.log10().clamp(lowest, highest));
-        let heading = "Commit latency: median (green) and maximum (purple). A gap means no commits";
-        parts.push(svg::text((10.0, top - 12.0), "font-weight=\"bold\"", heading));
-        for seconds in (DECADES.start..=DECADES.end).map(|power| 10_f64.powi(power)) {
-            parts.push(svg::grid_line((LEFT, y(seconds)), (WIDTH - RIGHT, y(seconds))));
-            let label = format!("{:?}", Duration::from_secs_f64(seconds));
-            parts.push(svg::label((LEFT - 8.0, y(seconds) + 4.0), "end", &label));
-        }
+    fn draw_latencies(&self, area: &Area<'_>, seconds: Range<f64>) -> Drawn {
+        let mut chart = ChartBuilder::on(area)
+            .caption("Commit latency: median (green) and maximum (purple). A gap means no commits", FONT)
+            .x_label_area_size(24)
+            .y_label_area_size(LEFT)
+            .build_cartesian_2d(seconds, LATENCIES.log_scale())?;
+        chart
+            .configure_mesh()
+            .max_light_lines(0)
+            .x_label_formatter(&|seconds| format!("{seconds} s"))
+            .y_label_formatter(&|seconds| format!("{:?}", Duration::from_secs_f64(*seconds)))
+            .draw()?;
         for (step, micros) in &self.latencies {
             let mut micros = micros.clone();
             micros.sort_unstable();
-            for (micros, colour) in [(micros[micros.len() - 1], "#7a3e9d"), (micros[micros.len() / 2], "#2e8b57")] {
-                parts.push(svg::dot((x(self.step * *step), y(f64::from(micros) / 1e6)), colour));
-            }
+            let dots = [(micros[micros.len() - 1], svg::PURPLE), (micros[micros.len() / 2], svg::GREEN)];
+            chart.draw_series(dots.map(|(micros, colour)| {
+                let latency = (f64::from(micros) / 1e6).clamp(LATENCIES.start, LATENCIES.end);
+                Circle::new(((self.step * *step).as_secs_f64(), latency), 2, colour.filled())
+            }))?;
         }
-        y(0.0)
+        Ok(())
     }
 }
 
@@ -152,8 +161,8 @@ mod tests {
         let [t0, t2, t3, t4] = [0, 2, 3, 4].map(Duration::from_secs);
         assert_eq!(time_line.lanes[&(LaneKind::Condition, "a<".into())], [t0..t2, t3..t4]);
         time_line.add_latencies(&[(t2, Duration::ZERO), (t3, Duration::from_secs(500))]);
-        let svg = time_line.to_svg("title", t4);
-        assert!(svg.contains(">a&lt;<") && svg.matches("<circle").count() == 4, "{svg}");
+        let svg = time_line.to_svg("title", t4).unwrap();
+        assert!(svg.contains("a&lt;") && svg.matches("<circle").count() == 4, "{svg}");
         assert!(!svg.contains("NaN") && !svg.contains("inf\""), "{svg}");
     }
 }

@@ -184,7 +184,7 @@ pub fn run(ctx: &Context, arguments: &TortureArguments) -> Result<(), CliError> 
     let cluster = arguments.cluster.map(|engine| format!("--cluster {} ", name_of(&engine))).unwrap_or_default();
     let picture =
         run.time_line.to_svg(&format!("quorate torture {cluster}--seed {first_seed}. {verdict}"), begun.elapsed());
-    std::fs::write(&svg, picture).map_err(at_path(&svg))?;
+    picture.and_then(|picture| std::fs::write(&svg, picture)).map_err(at_path(&svg))?;
     run.report(&verdict, &played, first_seed..=seed, &untried, &svg)?;
     let kept = format!("the logs and volumes are kept in {}", run.homes[0].display());
     match played {
