@@ -5,7 +5,7 @@ use crate::base::clock;
 use crate::base::lsn::Lsn;
 use crate::base::spans;
 use crate::engine::writer::Writer;
-use crate::engine::writer::append::pacer::{Pace, is_background_thread};
+use crate::engine::writer::pacer::{Pace, is_background_thread};
 use crate::engine::writer::tickets::{Awaited, CommitStatus, EndReason, Waiter};
 use crate::error::{CommitId, WriteError};
 use std::future::Future;

@@ -1,7 +1,7 @@
 //! Methods for mounting a volume as a file system. A mount queues writes, and reports them as done before it appends
 //! them to the log.
 
-use crate::engine::writer::append::prepare::reserved_space;
+use crate::engine::writer::headroom::reserved_space;
 use crate::error::WriteError;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

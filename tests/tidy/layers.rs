@@ -53,6 +53,13 @@ fn imports_point_down_the_list_of_the_engine() {
 }
 
 #[test]
+fn imports_point_down_the_list_of_the_writer() {
+    // These two types are in `mod.rs`. `writer::no_part_names_the_writer` checks who may use the first.
+    let order = [declared("engine/writer/mod.rs"), vec!["Writer".into(), "WriterParts".into()]].concat();
+    assert_imports_point_down("engine/writer", &order);
+}
+
+#[test]
 fn the_files_of_shared_folders_form_no_circle() {
     for folder in ["base", "health", "config"] {
         let mut imported = BTreeMap::<String, BTreeSet<String>>::new();

@@ -29,27 +29,27 @@ use crate::engine::slot::earlier_writes::EarlierWriters;
 use crate::engine::slot::placement::Azs;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::append::content::MtrContent;
-use crate::engine::writer::append::pacer::Pacer;
 #[cfg(feature = "sim")]
 use crate::engine::writer::append::prepare::{AppendError, PreparedMtr};
 use crate::engine::writer::checkpoint::{Checkpointer, LastManifest};
 use crate::engine::writer::cleaner::state::CleanerState;
+use crate::engine::writer::cleaner::tail_merge::TailMerge;
+use crate::engine::writer::cleaner::views::WriterViews;
 use crate::engine::writer::cleaner::{Cleaner, CleanerPeers};
 #[cfg(feature = "sim")]
 use crate::engine::writer::clock::Driver;
 use crate::engine::writer::clock::VolumeClock;
 use crate::engine::writer::cold::ColdForm;
 use crate::engine::writer::commit::Committer;
+use crate::engine::writer::commit_timer::CommitTimer;
+use crate::engine::writer::lifecycle::fork_holds::ForkHolds;
 use crate::engine::writer::lifecycle::rekey::{KeysAtOpen, WriterKeys};
-use crate::engine::writer::lifecycle::tail_merge::TailMerge;
-use crate::engine::writer::members::Members;
+use crate::engine::writer::member_holds::Members;
 use crate::engine::writer::monitor::backup_watch::BackupWatch;
-use crate::engine::writer::monitor::commit_timer::CommitTimer;
 use crate::engine::writer::monitor::conditions::ConditionWatch;
-use crate::engine::writer::past::fork_holds::ForkHolds;
+use crate::engine::writer::pacer::Pacer;
 use crate::engine::writer::past::retention_change::RetentionChange;
 use crate::engine::writer::past::timeline::Timeline;
-use crate::engine::writer::past::views::WriterViews;
 use crate::engine::writer::replication::notices::Notices;
 use crate::engine::writer::replication::{Replication, ReplicatorGuard};
 use crate::engine::writer::replicator::Replicator;
@@ -61,22 +61,47 @@ use crate::health::event::Action;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) mod append;
-pub(crate) mod background;
-pub(crate) mod checkpoint;
-pub(crate) mod cleaner;
-pub(crate) mod clock;
-mod cold;
-mod commit;
+// From the top down: a module imports only those below it. The empty lines keep this order.
 pub(crate) mod lifecycle;
-pub(crate) mod members;
+
+pub(crate) mod background;
+
+mod commit;
+
+pub(crate) mod cleaner;
+
+mod cold;
+
 pub(crate) mod monitor;
+
+pub(crate) mod checkpoint;
+
+pub(crate) mod append;
+
 pub(crate) mod past;
-pub(crate) mod pool;
+
+pub(crate) mod members;
+
 pub(crate) mod replication;
+
 pub(crate) mod replicator;
+
+pub(crate) mod member_holds;
+
+pub(crate) mod commit_timer;
+
 pub(crate) mod shared;
+
+pub(crate) mod headroom;
+
+pub(crate) mod pacer;
+
+pub(crate) mod clock;
+
+pub(crate) mod pool;
+
 pub(crate) mod tickets;
+
 pub(crate) mod wake;
 
 /// An open volume that takes writes.

@@ -8,10 +8,10 @@ use crate::engine::log::buffer::LogBuffer;
 use crate::engine::page::views::Reads;
 use crate::engine::seal::key_store::KeyStore;
 use crate::engine::writer::WriterParts;
-use crate::engine::writer::append::pacer::{Pace, Pacer};
 #[cfg(feature = "sim")]
 use crate::engine::writer::clock::Driver;
 use crate::engine::writer::clock::VolumeClock;
+use crate::engine::writer::pacer::{Pace, Pacer};
 use crate::engine::writer::tickets::{CommitTickets, EndReason};
 use crate::engine::writer::wake::{BackgroundWaker, Progress};
 use crate::error::{ErrorKind, KeyError, ReadError, Reason, WriteError};

@@ -5,7 +5,7 @@ use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::disk::limits::start_thread;
-use crate::engine::writer::append::pacer::{self, LAG_WITHOUT_DEADLINE, PAUSE, Pace};
+use crate::engine::writer::pacer::{self, LAG_WITHOUT_DEADLINE, PAUSE, Pace};
 use crate::error::ReadError;
 use crate::error::kind::ErrorKind;
 use crate::store::background::lifetime::Lifetime;

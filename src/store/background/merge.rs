@@ -7,7 +7,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, PageId};
 use crate::engine::writer::append::content::ReserveUse;
-use crate::engine::writer::append::pacer::Pace;
+use crate::engine::writer::pacer::Pace;
 use crate::store::background::debt_rules::runs_exceed_bound;
 use crate::store::background::free::Freeing;
 use crate::store::background::recount::Recounter;

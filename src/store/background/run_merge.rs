@@ -6,7 +6,7 @@
 
 use crate::base::lsn::Lsn;
 use crate::engine::writer::append::content::ReserveUse;
-use crate::engine::writer::append::pacer::Pace;
+use crate::engine::writer::pacer::Pace;
 use crate::store::background::free::Freeing;
 use crate::store::background::run_rules::{RunPlan, RunRules, TableRuns};
 use crate::store::background::shrink_leaves::Shrinker;

@@ -3,7 +3,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::clock;
 use crate::base::lsn::Lsn;
-use crate::engine::writer::append::pacer::LAG_WITHOUT_DEADLINE;
+use crate::engine::writer::pacer::LAG_WITHOUT_DEADLINE;
 use crate::error::WriteError;
 use crate::store::buffer::index::WriteBuffer;
 use crate::store::buffer::journal::{JournalBatch, JournalEnd};

@@ -11,7 +11,6 @@ pub(crate) mod alloc;
 pub(crate) mod content;
 pub(crate) mod fold;
 pub(crate) mod overwrite;
-pub(crate) mod pacer;
 pub(crate) mod packer;
 pub(crate) mod prepare;
 mod recently_dead;

@@ -21,27 +21,13 @@ use crate::engine::seal::sealer::Sealer;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::append::content::{ChangeKind, MtrContent, ReserveUse};
 use crate::engine::writer::append::fold::{DEPTH_MAX, Folded, FoldedRecord, fold};
+use crate::engine::writer::headroom::{FREEING_SPACE, RELOCATION_SPACE, TABLE_SPACE, reserved_space};
 use crate::engine::writer::shared::WriterCore;
 use crate::error::{ReadError, WriteError};
 use bytes::Bytes;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-
-/// Space ahead of the log that all MTRs leave to checkpoints, so that a full volume of moderate size can still write
-/// its last checkpoint.
-pub(crate) const TABLE_SPACE: u64 = 256 << 10;
-/// Space for the cleaner to relocate the pages of one frame. MTRs that only free pages leave it alone as long as the
-/// cleaner can reclaim anything.
-const RELOCATION_SPACE: u64 = format::FRAME + (128 << 10);
-/// Space that is reserved for MTRs that only free pages.
-const FREEING_SPACE: u64 = 512 << 10;
-
-/// The space ahead of the log that an ordinary MTR must leave for checkpoints, relocation and freeing. It is smaller in
-/// a young volume, which has little to relocate.
-pub(crate) fn reserved_space(log: &LogBuffer, tail: Lsn) -> u64 {
-    TABLE_SPACE + (log.written_below(tail) / 4).min(RELOCATION_SPACE + FREEING_SPACE)
-}
 
 /// A record that is about to be appended.
 struct PlannedRecord {
@@ -268,10 +254,12 @@ impl Appender {
         if self.core.is_gate_closed() {
             return Err(AppendError::Paused);
         }
-        if content.moved.is_empty() {
-            self.timeline.check(content.timeline)?;
-        } else {
-            self.timeline.check_move()?;
+        // An MTR that relocates pages changes no contents, so a rewind that has finished does not invalidate it.
+        if content.moved.is_empty() && self.timeline.timeline() != content.timeline {
+            return Err(WriteError::Rewound.into());
+        }
+        if self.timeline.is_paused() {
+            return Err(AppendError::Paused);
         }
         let map_now = self.core.reads.pages.map();
         if map_now.generation != map.generation {

@@ -20,17 +20,17 @@ use crate::engine::cleaner::pace::{self, CleaningPace, LogSizes, LogUsage, PaceF
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::writer::append::Appender;
-use crate::engine::writer::append::pacer::{PAUSE, Pace};
 use crate::engine::writer::checkpoint::Checkpointer;
 use crate::engine::writer::cleaner::extent::{ExtentCleaner, Relocator};
 use crate::engine::writer::cleaner::puncher::Puncher;
 use crate::engine::writer::cleaner::state::CleanerState;
+use crate::engine::writer::cleaner::tail_merge::TailMerge;
 use crate::engine::writer::cleaner::throttle::WriteThrottle;
-use crate::engine::writer::lifecycle::tail_merge::TailMerge;
-use crate::engine::writer::members::Members;
+use crate::engine::writer::cleaner::views::WriterViews;
+use crate::engine::writer::member_holds::Members;
 use crate::engine::writer::monitor::backup_watch::BackupWatch;
+use crate::engine::writer::pacer::{PAUSE, Pace};
 use crate::engine::writer::past::timeline::Timeline;
-use crate::engine::writer::past::views::WriterViews;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::replicator::facts::SpaceFacts;
 use crate::engine::writer::shared::WriterCore;
@@ -55,7 +55,9 @@ mod sampling;
 pub(crate) mod state;
 mod step;
 mod table_search;
+pub(crate) mod tail_merge;
 pub(super) mod throttle;
+pub(crate) mod views;
 
 /// Replaces [`LEAST_DEAD`] when a caller has asked for all space that can be reclaimed. The cleaner then cleans each
 /// extent of which at least one byte in this many is dead.

@@ -4,7 +4,7 @@ use super::RETRY_DELAY;
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Lsn;
 use crate::engine::writer::cleaner::state::CleanerState;
-use crate::engine::writer::members::Members;
+use crate::engine::writer::member_holds::Members;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
 use crate::health::event::Event;

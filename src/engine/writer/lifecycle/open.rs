@@ -1,6 +1,7 @@
 //! Defines an open volume, and opens one for writing on real disks.
 
 mod assemble;
+mod cold;
 mod create;
 pub(crate) mod existing_backup;
 mod health;

@@ -11,7 +11,7 @@ use crate::engine::disk::alarm::Alarm;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::log::board::{BOARD_BYTES, Board};
-use crate::engine::writer::members::Members;
+use crate::engine::writer::member_holds::Members;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::Stuck;

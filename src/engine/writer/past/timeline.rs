@@ -3,9 +3,7 @@
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::engine::checkpoint::retention::Retention;
-use crate::engine::writer::append::prepare::AppendError;
 use crate::engine::writer::shared::WriterCore;
-use crate::error::WriteError;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The retained past states, and the state of rewinds.
@@ -95,19 +93,9 @@ impl Timeline {
         self.timeline.load(Ordering::SeqCst)
     }
 
-    /// Fails if an MTR may not be appended now. `timeline` is the number of rewinds before the MTR began. The caller
-    /// holds the append lock.
-    pub fn check(&self, timeline: u64) -> Result<(), AppendError> {
-        if self.timeline() != timeline {
-            return Err(WriteError::Rewound.into());
-        }
-        self.check_move()
-    }
-
-    /// Fails during a rewind or a pause, because the cleaner may not append an MTR that relocates pages then. Such an MTR
-    /// changes no contents, so a rewind that has already finished does not invalidate it.
-    pub fn check_move(&self) -> Result<(), AppendError> {
-        if self.is_on() || self.pauses.load(Ordering::SeqCst) > 0 { Err(AppendError::Paused) } else { Ok(()) }
+    /// Whether a rewind or a pause keeps MTRs from being appended. The caller holds the append lock.
+    pub fn is_paused(&self) -> bool {
+        self.is_on() || self.pauses.load(Ordering::SeqCst) > 0
     }
 
     /// Records the wall-clock time of an MTR.

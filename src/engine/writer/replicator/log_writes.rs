@@ -8,7 +8,7 @@ use crate::base::sync::Arc;
 use crate::engine::log::ring;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::slot::writer_disk::LogWrite;
-use crate::engine::writer::append::pacer::Pacer;
+use crate::engine::writer::pacer::Pacer;
 use crate::engine::writer::replicator::copy_set::{CopySet, CopyState};
 use crate::engine::writer::replicator::gather::Gathering;
 use crate::engine::writer::replicator::punching::Punching;

@@ -83,7 +83,7 @@ use crate::engine::log::buffer::LogBuffer;
 use crate::engine::quorum::cursors::{FenceCheck, QuorumState};
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::slot::writer_disk::{Completion, WriterDisk};
-use crate::engine::writer::append::pacer::Pacer;
+use crate::engine::writer::pacer::Pacer;
 use crate::engine::writer::replicator::acknowledge::Acknowledger;
 use crate::engine::writer::replicator::coding::Coding;
 use crate::engine::writer::replicator::copy_set::{CopySet, CopyState};

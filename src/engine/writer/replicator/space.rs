@@ -7,7 +7,7 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::reach;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::reserve::{self, ReserveParts, SpaceNeed};
-use crate::engine::writer::append::prepare::reserved_space;
+use crate::engine::writer::headroom::reserved_space;
 use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::stall::StallWatch;
 use std::time::Duration;

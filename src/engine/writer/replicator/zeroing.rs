@@ -8,7 +8,7 @@
 //! by bandwidth. A burst, such as a database's checkpoint, is not a bulk load. Groups of medium size get zeros only
 //! while [trials](super::zero_gain) show a gain.
 //!
-//! The [pacer](crate::engine::writer::append::pacer) decides how fast the zeros advance, from the budget that all
+//! The [pacer](crate::engine::writer::pacer) decides how fast the zeros advance, from the budget that all
 //! background work shares. This module decides how far, and cuts that range into jobs.
 //!
 //! On a disk with a cache, a commit's flush waits for all zeros in that cache. Slots that share their flushes are
@@ -32,7 +32,7 @@ use crate::base::sync::Arc;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::QuorumState;
 use crate::engine::slot::job::Job;
-use crate::engine::writer::append::pacer::{PAUSE, Pace, Pacer};
+use crate::engine::writer::pacer::{PAUSE, Pace, Pacer};
 use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::zero_gain::{GroupSpace, ZeroGain};
 use std::io;
