@@ -39,6 +39,10 @@ impl Members {
         self.holds.lock().insert(member, hold);
     }
 
+    pub fn remove_hold(&self, member: u64) {
+        self.holds.lock().remove(&member);
+    }
+
     /// Wakes the members that wait, if VDL has moved.
     pub fn announce(&self) {
         if let Some((board, bell)) = self.board.get().map(|board| (board, board.bell().load(Ordering::Acquire)))

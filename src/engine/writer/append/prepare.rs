@@ -10,7 +10,7 @@ use crate::engine::format::chain_steps::ChainSteps;
 use crate::engine::format::patch::Patch;
 use crate::engine::format::record::{self, Cpl, RecordFields, RecordKind};
 use crate::engine::format::sealed;
-use crate::engine::log::buffer::{AppendGuard, Headroom, LogBuffer, Reservation, ReserveError};
+use crate::engine::log::buffer::{AppendGuard, Headroom, Reservation, ReserveError};
 use crate::engine::page::cache::{PageHead, PageIndex, head_of};
 use crate::engine::page::cached::CachedPage;
 use crate::engine::page::fork_base::INHERITED;

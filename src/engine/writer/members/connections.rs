@@ -146,7 +146,7 @@ impl MemberServer {
                     state.heirs_dead.push(connection.info.pid);
                 }
                 drop(state);
-                peers.members.holds.lock().remove(&connection.number);
+                peers.members.remove_hold(connection.number);
                 connection.reports.lock().answer.get_or_insert(MemberMessage::Failed("it has left".into()));
                 peers.core.background.wake();
             }
