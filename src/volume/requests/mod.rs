@@ -158,7 +158,7 @@ fn rekey(volume: &Volume, message: &[u8]) -> Result<(), Reason> {
     let ring = Keyring::from_message(writer.geometry.log, message, writer.key_store().ring().as_deref());
     let ring = ring.ok_or_else(|| Reason::new(ErrorKind::Invalid, WRONG))?;
     volume.handle.copy_fork_list();
-    let pause = writer.pause_for_first_key(volume.backup_wait()).map_err(|e| Reason::new(e.kind(), e))?;
+    let pause = volume.pause_for_first_key().map_err(|e| Reason::new(e.kind(), e))?;
     writer.keys.rekey_to(&ring)?;
     drop(pause);
     Ok(super::secrets::renew(&volume.handle)?)
