@@ -4,8 +4,8 @@
 //! Tests then ask for its alert and its row in the manual.
 
 use crate::base::printable::steers;
-use crate::base::sort::sort_few_by_key;
 use crate::base::states::Relation;
+use crate::health::stored_cause::{CauseKind, StoredCause};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::SystemTime;
@@ -204,6 +204,8 @@ pub struct Condition {
     pub since: SystemTime,
     /// The cause, in one line of at most 1,000 characters.
     pub cause: String,
+    #[doc(hidden)]
+    pub cause_kind: Option<CauseKind>,
     /// The steps that resolve it.
     pub action: String,
     /// The volume of the family that has it. The cause of a parent's or a fork's condition begins with this, too.
@@ -223,9 +225,18 @@ impl Condition {
             severity: kind.severity(),
             since,
             cause,
+            cause_kind: None,
             action: kind.action().into(),
             relation: Relation::Itself,
         }
+    }
+
+    pub(crate) fn of_stored(kind: ConditionKind, since: SystemTime, cause: StoredCause) -> Condition {
+        Condition { cause_kind: cause.kind, ..Condition::at(kind, since, cause.text) }
+    }
+
+    pub(crate) fn stored_cause(&self) -> StoredCause {
+        StoredCause { kind: self.cause_kind, text: self.cause.clone() }
     }
 
     /// The condition's kind, or `None` if only a later release knows it.
@@ -252,6 +263,6 @@ pub(crate) fn in_order(all: impl IntoIterator<Item = Condition>) -> Vec<Conditio
             list.push(condition);
         }
     }
-    sort_few_by_key(&mut list, |condition| (std::cmp::Reverse(condition.severity), condition.kind()));
+    list.sort_by_key(|condition| (std::cmp::Reverse(condition.severity), condition.kind()));
     list
 }

@@ -9,10 +9,10 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::slot::reserve::REMOVALS_FREE_SPACE_MIN;
 use crate::engine::writer::Writer;
 use crate::engine::writer::append::content::{ChangeKind, KnownPage, MtrChange, MtrContent, ReserveUse};
-use crate::engine::writer::append::pacer::Pace;
-use crate::engine::writer::append::prepare::reserved_space;
 use crate::engine::writer::cleaner::rewrite::RECORD_OVERHEAD_ESTIMATE;
 use crate::engine::writer::cleaner::{Cleaner, FreeingFor};
+use crate::engine::writer::headroom::reserved_space;
+use crate::engine::writer::pacer::Pace;
 use crate::error::{ReadError, WriteError};
 use crate::volume::commit::PageCommit;
 use bytes::{Bytes, BytesMut};
@@ -513,6 +513,6 @@ pub(crate) fn copy_error(e: &WriteError) -> WriteError {
         WriteError::Closed => WriteError::Closed,
         WriteError::Moved => WriteError::Moved,
         WriteError::ReadOnly(why) => WriteError::ReadOnly(why.clone()),
-        other => WriteError::ReadOnly(other.to_string()),
+        other => WriteError::ReadOnly(other.to_string().into()),
     }
 }

@@ -24,6 +24,8 @@ pub struct CliError {
     pub message: String,
     /// The volume was found, and the key does not fit it.
     pub is_of_key: bool,
+    /// A drill has found a page that differs between the backup and the volume.
+    pub is_difference: bool,
     /// For `--json`. None if the error is one of the command itself.
     pub kind: Option<ErrorKind>,
     pub second_try: SecondTry,
@@ -78,6 +80,7 @@ impl CliError {
             exit_status: 1,
             message: message.to_string(),
             is_of_key: false,
+            is_difference: false,
             kind: None,
             second_try: SecondTry::Useless,
         }
@@ -110,6 +113,9 @@ impl From<AskError> for CliError {
     fn from(e: AskError) -> CliError {
         use io::ErrorKind::{BrokenPipe, ConnectionReset, InvalidData};
         let second_try = match &e {
+            AskError::Refused { pid, why } if *pid == std::process::id() => {
+                return CliError { kind: Some(e.kind()), ..CliError::new(why) };
+            }
             _ if e.is_between_writers() => SecondTry::Safe,
             // The writer has hung up.
             AskError::Io { source, .. } if matches!(source.kind(), BrokenPipe | ConnectionReset | InvalidData) => {
@@ -141,6 +147,7 @@ impl From<OpenError> for CliError {
 impl From<BackupError> for CliError {
     fn from(e: BackupError) -> CliError {
         match e {
+            BackupError::Differs { .. } => CliError { is_difference: true, ..CliError::of_library(e) },
             BackupError::NotKept(_) => CliError::with_local_times(e),
             BackupError::Key(KeyError::Wrong { .. }) => CliError { is_of_key: true, ..CliError::of_library(e) },
             _ => CliError::of_library(e),

@@ -4,7 +4,6 @@
 use crate::base::cold::Cold;
 use crate::base::locks::RwLock;
 use crate::base::lsn::{EpochNumber, Lsn, PageId, Slot, format};
-use crate::base::sort::sort_few_by_key;
 use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::checkpoint::page_table::{self, TableRoot};
 use crate::engine::checkpoint::pending::{self, PendingChanges};
@@ -107,6 +106,12 @@ impl ReadPart {
 
 /// The approximate length of a record that holds a node of the page table.
 pub const NODE: usize = page_table::FANOUT as usize * 8 + 128;
+
+impl From<RecordFault> for SlotFault {
+    fn from(fault: RecordFault) -> SlotFault {
+        if fault == RecordFault::Seal { SlotFault::UnknownKey } else { SlotFault::Damaged(fault.to_string()) }
+    }
+}
 
 impl LogReader {
     pub fn new(geometry: Geometry, dirs: SlotDirs, history: EpochHistory) -> LogReader {
@@ -238,7 +243,7 @@ impl LogReader {
             let problem = self.fallback.as_ref().and_then(|fallback| fallback.missing_log_error());
             faults.extend(problem.map(|e| (Slot(0), SlotFault::Bucket(e))));
         }
-        sort_few_by_key(&mut faults, |(slot, _)| *slot);
+        faults.sort_by_key(|(slot, _)| *slot);
         Err(faults)
     }
 
@@ -326,7 +331,7 @@ impl LogReader {
             let sum = self
                 .key_store
                 .verify(bytes.get(pos..).unwrap_or_default(), at, self.seed, brief)
-                .map_err(|b| SlotFault::Damaged(b.fault.to_string()))?;
+                .map_err(|b| SlotFault::from(b.fault))?;
             // Check the group's epoch: within one of its gaps, a slot may still hold groups from a branch that the
             // volume has abandoned.
             if !self.history.read().holds(sum.header.epoch, at) {
@@ -512,11 +517,11 @@ impl LogReader {
     pub fn check(&self, bytes: &[u8], lsn: Lsn) -> Result<OwnedRecord, SlotFault> {
         let record = record::decode(bytes, lsn, self.seed).map_err(|f| match f {
             RecordFault::Length if bytes.iter().take(record::HEADER).all(|&b| b == 0) => SlotFault::NoCopy,
-            fault => SlotFault::Damaged(fault.to_string()),
+            fault => fault.into(),
         })?;
         if !self.history.read().holds(record.epoch, lsn) {
             return Err(SlotFault::Damaged(format!("epoch {} does not hold it", EpochNumber(record.epoch))));
         }
-        OwnedRecord::open(&record, &self.key_store).map_err(|fault| SlotFault::Damaged(fault.to_string()))
+        OwnedRecord::open(&record, &self.key_store).map_err(SlotFault::from)
     }
 }

@@ -13,6 +13,7 @@ use crate::help::examples;
 use crate::input::common_flags::{SOURCE, VOLUME};
 use crate::input::volume_path::{VolumePath, real_path};
 use crate::output::render;
+use quorate::printable::hex;
 use quorate::{Health, Keys, LogKind, Lsn, Options, Reader, Sealing};
 use serde_json::{Value, json};
 use std::io::Write;
@@ -127,11 +128,17 @@ fn set(keyless: Context, given: Options, path: &VolumePath, names: &[PathBuf]) -
         // Members need a moment to find a writer that has only just opened the volume. A writer that cannot list its
         // members is warned of below.
         let (members, joining) = match writer.here() {
-            Some(_) => (Vec::new(), lock_out::JOINING),
-            None => (writer.members().unwrap_or_default(), Duration::ZERO),
+            Some(volume) => {
+                volume.rekey(keys.clone())?;
+                (Vec::new(), lock_out::JOINING)
+            }
+            None => {
+                let members = writer.ask().members().unwrap_or_default();
+                writer.ask().rekey(&keys)?;
+                (members, Duration::ZERO)
+            }
         };
-        writer.rekey(&keys)?;
-        lock_out::warn_of_members(members, joining, || writer.members());
+        lock_out::warn_of_members(members, joining, || writer.ask().members());
         Ok(())
     })?;
     for writer in forks.iter().filter_map(|(_, fork)| keyless.running_writer(fork).ok().flatten()) {
@@ -225,7 +232,6 @@ fn list(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
 
 fn export(ctx: &Context, path: &VolumePath, file: Option<&Path>) -> Result<(), CliError> {
     let Sealing { data_key, keys, .. } = sealing_at(ctx, path)?.ok_or_else(not_encrypted)?;
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let keys: Vec<Value> = keys.iter().map(|(id, wrapped)| json!({ "id": id, "wrapped": hex(wrapped) })).collect();
     let all = json!({ "log": data_key.log.to_string(), "number": data_key.number, "keys": keys });
     let Some(file) = file else { return ctx.print_data(all) };

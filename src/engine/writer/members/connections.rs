@@ -11,7 +11,7 @@ use crate::engine::disk::alarm::Alarm;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::disk::work_end::WorkEnd;
 use crate::engine::log::board::{BOARD_BYTES, Board};
-use crate::engine::writer::members::Members;
+use crate::engine::writer::member_holds::Members;
 use crate::engine::writer::replication::Replication;
 use crate::engine::writer::shared::WriterCore;
 use crate::error::Stuck;
@@ -146,7 +146,7 @@ impl MemberServer {
                     state.heirs_dead.push(connection.info.pid);
                 }
                 drop(state);
-                peers.members.holds.lock().remove(&connection.number);
+                peers.members.remove_hold(connection.number);
                 connection.reports.lock().answer.get_or_insert(MemberMessage::Failed("it has left".into()));
                 peers.core.background.wake();
             }

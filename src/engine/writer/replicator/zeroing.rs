@@ -8,7 +8,7 @@
 //! by bandwidth. A burst, such as a database's checkpoint, is not a bulk load. Groups of medium size get zeros only
 //! while [trials](super::zero_gain) show a gain.
 //!
-//! The [pacer](crate::engine::writer::append::pacer) decides how fast the zeros advance, from the budget that all
+//! The [pacer](crate::engine::writer::pacer) decides how fast the zeros advance, from the budget that all
 //! background work shares. This module decides how far, and cuts that range into jobs.
 //!
 //! On a disk with a cache, a commit's flush waits for all zeros in that cache. Slots that share their flushes are
@@ -28,12 +28,11 @@
 //!   ext4 cannot move written blocks to another offset without writing them again.
 
 use crate::base::lsn::{Lsn, SLOTS, Slot};
-use crate::base::sort::sort_few_by_key;
 use crate::base::sync::Arc;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::QuorumState;
 use crate::engine::slot::job::Job;
-use crate::engine::writer::append::pacer::{PAUSE, Pace, Pacer};
+use crate::engine::writer::pacer::{PAUSE, Pace, Pacer};
 use crate::engine::writer::replicator::copy_set::CopySet;
 use crate::engine::writer::replicator::zero_gain::{GroupSpace, ZeroGain};
 use std::io;
@@ -246,7 +245,7 @@ impl Zeroing {
             return;
         }
         let mut order = Slot::ALL;
-        sort_few_by_key(&mut order, |slot| (copies.quorum.zeroed_to(*slot), *slot));
+        order.sort_by_key(|slot| (copies.quorum.zeroed_to(*slot), *slot));
         for slot in order {
             if copies.quorum.zeroed_to(slot) >= wanted {
                 return;
