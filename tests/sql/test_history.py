@@ -200,6 +200,8 @@ class Rewinds(HistoryCase):
         change += "EXPLAIN (ANALYZE, WAL) UPDATE {0} SET n = 8"
         self.assertNotIn("fpi=", serve.sql(change.format("near", place)))
         self.assertIn("fpi=1", serve.sql(change.format("far", self.open_directory("far"))))
+        serve.sql("ALTER SYSTEM RESET ALL")
+        self.assertEqual(serve.sql("SELECT count(*) FROM pg_file_settings WHERE name = 'full_page_writes' AND setting = 'off'"), "0")
 
     @pytest.mark.long
     def test_a_table_of_mysql_outside_is_not_forgotten_with_its_option(self):

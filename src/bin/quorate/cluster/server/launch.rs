@@ -275,7 +275,7 @@ impl Launch {
         // A reload would report a line that an option overrules as a change that needs a restart.
         let given = Vec::from_iter(of_user.iter().cloned().chain(self.required.iter().map(OsString::from)));
         let lines = options::left_out(&lines, &given);
-        DefaultsFile::write(mount.beside("defaults.conf"), &lines, &own).map(Some)
+        DefaultsFile::write(mount.beside(DefaultsFile::NAME), &lines, &own).map(Some)
     }
 
     /// The options that a server on a copy may need. It tells which of the earlier ones are missing.

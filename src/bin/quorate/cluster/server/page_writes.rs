@@ -6,6 +6,7 @@ use super::kinds::Engine;
 use super::launch::{Launch, ServerRole};
 use super::outside_files::named_paths;
 use super::server_mount::ServerMount;
+use super::settings::DefaultsFile;
 use super::{copy_identity, leftovers, options};
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::server_logins::Logins;
@@ -93,11 +94,15 @@ pub fn protect_new_tablespaces(mount: &ServerMount, logins: &Logins, server: &Ru
         return None;
     }
     let (logins, RunningServer { launch, store, data, pid, .. }) = (logins.clone(), server.clone());
+    let defaults = mount.beside(DefaultsFile::NAME);
     let protect = move |target: &str| {
         let volumes = copy_identity::volumes(&store, launch.kind)?;
-        if server_files::is_outside(target, &volumes)
-            && protect_while_running(&launch, store.volume(), &data, pid, true)?
-        {
+        if !server_files::is_outside(target, &volumes) {
+            return Ok(());
+        }
+        // Otherwise `ALTER SYSTEM RESET` would switch them off again.
+        DefaultsFile::withdraw(&defaults, SETTING)?;
+        if protect_while_running(&launch, store.volume(), &data, pid, true)? {
             // The server passes the signal on before it answers a new connection, even if it refuses that.
             drop(logins.sql(&launch, &data, "SELECT"));
         }

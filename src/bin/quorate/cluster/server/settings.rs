@@ -18,13 +18,22 @@ pub struct DefaultsFile {
 }
 
 impl DefaultsFile {
+    pub const NAME: &str = "defaults.conf";
+
     /// Writes `defaults`, and then the line that includes `own`.
     pub fn write(path: PathBuf, defaults: &[ServerOption], own: &Path) -> Result<DefaultsFile, ClusterError> {
         let text = text(defaults, own);
-        let new = path.with_added_extension("new");
-        let written = fs::write(&new, &text).and_then(|()| fs::set_permissions(&new, Permissions::from_mode(0o644)));
-        written.and_then(|()| fs::rename(&new, &path)).map_err(at_path(&path))?;
+        replace(&path, &text)?;
         Ok(DefaultsFile { path, own: own.into(), text })
+    }
+
+    /// Removes a default from the file at `path`, so that PostgreSQL's own applies from the next reload on.
+    pub fn withdraw(path: &Path, name: &str) -> Result<(), ClusterError> {
+        let text = fs::read_to_string(path).map_err(at_path(path))?;
+        replace(
+            path,
+            &String::from_iter(text.split_inclusive('\n').filter(|line| line.split(' ').next() != Some(name))),
+        )
     }
 
     /// The option that makes the server read it.
@@ -44,6 +53,12 @@ impl DefaultsFile {
             ));
         }
     }
+}
+
+fn replace(path: &Path, text: &str) -> Result<(), ClusterError> {
+    let new = path.with_added_extension("new");
+    let written = fs::write(&new, text).and_then(|()| fs::set_permissions(&new, Permissions::from_mode(0o644)));
+    written.and_then(|()| fs::rename(&new, path)).map_err(at_path(path))
 }
 
 fn quoted(value: &str) -> String {
