@@ -109,14 +109,15 @@ impl TimeLine {
             }
             let lane;
             (lane, rest) = rest.split_vertically(LANE_HEIGHT);
+            lane.draw(&Text::new(name.as_str(), (20, 2), (FONT.0, 13)))?;
             let mut chart =
-                ChartBuilder::on(&lane).y_label_area_size(LEFT).build_cartesian_2d(seconds.clone(), -1..1)?;
-            chart.configure_mesh().max_light_lines(0).y_labels(1).y_label_formatter(&|_| name.clone()).draw()?;
+                ChartBuilder::on(&lane).margin(1).margin_left(LEFT).build_cartesian_2d(seconds.clone(), 0.0..1.0)?;
+            chart.configure_mesh().max_light_lines(0).disable_y_mesh().draw()?;
             // A moment must be visible too.
             let shortest = 2.0 * seconds.end / f64::from(WIDTH);
             chart.draw_series(times.iter().map(|time| {
                 let (start, end) = (time.start.as_secs_f64(), time.end.as_secs_f64());
-                Rectangle::new([(start, -1), (end.max(start + shortest), 1)], colour.filled())
+                Rectangle::new([(start, 0.0), (end.max(start + shortest), 1.0)], colour.filled())
             }))?;
         }
         Ok(())
