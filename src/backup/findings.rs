@@ -26,7 +26,8 @@ pub fn record_drill(at: impl Into<Placement>, options: &Options, failure: Option
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub fn record_difference(at: Placement, options: &Options, failure: Option<&str>) -> Result<(), BackupError> {
-    let cause = failure.map(|why| StoredCause::new(crate::CauseKind::Differs, format!("the drill failed: {why}")));
+    use crate::health::stored_cause::CauseKind;
+    let cause = failure.map(|why| StoredCause::new(CauseKind::Differs, format!("the drill failed: {why}")));
     record(&at, options, ConditionKind::DrillFailed, cause)
 }
 
