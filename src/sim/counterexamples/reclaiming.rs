@@ -3,6 +3,7 @@
 use crate::base::lsn::{Lsn, Slot, format};
 use crate::engine::checkpoint::freed::LogRange;
 use crate::engine::format::file_name::FileName;
+use crate::engine::writer::checkpoint::CleanedLog;
 use crate::sim::scenario::{CallFate, Op, Passed, ScriptedWriter, Testbed, ensure, slot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -14,6 +14,7 @@ pub(crate) mod steps;
 use crate::base::bugs::seeded_bug;
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
+use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::page::cache::PageIndex;
 use crate::engine::page::overlay::Layer;
 use crate::engine::page::views::ReadPoint;
@@ -21,7 +22,6 @@ use crate::engine::seal::keyring::KeyList;
 use crate::engine::writer::append::Appender;
 use crate::engine::writer::checkpoint::rewind::Rewind;
 use crate::engine::writer::checkpoint::steps::{Checkpoint, CheckpointStep};
-use crate::engine::writer::cleaner::state::CleanerState;
 use crate::engine::writer::member_holds::Members;
 use crate::engine::writer::pacer::Pace;
 use crate::engine::writer::past::retention_change::RetentionChange;
@@ -56,6 +56,28 @@ pub(crate) struct LastManifest {
     pub keys: Option<KeyList>,
 }
 
+/// What a checkpoint asks and tells the cleaner.
+pub(crate) trait CleanedLog: Send {
+    /// Cleaned ranges that a checkpoint with this redo point can free.
+    fn ready(&self, redo: Lsn) -> Vec<LogRange>;
+
+    /// Removes ranges from the cleaner's queue once a manifest that the superblocks reference lists them as cleaned.
+    fn confirm_cleaned(&mut self, runs: &[LogRange]);
+
+    /// Makes the cleaner look again at the log that it has skipped, because a past state that kept it has ended.
+    fn revisit_skipped(&mut self);
+
+    /// Whether a checkpoint has freed log that a page index of this generation may need.
+    fn freed_since(&self, generation: u64) -> bool;
+
+    /// The volume was rewound: everything that was known about live data belongs to another state.
+    fn reset_after_rewind(&mut self);
+
+    /// Records the ranges of the log that a checkpoint has freed, once the superblocks reference its manifest. Page
+    /// indexes from `generation` on do not need these ranges.
+    fn mark_freed(&mut self, runs: &[LogRange], freed: &FreedRanges, generation: u64);
+}
+
 /// The running checkpoint, and the results of the last one.
 pub(crate) struct Checkpointer {
     core: Arc<WriterCore>,
@@ -63,7 +85,7 @@ pub(crate) struct Checkpointer {
     appender: Arc<Appender>,
     timeline: Arc<Timeline>,
     members: Arc<Members>,
-    cleaner_state: Arc<Mutex<CleanerState>>,
+    cleaner_state: Arc<Mutex<dyn CleanedLog>>,
     running: Mutex<Option<Checkpoint>>,
     /// The redo point of the newest manifest.
     redo: AtomicU64,
@@ -87,7 +109,7 @@ impl Checkpointer {
         appender: Arc<Appender>,
         timeline: Arc<Timeline>,
         members: Arc<Members>,
-        cleaner_state: Arc<Mutex<CleanerState>>,
+        cleaner_state: Arc<Mutex<dyn CleanedLog>>,
         last: LastManifest,
     ) -> Checkpointer {
         Checkpointer {

@@ -20,7 +20,7 @@ use crate::engine::cleaner::pace::{self, CleaningPace, LogSizes, LogUsage, PaceF
 use crate::engine::format::stripe::STRIPE;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::writer::append::Appender;
-use crate::engine::writer::checkpoint::Checkpointer;
+use crate::engine::writer::checkpoint::{Checkpointer, CleanedLog};
 use crate::engine::writer::cleaner::extent::{ExtentCleaner, Relocator};
 use crate::engine::writer::cleaner::puncher::Puncher;
 use crate::engine::writer::cleaner::state::CleanerState;

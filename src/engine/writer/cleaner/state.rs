@@ -6,6 +6,7 @@ use crate::engine::checkpoint::freed::{FreedRanges, LogRange};
 use crate::engine::cleaner::choice::LEAST_DEAD;
 use crate::engine::cleaner::liveness::{Liveness, LivenessSum};
 use crate::engine::cleaner::queue::CleanedQueue;
+use crate::engine::writer::checkpoint::CleanedLog;
 use crate::engine::writer::cleaner::extent::ExtentCleaner;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -189,31 +190,34 @@ impl CleanerState {
         self.queue.held()
     }
 
-    /// Cleaned ranges that a checkpoint with this redo point can free.
-    pub fn ready(&self, redo: Lsn) -> Vec<LogRange> {
+    /// The bytes of log that were freed since the volume was opened.
+    #[cfg(feature = "sim")]
+    pub fn freed_bytes(&self) -> u64 {
+        self.freed_bytes
+    }
+}
+
+impl CleanedLog for CleanerState {
+    fn ready(&self, redo: Lsn) -> Vec<LogRange> {
         self.queue.ready(redo)
     }
 
-    /// Removes ranges from the cleaner's queue once a manifest that the superblocks reference lists them as cleaned.
-    pub fn confirm_cleaned(&mut self, runs: &[LogRange]) {
+    fn confirm_cleaned(&mut self, runs: &[LogRange]) {
         self.queue.confirm_cleaned(runs);
     }
 
-    /// Makes the cleaner look again at the log that it has skipped, because a past state that kept it has ended.
-    pub fn revisit_skipped(&mut self) {
+    fn revisit_skipped(&mut self) {
         if self.estimate.skipped > 0 {
             self.pace.idle_at = None;
             self.request.found_nothing_at = None;
         }
     }
 
-    /// Whether a checkpoint has freed log that a page index of this generation may need.
-    pub fn freed_since(&self, generation: u64) -> bool {
+    fn freed_since(&self, generation: u64) -> bool {
         self.queue.held_since(generation)
     }
 
-    /// The volume was rewound: everything that was known about live data belongs to another state.
-    pub fn reset_after_rewind(&mut self) {
+    fn reset_after_rewind(&mut self) {
         self.extent = None;
         self.queue.reset_after_rewind();
         self.estimate.liveness = Liveness::default();
@@ -225,17 +229,9 @@ impl CleanerState {
         self.request.found_nothing_at = None;
     }
 
-    /// Records the ranges of the log that a checkpoint has freed, once the superblocks reference its manifest. Page
-    /// indexes from `generation` on do not need these ranges.
-    pub fn mark_freed(&mut self, runs: &[LogRange], freed: &FreedRanges, generation: u64) {
+    fn mark_freed(&mut self, runs: &[LogRange], freed: &FreedRanges, generation: u64) {
         self.freed_bytes += runs.iter().map(|run| run.to - run.from).sum::<u64>();
         self.queue.mark_freed(runs, generation);
         self.estimate.liveness.forget(freed);
-    }
-
-    /// The bytes of log that were freed since the volume was opened.
-    #[cfg(feature = "sim")]
-    pub fn freed_bytes(&self) -> u64 {
-        self.freed_bytes
     }
 }
