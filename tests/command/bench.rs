@@ -52,10 +52,11 @@ fn the_figures_of_bench_churn_add_up() {
 
     let svg = std::fs::read_to_string(&svg).unwrap();
     assert!(svg.starts_with("<svg ") && svg.ends_with("</svg>\n"), "{svg}");
-    // Each curve has one point a sample, within the picture. Every second polyline belongs to the legend.
+    // Each curve has one point a sample, within the picture. It also has a short line in the legend. Axes are black.
     let points: Vec<Vec<(f64, f64)>> = svg
-        .split("points=\"")
-        .skip(1)
+        .lines()
+        .filter(|element| !element.contains("#000000"))
+        .filter_map(|element| element.split("points=\"").nth(1))
         .map(|rest| {
             let list = rest.split('"').next().unwrap();
             let point = |p: &str| p.split_once(',').map(|(x, y)| (x.parse().unwrap(), y.parse().unwrap())).unwrap();
@@ -63,7 +64,7 @@ fn the_figures_of_bench_churn_add_up() {
         })
         .collect();
     assert_eq!(points.len(), 2 * 9);
-    assert!(points.iter().step_by(2).all(|line| line.len() == lines.len()), "{svg}");
+    assert_eq!(points.iter().filter(|line| line.len() == lines.len()).count(), 9, "{svg}");
     assert!(points.iter().flatten().all(|(x, y)| (0.0..=900.0).contains(x) && (0.0..=810.0).contains(y)), "{svg}");
     assert_eq!(std::fs::read_dir(&at).unwrap().count(), 0, "the bench left files");
 }

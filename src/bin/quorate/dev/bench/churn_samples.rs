@@ -209,10 +209,10 @@ pub fn print(ctx: &Context, samples: &[ChurnSample], flatness: &Flatness, live: 
 
 /// Draws the samples over time.
 pub fn write_svg(path: &Path, samples: &[ChurnSample], live: u64) -> Result<(), CliError> {
-    let line = |name, dashed, figure: &dyn Fn(&ChurnSample) -> f64| Curve {
+    let line = |name, is_bound, figure: &dyn Fn(&ChurnSample) -> f64| Curve {
         name,
         values: samples.iter().map(figure).collect(),
-        dashed,
+        is_bound,
     };
     let mb = |bytes: f64| bytes / 1e6;
     let plots = [

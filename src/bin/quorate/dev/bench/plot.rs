@@ -6,7 +6,6 @@ use plotters::prelude::*;
 const WIDTH: u32 = 900;
 /// The height of one plot, with its title and its axis.
 const HEIGHT: u32 = 260;
-const LEGEND_WIDTH: u32 = 220;
 const COLOURS: [RGBColor; 6] = [svg::BLUE, svg::ORANGE, svg::GREEN, svg::PURPLE, svg::GOLD, svg::GREY];
 
 /// One line of a plot.
@@ -14,7 +13,8 @@ pub struct Curve {
     pub name: &'static str,
     /// One value for each time. Values that are not finite are left out.
     pub values: Vec<f64>,
-    pub dashed: bool,
+    /// The others are compared with it, so it is drawn thinner.
+    pub is_bound: bool,
 }
 
 pub struct Plot {
@@ -32,22 +32,18 @@ pub fn render(title: &str, times: &[f64], plots: &[Plot]) -> std::io::Result<Str
 fn draw(area: &Area<'_>, times: &[f64], plot: &Plot) -> Drawn {
     let mut chart = ChartBuilder::on(area)
         .caption(plot.title, FONT)
-        .margin(8)
-        .margin_right(LEGEND_WIDTH)
+        .margin(12)
         .x_label_area_size(24)
         .y_label_area_size(60)
         .build_cartesian_2d(axis(times), axis(plot.lines.iter().flat_map(|line| &line.values)))?;
     chart.configure_mesh().max_light_lines(0).x_label_formatter(&|seconds| format!("{seconds} s")).draw()?;
     for (line, colour) in plot.lines.iter().zip(COLOURS) {
         let points = times.iter().copied().zip(line.values.iter().copied()).filter(|(_, value)| value.is_finite());
-        let series = match line.dashed {
-            true => chart.draw_series(DashedLineSeries::new(Vec::from_iter(points), 6, 4, colour.stroke_width(2)))?,
-            false => chart.draw_series(LineSeries::new(points, colour.stroke_width(2)))?,
-        };
-        series.label(line.name).legend(move |(x, y)| PathElement::new([(x, y), (x + 20, y)], colour.stroke_width(2)));
+        let style = colour.stroke_width(if line.is_bound { 1 } else { 2 });
+        let series = chart.draw_series(LineSeries::new(points, style))?;
+        series.label(line.name).legend(move |(x, y)| PathElement::new([(x, y), (x + 20, y)], style));
     }
-    let beside = SeriesLabelPosition::Coordinate(chart.plotting_area().dim_in_pixel().0 as i32, 0);
-    chart.configure_series_labels().position(beside).draw()
+    chart.configure_series_labels().position(SeriesLabelPosition::UpperLeft).background_style(WHITE.mix(0.8)).draw()
 }
 
 /// From zero to the highest finite value.
@@ -69,7 +65,7 @@ mod tests {
 
     #[test]
     fn points_lie_where_their_values_are() {
-        let line = |name, values: &[f64]| Curve { name, values: values.to_vec(), dashed: name == "b" };
+        let line = |name, values: &[f64]| Curve { name, values: values.to_vec(), is_bound: name == "b" };
         let plots = [
             Plot { title: "one & <two>", lines: vec![line("a", &[0.0, 5.0, f64::NAN, 10.0])] },
             Plot { title: "flat", lines: vec![line("b", &[0.0; 4])] },
