@@ -222,7 +222,7 @@ fn accepted(answer: Message) -> io::Result<Message> {
     };
     let text = excerpt(&answer.text);
     // The remote side sends the remedy for a failure of its storage.
-    Err(if answer.kind == FAILED { io::Error::new(kind, ObjectStoreError(text)) } else { io::Error::new(kind, text) })
+    Err(if answer.kind == REFUSED { io::Error::new(kind, text) } else { io::Error::new(kind, ObjectStoreError(text)) })
 }
 
 /// Text of the other side, fit for one line of a message.

@@ -155,7 +155,7 @@ impl WatchHub {
         if !state.has_thread {
             let hub = self.clone();
             let started = start_thread("quorate-changes", 2 << 20, RESOURCE_TIMEOUT, move || hub.run());
-            started.map_err(|none| StoreError::NoThread(none))?;
+            started.map_err(StoreError::NoThread)?;
             state.has_thread = true;
         }
         let number = state.next;
