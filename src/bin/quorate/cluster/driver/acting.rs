@@ -41,12 +41,12 @@ impl ClusterDriver {
             }
             ClusterAction::ReportSilence(true) => {
                 let remedy = if self.config.endpoints().is_some() {
-                    "run `quorate cluster restart`"
+                    "if it is hung, run `quorate cluster restart`"
                 } else {
-                    "restart this command"
+                    "if it is hung, restart this command"
                 };
                 let why = format!(
-                    "{} has not responded to new connections, or not committed, for over {} s: if it is hung, {remedy}",
+                    "{} has not responded to new connections, or not committed, for over {} s: {remedy}",
                     self.config.kind.name,
                     SILENCE_MAX.as_secs()
                 );
