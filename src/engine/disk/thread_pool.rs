@@ -15,7 +15,7 @@ use std::time::Duration;
 
 pub(crate) type PoolJob = Box<dyn FnOnce() + Send>;
 
-/// What a pool knows about a job. The constants apply to the pool's threads.
+/// The tag of a job, by which a pool schedules it. The constants apply to the pool's threads.
 pub(crate) trait JobTag: Sized + Send + 'static {
     const STACK: usize = 256 << 10;
     /// A thread ends after this time without a job.

@@ -1,4 +1,4 @@
-//! What the charts of `bench` and `torture` have in common.
+//! The parts that the charts of `bench` and `torture` share.
 
 use plotters::coord::Shift;
 use plotters::prelude::*;

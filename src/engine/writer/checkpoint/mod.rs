@@ -56,7 +56,7 @@ pub(crate) struct LastManifest {
     pub keys: Option<KeyList>,
 }
 
-/// What a checkpoint asks and tells the cleaner.
+/// The cleaner, as a checkpoint sees it.
 pub(crate) trait CleanedLog: Send {
     /// Cleaned ranges that a checkpoint with this redo point can free.
     fn ready(&self, redo: Lsn) -> Vec<LogRange>;
