@@ -525,9 +525,6 @@ impl RunnerThread {
                 let opened = self.run.take().map(|closed| closed.open(server, &is_stopped));
                 return opened.into_iter().for_each(|opened| self.enter(opened));
             }
-            if self.config.role == ServerRole::Own {
-                run.review = review::watch(self.config.clone(), &server).inspect_err(|e| warn(e)).ok();
-            }
             let driver = self.driver.clone();
             let reload = move || _ = driver.send(DriverMessage::Reload);
             run.reloads = reloads::watch(self.config.logins(), &server, reload).inspect_err(|e| warn(e)).ok();
@@ -537,6 +534,10 @@ impl RunnerThread {
             // A successor has added those of its origin.
             self.choice.options.clone_from(&server.launch.options);
             let server = RunningServer { failed_change: self.end_trial(), ..server };
+            // The review reads the options that the end of the trial has recorded.
+            if let Some(run) = self.run.as_mut().filter(|_| self.config.role == ServerRole::Own) {
+                run.review = review::watch(self.config.clone(), &server).inspect_err(|e| warn(e)).ok();
+            }
             if let Some(term) = &mut self.term {
                 term.reserve_space_for_wal(true);
                 term.share_settings();
