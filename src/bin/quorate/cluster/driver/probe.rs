@@ -46,6 +46,8 @@ const WRITE_OF_MYSQL: &str = "SET sql_log_bin = 0, lock_wait_timeout = 1, innodb
 /// Parts of the errors of a server that is only busy: it has too many clients, or a lock is held.
 const BUSY: [&str; 6] =
     ["too many clients", "connection slots", "ERROR 1040", "ERROR 1203", "ERROR 1205", "ERROR 1213"];
+/// Begins the errors of a PostgreSQL that lacks the files or resources for any session, and not just for the probe's.
+const UNABLE: &str = "FATAL:  could not ";
 
 pub enum ProbeAnswer {
     Working,
@@ -112,6 +114,7 @@ impl ServerProbe {
             self.written = None;
         }
         match answer {
+            ProbeAnswer::Failed(why) if why.contains(UNABLE) => (),
             ProbeAnswer::Working | ProbeAnswer::Busy | ProbeAnswer::Failed(_) | ProbeAnswer::Refused(_) => {
                 self.waiting_at = None;
                 self.silent_since = None;
@@ -224,6 +227,9 @@ mod tests {
             (8, Waiting("0/2".into()), None),
             (9, Refused("why".into()), None),
             (10, Busy, None),
+            (11, Failed("FATAL:  role is not permitted to log in".into()), None),
+            (12, Failed("FATAL:  could not open file".into()), Some(12)),
+            (13, Failed("FATAL:  could not open file".into()), Some(12)),
         ] {
             probe.begin(at(second));
             probe.hear(at(second), answer);
