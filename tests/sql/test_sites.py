@@ -317,8 +317,8 @@ class AsynchronousSites(SiteCase):
         far = self.site_without(near, engine="mariadb")
         settings(near, f"bindir={programs}")
         run(*restart)
-        self.until_ready(near, "far")
-        run(QUORATE, "switch", near.volume)
+        # The site rehearses again once it has the new record, and a switch is refused meanwhile.
+        until(lambda: subprocess.run([QUORATE, "switch", near.volume], check=False).returncode == 0)
         self.assertEqual((far.next_role(), far.sql("SELECT @@max_error_count")), ("writer", "77"))
 
     def test_the_record_has_the_names_and_replaces_the_files_of_format_5(self):
