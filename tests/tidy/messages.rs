@@ -3,8 +3,9 @@
 use super::sources;
 
 /// Files that read the messages of other programs, which give nothing else.
-const OF_OTHER_PROGRAMS: [&str; 8] = [
+const OF_OTHER_PROGRAMS: [&str; 9] = [
     "bin/quorate/cluster/driver.rs",
+    "bin/quorate/cluster/driver/probe.rs",
     "bin/quorate/cluster/login/server_logins.rs",
     "bin/quorate/cluster/rehearsal/mysql.rs",
     "bin/quorate/cluster/server/server_log.rs",
