@@ -207,7 +207,14 @@ fn an_untagged_enum_inside_a_buffered_part_may_only_grow_at_its_end() {
         #[serde(tag = "t", content = "c")] enum Content<T> { Empty, Other(Id), Full(T) }
         enum Outer<T> { Empty, Full(BTreeMap<u32, T>) }
         #[serde(tag = "t")] enum Tree<T> { Leaf { id: T }, Branch { children: Vec<Tree<T>> } }
+        #[serde(untagged)] enum Either<T> { Count { n: u8 }, Named { name: String, id: T }, Other(bool) }
+        #[serde(tag = "t")] enum Keyed<T> { Other { id: Id }, Full { key: Checked<2>, id: T } }
+        #[serde(tag = "t", content = "c")] enum Paired<T> { Empty, Full(String, u8, T) }
+        #[serde(untagged)] enum Reordered { Count { n: u8 }, Named { id: Id, note: Option<u8>, name: String } }
+        #[serde(untagged)] enum Call<T> { Request { id: T, method: String }, Ping { n: u8 }, Reply { id: T, ok: bool } }
+        #[serde(untagged)] enum Ordered { Count { n: u8 }, Named { name: String, id: Id } }
     }
+    assert_eq!(change::<Json<Ordered>, Json<Reordered>>(&Store::temporary().unwrap()), OK);
     macro_rules! around {
         ($($type:ty: $field:literal;)*) => {$({
             type Around<T> = $type;
@@ -225,6 +232,15 @@ fn an_untagged_enum_inside_a_buffered_part_may_only_grow_at_its_end() {
         Flat<BTreeMap<String, Option<T>>>: "value.id.1::u8";
         Outer<Tagged<T>>: "value.Full.1.id::u8";
         Tree<T>: "value.id::u8";
+        Either<T>: "value.#1::u8";
+        Either<Option<Vec<Item<T>>>>: "value.#1.0.#2::u8";
+        Either<Outer<T>>: "value.#1.#1.#0::u8";
+        Either<Tagged<T>>: "value.#1.#0::u8";
+        Either<Content<T>>: "value.#1.#1::u8";
+        Call<T>: "value.#0::u8";
+        Keyed<T>: "value.#1::u8";
+        Paired<T>: "value.#1.2::u8";
+        Tagged<(bool, T)>: "value.#0.1::u8";
     }
 }
 

@@ -7,6 +7,7 @@
 mod bounded;
 mod fingerprint;
 mod opaque;
+mod probes;
 #[cfg(test)]
 mod tests;
 mod trace;

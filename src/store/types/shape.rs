@@ -20,6 +20,7 @@ pub(crate) struct Shape {
     /// The first one has the name of the encoding as its kind, and the type as its only part.
     pub nodes: Vec<ShapeNode>,
     pub examples: Vec<ShapeExample>,
+    pub probed: Vec<ProbedEnum>,
     /// The nodes whose stored values may have parts that no shape shows. This is not stored.
     pub opaque: HashSet<usize>,
 }
@@ -58,6 +59,19 @@ impl ShapeExample {
     }
 }
 
+/// An `untagged` enum inside a part that does not list its fields.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct ProbedEnum {
+    /// The path to it, with numbers for the fields whose names are unknown.
+    pub field: String,
+    /// The input that has reached it, which also tells the variants on the way, and its number among those reached.
+    pub probe: String,
+    /// Its error message, which has its name.
+    pub name: String,
+    /// The expectation of each variant.
+    pub variants: Vec<String>,
+}
+
 /// Why stored values would not read as they were meant.
 #[derive(Clone, Debug)]
 pub(crate) struct ShapeChange {
@@ -79,19 +93,31 @@ impl ShapeChange {
 #[derive(Default)]
 pub(crate) struct ShapeVersions(pub Vec<Vec<Shape>>);
 
-type ShapeFields = (Vec<(String, Vec<(Vec<String>, usize)>)>, Vec<(Json, Vec<String>, Vec<(String, Vec<String>)>)>);
+type Texts = Vec<String>;
+type ShapeFields = (
+    Vec<(String, Vec<(Texts, usize)>)>,
+    Vec<(Json, Texts, Vec<(String, Texts)>)>,
+    Vec<(String, String, String, Texts)>,
+);
 
 impl ShapeVersions {
     /// Parses the result of [`text`](Self::text).
     pub fn parse(text: &str) -> Option<ShapeVersions> {
-        let shape = |(nodes, examples): ShapeFields| {
+        let shape = |(nodes, examples, probed): ShapeFields| {
             let part = |(names, node)| ShapePart { names, node, is_required: false };
             let node = |(kind, parts): (_, Vec<_>)| ShapeNode { kind, parts: parts.into_iter().map(part).collect() };
             let nodes: Vec<_> = nodes.into_iter().map(node).collect();
             let examples =
                 examples.into_iter().map(|(json, fields, untagged)| ShapeExample { json, fields, untagged }).collect();
+            let probed =
+                probed.into_iter().map(|(field, probe, name, variants)| ProbedEnum { field, probe, name, variants });
             let is_closed = nodes.iter().flat_map(|node| &node.parts).all(|part| part.node < nodes.len());
-            (is_closed && !nodes.is_empty()).then_some(Shape { nodes, examples, opaque: HashSet::new() })
+            (is_closed && !nodes.is_empty()).then_some(Shape {
+                nodes,
+                examples,
+                probed: probed.collect(),
+                opaque: HashSet::new(),
+            })
         };
         let version = |line| serde_json::from_str::<Vec<ShapeFields>>(line).ok()?.into_iter().map(shape).collect();
         text.lines().map(version).collect::<Option<_>>().map(ShapeVersions)
@@ -106,7 +132,8 @@ impl ShapeVersions {
             let examples = Vec::from_iter(
                 shape.examples.iter().map(|example| (&example.json, &example.fields, &example.untagged)),
             );
-            serde_json::json!([nodes, examples])
+            let probed = Vec::from_iter(shape.probed.iter().map(|e| (&e.field, &e.probe, &e.name, &e.variants)));
+            serde_json::json!([nodes, examples, probed])
         };
         let mut text = String::new();
         for version in self.0.iter().rev() {
@@ -123,7 +150,7 @@ impl ShapeVersions {
     pub fn add(&mut self, version: Vec<Shape>) -> bool {
         // The values of examples do not count, because a default may be the present time.
         let is_same = |(a, b): (&Shape, &Shape)| {
-            a.nodes == b.nodes
+            (&a.nodes, &a.probed) == (&b.nodes, &b.probed)
                 && a.examples.iter().map(ShapeExample::findings).eq(b.examples.iter().map(ShapeExample::findings))
         };
         let is_known =
@@ -291,6 +318,22 @@ fn converts(from: &str, to: &str, is_json: bool) -> bool {
 }
 
 impl Shape {
+    /// Fails if an enum that was probed in `old` has changed, other than by growing at its end.
+    #[cfg(feature = "serde")]
+    pub fn check_probed(&self, old: &Shape) -> Result<(), ShapeChange> {
+        old.probed.iter().try_for_each(|was| {
+            let check = |now: &ProbedEnum| check_untagged(&was.variants, &now.variants, &was.field);
+            let is_replacement = |now: &ProbedEnum| old.probed.iter().all(|known| known.name != now.name);
+            let mut in_place = self.probed.iter().filter(|now| (&now.field, &now.probe) == (&was.field, &was.probe));
+            let moved = self.probed.iter().filter(|now| now.name == was.name);
+            match in_place.find(|now| now.name == was.name || is_replacement(now)) {
+                Some(now) => check(now),
+                // Fields may change their order, and with it their numbers.
+                None => moved.map(check).reduce(Result::or).unwrap_or(Ok(())),
+            }
+        })
+    }
+
     pub fn without_option(&self, node: usize) -> usize {
         self.nodes[node].parts.first().filter(|_| self.nodes[node].kind == "option").map_or(node, |some| some.node)
     }

@@ -4,8 +4,8 @@
 //! made-up values, such as a UUID or a URL, hides no other field.
 
 use super::opaque::{OpaqueParts, path_of};
-use super::walker::{AskedType, Guess, PathStep, WalkGoal, Walks, expectations};
-use super::{SerdeFormat, fingerprint, untagged};
+use super::walker::{AskedType, Guess, PathStep, WalkGoal, Walks, watch};
+use super::{SerdeFormat, fingerprint, probes, untagged};
 use crate::store::types::shape::{
     ANY, FREE, Shape, ShapeChange, ShapeExample, ShapeNode, ShapePart, ShapeVersions, UNTAGGED, untagged_parts,
 };
@@ -69,6 +69,9 @@ impl SerdeType {
             }
             for (each, old) in versions.0.iter().flat_map(|version| types.iter().zip(version)) {
                 old.examples.iter().try_for_each(each.check_untagged)?;
+            }
+            for (new, old) in versions.0.iter().flat_map(|version| shapes.iter().zip(version)) {
+                new.check_probed(old)?;
             }
         }
         for (n, (each, shape)) in types.iter().zip(shapes).enumerate() {
@@ -175,7 +178,8 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
                 tracer.shape.opaque.insert(node);
                 parts = if is_json { tracer.add_examples(node, asked, &path) } else { Vec::new() };
                 if is_json && asked.is_buffered() {
-                    let expected = expectations(|| drop(tracer.walks.walk::<T>(&path, WalkGoal::Reject)));
+                    let goal = WalkGoal::Pass(untagged::REJECTED.into());
+                    let expected = watch(|| drop(tracer.walks.walk::<T>(&path, goal))).expected;
                     (tracer.shape.nodes[node].kind, parts) = (UNTAGGED.into(), untagged_parts(&expected, node));
                 }
             } else if asked.kind == "struct" && finds_required {
@@ -247,17 +251,21 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
         Some(AskedType { kind, visitor: "", names: &[], len: 0 })
     }
 
-    /// The refusal of a type whose part at `path` cannot be examined.
-    fn unchecked(&self, path: &[PathStep]) -> ShapeChange {
+    /// Names the part at `path` as errors do.
+    fn field(&self, path: &[PathStep]) -> String {
         let (mut node, mut field) = (&self.shape.nodes[1], "value".to_string());
         for step in path {
             let Some(part) = node.parts.get(step.position) else {
                 let name = if step.name.is_empty() { step.position.to_string() } else { step.name.into() };
-                field = format!("{field}.{name}");
-                break;
+                return format!("{field}.{name}");
             };
             (field, node) = (node.path_of(step.position, &field), &self.shape.nodes[part.node]);
         }
+        field
+    }
+
+    /// The refusal of a type whose part at `path` cannot be examined.
+    fn unchecked(&self, path: &[PathStep]) -> ShapeChange {
         let change = match self.parts_left {
             0 => format!(
                 "lies beyond the {PARTS_MAX} fields and variants that `Postcard` can check for changes: use `Json`"
@@ -266,7 +274,7 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
                   tuple a struct with named fields, which has the same bytes"
                 .into(),
         };
-        ShapeChange { field, change }
+        ShapeChange { field: self.field(path), change }
     }
 
     fn find_required(&mut self, fields: &mut [ShapePart], path: &[PathStep]) {
@@ -282,7 +290,11 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
 
     /// Adds examples of a type that does not list its fields. Returns its variants, if it is an enum with a `tag`.
     fn add_examples(&mut self, node: usize, asked: AskedType, path: &[PathStep]) -> Vec<ShapePart> {
-        self.add_examples_of_content(path);
+        let whole = self.add_examples_of_content(path).unwrap_or(path);
+        let field = self.field(whole);
+        self.shape
+            .probed
+            .extend(probes::find(&field, |input| drop(self.walks.walk::<T>(whole, WalkGoal::Pass(input)))));
         self.add_example(path);
         let first = self.walks.guesses.get_mut().get(asked.visitor).and_then(|guess| guess.fields.first());
         let (tag, variants) = first.map_or(("", &[][..]), |(tag, guess)| (*tag, guess.variants));
@@ -296,7 +308,8 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
     }
 
     /// Adds an example of each variant, if `path` leads to the `content` of an enum, which follows its `tag`.
-    fn add_examples_of_content(&mut self, path: &[PathStep]) -> Option<()> {
+    /// Returns the path to that enum.
+    fn add_examples_of_content<'p>(&mut self, path: &'p [PathStep]) -> Option<&'p [PathStep]> {
         let [above @ .., PathStep { position: 1, .. }] = path else { return None };
         let nodes = &self.shape.nodes;
         let whole = above.iter().try_fold(&nodes[1], |node, step| Some(&nodes[node.parts.get(step.position)?.node]))?;
@@ -310,7 +323,7 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
             self.walks.guesses.get_mut().clone_from(&before);
         }
         self.walks.variant = 0;
-        Some(())
+        (variants > 0).then_some(above)
     }
 
     fn add_example(&mut self, path: &[PathStep]) -> Option<()> {

@@ -5,7 +5,7 @@
 
 use super::opaque::path_of;
 use super::trace::pointer;
-use super::walker::{Guess, TRIES_MAX, WalkEnd, expectations, reject};
+use super::walker::{Guess, TRIES_MAX, WalkEnd, reject, watch};
 use crate::store::types::shape::{ShapeChange, ShapeExample, check_untagged};
 use serde::de::value::{MapAccessDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer, MapAccess, Visitor};
@@ -17,9 +17,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 /// The most parts of one example that are examined. The shallowest come first, which ends a recursive type.
 const PARTS_MAX: usize = 256;
 /// How deeply they may nest.
-const LEVELS_MAX: usize = 8;
+pub(super) const LEVELS_MAX: usize = 8;
 /// Stands in an example for the value that nothing accepts.
-const REJECTED: &str = concat!(module_path!(), ": rejected");
+pub(super) const REJECTED: &str = "\0";
+/// Precedes a number that is passed in place of a field's name.
+pub(super) const NUMBERED: char = '#';
 
 /// An example that shows the `untagged` enums at and below the JSON pointer `own`, if there are any.
 pub(super) fn example<T: Serialize + DeserializeOwned>(mut json: Json, own: &str) -> Option<ShapeExample> {
@@ -53,7 +55,7 @@ pub(super) fn check<T: DeserializeOwned>(example: &ShapeExample) -> Result<(), S
 
 /// Tells what each variant of the part at `at` expects.
 fn variants<T: DeserializeOwned>(json: &Json, at: &str) -> Vec<String> {
-    expectations(|| drop(read::<T>(json, at, REJECTED.into())))
+    watch(|| drop(read::<T>(json, at, REJECTED.into()))).expected
 }
 
 /// The example with a made-up value in the option, list or map at `at`. Any object may hide a map, by `flatten`.
@@ -83,7 +85,7 @@ fn read<T: DeserializeOwned>(json: &Json, at: &str, other: Json) -> Result<T, Wa
 }
 
 /// Deserializes like `serde_json::Value`, but with errors that can be watched.
-struct Example(Json);
+pub(super) struct Example(pub Json);
 
 impl IntoDeserializer<'_, WalkEnd> for Example {
     type Deserializer = Example;
@@ -116,6 +118,7 @@ impl<'de> Deserializer<'de> for Example {
 
     fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, WalkEnd> {
         match self.0 {
+            Json::String(text) if text == REJECTED => reject(visitor),
             Json::String(name) => visitor.visit_enum(name.into_deserializer()),
             Json::Object(one) => {
                 visitor.visit_enum(MapAccessDeserializer::new(ExampleFields(one.into_iter(), Json::Null)))
@@ -139,6 +142,9 @@ impl<'de> MapAccess<'de> for ExampleFields {
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, WalkEnd> {
         let Some((key, value)) = self.0.next() else { return Ok(None) };
         self.1 = value;
+        if let Some(number) = key.strip_prefix(NUMBERED).and_then(|number| number.parse::<u64>().ok()) {
+            return seed.deserialize(number.into_deserializer()).map(Some);
+        }
         // Only serde_json knows how it turns a key into a number.
         Map::from_iter([(key, Json::Null)]).deserialize_map(FirstKey(seed)).map_err(|_| WalkEnd::Other)
     }

@@ -1,12 +1,13 @@
 //! A deserializer without input. It leads a type's `Deserialize` along a path to one of its parts, and makes up the
 //! values that it must pass on the way.
 
+use super::untagged::Example;
 use crate::store::types::shape::ANY;
 use serde::de::value::{BytesDeserializer, MapDeserializer, SeqDeserializer};
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer, Visitor};
 use std::any::type_name;
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::BuildHasher;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -32,22 +33,38 @@ const BYTE_LENS: [usize; 4] = [16, 32, 12, 0];
 
 pub(super) type Names = &'static [&'static str];
 
+/// The errors that a read has made. An `untagged` enum drops those of its variants, so they are noted when they are made.
+#[derive(Clone, Default)]
+pub(super) struct SeenErrors {
+    /// The expectation of each type that was offered the value of [`reject`].
+    pub expected: Vec<String>,
+    /// The message of each `untagged` enum that has then failed, and the number of expectations up to there.
+    pub enums: Vec<(String, usize)>,
+    /// The number of all other errors. Each variant that fails makes one.
+    pub count: usize,
+    pub missing: BTreeSet<&'static str>,
+    pub variants: BTreeSet<&'static str>,
+}
+
 thread_local! {
-    /// Collects what was expected instead of the value of [`reject`]. An `untagged` enum drops the errors of its variants,
-    /// so they can only be seen when they are made.
-    static EXPECTED: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
+    static SEEN: RefCell<Option<SeenErrors>> = const { RefCell::new(None) };
+}
+
+/// Runs `read`, and returns the errors that it has made.
+pub(super) fn watch(read: impl FnOnce()) -> SeenErrors {
+    // The variable is gone while the thread exits.
+    let _ = SEEN.try_with(|seen| seen.replace(Some(SeenErrors::default())));
+    read();
+    SEEN.try_with(RefCell::take).ok().flatten().unwrap_or_default()
+}
+
+fn see(note: impl FnOnce(&mut SeenErrors)) {
+    let _ = SEEN.try_with(|seen| seen.borrow_mut().as_mut().map(note));
 }
 
 /// Passes a value that nothing accepts.
 pub(super) fn reject<'de, V: Visitor<'de>>(visitor: V) -> WalkResult<V::Value> {
-    let _ = EXPECTED.try_with(|list| list.replace(Some(Vec::new())));
     visitor.visit_newtype_struct(BytesDeserializer::new(&[0xff]))
-}
-
-/// Runs `read`, and returns the expectation of each type that was offered the value of [`reject`].
-pub(super) fn expectations(read: impl FnOnce()) -> Vec<String> {
-    read();
-    EXPECTED.try_with(RefCell::take).ok().flatten().unwrap_or_default()
 }
 
 /// Why a walk has ended without a value.
@@ -59,25 +76,46 @@ pub(super) enum WalkEnd {
     Other,
 }
 
+impl WalkEnd {
+    fn counted(self) -> WalkEnd {
+        see(|seen| seen.count += 1);
+        self
+    }
+}
+
 impl de::Error for WalkEnd {
-    fn custom<T>(_: T) -> WalkEnd {
+    fn custom<T: std::fmt::Display>(why: T) -> WalkEnd {
+        see(|seen| seen.enums.extend((!seen.expected.is_empty()).then(|| (why.to_string(), seen.expected.len()))));
         WalkEnd::Other
     }
 
     fn invalid_type(found: de::Unexpected<'_>, expected: &dyn de::Expected) -> WalkEnd {
         if matches!(found, de::Unexpected::NewtypeStruct | de::Unexpected::Bytes([0xff])) {
-            // The list is gone while the thread exits.
-            let _ = EXPECTED.try_with(|list| list.borrow_mut().as_mut().map(|list| list.push(expected.to_string())));
+            see(|seen| seen.expected.push(expected.to_string()));
         }
-        WalkEnd::Other
+        WalkEnd::Other.counted()
+    }
+
+    fn invalid_value(found: de::Unexpected<'_>, expected: &dyn de::Expected) -> WalkEnd {
+        WalkEnd::invalid_type(found, expected)
+    }
+
+    fn invalid_length(_: usize, _: &dyn de::Expected) -> WalkEnd {
+        WalkEnd::Other.counted()
+    }
+
+    fn unknown_field(_: &str, _: Names) -> WalkEnd {
+        WalkEnd::Other.counted()
     }
 
     fn missing_field(name: &'static str) -> WalkEnd {
-        WalkEnd::MissingField(name)
+        see(|seen| seen.missing.extend([name]));
+        WalkEnd::MissingField(name).counted()
     }
 
     fn unknown_variant(_: &str, expected: Names) -> WalkEnd {
-        WalkEnd::UnknownVariant(expected)
+        see(|seen| seen.variants.extend(expected));
+        WalkEnd::UnknownVariant(expected).counted()
     }
 }
 
@@ -117,8 +155,8 @@ pub(super) enum WalkGoal {
     Fields(Vec<&'static str>),
     /// Goes on, to make up a whole value.
     Value,
-    /// Passes a value that nothing accepts.
-    Reject,
+    /// Passes this input.
+    Pass(serde_json::Value),
 }
 
 /// What a walk has found at the end of its path.
@@ -290,6 +328,13 @@ impl<'w> Walker<'w> {
         Ok(self.path.and_then(<[_]>::first).copied())
     }
 
+    /// The input to pass, if the path ends here.
+    fn input(self) -> Option<Example> {
+        let (Some([]), WalkGoal::Pass(input)) = (self.path, &self.walks.goal) else { return None };
+        self.walks.note(|findings| findings.is_done = true);
+        Some(Example(input.clone()))
+    }
+
     /// The walker for the part at `position`.
     fn part(self, position: usize) -> Walker<'w> {
         match self.path {
@@ -321,9 +366,10 @@ impl<'w> Walker<'w> {
     fn fields<'de, V: Visitor<'de>>(self, id: &'static str, names: Names, visitor: V) -> WalkResult<V::Value> {
         match (self.enter("struct", id, names, names.len())?, &self.walks.goal) {
             // By name a field is reached without values for the fields before it.
-            (Some(PathStep { position, name }), WalkGoal::Ask | WalkGoal::Fields(_) | WalkGoal::Reject) => {
+            (Some(PathStep { position, name }), WalkGoal::Ask | WalkGoal::Fields(_) | WalkGoal::Pass(_)) => {
                 visitor.visit_map(WalkedParts { of: self, positions: position..position + 1, names: vec![name] })
             }
+            (None, _) if let Some(input) = self.input() => input.deserialize_any(visitor),
             (None, WalkGoal::Fields(given)) if self.path.is_some() => {
                 let mut parts = WalkedParts { names: given.clone(), ..self.parts(given.len()) };
                 let result = visitor.visit_map(&mut parts);
@@ -380,11 +426,10 @@ impl<'de> Deserializer<'de> for Walker<'_> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> WalkResult<V::Value> {
         self.enter(ANY, type_name::<V>(), &[], 0)?;
-        if let (Some([]), WalkGoal::Reject) = (self.path, &self.walks.goal) {
-            self.walks.note(|findings| findings.is_done = true);
-            return reject(visitor);
+        match self.input() {
+            Some(input) => input.deserialize_any(visitor),
+            None => self.walks.guess::<V>().deserialize_any(visitor),
         }
-        self.walks.guess::<V>().deserialize_any(visitor)
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> WalkResult<V::Value> {
@@ -420,6 +465,7 @@ impl<'de> Deserializer<'de> for Walker<'_> {
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> WalkResult<V::Value> {
         match self.enter("map", type_name::<V>(), &[], 2)? {
             Some(_) => visitor.visit_map(self.parts(2)),
+            None if let Some(input) = self.input() => input.deserialize_any(visitor),
             None => Guess { choice: 0, variants: &[], ..self.walks.guess::<V>() }.deserialize_any(visitor),
         }
     }
