@@ -17,7 +17,7 @@ use crate::engine::slot::{fork_backup, lock_files};
 use crate::engine::snapshots::{report, unshipped};
 use crate::error::SlotFault;
 use crate::health::BackupHealth;
-use crate::health::condition::in_order;
+use crate::health::condition::{ConditionKind, in_order};
 use crate::health::facts::Facts;
 use crate::health::roles::LeaseLoss;
 use crate::health::{DURABILITY, Gap, Health, RepairHealth, Rescue, SlotHealth, Space, panics};
@@ -189,7 +189,10 @@ impl ReadOnlyVolume {
         };
         let has_bucket = health.backup.is_some() || health.upstream.is_some();
         let damage = azs.iter().flat_map(|azs| condition_files::read_of(azs, condition_files::OF_DAMAGE));
-        let findings = azs.iter().flat_map(|azs| condition_files::read_of(azs, condition_files::OF_VERIFY));
+        let findings = azs.iter().flat_map(|azs| condition_files::read_of(azs, condition_files::FINDINGS));
+        // A former primary has the indexes of its successor.
+        let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
+        let findings = findings.filter(|found| !is_standby || found.kind() != Some(ConditionKind::IndexesOutdated));
         let recorded =
             damage.chain(findings).chain(self.lost_log(&slots)).map(|condition| facts.with_fitting_action(condition));
         let found = facts.conditions(crate::base::time::wall_now());

@@ -518,8 +518,10 @@ impl RunnerThread {
             let is_stopped = || self.is_stopped.load(Ordering::SeqCst);
             if run.proof != IndexProof::Done {
                 let failure = indexes::rebuild_if_due(self.config.logins(), &server, &is_stopped).err();
-                let failure = failure.filter(|_| !is_stopped()).map(|e| e.message).inspect(|why| warn(why));
-                server.store.volume().report(ConditionKind::IndexesOutdated, failure);
+                if !is_stopped() {
+                    let failure = failure.map(|e| e.message).inspect(|why| warn(why));
+                    server.store.volume().record_finding(ConditionKind::IndexesOutdated, failure).unwrap_or_else(warn);
+                }
             }
             if run.proof == IndexProof::Closed {
                 let opened = self.run.take().map(|closed| closed.open(server, &is_stopped));

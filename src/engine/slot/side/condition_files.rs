@@ -39,8 +39,9 @@ pub(crate) const KEPT: [ConditionKind; 4] = [
 /// The conditions of the log that are kept in files. Only the writer records and ends them.
 pub(crate) const OF_DAMAGE: [ConditionKind; 2] = [ConditionKind::NoGoodCopy, ConditionKind::CopiesDiffer];
 
-/// The conditions that `quorate verify` records.
-pub(crate) const OF_VERIFY: [ConditionKind; 2] = [ConditionKind::CopiesDamaged, ConditionKind::TablesDamaged];
+/// The conditions that `quorate verify` and the start of a server record.
+pub(crate) const FINDINGS: [ConditionKind; 3] =
+    [ConditionKind::CopiesDamaged, ConditionKind::TablesDamaged, ConditionKind::IndexesOutdated];
 
 #[derive(Clone, Copy)]
 pub(crate) struct ConditionFile {
@@ -59,7 +60,7 @@ pub(crate) struct Recorded {
 
 impl ConditionFile {
     pub fn all(mode: u32) -> Vec<ConditionFile> {
-        KEPT.into_iter().chain(OF_DAMAGE).chain(OF_VERIFY).map(|kind| ConditionFile { kind, mode }).collect()
+        KEPT.into_iter().chain(OF_DAMAGE).chain(FINDINGS).map(|kind| ConditionFile { kind, mode }).collect()
     }
 
     fn name(self) -> String {

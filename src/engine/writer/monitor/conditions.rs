@@ -208,10 +208,7 @@ impl ConditionWatch {
             };
             take(&condition_files::KEPT, of_backup);
             if !self.knows_findings.swap(true, Ordering::SeqCst) {
-                take(
-                    &condition_files::OF_VERIFY,
-                    condition_files::read_of(&azs.only(live), condition_files::OF_VERIFY),
-                );
+                take(&condition_files::FINDINGS, condition_files::read_of(&azs.only(live), condition_files::FINDINGS));
             }
             self.report(
                 ConditionKind::CopiesIncomplete,
