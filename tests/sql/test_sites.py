@@ -403,7 +403,9 @@ class AsynchronousSites(SiteCase):
         settings(far, "sleep-after=")
         until(lambda: settings(far)["sleep_after"] == "3h")
         settings(near, "env=HOME")
-        until(lambda: "env has changed" in conditions(far.volume).get("fail_over_blocked", ""))
+        until(lambda: "env has changed" in far.log())
+        self.until_ready(far, "far")
+        self.assertNotIn("fail_over_blocked", conditions(far.volume))
         self.stop(far)
         self.until_ready(self.again(far.volume), "far")
 

@@ -35,7 +35,7 @@ const PROGRAMS_PERIOD: Duration = Duration::from_secs(10);
 const CLOSING_MAX: Duration = Duration::from_secs(5);
 /// The keys of an encrypted volume arrive within this time. Until then the site counts as starting.
 const SECRETS_MAX: Duration = Duration::from_secs(20);
-/// A server would not run as the primary's does without these settings, and only a new process applies them.
+/// Only a new process applies these settings. Until then the site remains ready with the former values, as a primary runs on.
 const NEED_RESTART: [Setting; 3] = [Setting::User, Setting::Env, Setting::TlsCert];
 
 pub struct StandbySite<'a> {
@@ -193,7 +193,7 @@ impl<'a> StandbySite<'a> {
             let blocked = match (&unfit, port_is_taken, &readiness) {
                 (Some(e), ..) => Some(e.message.clone()),
                 (_, Some((why, _)), _) | (.., Readiness::Failed(why)) => Some(why.clone()),
-                _ => self.why_outdated(),
+                _ => None,
             };
             site.set_rehearsing(
                 matches!(readiness, Readiness::Unknown) || port_error.is_some() || secrets.is_waiting(),
@@ -204,7 +204,7 @@ impl<'a> StandbySite<'a> {
             let primary = health.primary.map(|address| address.trim_end_matches(super::MARK).into());
             let own = problem.as_ref().map(|e| &e.message).or(blocked.as_ref()).or(secrets.difference()).cloned();
             self.status.site = SiteStatus { role: ServingRole::Standby, primary, lag, last_commit: standby.committed };
-            self.status.problem = health.trouble.or(standby.trouble).or(own);
+            self.status.problem = health.trouble.or(standby.trouble).or(own).or_else(|| self.why_outdated());
             if let DriverMessage::SocketProblem(why) = &message {
                 socket_problem.clone_from(why);
             }
