@@ -4,6 +4,7 @@ use super::account::Account;
 use super::child::output;
 use super::launch::Launch;
 use super::leftovers::{self, end_servers};
+use super::server_log::PING_USER;
 use super::server_mount::{self, ServerMount};
 use super::settings::DefaultsFile;
 use super::{copy_identity, marker_files, options};
@@ -155,16 +156,10 @@ impl ServerProcess {
         let Some(ping) = ping else {
             return matches!(self.postgres_status().as_deref(), Some("ready" | "standby"));
         };
-        // It also succeeds if the login is refused. The server logs the refusal with the user's name.
+        // It also succeeds if the login is refused. The copy of the server's log leaves that refusal out.
         let mut ping = launch.account.command(ping);
         let socket = data.join(options::value_of(arguments, "socket").unwrap_or_default());
-        ping.args([
-            "--no-defaults",
-            "--protocol=socket",
-            "--connect-timeout=3",
-            "--user=quorate_readiness_check",
-            "--socket",
-        ]);
+        ping.args(["--no-defaults", "--protocol=socket", "--connect-timeout=3", "--user", PING_USER, "--socket"]);
         output(ping.arg(socket).arg("ping")).is_ok()
     }
 

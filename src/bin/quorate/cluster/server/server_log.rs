@@ -7,6 +7,8 @@ use std::io::{BufRead, BufReader, PipeWriter, Read, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+/// The account that asks MariaDB or MySQL whether it is ready. It does not exist.
+pub const PING_USER: &str = "quorate_readiness_check";
 /// A longer line is copied in parts.
 const LINE_MAX: u64 = 64 << 10;
 /// The most characters that are kept of a line.
@@ -111,11 +113,12 @@ impl ServerLog {
         let mut lines = BufReader::new(pipe.0);
         crate::cluster::spawn("server log", move || {
             let _open = open;
+            let of_ping = format!("[Warning] Access denied for user '{PING_USER}'@'localhost'");
             let mut line = Vec::new();
             let mut is_beginning = true;
             while lines.by_ref().take(LINE_MAX).read_until(b'\n', &mut line).is_ok_and(|len| len > 0) {
                 // The server goes on without a log, as it would with a stderr of its own.
-                if !is_quiet {
+                if !is_quiet && !String::from_utf8_lossy(&line).contains(&of_ping) {
                     let _ = std::io::stderr().write_all(&line);
                 }
                 if std::mem::replace(&mut is_beginning, line.ends_with(b"\n")) {
