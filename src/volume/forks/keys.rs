@@ -13,10 +13,12 @@ use crate::config::placement::Placement;
 use crate::engine::reader::open_without_parent;
 use crate::engine::recovery::read_keys;
 use crate::engine::seal::family::ForkKey;
+use crate::engine::slot::lock_files::{self, WriterLocks};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::{backup_files, condition_files};
 use crate::engine::writer::past::timeline::PagePause;
 use crate::error::{AskError, ErrorKind, ForkError, ForksLeft, HistoryError, KeyError, OpenError};
+use crate::health::Health;
 use crate::health::condition::{Condition, ConditionKind};
 use crate::volume::Volume;
 use crate::volume::any_writer::AnyWriter;
@@ -71,10 +73,7 @@ impl ForksOf {
             }
             Ok(())
         });
-        match failures.into_iter().next() {
-            Some((name, e)) => Err(KeyError::Fork { name, why: e.to_string() }),
-            None => Ok(()),
-        }
+        first_failure(failures)
     }
 
     /// Waits until the backup, if it includes the fork, has all of its log. The root's first key locks out a backup that runs
@@ -98,6 +97,26 @@ impl ForksOf {
             };
             return Err(OpenError::of_kind(ErrorKind::Unavailable, why));
         }
+    }
+
+    /// Keeps the forks in the backup closed until the result is dropped. Fails unless the backup has all of their log.
+    fn lock_shipped(&self) -> Result<Vec<WriterLocks>, KeyError> {
+        let mut locks = Vec::new();
+        let failures = family::on_forks(&self.at, &self.options, |fork| {
+            let before = self.keyless_reader(fork)?;
+            let (Some(azs), health @ Health { backup: Some(_), .. }) = (before.inner.azs(), before.health_of_log())
+            else {
+                return Ok(());
+            };
+            self.await_backup(fork, clock::now())?;
+            locks.push(WriterLocks::take(azs, health.epoch, false, "")?.0);
+            lock_files::give_way(azs, health.epoch, 0)?;
+            match self.keyless_reader(fork)?.health_of_log().epoch {
+                epoch if epoch == health.epoch => Ok(()),
+                epoch => Err(OpenError::Outbid { epoch }.into()),
+            }
+        });
+        first_failure(failures).map(|()| locks)
     }
 
     /// Gives each fork the data key that the volume received in its change to `keys`.
@@ -160,6 +179,10 @@ impl ForksOf {
     fn keyless_reader(&self, fork: &Placement) -> Result<Reader, OpenError> {
         Ok(Reader { inner: open_without_parent(fork, &self.options.clone().caretaker(true))? })
     }
+}
+
+fn first_failure(failures: Vec<(String, ForkError)>) -> Result<(), KeyError> {
+    failures.into_iter().next().map_or(Ok(()), |(name, e)| Err(KeyError::Fork { name, why: e.to_string() }))
 }
 
 /// Whether a request's error would also occur on a retry.
@@ -249,8 +272,9 @@ impl Volume {
         self.handle.writer.keys.is_in_family().then(|| ForksOf::new(azs))
     }
 
-    /// Before a volume gets its first key, lets the backup catch up with it. No page is appended until the result is dropped.
-    pub(in crate::volume) fn pause_for_first_key(&self) -> Result<Option<PagePause<'_>>, KeyError> {
+    /// Before a volume gets its first key, lets the backup catch up with it. Until the result is dropped, no page is
+    /// appended to the volume or to the forks in the backup.
+    pub(in crate::volume) fn pause_for_first_key(&self) -> Result<Option<(PagePause<'_>, Vec<WriterLocks>)>, KeyError> {
         let writer = &self.handle.writer;
         if writer.key_store().list().is_some() || writer.geometry.is_fork {
             return Ok(None);
@@ -260,8 +284,8 @@ impl Volume {
         let Some(bucket) = writer.backup.note().map(|note| note.bucket).or_else(stored) else { return Ok(None) };
         let pause = writer.pause_until_shipped(self.backup_wait()).ok_or(KeyError::Unshipped { bucket })?;
         // A fork may have been opened or created during that wait.
-        self.named_forks().map_or(Ok(()), |forks| forks.prepare_rekey(None, Duration::ZERO))?;
-        Ok(Some(pause))
+        let locks = self.named_forks().map_or(Ok(Vec::new()), |forks| forks.lock_shipped())?;
+        Ok(Some((pause, locks)))
     }
 
     /// How long the volume's first key waits for the backup. Paused commits must not reach their own timeout meanwhile.
