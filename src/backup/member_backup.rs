@@ -89,6 +89,10 @@ pub fn ship(
     let shipped =
         ship_up_to(at.clone(), &Backup { is_brief, ..backup.clone() }, options, &is_done, Lsn::NONE, BTreeMap::new());
     drop(reporter);
+    if shipped.is_err() {
+        // The caller gets the error of the run. If this fails too, the next run to the former bucket has the same effect.
+        drop(return_to_former_bucket(&azs, backup));
+    }
     if shipped.is_ok() {
         // Clear `site_not_ready`, since nothing else would. Another running backup records it again.
         FindingsFile::default().set(&azs, None);
@@ -120,6 +124,22 @@ pub fn ship(
     let shipped = shipped?;
     ended?;
     Ok(shipped)
+}
+
+/// Gives the volume back the backup that `before` shows, if a failed run to another bucket has stored no state there. The
+/// volume retains log for only one bucket.
+fn return_to_former_bucket(before: &Azs, tried: &Backup) -> BackupResult<()> {
+    let is_tried = |note: &BackupNote| note.bucket == tried.bucket.name();
+    let Some(former) = before.backup.note.as_deref().filter(|note| !is_tried(note) && !note.shipped.is_none()) else {
+        return Ok(());
+    };
+    let now = backup_files::read_note(&before.paths);
+    let Some(failed) = now.filter(|note| is_tried(note) && note.shipped.is_none() && !note.is_fenced) else {
+        return Ok(());
+    };
+    let note = BackupNote { written_us: failed.written_us + 1, ..former.clone() };
+    backup_files::write(before, &note)?;
+    Ok(tell_writer(before, Some(&note)).map(drop)?)
 }
 
 fn shipped_by_writer(azs: &Azs) -> BackupError {
