@@ -81,6 +81,12 @@ pub(super) fn apply(
             path.to_argument().display()
         )));
     }
+    let former = health.backup.as_ref().filter(|backup| Some(backup.bucket.as_str()) != wanted.get(Setting::Backup));
+    // The backup to the former bucket runs until the new setting is stored, and would take the volume back.
+    if is_wanted && present.is_none() && named.contains(&Setting::Backup) && former.is_some() && health.holder.is_some()
+    {
+        return Err(CliError::new("the volume is in use and has another backup: first set `backup=URL` alone"));
+    }
     if !OF_MODE.iter().any(|setting| named.contains(setting)) || !is_wanted && health.synchronous.is_none() {
         return Ok(());
     }
