@@ -139,7 +139,11 @@ impl Volume {
     /// # Errors
     /// The same errors as [`Volume::open`], except that the lock is ignored.
     pub fn open_read_only(at: impl Into<Placement>, options: &Options) -> Result<Reader, OpenError> {
-        Ok(Reader { inner: engine::reader::open_for_program(&at.into(), options)? })
+        let at = at.into();
+        let opened = engine::reader::open_for_program(&at, options);
+        #[cfg(feature = "backup")]
+        let opened = opened.map_err(|error| sites::promotion::explain_loss(&at, error));
+        Ok(Reader { inner: opened? })
     }
 
     /// Lists the volume's branches, the current one first. There is more than one after older copies of some slots were put

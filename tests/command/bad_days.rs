@@ -138,9 +138,105 @@ fn a_standby_keeps_the_commits_that_an_adoption_cuts_off() {
     assert_eq!(value(&[&at("far")]), "shipped");
 }
 
+/// Damages all six copies of the record that has `text`.
+fn damage(volume: &str, text: &str) {
+    use std::os::unix::fs::FileExt;
+    let mut damaged = 0;
+    for file in common::bytes_below(Path::new(volume)).into_keys() {
+        for (offset, bytes) in common::data(&file).1 {
+            if let Some(n) = bytes.windows(text.len()).position(|found| found == text.as_bytes()) {
+                fs::File::options().write(true).open(&file).unwrap().write_all_at(b"?", offset + n as u64).unwrap();
+                damaged += 1;
+            }
+        }
+    }
+    assert_eq!(damaged, 6);
+}
+
+#[test]
+fn a_promotion_without_the_bucket_is_refused_if_only_the_bucket_has_older_log() {
+    for fork in [&[][..], &["--fork", "trial"]] {
+        let (_dir, url, at) = sites();
+        ok(&[&["put", &at("db"), "t", "k", "checkpointed"], fork].concat());
+        ok(&["backup", "run", &at("db"), &url, "--once"]);
+        ok(&["follow", &at("far"), "--from", &url, "--once"]);
+        damage(&at("far"), "checkpointed");
+        let why = if fork.is_empty() { "would drop the commits" } else { "could not be promoted: trial" };
+        let refused = run(&["promote", &at("far"), "--force"]);
+        assert!(refused.code != 0 && refused.err.contains(why), "{}", refused.err);
+        assert_eq!(value(&[&[&*at("far")], fork].concat()), "checkpointed");
+    }
+}
+
+#[test]
+fn a_standby_without_its_manifest_says_how_to_fetch_it() {
+    use std::os::unix::fs::FileExt;
+    let (_dir, url, at) = sites();
+    let log = ok(&["log", &at("far")]);
+    let manifest = log.lines().rfind(|line| line.contains(" manifest")).unwrap().split_whitespace().next().unwrap();
+    let is_own_log = |file: &PathBuf| file.ends_with("seg-00000000") && !text(file).contains("trial");
+    for file in common::bytes_below(Path::new(&at("far"))).into_keys().filter(is_own_log) {
+        let file = fs::File::options().write(true).open(&file).unwrap();
+        file.write_all_at(b"????", manifest.parse::<u64>().unwrap() + 100).unwrap();
+    }
+    refuses(&["promote", &at("far")], &[&format!("`quorate follow VOLUME --from {url} --once`")]);
+    ok(&["follow", &at("far"), "--from", &url, "--once"]);
+    ok(&["promote", &at("far")]);
+    assert_eq!(value(&[&at("far")]), "shipped");
+}
+
+#[test]
+#[cfg(feature = "encrypt")]
+fn a_failed_run_to_another_bucket_leaves_the_backup_as_it_was() {
+    let (_dir, url, at) = sites();
+    let (db, key) = (at("db"), at("key"));
+    ok(&["key", "new", &key]);
+    ok(&["key", "set", &db, &key]);
+    refuses(&["backup", "run", &db, &format!("file://{}", at("second")), "--once", "--key", &key], &["not encrypted"]);
+    let options = quorate::Options::default().keys(quorate::Keys::file(&key));
+    let backup = quorate::Volume::open_read_only(&db, &options).unwrap().health().backup.unwrap();
+    assert_eq!(backup.bucket, url);
+    ok(&["backup", "run", &db, &url, "--once", "--key", &key]);
+}
+
+#[test]
+#[cfg(feature = "encrypt")]
+fn no_fork_in_the_backup_opens_while_its_parent_gets_the_first_key() {
+    use quorate::{KeyFault, KeyProvider, KeyUse, Keys, OpenError, Placement, Secret, Volume};
+    /// Tries to open the fork when it is first asked to wrap a data key.
+    struct Intruder(Placement, std::sync::OnceLock<Result<(), OpenError>>);
+    impl KeyProvider for Intruder {
+        fn id(&self) -> String {
+            "intruder".into()
+        }
+        fn wrap(&self, _: &KeyUse, key: &[u8; 32]) -> Result<Vec<u8>, KeyFault> {
+            self.1.get_or_init(|| Volume::open(self.0.clone(), &Default::default()).map(drop));
+            Ok(key.to_vec())
+        }
+        fn unwrap(&self, _: &KeyUse, wrapped: &[u8]) -> Result<Secret, KeyFault> {
+            Ok(Secret::new(&wrapped.try_into().unwrap()))
+        }
+    }
+    let (_dir, url, at) = sites();
+    let volume = Volume::open(at("db"), &Default::default()).unwrap();
+    ok(&["backup", "run", &at("db"), &url, "--once"]);
+    let intruder = std::sync::Arc::new(Intruder(Placement::from(at("db")).fork("trial").unwrap(), Default::default()));
+    volume.rekey(Keys::provider(intruder.clone())).unwrap();
+    assert!(matches!(intruder.1.get(), Some(Err(OpenError::Locked { .. }))), "{:?}", intruder.1);
+}
+
+#[test]
+fn a_volume_in_use_changes_its_bucket_before_its_commit_mode() {
+    let (_dir, _url, at) = sites();
+    let _writer = quorate::Volume::open(at("db"), &Default::default()).unwrap();
+    let (db, second) = (at("db"), format!("backup=file://{}", at("second")));
+    refuses(&["settings", &db, &second, "backup-sync=on"], &["first set `backup=URL` alone"]);
+    ok(&["settings", &db, &second]);
+    ok(&["settings", &db, "backup-sync=on"]);
+}
+
 #[test]
 fn no_promotion_drops_the_commits_after_a_hole_in_the_standby_unasked() {
-    use std::os::unix::fs::FileExt;
     const TABLE: quorate::Table<&str, &str> = quorate::Table::new("t");
     let (_dir, url, at) = sites();
     let store = quorate::Store::open(at("db"), &Default::default()).unwrap();
@@ -149,16 +245,7 @@ fn no_promotion_drops_the_commits_after_a_hole_in_the_standby_unasked() {
     }
     ok(&["backup", "run", &at("db"), &url, "--once"]);
     ok(&["follow", &at("far"), "--from", &url, "--once"]);
-    let mut damaged = 0;
-    for file in common::bytes_below(Path::new(&at("far"))).into_keys() {
-        for (offset, bytes) in common::data(&file).1 {
-            if let Some(n) = bytes.windows(11).position(|found| found == b"in the hole") {
-                fs::File::options().write(true).open(&file).unwrap().write_all_at(b"?", offset + n as u64).unwrap();
-                damaged += 1;
-            }
-        }
-    }
-    assert_eq!(damaged, 6);
+    damage(&at("far"), "in the hole");
     refuses(&["verify", &at("far")], &["let `quorate follow` fetch it"]);
     refuses(&["promote", &at("far"), "--force"], &["would drop the commits", "--destroy"]);
     common::copy(Path::new(&at("far")), Path::new(&at("forced")));

@@ -158,12 +158,14 @@ pub fn recover<F: VolumeAccess>(fleet: &F) -> Result<Recovered, OpenError> {
 
 /// The commits that a standby has lost sight of: its log ends at a group that no slot has, and later groups remain. A write
 /// that was torn by a power cut looks the same as damage on all copies (I78).
-pub fn stranded_commits<F: Fleet>(fleet: &F, recovered: &Recovered) -> Option<Gap> {
+pub fn stranded_commits<F: Fleet>(fleet: &F, recovered: &Recovered) -> Result<Option<Gap>, OpenError> {
     let Recovered { survey, history, log_end, .. } = recovered;
-    survey.upstream().filter(|upstream| upstream.follows)?;
+    if !survey.upstream().is_some_and(|upstream| upstream.follows) {
+        return Ok(None);
+    }
     match Scanner::new(fleet, survey).scan_open_epoch(history, log_end.vcl, Lsn::NONE, &mut Vec::new()) {
-        Err(OpenError::Lost { lsn, known, .. }) => Some(Gap { from: lsn, to: known }),
-        _ => None,
+        Err(OpenError::Lost { lsn, known, .. }) => Ok(Some(Gap { from: lsn, to: known })),
+        scanned => scanned.map(|_| None),
     }
 }
 

@@ -65,9 +65,10 @@ pub fn verify<F: Fleet>(fleet: &F, recovered: &Recovered, settled: Lsn) -> Verif
             at = comparison.compare_group(*entry, at, &mut found);
         }
     }
-    if let Some(first) = stranded_commits(fleet, recovered) {
+    // The scan fails only for slots that cannot be read, and those are reported above.
+    if let Ok(Some(first)) = stranded_commits(fleet, recovered) {
         clock::sleep(RECHECK_DELAY);
-        let is_lasting = stranded_commits(fleet, recovered).is_some_and(|again| again.from == first.from);
+        let is_lasting = matches!(stranded_commits(fleet, recovered), Ok(Some(again)) if again.from == first.from);
         for slot in slots.iter().filter(|_| is_lasting) {
             let file = FileName::segment_of(first.from, recovered.survey.geometry.pg_size).0.to_string();
             let what = "no copy has this record, so the standby cannot read the commits after it".into();

@@ -4,6 +4,7 @@
 //! If a fork cannot be promoted, its parent is promoted anyway. The parent keeps the state that the fork started from.
 //! The fork's files and backup are kept too, so it can be promoted later.
 
+use crate::base::lsn::Lsn;
 use crate::base::states::HistoryBreak;
 use crate::bucket::Bucket;
 use crate::config::options::Options;
@@ -11,6 +12,7 @@ use crate::config::placement::Placement;
 use crate::engine::format::superblock::Superblock;
 use crate::engine::reader::open_without_parent;
 use crate::engine::recovery::recover::{recover, stranded_commits};
+use crate::engine::recovery::verify::each_record;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log;
 use crate::engine::shipping::commit_mode;
@@ -23,12 +25,13 @@ use crate::engine::slot::placement::az_paths;
 use crate::engine::slot::side::{backup_files, left_out_files};
 use crate::engine::slot::workers::start;
 use crate::engine::writer::lifecycle::locking::OpenMode;
-use crate::error::{ErrorKind, OpenError};
+use crate::error::{ErrorKind, OpenError, ReadError};
+use crate::health::Health;
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::event::Action;
-use crate::health::{Gap, Health};
 use crate::volume::{Volume, shipping};
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use uuid::Uuid;
 
 pub fn open(at: &Placement, options: &Options, bucket: &str, kind: HistoryBreak) -> Result<Volume, OpenError> {
@@ -44,20 +47,58 @@ pub fn open(at: &Placement, options: &Options, bucket: &str, kind: HistoryBreak)
     Ok(volume)
 }
 
-/// Fails if the promotion would drop commits that have reached the standby. A switchover has fetched all commits.
-pub fn check_drops_nothing(standby: &VolumeDirs, options: &Options, kind: HistoryBreak) -> Result<(), OpenError> {
-    if options.destroys || kind == HistoryBreak::Switch {
+/// The state of the bucket during a promotion.
+#[derive(Clone, Copy)]
+pub enum BucketUse {
+    /// The standby has fetched the log up to this state, and can read lost log from the bucket.
+    Fetched(Lsn),
+    /// The promoted volume has only the standby's own copies.
+    None,
+}
+
+/// Fails if the promotion would drop commits that have reached the standby, or leave some of them unreadable.
+pub fn check_drops_nothing(standby: &VolumeDirs, options: &Options, bucket: BucketUse) -> Result<(), OpenError> {
+    if options.destroys {
         return Ok(());
     }
     let workers = start(&standby.azs(options)?, &options.clone().keys(None).caretaker(true))?;
-    // The open meets an error of the recovery again, and may be allowed to get around it.
-    let stranded = recover(&*workers).ok().and_then(|recovered| stranded_commits(&*workers, &recovered));
-    let Some(Gap { from, to }) = stranded else { return Ok(()) };
+    let recovered = recover(&*workers)?;
+    let end = recovered.log_end.end;
+    let mut lost = stranded_commits(&*workers, &recovered)?.map(|gap| gap.from);
+    match bucket {
+        BucketUse::Fetched(state) => lost = lost.or((end < state).then_some(end)),
+        BucketUse::None => {
+            let _ = each_record(&*workers, &recovered, Lsn::NONE, end, &mut |record| match record {
+                Err(ReadError::Lost { lsn, .. }) => {
+                    lost = Some(lsn);
+                    ControlFlow::Break(())
+                }
+                _ => ControlFlow::Continue(()),
+            });
+        }
+    }
+    let Some(lost) = lost else { return Ok(()) };
     let why = format!(
-        "no copy has the standby's log at LSN {from}, after a power cut or damage, so a promotion would drop the commits \
-         from there to LSN {to}: let `quorate follow` fetch them again, or add --destroy (`Options::destroy`)"
+        "no copy has the standby's log at LSN {lost}, so a promotion would drop the commits that depend on it: let \
+         `quorate follow` fetch it, into empty directories if it is damaged, or add --destroy (`Options::destroy`)"
     );
     Err(OpenError::of_kind(ErrorKind::Invalid, why))
+}
+
+/// Adds the way out if a standby cannot be opened because all copies of a record are lost.
+pub fn explain_loss(at: &Placement, error: OpenError) -> OpenError {
+    let (OpenError::Read(ReadError::Lost { lsn, .. }) | OpenError::Lost { lsn, .. }) = error else { return error };
+    let own = az_paths(at).ok().and_then(|paths| VolumeDirs::at(paths).superblock());
+    let Some(from) = own.filter(|own| !own.geometry.is_fork).and_then(|own| own.upstream).filter(|it| it.follows)
+    else {
+        return error;
+    };
+    let why = format!(
+        "the standby has no good copy of the record at LSN {lsn}: reconnect a missing disk, or fetch it again with \
+         `quorate follow VOLUME --from {} --once`",
+        from.url
+    );
+    OpenError::of_kind(error.kind(), why)
 }
 
 /// Makes the forks of a standby writable, except for the forks in `skipped`. A fork may never have reached this
@@ -67,6 +108,7 @@ pub fn open_forks(
     parent: &VolumeDirs,
     options: &Options,
     kind: HistoryBreak,
+    bucket: BucketUse,
     skipped: &BTreeSet<Uuid>,
 ) -> Result<(), OpenError> {
     let mut reader = open_without_parent(&parent.placement(), options)?;
@@ -84,7 +126,7 @@ pub fn open_forks(
         let is_usable = !own.unfinished && held.iter().any(|(id, _)| *id == own.geometry.log);
         // Ignore errors: the fork then stays a standby or is unreadable, and a condition reports either case.
         if is_usable {
-            drop(open_fork(&fork, own.is_standby(), options, kind, skipped));
+            drop(open_fork(&fork, own.is_standby(), options, kind, bucket, skipped));
         } else if own.is_standby() {
             drop(fork.delete(options));
         }
@@ -99,18 +141,19 @@ fn open_fork(
     is_standby: bool,
     options: &Options,
     kind: HistoryBreak,
+    bucket: BucketUse,
     skipped: &BTreeSet<Uuid>,
 ) -> Result<(), OpenError> {
     if !is_standby {
         // This fork is not a standby: it has stayed on this machine since the volume was last the primary. So to make
         // it writable, it is enough to remove the file that marks it as fenced.
         for inner in &fork.forks()? {
-            open_fork(inner, false, options, kind, skipped)?;
+            open_fork(inner, false, options, kind, bucket, skipped)?;
         }
         return backup_files::remove_fence(&fork.azs(options)?);
     }
-    check_drops_nothing(fork, options, kind)?;
-    open_forks(fork, options, kind, skipped)?;
+    check_drops_nothing(fork, options, bucket)?;
+    open_forks(fork, options, kind, bucket, skipped)?;
     let volume = open(&fork.placement(), options, "", kind)?;
     // An error of the close is ignored, because the open has already made the fork writable.
     drop(volume.close());
@@ -177,7 +220,8 @@ impl Volume {
             return invalid("no complete state of the fork has arrived: repair its backup, or reset or remove it");
         }
         let options = Options { upstream: options.upstream.clone(), ..options.of_fork() };
-        open_fork(&fork, true, &options, HistoryBreak::Promotion, &skipped)?;
+        let bucket = if alone { BucketUse::None } else { BucketUse::Fetched(Lsn::NONE) };
+        open_fork(&fork, true, &options, HistoryBreak::Promotion, bucket, &skipped)?;
         Ok(true)
     }
 }

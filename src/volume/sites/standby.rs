@@ -1,6 +1,6 @@
 //! The public handle of a volume that follows a bucket, and its thread.
 
-use super::promotion;
+use super::promotion::{self, BucketUse};
 use super::reports::{ReportedStandby, SiteContext};
 use crate::base::backoff::Backoff;
 use crate::base::clock;
@@ -214,8 +214,8 @@ impl Volume {
     /// and commits that the standby has not fetched are missing.
     ///
     /// # Errors
-    /// The errors of [`Volume::open`]. The volume must be a standby that is not following right now. If its log
-    /// has a hole on all copies, the commits after the hole are dropped only with [`Options::destroy`].
+    /// The errors of [`Volume::open`]. The volume must be a standby that is not following right now. Its whole
+    /// log is read first, and must have no hole on all copies. [`Options::destroy`] skips that check.
     pub fn promote_alone(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
         let at = at.into();
         let reader = Volume::open_read_only(at.clone(), options)?;
@@ -231,8 +231,8 @@ impl Volume {
         let root = reader.inner.azs().map(VolumeDirs::root);
         drop(reader);
         if let Some(root) = root {
-            promotion::check_drops_nothing(&root, options, HistoryBreak::Promotion)?;
-            promotion::open_forks(&root, options, HistoryBreak::Promotion, &[].into())?;
+            promotion::check_drops_nothing(&root, options, BucketUse::None)?;
+            promotion::open_forks(&root, options, HistoryBreak::Promotion, BucketUse::None, &[].into())?;
         }
         promotion::open(&at, options, &upstream.url, HistoryBreak::Promotion)
     }
@@ -351,8 +351,9 @@ impl Standby {
         // Commits to forks do not wait for the bucket, so only a switchover guarantees that forks lose nothing.
         let of_forks = if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion };
         let root = VolumeDirs::root(&following.mirror.azs);
-        promotion::check_drops_nothing(&root, &options, kind)?;
-        promotion::open_forks(&root, &options, of_forks, &skipped)?;
+        let fetched = owned.as_ref().map_or(Lsn::NONE, |owned| owned.shipped);
+        promotion::check_drops_nothing(&root, &options, BucketUse::Fetched(fetched))?;
+        promotion::open_forks(&root, &options, of_forks, BucketUse::Fetched(Lsn::NONE), &skipped)?;
         // Record the promotion as a `HistoryBreak`, which tells programs that the contents may differ from what they
         // last saw. Do so before opening the volume, because the open may make the volume a primary and then fail. The
         // promotion is valid even if recording fails.
