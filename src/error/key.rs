@@ -30,7 +30,7 @@ pub enum KeyError {
     },
     /// Keys were given, but the volume is not encrypted. Another volume may have been put in its place.
     #[error(
-        "a key was given, but the volume is not encrypted: check its path, or open it without a key and encrypt it (`quorate key set`)"
+        "a key was given, but the volume or backup is not encrypted: check its path, or omit the key; `quorate key set` encrypts a volume"
     )]
     NotSealed,
     /// The volume's list of keys was changed by something that does not have the data key.
@@ -47,7 +47,7 @@ pub enum KeyError {
     /// The volume was to get its first key, but its backup has not uploaded all commits in time.
     #[error(
         "the key was not set, because {bucket} lacks the newest commits, which could not be uploaded unencrypted \
-         afterwards: run `quorate backup run` first, with an --rpo of at most 10s if the volume is in use, or end the \
+         afterwards: let `quorate backup run` catch up first, with an --rpo of at most 10s if the volume is in use, or end the \
          backup with `quorate backup stop`"
     )]
     Unshipped {

@@ -162,7 +162,7 @@ table! {
     IndexesOutdated, "indexes_outdated", Critical, "indexes of the database may be outdated, and could not be rebuilt",
         "remove the cause, such as duplicate rows, and restart the server, which tries again";
     SiteNotReady, "site_not_ready", Warning, "another site is silent, cannot serve or could not take over, or failover is paused",
-        "check that site, or run `quorate forget VOLUME --site NAME` if it is gone for good; after maintenance, run `quorate settings VOLUME failover=on`";
+        "check that site and the bucket, or run `quorate forget VOLUME --site NAME` if the site is gone for good; after maintenance, run `quorate settings VOLUME failover=on`";
     CheckIncomplete, "check_incomplete", Warning, "the check could not examine everything, so it may have missed a problem",
         "give the check the volume's key and access to its bucket";
     BackupGap, "backup_gap", Warning, "log was freed before it was shipped, so some past states cannot be restored",

@@ -172,23 +172,22 @@ impl Claimant<'_> {
     fn replaced_at(&self, lineage: &Lineage) -> BackupResult<Option<Lsn>> {
         let own = self.own.geometry().volume;
         let claimant = |term| ownership::read_claim(self.calls, term).map(|claim| claim.map(|claim| claim.volume));
-        if lineage.promoted == 0 {
+        let has_replaced = || ownership::has_replaced(self.calls, lineage, own);
+        // Without a term, the volume's backup note is gone, or belongs to another bucket.
+        if lineage.promoted == 0 || self.term == 0 && !has_replaced()? {
             return Ok(None);
-        } else if self.term == 0 {
-            // The volume's backup note is gone, or belongs to another bucket.
-            return Ok(ownership::has_replaced(self.calls, lineage, own)?.then_some(self.shipped));
         }
-        let is_replaced = gate::is_replaced(lineage, own, self.term);
-        if claimant(self.term)? == Some(own) {
+        let is_replaced = self.term == 0 || gate::is_replaced(lineage, own, self.term);
+        if self.term != 0 && claimant(self.term)? == Some(own) {
             return Ok(is_replaced.then_some(self.shipped));
         }
-        // The bucket lacks this volume's last term, so it is an older copy. A standby that had not seen that term may
+        // If the bucket lacks this volume's last term, it is an older copy. A standby that had not seen that term may
         // have been promoted under a lower number. If this volume has all of its log, that promotion is long past.
         let log = RemoteLog::of(self.calls, lineage.clone())?;
         let is_replaced = is_replaced
             || !matches!(self.overlap(&log)?, Overlap::Whole { .. })
                 && claimant(lineage.promoted)? == Some(lineage.geometry.volume)
-                && ownership::has_replaced(self.calls, lineage, own)?;
+                && has_replaced()?;
         if !is_replaced {
             return Ok(None);
         }

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 fn refusal(e: ClusterError) -> ClusterError {
     ClusterError::new(format!(
-        "the rehearsal on a temporary fork failed, so nothing has changed: {e}. Fix that and try again, or accept the outcome with --no-rehearsal"
+        "the rehearsal on a temporary fork failed, so nothing has changed: {e}. Fix that and try again, or, if you accept that the real step does the same, add --no-rehearsal"
     ))
 }
 
