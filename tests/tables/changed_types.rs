@@ -234,14 +234,58 @@ fn an_untagged_enum_inside_a_buffered_part_may_only_grow_at_its_end() {
         Tree<T>: "value.id::u8";
         Either<T>: "value.#1::u8";
         Either<Option<Vec<Item<T>>>>: "value.#1.0.#2::u8";
-        Either<Outer<T>>: "value.#1.#1.#0::u8";
+        Either<Result<bool, BTreeMap<String, T>>>: "value.#1.#1.1::u8";
         Either<Tagged<T>>: "value.#1.#0::u8";
         Either<Content<T>>: "value.#1.#1::u8";
         Call<T>: "value.#0::u8";
         Keyed<T>: "value.#1::u8";
-        Paired<T>: "value.#1.2::u8";
+        Paired<T>: "value.c.2::u8";
         Tagged<(bool, T)>: "value.#0.1::u8";
     }
+}
+
+#[test]
+fn a_value_does_not_pass_to_a_fallback_variant_or_lose_a_field_that_has_moved() {
+    types! {
+        enum Role { Admin, User, #[serde(untagged)] Other(String) }
+        enum Renamed { Root, User, #[serde(untagged)] Other(String) }
+        enum Aliased { #[serde(alias = "Admin")] Root, User, Guest, #[serde(untagged)] Other(String) }
+        #[serde(tag = "t")] enum Event { Start, Stop, #[serde(untagged)] Other(serde_json::Value) }
+        #[serde(tag = "t")] enum Shorter { Start, #[serde(untagged)] Other(serde_json::Value) }
+        struct Flat { a: u8, port: Option<u16> }
+        #[derive(Default)] struct Net { port: Option<u16> }
+        struct Nested { a: u8, #[serde(default)] net: Net }
+    }
+    let store = Store::temporary().unwrap();
+    assert_eq!(change::<Json<Role>, Json<Renamed>>(&store), "value::Admin");
+    assert_eq!(change::<Json<Role>, Json<Aliased>>(&store), OK);
+    assert_eq!(change::<Json<Event>, Json<Shorter>>(&store), "value::Stop");
+    assert_eq!(change::<Json<Flat>, Json<Nested>>(&store), "value.port");
+    assert_eq!(change::<Json<Nested>, Json<Flat>>(&store), "value.net");
+}
+
+#[test]
+fn a_type_that_accepts_everything_is_read_only_a_few_times_for_its_shape() {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    static READS: AtomicUsize = AtomicUsize::new(0);
+    #[derive(Serialize)]
+    #[serde(transparent)]
+    struct Counted<T>(T);
+    impl<'de, T: Deserialize<'de>> Deserialize<'de> for Counted<T> {
+        fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            READS.fetch_add(1, Ordering::Relaxed);
+            T::deserialize(from).map(Counted)
+        }
+    }
+    types! {
+        #[serde(untagged)] enum Tree { B(bool), N(i64), S(String), L(Vec<Tree>), M(BTreeMap<String, Tree>) }
+        #[serde(tag = "t")] enum Tagged { A { data: serde_json::Value }, B }
+        struct Extra { nick: Option<String>, #[serde(flatten)] rest: BTreeMap<String, serde_json::Value> }
+        #[serde(untagged)] enum Call { One { id: Tree, params: serde_json::Value }, Batch(Vec<Call>) }
+    }
+    type All = Json<Counted<(Tree, Tagged, Extra, Call)>>;
+    assert_eq!(change::<All, All>(&Store::temporary().unwrap()), OK);
+    assert!(READS.load(Ordering::Relaxed) < 20_000, "{READS:?}");
 }
 
 /// Stores `json` as an `Old`, and reads it as a `New`. Returns the value, or the error of opening or of reading.
@@ -275,6 +319,7 @@ fn a_read_refuses_to_lose_what_no_shape_shows() {
         enum OpenAliased { A, #[serde(alias = "B")] C, #[serde(other)] Unknown }
         #[serde(untagged)] enum Ordered { Long(Old), Short(Fewer) }
         #[serde(untagged)] enum Reordered { Short(Fewer), Long(Old) }
+        #[serde(untagged)] enum Pair<T> { Long { n: u8, extra: T }, Short { n: u8 } }
     }
     const OLD: &str = r#"{"a":1,"b":"x"}"#;
     let around = |text: &str| text.replace('_', OLD);
@@ -294,6 +339,8 @@ fn a_read_refuses_to_lose_what_no_shape_shows() {
         (reread::<Named, Renamed>(r#"{"t":"B"}"#), "no variant \"B\" for `value.t`"),
         (reread::<Untagged<Vec<Two>>, Untagged<Vec<Open>>>(r#"["A","B"]"#), "no variant \"B\" for `value.1`"),
         (reread::<Untagged<(u32, String)>, Untagged<Old>>(r#"[1,"x"]"#), "stored as a tuple"),
+        (reread::<Untagged<Vec<u8>>, Untagged<std::collections::BTreeSet<u8>>>("[3,1,1]"), "drop elements of `value`"),
+        (reread::<Pair<u8>, Pair<Option<u8>>>(r#"{"n":1}"#), "does not need `extra`"),
         (reread::<Untagged<u64>, Untagged<f64>>("9007199254740993"), "round `value`"),
         (reread::<Untagged<f64>, Untagged<f32>>("0.123456789012"), "round `value`"),
     ] {

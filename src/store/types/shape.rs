@@ -7,6 +7,8 @@ use std::collections::{HashSet, VecDeque};
 /// The most text that the shapes of one table may take. Beyond it the oldest are forgotten.
 const TEXT_MAX: usize = 1 << 20;
 
+const LACKED: &str = "is a variant that the type lacks";
+
 /// The kind of a type that does not tell what it accepts.
 pub(crate) const ANY: &str = "any";
 /// The kind of an `untagged` enum. Its parts are named by what each variant expects.
@@ -59,7 +61,7 @@ impl ShapeExample {
     }
 }
 
-/// An `untagged` enum inside a part that does not list its fields.
+/// An enum with `untagged` variants, at or inside a part that does not list its fields.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ProbedEnum {
     /// The path to it, with numbers for the fields whose names are unknown.
@@ -70,6 +72,8 @@ pub(crate) struct ProbedEnum {
     pub name: String,
     /// The expectation of each variant.
     pub variants: Vec<String>,
+    /// The names of the tagged variants that are tried at the same place.
+    pub tags: Vec<String>,
 }
 
 /// Why stored values would not read as they were meant.
@@ -97,7 +101,7 @@ type Texts = Vec<String>;
 type ShapeFields = (
     Vec<(String, Vec<(Texts, usize)>)>,
     Vec<(Json, Texts, Vec<(String, Texts)>)>,
-    Vec<(String, String, String, Texts)>,
+    Vec<(String, String, String, Texts, Texts)>,
 );
 
 impl ShapeVersions {
@@ -109,8 +113,13 @@ impl ShapeVersions {
             let nodes: Vec<_> = nodes.into_iter().map(node).collect();
             let examples =
                 examples.into_iter().map(|(json, fields, untagged)| ShapeExample { json, fields, untagged }).collect();
-            let probed =
-                probed.into_iter().map(|(field, probe, name, variants)| ProbedEnum { field, probe, name, variants });
+            let probed = probed.into_iter().map(|(field, probe, name, variants, tags)| ProbedEnum {
+                field,
+                probe,
+                name,
+                variants,
+                tags,
+            });
             let is_closed = nodes.iter().flat_map(|node| &node.parts).all(|part| part.node < nodes.len());
             (is_closed && !nodes.is_empty()).then_some(Shape {
                 nodes,
@@ -132,7 +141,8 @@ impl ShapeVersions {
             let examples = Vec::from_iter(
                 shape.examples.iter().map(|example| (&example.json, &example.fields, &example.untagged)),
             );
-            let probed = Vec::from_iter(shape.probed.iter().map(|e| (&e.field, &e.probe, &e.name, &e.variants)));
+            let probed =
+                Vec::from_iter(shape.probed.iter().map(|e| (&e.field, &e.probe, &e.name, &e.variants, &e.tags)));
             serde_json::json!([nodes, examples, probed])
         };
         let mut text = String::new();
@@ -233,10 +243,15 @@ impl ShapePair<'_> {
             let field = old.path_of(n, field);
             let Some((_, same)) = new.part_named_like(part) else {
                 if old.kind != "struct" {
-                    return Err(ShapeChange { field, change: "is a variant that the type lacks".into() });
+                    return Err(ShapeChange { field, change: LACKED.into() });
                 }
                 let (plain, from) = (ShapePair { finds_renames: false, ..self }, self.old.without_option(part.node));
-                let could_read = |other: &&&ShapePart| plain.check(from, self.new.without_option(other.node)).is_ok();
+                let could_read = |other: &&&ShapePart| {
+                    let to = self.new.without_option(other.node);
+                    // A field may also move into a new struct, or out of a former one.
+                    let has = |node: &ShapeNode, field| node.kind == "struct" && node.part_named_like(field).is_some();
+                    plain.check(from, to).is_ok() || has(&self.new.nodes[to], part) || has(&self.old.nodes[from], other)
+                };
                 match added.iter().filter(|_| self.finds_renames).find(could_read) {
                     Some(other) => return Err(ShapeChange::renamed(field, &other.names.join("|"))),
                     None => continue,
@@ -322,7 +337,11 @@ impl Shape {
     #[cfg(feature = "serde")]
     pub fn check_probed(&self, old: &Shape) -> Result<(), ShapeChange> {
         old.probed.iter().try_for_each(|was| {
-            let check = |now: &ProbedEnum| check_untagged(&was.variants, &now.variants, &was.field);
+            let check = |now: &ProbedEnum| match was.tags.iter().find(|tag| !now.tags.contains(tag)) {
+                // An untagged variant could take its values.
+                Some(tag) => Err(ShapeChange { field: format!("{}::{tag}", was.field), change: LACKED.into() }),
+                None => check_untagged(&was.variants, &now.variants, &was.field),
+            };
             let is_replacement = |now: &ProbedEnum| old.probed.iter().all(|known| known.name != now.name);
             let mut in_place = self.probed.iter().filter(|now| (&now.field, &now.probe) == (&was.field, &was.probe));
             let moved = self.probed.iter().filter(|now| now.name == was.name);

@@ -64,7 +64,7 @@ struct ValueComparison<'a> {
     parts: &'a OpaqueParts,
     /// The whole stored value.
     root: &'a Json,
-    /// The names that were tested, a field's with the number of fields in its object. The elements of a list repeat them.
+    /// The names that were tested, a field's with a number for the size of its object. The elements of a list repeat them.
     probed: HashSet<(&'a str, usize)>,
 }
 
@@ -96,7 +96,17 @@ impl<'a> ValueComparison<'a> {
                         self.compare(part, value, added.swap_remove(n).1, &at)?;
                     }
                 }
-                Ok(())
+                match added.first().filter(|(name, _)| node.is_none() && self.fits_later_variant(stored, name, at)) {
+                    Some((name, _)) => Err(format!(
+                        "`{}` would read as an earlier `untagged` variant, because that does not need `{name}`: make \
+                         that field required",
+                        path_of(at)
+                    )),
+                    None => Ok(()),
+                }
+            }
+            (Json::Array(stored), Json::Array(now)) if node.is_none() && now.len() < stored.len() => {
+                Err(format!("it would drop elements of `{}`, as a set does: use the former type", path_of(at)))
             }
             (Json::Array(stored), Json::Array(now)) => {
                 // A hash set is written in another order each time, so elements that are unchanged may have moved.
@@ -128,6 +138,19 @@ impl<'a> ValueComparison<'a> {
     fn is_lost(&mut self, object: &Map<String, Json>, name: &'a str, at: &str) -> bool {
         let is_settled = object[name].is_null() || self.parts.removed.contains(name);
         !is_settled && self.makes_no_difference((name, object.len()), at, nonsense())
+    }
+
+    /// Whether a stored object is read back exactly, once nonsense in the field `added` rules out the variant that has it.
+    fn fits_later_variant(&mut self, stored: &'a Map<String, Json>, added: &str, at: &str) -> bool {
+        let key = (stored.keys().next().map_or("", String::as_str), usize::MAX - stored.len());
+        if self.probed.len() == PROBES_MAX || !self.probed.insert(key) {
+            return false;
+        }
+        let mut altered = self.root.clone();
+        if let Some(Json::Object(object)) = altered.pointer_mut(at) {
+            object.insert(added.into(), nonsense());
+        }
+        (self.parts.reread)(&altered).is_some_and(|json| json.pointer(at).and_then(Json::as_object) == Some(stored))
     }
 
     /// Whether the value reads the same with `other` at `at`. False if a probe with this `key` was made before.

@@ -150,13 +150,22 @@ struct Tracer<T> {
     /// The nodes whose parts are not known yet, and a path to each.
     pending: VecDeque<(usize, AskedType, Vec<PathStep>)>,
     parts_left: usize,
+    probes_left: usize,
     of: PhantomData<T>,
 }
 
 impl<T: Serialize + DeserializeOwned> Tracer<T> {
     fn trace(is_json: bool, finds_required: bool) -> Result<Shape, ShapeChange> {
         let (shape, known, pending, of) = Default::default();
-        let mut tracer = Tracer::<T> { walks: Walks::new(is_json), shape, known, pending, parts_left: PARTS_MAX, of };
+        let mut tracer = Tracer::<T> {
+            walks: Walks::new(is_json),
+            shape,
+            known,
+            pending,
+            parts_left: PARTS_MAX,
+            probes_left: probes::READS_MAX,
+            of,
+        };
         let root = ShapePart { names: Vec::new(), node: 1, is_required: false };
         tracer
             .shape
@@ -292,9 +301,9 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
     fn add_examples(&mut self, node: usize, asked: AskedType, path: &[PathStep]) -> Vec<ShapePart> {
         let whole = self.add_examples_of_content(path).unwrap_or(path);
         let field = self.field(whole);
-        self.shape
-            .probed
-            .extend(probes::find(&field, |input| drop(self.walks.walk::<T>(whole, WalkGoal::Pass(input)))));
+        self.shape.probed.extend(probes::find(&field, &mut self.probes_left, |input| {
+            drop(self.walks.walk::<T>(whole, WalkGoal::Pass(input)))
+        }));
         self.add_example(path);
         let first = self.walks.guesses.get_mut().get(asked.visitor).and_then(|guess| guess.fields.first());
         let (tag, variants) = first.map_or(("", &[][..]), |(tag, guess)| (*tag, guess.variants));
