@@ -28,9 +28,11 @@ fn changes_are_made_all_or_none_beside_a_writer() {
     fails(&["settings", at, "prot=1"], 2, &["no setting \"prot\"", "protection"]);
     fails(&["settings", at, "reader-port=5433"], 2, &["would both be 5433"]);
     fails(&["settings", at, "port"], 2, &["NAME=VALUE"]);
+    fails(&["settings", at, "user=no-such-user"], 2, &["does not exist here"]);
+    fails(&["settings", at, "tls-cert=/no/such.pem"], 2, &["does not exist here"]);
     ok(&["settings", at, "sleep-after="]);
     assert_eq!([value(at, "port"), value(at, "sleep_after")], ["5433".into(), Value::Null]);
-    let changes = ["readers=2", "engine=mysql", "listen=::1", "user=me", "reader-port=7"];
+    let changes = ["readers=2", "engine=mysql", "listen=::1", "user=nobody", "reader-port=7"];
     let children = changes.map(|change| Child::spawn(command(&["settings", at, change]).stdout(Stdio::null())));
     children.into_iter().for_each(|mut child| assert!(child.wait().success()));
     let all = json(&ok(&["settings", at, "--json"]));

@@ -126,6 +126,10 @@ fn check(ctx: &Context, settings: &Settings, changed: &[Setting]) -> Result<(), 
     if let Some(port) = settings.get(Setting::Port).filter(|port| settings.get(Setting::ReaderPort) == Some(*port)) {
         return Err(CliError::usage(format!("port and reader-port would both be {port}: choose different ports")));
     }
+    let mut values = changed.iter().filter_map(|setting| Some((*setting, settings.get(*setting)?)));
+    if let Some((setting, text)) = values.find(|(it, text)| !inherited::is_on_this_machine(*it, text)) {
+        return Err(CliError::usage(format!("{}={text}: it does not exist here, or cannot be read", setting.name())));
+    }
     #[cfg(feature = "mount")]
     if changed.contains(&Setting::ServerOptions)
         && let Some(engine) = settings.engine()

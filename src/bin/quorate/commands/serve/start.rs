@@ -1,6 +1,7 @@
 //! The beginning and the end of `serve`. All that can be wrong with the command line is found before the process joins the
 //! volume, so a standby that has started can take over.
 
+mod access;
 mod cluster_owner;
 mod not_primary;
 pub mod plan;
@@ -15,28 +16,25 @@ mod status;
 pub mod unserved;
 
 use super::ServeArguments;
+use super::endpoint_arguments::EndpointArguments;
 use crate::cli_error::CliError;
-use crate::cluster::config::{ClientAccess, ClusterConfig, EndpointAccess, ServerChoice};
+use crate::cluster::config::{ClusterConfig, ServerChoice};
 use crate::cluster::control::MARK;
 use crate::cluster::driver::{ChangeStage, ClusterDriver, DriverEnd, DriverMessage, PendingChange};
-use crate::cluster::endpoint::{BoundEndpoints, EndpointConfig};
 use crate::cluster::error::ClusterError;
 use crate::cluster::login::password::Password;
 use crate::cluster::login::server_logins::Logins;
-use crate::cluster::report::SocketPaths;
-use crate::cluster::server::account::Account;
-use crate::cluster::server::launch::ServerRole;
 use crate::cluster::server::private;
 use crate::cluster::server::programs::Programs;
 use crate::cluster::{candidate, role, spawn, systemd};
-use crate::commands::settings::history_notes::NotesInSettings;
 use crate::commands::settings::{self, Setting, Settings};
 use crate::context::{Context, note, warn};
 use crate::input::misnamed;
 use crate::signals::stop_signals;
+use access::ServerAccess;
 use cluster_owner::{KnownSettings, ServeOwner};
 use crossbeam_channel::{Receiver, Sender};
-use not_primary::StandbySite;
+use not_primary::{StandbyEnd, StandbySite};
 use quorate::backup::Site;
 use quorate::side_files::Secrets;
 use quorate::{ConditionKind, Event, Member, MemberInfo, Volume};
@@ -123,17 +121,23 @@ struct ServeProcess {
     from: Option<String>,
     /// The settings from which `config` was made.
     configured: Settings,
+    endpoints: EndpointArguments,
     silent_after: Duration,
 }
 
 impl ServeProcess {
     fn take_roles(&mut self, mut member: Option<Member>, mut site: Option<Site>) -> Result<(), CliError> {
-        while let Some(member) = member.take().map_or_else(|| self.stand_by(site.take()), |member| Ok(Some(member)))? {
-            if !self.run_as_primary(member)? || is_stopped(&self.inbox) {
-                break;
+        loop {
+            match member.take().map_or_else(|| self.stand_by(site.take()), |it| Ok(StandbyEnd::Primary(it)))? {
+                StandbyEnd::Primary(member) => {
+                    if !self.run_as_primary(member)? || is_stopped(&self.inbox) {
+                        return Ok(());
+                    }
+                }
+                StandbyEnd::Outdated(config, settings) => (self.config, self.configured) = (config, settings),
+                StandbyEnd::Stopped => return Ok(()),
             }
         }
-        Ok(())
     }
 
     fn join(&self) -> Result<Member, CliError> {
@@ -172,18 +176,21 @@ impl ServeProcess {
         self.join().map(Some)
     }
 
-    /// Does the same once this site is the primary. None if the process is stopped first.
-    fn stand_by(&self, site: Option<Site>) -> Result<Option<Member>, CliError> {
+    /// Does the same once this site is the primary.
+    fn stand_by(&self, site: Option<Site>) -> Result<StandbyEnd, CliError> {
         if !self.ports.passed.is_empty() {
             if let Some(why) = site_role::why_not_primary(&settings::health(&self.owner.ctx, &self.owner.path)?) {
                 return Err(CliError::usage(format!("stop the socket unit while this site is not the primary: {why}")));
             }
-            return self.ports.open(&self.volume).and_then(|()| self.join()).map(Some);
+            return self.ports.open(&self.volume).and_then(|()| self.join()).map(StandbyEnd::Primary);
         }
-        let member = StandbySite::new(self)?.wait_until_primary(site);
+        let end = StandbySite::new(self)?.wait_until_primary(site);
         crate::cluster::rehearsal::cancel();
-        let member = member.filter(|_| !is_stopped(&self.inbox));
-        member.map(|member| self.ports.open(&self.volume).map(|()| member)).transpose()
+        match end {
+            _ if is_stopped(&self.inbox) => Ok(StandbyEnd::Stopped),
+            StandbyEnd::Primary(_) => self.ports.open(&self.volume).map(|()| end),
+            _ => Ok(end),
+        }
     }
 
     /// Returns whether the process goes on in another role. During a reset new clients wait in the backlog of the sockets.
@@ -296,12 +303,8 @@ fn configure(
     let installed = |choice: ServerChoice| Programs::installed(kind, choice.bindir.as_deref());
     let fallback = stored.proven_choice().filter(|_| arguments.bindir.is_none());
     installed(settings.server_choice()).or_else(|e| fallback.and_then(|choice| installed(choice).ok()).ok_or(e))?;
-    let account = Account::choose(settings.get(Setting::User), kind.user)?.with_variables(settings.variables());
-    let endpoint_config = EndpointConfig::new(&plan::endpoint_options(settings, &arguments.endpoints)?, engine)?;
+    let access = ServerAccess::new(kind, settings, &arguments.endpoints)?;
     private::check_options(engine, &arguments.options)?;
-    let isolation = endpoint_config.isolation.clone();
-    let allows_network = settings.is_on(Setting::AllowNetwork);
-    let notes = Box::new(NotesInSettings { ctx: ctx.clone(), path: path.clone() });
     let password = arguments.access.password_file.as_deref().map(Password::read).transpose()?;
     let logins = Logins::new(password, secrets.clone(), engine)?;
 
@@ -325,25 +328,6 @@ fn configure(
         listeners: Arc::default(),
         shared: Default::default(),
     };
-    let starter = BoundEndpoints {
-        config: endpoint_config,
-        listeners: ports.listeners.clone(),
-        addresses: [writer].into_iter().chain(reader).map(|address| address.ip()).collect(),
-        account: account.clone(),
-        logins: logins.clone(),
-    };
-    let access = EndpointAccess {
-        writer,
-        reader,
-        sockets: SocketPaths {
-            writer: ports.writer.path(),
-            reader: ports.reader.as_ref().and_then(EndpointPlace::path),
-        },
-        hold_timeout: starter.config.hold_timeout,
-        starter: Box::new(starter),
-        logins: logins.clone(),
-        fork_options: ctx.options.clone(),
-    };
     let configured = settings.clone();
     let settings = Arc::new(KnownSettings { stored: stored.clone(), chosen: settings.clone(), is_new: true }.into());
     let given = ServerChoice { bindir: arguments.bindir.clone().map(Into::into), options: arguments.options.clone() };
@@ -359,17 +343,7 @@ fn configure(
         site_list: Arc::default(),
         secrets,
     };
-    let config = ClusterConfig {
-        kind,
-        account,
-        role: ServerRole::Own,
-        isolation,
-        locale,
-        allows_network,
-        notes,
-        access: ClientAccess::Endpoints(Box::new(access)),
-        owner: Box::new(owner.clone()),
-    };
+    let config = access.config(&owner, &ports, &logins, locale);
     let from = arguments.from.clone();
     Ok(ServeProcess {
         config: Arc::new(config),
@@ -381,6 +355,7 @@ fn configure(
         inbox,
         from,
         configured,
+        endpoints: arguments.endpoints.clone(),
         silent_after: arguments.silent_after,
     })
 }

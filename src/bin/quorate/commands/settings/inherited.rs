@@ -6,6 +6,7 @@ use crate::context::{Context, note, warn};
 use crate::input::volume_path::VolumePath;
 use crate::server_files::{self, RECORD};
 use quorate::ReadTxn;
+use std::process::Command;
 
 /// These describe the one database and its backup, so no site can have other values.
 pub const SHARED: [Setting; 7] = [
@@ -99,12 +100,17 @@ impl Settings {
 }
 
 fn fits_this_machine(setting: Setting, text: &str) -> bool {
+    // Without the setting, the OS user comes from the state's record.
+    let is_possible = setting != Setting::User || !text.is_empty() && rustix::process::geteuid().is_root();
+    is_possible && is_on_this_machine(setting, text)
+}
+
+/// Whether the OS user or the file that a setting names exists here.
+pub(super) fn is_on_this_machine(setting: Setting, text: &str) -> bool {
     match setting {
-        // Without the setting, the OS user comes from the state's record.
-        Setting::User => !text.is_empty() && rustix::process::geteuid().is_root(),
-        Setting::TlsCert | Setting::TlsKey => {
-            text.is_empty() || rustix::fs::access(text, rustix::fs::Access::READ_OK).is_ok()
-        }
+        _ if text.is_empty() => true,
+        Setting::User => Command::new("id").args(["-u", "--", text]).output().is_ok_and(|id| id.status.success()),
+        Setting::TlsCert | Setting::TlsKey => rustix::fs::access(text, rustix::fs::Access::READ_OK).is_ok(),
         _ => true,
     }
 }

@@ -7,7 +7,7 @@ use super::services::Services;
 use super::{ServeProcess, plan, site_role};
 use crate::cli_error::CliError;
 use crate::cluster::candidate::{Readiness, StandbyCheck};
-use crate::cluster::config::ClusterOwner;
+use crate::cluster::config::{ClusterConfig, ClusterOwner};
 use crate::cluster::control::{ControlSocket, NO_EPOCH};
 use crate::cluster::driver::{DriverMessage, reporting};
 use crate::cluster::login::setup::DONE;
@@ -35,8 +35,13 @@ const PROGRAMS_PERIOD: Duration = Duration::from_secs(10);
 const CLOSING_MAX: Duration = Duration::from_secs(5);
 /// The keys of an encrypted volume arrive within this time. Until then the site counts as starting.
 const SECRETS_MAX: Duration = Duration::from_secs(20);
-/// Only a new process applies these settings. Until then the site remains ready with the former values, as a primary runs on.
-const NEED_RESTART: [Setting; 3] = [Setting::User, Setting::Env, Setting::TlsCert];
+
+pub enum StandbyEnd {
+    Primary(Member),
+    /// The site goes on with this configuration, which was made from these settings.
+    Outdated(Arc<ClusterConfig>, Settings),
+    Stopped,
+}
 
 pub struct StandbySite<'a> {
     process: &'a ServeProcess,
@@ -45,6 +50,7 @@ pub struct StandbySite<'a> {
     /// The primary's settings and this site's, as they were when the former were last taken over.
     adopted: Option<(Option<String>, Settings)>,
     is_stopped: bool,
+    newer_config: Option<(ClusterConfig, Settings)>,
     _running: (Services, SettingsWatch, Option<ControlSocket>),
 }
 
@@ -68,16 +74,20 @@ impl<'a> StandbySite<'a> {
             shown,
             adopted: None,
             is_stopped: false,
+            newer_config: None,
             _running: (services, owner.watch()?, control),
         })
     }
 
-    /// Joins the volume once a process of this site can write it. None if this one is stopped first.
-    pub fn wait_until_primary(mut self, mut site: Option<Site>) -> Option<Member> {
+    /// Joins the volume once a process of this site can write it.
+    pub fn wait_until_primary(mut self, mut site: Option<Site>) -> StandbyEnd {
         while !self.is_stopped {
+            if let Some((config, settings)) = self.newer_config.take() {
+                return StandbyEnd::Outdated(Arc::new(config), settings);
+            }
             match self.attempt(&mut site) {
                 Ok(None) => (),
-                Ok(member) => return member,
+                Ok(Some(member)) => return StandbyEnd::Primary(member),
                 Err(e) => {
                     // The site goes on following, so that the check and the other sites keep showing the cause.
                     if let Some(site) = &site {
@@ -91,7 +101,7 @@ impl<'a> StandbySite<'a> {
                 }
             }
         }
-        None
+        StandbyEnd::Stopped
     }
 
     fn attempt(&mut self, kept: &mut Option<Site>) -> Result<Option<Member>, CliError> {
@@ -148,7 +158,7 @@ impl<'a> StandbySite<'a> {
         Ok(Some(member))
     }
 
-    /// Returns when the volume is no longer a standby, or the process is stopped.
+    /// Returns when the volume is no longer a standby, the configuration is outdated, or the process is stopped.
     fn follow(&mut self, site: &Site, url: &str) -> Result<(), CliError> {
         let owner = &self.process.owner;
         let member = site.join(&owner.ctx.options)?;
@@ -163,6 +173,7 @@ impl<'a> StandbySite<'a> {
         let start_check = StandbyCheck::start(config.clone(), member.clone(), volume.clone())?;
         let mut port_error = ports.hold_closed(volume).err().map(|error| (error, Instant::now()));
         let mut socket_problem = None;
+        let mut unapplied = None;
         let mut reviewed = Instant::now();
         let mut checked = Instant::now();
         self.status.site.role = ServingRole::Standby;
@@ -184,6 +195,14 @@ impl<'a> StandbySite<'a> {
                 site.set_verdict(start_check.verdict(&member).unwrap_or_default());
                 let since = port_error.map_or_else(Instant::now, |(_, since)| since);
                 port_error = ports.hold_closed(volume).err().map(|error| (error, since));
+                // The site remains ready with its former configuration if the new one cannot work here.
+                unapplied =
+                    self.process.newer_config().map(|newer| self.newer_config = newer).err().map(|e| {
+                        format!("this site keeps its former OS user, variables and certificate: {}", e.message)
+                    });
+                if self.newer_config.is_some() {
+                    return Ok(());
+                }
             }
             if is_due(&mut checked, PROGRAMS_PERIOD) {
                 unfit = self.check_programs(&member).err();
@@ -202,9 +221,10 @@ impl<'a> StandbySite<'a> {
             let standby = health.standby.unwrap_or_default();
             let lag = standby.level.map(|level| level.elapsed().unwrap_or_default());
             let primary = health.primary.map(|address| address.trim_end_matches(super::MARK).into());
-            let own = problem.as_ref().map(|e| &e.message).or(blocked.as_ref()).or(secrets.difference()).cloned();
+            let difference = unapplied.as_ref().or(secrets.difference()).cloned();
+            let own = problem.as_ref().map(|e| &e.message).or(blocked.as_ref()).or(difference.as_ref()).cloned();
             self.status.site = SiteStatus { role: ServingRole::Standby, primary, lag, last_commit: standby.committed };
-            self.status.problem = health.trouble.or(standby.trouble).or(own).or_else(|| self.why_outdated());
+            self.status.problem = health.trouble.or(standby.trouble).or(own);
             if let DriverMessage::SocketProblem(why) = &message {
                 socket_problem.clone_from(why);
             }
@@ -217,7 +237,7 @@ impl<'a> StandbySite<'a> {
             let of_readers = problem.as_ref().map(|e| &e.message).or(self.status.replica_problem.as_ref());
             site.report(&[
                 (ConditionKind::FailOverBlocked, blocked.as_ref()),
-                (ConditionKind::SecretsDiffer, secrets.difference()),
+                (ConditionKind::SecretsDiffer, difference.as_ref()),
                 (ConditionKind::ReplicaFailing, of_readers.or(socket_problem.as_ref())),
             ]);
         }
@@ -274,12 +294,6 @@ impl<'a> StandbySite<'a> {
         let owner = &self.process.owner;
         let found = programs_at_standby(owner.kind, &ReadTxn::of(member.view_settled())?, &owner.plan_start());
         found.map(drop).map_err(|e| CliError::new(format!("this site will not promote itself: {e}")))
-    }
-
-    fn why_outdated(&self) -> Option<String> {
-        let known = self.process.owner.settings.lock();
-        let changed = NEED_RESTART.into_iter().find(|it| known.chosen.get(*it) != self.process.configured.get(*it))?;
-        Some(format!("the setting {} has changed: restart `quorate serve` at this site", changed.name()))
     }
 
     fn publish(&self) {
