@@ -402,12 +402,36 @@ class AsynchronousSites(SiteCase):
         self.assertEqual(settings(far)["sleep_after"], "2h")
         settings(far, "sleep-after=")
         until(lambda: settings(far)["sleep_after"] == "3h")
-        settings(near, "env=HOME")
-        until(lambda: "env has changed" in far.log())
-        self.until_ready(far, "far")
-        self.assertNotIn("fail_over_blocked", conditions(far.volume))
-        self.stop(far)
-        self.until_ready(self.again(far.volume), "far")
+        settings(near, "env=NOT_SET_AT_THE_STANDBY")
+        until(lambda: "NOT_SET_AT_THE_STANDBY" in conditions(far.volume).get("secrets_differ", ""))
+        self.until_ready(near, "far")
+
+    def test_a_standby_takes_over_with_the_primarys_new_certificate_and_user(self):
+        near = self.primary()
+        far = self.site("far", reads=False)
+        chain, key = self.dir / "chain.pem", self.dir / "key.pem"
+        run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=new.example", "-keyout", key, "-out", chain)
+        settings(near, f"tls-cert={chain}", f"tls-key={key}", "user=daemon")
+        self.assertEqual(far.next_role(), "standby")
+        self.until_ready(near, "far")
+        self.kill(near)
+        run(QUORATE, "promote", far.volume)
+        self.assertEqual(far.next_role(), "writer")
+        self.assertIn("new.example", run("openssl", "s_client", "-starttls", "postgres", "-connect", f"127.0.0.1:{far.port()}", input=""))
+        self.assertEqual(run("ps", "-o", "user=", far.facts["pid"]), "daemon")
+
+    def test_a_standby_finishes_the_upgrade_of_a_primary_that_has_died(self):
+        near = self.primary("backup-sync=on")
+        far = self.site("far", reads=False)
+        near.sql("CREATE TABLE t AS SELECT md5(n::text) FROM generate_series(1, 30000) n; CREATE INDEX ON t (lower(md5))")
+        self.until_ready(near, "far")
+        self.spawn("", "", [QUORATE, "cluster", "upgrade", near.volume, "--bindir", POSTGRES_18])
+        near.logged("upgrading to PostgreSQL 18")
+        near.logged("checking or rebuilding indexes")
+        self.kill(near)
+        self.assertEqual(far.next_role(), "writer")
+        self.assertEqual(far.sql("SELECT count(*), current_setting('server_version_num')::int / 10000 FROM t"), "30000|18")
+        self.assertNotIn("will not promote itself", far.log())
 
     def test_replicas_sleep_and_wake(self):
         near = self.primary()

@@ -155,6 +155,10 @@ impl RunnerTerm {
         self.prepared = None;
         self.volume.snapshot(&order.snapshot)?;
         self.upgrade = Some(order.snapshot.clone());
+        // A successor may get the new files before their server has become ready here.
+        self.change_record(
+            json!({ "next_directory": order.programs.server().parent().and_then(|path| path.to_str()) }),
+        )?;
         MajorUpgrade {
             old: &old,
             prepared: &prepared,
@@ -206,6 +210,7 @@ impl RunnerTerm {
             prepared.to_remember().iter().map(|word| word.to_string_lossy()).collect();
         // A kill may have left one.
         fields["proposal"] = Value::Null;
+        fields["next_directory"] = Value::Null;
         self.change_record(fields)?;
         // The settings must not get ahead of the record, or the next start would take that for a rewind.
         server.flush()

@@ -24,6 +24,8 @@ pub struct ServerRecord {
     pub series: Option<(u32, u32)>,
     /// Where the programs were found.
     directory: Option<PathBuf>,
+    /// The same for an upgrade that has begun.
+    next_directory: Option<PathBuf>,
     pub choice: ServerChoice,
     /// The choice was stored in the settings. Otherwise it was that of a single run.
     pub is_stored: bool,
@@ -43,6 +45,7 @@ impl ServerRecord {
             user: text("user").filter(|user| *user != kind.user).map(Into::into),
             series: serde_json::from_value(record["series"].clone()).ok(),
             directory: text("directory").map(Into::into),
+            next_directory: text("next_directory").map(Into::into),
             choice: ServerChoice { bindir: text("bindir").map(Into::into), options: options.map(Into::into).collect() },
             is_stored: record["stored"] == true,
         })
@@ -114,7 +117,7 @@ pub fn choice_by(
         // Another machine's path must not replace this one's.
         let rank = if own.is_some() || choice.bindir.is_none() { 0 } else { 1 };
         places.insert(rank, record.choice.bindir.clone().filter(|path| is_trusted(path)));
-        places.push(record.directory.clone().filter(|path| is_trusted(path)));
+        places.extend([&record.directory, &record.next_directory].map(|it| it.clone().filter(|path| is_trusted(path))));
     }
     // PostgreSQL's files name their own major version.
     let series = record.and_then(|record| record.series).filter(|_| kind.engine != Engine::Postgres);
