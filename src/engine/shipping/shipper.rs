@@ -334,6 +334,11 @@ impl<'a> Shipper<'a> {
         Ok(())
     }
 
+    /// The owner of a key expects every upload to be encrypted, wherever it goes.
+    fn allows_plain(&self) -> bool {
+        if self.origin.reader().key_store.list().is_some() { self.backup.plain } else { self.backup.allows_plain() }
+    }
+
     /// Builds the next log object and makes it the one to upload, unless one is already waiting to be uploaded.
     fn cut_log_object(&mut self, before: &Position, durable: Lsn) -> BackupResult<()> {
         let Some(term) = self.stage.term().filter(|term| term.pending.is_none()) else { return Ok(()) };
@@ -349,10 +354,7 @@ impl<'a> Shipper<'a> {
                 complete == before.complete || has_caught_up(),
                 "I80: a lineage would count before it has caught up"
             );
-            // The owner of a key expects every upload to be encrypted, wherever it goes.
-            let has_key = self.origin.reader().key_store.list().is_some();
-            let is_allowed = if has_key { self.backup.plain } else { self.backup.allows_plain() };
-            let is_refused = object.has_plain_pages && !is_allowed;
+            let is_refused = object.has_plain_pages && !self.allows_plain();
             // Retain no log for a backup that refuses it, so that a reseal can free the unencrypted pages.
             self.note.hold = if is_refused { 0 } else { self.backup.hold };
             if is_refused {

@@ -10,12 +10,12 @@ use crate::engine::format::superblock::Geometry;
 use crate::engine::remote::home::Home;
 use crate::engine::remote::lease::{RENEWALS, Renewal};
 use crate::engine::remote::log::{self, RemoteLog};
-use crate::engine::remote::log_object::{LogObjectHeader, Position};
+use crate::engine::remote::log_object::{LOG_MAX, LogObjectHeader, Position};
 use crate::engine::remote::objects::{CLAIMS, ClaimPurpose, KEEP, LINEAGES, Lineage, LogObjectName};
 use crate::engine::remote::ownership::{self, BucketOwner, Claimed};
 use crate::engine::remote::prune;
 use crate::engine::shipping::claimant::{Claimant, ResumePoint};
-use crate::engine::shipping::cutter::Cutter;
+use crate::engine::shipping::cutter::{Cutter, HeaderFields};
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::gate::ShipperRights;
 use crate::engine::shipping::origin::ShipperOrder;
@@ -64,6 +64,9 @@ impl Shipper<'_> {
             return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
         }
         let (log, last) = self.resume_point_after_asking()?;
+        if log.as_ref().is_some_and(|log| log.head.is_some()) && last.is_none() {
+            self.check_new_upload()?;
+        }
         self.note.proved = log::last_restore_test(&self.calls, wall_seconds())?;
         let begun = log.as_ref().map_or_else(wall_seconds, |log| log.lineage.begun);
         self.maintenance.next_test = begun.max(self.note.proved).saturating_add(self.backup.drill.as_secs());
@@ -132,6 +135,22 @@ impl Shipper<'_> {
         self.send_note();
         self.origin.expect_verdict(None);
         Ok(self.stage.position().unwrap_or(position))
+    }
+
+    /// Fails if an upload of the whole volume would be refused, before its term ends the bucket's present log.
+    /// Unencrypted pages are the oldest ones, so they are in its first log object.
+    fn check_new_upload(&self) -> BackupResult<()> {
+        if self.allows_plain() {
+            return Ok(());
+        }
+        let (reader, start) = (self.origin.reader(), Position::default());
+        let fields = HeaderFields { term: 0, uploaded: 0, age: 0, audit: Default::default() };
+        let first =
+            Cutter::new(reader, &start, Lsn::NONE).cut(reader, &start, self.origin.durable()?, LOG_MAX, &fields)?;
+        match first {
+            Some(object) if object.has_plain_pages => Err(RemoteError::Plain { bucket: self.calls.name() }.into()),
+            _ => Ok(()),
+        }
     }
 
     fn resume_from(&mut self, log: Option<&RemoteLog>, last: Option<&LogObjectHeader>) -> BackupResult<Position> {
