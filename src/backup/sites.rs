@@ -127,6 +127,15 @@ impl Sites {
         })
     }
 
+    /// Takes back a [`leave`](Self::leave) of the primary `volume`.
+    #[doc(hidden)]
+    pub fn come_back(bucket: &Bucket, volume: uuid::Uuid) -> Result<(), BackupError> {
+        change(bucket, |table| {
+            table.records.retain(|record| !(record.volume == volume && record.has_left));
+            Ok(())
+        })
+    }
+
     /// Tells the standbys that the primary with the health `own` now ships its log to another bucket, or to none. Its backup to this bucket
     /// must have ended.
     #[doc(hidden)]

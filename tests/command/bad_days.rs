@@ -187,12 +187,13 @@ fn a_standby_without_its_manifest_says_how_to_fetch_it() {
 
 #[test]
 #[cfg(feature = "encrypt")]
-fn a_failed_run_to_another_bucket_leaves_the_backup_as_it_was() {
+fn a_refused_upload_of_the_whole_volume_leaves_the_backup_as_it_was() {
     let (_dir, url, at) = sites();
     let (db, key) = (at("db"), at("key"));
     ok(&["key", "new", &key]);
     ok(&["key", "set", &db, &key]);
     refuses(&["backup", "run", &db, &format!("file://{}", at("second")), "--once", "--key", &key], &["not encrypted"]);
+    refuses(&["backup", "run", &db, &url, "--once", "--anew", "--key", &key], &["not encrypted"]);
     let options = quorate::Options::default().keys(quorate::Keys::file(&key));
     let backup = quorate::Volume::open_read_only(&db, &options).unwrap().health().backup.unwrap();
     assert_eq!(backup.bucket, url);
@@ -233,6 +234,37 @@ fn a_volume_in_use_changes_its_bucket_before_its_commit_mode() {
     refuses(&["settings", &db, &second, "backup-sync=on"], &["first set `backup=URL` alone"]);
     ok(&["settings", &db, &second]);
     ok(&["settings", &db, "backup-sync=on"]);
+}
+
+#[test]
+fn a_switchover_stops_if_neither_the_standby_nor_the_bucket_has_a_record() {
+    let (_dir, url, at) = sites();
+    let before = log_objects(&at("bucket/log"));
+    ok(&["put", &at("db"), "t", "k", "checkpointed"]);
+    ok(&["backup", "run", &at("db"), &url, "--once"]);
+    let lost = log_objects(&at("bucket/log")).into_iter().find(|object| !before.contains(object)).unwrap();
+    ok(&["put", &at("db"), "t", "other", "later"]);
+    let end = switch(&at("db"));
+    ok(&["follow", &at("far"), "--from", &url, "--once"]);
+    damage(&at("far"), "checkpointed");
+    fs::remove_file(lost).unwrap();
+    refuses(&["promote", &at("far"), "--end", &end], &["has not started", "--anew"]);
+    ok(&["backup", "run", &at("db"), &url, "--once", "--anew"]);
+    ok(&["promote", &at("far"), "--end", &end]);
+    assert_eq!(value(&[&at("far")]), "checkpointed");
+}
+
+#[test]
+fn a_standby_is_not_promoted_while_its_primary_ships_to_another_bucket() {
+    let (_dir, url, at) = sites();
+    let follower = Child::spawn(&mut command(&["follow", &at("far"), "--from", &url]));
+    let bucket = quorate::backup::Bucket::url(&url).unwrap();
+    until(|| !quorate::backup::Sites::read(&bucket).unwrap().records.is_empty());
+    ok(&["backup", "run", &at("db"), &format!("file://{}", at("second")), "--once"]);
+    refuses(&["promote", &at("far")], &["has left this bucket"]);
+    ok(&["backup", "run", &at("db"), &url, "--once"]);
+    ok(&["promote", &at("far")]);
+    drop(follower);
 }
 
 #[test]

@@ -12,9 +12,10 @@ use crate::output::copies;
 use crate::signals;
 use quorate::backup::{Archive, BackupError, StandbyHealth};
 use quorate::{
-    Cold, Condition, ConditionKind, EpochNumber, Health, Lsn, Options, ReadTxn, Relation, RemoteError, Volume,
+    Cold, Condition, ConditionKind, EpochNumber, Health, Lsn, Options, ReadTxn, Reader, Relation, RemoteError, Volume,
 };
 use serde_json::json;
+use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 /// How often the command looks whether it is to stop.
@@ -107,9 +108,12 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
         super::sites::check_primary_has_not_left(url)?;
     }
     // After a switchover the old primary still has everything, and can repair the bucket until it is replaced.
-    if end.is_some() && !alone && reader.own_health().repair.bytes_left > 0 {
-        let refusal = "the promotion has not started, because the standby has not fetched everything yet";
-        super::archive::refuse_if_incomplete(ctx, &bucket(url)?, refusal)?;
+    if end.is_some() && !alone {
+        let refusal = "the promotion has not started, because the standby does not have everything either";
+        let checked = super::archive::refuse_if_incomplete(ctx, &bucket(url)?, refusal);
+        if checked.is_err() && (reader.own_health().repair.bytes_left > 0 || has_hole(&reader)) {
+            return checked;
+        }
     }
     let seen = reader.own_health().upstream;
     if let Some(following) = reader.running_writer() {
@@ -193,6 +197,16 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     }
     of_forks?;
     adopted.map(drop).map_err(|_| CliError::partial("the volume was promoted without the primary's settings"))
+}
+
+/// Reads the whole log, up to the first record that no copy has.
+fn has_hole(reader: &Reader) -> bool {
+    let mut has_hole = false;
+    reader.log(Lsn(0), |record| {
+        has_hole = record.is_err();
+        if has_hole { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    });
+    has_hole
 }
 
 /// Adds the way out if the bucket is no longer the backup that the standby has followed.

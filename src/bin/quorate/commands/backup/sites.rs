@@ -73,6 +73,20 @@ pub fn leave(health: &Health, next: Option<&str>) {
     }
 }
 
+/// Tells the standbys where the log goes after a run to the bucket `url`, if the volume had another bucket `before`.
+/// A run that fails may have gone back to that one.
+pub fn after_run(before: &Health, url: &str, after: Option<Health>, is_once: bool) {
+    let has_switched = before.backup.as_ref().is_some_and(|old| old.bucket != url);
+    let Some(now) = after.and_then(|after| after.backup).filter(|_| has_switched) else { return };
+    if is_once {
+        leave(before, Some(&now.bucket));
+    }
+    let volume = before.volume;
+    if let Err(e) = briefly(&now.bucket, move |bucket| Ok(Sites::come_back(bucket, volume)?)) {
+        note(format!("any standbys of {} were not told that its backup goes on: {}", now.bucket, e.message));
+    }
+}
+
 /// Refuses to promote a standby whose primary has gone on without this bucket.
 pub fn check_primary_has_not_left(url: &str) -> Result<(), CliError> {
     // The promotion itself reports a bucket that cannot be read.
