@@ -282,8 +282,11 @@ fn a_type_that_accepts_everything_is_read_only_a_few_times_for_its_shape() {
         #[serde(tag = "t")] enum Tagged { A { data: serde_json::Value }, B }
         struct Extra { nick: Option<String>, #[serde(flatten)] rest: BTreeMap<String, serde_json::Value> }
         #[serde(untagged)] enum Call { One { id: Tree, params: serde_json::Value }, Batch(Vec<Call>) }
+        #[serde(untagged)] enum Schema { Any(bool), Object(Box<Rules>) }
+        struct Rules { title: Option<String>, #[serde(flatten)] parts: Parts }
+        struct Parts { all: Option<Vec<Schema>>, not: Option<Schema>, fields: Option<BTreeMap<String, Schema>> }
     }
-    type All = Json<Counted<(Tree, Tagged, Extra, Call)>>;
+    type All = Json<Counted<(Tree, Tagged, Extra, Call, Schema)>>;
     assert_eq!(change::<All, All>(&Store::temporary().unwrap()), OK);
     assert!(READS.load(Ordering::Relaxed) < 20_000, "{READS:?}");
 }

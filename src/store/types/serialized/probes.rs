@@ -26,8 +26,9 @@ pub(super) fn find(field: &str, reads_left: &mut usize, read: impl FnMut(Json)) 
     while let Some((probe, at, outer, mut above)) = pending.pop_front() {
         let seen = prober.read(&probe, &at, REJECTED.into());
         // A recursive type repeats itself. Lists and maps do so without recursion, but they are no enums.
-        let repeats = above.iter().filter(|expected| **expected == seen.expected).count();
         let own = own_enums(&seen, &outer);
+        let identity = (seen.expected.clone(), own.last().map(|(name, _)| name.clone()));
+        let repeats = above.iter().filter(|outer| **outer == identity).count();
         if seen.expected.is_empty() || repeats > usize::from(own.is_empty()) {
             continue;
         }
@@ -39,7 +40,7 @@ pub(super) fn find(field: &str, reads_left: &mut usize, read: impl FnMut(Json)) 
             let (field, tags) = (format!("{field}{}", at.replace('/', ".")), tags.clone());
             found.push(ProbedEnum { field, probe: format!("{probe} {n}"), name, variants, tags });
         }
-        above.push(seen.expected.clone());
+        above.push(identity);
         for (value, name) in parts.into_iter().filter(|_| above.len() <= LEVELS_MAX) {
             pending.push_back((with(&probe, &at, value), pointer(&at, &name), seen.clone(), above.clone()));
         }

@@ -29,6 +29,11 @@ pub(super) fn example<T: Serialize + DeserializeOwned>(mut json: Json, own: &str
     for _ in 0..PARTS_MAX {
         let Some((at, level)) = pending.pop_front() else { break };
         let expected = variants::<T>(&json, &at);
+        // A recursive enum has been examined above.
+        let is_outer = |outer: &String| at.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/'));
+        if untagged.iter().any(|(outer, known)| is_outer(outer) && *known == expected) {
+            continue;
+        }
         untagged.extend((expected.len() > 1).then(|| (at.clone(), expected)));
         if let Some(once) = filled::<T>(&json, &at) {
             // An option may hold a list.
