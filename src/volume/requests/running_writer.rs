@@ -103,7 +103,7 @@ impl RunningWriter {
     /// Carries out the requests in this process. It cannot change the keys.
     #[cfg(feature = "cli")]
     pub(crate) fn here(volume: &Volume) -> RunningWriter {
-        let holder = Holder { pid: std::process::id(), epoch: volume.epoch(), inherited: false };
+        let holder = Holder { pid: std::process::id(), epoch: volume.handle.writer.epoch, inherited: false };
         let known = KnownVolume { here: Some(volume.clone()), scrubs_forks: true.into(), ..KnownVolume::default() };
         RunningWriter { holder, azs: Vec::new(), volume: Arc::new(AssertUnwindSafe(known)) }
     }
