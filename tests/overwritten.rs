@@ -367,7 +367,7 @@ fn a_writer_leaves_a_copy_alone_that_is_moved_to_its_path() {
     put(&store, 1).unwrap();
     fs::rename(&places.store, places.store.with_file_name("moved")).unwrap();
     fs::rename(&places.copy, &places.store).unwrap();
-    common::until(|| put(&store, 2).is_err());
+    assert!(put(&store, 2).is_err());
     assert_eq!(put(&store, 3).unwrap_err().kind(), ErrorKind::Reopen);
     assert!(store.close().is_err());
     assert!(common::bytes_below(&slot(&places.store, 3)).into_values().eq(before));

@@ -113,6 +113,8 @@ pub(crate) struct Peer {
 /// The changes of a directory that a watcher reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Interest {
+    /// The directory is moved or disappears.
+    Itself,
     /// Names disappear, or the directory does.
     Removals,
     /// The same, and names appear, files are closed after writing, or their attributes are set.

@@ -103,9 +103,15 @@ struct SlotWatch {
     /// The watch on the AZ's directory, which reports that the slot's directory was replaced. If the slot is a symbolic
     /// link, no other watch reports that.
     az: Option<i32>,
+    /// The watches on the directories above the AZ, the nearest first. If one is renamed, the next open would not find what
+    /// is written from then on.
+    above: [Option<i32>; ABOVE_MAX],
     /// Device and inode of the directory.
     identity: Option<(u64, u64)>,
 }
+
+/// The most directories above an AZ that are watched.
+const ABOVE_MAX: usize = 32;
 
 /// The time between two attempts to create a new file system watcher.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -323,11 +329,12 @@ impl ObservedSlots {
         }
     }
 
-    /// Records that the directory of an AZ or a slot has disappeared.
+    /// Records that the directory of a slot, or one above it, has disappeared.
     fn note_gone(&mut self, watch: Option<i32>) {
         for slot in Slot::ALL {
             let watches = &mut self.slots[slot.index()];
-            if watches.az.take_if(|az| Some(*az) == watch).is_some() || watches.directory == watch {
+            let is_above = watches.az.take_if(|az| Some(*az) == watch).is_some() || watches.above.contains(&watch);
+            if is_above || watches.directory == watch {
                 self.lose_directory(slot);
             }
         }
@@ -356,6 +363,7 @@ impl ObservedSlots {
         let watches = &mut self.slots[slot.index()];
         watches.directory = None;
         watches.identity = None;
+        watches.above = Default::default();
         self.lost.insert(slot);
     }
 }
@@ -389,6 +397,11 @@ impl WatchInstance {
 
 /// Watches a slot's directory, if it exists. Fails if the kernel is out of watches.
 fn watch_slot(events: &Watcher, directory: &Path) -> io::Result<SlotWatch> {
+    // Where changes are reported late, each fence check lists the slots by their paths.
+    let mut above = [None; ABOVE_MAX];
+    for (watch, path) in above.iter_mut().zip(directory.ancestors().skip(2)).filter(|_| IS_IMMEDIATE) {
+        *watch = events.add(path, Interest::Itself)?;
+    }
     // Watch the AZ before the slot's directory, so that a replacement of that directory between the two calls is
     // reported.
     let az = match directory.parent() {
@@ -401,7 +414,7 @@ fn watch_slot(events: &Watcher, directory: &Path) -> io::Result<SlotWatch> {
     // A slot on a remote file system does not count as watched, because a claim that another machine makes there causes
     // no event on this machine.
     let is_local = opened.and_then(os::file_system::name).is_ok_and(|kind| !file_system::is_remote(kind));
-    Ok(SlotWatch { directory: if is_local { watch } else { None }, az, identity })
+    Ok(SlotWatch { directory: if is_local { watch } else { None }, az, above, identity })
 }
 
 #[cfg(test)]

@@ -31,6 +31,7 @@ impl Watcher {
         let removals = gone | WatchFlags::DELETE | WatchFlags::MOVED_FROM;
         let entries = WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MOVED_TO;
         let flags = match interest {
+            Interest::Itself => gone | WatchFlags::MASK_ADD,
             Interest::Removals => removals,
             Interest::Names => removals | entries | WatchFlags::CLOSE_WRITE | WatchFlags::ATTRIB,
             Interest::Entries => entries,

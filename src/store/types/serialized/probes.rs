@@ -25,7 +25,7 @@ pub(super) fn find(field: &str, reads_left: &mut usize, read: impl FnMut(Json)) 
     let mut pending = VecDeque::from([(Json::Null, String::new(), SeenErrors::default(), Vec::new())]);
     while let Some((probe, at, outer, mut above)) = pending.pop_front() {
         let seen = prober.read(&probe, &at, REJECTED.into());
-        // A recursive type repeats itself. Lists and maps do so without recursion, but they are no enums.
+        // A recursive type repeats itself. Nested lists and maps do so too, so they may repeat once.
         let own = own_enums(&seen, &outer);
         let identity = (seen.expected.clone(), own.last().map(|(name, _)| name.clone()));
         let repeats = above.iter().filter(|outer| **outer == identity).count();
