@@ -10,6 +10,7 @@ from contextlib import closing, contextmanager
 from datetime import datetime
 from pathlib import Path
 
+import psycopg2
 import pytest
 from cluster import PASSWORD, ClusterCase
 from common import MYSQL, OTHER_REMOTE, PATIENCE, QUORATE, REMOTE, check_keys, free_port, run, until
@@ -343,6 +344,8 @@ class Logins(ClusterCase):
     @pytest.mark.long
     def test_a_single_mariadb_asks_for_a_password(self):
         server, _ = self.check_single_server("mariadb")
+        self.assertIn("ready for connections", server.log())
+        self.assertNotIn("quorate_readiness_check", server.log())
         self.stop(server)
         self.assertIn("securing logins", run(QUORATE, "mariadb", self.dir / "volume", "--", "--skip-grant-tables", status=2))
 
@@ -372,9 +375,10 @@ class Logins(ClusterCase):
 
         rules = Path(server.facts["data"]) / "pg_hba.conf"
         rules.write_text(f"host all all {REMOTE}/32 reject\nhostssl all all 192.0.2.0/24 trust\nlocal all all trust\n")
-        server.sql("SELECT pg_reload_conf()")
+        with closing(server.connect()) as connection:
+            connection.cursor().execute("SELECT pg_reload_conf(), pg_sleep(0.02)")
+        self.assertRaisesRegex(psycopg2.OperationalError, "rejects", server.connect, host=REMOTE)
         server.logged("pg_hba.conf, line 2")
-        until(lambda: ask("postgres", server.port(), PASSWORD) != "1")
         for _ in range(2):
             self.assertIn("pg_hba.conf rejects", ask("postgres", server.port(), PASSWORD, host=REMOTE))
             self.assertIn("no pg_hba.conf entry", ask("postgres", server.port(), PASSWORD))

@@ -13,6 +13,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep_until, timeout, timeout_at};
 
+/// A login waits this long for the reload of edited rules. A writer that hangs must not keep clients from the replicas.
+const RELOAD_WAIT_MAX: Duration = Duration::from_secs(5);
+const RELOAD_POLL: Duration = Duration::from_millis(5);
 /// The time that a client gets to read its error.
 const FAREWELL_TIME: Duration = Duration::from_secs(1);
 
@@ -103,6 +106,10 @@ impl ClientVisit {
         let limit = config.max_connections as usize;
         if !self.proxy.state.lock().routes.admit(limit) {
             return Err(LoginRefusal::TooMany(limit));
+        }
+        let begun = Instant::now();
+        while self.proxy.guard.awaits_reload() && begun.elapsed() < RELOAD_WAIT_MAX {
+            tokio::time::sleep(RELOAD_POLL).await;
         }
         // These clients cancel a query with `KILL` on a second connection, which must reach the same server.
         let keeps_hosts = config.engine != Engine::Postgres;

@@ -3,12 +3,13 @@
 //! No login begins after the end of a token until the server has lost that token. So if its removal fails, nobody gets in.
 
 use super::accounts::AccountSession;
+use super::reloads::ReloadWatch;
 use crate::cluster::error::ClusterError;
 use crate::cluster::server::kinds::Engine;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 /// A login causes a check if the last one is older. The load of a dump may have brought open accounts or old tokens.
@@ -41,6 +42,7 @@ struct GuardState {
     checked_at: Option<Instant>,
     changed_at: Option<Instant>,
     refuses_empty_passwords: bool,
+    reloads: Weak<ReloadWatch>,
 }
 
 impl GuardState {
@@ -105,6 +107,16 @@ impl AccountGuard {
             }
             _ => permit(Ok(())),
         }
+    }
+
+    /// Has [`awaits_reload`](Self::awaits_reload) ask this watch of PostgreSQL, while it lasts.
+    pub fn wait_for_reloads(&self, watch: Weak<ReloadWatch>) {
+        self.0.lock().reloads = watch;
+    }
+
+    /// Whether a login could still meet rules that a reload was meant to replace.
+    pub fn awaits_reload(&self) -> bool {
+        self.0.lock().reloads.upgrade().is_some_and(|watch| watch.is_pending())
     }
 
     /// Whether a replica that has all commits up to this moment is late with a change of the accounts.

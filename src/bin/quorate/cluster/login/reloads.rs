@@ -1,5 +1,6 @@
 //! Applies the user's `pg_hba.conf` when PostgreSQL reloads by itself, as for `pg_reload_conf()`. The server reads only a
 //! translation of that file. So when it has reloaded a stale one, the file is translated again, and the server reloads once more.
+//! The endpoints hold new logins until then.
 
 use super::server_logins::Logins;
 use crate::cluster::error::ClusterError;
@@ -10,6 +11,8 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use std::os::fd::OwnedFd;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The longest wait between two checks whether the watch is over.
@@ -28,12 +31,14 @@ pub fn watch(
     if server.launch.kind.engine != Engine::Postgres {
         return Ok(handle);
     }
-    let reads = reads_in(&logins.private()?).ok();
+    let watch = Arc::new(ReloadWatch { reads: reads_in(&logins.private()?).ok(), is_busy: false.into() });
+    logins.guard().wait_for_reloads(Arc::downgrade(&watch));
     let (logins, launch, data) = (logins.clone(), server.launch.clone(), server.data.clone());
     crate::cluster::spawn("reloads", move || {
         let mut last_reload = String::new();
+        let mut is_owed = false;
         loop {
-            let was_read = wait_for_read(reads.as_ref());
+            let was_read = watch.wait_for_read();
             if dropped.try_recv() != Err(TryRecvError::Empty) {
                 return;
             }
@@ -42,9 +47,11 @@ pub fn watch(
                 && logins
                     .sql(&launch, &data, LAST_RELOAD)
                     .map_or(true, |time| std::mem::replace(&mut last_reload, time) != last_reload);
-            if has_reloaded && logins.rules_are_edited(&launch.account) {
-                reload();
+            if has_reloaded || !was_read {
+                is_owed = has_reloaded && logins.rules_are_edited(&launch.account);
+                is_owed.then(&reload);
             }
+            watch.is_busy.store(is_owed, Ordering::SeqCst);
         }
     })?;
     Ok(handle)
@@ -56,14 +63,36 @@ fn reads_in(directory: &Path) -> rustix::io::Result<OwnedFd> {
     Ok(events)
 }
 
-/// Waits for one turn at most, and tells whether a file may have been read. Without inotify that holds after each turn.
-fn wait_for_read(events: Option<&OwnedFd>) -> bool {
-    let Some(events) = events else {
-        std::thread::sleep(Duration::from_secs(TURN_SECONDS.into()));
-        return true;
-    };
-    let turn = Timespec { tv_sec: TURN_SECONDS.into(), tv_nsec: 0 };
-    // The events of an interrupted wait stay for the next one.
-    poll(&mut [PollFd::new(events, PollFlags::IN)], Some(&turn)).is_ok()
-        && rustix::io::read(events, &mut [0; 4096]).is_ok()
+pub struct ReloadWatch {
+    /// The reads of the translated files.
+    reads: Option<OwnedFd>,
+    /// A read is being examined, or the server has yet to reload the new translation.
+    is_busy: AtomicBool,
+}
+
+impl ReloadWatch {
+    /// Whether the server may have reloaded a stale translation. It does not wait.
+    pub fn is_pending(&self) -> bool {
+        // The thread becomes busy before it takes the events, so one of the two shows a read.
+        self.reads.as_ref().is_some_and(|reads| has_events(reads, 0) || self.is_busy.load(Ordering::SeqCst))
+    }
+
+    /// Waits for one turn at most, and tells whether a file may have been read. Without inotify that holds after each turn.
+    fn wait_for_read(&self) -> bool {
+        let Some(reads) = &self.reads else {
+            std::thread::sleep(Duration::from_secs(TURN_SECONDS.into()));
+            return true;
+        };
+        // The events of an interrupted wait stay for the next one.
+        if !has_events(reads, TURN_SECONDS) {
+            return false;
+        }
+        self.is_busy.store(true, Ordering::SeqCst);
+        rustix::io::read(reads, &mut [0; 4096]).is_ok()
+    }
+}
+
+fn has_events(events: &OwnedFd, wait_seconds: u8) -> bool {
+    let timeout = Timespec { tv_sec: wait_seconds.into(), tv_nsec: 0 };
+    poll(&mut [PollFd::new(events, PollFlags::IN)], Some(&timeout)).is_ok_and(|ready| ready > 0)
 }
