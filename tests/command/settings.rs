@@ -28,8 +28,12 @@ fn changes_are_made_all_or_none_beside_a_writer() {
     fails(&["settings", at, "prot=1"], 2, &["no setting \"prot\"", "protection"]);
     fails(&["settings", at, "reader-port=5433"], 2, &["would both be 5433"]);
     fails(&["settings", at, "port"], 2, &["NAME=VALUE"]);
-    fails(&["settings", at, "user=no-such-user"], 2, &["does not exist here"]);
-    fails(&["settings", at, "tls-cert=/no/such.pem"], 2, &["does not exist here"]);
+    if cfg!(feature = "serve") {
+        fails(&["settings", at, "user=no-such-user"], 1, &["no OS user"]);
+        fails(&["settings", at, "user=root"], 2, &["cannot run as root"]);
+        let refused = super::run(&["settings", at, "tls-cert=/etc/passwd", "tls-key=/etc/passwd"]);
+        assert!(refused.code != 0 && refused.err.contains("no certificate"), "{}", refused.err);
+    }
     ok(&["settings", at, "sleep-after="]);
     assert_eq!([value(at, "port"), value(at, "sleep_after")], ["5433".into(), Value::Null]);
     let changes = ["readers=2", "engine=mysql", "listen=::1", "user=nobody", "reader-port=7"];

@@ -5,6 +5,9 @@ mod endpoint_arguments;
 #[cfg(feature = "serve")]
 mod start;
 
+#[cfg(feature = "serve")]
+pub use start::access::check_access;
+
 use crate::commands::server::AccessArguments;
 use crate::help::examples;
 use crate::input::common_flags::{CACHE, VOLUME};

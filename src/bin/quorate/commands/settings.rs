@@ -126,10 +126,8 @@ fn check(ctx: &Context, settings: &Settings, changed: &[Setting]) -> Result<(), 
     if let Some(port) = settings.get(Setting::Port).filter(|port| settings.get(Setting::ReaderPort) == Some(*port)) {
         return Err(CliError::usage(format!("port and reader-port would both be {port}: choose different ports")));
     }
-    let mut values = changed.iter().filter_map(|setting| Some((*setting, settings.get(*setting)?)));
-    if let Some((setting, text)) = values.find(|(it, text)| !inherited::is_on_this_machine(*it, text)) {
-        return Err(CliError::usage(format!("{}={text}: it does not exist here, or cannot be read", setting.name())));
-    }
+    #[cfg(feature = "serve")]
+    super::serve::check_access(settings, changed)?;
     #[cfg(feature = "mount")]
     if changed.contains(&Setting::ServerOptions)
         && let Some(engine) = settings.engine()

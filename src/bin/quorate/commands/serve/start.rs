@@ -1,7 +1,7 @@
 //! The beginning and the end of `serve`. All that can be wrong with the command line is found before the process joins the
 //! volume, so a standby that has started can take over.
 
-mod access;
+pub mod access;
 mod cluster_owner;
 mod not_primary;
 pub mod plan;

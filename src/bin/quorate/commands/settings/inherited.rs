@@ -100,17 +100,13 @@ impl Settings {
 }
 
 fn fits_this_machine(setting: Setting, text: &str) -> bool {
-    // Without the setting, the OS user comes from the state's record.
-    let is_possible = setting != Setting::User || !text.is_empty() && rustix::process::geteuid().is_root();
-    is_possible && is_on_this_machine(setting, text)
-}
-
-/// Whether the OS user or the file that a setting names exists here.
-pub(super) fn is_on_this_machine(setting: Setting, text: &str) -> bool {
+    let exists = || Command::new("id").args(["-u", "--", text]).output().is_ok_and(|id| id.status.success());
     match setting {
-        _ if text.is_empty() => true,
-        Setting::User => Command::new("id").args(["-u", "--", text]).output().is_ok_and(|id| id.status.success()),
-        Setting::TlsCert | Setting::TlsKey => rustix::fs::access(text, rustix::fs::Access::READ_OK).is_ok(),
+        // Without the setting, the OS user comes from the state's record.
+        Setting::User => !text.is_empty() && rustix::process::geteuid().is_root() && exists(),
+        Setting::TlsCert | Setting::TlsKey => {
+            text.is_empty() || rustix::fs::access(text, rustix::fs::Access::READ_OK).is_ok()
+        }
         _ => true,
     }
 }

@@ -16,6 +16,7 @@ use crate::cluster::server::launch::ServerRole;
 use crate::commands::serve::endpoint_arguments::EndpointArguments;
 use crate::commands::settings::history_notes::NotesInSettings;
 use crate::commands::settings::{Setting, Settings};
+use crate::input::engine::Engine;
 
 const OF_ACCESS: [Setting; 4] = [Setting::User, Setting::Env, Setting::TlsCert, Setting::TlsKey];
 
@@ -74,6 +75,18 @@ impl ServerAccess {
             owner: Box::new(owner.clone()),
         }
     }
+}
+
+/// Fails if `serve` would not start with the OS user or the certificate among the `changed` settings. Standbys inherit both.
+pub fn check_access(settings: &Settings, changed: &[Setting]) -> Result<(), CliError> {
+    if let Some(user) = settings.get(Setting::User).filter(|_| changed.contains(&Setting::User)) {
+        Account::choose(Some(user), user)?;
+    }
+    if changed.contains(&Setting::TlsCert) || changed.contains(&Setting::TlsKey) {
+        let options = plan::endpoint_options(settings, &EndpointArguments::default())?;
+        EndpointConfig::new(&options, settings.engine().unwrap_or(Engine::Postgres))?;
+    }
+    Ok(())
 }
 
 impl ServeProcess {
