@@ -2,19 +2,21 @@
 
 use crate::base::clock;
 use crate::base::lsn::Lsn;
+use crate::bucket::Bucket;
 use crate::config::backup::Backup;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::member::{Membership, PromotionSteps};
 use crate::engine::remote::calls::Calls;
-use crate::engine::shipping::BackupResult;
+use crate::engine::remote::home::Home;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::forks::scheduler::ship_family;
 use crate::engine::shipping::origin::ReportedVolume;
 use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Origin, ShipperOrder, tell_writer};
 use crate::engine::shipping::site_reporter::{FindingsFile, SiteReporter};
+use crate::engine::shipping::{BackupResult, departure};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files::Armed;
 use crate::engine::slot::side::{backup_files, condition_files, inventory_file};
@@ -139,6 +141,9 @@ fn return_to_former_bucket(before: &Azs, tried: &Backup) -> BackupResult<()> {
     };
     let note = BackupNote { written_us: failed.written_us + 1, ..former.clone() };
     backup_files::write(before, &note)?;
+    if let (Ok(bucket), Some(own)) = (Bucket::url(&note.bucket), VolumeDirs::root(before).superblock()) {
+        departure::announce(tried.bucket.name(), &bucket, own.geometry.volume, Home::of(&before.paths));
+    }
     Ok(tell_writer(before, Some(&note)).map(drop)?)
 }
 

@@ -5,10 +5,10 @@ use crate::base::secret::Secret;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::home::Home;
 use crate::engine::remote::log;
-use crate::engine::remote::site_table::{self, SiteRecord, Sites};
+use crate::engine::remote::site_table::{SiteRecord, Sites};
 use crate::engine::seal::cipher;
 use crate::engine::seal::keyring::Keyring;
-use crate::engine::shipping::BackupResult;
+use crate::engine::shipping::departure::{self, change};
 use crate::error::{ErrorKind, OpenError};
 use crate::health::Health;
 use crate::health::KeyUse;
@@ -127,56 +127,11 @@ impl Sites {
         })
     }
 
-    /// Takes back a [`leave`](Self::leave) of the primary `volume`.
-    #[doc(hidden)]
-    pub fn come_back(bucket: &Bucket, volume: uuid::Uuid) -> Result<(), BackupError> {
-        change(bucket, |table| {
-            table.records.retain(|record| !(record.volume == volume && record.has_left));
-            Ok(())
-        })
-    }
-
     /// Tells the standbys that the primary with the health `own` now ships its log to another bucket, or to none. Its backup to this bucket
     /// must have ended.
     #[doc(hidden)]
     pub fn leave(bucket: &Bucket, own: &Health, next: Option<&str>) -> Result<(), BackupError> {
-        let volume = own.volume;
-        // A copy of the primary's files has the same identity, but does not speak for it.
         let home = Home::of(&[0, 1, 2].map(|az| own.azs.get(az).map(|az| az.path.clone()).unwrap_or_default()));
-        if log::newest_lineage(&Calls(bucket.clone()))?.is_some_and(|lineage| home.is_copy_of(&lineage.home)) {
-            return Ok(());
-        }
-        change(bucket, |table| {
-            // The primary may not have reported yet.
-            let has_space = (1..site_table::SITES_MAX).contains(&table.records.len());
-            if has_space && table.of(volume).is_none() && !table.records.iter().any(|record| record.is_primary) {
-                table.records.push(SiteRecord {
-                    volume,
-                    name: volume.to_string(),
-                    is_primary: true,
-                    ..SiteRecord::default()
-                });
-            }
-            for record in table.records.iter_mut().filter(|record| record.volume == volume && record.is_primary) {
-                record.has_left = true;
-                record.error =
-                    Some(next.map_or("its backup was turned off".into(), |url| format!("its backup is now {url}")));
-            }
-            Ok(())
-        })
+        departure::leave(bucket, own.volume, &home, next)
     }
-}
-
-fn change<T>(bucket: &Bucket, edit: impl Fn(&mut Sites) -> BackupResult<T>) -> BackupResult<T> {
-    let calls = Calls(bucket.clone());
-    let mut table = Sites::list(&calls)?;
-    for _ in 0..site_table::TRIES {
-        let mut next = table.clone();
-        let result = edit(&mut next)?;
-        if next == table || (Sites { version: table.version + 1, ..next }).store(&calls)? {
-            return Ok(result);
-        }
-        table.refresh(&calls)?;
-    }
-    Err(site_table::overtaken(&calls).into())
 }

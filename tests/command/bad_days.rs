@@ -138,8 +138,8 @@ fn a_standby_keeps_the_commits_that_an_adoption_cuts_off() {
     assert_eq!(value(&[&at("far")]), "shipped");
 }
 
-/// Damages all six copies of the record that has `text`.
-fn damage(volume: &str, text: &str) {
+/// Damages all `copies` of the record that has `text`.
+fn damage(volume: &str, text: &str, copies: usize) {
     use std::os::unix::fs::FileExt;
     let mut damaged = 0;
     for file in common::bytes_below(Path::new(volume)).into_keys() {
@@ -150,7 +150,7 @@ fn damage(volume: &str, text: &str) {
             }
         }
     }
-    assert_eq!(damaged, 6);
+    assert_eq!(damaged, copies);
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn a_promotion_without_the_bucket_is_refused_if_only_the_bucket_has_older_log() 
         ok(&[&["put", &at("db"), "t", "k", "checkpointed"], fork].concat());
         ok(&["backup", "run", &at("db"), &url, "--once"]);
         ok(&["follow", &at("far"), "--from", &url, "--once"]);
-        damage(&at("far"), "checkpointed");
+        damage(&at("far"), "checkpointed", 6);
         let why = if fork.is_empty() { "would drop the commits" } else { "could not be promoted: trial" };
         let refused = run(&["promote", &at("far"), "--force"]);
         assert!(refused.code != 0 && refused.err.contains(why), "{}", refused.err);
@@ -237,21 +237,24 @@ fn a_volume_in_use_changes_its_bucket_before_its_commit_mode() {
 }
 
 #[test]
-fn a_switchover_stops_if_neither_the_standby_nor_the_bucket_has_a_record() {
-    let (_dir, url, at) = sites();
-    let before = log_objects(&at("bucket/log"));
-    ok(&["put", &at("db"), "t", "k", "checkpointed"]);
-    ok(&["backup", "run", &at("db"), &url, "--once"]);
-    let lost = log_objects(&at("bucket/log")).into_iter().find(|object| !before.contains(object)).unwrap();
-    ok(&["put", &at("db"), "t", "other", "later"]);
-    let end = switch(&at("db"));
-    ok(&["follow", &at("far"), "--from", &url, "--once"]);
-    damage(&at("far"), "checkpointed");
-    fs::remove_file(lost).unwrap();
-    refuses(&["promote", &at("far"), "--end", &end], &["has not started", "--anew"]);
-    ok(&["backup", "run", &at("db"), &url, "--once", "--anew"]);
-    ok(&["promote", &at("far"), "--end", &end]);
-    assert_eq!(value(&[&at("far")]), "checkpointed");
+fn nobody_is_fenced_if_neither_the_standby_nor_the_bucket_has_a_record() {
+    for is_planned in [true, false] {
+        let (_dir, url, at) = sites();
+        ok(&["put", &at("db"), "t", "k", "checkpointed"]);
+        ok(&["put", &at("db"), "t", "other", "later"]);
+        ok(&["backup", "run", &at("db"), &url, "--once"]);
+        ok(&["put", &at("db"), "t", "other", "last"]);
+        ok(&["backup", "run", &at("db"), &url, "--once"]);
+        let (far, end) = (at("far"), is_planned.then(|| switch(&at("db"))));
+        let promote = [&["promote", &far][..], &Vec::from_iter(end.iter().flat_map(|end| ["--end", end]))].concat();
+        ok(&["follow", &far, "--from", &url, "--once"]);
+        damage(&far, "checkpointed", 6);
+        damage(&at("bucket"), "checkpointed", 1);
+        refuses(&promote, &["the bucket lacks it too", "--anew"]);
+        ok(&["backup", "run", &at("db"), &url, "--once", "--anew"]);
+        ok(&promote);
+        assert_eq!(value(&[&far]), "checkpointed");
+    }
 }
 
 #[test]
@@ -268,6 +271,20 @@ fn a_standby_is_not_promoted_while_its_primary_ships_to_another_bucket() {
 }
 
 #[test]
+fn a_program_that_changes_its_bucket_keeps_the_former_standby_from_being_promoted() {
+    use quorate::backup::{Backup, Bucket, Sites};
+    use quorate::{Options, Volume};
+    let (_dir, url, at) = sites();
+    let bucket = Bucket::url(&url).unwrap();
+    let standby = Volume::follow(at("far"), bucket.clone(), &Options::default()).unwrap();
+    until(|| !Sites::read(&bucket).unwrap().records.is_empty());
+    let second = Backup::to(Bucket::url(&format!("file://{}", at("second"))).unwrap());
+    Volume::open(at("db"), &Options::default().backup(second)).unwrap().close().unwrap();
+    let refusal = standby.promote(None).unwrap_err().to_string();
+    assert!(refusal.contains("has left this bucket"), "{refusal}");
+}
+
+#[test]
 fn no_promotion_drops_the_commits_after_a_hole_in_the_standby_unasked() {
     const TABLE: quorate::Table<&str, &str> = quorate::Table::new("t");
     let (_dir, url, at) = sites();
@@ -277,7 +294,7 @@ fn no_promotion_drops_the_commits_after_a_hole_in_the_standby_unasked() {
     }
     ok(&["backup", "run", &at("db"), &url, "--once"]);
     ok(&["follow", &at("far"), "--from", &url, "--once"]);
-    damage(&at("far"), "in the hole");
+    damage(&at("far"), "in the hole", 6);
     refuses(&["verify", &at("far")], &["let `quorate follow` fetch it"]);
     refuses(&["promote", &at("far"), "--force"], &["would drop the commits", "--destroy"]);
     common::copy(Path::new(&at("far")), Path::new(&at("forced")));

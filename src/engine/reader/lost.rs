@@ -2,6 +2,8 @@
 //! which too many slots have gaps, to see whether they are really lost.
 
 use crate::base::lsn::{Lsn, format};
+use crate::engine::page::log_reader::LogReader;
+use crate::engine::page::log_source::ReadFaults;
 use crate::engine::reader::ReadOnlyVolume;
 use crate::engine::repair::damage::held_by_too_few;
 use crate::engine::repair::scheduler::part_at;
@@ -14,6 +16,9 @@ use crate::health::{Gap, SlotHealth};
 const FIRST_FRAMES: usize = 10;
 /// The maximum total number of frames that one search for unreadable log reads.
 const FRAMES_MAX: usize = 32;
+
+/// Reads groups from the slots alone, or also from a bucket.
+type GroupRead = fn(&LogReader, Lsn, Lsn) -> Result<Vec<u8>, ReadFaults>;
 
 impl ReadOnlyVolume {
     /// The `NoGoodCopy` condition, if some log cannot be read from any slot. Only the first call reads the slots.
@@ -39,15 +44,24 @@ impl ReadOnlyVolume {
         };
         let doubtful = held_by_too_few(&usable, needed.into(), self.settled);
         doubtful.into_iter().flat_map(frames).take(FRAMES_MAX).find_map(|part| {
-            part.entries.iter().find_map(|entry| self.unreadable_in(entry.begin.max(part.from), entry.end.min(part.to)))
+            part.entries.iter().find_map(|entry| {
+                self.unreadable_in(entry.begin.max(part.from), entry.end.min(part.to), LogReader::own_groups)
+            })
         })
     }
 
-    /// The address of the first unreadable group in `at..to`, which must lie within one frame.
-    fn unreadable_in(&self, mut at: Lsn, to: Lsn) -> Option<Lsn> {
+    /// Reads the whole log, and returns the address of the first group that `read` does not find.
+    #[cfg(feature = "backup")]
+    pub fn first_unreadable(&self, read: GroupRead) -> Option<Lsn> {
+        let end = self.recovered.log_end.end;
+        self.recovered.kept().iter().find_map(|entry| self.unreadable_in(entry.begin, entry.end.min(end), read))
+    }
+
+    /// The address of the first unreadable group in `at..to`.
+    fn unreadable_in(&self, mut at: Lsn, to: Lsn, read: GroupRead) -> Option<Lsn> {
         let reader = &self.reads.pages.reader;
         while at < to {
-            match reader.own_groups(at, to) {
+            match read(reader, at, to) {
                 Ok(groups) => at = at + groups.len() as u64,
                 // The group is not lost if a running writer has freed it since this reader opened the volume.
                 Err(_) => return Some(at).filter(|at| !reader.newest_freed().holds(*at)),

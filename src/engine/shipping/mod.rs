@@ -39,6 +39,7 @@ pub(crate) mod claimant;
 pub(crate) mod commit_mode;
 pub(crate) mod comparison;
 pub(crate) mod cutter;
+pub(crate) mod departure;
 pub(crate) mod error;
 pub(crate) mod following;
 pub(crate) mod forks;

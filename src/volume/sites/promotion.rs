@@ -10,9 +10,9 @@ use crate::bucket::Bucket;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::format::superblock::Superblock;
+use crate::engine::page::log_reader::LogReader;
 use crate::engine::reader::open_without_parent;
 use crate::engine::recovery::recover::{recover, stranded_commits};
-use crate::engine::recovery::verify::each_record;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log;
 use crate::engine::shipping::commit_mode;
@@ -31,7 +31,6 @@ use crate::health::condition::{Condition, ConditionKind};
 use crate::health::event::Action;
 use crate::volume::{Volume, shipping};
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 use uuid::Uuid;
 
 pub fn open(at: &Placement, options: &Options, bucket: &str, kind: HistoryBreak) -> Result<Volume, OpenError> {
@@ -47,40 +46,44 @@ pub fn open(at: &Placement, options: &Options, bucket: &str, kind: HistoryBreak)
     Ok(volume)
 }
 
-/// The state of the bucket during a promotion.
-#[derive(Clone, Copy)]
-pub enum BucketUse {
-    /// The standby has fetched the log up to this state, and can read lost log from the bucket.
-    Fetched(Lsn),
-    /// The promoted volume has only the standby's own copies.
-    None,
+/// How much of a standby's log a promotion reads first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum LogCheck {
+    /// Only the log since the last checkpoint. A failover must be quick.
+    Newest,
+    /// All of it, from the bucket where no copy has it.
+    Whole,
+    /// All of it, from the standby's own copies.
+    WholeWithoutBucket,
 }
 
-/// Fails if the promotion would drop commits that have reached the standby, or leave some of them unreadable.
-pub fn check_drops_nothing(standby: &VolumeDirs, options: &Options, bucket: BucketUse) -> Result<(), OpenError> {
+/// Fails if the promotion would drop commits up to the state `fetched`, or leave some of them unreadable.
+pub fn check_drops_nothing(
+    standby: &VolumeDirs,
+    options: &Options,
+    check: LogCheck,
+    fetched: Lsn,
+) -> Result<(), OpenError> {
     if options.destroys {
         return Ok(());
     }
-    let workers = start(&standby.azs(options)?, &options.clone().keys(None).caretaker(true))?;
+    let options = &options.clone().keys(None).caretaker(true);
+    let workers = start(&standby.azs(options)?, options)?;
     let recovered = recover(&*workers)?;
     let end = recovered.log_end.end;
-    let mut lost = stranded_commits(&*workers, &recovered)?.map(|gap| gap.from);
-    match bucket {
-        BucketUse::Fetched(state) => lost = lost.or((end < state).then_some(end)),
-        BucketUse::None => {
-            let _ = each_record(&*workers, &recovered, Lsn::NONE, end, &mut |record| match record {
-                Err(ReadError::Lost { lsn, .. }) => {
-                    lost = Some(lsn);
-                    ControlFlow::Break(())
-                }
-                _ => ControlFlow::Continue(()),
-            });
+    let mut lost = stranded_commits(&*workers, &recovered)?.map(|gap| gap.from).or((end < fetched).then_some(end));
+    let mut remedy = "let `quorate follow` fetch it, into empty directories if it is damaged";
+    if lost.is_none() && check != LogCheck::Newest {
+        let read = if check == LogCheck::Whole { LogReader::groups } else { LogReader::own_groups };
+        lost = open_without_parent(&standby.placement(), options)?.first_unreadable(read);
+        if check == LogCheck::Whole {
+            remedy = "the bucket lacks it too, so upload it from the old primary with `quorate backup run --anew`";
         }
     }
     let Some(lost) = lost else { return Ok(()) };
     let why = format!(
-        "no copy has the standby's log at LSN {lost}, so a promotion would drop the commits that depend on it: let \
-         `quorate follow` fetch it, into empty directories if it is damaged, or add --destroy (`Options::destroy`)"
+        "no copy has the standby's log at LSN {lost}, so a promotion would drop the commits that depend on it: {remedy}, \
+         or add --destroy (`Options::destroy`)"
     );
     Err(OpenError::of_kind(ErrorKind::Invalid, why))
 }
@@ -108,7 +111,7 @@ pub fn open_forks(
     parent: &VolumeDirs,
     options: &Options,
     kind: HistoryBreak,
-    bucket: BucketUse,
+    check: LogCheck,
     skipped: &BTreeSet<Uuid>,
 ) -> Result<(), OpenError> {
     let mut reader = open_without_parent(&parent.placement(), options)?;
@@ -126,7 +129,7 @@ pub fn open_forks(
         let is_usable = !own.unfinished && held.iter().any(|(id, _)| *id == own.geometry.log);
         // Ignore errors: the fork then stays a standby or is unreadable, and a condition reports either case.
         if is_usable {
-            drop(open_fork(&fork, own.is_standby(), options, kind, bucket, skipped));
+            drop(open_fork(&fork, own.is_standby(), options, kind, check, skipped));
         } else if own.is_standby() {
             drop(fork.delete(options));
         }
@@ -141,19 +144,19 @@ fn open_fork(
     is_standby: bool,
     options: &Options,
     kind: HistoryBreak,
-    bucket: BucketUse,
+    check: LogCheck,
     skipped: &BTreeSet<Uuid>,
 ) -> Result<(), OpenError> {
     if !is_standby {
         // This fork is not a standby: it has stayed on this machine since the volume was last the primary. So to make
         // it writable, it is enough to remove the file that marks it as fenced.
         for inner in &fork.forks()? {
-            open_fork(inner, false, options, kind, bucket, skipped)?;
+            open_fork(inner, false, options, kind, check, skipped)?;
         }
         return backup_files::remove_fence(&fork.azs(options)?);
     }
-    check_drops_nothing(fork, options, bucket)?;
-    open_forks(fork, options, kind, bucket, skipped)?;
+    check_drops_nothing(fork, options, check, Lsn::NONE)?;
+    open_forks(fork, options, kind, check, skipped)?;
     let volume = open(&fork.placement(), options, "", kind)?;
     // An error of the close is ignored, because the open has already made the fork writable.
     drop(volume.close());
@@ -213,15 +216,15 @@ impl Volume {
             }
             let calls = Calls(bucket.of_fork(own.geometry.log));
             let mut following = Following::start_fork(at, &calls, options, own.geometry.volume)?;
-            skipped = claim_family(&mut following, Promotion::OF_FORK)?;
+            skipped = claim_family(&mut following, Promotion::OF_FORK, |_| Ok(()))?;
             fetch_all(&mut following)?;
         }
         if fork.superblock().is_none_or(|own| own.unfinished) {
             return invalid("no complete state of the fork has arrived: repair its backup, or reset or remove it");
         }
         let options = Options { upstream: options.upstream.clone(), ..options.of_fork() };
-        let bucket = if alone { BucketUse::None } else { BucketUse::Fetched(Lsn::NONE) };
-        open_fork(&fork, true, &options, HistoryBreak::Promotion, bucket, &skipped)?;
+        let check = if alone { LogCheck::WholeWithoutBucket } else { LogCheck::Whole };
+        open_fork(&fork, true, &options, HistoryBreak::Promotion, check, &skipped)?;
         Ok(true)
     }
 }

@@ -1,6 +1,6 @@
 //! The public handle of a volume that follows a bucket, and its thread.
 
-use super::promotion::{self, BucketUse};
+use super::promotion::{self, LogCheck};
 use super::reports::{ReportedStandby, SiteContext};
 use crate::base::backoff::Backoff;
 use crate::base::clock;
@@ -18,17 +18,18 @@ use crate::engine::control::reply::ProcessStatus;
 use crate::engine::control::request::Request;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::remote::calls::Calls;
+use crate::engine::remote::site_table::Sites;
 use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::following::{Following, Promotion};
-use crate::engine::shipping::forks::followers::{ForkFollowers, claim_family};
+use crate::engine::shipping::forks::followers::{ForkFollowers, claim_family, fetch_all};
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::site_reporter::{SiteReporter, site_name};
 use crate::engine::shipping::vacancy::Vacancy;
 use crate::engine::slot::side::{backup_files, break_files};
 use crate::error::ErrorKind;
 use crate::error::reason::Reason;
-use crate::error::{NO_BACKUP_OF_FORK, OpenError};
+use crate::error::{NO_BACKUP_OF_FORK, OpenError, RemoteError};
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::condition_list::ConditionList;
 use crate::health::facts::Facts;
@@ -231,8 +232,8 @@ impl Volume {
         let root = reader.inner.azs().map(VolumeDirs::root);
         drop(reader);
         if let Some(root) = root {
-            promotion::check_drops_nothing(&root, options, BucketUse::None)?;
-            promotion::open_forks(&root, options, HistoryBreak::Promotion, BucketUse::None, &[].into())?;
+            promotion::check_drops_nothing(&root, options, LogCheck::WholeWithoutBucket, Lsn::NONE)?;
+            promotion::open_forks(&root, options, HistoryBreak::Promotion, LogCheck::WholeWithoutBucket, &[].into())?;
         }
         promotion::open(&at, options, &upstream.url, HistoryBreak::Promotion)
     }
@@ -294,6 +295,9 @@ impl Standby {
     /// its [`rpo`](Backup::rpo). `end` is the state that [`switch_over`](crate::backup::switch_over) has returned, if there
     /// was a switchover. Its named forks are promoted with it. One that fails stays read-only, and has a condition.
     ///
+    /// The whole log is fetched and read before the old writer is fenced, unless [`Options::destroy`] is set. The promotion is refused if
+    /// a part is lost, or if the primary has moved to another bucket.
+    ///
     /// The volume continues the backup as configured by [`Options::backup`]. Without that option it uses the default
     /// settings.
     ///
@@ -331,7 +335,22 @@ impl Standby {
         let decided = Promotion { end, watched, claim_wait: backup.promotion_wait(options.stall_max), vacancy };
         let options = options.backup(backup.clone());
         Volume::check_backup(&options, !is_plain)?;
-        let skipped = claim_family(&mut following, decided)?;
+        if vacancy.is_none() {
+            Sites::list(&calls)?.check_primary_stays()?;
+        }
+        let root = VolumeDirs::root(&following.mirror.azs);
+        let check = if vacancy.is_some() { LogCheck::Newest } else { LogCheck::Whole };
+        let skipped = claim_family(&mut following, decided, |own| {
+            let fetched = own.last.as_ref().map_or(Lsn::NONE, |last| last.position.complete);
+            if check == LogCheck::Whole && !options.destroys {
+                match fetch_all(own) {
+                    // The check tells which log is lost, and what to do.
+                    Err(e) if e.of_bucket().is_some_and(RemoteError::is_damage) => (),
+                    fetched => fetched?,
+                }
+            }
+            Ok(promotion::check_drops_nothing(&root, &options, check, fetched)?)
+        })?;
         // Keep `owned`, the ownership of the bucket, until the new writer renews the lease itself. Until then `owned`
         // renews the lease, so that no other standby takes over.
         let owned = following.owned.take();
@@ -350,10 +369,7 @@ impl Standby {
         let kind = if loses_nothing { HistoryBreak::Switch } else { HistoryBreak::Promotion };
         // Commits to forks do not wait for the bucket, so only a switchover guarantees that forks lose nothing.
         let of_forks = if end.is_some() { HistoryBreak::Switch } else { HistoryBreak::Promotion };
-        let root = VolumeDirs::root(&following.mirror.azs);
-        let fetched = owned.as_ref().map_or(Lsn::NONE, |owned| owned.shipped);
-        promotion::check_drops_nothing(&root, &options, BucketUse::Fetched(fetched))?;
-        promotion::open_forks(&root, &options, of_forks, BucketUse::Fetched(Lsn::NONE), &skipped)?;
+        promotion::open_forks(&root, &options, of_forks, check, &skipped)?;
         // Record the promotion as a `HistoryBreak`, which tells programs that the contents may differ from what they
         // last saw. Do so before opening the volume, because the open may make the volume a primary and then fail. The
         // promotion is valid even if recording fails.

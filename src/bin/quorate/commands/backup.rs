@@ -207,14 +207,8 @@ fn ship(ctx: &Context, arguments: &ShipArguments) -> Result<(), CliError> {
     super::server_checks::check_outside(ctx, volume, None, "a backup")?;
     let is_stopped = (!once).then(signals::stop_flag).transpose()?;
     warn_before_shipping(ctx, volume, &bucket)?;
-    let before = settings::health(ctx, volume)?;
-    if !once {
-        sites::leave(&before, Some(bucket.name()));
-    }
     let options = telling_of(ctx, *once, Some(volume.clone()));
-    let shipped = backup::ship(volume.0.clone(), &backup, &options, || is_stopped.as_ref().is_none_or(|is| is()));
-    sites::after_run(&before, bucket.name(), settings::health(ctx, volume).ok(), *once);
-    let shipped = shipped?;
+    let shipped = backup::ship(volume.0.clone(), &backup, &options, || is_stopped.as_ref().is_none_or(|is| is()))?;
     let stored = || Archive::open(bucket.clone(), &ctx.options);
     let verified = match settings::health(ctx, volume) {
         Ok(health) => match health.condition(ConditionKind::VerifyFailed) {

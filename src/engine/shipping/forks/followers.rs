@@ -163,14 +163,20 @@ pub fn fetch_all(following: &mut Following) -> BackupResult<()> {
 
 /// Makes a standby and its forks the owners of their backups. All steps that need no claim in the bucket run first, so
 /// that a failure in those steps fences no writer. Returns the forks that were skipped after an error. A switchover
-/// fails instead, if it finds that error before its claim.
-pub fn claim_family(root: &mut Following, promotion: Promotion) -> BackupResult<BTreeSet<Uuid>> {
+/// fails instead, if it finds that error before its claim. `check` is the last step before the claim.
+pub fn claim_family(
+    root: &mut Following,
+    promotion: Promotion,
+    check: impl FnOnce(&mut Following) -> BackupResult<()>,
+) -> BackupResult<BTreeSet<Uuid>> {
     let mut skipped = BTreeMap::new();
     let is_known = promotion.vacancy.is_some_and(|vacancy| vacancy.lineage == root.log.lineage.term);
     let lineage = if is_known { Some(root.log.lineage.clone()) } else { log::newest_lineage(&root.log.calls)? };
     if lineage.is_some_and(|lineage| !lineage.forks.is_empty()) {
         root.prepare_claim(promotion)?;
         FollowedParent::root(root).complete(&|fork| fork.prepare_claim(Promotion::OF_FORK), &mut skipped)?;
+    } else if !root.is_caught_up() {
+        root.prepare_claim(promotion)?;
     }
     // After a switchover the old primary still has everything, and can repair the bucket until it is replaced.
     if promotion.end.is_some()
@@ -178,6 +184,7 @@ pub fn claim_family(root: &mut Following, promotion: Promotion) -> BackupResult<
     {
         return Err(BackupError::NotPromoted(Box::new(error)));
     }
+    check(root)?;
     root.claim(promotion)?;
     FollowedParent::root(root).complete(&|fork| fork.claim(Promotion::OF_FORK), &mut skipped)?;
     Ok(skipped.into_keys().collect())

@@ -19,7 +19,7 @@ use crate::engine::shipping::cutter::{Cutter, HeaderFields};
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::gate::ShipperRights;
 use crate::engine::shipping::origin::ShipperOrder;
-use crate::engine::shipping::{BackupResult, wall_seconds};
+use crate::engine::shipping::{BackupResult, departure, wall_seconds};
 use crate::error::RemoteError;
 use std::time::Duration;
 
@@ -131,8 +131,12 @@ impl Shipper<'_> {
             self.stage.fall_back(None);
             return Err(e);
         }
-        self.was_attached = true;
+        let is_first = !std::mem::replace(&mut self.was_attached, true);
         self.send_note();
+        let (geometry, former) = (self.origin.reader().geometry(), self.origin.azs().backup.note.as_deref());
+        if let Some(former) = former.filter(|it| is_first && !geometry.is_fork && it.bucket != self.note.bucket) {
+            departure::announce(&former.bucket, &self.calls.0, geometry.volume, self.home.clone());
+        }
         self.origin.expect_verdict(None);
         Ok(self.stage.position().unwrap_or(position))
     }

@@ -12,10 +12,9 @@ use crate::output::copies;
 use crate::signals;
 use quorate::backup::{Archive, BackupError, StandbyHealth};
 use quorate::{
-    Cold, Condition, ConditionKind, EpochNumber, Health, Lsn, Options, ReadTxn, Reader, Relation, RemoteError, Volume,
+    Cold, Condition, ConditionKind, EpochNumber, Health, Lsn, Options, ReadTxn, Relation, RemoteError, Volume,
 };
 use serde_json::json;
-use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 /// How often the command looks whether it is to stop.
@@ -107,14 +106,6 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     if !alone {
         super::sites::check_primary_has_not_left(url)?;
     }
-    // After a switchover the old primary still has everything, and can repair the bucket until it is replaced.
-    if end.is_some() && !alone {
-        let refusal = "the promotion has not started, because the standby does not have everything either";
-        let checked = super::archive::refuse_if_incomplete(ctx, &bucket(url)?, refusal);
-        if checked.is_err() && (reader.own_health().repair.bytes_left > 0 || has_hole(&reader)) {
-            return checked;
-        }
-    }
     let seen = reader.own_health().upstream;
     if let Some(following) = reader.running_writer() {
         // Nor must a bucket that is out of reach, or lacks the state.
@@ -197,16 +188,6 @@ pub fn promote(ctx: &Context, path: &VolumePath, url: &str, end: Option<Lsn>, al
     }
     of_forks?;
     adopted.map(drop).map_err(|_| CliError::partial("the volume was promoted without the primary's settings"))
-}
-
-/// Reads the whole log, up to the first record that no copy has.
-fn has_hole(reader: &Reader) -> bool {
-    let mut has_hole = false;
-    reader.log(Lsn(0), |record| {
-        has_hole = record.is_err();
-        if has_hole { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    });
-    has_hole
 }
 
 /// Adds the way out if the bucket is no longer the backup that the standby has followed.

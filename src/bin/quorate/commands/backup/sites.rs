@@ -73,32 +73,10 @@ pub fn leave(health: &Health, next: Option<&str>) {
     }
 }
 
-/// Tells the standbys where the log goes after a run to the bucket `url`, if the volume had another bucket `before`.
-/// A run that fails may have gone back to that one.
-pub fn after_run(before: &Health, url: &str, after: Option<Health>, is_once: bool) {
-    let has_switched = before.backup.as_ref().is_some_and(|old| old.bucket != url);
-    let Some(now) = after.and_then(|after| after.backup).filter(|_| has_switched) else { return };
-    if is_once {
-        leave(before, Some(&now.bucket));
-    }
-    let volume = before.volume;
-    if let Err(e) = briefly(&now.bucket, move |bucket| Ok(Sites::come_back(bucket, volume)?)) {
-        note(format!("any standbys of {} were not told that its backup goes on: {}", now.bucket, e.message));
-    }
-}
-
-/// Refuses to promote a standby whose primary has gone on without this bucket.
+/// Refuses to promote a standby whose primary has gone on without this bucket, before the standby is stopped for that.
 pub fn check_primary_has_not_left(url: &str) -> Result<(), CliError> {
     // The promotion itself reports a bucket that cannot be read.
-    let Ok(sites) = read(url) else { return Ok(()) };
-    let Some(left) = sites.records.iter().find(|record| record.is_primary && record.has_left) else { return Ok(()) };
-    Err(CliError::new(format!(
-        "the primary {} has left this bucket ({}), so this standby lacks its later commits and could not fence it: to \
-         promote it anyway, first run `quorate forget VOLUME --site {}`",
-        left.name,
-        left.error.as_deref().unwrap_or_default(),
-        left.volume
-    )))
+    read(url).map_or(Ok(()), |sites| Ok(sites.check_primary_stays()?))
 }
 
 /// Whether the table of sites shows a standby that has caught up and is still following.
