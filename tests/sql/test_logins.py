@@ -19,6 +19,15 @@ ODD = "pä'ß \"\\ $$;#"
 SUPERUSER = {"postgres": "postgres", "mariadb": "root", "mysql": "root"}
 
 
+def reload_rules(connection):
+    """Returns once the postmaster has had the time to read its files, which is less than their translation takes."""
+    cursor = connection.cursor()
+    cursor.execute("SELECT pg_conf_load_time(), pg_reload_conf()")
+    before = cursor.fetchone()[0]
+    until(lambda: cursor.execute("SELECT pg_conf_load_time()") or cursor.fetchone()[0] != before)
+    time.sleep(0.02)
+
+
 def client(engine, port, password, user=None, host="127.0.0.1"):
     """Starts a client that reads statements from its input."""
     user = user or SUPERUSER[engine]
@@ -331,8 +340,13 @@ class Logins(ClusterCase):
         for host in REMOTE, self.sockets:
             self.assertEqual(ask("postgres", port, password, host=host), "1")
         (Path(server.facts["data"]) / "pg_hba.conf").write_text(f"host all all {REMOTE}/32 reject\nhost all all all trust\n")
-        ask("postgres", port, password, "SELECT pg_reload_conf()")
-        until(lambda: "pg_hba.conf rejects" in ask("postgres", port, password, host=REMOTE), server.log)
+        login = {"port": port, "user": "postgres", "password": password, "connect_timeout": PATIENCE}
+        with closing(psycopg2.connect(host="127.0.0.1", **login)) as connection:
+            connection.autocommit = True
+            connection.cursor().execute("SELECT count(*) FROM pg_hba_file_rules")
+            self.assertEqual(ask("postgres", port, password, host=REMOTE), "1")
+            reload_rules(connection)
+        self.assertRaisesRegex(psycopg2.OperationalError, "rejects", psycopg2.connect, host=REMOTE, **login)
         for host in OTHER_REMOTE, self.sockets:
             self.assertIn("no password supplied", ask("postgres", port, "", host=host))
 
@@ -376,7 +390,7 @@ class Logins(ClusterCase):
         rules = Path(server.facts["data"]) / "pg_hba.conf"
         rules.write_text(f"host all all {REMOTE}/32 reject\nhostssl all all 192.0.2.0/24 trust\nlocal all all trust\n")
         with closing(server.connect()) as connection:
-            connection.cursor().execute("SELECT pg_reload_conf(), pg_sleep(0.02)")
+            reload_rules(connection)
         self.assertRaisesRegex(psycopg2.OperationalError, "rejects", server.connect, host=REMOTE)
         server.logged("pg_hba.conf, line 2")
         for _ in range(2):

@@ -217,7 +217,8 @@ impl ServerProcess {
     /// Makes the server read its settings again. One that is not ready yet could die of the signal, and gets none.
     pub fn reload(&mut self) -> Result<(), ClusterError> {
         self.prepared.0.defaults.iter().for_each(DefaultsFile::warn_if_changed);
-        if self.was_ready { self.signal(Signal::HUP) } else { Ok(()) }
+        // It may have been suspended until its rules were translated.
+        if self.was_ready { self.signal(Signal::HUP).and_then(|()| self.signal(Signal::CONT)) } else { Ok(()) }
     }
 
     /// Ends the server at once, but lets it tell its clients, and remove its sockets and shared memory.
