@@ -193,7 +193,7 @@ fn a_loss_after_a_switch_is_reported_and_stops_the_promotion_until_it_is_repaire
     fails(&["backup", "run", a, &url, "--once"], 3, &["has lost"]);
     fails(&["backup", "status", a], 1, &["has lost"]);
     assert!(!run(&["follow", b, "--from", &url, "--once"]).err.is_empty());
-    fails(&["promote", b, "--end", end], 1, &["has not started", "has lost"]);
+    fails(&["promote", b, "--end", end], 1, &["has not started", "the bucket lacks it too"]);
     ship_and_check(a, &url, &["--anew"]);
     ok(&["promote", b, "--end", end]);
     assert_eq!(ok(&["get", b, "t", "k"]).trim(), "3");

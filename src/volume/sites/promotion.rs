@@ -82,8 +82,8 @@ pub fn check_drops_nothing(
     }
     let Some(lost) = lost else { return Ok(()) };
     let why = format!(
-        "no copy has the standby's log at LSN {lost}, so a promotion would drop the commits that depend on it: {remedy}, \
-         or add --destroy (`Options::destroy`)"
+        "the promotion has not started, because no copy has the standby's log at LSN {lost}, so it would drop the commits \
+         that depend on that: {remedy}, or add --destroy (`Options::destroy`)"
     );
     Err(OpenError::of_kind(ErrorKind::Invalid, why))
 }
