@@ -9,7 +9,6 @@ use crate::config::placement::Placement;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::member::{Membership, PromotionSteps};
 use crate::engine::remote::calls::Calls;
-use crate::engine::remote::home::Home;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::forks::scheduler::ship_family;
@@ -141,10 +140,8 @@ fn return_to_former_bucket(before: &Azs, tried: &Backup) -> BackupResult<()> {
     };
     let note = BackupNote { written_us: failed.written_us + 1, ..former.clone() };
     backup_files::write(before, &note)?;
-    if let (Ok(bucket), Some(own)) = (Bucket::url(&note.bucket), VolumeDirs::root(before).superblock()) {
-        departure::announce(tried.bucket.name(), &bucket, own.geometry.volume, Home::of(&before.paths));
-    }
-    Ok(tell_writer(before, Some(&note)).map(drop)?)
+    tell_writer(before, Some(&note))?;
+    departure::come_back(&Bucket::url(&note.bucket)?)
 }
 
 fn shipped_by_writer(azs: &Azs) -> BackupError {

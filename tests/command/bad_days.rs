@@ -260,24 +260,18 @@ fn nobody_is_fenced_if_neither_the_standby_nor_the_bucket_has_a_record() {
 #[test]
 fn a_standby_is_not_promoted_while_its_primary_ships_to_another_bucket() {
     let (_dir, url, at) = sites();
-    let follower = Child::spawn(&mut command(&["follow", &at("far"), "--from", &url]));
-    let bucket = quorate::backup::Bucket::url(&url).unwrap();
-    until(|| !quorate::backup::Sites::read(&bucket).unwrap().records.is_empty());
     ok(&["backup", "run", &at("db"), &format!("file://{}", at("second")), "--once"]);
     refuses(&["promote", &at("far")], &["has left this bucket"]);
     ok(&["backup", "run", &at("db"), &url, "--once"]);
     ok(&["promote", &at("far")]);
-    drop(follower);
 }
 
 #[test]
 fn a_program_that_changes_its_bucket_keeps_the_former_standby_from_being_promoted() {
-    use quorate::backup::{Backup, Bucket, Sites};
+    use quorate::backup::{Backup, Bucket};
     use quorate::{Options, Volume};
     let (_dir, url, at) = sites();
-    let bucket = Bucket::url(&url).unwrap();
-    let standby = Volume::follow(at("far"), bucket.clone(), &Options::default()).unwrap();
-    until(|| !Sites::read(&bucket).unwrap().records.is_empty());
+    let standby = Volume::follow(at("far"), Bucket::url(&url).unwrap(), &Options::default()).unwrap();
     let second = Backup::to(Bucket::url(&format!("file://{}", at("second"))).unwrap());
     Volume::open(at("db"), &Options::default().backup(second)).unwrap().close().unwrap();
     let refusal = standby.promote(None).unwrap_err().to_string();

@@ -8,39 +8,50 @@ use crate::engine::remote::log;
 use crate::engine::remote::site_table::{self, SiteRecord, Sites};
 use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
-use crate::error::{ErrorKind, OpenError};
+use crate::error::{ErrorKind, OpenError, RemoteError};
 use std::time::Duration;
 use uuid::Uuid;
 
 /// The longest wait for the former bucket.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
-/// Records in both buckets that `volume` now ships its log to `next` instead of the URL `former`.
+/// Calls [`leave`] for the bucket with the URL `former`, and waits briefly for it.
 ///
-/// A volume often changes its bucket because the former one is gone, so no failure stops it. Standbys that are not told
-/// report that their primary is silent.
-pub fn announce(former: &str, next: &Bucket, volume: Uuid, home: Home) {
+/// A volume often changes its bucket because the former one is gone, so no failure stops it. To standbys that are not told,
+/// their primary looks like one whose backup is not running.
+pub fn announce(former: &str, next: String, volume: Uuid, home: Home) {
     let Ok(former) = Bucket::url(former) else { return };
-    let (next, (running, ended)) = (next.clone(), crossbeam_channel::bounded::<()>(0));
+    let (running, ended) = crossbeam_channel::bounded::<()>(0);
     let tell = move || {
         let _running = running;
-        drop(change(&next, |table| Ok(table.records.retain(|record| !(record.volume == volume && record.has_left)))));
-        drop(leave(&former, volume, &home, Some(next.name())));
+        drop(leave(&former, volume, &home, Some(&next)));
     };
     if start_thread("quorate-leave", 1 << 20, Duration::ZERO, tell).is_ok() {
         let _ = ended.recv_timeout(ANSWER_MAX);
     }
 }
 
+/// Forgets the primaries that have left a bucket, which now has one again. A damaged table shows none.
+pub fn come_back(bucket: &Bucket) -> BackupResult<()> {
+    let forget = |table: &mut Sites| {
+        table.records.retain(|record| !record.has_left);
+        Ok(())
+    };
+    change(bucket, forget).or_else(|e| if e.of_bucket().is_some_and(RemoteError::is_damage) { Ok(()) } else { Err(e) })
+}
+
 /// Records that the primary `volume` now ships its log to another bucket, or to none.
 pub fn leave(bucket: &Bucket, volume: Uuid, home: &Home, next: Option<&str>) -> BackupResult<()> {
     // A copy of the primary's files has the same identity, but does not speak for it.
-    if log::newest_lineage(&Calls(bucket.clone()))?.is_some_and(|lineage| home.is_copy_of(&lineage.home)) {
+    let lineage = log::newest_lineage(&Calls(bucket.clone()))?;
+    if lineage.as_ref().is_some_and(|lineage| home.is_copy_of(&lineage.home)) {
         return Ok(());
     }
+    // A standby that follows only now and then has no record, so an empty table does not show that there is none.
+    let has_moved = next.is_some() && lineage.is_some_and(|lineage| lineage.geometry.volume == volume);
     change(bucket, |table| {
         // The primary may not have reported yet.
-        let has_space = (1..site_table::SITES_MAX).contains(&table.records.len());
+        let has_space = (usize::from(!has_moved)..site_table::SITES_MAX).contains(&table.records.len());
         if has_space && table.of(volume).is_none() && !table.records.iter().any(|record| record.is_primary) {
             table.records.push(SiteRecord {
                 volume,

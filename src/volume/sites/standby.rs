@@ -335,8 +335,10 @@ impl Standby {
         let decided = Promotion { end, watched, claim_wait: backup.promotion_wait(options.stall_max), vacancy };
         let options = options.backup(backup.clone());
         Volume::check_backup(&options, !is_plain)?;
-        if vacancy.is_none() {
-            Sites::list(&calls)?.check_primary_stays()?;
+        match vacancy.is_none().then(|| Sites::list(&calls)) {
+            Some(Ok(sites)) => sites.check_primary_stays()?,
+            Some(Err(e)) if !e.is_damage() => return Err(e.into()),
+            _ => (),
         }
         let root = VolumeDirs::root(&following.mirror.azs);
         let check = if vacancy.is_some() { LogCheck::Newest } else { LogCheck::Whole };

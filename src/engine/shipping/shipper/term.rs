@@ -88,6 +88,12 @@ impl Shipper<'_> {
         {
             log.header_below(self.note.position)?;
         }
+        let (geometry, former) = (self.origin.reader().geometry(), self.origin.azs().backup.note.as_deref());
+        let is_new_here =
+            !self.was_attached && !geometry.is_fork && former.is_none_or(|it| it.bucket != self.note.bucket);
+        if is_new_here && log.is_some() {
+            departure::come_back(&self.calls.0)?;
+        }
         let position = self.resume_from(log.as_ref(), last.as_deref())?;
         // Take a term at once, even if there is no new log, to take over another volume's backup, to leave the terms of
         // an older copy behind, and to store new settings or a new home.
@@ -131,11 +137,10 @@ impl Shipper<'_> {
             self.stage.fall_back(None);
             return Err(e);
         }
-        let is_first = !std::mem::replace(&mut self.was_attached, true);
+        self.was_attached = true;
         self.send_note();
-        let (geometry, former) = (self.origin.reader().geometry(), self.origin.azs().backup.note.as_deref());
-        if let Some(former) = former.filter(|it| is_first && !geometry.is_fork && it.bucket != self.note.bucket) {
-            departure::announce(&former.bucket, &self.calls.0, geometry.volume, self.home.clone());
+        if let Some(former) = former.filter(|_| is_new_here) {
+            departure::announce(&former.bucket, self.calls.name(), geometry.volume, self.home.clone());
         }
         self.origin.expect_verdict(None);
         Ok(self.stage.position().unwrap_or(position))
