@@ -41,6 +41,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 /// How often a standby checks its slots' directories.
 const SLOT_CHECK_EVERY: Duration = Duration::from_secs(5);
+/// The longest wait for another process that holds a volume whose commits are to be discarded.
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(10);
+/// The time between two tries during that wait.
+const LOCK_POLL: Duration = Duration::from_millis(100);
 
 /// A read-only volume that follows a backup and can be promoted: see [`Volume::follow`]. Dropping it stops following.
 ///
@@ -205,8 +209,18 @@ impl Volume {
     /// bucket, [`OpenError::ForksAtRisk`] if it might lose named forks, and the errors of a bucket and of
     /// [`Volume::create`].
     pub fn follow(at: impl Into<Placement>, bucket: Bucket, options: &Options) -> Result<Standby, BackupError> {
-        let context = Arc::default();
-        let mut standby = Standby::start(at.into(), bucket.clone(), options, Arc::clone(&context))?;
+        let (at, context, begun) = (at.into(), Arc::default(), clock::now());
+        let mut standby = loop {
+            match Standby::start(at.clone(), bucket.clone(), options, Arc::clone(&context)) {
+                // A replaced site that waits for this call keeps trying to follow, and holds the volume during each try.
+                Err(BackupError::Open(OpenError::Locked { .. } | OpenError::Outbid { .. }))
+                    if options.destroys && clock::since(begun) < LOCK_WAIT_MAX =>
+                {
+                    clock::sleep(LOCK_POLL)
+                }
+                started => break started?,
+            }
+        };
         standby.reporter = Some(SiteReporter::start(Calls(bucket), ReportedStandby::of(&context))?);
         Ok(standby)
     }
