@@ -76,9 +76,12 @@ pub fn ship(
     // reports.
     let armed = RefCell::new(Armed::new(&azs, ConditionKind::BackupStopped, died).ok());
     let checked = Cell::new(clock::now());
+    let volume = || VolumeDirs::root(&azs).superblock().map(|own| own.geometry.volume);
+    let own_volume = volume();
     let is_done = || {
         if clock::since(checked.get()) >= MOVE_CHECK_EVERY {
-            if let Some(armed) = armed.borrow_mut().as_mut() {
+            // Another volume may have taken the path.
+            if let Some(armed) = armed.borrow_mut().as_mut().filter(|_| volume() == own_volume) {
                 // After a failure the condition files stay unlocked, and show a stopped backup until a renewal
                 // succeeds.
                 drop(armed.renew(&azs));

@@ -267,6 +267,52 @@ fn a_standby_is_not_promoted_while_its_primary_ships_to_another_bucket() {
 }
 
 #[test]
+fn a_standby_of_a_single_run_is_not_promoted_once_the_running_backup_has_gone_on() {
+    let (_dir, url, at) = sites();
+    let (db, second) = (at("db"), format!("file://{}", at("second")));
+    let _running = Child::spawn(&mut command(&["backup", "run", &db, &url, "--rpo", "1s"]));
+    let put = |new| {
+        ok(&["put", &db, "t", "k", new]);
+        until(|| value(&[&url]) == new);
+    };
+    put("before");
+    ok(&["backup", "run", &db, &second, "--once"]);
+    ok(&["follow", &at("near"), "--from", &second, "--once"]);
+    put("after");
+    let has_left = |url: &str| {
+        let sites = quorate::backup::Sites::read(&quorate::backup::Bucket::url(url).unwrap()).unwrap();
+        sites.records.iter().any(|record| record.has_left)
+    };
+    until(|| has_left(&second) && !has_left(&url));
+    refuses(&["promote", &at("near")], &["has left this bucket"]);
+    ok(&["promote", &at("far")]);
+}
+
+#[test]
+fn a_replaced_primary_is_fenced_when_it_turns_to_another_bucket() {
+    let (_dir, url, at) = sites();
+    ok(&["promote", &at("far")]);
+    refuses(&["backup", "run", &at("db"), &format!("file://{}", at("second")), "--once"], &["demoted", &url]);
+    for fork in [&[][..], &["--fork", "trial"]] {
+        refuses(&[&["put", &at("db"), "t", "k", "lost"], fork].concat(), &["demoted", &url]);
+    }
+    ok(&["follow", &at("db"), "--from", &url, "--once"]);
+}
+
+#[test]
+fn discarding_commits_waits_for_a_process_that_holds_the_volume_briefly() {
+    use quorate::backup::Bucket;
+    let (_dir, url, at) = sites();
+    let holder = quorate::Volume::follow(at("far"), Bucket::url(&url).unwrap(), &Default::default()).unwrap();
+    refuses(&["follow", &at("far"), "--from", &url, "--once"], &["open for writing"]);
+    std::thread::scope(|scope| {
+        scope.spawn(|| ok(&["follow", &at("far"), "--from", &url, "--once", "--destroy"]));
+        common::let_time_pass(std::time::Duration::from_millis(500));
+        drop(holder);
+    });
+}
+
+#[test]
 fn a_program_that_changes_its_bucket_keeps_the_former_standby_from_being_promoted() {
     use quorate::backup::{Backup, Bucket};
     use quorate::{Options, Volume};

@@ -2,12 +2,14 @@
 
 use crate::bucket::Bucket;
 use crate::engine::disk::limits::start_thread;
+use crate::engine::format::backup_note::BackupNote;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::home::Home;
 use crate::engine::remote::log;
+use crate::engine::remote::objects::Lineage;
 use crate::engine::remote::site_table::{self, SiteRecord, Sites};
-use crate::engine::shipping::BackupResult;
 use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::{BackupResult, gate};
 use crate::error::{ErrorKind, OpenError, RemoteError};
 use std::time::Duration;
 use uuid::Uuid;
@@ -15,20 +17,34 @@ use uuid::Uuid;
 /// The longest wait for the former bucket.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
-/// Calls [`leave`] for the bucket with the URL `former`, and waits briefly for it.
+/// Makes requests to the bucket with the URL `former`. None if they fail or take too long.
 ///
 /// A volume often changes its bucket because the former one is gone, so no failure stops it. To standbys that are not told,
 /// their primary looks like one whose backup is not running.
+fn try_briefly<T: Send + 'static>(
+    former: &str,
+    work: impl FnOnce(Bucket) -> BackupResult<T> + Send + 'static,
+) -> Option<T> {
+    let (former, (reply, answer)) = (Bucket::url(former).ok()?, crossbeam_channel::bounded(1));
+    start_thread("quorate-leave", 1 << 20, Duration::ZERO, move || _ = reply.send(work(former))).ok()?;
+    answer.recv_timeout(ANSWER_MAX).ok()?.ok()
+}
+
+/// Calls [`leave`] for the bucket with the URL `former`.
 pub fn announce(former: &str, next: String, volume: Uuid, home: Home) {
-    let Ok(former) = Bucket::url(former) else { return };
-    let (running, ended) = crossbeam_channel::bounded::<()>(0);
-    let tell = move || {
-        let _running = running;
-        drop(leave(&former, volume, &home, Some(&next)));
+    try_briefly(former, move |former| leave(&former, volume, &home, Some(&next)));
+}
+
+/// Whether a standby of the bucket in the note `former` has replaced the volume. A copy of its files was never the primary.
+pub fn was_replaced(former: &BackupNote, volume: Uuid, home: Home) -> bool {
+    let term = former.term;
+    let ask = move |former| {
+        let calls = Calls(former);
+        let was_copied = |own: Lineage| own.geometry.volume == volume && home.is_copy_of(&own.home);
+        let is_copy = || log::lineage_with_term(&calls, term).is_ok_and(was_copied);
+        Ok(log::newest_lineage(&calls)?.is_some_and(|lineage| gate::is_replaced(&lineage, volume, term)) && !is_copy())
     };
-    if start_thread("quorate-leave", 1 << 20, Duration::ZERO, tell).is_ok() {
-        let _ = ended.recv_timeout(ANSWER_MAX);
-    }
+    try_briefly(&former.bucket, ask).unwrap_or(false)
 }
 
 /// Forgets the primaries that have left a bucket, which now has one again. A damaged table shows none.

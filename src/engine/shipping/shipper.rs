@@ -30,10 +30,12 @@ use crate::engine::remote::home::Home;
 use crate::engine::remote::log_object::{LOG_MAX, LogObjectHeader, Position};
 use crate::engine::remote::objects::{CLOCK_STEPS, MARK, numbered};
 use crate::engine::shipping::cutter::{Cutter, HeaderFields};
+use crate::engine::shipping::departure;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::scheduler::FamilyBackup;
 use crate::engine::shipping::origin::{Origin, ShipperOrder};
 use crate::engine::shipping::{BackupResult, restore_test, wall_seconds};
+use crate::engine::slot::side::backup_files;
 use crate::engine::snapshots::unshipped::next_range;
 use crate::engine::writer::monitor::commit_mode::LineagePlan;
 use crate::error::RemoteError;
@@ -484,6 +486,9 @@ impl<'a> Shipper<'a> {
         }
         self.note.acknowledged = self.noted_acknowledged();
         self.note.written_us = micros_of(wall_now()).max(self.note.written_us + 1);
+        if is_own {
+            self.leave_other_bucket();
+        }
         if let Err(e) = self.origin.deliver_note(&self.note, is_own)
             && !std::mem::replace(&mut self.has_reported_note_error, true)
         {
@@ -494,6 +499,20 @@ impl<'a> Shipper<'a> {
             self.origin.report(Event::BackupFailed);
         }
         self.note.wants_checkpoint = false;
+    }
+
+    /// If a run to another bucket has taken the backup note meanwhile, that bucket now falls behind, and this one goes on.
+    /// No such run is possible with synchronous commit.
+    fn leave_other_bucket(&self) {
+        let (geometry, azs) = (self.origin.reader().geometry(), self.origin.azs());
+        if !self.was_attached || geometry.is_fork || self.lease().is_some() || azs.present() == [None; 3] {
+            return;
+        }
+        if let Some(other) = backup_files::read_note(&azs.paths).filter(|other| other.bucket != self.note.bucket) {
+            departure::announce(&other.bucket, self.calls.name(), geometry.volume, self.home.clone());
+            // The report of this site clears the mark too, so a failure only delays that.
+            drop(departure::come_back(&self.calls.0));
+        }
     }
 
     /// Records an error. Returns `Ok` if the shipper should retry, and otherwise the error.

@@ -246,7 +246,8 @@ pub fn warn_before_shipping(ctx: &Context, volume: &VolumePath, bucket: &Bucket)
     }
     if let Some(other) = health.backup.filter(|_| is_new) {
         warn(format!(
-            "the volume retains log for only one bucket, so the backup in {} may develop a gap",
+            "the volume retains log for only one bucket, so the backup in {} may develop a gap, and its \
+             standbys can no longer fence this volume",
             other.bucket
         ));
     }

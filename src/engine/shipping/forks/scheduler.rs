@@ -8,6 +8,7 @@ use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::Lsn;
 use crate::base::time::NEVER;
+use crate::bucket::Bucket;
 use crate::config::backup::Backup;
 use crate::config::options::Options;
 use crate::engine::format::backup_note::BackupNote;
@@ -63,8 +64,10 @@ pub fn ship_family(
     }
     let shipped = shipped.map_err(OpenError::panicked)?;
     let has_directories = origin.azs().present().iter().any(Option::is_some);
-    if has_directories && matches!(shipped, Err(BackupError::Remote(RemoteError::Fenced { .. }))) {
-        former_writer::fence_all(&family.place, &backup.bucket, &family.options)?;
+    if has_directories && let Err(BackupError::Remote(RemoteError::Fenced { bucket, .. })) = &shipped {
+        // It may be the volume's former bucket.
+        let bucket = if bucket == backup.bucket.name() { backup.bucket.clone() } else { Bucket::url(bucket)? };
+        former_writer::fence_all(&family.place, &bucket, &family.options)?;
     }
     let of_forks = family.state.lock().result.take();
     let lsn = shipped?;

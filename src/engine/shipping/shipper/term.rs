@@ -63,6 +63,16 @@ impl Shipper<'_> {
         if self.origin.reader().key_store.list().is_none() && !self.backup.allows_plain() {
             return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
         }
+        let (geometry, files) = (self.origin.reader().geometry(), &self.origin.azs().backup);
+        let former = files.note.as_deref();
+        let is_new_here =
+            !self.was_attached && !geometry.is_fork && former.is_none_or(|it| it.bucket != self.note.bucket);
+        if let Some(former) = former.filter(|_| is_new_here && files.fence.is_none())
+            && departure::was_replaced(former, geometry.volume, self.home.clone())
+        {
+            self.note = former.clone();
+            return Err(RemoteError::Fenced { bucket: former.bucket.clone(), shipped: former.shipped }.into());
+        }
         let (log, last) = self.resume_point_after_asking()?;
         if log.as_ref().is_some_and(|log| log.head.is_some()) && last.is_none() {
             self.check_new_upload()?;
@@ -88,9 +98,6 @@ impl Shipper<'_> {
         {
             log.header_below(self.note.position)?;
         }
-        let (geometry, former) = (self.origin.reader().geometry(), self.origin.azs().backup.note.as_deref());
-        let is_new_here =
-            !self.was_attached && !geometry.is_fork && former.is_none_or(|it| it.bucket != self.note.bucket);
         if is_new_here && log.is_some() {
             departure::come_back(&self.calls.0)?;
         }
@@ -137,8 +144,8 @@ impl Shipper<'_> {
             self.stage.fall_back(None);
             return Err(e);
         }
-        self.was_attached = true;
         self.send_note();
+        self.was_attached = true;
         if let Some(former) = former.filter(|_| is_new_here) {
             departure::announce(&former.bucket, self.calls.name(), geometry.volume, self.home.clone());
         }
