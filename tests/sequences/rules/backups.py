@@ -214,6 +214,8 @@ def promote(call):
     is_overtaken = bucket.promotions > (0 if "--end" in call.flags else call.family.promotions)
     skip_if(is_overtaken and "--force" not in call.flags)
     call.may_fail_if(bucket.lineage != call.family.lineage)
+    primary_has_left = bucket.peer in world.families and world.families[bucket.peer].peer != call.family.peer
+    call.may_fail_if(primary_has_left and "--force" not in call.flags)
     if bucket.keys and bucket.keys != call.family.keys and call.key not in bucket.keys:
         promote_with_former_key(call, bucket)
     call.run(call.path)
