@@ -72,6 +72,8 @@ pub struct AzHealth {
     pub present: bool,
     /// The file system's name.
     pub file_system: &'static str,
+    /// The disk below it cannot be determined, as with an overlay. All such directories count as being on one disk.
+    pub is_disk_unknown: bool,
     /// Direct I/O is used.
     pub direct_io: bool,
     /// Its contents do not survive a restart.

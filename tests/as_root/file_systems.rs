@@ -274,6 +274,22 @@ fn partitions_share_a_disk() {
     volume.close().unwrap();
 }
 
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn overlays_do_not_count_as_separate_disks() {
+    let dir = common::dir();
+    let overlays = [0, 1, 2].map(|az| {
+        let [low, up, work, merged] =
+            ["low", "up", "work", "merged"].map(|name| dir.path().join(format!("{name}-{az}")));
+        [&low, &up, &work, &merged].iter().for_each(|path| std::fs::create_dir(path).unwrap());
+        Mount::overlay(&low, &up, &work, &merged)
+    });
+    let volume = Volume::create(Placement::new(overlays.iter().map(|overlay| &overlay.path)), &options()).unwrap();
+    assert_eq!(volume.health().shared_devices, [(0, 1), (0, 2), (1, 2)]);
+    assert!(volume.health().azs.iter().all(|az| az.is_disk_unknown));
+    volume.close().unwrap();
+}
+
 /// The volume is part of a container's image: an overlay refuses to rename its directories.
 #[test]
 #[ignore = "needs root: mounts file systems"]

@@ -55,7 +55,7 @@ pub(crate) struct Azs {
 /// The file system below a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Probe {
-    /// The disks below the file system.
+    /// The disks below the file system; empty if they are not known.
     disks: BTreeSet<PathBuf>,
     pub file_system: &'static str,
     /// The file system's device number.
@@ -295,10 +295,11 @@ impl Azs {
         self.probes.iter().flatten().any(|p| p.direct.is_none())
     }
 
-    /// Pairs of AZs that have a disk in common. They fail together, so they are one failure domain.
+    /// Pairs of AZs that have a disk in common. They fail together, so they are one failure domain. Disks that are not
+    /// known count as one.
     pub fn shared_devices(&self) -> Vec<(usize, usize)> {
-        let probe = |az: usize| self.probes[az].as_ref();
-        let share = |(a, b): &(usize, usize)| Some(!probe(*a)?.disks.is_disjoint(&probe(*b)?.disks));
+        let disks = |az: usize| Some(&self.probes[az].as_ref()?.disks);
+        let share = |(a, b): &(usize, usize)| disks(*a).zip(disks(*b)).map(|(a, b)| a == b || !a.is_disjoint(b));
         [(0, 1), (0, 2), (1, 2)].into_iter().filter(|pair| share(pair) == Some(true)).collect()
     }
 }
@@ -485,6 +486,7 @@ pub(crate) fn az_health(azs: &Azs) -> Vec<AzHealth> {
         path: path.clone(),
         present: probe.is_some(),
         file_system: probe.as_ref().map_or("", |p| p.file_system),
+        is_disk_unknown: probe.as_ref().is_some_and(|p| p.disks.is_empty()),
         direct_io: probe.as_ref().is_some_and(|p| p.direct.is_some() && !p.cached),
         volatile: probe.as_ref().is_some_and(|p| p.volatile),
         small_sectors: probe.as_ref().is_some_and(|p| p.no_small_blocks.is_none()),

@@ -128,10 +128,29 @@ fn btrfs_uuid(at: impl AsFd) -> Option<[u8; 16]> {
 }
 
 /// The drives below an open directory, by their directories in sysfs. Partitions, NVMe namespaces, and volumes that are
-/// made of several devices are traced to whole drives. Without sysfs a file system counts as a drive of its own.
+/// made of several devices are traced to whole drives. A ZFS pool counts as one drive, and so does a file system in memory
+/// or on another machine. Empty if the drives are not known, as below an overlay or without sysfs.
 pub fn disks(at: impl AsFd) -> rustix::io::Result<BTreeSet<PathBuf>> {
-    let bottom = stack(at)?.into_iter().filter(|entry| entry.is_bottom);
+    let kind = name(&at)?;
+    if kind == "zfs" {
+        let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+        let device = device_name(rustix::fs::fstat(&at)?.st_dev);
+        return Ok(zfs_pool(&mounts, &device).map(|pool| format!("zfs {pool}").into()).into_iter().collect());
+    }
+    let has_no_drive = matches!(locality(kind), Volatile | Remote);
+    let is_known = |entry: &StackEntry| has_no_drive || entry.path.is_relative() || entry.path.exists();
+    let bottom = stack(at)?.into_iter().filter(|entry| entry.is_bottom && is_known(entry));
     Ok(bottom.map(|entry| block_devices::drive_of(&entry.path).to_path_buf()).collect())
+}
+
+/// The pool of the dataset that the mount table lists for a device.
+fn zfs_pool<'a>(mounts: &'a str, device: &str) -> Option<&'a str> {
+    let mount = mounts.lines().find(|mount| mount.split(' ').nth(2) == Some(device))?;
+    mount.split_once(" - zfs ")?.1.split([' ', '/', '@']).next()
+}
+
+fn device_name(number: rustix::fs::Dev) -> String {
+    format!("{}:{}", rustix::fs::major(number), rustix::fs::minor(number))
 }
 
 /// All block devices below an open file or directory, as far as sysfs reports them.
@@ -145,8 +164,7 @@ pub fn devices(at: impl AsFd) -> Vec<BlockDevice> {
 }
 
 fn stack(at: impl AsFd) -> rustix::io::Result<Vec<StackEntry>> {
-    let number = rustix::fs::fstat(&at)?.st_dev;
-    let device = format!("/sys/dev/block/{}:{}", rustix::fs::major(number), rustix::fs::minor(number));
+    let device = format!("/sys/dev/block/{}", device_name(rustix::fs::fstat(&at)?.st_dev));
     let mut devices = vec![PathBuf::from(&device)];
     // Each subvolume of a btrfs has a device number of its own, without a device.
     if name(&at)? == "btrfs"
@@ -243,4 +261,19 @@ fn can_share_flushes(file: impl AsFd) -> bool {
     name(&file) == Ok("ext4")
         && matches!(direct_io(&file), DirectIo::Aligned(_))
         && stack(&file).is_ok_and(|stack| stack.iter().filter(|entry| entry.is_bottom).all(needs_flush))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_datasets_of_a_pool_are_one_drive() {
+        let mounts = "36 1 0:52 / /tank rw shared:1 - zfs tank rw,xattr\n\
+                      37 36 0:53 / /tank/a rw - zfs tank/a rw\n\
+                      38 1 0:54 / /b rw - zfs other/x/b rw\n\
+                      39 1 8:1 / / rw - ext4 /dev/sda1 rw";
+        let pools = ["0:52", "0:53", "0:54", "8:1", "0:5"].map(|device| zfs_pool(mounts, device));
+        assert_eq!(pools, [Some("tank"), Some("tank"), Some("other"), None, None]);
+    }
 }

@@ -126,7 +126,7 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     let health = volume.health();
     close(volume);
     let remove = || path.slots().iter().try_for_each(|slot| std::fs::remove_dir_all(slot).map_err(at_path(slot)));
-    if let Some(shared) = render::shared_device(&health.shared_devices).filter(|_| is_production) {
+    if let Some(shared) = render::shared_device(&health).filter(|_| is_production) {
         // Only an open volume tells which disks lie below its directories.
         remove()?;
         return Err(CliError::new(format!("{shared}: a production volume needs three disks, so it was not created")));
@@ -141,7 +141,7 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
             "all six copies are in one directory, so a single disk failure would lose them all: for redundancy, use \
              three directories on three disks",
         );
-    } else if let Some(shared) = render::shared_device(&health.shared_devices) {
+    } else if let Some(shared) = render::shared_device(&health) {
         warn(format!("{shared}: put them on different disks"));
     }
     if small_blocks && health.block_size > 512 {

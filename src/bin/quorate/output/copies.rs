@@ -45,7 +45,7 @@ pub fn warn_of_missing(health: &Health) {
 
 /// Warns if a new volume's directories are not on three disks.
 pub fn warn_of_shared_disk(health: &Health) {
-    super::render::shared_device(&health.shared_devices).into_iter().for_each(warn);
+    super::render::shared_device(health).into_iter().for_each(warn);
 }
 
 /// Whether the bucket is a directory on a file system that also holds copies of the volume.

@@ -74,15 +74,24 @@ pub fn count(number: impl Display, noun: &str) -> String {
     format!("{number} {noun}{plural}")
 }
 
-/// Names all directories that share a disk, from the pairs of them. None if there is no pair.
-pub fn shared_device(pairs: &[(usize, usize)]) -> Option<String> {
+/// Names all directories that share a disk. None if there are none.
+pub fn shared_device(health: &quorate::Health) -> Option<String> {
+    let is_unknown = health.shared_devices.iter().any(|(az, _)| health.azs[*az].is_disk_unknown);
+    shared_by(&health.shared_devices, is_unknown)
+}
+
+fn shared_by(pairs: &[(usize, usize)], is_unknown: bool) -> Option<String> {
     const ORDINALS: [&str; 3] = ["first", "second", "third"];
     let azs = match pairs {
         [] => return None,
         [(a, b)] => format!("the {} and {} directories", ORDINALS[*a], ORDINALS[*b]),
         _ => "all three directories".into(),
     };
-    Some(format!("{azs} are on one device, so the volume would not survive its failure"))
+    Some(if is_unknown {
+        format!("{azs} are on devices that cannot be told apart, so the volume may not survive the failure of one")
+    } else {
+        format!("{azs} are on one device, so the volume would not survive its failure")
+    })
 }
 
 /// An error of the operating system with its path, and what to do about it.
@@ -103,9 +112,10 @@ mod tests {
 
     #[test]
     fn all_azs_on_a_device_are_named() {
-        assert_eq!(shared_device(&[]), None);
-        assert!(shared_device(&[(0, 2)]).unwrap().starts_with("the first and third directories are"));
-        assert!(shared_device(&[(0, 1), (0, 2), (1, 2)]).unwrap().starts_with("all three directories are"));
+        assert_eq!(shared_by(&[], false), None);
+        assert!(shared_by(&[(0, 1)], true).unwrap().contains("cannot be told apart"));
+        assert!(shared_by(&[(0, 2)], false).unwrap().starts_with("the first and third directories are"));
+        assert!(shared_by(&[(0, 1), (0, 2), (1, 2)], false).unwrap().starts_with("all three directories are"));
     }
 
     #[test]

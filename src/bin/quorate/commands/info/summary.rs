@@ -9,7 +9,7 @@ use quorate::{AzHealth, BackupHealth, Health, Reader, Severity, SlotHealth};
 
 pub fn print(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), CliError> {
     let line = |label: &str, text: String| print_labelled(ctx, label, text);
-    line("status", status(health.severity(), health.whole(), &health.shared_devices))?;
+    line("status", status(health.severity(), health.whole(), render::shared_device(health).as_deref()))?;
     for condition in check::conditions_of(health) {
         line(&condition.severity.to_string(), check::line(&condition))?;
     }
@@ -36,14 +36,14 @@ pub fn print(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), CliE
     contents::print(ctx, reader)
 }
 
-fn status(worst: Option<Severity>, complete: usize, shared_devices: &[(usize, usize)]) -> String {
+fn status(worst: Option<Severity>, complete: usize, shared_disks: Option<&str>) -> String {
     let answer = match worst {
         None | Some(Severity::Notice) => "all six copies are complete",
         Some(Severity::Warning) => "the volume works, but needs attention",
         Some(_) => "reads or commits are failing, or may fail at any time",
     };
     let copies = if complete < 6 { format!("; {complete} of 6 copies are complete") } else { String::new() };
-    let disks = render::shared_device(shared_devices).map_or(String::new(), |shared| format!(". Note that {shared}"));
+    let disks = shared_disks.map_or(String::new(), |shared| format!(". Note that {shared}"));
     format!("{}: {answer}{copies}{disks}", check::word(worst))
 }
 
@@ -102,13 +102,13 @@ mod tests {
 
     #[test]
     fn the_status_reports_missing_copies_and_shared_disks() {
-        assert_eq!(status(Some(Severity::Notice), 6, &[]), "OK: all six copies are complete");
-        for (worst, complete, shared_devices, start, part) in [
-            (None, 6, &[(0, 1)][..], "OK", "would not survive"),
-            (Some(Severity::Warning), 4, &[], "WARNING", "4 of 6 copies"),
-            (Some(Severity::Critical), 6, &[], "CRITICAL", "failing"),
+        assert_eq!(status(Some(Severity::Notice), 6, None), "OK: all six copies are complete");
+        for (worst, complete, shared_disks, start, part) in [
+            (None, 6, Some("two share a disk"), "OK", "Note that two share"),
+            (Some(Severity::Warning), 4, None, "WARNING", "4 of 6 copies"),
+            (Some(Severity::Critical), 6, None, "CRITICAL", "failing"),
         ] {
-            let text = status(worst, complete, shared_devices);
+            let text = status(worst, complete, shared_disks);
             assert!(text.starts_with(start) && text.contains(part), "{text}");
         }
     }

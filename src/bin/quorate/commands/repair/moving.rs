@@ -56,7 +56,7 @@ pub fn run(ctx: &Context, arguments: &MoveArguments) -> Result<(), CliError> {
         side_files::copy_secret(path.0.paths(), to, name).map_err(CliError::new)?;
     }
     let health = ctx.open_reader(path)?.own_health();
-    if let Some(shared) = render::shared_device(&health.shared_devices) {
+    if let Some(shared) = render::shared_device(&health) {
         warn(shared);
     }
     let name = VolumePath(quorate::Placement::new(new)).to_argument();

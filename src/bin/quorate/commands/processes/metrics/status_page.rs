@@ -75,11 +75,7 @@ fn verdict(conditions: &[Condition], shares_disk: bool) -> &'static str {
 
 /// The facts behind the verdict.
 fn protection(reading: &Reading, health: &Health) -> String {
-    let disks = match health.shared_devices.len() {
-        0 => "",
-        1 => " Two of the three directories are on the same disk.",
-        _ => " All three directories are on the same disk.",
-    };
+    let disks = render::shared_device(health).map_or(String::new(), |shared| format!(" Note that {shared}."));
     let backup = match (&health.backup, &health.upstream) {
         (_, Some(upstream)) if upstream.follows => "",
         (None, _) => " There is no backup, so the data would not survive the loss of this machine.",
