@@ -31,6 +31,7 @@ mod copies;
 #[cfg(feature = "fuzzing")]
 mod corpus;
 mod delta_chains;
+mod disk_faults;
 mod embedding;
 mod empty_commits;
 #[cfg(feature = "encrypt")]

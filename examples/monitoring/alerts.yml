@@ -91,6 +91,11 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations: {summary: "Some copies are damaged. Run quorate scrub, and replace the disk if the damage recurs."}
+      - alert: QuorateDiskFailing
+        expr: quorate_condition{name="disk_failing"} == 1
+        for: 0m
+        labels: {severity: warning}
+        annotations: {summary: "A disk keeps failing. quorate info names it. Replace it."}
       - alert: QuorateSlotUnavailable
         expr: quorate_condition{name="slot_unavailable"} == 1
         for: 5m

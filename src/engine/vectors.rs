@@ -264,6 +264,7 @@ fn superblock(version: u64, join: Join) -> Superblock {
     Superblock {
         cold: Default::default(),
         commit: Default::default(),
+        disks: Default::default(),
         upstream: None,
         format: 1,
         geometry: Geometry {

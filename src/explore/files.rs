@@ -89,6 +89,7 @@ pub fn superblock(slot: Slot, number: u64, history: EpochHistory, join: Join, cl
         gaps: Vec::new(),
         unchecked: Gap::NONE,
         scrub: ScrubMark::default(),
+        disks: Default::default(),
         mounts: [None; SLOTS],
     }
 }

@@ -74,6 +74,8 @@ table! {
     SlotUnavailable, "slot_unavailable", Warning, "a copy is unavailable",
         "reconnect the disk, or mount a new one at the same path, then run `quorate repair`; if the disk still works, \
          `quorate replace` can move the copy elsewhere";
+    DiskFailing, "disk_failing", Warning, "a disk keeps damaging its copies, or keeps failing calls",
+        "replace the disk; if you have removed the cause in another way, run `quorate forget --faults`";
     DiskFull, "disk_full", Warning, "the disk that holds a copy is full",
         "free up space on the disk, or move the slot with `quorate replace`";
     CopiesIncomplete, "copies_incomplete", Warning, "part of the log has yet to be checked or copied",

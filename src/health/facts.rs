@@ -5,7 +5,7 @@ use crate::base::printable::readable;
 use crate::error::Stuck;
 use crate::health::condition::{Condition, ConditionKind};
 use crate::health::roles::LeaseLoss;
-use crate::health::{BackupHealth, ColdHealth, Health, Limit, RepairHealth, Upstream};
+use crate::health::{BackupHealth, ColdHealth, FaultCounts, Health, Limit, RepairHealth, Upstream};
 use std::time::{Duration, SystemTime};
 
 /// The slots that a commit needs.
@@ -27,6 +27,7 @@ pub(crate) struct Facts {
     /// One of them is blank.
     pub has_blank: bool,
     pub full: Vec<Slot>,
+    pub faults: [FaultCounts; SLOTS],
     /// A slot that can be used has a gap.
     pub has_gaps: bool,
     pub repair: RepairHealth,
@@ -74,6 +75,7 @@ impl Facts {
         Facts {
             unusable: health.slots.iter().filter_map(|slot| Some((slot.slot, slot.fault.clone()?))).collect(),
             full: health.slots.iter().filter(|slot| slot.full).map(|slot| slot.slot).collect(),
+            faults: std::array::from_fn(|slot| health.slots[slot].faults),
             has_gaps: health.slots.iter().any(|slot| slot.fault.is_none() && !slot.gaps.is_empty()),
             repair: health.repair,
             cold: health.cold.clone(),
@@ -174,6 +176,17 @@ impl Facts {
                 ConditionKind::DiskFull,
                 joined(self.full.iter().map(|slot| format!("slot {slot}: no space is left"))),
             );
+        }
+        // Only a writer keeps and clears the record.
+        let has_no_writer = self.is_fenced || self.upstream.as_ref().is_some_and(|upstream| upstream.follows);
+        let failing =
+            Slot::ALL.into_iter().zip(self.faults).filter(|(_, faults)| faults.is_failing() && !has_no_writer);
+        let failing = joined(failing.map(|(slot, faults)| {
+            let directory = ["first", "second", "third"][slot.az()];
+            format!("slot {slot} in the {directory} directory has failed on {} occasions ({faults})", faults.incidents)
+        }));
+        if !failing.is_empty() {
+            holds(ConditionKind::DiskFailing, failing);
         }
         let RepairHealth { bytes_left, unchecked, unmendable, differences, paused, .. } = self.repair;
         if self.has_gaps || !unchecked.is_empty() {
@@ -411,6 +424,7 @@ mod tests {
             (|f| f.log_bytes = (85, 100), ""),
             (|f| f.log_bytes = (86, 100), "log_near_limit"),
             (|f| f.is_cut_short = true, "history_cut_short"),
+            (|f| f.faults[2].incidents = 3, "disk_failing"),
             (|f| f.limits = vec![Limit::Files], "limit_reached"),
             (|f| (f.backup, f.is_held) = (backup(10, None), true), ""),
             (|f| f.backup = backup(9, None), ""),

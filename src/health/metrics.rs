@@ -159,6 +159,9 @@ impl Health {
             ("slot_behind_bytes", "Log that the slot has yet to write", slots(&behind)),
             ("slot_written_bytes_total", "Bytes written", slots(&|s| s.bytes_written)),
             ("slot_read_bytes_total", "Bytes read", slots(&|s| s.bytes_read)),
+            ("slot_repairs_total", "Repairs of damaged data", slots(&|s| s.faults.repairs.into())),
+            ("slot_errors_total", "Reads and writes that failed", slots(&|s| s.faults.errors.into())),
+            ("slot_departures_total", "Times that the slot became unavailable", slots(&|s| s.faults.departures.into())),
             ("commits_total", "Commits", one(commits.count)),
             (
                 "commit_seconds_bucket",
@@ -176,6 +179,11 @@ impl Health {
             ("member_lag_bytes", "Lag of the slowest member", one(lag)),
             ("repair_left_bytes", "Log that repair has yet to check", one(repair.bytes_left)),
             ("repaired_bytes_total", "Bytes written by repair", one(repair.mended_bytes)),
+            (
+                "scrubbed_timestamp_seconds",
+                "When the last complete scrub ended",
+                repair.scrubbed.map_or(Vec::new(), |time| one(micros_of(time) / 1_000_000)),
+            ),
             ("unrepairable", "Ranges without a good copy", one(repair.unmendable as u64)),
             ("bad_copies_total", "Damaged copies encountered by reads", one(self.bad_copies)),
             ("live_bytes", "Live log in one copy", one(space.live)),

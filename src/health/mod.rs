@@ -7,6 +7,7 @@ pub(crate) mod condition;
 pub(crate) mod condition_list;
 pub(crate) mod event;
 pub(crate) mod facts;
+mod faults;
 mod keys;
 pub(crate) mod members;
 pub(crate) mod metrics;
@@ -19,6 +20,7 @@ pub(crate) mod verification;
 
 pub use backup::{BackupHealth, Upstream};
 pub use cold::{ColdHealth, FormSpace, SpaceUsage};
+pub use faults::FaultCounts;
 pub use keys::{KeyUse, Sealing};
 
 use crate::base::lsn::{Lsn, Slot};
@@ -60,6 +62,8 @@ pub struct SlotHealth {
     /// Holes that the slot's file system refused to punch since the volume was opened. There, space is freed only when
     /// nothing in a whole protection group is live, because its file is then deleted.
     pub punches_refused: u64,
+    /// Its faults so far, also those under earlier writers.
+    pub faults: FaultCounts,
 }
 
 /// One AZ's directory and its file system.
@@ -135,8 +139,10 @@ pub struct RepairHealth {
     pub differences: u64,
     /// Mebibytes of log in which some data has no good copy on a reachable slot.
     pub unmendable: usize,
-    /// The scrub has read everything below this address.
+    /// The address at which the scrub continues.
     pub scrub_at: Lsn,
+    /// When the last complete scrub ended.
+    pub scrubbed: Option<SystemTime>,
     /// Scrubs that were completed since the volume was opened.
     pub scrubs: u64,
     /// Events that were dropped because too many came at once.
@@ -279,6 +285,7 @@ impl Health {
             bytes_written: 0,
             bytes_read: 0,
             punches_refused: 0,
+            faults: FaultCounts::default(),
         };
         Health {
             conditions: vec![Condition::new(ConditionKind::VolumeUnreadable, &why)],

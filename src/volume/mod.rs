@@ -454,7 +454,8 @@ impl Volume {
     }
 
     /// Starts a scrub in the background: it compares all six copies of everything, and repairs missing and damaged data. See
-    /// [`Health::repair`]. A scrub also starts automatically once per [`Options::scrub_period`].
+    /// [`Health::repair`]. A scrub also starts automatically once per [`Options::scrub_period`]. If the last one was
+    /// interrupted, this one reads first what that one had left.
     ///
     /// Both kinds of scrub include the named forks, recursively, and need no key. A closed fork is opened for the
     /// scrub, and is closed again as soon as someone else wants it. An open fork is scrubbed by its own writer.
@@ -488,6 +489,17 @@ impl Volume {
         writer.replicator().repair().scrub_now(writer.clock.wall_us());
         writer.poll();
         writer.background.wake_now();
+    }
+
+    /// Clears the [`FaultCounts`](crate::FaultCounts) of all slots, and so ends the condition `disk_failing`. The change is stored in
+    /// the background.
+    pub fn forget_faults(&self) {
+        let writer = &self.handle.writer;
+        if writer.reads.is_here() {
+            writer.replicator().forget_faults();
+            writer.poll();
+            writer.background.wake_now();
+        }
     }
 
     /// Pauses repair and scrubs, or resumes them. Bad copies that reads encounter are repaired even while paused.

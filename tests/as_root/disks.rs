@@ -734,3 +734,33 @@ fn a_failed_log_write_does_not_count_as_a_copy() {
         assert!(found.is_clean(), "{:?} {:?}", found.differences, found.unreadable);
     }
 }
+
+#[test]
+#[ignore = "needs root: mounts file systems"]
+fn an_idle_writer_reports_a_dead_and_a_read_only_disk() {
+    let volumes = [false, true].map(|is_dead| {
+        let disks = Disks::new([320; 3]);
+        let volume = Volume::create(disks.at(), &options()).unwrap();
+        put(&volume, PageId::ROOT, 7).unwrap().wait().unwrap();
+        (volume, disks, is_dead)
+    });
+    let_time_pass(Duration::from_secs(5));
+    let written = volumes.each_ref().map(|(volume, ..)| volume.health().tail);
+    for (_, disks, is_dead) in &volumes {
+        let disk = &disks.mounts[1];
+        if *is_dead {
+            assert!(common::run("xfs_io", &["-x", "-c", "shutdown", disk.path.to_str().unwrap()]));
+        } else {
+            assert!(disk.remount("errors=remount-ro"));
+            let number = std::os::unix::fs::MetadataExt::dev(&disk.path.metadata().unwrap());
+            let device = format!("loop{}", rustix::fs::minor(number));
+            std::fs::write(format!("/sys/fs/ext4/{device}/trigger_fs_error"), "test").unwrap();
+        }
+    }
+    for ((volume, _, is_dead), tail) in volumes.iter().zip(written) {
+        until_or(|| volume.health().whole() == 4, || format!("dead: {is_dead}, {:?}", volume.health().slots));
+        let health = volume.health();
+        assert!(health.slots[2..4].iter().all(|slot| slot.faults.errors > 0), "{:?}", health.slots);
+        assert_eq!((health.tail, number(volume, PageId::ROOT)), (tail, 7));
+    }
+}

@@ -87,6 +87,10 @@ def end_well(world):
                 world.shell.must(f"quorate settings {family.argument} served=off" + (f" --fork {fork}" if fork else ""))
         if not all(is_lasting(family, condition) for condition in checks.conditions(world, family)):
             take(world, Step("repair", name))
+            for fork in family.volumes:
+                if any(condition["name"] == "disk_failing" for condition in checks.conditions(world, family, fork)):
+                    flags = "".join(f" --key {key}" for key in family.keys[:1]) + (f" --fork {fork}" if fork else "")
+                    world.shell.must(f"quorate forget {family.argument} --faults{flags}")
             found = checks.conditions(world, family)
             # The free space of a stopped database server can be measured only with the key.
             if any(condition["action"] == "check with the key, or start the server" for condition in found):

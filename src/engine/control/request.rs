@@ -25,6 +25,7 @@ pub(crate) enum Request {
         name: String,
     },
     ForgetRewinds,
+    ForgetFaults,
     /// Stops the writer's database server cleanly. The server restarts if the volume still accepts writes after `hold`.
     StopServer {
         hold: Duration,

@@ -6,6 +6,7 @@
 
 use crate::base::cold::Cold;
 use crate::base::lsn::{Lsn, SLOTS, Slot, format};
+use crate::base::time::time_of;
 use crate::bucket::URL_MAX;
 use crate::config::backup::lease_of;
 use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
@@ -13,10 +14,10 @@ use crate::engine::quorum::gaps::GAPS_MAX;
 use crate::engine::quorum::mounts::{SlotMount, SlotMounts};
 use crate::engine::quorum::vote::Join;
 use crate::error::{SuperFault, Undecodable};
-use crate::health::{Gap, Upstream};
+use crate::health::{FaultCounts, Gap, Upstream};
 use bytes::{Buf, BufMut};
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use uuid::Uuid;
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, FromZeros, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -58,6 +59,7 @@ pub struct Superblock {
     pub upstream: Option<Upstream>,
     pub cold: ColdSetting,
     pub commit: CommitSetting,
+    pub disks: DiskRecord,
 }
 
 impl Superblock {
@@ -157,6 +159,8 @@ impl Superblock {
             out.put_u16_le(upstream.url.len() as u16);
             out.put_slice(upstream.url.as_bytes());
         }
+        out.resize(DISKS_AT, 0);
+        self.disks.encode(&mut out);
         out.resize(PLACE, 0);
         let crc = checksum(&out);
         out[CRC_AT..CRC_AT + 4].copy_from_slice(U32::new(crc).as_bytes());
@@ -243,6 +247,7 @@ impl Superblock {
                 is_forced: raw.incompatible.get() & SYNCHRONOUS == 0 && raw.lease_ms.get() == 1,
                 changes: raw.commit_changes.get(),
             },
+            disks: DiskRecord::decode(&place[DISKS_AT..])?,
         })
     }
 
@@ -396,10 +401,59 @@ pub struct CommitSetting {
 /// The progress of a scrub.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ScrubMark {
-    /// The current scrub has compared all log below this address.
+    /// The address at which the current scrub continues.
     pub at: Lsn,
     /// When the current scrub began, in microseconds since 1970; 0 before the first scrub.
     pub begun_us: u64,
+}
+
+/// The faults of all six slots, and the last scrub. Each superblock has the whole record, so it outlasts a dead disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct DiskRecord {
+    /// How often the record was changed. Among the superblocks of an epoch, the highest count has the newest record.
+    pub changes: u64,
+    /// When the last complete scrub ended, in microseconds since 1970; 0 before the first.
+    scrubbed_us: u64,
+    pub faults: [FaultCounts; SLOTS],
+}
+
+impl DiskRecord {
+    pub fn scrubbed(&self) -> Option<SystemTime> {
+        (self.scrubbed_us != 0).then(|| time_of(self.scrubbed_us))
+    }
+
+    pub fn set_scrubbed(&mut self, wall_us: u64) {
+        self.changes = self.changes.saturating_add(1);
+        self.scrubbed_us = wall_us.min(format::NUMBER_LIMIT - 1);
+    }
+
+    pub fn faults_mut(&mut self, slot: Slot) -> &mut FaultCounts {
+        self.changes = self.changes.saturating_add(1);
+        &mut self.faults[slot.index()]
+    }
+
+    pub fn forget(&mut self, slot: Slot) {
+        *self.faults_mut(slot) = FaultCounts::default();
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.put_u64_le(self.changes);
+        out.put_u64_le(self.scrubbed_us);
+        for FaultCounts { repairs, errors, departures, incidents } in self.faults {
+            [repairs, errors, departures, incidents].into_iter().for_each(|count| out.put_u32_le(count));
+        }
+    }
+
+    fn decode(mut bytes: &[u8]) -> Result<DiskRecord, SuperFault> {
+        let (changes, scrubbed_us) = (bytes.get_u64_le(), bytes.get_u64_le());
+        let faults = Slot::ALL.map(|_| {
+            let [repairs, errors, departures, incidents] = [(); 4].map(|()| bytes.get_u32_le());
+            FaultCounts { repairs, errors, departures, incidents }
+        });
+        in_range(U64::new(scrubbed_us))
+            .then_some(DiskRecord { changes, scrubbed_us, faults })
+            .ok_or(SuperFault::Damaged)
+    }
 }
 
 /// The epoch history does not fit into a superblock. A checkpoint shortens it.
@@ -465,6 +519,8 @@ const SYNCHRONOUS: u64 = 1 << 7;
 /// The superblock offset of the fields about the bucket that the volume follows. They come after the longest possible
 /// lists of epochs and gaps.
 const UPSTREAM_AT: usize = 14_848;
+/// The superblock offset of the record of the disks. It comes after the longest URL.
+const DISKS_AT: usize = 16_128;
 /// The maximum number of epoch entries in a superblock. A checkpoint is forced at half as many.
 pub const ENTRIES_MAX: usize = 512;
 const ALL_GAPS_MAX: usize = GAPS_MAX * SLOTS;
@@ -565,6 +621,16 @@ mod tests {
         Superblock {
             cold: Default::default(),
             commit: Default::default(),
+            disks: DiskRecord {
+                changes: 9,
+                scrubbed_us: 1 << 50,
+                faults: [1, 2, 3, 4, 5, 6].map(|n| FaultCounts {
+                    repairs: n,
+                    errors: 7,
+                    departures: 8,
+                    incidents: 9 * n,
+                }),
+            },
             upstream: None,
             format: format::VERSION,
             geometry: Geometry {

@@ -64,6 +64,7 @@ impl ReadOnlyVolume {
             bytes_written: count(|m| &m.bytes_written),
             bytes_read: count(|m| &m.bytes_read),
             punches_refused: count(|m| &m.punches_refused),
+            faults: r.survey.disks().faults[slot.index()],
         }
     }
 
@@ -164,6 +165,7 @@ impl ReadOnlyVolume {
             synchronous: r.survey.primary_lease(),
             upstream: r.survey.upstream().cloned(),
         };
+        health.repair.scrubbed = r.survey.disks().scrubbed();
         if let Some(sealing) = &mut health.sealing {
             report::ignore_log_without_pages(sealing, &self.reads.pages.reader);
         }

@@ -43,6 +43,8 @@ pub fn claim<F: Fleet>(fleet: &F, survey: &Survey, writable: SlotSet, number: u6
     newest.unfinished = survey.is_unfinished_clone();
     seeded_bug!(NoClaim: return Ok(writable));
     let blank = survey.blank();
+    newest.disks = survey.disks();
+    blank.iter().for_each(|slot| newest.disks.forget(slot));
     let highest_claim = survey.claim();
     let answers = fleet.each(writable, move |slot, dir| {
         reserve::with_reserve(dir, || {

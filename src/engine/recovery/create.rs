@@ -59,6 +59,7 @@ fn create_as<F: VolumeAccess>(
         gaps: Vec::new(),
         unchecked: Gap::NONE,
         scrub: ScrubMark::default(),
+        disks: Default::default(),
         mounts,
         upstream: None,
         cold: Default::default(),

@@ -87,6 +87,7 @@ fn superblocks(
             upstream: upstream.clone(),
             cold: ColdSetting { changes: 0, ..recovered.survey.cold() },
             commit: CommitSetting { changes: 0, ..recovered.survey.commit() },
+            disks: recovered.survey.disks(),
         })
     };
     Slot::ALL.map(|slot| if took_part.contains(slot) { superblock(slot) } else { None }).to_vec()

@@ -4,7 +4,7 @@
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
 use crate::engine::disk::{Fleet, SlotDirs, SlotSite, fault_of};
-use crate::engine::format::superblock::{ColdSetting, CommitSetting, Geometry, Superblock};
+use crate::engine::format::superblock::{ColdSetting, CommitSetting, DiskRecord, Geometry, Superblock};
 use crate::engine::page::log_reader::LogReader;
 use crate::engine::page::log_source::LogSource;
 use crate::engine::quorum::READ_QUORUM;
@@ -268,6 +268,12 @@ impl Survey {
     pub fn cold(&self) -> ColdSetting {
         let newest = Slot::ALL.into_iter().filter_map(|s| self.files(s)?.newest());
         newest.max_by_key(|s| (s.number, s.cold.changes)).map(|s| s.cold).unwrap_or_default()
+    }
+
+    /// The newest record of the disks.
+    pub fn disks(&self) -> DiskRecord {
+        let newest = Slot::ALL.into_iter().filter_map(|s| self.files(s)?.newest());
+        newest.max_by_key(|s| (s.number, s.disks.changes)).map(|s| s.disks).unwrap_or_default()
     }
 
     /// The newest commit mode in the slots' superblocks.

@@ -68,6 +68,8 @@ struct ScrubRound {
     urgent: bool,
     /// The address at which the scrub pauses until its next burst of reading is due.
     burst: Lsn,
+    /// The address at which a requested scrub took over from an unfinished one. It reads the log below that last.
+    rest_below: Lsn,
 }
 
 /// Why repair compares a part of the log.
@@ -291,7 +293,13 @@ impl RepairScheduler {
         // Advance the scrub's position to `end` only if no earlier job of the scrub is still writing its repairs.
         if from <= self.mark.at {
             self.mark.at = self.mark.at.max(end);
-            if end >= round.to {
+            if end >= round.to && !round.rest_below.is_none() {
+                // Of two stored marks the one that began later counts.
+                self.mark = ScrubMark { at: Lsn::NONE, begun_us: self.mark.begun_us + 1 };
+                let rest = round.rest_below;
+                self.scrub = Some(ScrubRound { to: rest, burst: rest, rest_below: Lsn::NONE, ..round });
+                return self.next_scrub(inputs, to);
+            } else if end >= round.to {
                 self.rounds += 1;
                 // The next scrub starts at the beginning of the log.
                 self.mark = ScrubMark::default();
@@ -388,12 +396,15 @@ impl RepairScheduler {
         self.unrepairable.len()
     }
 
-    /// Requests a scrub of the log up to `to`. It starts at the beginning, even if another one is under way.
+    /// Requests a scrub of the whole log up to `to`. It starts where an unfinished one has stopped, and then wraps around.
+    /// So interrupted scrubs add up, and one that ends has itself read everything.
     pub fn scrub_now(&mut self, to: Lsn, wall_us: u64) {
         self.retry_unrepairable();
         self.scrubs_requested += 1;
-        self.mark = ScrubMark { at: Lsn::NONE, begun_us: wall_us.max(1) };
-        self.scrub = Some(ScrubRound { to, urgent: true, burst: to });
+        if self.mark.at.is_none() || self.mark.at >= to {
+            self.mark = ScrubMark { at: Lsn::NONE, begun_us: wall_us.max(1) };
+        }
+        self.scrub = Some(ScrubRound { to, urgent: true, burst: to, rest_below: self.mark.at });
     }
 
     /// True while a requested scrub is under way.
@@ -401,9 +412,14 @@ impl RepairScheduler {
         self.scrub.is_some_and(|r| r.urgent)
     }
 
-    /// The range that the scrub has still to read; none if no scrub is under way.
-    pub fn scrub_left(&self) -> Option<Gap> {
-        self.scrub.map(|r| Gap { from: self.mark.at, to: r.to })
+    pub fn is_scrubbing(&self) -> bool {
+        self.scrub.is_some()
+    }
+
+    /// The ranges that the scrub has still to read, in their order.
+    pub fn scrub_left(&self) -> [Gap; 2] {
+        let left = |r: ScrubRound| [Gap { from: self.mark.at, to: r.to }, Gap { from: Lsn::NONE, to: r.rest_below }];
+        self.scrub.map_or([Gap::NONE; 2], left)
     }
 
     /// Starts the scrub's next burst of reading if one is due. The bursts are timed so that the log up to `to` is read
@@ -427,7 +443,7 @@ impl RepairScheduler {
             return due - passed;
         }
         let burst = address_of(history, next).ceil(format::FRAME).min(to);
-        self.scrub = Some(ScrubRound { to, urgent: false, burst });
+        self.scrub = Some(ScrubRound { to, urgent: false, burst, rest_below: Lsn::NONE });
         Duration::ZERO
     }
 }
@@ -864,7 +880,23 @@ mod tests {
         }
         assert_eq!(read, [0, 1, 2, 3, 4, 5]);
         assert_eq!((s.scheduler.rounds, s.scheduler.is_urgent(), s.scheduler.mark), (1, false, ScrubMark::default()));
-        assert_eq!(s.scheduler.scrub_left(), None);
+        assert!(!s.scheduler.is_scrubbing());
+    }
+
+    #[test]
+    fn a_requested_scrub_starts_where_the_last_one_stopped_and_reads_everything() {
+        let mut s = scene();
+        s.scheduler.mark = ScrubMark { at: Lsn(2 * MIB), begun_us: 3 };
+        s.scheduler.scrub_now(OPEN, 7);
+        assert_eq!(s.scheduler.scrub_left(), [Gap { from: Lsn(2 * MIB), to: OPEN }, gap(0, 2 * MIB)]);
+        let mut read = Vec::new();
+        while let Some(job) = s.next() {
+            assert_eq!(s.scheduler.rounds, 0);
+            read.push((job.part.from.0 / MIB, s.scheduler.mark.begun_us));
+            s.scheduler.ended(&job, s.now);
+        }
+        assert_eq!(read, [(2, 3), (3, 3), (4, 3), (5, 3), (0, 4), (1, 4)]);
+        assert_eq!((s.scheduler.rounds, s.scheduler.mark), (1, ScrubMark::default()));
     }
 
     #[test]
@@ -877,7 +909,7 @@ mod tests {
         // The job for the gap began before the scrub, and is not part of it.
         let job = s.next().unwrap();
         assert_eq!((job.why, job.stretch), (RepairReason::Scrub, gap(0, MIB)));
-        assert_eq!(s.scheduler.scrub_left(), Some(gap(0, MIB)));
+        assert_eq!(s.scheduler.scrub_left()[0], gap(0, MIB));
         s.writer.repaired(Slot(1), gap(2 * MIB, 3 * MIB));
         s.being_written = Some(job.clone());
         assert!(s.next().is_none());
@@ -885,9 +917,9 @@ mod tests {
         s.being_written = None;
         // A job with another reason does not move the scrub on.
         s.scheduler.ended(&RepairJob { why: RepairReason::Check, ..job.clone() }, s.now);
-        assert_eq!(s.scheduler.scrub_left(), Some(gap(0, MIB)));
+        assert_eq!(s.scheduler.scrub_left()[0], gap(0, MIB));
         s.scheduler.ended(&job, s.now);
-        assert_eq!(s.scheduler.scrub_left(), Some(gap(MIB, MIB)));
+        assert_eq!(s.scheduler.scrub_left()[0], gap(MIB, MIB));
         assert!(s.next().is_none());
         assert_eq!((s.scheduler.rounds, s.scheduler.is_urgent()), (1, false));
     }

@@ -98,6 +98,7 @@ impl<F: VolumeAccess> Mirror<F> {
             gaps: Vec::new(),
             unchecked: Gap::NONE,
             scrub: ScrubMark::default(),
+            disks: Default::default(),
             mounts: workers.mounts(),
             upstream: Some(upstream),
             cold: ColdSetting::default(),

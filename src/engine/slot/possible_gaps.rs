@@ -160,6 +160,7 @@ mod tests {
             gaps: Vec::new(),
             unchecked: Gap::NONE,
             scrub: ScrubMark::default(),
+            disks: Default::default(),
             mounts: [None; SLOTS],
         }
     }

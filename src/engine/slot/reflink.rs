@@ -32,6 +32,7 @@ pub fn first_superblock(origin: &Superblock, volume: Uuid, end: Lsn) -> Superblo
         gaps: Vec::new(),
         unchecked: Gap::NONE,
         scrub: ScrubMark::default(),
+        disks: Default::default(),
         mounts: [None; SLOTS],
         upstream: None,
         commit: Default::default(),

@@ -38,6 +38,8 @@ pub struct Rejoined {
     pub mount: Option<SlotMount>,
     /// The slot was formatted on a disk that is mounted over the slot's former directory, and hides that directory.
     pub covers: bool,
+    /// The slot had no superblock, and was formatted.
+    pub is_new: bool,
 }
 
 /// What may have happened to a slot while it was unavailable.
@@ -119,6 +121,7 @@ pub fn rejoin(
         return Err(io::Error::new(io::ErrorKind::InvalidData, MissingLog(missing)));
     }
     lacks.extend(&missing);
+    let is_new = own.is_none();
     match own {
         Some(own) => {
             superblock.incarnation = own.incarnation;
@@ -141,7 +144,7 @@ pub fn rejoin(
     write_super(dir, &superblock)?;
     let verified = verify_groups(dir, read, &geometry, number)?;
     let no_space = !names.contains(&FileName::segment_of(verified, geometry.pg_size).0);
-    Ok(Rejoined { verified, join: superblock.join, lacks, missing, no_space, mount, covers })
+    Ok(Rejoined { verified, join: superblock.join, lacks, missing, no_space, mount, covers, is_new })
 }
 
 /// Reads the last extent's worth of `recent` log back, and returns what follows the first invalid group. An older copy

@@ -1,5 +1,5 @@
 //! The background thread of an open volume: it drives checkpoints, cleaning, repair and rejoining slots, delivers
-//! events, and appends the filler after idle time. With nothing due it sleeps until it is woken.
+//! events, and appends the filler and probes the disks after idle time. With nothing due it sleeps until it is woken.
 
 use crate::engine::writer::Writer;
 use crate::engine::writer::monitor::conditions::Surroundings;
@@ -19,10 +19,12 @@ pub(super) fn run(writer: &Writer, surroundings: &Surroundings) {
         loop {
             let begun = writer.background.begun();
             writer.forks.sweep(surroundings.azs.as_ref());
+            let probe = surroundings.azs.as_ref().and_then(|_| writer.replicator().probe_if_idle(writer.clock.now()));
             let timeout = writer.conditions.after_turn(|| writer.housekeep(), surroundings);
             if timeout.is_none_or(|timeout| timeout >= IDLE_MIN) {
                 writer.replicator().close_idle_files();
             }
+            let timeout = timeout.into_iter().chain(probe).min();
             if !writer.background.sleep(timeout, begun) {
                 return;
             }

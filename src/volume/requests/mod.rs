@@ -47,6 +47,7 @@ fn perform(volume: Volume, request: Request) -> Answer {
         Request::Snapshot { name } => answer(volume.snapshot(&name)?),
         Request::DeleteSnapshot { name } => answer(volume.delete_snapshot(&name)?),
         Request::ForgetRewinds => answer(volume.forget_rewinds()?),
+        Request::ForgetFaults => answer(volume.forget_faults()),
         Request::SetWindow { time, bytes } => answer(volume.set_window(time, bytes)?),
         Request::Backtrack { to } => answer(volume.backtrack(point_of(to))?),
         Request::ShareTo { at, paths } => answer(share_to(&volume, at.map(point_of), Placement::new(paths))?),

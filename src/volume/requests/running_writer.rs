@@ -192,6 +192,14 @@ impl RunningWriter {
         self.ask(Request::ForgetRewinds)
     }
 
+    /// See [`Volume::forget_faults`].
+    ///
+    /// # Errors
+    /// [`AskError`].
+    pub fn forget_faults(&self) -> Result<(), AskError> {
+        self.ask(Request::ForgetFaults)
+    }
+
     /// See [`Volume::set_window`].
     ///
     /// # Errors

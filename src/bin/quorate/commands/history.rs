@@ -73,7 +73,7 @@ pub fn snapshots(ctx: &Context, arguments: &SnapshotsArguments) -> Result<(), Cl
     Ok(())
 }
 
-/// Delete a snapshot, the states before rewinds, or a lost site
+/// Delete a snapshot, the states before rewinds, a lost site, or the record of disk faults
 ///
 /// Space that only they used is reclaimed in the background.
 #[derive(clap::Args)]
@@ -83,7 +83,7 @@ pub struct ForgetArguments {
     #[arg(help = VOLUME)]
     volume: VolumePath,
     /// The name of the snapshot
-    #[arg(value_parser = parse::name, required_unless_present_any = ["rewinds", "site"])]
+    #[arg(value_parser = parse::name, required_unless_present_any = ["rewinds", "site", "faults"])]
     name: Option<String>,
     /// Delete the states that are kept to undo rewinds, instead of a snapshot
     #[arg(long, conflicts_with = "name")]
@@ -91,6 +91,9 @@ pub struct ForgetArguments {
     /// Stop expecting reports from a site that is gone for good. Use its host, or its name in `cluster status`
     #[arg(long, value_name = "SITE", conflicts_with_all = ["name", "rewinds"])]
     site: Option<String>,
+    /// Clear the counts of repairs, errors and departures of all disks
+    #[arg(long, conflicts_with_all = ["name", "rewinds", "site"])]
+    faults: bool,
 }
 
 fn states_before_rewinds(count: usize) -> String {
@@ -103,6 +106,9 @@ pub fn delete_snapshot(ctx: &Context, arguments: &ForgetArguments) -> Result<(),
     let path = &arguments.volume;
     if let Some(site) = &arguments.site {
         return super::backup::sites::forget(ctx, path, site);
+    } else if arguments.faults {
+        ctx.change(path, |writer| Ok(writer.ask().forget_faults()?))?;
+        return ctx.print(json!({ "forgot_faults": true }), "cleared the record of disk faults");
     }
     Protection::read(ctx, path)?.check("delete a past state")?;
     let Some(name) = &arguments.name else {

@@ -109,6 +109,7 @@ fn facts(reader: &Reader, health: &Health) -> Value {
         let gaps = s.gaps.iter().map(|gap| json!([gap.from.0, gap.to.0])).collect::<Vec<_>>();
         json!({ "slot": s.slot.0, "path": s.path.display().to_string(), "ok": s.fault.is_none() && s.away.is_none(),
             "state": slot_state_fact(s), "scl": s.scl.map(|lsn| lsn.0), "gaps": gaps,
+            "repairs": s.faults.repairs, "errors": s.faults.errors, "departures": s.faults.departures,
             "bytes_allocated": allocated_bytes(&s.path), "link": link_target(&s.path) })
     });
     let azs = health.azs.iter().map(|az| {
@@ -141,7 +142,7 @@ fn repair_facts(health: &Health) -> Value {
     let unchecked = (!r.unchecked.is_empty()).then_some([r.unchecked.from.0, r.unchecked.to.0]);
     let whole = health.whole() == 6 && r.bytes_left == 0 && r.unchecked.is_empty();
     json!({ "whole": whole, "slots_whole": health.whole(), "bytes_left": r.bytes_left, "unchecked": unchecked,
-        "scrub_at": r.scrub_at.0 })
+        "scrub_at": r.scrub_at.0, "scrubbed": r.scrubbed.map(render::rfc3339) })
 }
 
 fn io_uring_facts() -> Value {

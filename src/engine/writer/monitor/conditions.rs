@@ -286,6 +286,7 @@ impl ConditionWatch {
             unusable: Slot::ALL.into_iter().filter_map(why_away).collect(),
             unusable_and_full: slots.iter().filter(|slot| slot.away == Some(Away::Full)).count(),
             full: Slot::ALL.into_iter().filter(|slot| slots[slot.index()].is_full).collect(),
+            faults: slots.each_ref().map(|slot| slot.faults),
             has_gaps: live.iter().any(|slot| !slots[slot.index()].gaps.is_empty()),
             repair,
             is_held: true,

@@ -14,6 +14,7 @@ use crate::engine::quorum::epochs::{EpochEntry, EpochHistory};
 use crate::engine::quorum::mounts::SlotMounts;
 use crate::engine::slot::job::{Job, JobKind};
 use crate::engine::slot::writer_disk::WriterDisk;
+use crate::engine::writer::replicator::fault_counter::FaultCounter;
 use crate::engine::writer::replicator::job_bounds::assert_in_bounds;
 use crate::engine::writer::tickets::CommitTickets;
 use crate::health::event::Events;
@@ -93,6 +94,7 @@ pub struct CopySet {
     pub(super) tickets: Arc<CommitTickets>,
     pub(super) disk: Box<dyn WriterDisk>,
     pub(super) events: Events,
+    pub(super) faults: FaultCounter,
     pub(super) geometry: Geometry,
     /// This writer's epoch.
     pub(super) epoch: u64,
@@ -136,8 +138,17 @@ impl CopySet {
         let gaps = Slot::ALL.into_iter().flat_map(gaps_of).collect();
         seeded_bug!(GapForgotten: gaps = Vec::new());
         let upstream = if own.upstream.is_some() && self.needs_upstream() { own.upstream.clone() } else { None };
-        let history = self.history.clone();
-        Superblock { gaps, unchecked: self.unchecked, scrub, history, mounts: self.mounts, upstream, ..own.clone() }
+        let (history, disks) = (self.history.clone(), self.faults.record());
+        Superblock {
+            gaps,
+            unchecked: self.unchecked,
+            scrub,
+            history,
+            mounts: self.mounts,
+            upstream,
+            disks,
+            ..own.clone()
+        }
     }
 
     /// Starts writing the slot's next superblock. With `ends_join`, that superblock has no join point.

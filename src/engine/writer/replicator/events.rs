@@ -68,6 +68,7 @@ impl Replicator {
             }
             JobOutput::SuperblockChecked(was_repaired) => {
                 if was_repaired {
+                    copies.faults.repaired(slot, copies.now);
                     copies.events.push(Event::SuperblockMended { slot });
                 }
             }
@@ -110,7 +111,12 @@ impl Replicator {
             }
             // Failing to release preallocated space is harmless: it just stays allocated.
             JobKind::GiveBack => return,
-            JobKind::ReadPart => return self.repair.part_read(slot, Lsn::NONE, None, now),
+            JobKind::ReadPart => {
+                if self.copies.quorum.live().contains(slot) && error.kind() != io::ErrorKind::NotFound {
+                    self.copies.faults.failed(slot, now);
+                }
+                return self.repair.part_read(slot, Lsn::NONE, None, now);
+            }
             JobKind::Punch => return self.punching.ended(slot, None, &mut self.copies),
             JobKind::Zero => {
                 if !self.zeroing.failed(slot, error, &mut self.copies) {

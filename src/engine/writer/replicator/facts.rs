@@ -10,7 +10,7 @@ use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::epochs::EpochEntry;
 use crate::engine::repair::damage::KnownDamage;
 use crate::engine::writer::replicator::Replicator;
-use crate::health::{Away, Gap, RepairHealth, Upstream};
+use crate::health::{Away, FaultCounts, Gap, RepairHealth, Upstream};
 use std::time::Duration;
 
 /// Everything that the cleaner needs to know about the slots.
@@ -94,6 +94,7 @@ pub struct SlotFacts {
     pub gaps: Vec<Gap>,
     /// The slot has no space for new log, or for filling its gaps.
     pub is_full: bool,
+    pub faults: FaultCounts,
 }
 
 impl Replicator {
@@ -127,6 +128,7 @@ impl Replicator {
             cursor: copies.quorum.cursor(slot),
             gaps: copies.quorum.gaps(slot),
             is_full: full_for_new_log.contains(slot) || self.repair.is_full(slot, copies),
+            faults: copies.faults.record().faults[slot.index()],
         };
         let (manifest, redo) = copies.manifest();
         HealthFacts {

@@ -8,18 +8,21 @@ use crate::engine::checkpoint::freed::FreedRanges;
 use crate::engine::log::board::Board;
 use crate::engine::quorum::WRITE_QUORUM;
 use crate::engine::quorum::cursors::QuorumState;
+use crate::engine::slot::job::JobKind;
 #[cfg(feature = "backup")]
 use crate::engine::writer::replicator::acknowledge::CommitModeHandle;
 use crate::engine::writer::replicator::closing::ClosingHandle;
 use crate::engine::writer::replicator::coding::CodingHandle;
 use crate::engine::writer::replicator::copy_set::CopySet;
-use crate::engine::writer::replicator::log_writes::LogWriter;
+use crate::engine::writer::replicator::idle_probe::ProbeStep;
+use crate::engine::writer::replicator::log_writes::{FellBehind, LogWriter};
 use crate::engine::writer::replicator::punching::PunchingHandle;
 use crate::engine::writer::replicator::repair::handle::RepairHandle;
 use crate::engine::writer::replicator::space::SpaceHandle;
 use crate::engine::writer::replicator::superblocks::SuperblocksHandle;
 use crate::engine::writer::replicator::{Replicator, tail_merge};
 use crate::error::{ReplaceError, SlotFault};
+use crate::health::Away;
 use crate::health::event::Event;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -97,6 +100,37 @@ impl Replicator {
     /// See [`WriterDisk::close_idle_files`](crate::engine::slot::writer_disk::WriterDisk::close_idle_files).
     pub fn close_idle_files(&mut self) {
         self.copies.disk.close_idle_files();
+    }
+
+    /// Probes the disks if the volume has been idle for long enough. Returns the time until the next call is due.
+    pub fn probe_if_idle(&mut self, now: Duration) -> Option<Duration> {
+        if self.copies.tickets.is_over() {
+            return None;
+        }
+        let (step, pause) = self.idle_probe.step(self.copies.log.tail(), now);
+        match step {
+            ProbeStep::Wait => return Some(pause),
+            // A newer writer removes this one's superblocks, which would look like a fault of all disks.
+            ProbeStep::Begin if self.has_seen_claim() => self.want_fence_check(),
+            ProbeStep::Begin => self.superblocks.check_all(),
+            ProbeStep::Judge => {
+                self.poll(now);
+                let live = self.copies.quorum.live();
+                let hung = live.and(self.copies.which(|copy| copy.has_job(JobKind::CheckSuperblock)));
+                // Giving up more would refuse commits that may yet succeed.
+                if live.minus(hung).len() >= WRITE_QUORUM {
+                    hung.iter().for_each(|slot| self.fell_behind(slot, FellBehind::Blocked(Away::Behind)));
+                }
+            }
+        }
+        self.poll(now);
+        Some(pause)
+    }
+
+    /// Clears the faults of all slots.
+    pub fn forget_faults(&mut self) {
+        Slot::ALL.into_iter().for_each(|slot| self.copies.faults.forget(slot));
+        self.superblocks.update_now();
     }
 
     /// Queues an event for delivery.

@@ -13,6 +13,7 @@
 //! | [`Acknowledger`] | announcing VDL to commits, views and members |
 //! | [`StallWatch`] | making the volume read-only if commits wait for `stall_max` |
 //! | [`Rejoining`], [`Drill`] | retrying unavailable slots; taking healthy ones out |
+//! | [`FaultCounter`], [`IdleProbe`] | counting each slot's faults; finding them while nothing is committed |
 //! | [`Superblocks`] | writing manifest addresses, gaps and settings |
 //! | [`SpaceAhead`], [`Zeroing`] | allocating space ahead of the log; zeroing it |
 //! | [`Punching`] | returning freed log to the file system |
@@ -57,8 +58,10 @@ mod copy_set;
 mod drill;
 mod events;
 pub(super) mod facts;
+mod fault_counter;
 mod fence;
 mod gather;
+mod idle_probe;
 mod interface;
 mod job_bounds;
 mod log_writes;
@@ -88,7 +91,9 @@ use crate::engine::writer::replicator::acknowledge::Acknowledger;
 use crate::engine::writer::replicator::coding::Coding;
 use crate::engine::writer::replicator::copy_set::{CopySet, CopyState};
 use crate::engine::writer::replicator::drill::Drill;
+use crate::engine::writer::replicator::fault_counter::FaultCounter;
 use crate::engine::writer::replicator::fence::{CheckResult, FenceChecks};
+use crate::engine::writer::replicator::idle_probe::IdleProbe;
 use crate::engine::writer::replicator::log_writes::LogWriter;
 use crate::engine::writer::replicator::punching::Punching;
 use crate::engine::writer::replicator::rejoin::Rejoining;
@@ -112,6 +117,7 @@ pub struct Replicator {
     stall: StallWatch,
     rejoining: Rejoining,
     drill: Drill,
+    idle_probe: IdleProbe,
     superblocks: Superblocks,
     space: SpaceAhead,
     zeroing: Zeroing,
@@ -157,7 +163,7 @@ impl Replicator {
             covering,
             drained,
         } = parts;
-        let Superblock { geometry, mounts, unchecked, scrub, redo, commit, .. } = superblocks[0];
+        let Superblock { geometry, mounts, unchecked, scrub, redo, commit, disks, .. } = superblocks[0];
         let mut events = Events::default();
         for slot in covering.iter() {
             events.push(Event::Covered { slot });
@@ -170,6 +176,7 @@ impl Replicator {
             stall: StallWatch::new(options.stall_max),
             rejoining: Rejoining::new(options.rejoins),
             drill: Drill::default(),
+            idle_probe: IdleProbe::default(),
             superblocks: Superblocks::default(),
             space: SpaceAhead::new(quorum.begin()),
             zeroing: Zeroing::new(pacer, options.zero_chunk, options.stagger),
@@ -184,6 +191,7 @@ impl Replicator {
                 tickets,
                 disk,
                 events,
+                faults: FaultCounter::new(disks),
                 geometry,
                 epoch,
                 kept: freed.kept(&history).into(),

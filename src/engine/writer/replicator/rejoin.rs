@@ -87,6 +87,9 @@ impl Rejoining {
             retries.backoff.reset();
         }
         retries.missing = None;
+        if !retries.in_replacement {
+            copies.faults.left(slot, why, copies.now);
+        }
         copies.events.push(Event::SlotLeft { slot, why });
         copies.publish_space();
         self.end_if_log_is_lost(copies);
@@ -217,6 +220,9 @@ impl Rejoining {
     /// Makes a slot live again after its rejoin job has succeeded. Returns false if the job must be repeated.
     pub fn finish(&mut self, slot: Slot, found: Rejoined, copies: &mut CopySet) -> bool {
         let retries = &mut self.slots[slot.index()];
+        if found.is_new {
+            copies.faults.forget(slot);
+        }
         let is_outdated = std::mem::take(&mut retries.is_job_outdated);
         if is_outdated || !copies.quorum.rejoin(slot, found.verified) {
             if !(is_outdated && retries.is_overwritten) {

@@ -60,6 +60,8 @@ pub struct Repair {
     /// The lowest stripe that repair has left in the wrong form: as a full copy instead of a fragment, or the reverse.
     /// Erasure coding resumes from this stripe.
     unswapped: Option<Lsn>,
+    /// A reading of the wall clock in microseconds since 1970, and the replicator's time at that reading.
+    wall_clock: (u64, Duration),
 }
 
 /// The state of a repair job's request to the bucket.
@@ -114,6 +116,7 @@ impl Repair {
             fetcher: None,
             waits_for_coding: false,
             unswapped: None,
+            wall_clock: (0, Duration::ZERO),
         }
     }
 
@@ -140,6 +143,10 @@ impl Repair {
             moved |= self.begin_next(copies, superblocks);
         }
         moved
+    }
+
+    fn wall_us_at(&self, now: Duration) -> u64 {
+        self.wall_clock.0 + now.saturating_sub(self.wall_clock.1).as_micros() as u64
     }
 
     /// Whether a repair job waits for a fence check before it writes.
@@ -182,6 +189,7 @@ impl Repair {
         }
         if self.scheduler.rounds > scrubs {
             self.damage.scrub_ended();
+            copies.faults.scrub_ended(self.wall_us_at(now));
             copies.events.push(Event::Scrubbed);
             superblocks.mark_outdated();
         }
@@ -302,7 +310,15 @@ impl Repair {
         self.slots[slot.index()].is_full &= bytes.is_none();
         match bytes {
             Some(0) => (),
-            Some(bytes) => copies.events.push(Event::Mended { slot, lsn: running.job.part.from, bytes }),
+            Some(bytes) => {
+                let RepairJob { why, part, .. } = &running.job;
+                let is_unchecked = copies.unchecked.from < part.to && part.from < copies.unchecked.to;
+                let was_known = is_unchecked || copies.quorum.past_gaps(slot).touches(part.from, part.to);
+                if matches!(why, RepairReason::Scrub | RepairReason::BadCopy) && !was_known {
+                    copies.faults.repaired(slot, copies.now);
+                }
+                copies.events.push(Event::Mended { slot, lsn: part.from, bytes });
+            }
             None => running.failed.insert(slot),
         }
     }
@@ -346,6 +362,9 @@ impl Repair {
                 copies.unchecked = Gap::NONE;
                 superblocks.mark_outdated();
             }
+        }
+        if job.why == RepairReason::Scrub {
+            superblocks.repaired(SLOTS as u64 * (job.part.to - job.part.from));
         }
         self.scheduler.ended(job, copies.now);
     }

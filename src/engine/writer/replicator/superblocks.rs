@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 /// The minimum time between two superblock updates.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
-/// Superblocks are updated after this number of bytes was repaired.
+/// Superblocks are updated after this number of bytes was repaired, or scrubbed on all slots together.
 const UPDATE_BYTES: u64 = 1 << 30;
 
 #[derive(Default)]
@@ -26,7 +26,7 @@ pub struct Superblocks {
     /// The slots whose obsolete claims and superblocks could not be removed. Removal is retried after the slot's next
     /// superblock is written.
     with_old_epochs: SlotSet,
-    /// Whether the slots' gaps or the scrub's progress have changed since the superblocks were last written.
+    /// Whether the slots' gaps or faults, or the scrub's progress, have changed since the superblocks were last written.
     outdated: bool,
     /// The slots whose log writes were slow or deferred, so that the last superblocks list a gap for them. The
     /// superblocks are updated once these slots have received the missing log. Otherwise other processes would consider
@@ -115,6 +115,7 @@ impl Superblocks {
                 copies.write_superblock(slot, scrub, false);
             }
         }
+        self.outdated |= copies.faults.take_due();
         if self.behind != SlotSet::NONE {
             let still = self.behind.and(behind_redo(copies));
             self.outdated |= std::mem::replace(&mut self.behind, still) != still;

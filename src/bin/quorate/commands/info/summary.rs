@@ -5,7 +5,7 @@ use crate::cli_error::CliError;
 use crate::commands::{forks, history, keys};
 use crate::context::Context;
 use crate::output::render;
-use quorate::{AzHealth, BackupHealth, Health, Reader, Severity, SlotHealth};
+use quorate::{AzHealth, BackupHealth, FaultCounts, Health, Reader, Severity, SlotHealth};
 
 pub fn print(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), CliError> {
     let line = |label: &str, text: String| print_labelled(ctx, label, text);
@@ -27,6 +27,7 @@ pub fn print(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), CliE
             }
         }
     }
+    health.repair.scrubbed.map_or(Ok(()), |time| line("last scrub", render::local(time)))?;
     line("disk usage", format!("{} in total", render::bytes(health.device_bytes)))?;
     let work = if is_standby(health) { "follows the bucket" } else { "has it open for writing" };
     line("writer", health.holder.map_or("none".into(), |holder| format!("{holder} {work}")))?;
@@ -93,7 +94,9 @@ fn directory(az: &AzHealth, slots: &[SlotHealth]) -> String {
     let complete = slots.iter().filter(|slot| is_complete(slot)).count();
     let state = if az.present { format!("{complete} of 2 copies complete") } else { "missing".into() };
     let volatile = if az.volatile { "; this file system does not survive a reboot" } else { "" };
-    format!("{}{target}: {state}{volatile}", az.path.display())
+    let faults: FaultCounts = slots.iter().map(|slot| slot.faults).sum();
+    let faults = if faults == FaultCounts::default() { String::new() } else { format!("; {faults}") };
+    format!("{}{target}: {state}{faults}{volatile}", az.path.display())
 }
 
 #[cfg(test)]

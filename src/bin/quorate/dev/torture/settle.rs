@@ -215,7 +215,7 @@ impl TortureRound<'_> {
         let has_asked = |command: &str| action.contains(&format!("quorate {command}"));
         let mut is_obeyed = has_asked("backup run") && self.processes.release(Duty::Backup, Downtime::GaveUp);
         is_obeyed |= has_asked("follow") && self.processes.release(Duty::Standby, Downtime::GaveUp);
-        for command in ["repair", "backup drill"].into_iter().filter(|command| has_asked(command)) {
+        for command in ["repair", "backup drill", "forget --faults"].into_iter().filter(|command| has_asked(command)) {
             if is_due {
                 let arguments: Vec<OsString> = command.split(' ').map(Into::into).chain([self.volume()]).collect();
                 is_obeyed |= self.command(&arguments)?.status == Some(0);

@@ -40,6 +40,7 @@ impl OpenVolume {
                 bytes_written: count(|m| &m.bytes_written),
                 bytes_read: count(|m| &m.bytes_read),
                 punches_refused: count(|m| &m.punches_refused),
+                faults: own.faults,
             }
         });
         let (memory_bytes, memory_bytes_max) = writer.memory();

@@ -38,6 +38,7 @@ impl RepairHandle<'_> {
 
     /// Begins a scrub of the whole log, at full speed.
     pub fn scrub_now(&mut self, wall_us: u64) {
+        self.repair.wall_clock = (wall_us, self.copies.now);
         self.repair.scheduler.scrub_now(self.copies.quorum.vdl_group(), wall_us);
         self.repair.damage.scrub_begins();
         self.superblocks.check_all();
@@ -45,6 +46,7 @@ impl RepairHandle<'_> {
 
     /// Advances the scrub if it is behind its schedule of one pass per `period`. Returns the time until the next call.
     pub fn pace_scrub(&mut self, wall_us: u64, period: Duration) -> Option<Duration> {
+        self.repair.wall_clock = (wall_us, self.copies.now);
         let scheduler = &mut self.repair.scheduler;
         if self.copies.closing || self.copies.tickets.is_over() || scheduler.paused {
             return None;

@@ -33,7 +33,7 @@ impl Repair {
     pub(super) fn has_work(&self, copies: &CopySet) -> bool {
         let has_gaps = copies.quorum.live().iter().any(|slot| !copies.quorum.past_gaps(slot).is_empty());
         let can_check = !copies.unchecked.is_empty() && copies.is_quiet();
-        let is_scrubbing = self.scheduler.scrub_left().is_some();
+        let is_scrubbing = self.scheduler.is_scrubbing();
         self.scheduler.has_bad_copies() || !self.scheduler.paused && (has_gaps || can_check || is_scrubbing)
     }
 
@@ -87,8 +87,8 @@ impl Repair {
         let live = copies.quorum.live();
         let gaps: u64 = live.iter().map(|slot| copies.bytes_lacking(slot)).sum();
         let bytes_in = |gap: Gap| freed::bytes_in(&copies.kept, gap.from, gap.to);
-        let scrub = self.scheduler.scrub_left().unwrap_or(Gap::NONE);
-        gaps + live.len() as u64 * (bytes_in(copies.unchecked) + bytes_in(scrub))
+        let scrub: u64 = self.scheduler.scrub_left().into_iter().map(bytes_in).sum();
+        gaps + live.len() as u64 * (bytes_in(copies.unchecked) + scrub)
     }
 
     pub fn damage(&self, copies: &CopySet) -> KnownDamage {
@@ -116,6 +116,7 @@ impl Repair {
             differences: counts.differs,
             unmendable: scheduler.unrepairable(),
             scrub_at: scheduler.mark.at,
+            scrubbed: copies.faults.record().scrubbed(),
             scrubs: scheduler.rounds,
             events_untold: counts.untold,
         }

@@ -6,7 +6,7 @@ use crate::commands::info::{check, render_slot_state};
 use crate::commands::{family, history};
 use crate::input::volume_path::VolumePath;
 use crate::output::render;
-use quorate::{Away, Condition, ConditionKind, Fork, Health, Severity, SlotHealth};
+use quorate::{Away, Condition, ConditionKind, FaultCounts, Fork, Health, Severity, SlotHealth};
 use std::time::{Duration, SystemTime};
 
 const REFRESH_SECONDS: u32 = 5;
@@ -111,14 +111,16 @@ fn copies(reading: &Reading, health: &Health) -> Html {
             why if slot.fault.is_some() || slot.away.is_some() => (Tone::Critical, "unavailable", why),
             _ if metric("full") => (Tone::Warning, "full", String::new()),
             _ if !metric("up") => (Tone::Critical, "unavailable", "the writer is not using it".into()),
+            _ if slot.faults.is_failing() => (Tone::Warning, "failing", String::new()),
             _ if !slot.gaps.is_empty() => (Tone::Warning, "incomplete", String::new()),
             _ => (Tone::Good, "in use", String::new()),
         };
         let state = [badge(tone, word)].into_iter().chain((!why.is_empty()).then(|| remark(&why)));
         let free = text(free_bytes(slot).map_or("unknown".into(), render::bytes));
-        [text(slot.slot), state.collect(), free, element("code", "", [text(slot.path.display())])]
+        let faults = if slot.faults == FaultCounts::default() { text("none") } else { text(slot.faults) };
+        [text(slot.slot), state.collect(), faults, free, element("code", "", [text(slot.path.display())])]
     };
-    section("Copies", [table(["Slot", "State", "Free on disk", "Directory"], health.slots.iter().map(row))])
+    section("Copies", [table(["Slot", "State", "Faults", "Free on disk", "Directory"], health.slots.iter().map(row))])
 }
 
 /// The free space on a slot's disk. A slot that is away is not asked, because its disk may hang.
