@@ -645,7 +645,9 @@ impl History {
     /// Makes small commits, and waits for none. They may be faster than the merge.
     fn write_many(&mut self, store: &Store) -> Result<(), StoreError> {
         self.check_newest(store)?;
-        for _ in 0..self.random.below(16) {
+        let count = self.random.below(16);
+        // Only a long burst fills a small write buffer.
+        for _ in 0..if count < 14 { count } else { 64 } {
             let mut script = self.begin(store)?;
             let key = self.random.below(400) as u32;
             let (commit, done) = if self.random.below(6) == 0 {
