@@ -86,6 +86,7 @@ fn a_slot_that_was_away_or_drilled_is_not_failing() {
             volume.health().slots[1].away.is_some()
         });
         fs::rename(dir.path().join("away"), &common::azs(dir.path())[0]).unwrap();
+        until(|| volume.wait_repaired(PATIENCE) && volume.health().whole() == 6);
         volume.drill(&[Slot(4)], std::time::Duration::from_millis(50)).unwrap();
         common::patch(&volume, quorate::PageId::ROOT, 8, &[round; 8]);
         volume.scrub();
@@ -94,4 +95,26 @@ fn a_slot_that_was_away_or_drilled_is_not_failing() {
     let health = volume.health();
     assert!(health.slots[1].faults.departures >= 4 && health.slots[1].faults.repairs == 0, "{:?}", health.slots[1]);
     assert_eq!((health.slots[4].faults, failing(&health)), (FaultCounts::default(), None));
+}
+
+#[test]
+fn files_that_shrink_while_the_volume_is_closed_count_and_an_absence_does_not() {
+    let dir = common::dir();
+    let (at, away) = (dir.path(), dir.path().join("away"));
+    let open = || Volume::open(common::placement(at), &Options::default()).unwrap();
+    create(at).close().unwrap();
+    for round in 1..=3 {
+        fs::rename(&common::azs(at)[0], &away).unwrap();
+        let volume = open();
+        common::patch(&volume, quorate::PageId::ROOT, 0, &[round; 8]);
+        volume.close().unwrap();
+        fs::rename(&away, &common::azs(at)[0]).unwrap();
+        let segment = fs::OpenOptions::new().write(true).open(common::slot(at, 4).join("seg-00000000")).unwrap();
+        segment.set_len(100 << 10).unwrap();
+        let volume = open();
+        assert!(volume.wait_repaired(PATIENCE));
+        volume.close().unwrap();
+    }
+    let health = stored(common::placement(at));
+    assert_eq!(Vec::from_iter(health.slots.iter().map(|slot| slot.faults.incidents)), [0, 0, 0, 0, 3, 0]);
 }

@@ -367,6 +367,10 @@ impl Gap {
         self.from >= self.to
     }
 
+    pub(crate) fn overlaps(self, other: Gap) -> bool {
+        self.from.max(other.from) < self.to.min(other.to)
+    }
+
     /// The smallest stretch that holds both.
     pub(crate) fn hull(self, other: Gap) -> Gap {
         if self.is_empty() {
@@ -400,7 +404,7 @@ impl std::fmt::Display for Away {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Away::Absent => "its directory cannot be reached",
-            Away::Error => "a write or sync failed",
+            Away::Error => "its disk has returned an error",
             Away::Full => "its disk is full",
             Away::Behind => "its disk is too slow or hung",
             Away::NotMounted => "its disk is not mounted",

@@ -522,6 +522,16 @@ impl SlotDir for FileDir {
         Ok(())
     }
 
+    fn check_writable(&self, name: FileName) -> io::Result<()> {
+        let dir = self.directory()?;
+        let open = || Ok(os::file::open_in(&dir, &name.to_string(), OFlags::RDWR | OFlags::CLOEXEC)?);
+        match self.with_descriptor(self.descriptor_timeout(), open) {
+            // The process may have dropped its privileges, and can still write through the files that it has open.
+            Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+            opened => opened.map(drop),
+        }
+    }
+
     fn read_anew(&self) {
         self.forget_files(|_| true);
     }

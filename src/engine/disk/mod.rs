@@ -214,6 +214,11 @@ pub(crate) trait SlotDir: Send + Sync {
     /// Removes a file; no error if it is missing.
     fn remove(&self, name: FileName) -> io::Result<()>;
 
+    /// Fails if the file system no longer lets a file be written. Writes nothing.
+    fn check_writable(&self, _name: FileName) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Makes later reads come from the disk: after a failed flush the page cache may show data that never reached it.
     fn read_anew(&self) {}
 

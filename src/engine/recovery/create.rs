@@ -85,6 +85,17 @@ fn create_as<F: VolumeAccess>(
     let survey = Survey::take(fleet)?;
     let choice = vote::choose_decision(&survey.votes()).map_err(|e| survey.quorum_error(e.to_string()))?;
     let recovered = Recovered::new_volume(survey, choice, history.clone(), begin);
-    let covering = SlotSet::NONE;
-    Ok(Opened { geometry, number: 1, history, begin, took_part, superblocks, covering, recovered, sealer: None })
+    let (covering, shrunk) = (SlotSet::NONE, SlotSet::NONE);
+    Ok(Opened {
+        geometry,
+        number: 1,
+        history,
+        begin,
+        took_part,
+        superblocks,
+        covering,
+        shrunk,
+        recovered,
+        sealer: None,
+    })
 }

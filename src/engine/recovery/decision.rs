@@ -29,8 +29,8 @@ pub fn write_decision<F: Fleet>(
     let begin = log_end.next_begin;
     let sealer = recovered.survey.key_store.ring().map(|ring| Sealer::begin(&ring, number)).transpose()?;
     let history = recovered.history.succeed(log_end.end, number, begin);
-    let missing = possibly_missing(fleet, &recovered, took_part);
-    let superblocks = superblocks(&recovered, &missing, &history, took_part, number);
+    let possible = possible_gaps(&recovered, &possibly_missing(fleet, &recovered, took_part));
+    let superblocks = superblocks(&recovered, &possible, &history, took_part, number);
     let write = superblocks.clone();
     let answers = each_with_reserve(fleet, took_part, move |slot, dir| match &write[slot.index()] {
         Some(superblock) => reserve::with_reserve(dir, || superblock_io::write_super(dir, superblock)),
@@ -41,13 +41,14 @@ pub fn write_decision<F: Fleet>(
         let what = "the decision could not be written to four slots";
         return Err(too_few(what, answers, Some(&recovered.survey)));
     }
-    Ok(Opened { geometry, number, history, begin, took_part, superblocks, covering: SlotSet::NONE, recovered, sealer })
+    let (covering, shrunk) = (SlotSet::NONE, possible.shrunk);
+    Ok(Opened { geometry, number, history, begin, took_part, superblocks, covering, shrunk, recovered, sealer })
 }
 
-/// Builds the new epoch's superblock for each slot in `took_part`. `missing` lists the log that each slot's files lack.
+/// Builds the new epoch's superblock for each slot in `took_part`.
 fn superblocks(
     recovered: &Recovered,
-    missing: &[Vec<Gap>; SLOTS],
+    possible: &PossibleGaps,
     history: &EpochHistory,
     took_part: SlotSet,
     number: u64,
@@ -55,7 +56,6 @@ fn superblocks(
     // The join point of a newly formatted slot is the highest proven VDL, or the start of the last epoch if that is
     // higher (I16).
     let join_point = recovered.log_end.vdl_floor.max(recovered.history.last().begin);
-    let possible = possible_gaps(recovered, missing);
     let lacking: SlotSet = possible.gaps.iter().map(|(slot, _)| *slot).collect();
     let needs_bucket = SLOTS - lacking.len() < WRITE_QUORUM;
     let upstream = if needs_bucket { recovered.survey.upstream() } else { None };

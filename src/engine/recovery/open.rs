@@ -42,6 +42,8 @@ pub struct Opened {
     pub superblocks: Vec<Option<Superblock>>,
     /// The slots that this open formatted because another disk was mounted over their former directories.
     pub covering: SlotSet,
+    /// The slots whose files have lost log since the last writer.
+    pub shrunk: SlotSet,
     pub recovered: Recovered,
     /// Encrypts the epoch's records. None for an unencrypted volume, or if it was opened without a key.
     pub sealer: Option<Sealer>,

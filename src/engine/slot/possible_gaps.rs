@@ -19,6 +19,8 @@ pub struct PossibleGaps {
     pub unchecked: Gap,
     /// The position at which the scrub resumes.
     pub scrub: ScrubMark,
+    /// The slots whose files lack log, although no absence and no crash explains that.
+    pub shrunk: SlotSet,
 }
 
 /// The facts from which an opener derives each slot's gaps, once it has decided where the log ends.
@@ -53,7 +55,7 @@ impl GapEvidence<'_> {
             seeded_bug!(UncheckedForgotten: last_writes = Gap::NONE);
             unchecked = unchecked.hull(last_writes);
         }
-        let mut gaps = Vec::new();
+        let (mut gaps, mut shrunk) = (Vec::new(), SlotSet::NONE);
         for slot in Slot::ALL {
             let listed = decided().flat_map(|s| &s.gaps).filter(|(s, _)| *s == slot);
             let listed = listed.map(|(_, g)| Gap { from: g.from, to: g.to.min(self.end) });
@@ -62,9 +64,12 @@ impl GapEvidence<'_> {
                 (Some(own), _) => {
                     let stale = (own.number, own.manifest, own.clean) != (self.number, self.manifest, self.mark);
                     let own = of_slot(Some(own), slot, self.history, self.end, stale);
-                    for gap in own.iter().chain(&self.missing[slot.index()]) {
-                        lacks.add(*gap);
+                    own.into_iter().for_each(|gap| lacks.add(gap));
+                    let missing = &self.missing[slot.index()];
+                    if missing.iter().any(|gap| !lacks.touches(gap.from, gap.to) && !gap.overlaps(unchecked)) {
+                        shrunk.insert(slot);
                     }
+                    missing.iter().for_each(|gap| lacks.add(*gap));
                 }
                 (None, true) => lacks.add(Gap { from: self.history.entries()[0].begin, to: self.end }),
                 // This slot is unreadable, so repair cannot compare its copy of the range `unchecked` with the other
@@ -74,7 +79,7 @@ impl GapEvidence<'_> {
             gaps.extend(lacks.as_slice().iter().map(|gap| (slot, *gap)));
         }
         let scrub = decided().map(|s| s.scrub).max_by_key(|s| (s.begun_us, s.at)).unwrap_or_default();
-        PossibleGaps { gaps, unchecked, scrub }
+        PossibleGaps { gaps, unchecked, scrub, shrunk }
     }
 }
 

@@ -68,6 +68,7 @@ pub fn check_superblock(dir: &dyn SlotDir, superblock: Superblock) -> io::Result
     if !names.contains(&epoch) {
         return Err(io::Error::new(io::ErrorKind::NotFound, "the slot has lost its superblock"));
     }
+    dir.check_writable(epoch)?;
     let copies = read_super(dir, epoch).unwrap_or_else(|_| Superblock::places(&[]));
     let own = copies.iter().flatten().max_by_key(|s| s.version);
     if own.is_some_and(|own| own.slot != superblock.slot || own.geometry.volume != superblock.geometry.volume) {

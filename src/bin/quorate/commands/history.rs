@@ -73,7 +73,7 @@ pub fn snapshots(ctx: &Context, arguments: &SnapshotsArguments) -> Result<(), Cl
     Ok(())
 }
 
-/// Delete a snapshot, the states before rewinds, a lost site, or the record of disk faults
+/// Delete a snapshot, pre-rewind states, a lost site or disk faults
 ///
 /// Space that only they used is reclaimed in the background.
 #[derive(clap::Args)]
@@ -91,7 +91,7 @@ pub struct ForgetArguments {
     /// Stop expecting reports from a site that is gone for good. Use its host, or its name in `cluster status`
     #[arg(long, value_name = "SITE", conflicts_with_all = ["name", "rewinds"])]
     site: Option<String>,
-    /// Clear the counts of repairs, errors and departures of all disks
+    /// Clear the counts of repairs, errors and departures of all disks, also in parents and forks
     #[arg(long, conflicts_with_all = ["name", "rewinds", "site"])]
     faults: bool,
 }
@@ -101,14 +101,23 @@ fn states_before_rewinds(count: usize) -> String {
     format!("the {states} before {}", render::count(count, "rewind"))
 }
 
+/// Parents and forks lie on the same disks. Like a scrub, this needs no key.
+fn forget_faults(ctx: &Context, path: &VolumePath) -> Result<(), CliError> {
+    let mut ctx = ctx.clone();
+    ctx.options = ctx.options.caretaker(true);
+    super::family::on_all(&ctx, path, &|ctx, path, _| {
+        ctx.change(path, |writer| Ok(writer.ask().forget_faults()?))?;
+        ctx.print(json!({ "forgot_faults": true }), "cleared the record of disk faults")
+    })
+}
+
 /// `quorate forget`: deletes a snapshot, or the states before rewinds.
 pub fn delete_snapshot(ctx: &Context, arguments: &ForgetArguments) -> Result<(), CliError> {
     let path = &arguments.volume;
     if let Some(site) = &arguments.site {
         return super::backup::sites::forget(ctx, path, site);
     } else if arguments.faults {
-        ctx.change(path, |writer| Ok(writer.ask().forget_faults()?))?;
-        return ctx.print(json!({ "forgot_faults": true }), "cleared the record of disk faults");
+        return forget_faults(ctx, path);
     }
     Protection::read(ctx, path)?.check("delete a past state")?;
     let Some(name) = &arguments.name else {

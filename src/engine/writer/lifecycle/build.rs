@@ -43,7 +43,8 @@ pub(crate) fn build(
     clock: Arc<dyn VolumeClock>,
     options: &Options,
 ) -> (WriterParts, Replicator) {
-    let Opened { geometry, number, history, begin, took_part, superblocks, covering, recovered, sealer } = opened;
+    let Opened { geometry, number, history, begin, took_part, superblocks, covering, shrunk, recovered, sealer } =
+        opened;
     let mut log_buffer = LogBuffer::new(geometry.seed(), number, geometry.group_alignment(), begin);
     log_buffer.skipped = history.skipped();
     let log_buffer = Arc::new(log_buffer);
@@ -95,6 +96,7 @@ pub(crate) fn build(
         freed,
         epoch: number,
         covering,
+        shrunk,
         drained: !merges,
     };
     let mut replicator = Replicator::new(replicator, options);

@@ -1,6 +1,6 @@
 //! Counts each slot's faults for the superblocks.
 
-use crate::base::lsn::{SLOTS, Slot};
+use crate::base::lsn::{SLOTS, Slot, SlotSet};
 use crate::engine::format::superblock::DiskRecord;
 use crate::health::{Away, FaultCounts};
 use std::time::Duration;
@@ -14,11 +14,13 @@ pub struct FaultCounter {
     incidents: [Option<Duration>; SLOTS],
     /// The record has a change that must not wait for the next checkpoint.
     is_due: bool,
+    /// The slots whose gaps come from lost or truncated files.
+    shrunk: SlotSet,
 }
 
 impl FaultCounter {
-    pub fn new(record: DiskRecord) -> FaultCounter {
-        FaultCounter { record, incidents: [None; SLOTS], is_due: false }
+    pub fn new(record: DiskRecord, shrunk: SlotSet) -> FaultCounter {
+        FaultCounter { record, incidents: [None; SLOTS], is_due: false, shrunk }
     }
 
     pub fn record(&self) -> DiskRecord {
@@ -28,6 +30,13 @@ impl FaultCounter {
     /// Whether the superblocks must be written for a change since the last call.
     pub fn take_due(&mut self) -> bool {
         std::mem::take(&mut self.is_due)
+    }
+
+    /// Filling a known gap is not a fault, unless the slot's files had lost that log.
+    pub fn gap_filled(&mut self, slot: Slot, now: Duration) {
+        if self.shrunk.contains(slot) {
+            self.repaired(slot, now);
+        }
     }
 
     pub fn repaired(&mut self, slot: Slot, now: Duration) {
@@ -44,6 +53,7 @@ impl FaultCounter {
 
     /// A departure without an error waits for the next superblock: another program may be replacing all slots in turn.
     pub fn left(&mut self, slot: Slot, why: Away, now: Duration) {
+        self.shrunk = self.shrunk.without(slot);
         if why != Away::Full {
             self.count(slot, |faults| &mut faults.departures);
         }
@@ -59,6 +69,7 @@ impl FaultCounter {
 
     pub fn forget(&mut self, slot: Slot) {
         self.incidents[slot.index()] = None;
+        self.shrunk = self.shrunk.without(slot);
         self.record.forget(slot);
     }
 
@@ -84,9 +95,10 @@ mod tests {
 
     #[test]
     fn only_faults_that_come_back_make_a_disk_failing() {
-        let mut counter = FaultCounter::new(DiskRecord::default());
+        let mut counter = FaultCounter::new(DiskRecord::default(), SlotSet::NONE);
         let own = |counter: &FaultCounter| counter.record().faults[SLOT.index()];
         (0..100).for_each(|second| counter.repaired(SLOT, Duration::from_secs(second)));
+        counter.gap_filled(SLOT, 2 * INCIDENT_MAX);
         for why in [Away::Full, Away::Absent, Away::Behind] {
             counter.left(SLOT, why, 2 * INCIDENT_MAX);
         }

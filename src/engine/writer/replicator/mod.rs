@@ -144,6 +144,8 @@ pub struct ReplicatorParts {
     pub epoch: u64,
     /// Slots that the open formatted on disks that were mounted over their former directories.
     pub covering: SlotSet,
+    /// Slots whose files have lost log since the last writer.
+    pub shrunk: SlotSet,
     /// True if the open found no tail files to merge, and no write of an earlier process can still reach the disks.
     pub drained: bool,
 }
@@ -161,6 +163,7 @@ impl Replicator {
             freed,
             epoch,
             covering,
+            shrunk,
             drained,
         } = parts;
         let Superblock { geometry, mounts, unchecked, scrub, redo, commit, disks, .. } = superblocks[0];
@@ -191,7 +194,7 @@ impl Replicator {
                 tickets,
                 disk,
                 events,
-                faults: FaultCounter::new(disks),
+                faults: FaultCounter::new(disks, shrunk),
                 geometry,
                 epoch,
                 kept: freed.kept(&history).into(),

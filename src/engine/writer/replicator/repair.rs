@@ -312,10 +312,12 @@ impl Repair {
             Some(0) => (),
             Some(bytes) => {
                 let RepairJob { why, part, .. } = &running.job;
-                let is_unchecked = copies.unchecked.from < part.to && part.from < copies.unchecked.to;
+                let is_unchecked = copies.unchecked.overlaps(Gap { from: part.from, to: part.to });
                 let was_known = is_unchecked || copies.quorum.past_gaps(slot).touches(part.from, part.to);
                 if matches!(why, RepairReason::Scrub | RepairReason::BadCopy) && !was_known {
                     copies.faults.repaired(slot, copies.now);
+                } else {
+                    copies.faults.gap_filled(slot, copies.now);
                 }
                 copies.events.push(Event::Mended { slot, lsn: part.from, bytes });
             }

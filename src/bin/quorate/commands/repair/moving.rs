@@ -51,7 +51,11 @@ pub fn run(ctx: &Context, arguments: &MoveArguments) -> Result<(), CliError> {
         return Err(CliError::usage("a directory is listed twice: specify three different ones"));
     }
     finish_interrupted_step(ctx, path, old, &new)?;
-    ctx.with_any_writer(path, |writer| move_azs(ctx, path, &new, writer))?;
+    ctx.with_any_writer(path, |writer| {
+        move_azs(ctx, path, &new, writer)?;
+        // To the writer, the change of each directory was a departure.
+        Ok(writer.ask().forget_faults()?)
+    })?;
     for (name, to) in [(PASSWORD, &new[..1]), (TOKEN_KEY, &new[..]), (TLS_KEYS, &new[..])] {
         side_files::copy_secret(path.0.paths(), to, name).map_err(CliError::new)?;
     }
