@@ -19,8 +19,14 @@ def snapshot(call, name):
     call.volume.snapshots[name] = deepcopy(call.state)
 
 
-@rule("forget", "s1|s2|monday", {"--rewinds": "", "--site": "nowhere"}, weight=2, after_kill="atomic")
+@rule("forget", "s1|s2|monday", {"--rewinds": "", "--site": "nowhere", "--faults": ""}, weight=2, after_kill="atomic")
 def forget(call, name):
+    if "--faults" in call.flags:
+        skip_if(call.flags.keys() & {"--rewinds", "--site"})
+        call.needs_no_key()
+        call.needs_writer()
+        call.run(call.path)
+        return
     if "--site" in call.flags:
         call.must_fail_if(True, "there is no such site")
         call.run(call.path)
