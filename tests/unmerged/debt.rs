@@ -300,8 +300,8 @@ mod as_root {
         #[ignore = "needs root: mounts file systems"]
         fn a_load_takes_the_space_of_those_before_it() {
             for is_beside_commit in [false, true] {
-                // A load into a table with entries passes through a scratch file, which needs space too.
-                replace_value(180, is_beside_commit, |txn, value| txn.table(BLOBS)?.load([(1, value)]));
+                // Two values take 155 MiB, and the scratch file of a load 14 MiB. Three values would take 197 MiB.
+                replace_value(200, is_beside_commit, |txn, value| txn.table(BLOBS)?.load([(1, value)]));
             }
         }
 
