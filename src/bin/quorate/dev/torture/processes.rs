@@ -204,6 +204,8 @@ pub struct Processes {
     pub running: BTreeMap<Duty, RunningProcess>,
     /// The ids of all processes that it has started.
     pub pids: Vec<u32>,
+    /// The next start of the standby discards the commits that its bucket lacks.
+    pub standby_discards: bool,
     board: Arc<Switchboard>,
     down: BTreeMap<Duty, Downtime>,
     started: BTreeMap<Duty, Instant>,
@@ -221,6 +223,7 @@ impl Processes {
             duties,
             running: BTreeMap::new(),
             pids: Vec::new(),
+            standby_discards: false,
             board,
             down,
             started: BTreeMap::new(),
@@ -244,7 +247,11 @@ impl Processes {
             let is_due = self.started.get(&duty).is_none_or(|last| last.elapsed() > RESTART_PAUSE);
             if is_due && !self.running.contains_key(&duty) && !self.down.contains_key(&duty) {
                 let board = duty.is_node().then_some(&self.board);
-                self.running.insert(duty, self.launch.start(duty.name(), self.launch.of_duty(duty), board)?);
+                let mut command = self.launch.of_duty(duty);
+                if duty == Duty::Standby && std::mem::take(&mut self.standby_discards) {
+                    command.arg("--destroy");
+                }
+                self.running.insert(duty, self.launch.start(duty.name(), command, board)?);
                 self.pids.push(self.running[&duty].child.0.id());
                 self.started.insert(duty, Instant::now());
                 self.tell_clients();

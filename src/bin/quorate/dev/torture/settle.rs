@@ -214,7 +214,10 @@ impl TortureRound<'_> {
     fn obey(&mut self, name: &str, action: &str, is_due: bool) -> Result<(), Halt> {
         let has_asked = |command: &str| action.contains(&format!("quorate {command}"));
         let mut is_obeyed = has_asked("backup run") && self.processes.release(Duty::Backup, Downtime::GaveUp);
-        is_obeyed |= has_asked("follow") && self.processes.release(Duty::Standby, Downtime::GaveUp);
+        if has_asked("follow") && self.processes.release(Duty::Standby, Downtime::GaveUp) {
+            self.processes.standby_discards = has_asked("follow --destroy");
+            is_obeyed = true;
+        }
         for command in ["repair", "backup drill", "forget --faults"].into_iter().filter(|command| has_asked(command)) {
             if is_due {
                 let arguments: Vec<OsString> = command.split(' ').map(Into::into).chain([self.volume()]).collect();
