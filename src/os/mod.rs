@@ -16,6 +16,7 @@ mod posix;
 pub(crate) mod interrupted;
 #[cfg(any(target_os = "linux", feature = "sqlite"))]
 pub(crate) mod record_lock;
+pub(crate) mod stack;
 pub(crate) mod standard_streams;
 
 #[cfg(all(target_os = "linux", not(quorate_posix), feature = "io-uring"))]

@@ -106,7 +106,8 @@ impl Volume {
     /// # Errors
     /// An option is out of range, a directory is missing or not empty, its file system is refused, or a disk is full.
     pub fn create(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
-        Volume::opened_by(Action::Opened, options, || OpenVolume::create(&at.into(), options))
+        let at = at.into();
+        Volume::opened_by(Action::Opened, options, || OpenVolume::create(&at, options))
     }
 
     /// Opens a volume for writing, after a clean close or a crash. At least four slots must be reachable. A process that has
@@ -116,7 +117,8 @@ impl Volume {
     /// [`OpenError::Locked`] while another process has it open, [`OpenError::Quorum`] with each slot's fault,
     /// [`OpenError::Lost`] if an acknowledged record has no good copy on a reachable slot.
     pub fn open(at: impl Into<Placement>, options: &Options) -> Result<Volume, OpenError> {
-        Volume::opened_by(Action::Opened, options, || requests::let_go::open_after_asking(&at.into(), options))
+        let at = at.into();
+        Volume::opened_by(Action::Opened, options, || requests::let_go::open_after_asking(&at, options))
     }
 
     /// Opens the volume for writing even if another process, running or stopped, still has it open. From then on that other
@@ -140,7 +142,8 @@ impl Volume {
     /// The same errors as [`Volume::open`], except that the lock is ignored.
     pub fn open_read_only(at: impl Into<Placement>, options: &Options) -> Result<Reader, OpenError> {
         let at = at.into();
-        let opened = engine::reader::open_for_program(&at, options);
+        let opened = crate::os::stack::with_room(|| engine::reader::open_for_program(&at, options))
+            .map_err(OpenError::no_thread)?;
         #[cfg(feature = "backup")]
         let opened = opened.map_err(|error| sites::promotion::explain_loss(&at, error));
         Ok(Reader { inner: opened? })

@@ -57,7 +57,7 @@ impl Volume {
     pub(super) fn opened_by(
         action: Action,
         options: &Options,
-        open: impl FnOnce() -> Result<OpenVolume, OpenError>,
+        open: impl FnOnce() -> Result<OpenVolume, OpenError> + Send,
     ) -> Result<Volume, OpenError> {
         // The options show whether the volume is encrypted: an open with keys refuses a plain volume, and an open
         // without keys refuses an encrypted one.
@@ -65,10 +65,11 @@ impl Volume {
             Volume::check_backup(options, options.keys.is_some() || options.caretaker)?;
             finish_open(open()?)
         };
-        let opened = checked_open().inspect_err(|e| {
-            let action = if matches!(e, OpenError::Key(_)) { Action::KeyRefused } else { action };
-            options.record(action, (0, Lsn::NONE), "", Some(e.to_string()), |event| options.deliver(event));
-        })?;
+        let opened =
+            crate::os::stack::with_room(checked_open).map_err(OpenError::no_thread).flatten().inspect_err(|e| {
+                let action = if matches!(e, OpenError::Key(_)) { Action::KeyRefused } else { action };
+                options.record(action, (0, Lsn::NONE), "", Some(e.to_string()), |event| options.deliver(event));
+            })?;
         Ok(Volume::recorded(action, opened))
     }
 
