@@ -207,14 +207,7 @@ fn an_untagged_enum_inside_a_buffered_part_may_only_grow_at_its_end() {
         #[serde(tag = "t", content = "c")] enum Content<T> { Empty, Other(Id), Full(T) }
         enum Outer<T> { Empty, Full(BTreeMap<u32, T>) }
         #[serde(tag = "t")] enum Tree<T> { Leaf { id: T }, Branch { children: Vec<Tree<T>> } }
-        #[serde(untagged)] enum Either<T> { Count { n: u8 }, Named { name: String, id: T }, Other(bool) }
-        #[serde(tag = "t")] enum Keyed<T> { Other { id: Id }, Full { key: Checked<2>, id: T } }
-        #[serde(tag = "t", content = "c")] enum Paired<T> { Empty, Full(String, u8, T) }
-        #[serde(untagged)] enum Reordered { Count { n: u8 }, Named { id: Id, note: Option<u8>, name: String } }
-        #[serde(untagged)] enum Call<T> { Request { id: T, method: String }, Ping { n: u8 }, Reply { id: T, ok: bool } }
-        #[serde(untagged)] enum Ordered { Count { n: u8 }, Named { name: String, id: Id } }
     }
-    assert_eq!(change::<Json<Ordered>, Json<Reordered>>(&Store::temporary().unwrap()), OK);
     macro_rules! around {
         ($($type:ty: $field:literal;)*) => {$({
             type Around<T> = $type;
@@ -232,16 +225,148 @@ fn an_untagged_enum_inside_a_buffered_part_may_only_grow_at_its_end() {
         Flat<BTreeMap<String, Option<T>>>: "value.id.1::u8";
         Outer<Tagged<T>>: "value.Full.1.id::u8";
         Tree<T>: "value.id::u8";
-        Either<T>: "value.#1::u8";
-        Either<Option<Vec<Item<T>>>>: "value.#1.0.#2::u8";
-        Either<Result<bool, BTreeMap<String, T>>>: "value.#1.#1.1::u8";
-        Either<Tagged<T>>: "value.#1.#0::u8";
-        Either<Content<T>>: "value.#1.#1::u8";
-        Call<T>: "value.#0::u8";
-        Keyed<T>: "value.#1::u8";
-        Paired<T>: "value.c.2::u8";
-        Tagged<(bool, T)>: "value.#0.1::u8";
     }
+}
+
+#[test]
+fn an_untagged_enum_that_no_made_up_value_reaches_is_found_in_the_written_ones() {
+    types! {
+        #[serde(untagged)] enum Id { Number(u8), Text(String) }
+        #[serde(untagged)] enum Longer { Number(u32), Text(String), Real(f64) }
+        #[serde(untagged)] enum Shadowed { Other(u16), Number(u8), Text(String) }
+        struct Item<T> { name: String, sibling: Id, id: T }
+        struct Flat<T> { n: u8, key: Checked<2>, #[serde(flatten)] rest: T }
+        #[serde(tag = "t")] enum Tagged<T> { Other { id: Id }, Full { key: Checked<2>, id: T } }
+        #[serde(tag = "t", content = "c")] enum Content<T> { Other(Id), Full(String, u8, T) }
+        #[serde(untagged)] enum Either<T> { Count { n: u8 }, Named { name: String, id: T }, Other(bool) }
+        #[serde(untagged)] enum Call<T> { Request { id: T, method: String }, Ping { n: u8 }, Reply { id: T, ok: bool } }
+        #[serde(untagged)] enum Reordered { Count { n: u8 }, Named { id: Id, note: Option<u8>, name: String }, Other(bool) }
+        #[serde(untagged)] enum LongerCall { Request { id: Id, method: String }, Ping { n: u8 }, Reply { id: Id, ok: bool }, Cancel { id: Id } }
+        enum Outer<T> { Pair(Checked<2>, T), Named { key: Checked<2>, pair: (Checked<2>, T) } }
+    }
+    type Deep<T> = Vec<Vec<Vec<Vec<Vec<Either<T>>>>>>;
+    let reordered = reread::<Either<Id>, Reordered>(r#"{"name":"x","id":7}"#);
+    assert_eq!(reordered.as_deref(), Ok(r#"{"id":7,"note":null,"name":"x"}"#));
+    let longer = reread::<Call<Id>, LongerCall>(r#"{"id":7,"ok":true}"#);
+    assert_eq!(longer.as_deref(), Ok(r#"{"id":7,"ok":true}"#));
+    let either = |json: &str| format!(r#"{{"name":"x","id":{json}}}"#);
+    macro_rules! around {
+        ($($type:ty, $json:expr, $field:literal;)*) => {$({
+            type Around<T> = $type;
+            let (shadowed, longer) = (reread::<Around<Id>, Around<Shadowed>>(&$json), reread::<Around<Id>, Around<Longer>>(&$json));
+            assert!(shadowed.as_ref().is_err_and(|e| e.contains(concat!("`", $field, "::u8` has moved"))), "{}: {shadowed:?}", $field);
+            assert_eq!(longer.as_deref(), Ok(&*String::from($json)), $field);
+        })*};
+    }
+    around! {
+        Either<T>, either("7"), "value.id";
+        Either<Option<Vec<Item<T>>>>, either(r#"[{"name":"y","sibling":1,"id":7}]"#), "value.id.0.id";
+        Either<Result<bool, BTreeMap<String, T>>>, either(r#"{"Err":{"ada":7}}"#), "value.id.Err.1";
+        Either<Tagged<T>>, either(r#"{"t":"Full","key":"ab","id":7}"#), "value.id.id";
+        Either<Content<T>>, either(r#"{"t":"Full","c":["x",1,7]}"#), "value.id.c.2";
+        Either<Flat<Item<T>>>, either(r#"{"n":1,"key":"ab","name":"y","sibling":1,"id":7}"#), "value.id.id";
+        Either<Deep<Deep<T>>>, either(&format!("[[[[[{}]]]]]", either(&format!("[[[[[{}]]]]]", either("7"))))), "value.id.0.0.0.0.0.id.0.0.0.0.0.id";
+        Call<T>, r#"{"id":7,"method":"m"}"#, "value.id";
+        Tagged<(bool, T)>, r#"{"t":"Full","key":"ab","id":[true,7]}"#, "value.id.1";
+        (Checked<17>, T), r#"["ada@example.org.x",7]"#, "value.1";
+        Vec<Outer<T>>, r#"[{"Pair":["ab",7]}]"#, "value.0.Pair.1";
+        Outer<T>, r#"{"Named":{"key":"ab","pair":["ab",7]}}"#, "value.Named.pair.1";
+        Either<BTreeMap<Checked<12>, T>>, either(r#"{"Ada Byron 15":7}"#), "value.id.Aaa Aaaaa 11";
+    }
+}
+
+#[test]
+fn a_flattened_untagged_enum_may_only_grow_at_its_end() {
+    types! {
+        #[serde(untagged)] enum Outcome { Done { result: u8 }, Failed { error: String }, Empty {} }
+        #[serde(untagged)] enum Longer { Done { result: u8 }, Failed { error: String }, Late { s: u8 }, Empty {} }
+        #[serde(untagged)] enum Shadowed { Done { result: u8 }, Warned { error: String }, Failed { error: String }, Empty {} }
+        struct Reply<T> { version: Checked<4>, #[serde(flatten)] outcome: T }
+        #[serde(untagged)] enum Message<T> { Ping { n: u8 }, Reply(Reply<T>) }
+        #[serde(tag = "t")] enum Tagged<T> { Empty, Reply(T) }
+    }
+    let (json, tagged) = (r#"{"version":"v2.0","error":"x"}"#, r#"{"t":"Reply","error":"x"}"#);
+    for refused in [
+        reread::<Reply<Outcome>, Reply<Shadowed>>(json),
+        reread::<Message<Outcome>, Message<Shadowed>>(json),
+        reread::<Tagged<Outcome>, Tagged<Shadowed>>(tagged),
+    ] {
+        assert!(refused.as_ref().is_err_and(|e| e.contains("`value.error::a string` has moved")), "{refused:?}");
+    }
+    assert_eq!(reread::<Message<Outcome>, Message<Longer>>(json).as_deref(), Ok(json));
+}
+
+#[test]
+fn each_way_to_write_records_the_enums_of_its_values_and_none_of_their_data() {
+    types! {
+        #[serde(untagged)] enum Id<const WAY: u8> { Number(u8), Text(String) }
+        #[serde(untagged)] enum Shadowed { Other(u16), Number(u8), Text(String) }
+        struct Row<T> { pairs: Vec<(Checked<18>, T)> }
+    }
+    fn check<const WAY: u8>() {
+        let (dir, t) = (common::dir(), table::<Json<Row<Id<WAY>>>>());
+        let row =
+            |len| Row { pairs: (0..len).map(|_| (Checked("lovelace@oxford.uk".into()), Id::Number(7))).collect() };
+        let store = Store::create(dir.path(), &Options::default()).unwrap();
+        store.insert(t, 1, row(0)).unwrap().wait().unwrap();
+        assert_eq!(field(store.get(table::<Json<Row<Shadowed>>>(), 1)), OK);
+        let in_txn = |txn: &quorate::WriteTxn| {
+            let mut table = txn.table(t)?;
+            (0..2).try_for_each(|len| table.insert(2, row(len * 1000)).map(drop))
+        };
+        match WAY {
+            0 => store.insert(t, 2, row(1000)),
+            1 => store.load(t, [(2, row(0)), (3, row(1000))]),
+            _ => store.update(in_txn).map(|((), commit)| commit),
+        }
+        .unwrap()
+        .wait()
+        .unwrap();
+        store.close().unwrap();
+        let store = Store::open(dir.path(), &Options::default()).unwrap();
+        assert_eq!(field(store.get(table::<Json<Row<Shadowed>>>(), 1)), "value.pairs.0.1::u8");
+        #[cfg(feature = "cli")]
+        {
+            let shapes = store.read().unwrap().shapes("t").unwrap();
+            assert!(shapes.contains(r#"[["aaaaaaaa@aaaaaa.aa","#) && !shapes.contains("lovelace"), "{shapes}");
+        }
+    }
+    check::<0>();
+    check::<1>();
+    check::<2>();
+}
+
+#[test]
+fn a_value_is_refused_if_only_its_own_data_lead_to_an_untagged_enum() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(try_from = "String")]
+    struct Known(String);
+    impl TryFrom<String> for Known {
+        type Error = &'static str;
+
+        fn try_from(text: String) -> Result<Known, &'static str> {
+            if ["2.0", "a public key"].contains(&&*text) { Ok(Known(text)) } else { Err("it is unknown") }
+        }
+    }
+    types! {
+        #[serde(untagged)] enum Id { Number(u8), Text(String) }
+        struct Named { key: Known, id: Id }
+    }
+    let (store, key) = (Store::temporary().unwrap(), || Known("a public key".into()));
+    for _ in 0..2 {
+        let refused = store.insert(table::<Json<(Known, Id)>>(), 1, (key(), Id::Number(7))).map(drop);
+        assert!(
+            matches!(&refused, Err(StoreError::Encode(e)) if e.to_string().contains("enum at `value.1`")),
+            "{refused:?}"
+        );
+    }
+    store
+        .insert(Table::<u8, Json<Named>>::new("named"), 1, Named { key: key(), id: Id::Number(7) })
+        .unwrap()
+        .wait()
+        .unwrap();
+    store.insert(Table::<u8, Json<(Known, u8)>>::new("plain"), 1, (key(), 7)).unwrap().wait().unwrap();
+    store.insert(table::<Json<(Known, Id)>>(), 1, (Known("2.0".into()), Id::Number(7))).unwrap().wait().unwrap();
 }
 
 #[test]
@@ -262,6 +387,29 @@ fn a_value_does_not_pass_to_a_fallback_variant_or_lose_a_field_that_has_moved() 
     assert_eq!(change::<Json<Event>, Json<Shorter>>(&store), "value::Stop");
     assert_eq!(change::<Json<Flat>, Json<Nested>>(&store), "value.port");
     assert_eq!(change::<Json<Nested>, Json<Flat>>(&store), "value.net");
+}
+
+#[test]
+fn a_store_with_a_serde_type_works_on_a_small_stack() {
+    types! {
+        #[serde(untagged)] enum Id { Number(u8), Text(String) }
+        #[serde(tag = "t")] enum Event { Start { id: Id, old: Old } }
+    }
+    let work = || {
+        let (dir, t, options) = (common::dir(), table::<Json<Event>>(), Options::default());
+        for key in 0..2 {
+            let store = Store::open_or_create(dir.path(), &options).unwrap();
+            store
+                .insert(t, key, Event::Start { id: Id::Number(7), old: Old { a: 1, b: None } })
+                .unwrap()
+                .wait()
+                .unwrap();
+            store.close().unwrap();
+        }
+        let reader = quorate::Volume::open_read_only(dir.path(), &options).unwrap();
+        ReadTxn::of(reader.view()).unwrap().table(t).unwrap().iter().map(Result::unwrap).count()
+    };
+    assert_eq!(std::thread::Builder::new().stack_size(128 << 10).spawn(work).unwrap().join().unwrap(), 2);
 }
 
 #[test]

@@ -43,10 +43,11 @@ use writer::WriteAccess;
 
 type SharedTable = CurrentTable<Arc<SharedChanges>>;
 
-/// Checks a table's stored types against its declaration. Returns them, or the declared ones for a new table, and the
-/// shapes that the table lacks.
-type TypeCheck<'c> =
-    &'c dyn Fn(Option<&TableTypes>, &TxnSnapshot) -> Result<(Option<TableTypes>, Option<StoredShapes>), StoreError>;
+/// Checks a table's stored types against its declaration. Returns the declared ones for a new table.
+type TypeCheck<'c> = &'c dyn Fn(Option<&TableTypes>, &TxnSnapshot) -> Result<Option<TableTypes>, StoreError>;
+
+/// Returns the shapes that the table with these types and this name must record, if it lacks them.
+type ShapeCheck = fn(&TableTypes, &str, &TxnSnapshot) -> Result<Option<StoredShapes>, StoreError>;
 
 /// A write transaction: changes to tables and files that become visible together or not at all.
 ///
@@ -234,13 +235,16 @@ impl WriteTxn {
         table: Table<'_, K, V>,
     ) -> Result<WriteTable<'_, K, V>, StoreError> {
         let check = |stored: Option<&TableTypes>, pages: &TxnSnapshot| match stored {
-            Some(types) => Ok((None, types.check_write(&table, pages)?)),
+            Some(types) => types.check_write(&table, pages).map(|_| None),
             None => {
                 let types = TableTypes::of(&table);
-                Ok((Some(TableTypes { shapes: types.check_write(&table, pages)?, ..types }), None))
+                Ok(Some(TableTypes { shapes: types.check_write(&table, pages)?, ..types }))
             }
         };
-        let (reader, access) = self.open_untyped(table.name(), &check, V::HAS_SHAPE.then(TypeId::of::<V>))?;
+        let (reader, mut access) = self.open_untyped(table.name(), &check, V::HAS_SHAPE.then(TypeId::of::<V>))?;
+        if V::HAS_SHAPE {
+            access.shape_check = Some(|types, name, pages| types.lacked_shapes::<V>(name, pages));
+        }
         Ok(WriteTable { txn: self, access, read: ReadTable::new(reader) })
     }
 
@@ -254,8 +258,7 @@ impl WriteTxn {
         let pages = self.snapshot();
         self.with_table(name, |opened| {
             let stored = if let CurrentTable::Changed(_, types, _) = &opened.now { Some(types) } else { None };
-            let (new_types, new_shapes) = check(stored, &pages)?;
-            if let Some(types) = new_types {
+            if let Some(types) = check(stored, &pages)? {
                 // Record which keys are read even though the table is new, because another transaction may create the
                 // table first and write those keys.
                 let changes =
@@ -272,31 +275,26 @@ impl WriteTxn {
                 *other = shaped_as;
             }
             let stored = entry.as_ref().map(|entry| StoredTable::of(name, entry));
-            Ok((
-                TableReader { pages, stored, changes: Some(shared.clone()) },
-                WriteAccess::new(name, new_shapes, shared.clone()),
-            ))
+            Ok((TableReader { pages, stored, changes: Some(shared.clone()) }, WriteAccess::new(name, shared.clone())))
         })
     }
 
-    /// Sets the shapes of an open table.
-    fn record_shapes(&self, name: &str, shapes: StoredShapes) {
+    /// Gives an open table the shapes that `lacked` returns.
+    fn record_shapes(
+        &self,
+        name: &str,
+        lacked: impl FnOnce(&TableTypes, &str, &TxnSnapshot) -> Result<Option<StoredShapes>, StoreError>,
+    ) -> Result<(), StoreError> {
+        let pages = self.snapshot();
         if let Some(OpenedTable { now: CurrentTable::Changed(entry, types, _), .. }) = self.tables.lock().get_mut(name)
+            && let Some(shapes) = lacked(types, name, &pages)?
         {
             types.shapes = Some(shapes);
             if let Some(entry) = entry {
                 entry.types = types.clone();
             }
         }
-    }
-
-    /// The shapes that an open table must have once it holds values of the shapes in `text`.
-    #[cfg(feature = "cli")]
-    fn joined_shapes(&self, name: &str, text: &str) -> Result<StoredShapes, StoreError> {
-        self.with_table(name, |opened| match &opened.now {
-            CurrentTable::Changed(_, types, _) => types.joined(name, text, &self.snapshot()),
-            CurrentTable::Missing => Err(StoreError::NoSuchTable(name.into())),
-        })
+        Ok(())
     }
 
     /// Removes a table with all its entries, in a time that does not depend on its size. Returns whether the table

@@ -69,18 +69,38 @@ impl TableTypes {
     }
 
     /// Like `check_read`. Returns the shapes that the table must have once a value is written, if it lacks them.
-    #[cfg_attr(not(feature = "serde"), expect(unused_variables, reason = "no type has a shape"))]
     pub fn check_write<K: Key, V: Value>(
         &self,
         table: &Table<'_, K, V>,
         pages: &impl ReadPages,
     ) -> Result<Option<StoredShapes>, StoreError> {
         self.check_names(table)?;
+        self.lacked_shapes::<V>(table.name(), pages)
+    }
+
+    /// The part of `check_write` that checks shapes.
+    #[cfg_attr(
+        not(feature = "serde"),
+        allow(unused_variables, clippy::extra_unused_type_parameters, reason = "no type has a shape")
+    )]
+    pub fn lacked_shapes<V: Value>(
+        &self,
+        table: &str,
+        pages: &impl ReadPages,
+    ) -> Result<Option<StoredShapes>, StoreError> {
         #[cfg(feature = "serde")]
         if V::HAS_SHAPE {
-            return verdicts::of::<V>(self, pages)?.map_err(|change| changed(table.name(), change));
+            return verdicts::of::<V>(self, pages)?.map_err(|change| changed(table, change));
         }
         Ok(None)
+    }
+
+    /// Rises whenever an encoded value has shown more of some type's shape. `check_write` may then have another result.
+    pub fn generation() -> u64 {
+        cfg_select! {
+            feature = "serde" => crate::store::types::serialized::generation(),
+            _ => 0,
+        }
     }
 
     /// Whether a `V` can be written without a check of its shape, and without recording it.
@@ -172,12 +192,12 @@ mod verdicts {
     const KNOWN_MAX: usize = 4096;
 
     type ShapeVerdict = Result<Option<StoredShapes>, ShapeChange>;
-    type ShapeVerdicts = HashMap<(TypeId, Option<u64>), ShapeVerdict, foldhash::fast::FixedState>;
+    type ShapeVerdicts = HashMap<(TypeId, Option<u64>, u64), ShapeVerdict, foldhash::fast::FixedState>;
 
     static KNOWN: ArcSwapOption<ShapeVerdicts> = ArcSwapOption::const_empty();
 
-    fn key<V: Value>(types: &TableTypes) -> (TypeId, Option<u64>) {
-        (TypeId::of::<V>(), types.shapes.as_ref().map(|shapes| shapes.hash))
+    fn key<V: Value>(types: &TableTypes) -> (TypeId, Option<u64>, u64) {
+        (TypeId::of::<V>(), types.shapes.as_ref().map(|shapes| shapes.hash), TableTypes::generation())
     }
 
     pub fn known<V: Value>(types: &TableTypes) -> Option<ShapeVerdict> {
@@ -188,12 +208,14 @@ mod verdicts {
         if let Some(known) = known::<V>(types) {
             return Ok(known);
         }
+        // Shapes may grow during the check, which must then be repeated.
+        let key = key::<V>(types);
         let mut versions = types.versions(pages)?;
         let verdict = SerdeType::admit(&V::serde_types(), &mut versions);
         let verdict = verdict.map(|is_new| is_new.then(|| StoredShapes::of(&versions)));
         KNOWN.rcu(|known| {
             let mut known = known.as_deref().filter(|known| known.len() < KNOWN_MAX).cloned().unwrap_or_default();
-            known.insert(key::<V>(types), verdict.clone());
+            known.insert(key, verdict.clone());
             Some(Arc::new(known))
         });
         Ok(verdict)

@@ -7,14 +7,16 @@
 mod bounded;
 mod fingerprint;
 mod opaque;
-mod probes;
+mod redact;
 #[cfg(test)]
 mod tests;
 mod trace;
 mod untagged;
 mod walker;
+mod written;
 
 pub use trace::SerdeType;
+pub(crate) use written::generation;
 
 use super::{DecodeError, Decoder, EncodeError, Encoder, JSON, Value};
 use serde::Serialize;
@@ -103,7 +105,7 @@ enum SerdeFormat {
 }
 
 impl SerdeFormat {
-    fn encode<T: Serialize + DeserializeOwned>(self, value: &T, to: Encoder<'_>) {
+    fn encode<T: Serialize + DeserializeOwned + 'static>(self, value: &T, to: Encoder<'_>) {
         match self.write_checked(value) {
             Ok(bytes) => to.variable(&bytes),
             Err(why) => to.fail(EncodeError::new(why)),
@@ -122,13 +124,16 @@ impl SerdeFormat {
     }
 
     /// Serializes a value, and checks that it survives a round trip.
-    fn write_checked<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<Vec<u8>, String> {
+    fn write_checked<T: Serialize + DeserializeOwned + 'static>(self, value: &T) -> Result<Vec<u8>, String> {
         // Take the fingerprint first, because it rejects nesting that would overflow the stack.
-        let before = fingerprint::of(value, self)?;
+        let before = match self {
+            SerdeFormat::Json => written::fingerprint(value)?,
+            SerdeFormat::Postcard => fingerprint::of(value, self, None)?,
+        };
         let bytes = self.write(value)?;
         let decoded: T =
             self.read(&bytes).map_err(|why| format!("it cannot be read back: {why}; {}", self.remedy()))?;
-        if fingerprint::of(&decoded, self)? == before {
+        if fingerprint::of(&decoded, self, None)? == before {
             return Ok(bytes);
         }
         Err(match self {

@@ -7,7 +7,7 @@ use std::collections::{HashSet, VecDeque};
 /// The most text that the shapes of one table may take. Beyond it the oldest are forgotten.
 const TEXT_MAX: usize = 1 << 20;
 
-const LACKED: &str = "is a variant that the type lacks";
+pub(crate) const LACKED: &str = "is a variant that the type lacks";
 
 /// The kind of a type that does not tell what it accepts.
 pub(crate) const ANY: &str = "any";
@@ -22,7 +22,7 @@ pub(crate) struct Shape {
     /// The first one has the name of the encoding as its kind, and the type as its only part.
     pub nodes: Vec<ShapeNode>,
     pub examples: Vec<ShapeExample>,
-    pub probed: Vec<ProbedEnum>,
+    pub untagged: Vec<UntaggedEnum>,
     /// The nodes whose stored values may have parts that no shape shows. This is not stored.
     pub opaque: HashSet<usize>,
 }
@@ -51,29 +51,32 @@ pub(crate) struct ShapeExample {
     pub json: Json,
     /// The JSON pointers of those fields.
     pub fields: Vec<String>,
-    /// The JSON pointers of its `untagged` enums, each with what the variants expect.
-    pub untagged: Vec<(String, Vec<String>)>,
-}
-
-impl ShapeExample {
-    fn findings(&self) -> impl PartialEq {
-        (&self.fields, &self.untagged)
-    }
 }
 
 /// An enum with `untagged` variants, at or inside a part that does not list its fields.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct ProbedEnum {
-    /// The path to it, with numbers for the fields whose names are unknown.
-    pub field: String,
-    /// The input that has reached it, which also tells the variants on the way, and its number among those reached.
-    pub probe: String,
-    /// Its error message, which has its name.
-    pub name: String,
-    /// The expectation of each variant.
+pub(crate) struct UntaggedEnum {
+    /// An input that reaches it, and the JSON pointer of its place there.
+    pub json: Json,
+    pub at: String,
+    /// Hashes that identify that place: by its field, and also by the way to it. None in a made-up value.
+    pub marks: Option<[u64; 2]>,
+    /// The expectation of each variant that tries that place.
     pub variants: Vec<String>,
-    /// The names of the tagged variants that are tried at the same place.
-    pub tags: Vec<String>,
+    /// The tagged variants that are tried there too, each after the name of its tag.
+    pub tags: Vec<(String, String)>,
+}
+
+impl UntaggedEnum {
+    /// Whether one of the `known` examples shows the same. A recursive type has no end of ways to a field, so among many
+    /// examples only the field counts.
+    #[cfg(feature = "serde")]
+    pub fn is_among(&self, known: &[UntaggedEnum]) -> bool {
+        let mark = |of: &UntaggedEnum| of.marks.map(|marks| marks[usize::from(known.len() < 256)]);
+        let is_same_place =
+            |other: &UntaggedEnum| self.json == other.json || mark(self).is_some() && mark(self) == mark(other);
+        known.iter().any(|other| (&self.variants, &self.tags) == (&other.variants, &other.tags) && is_same_place(other))
+    }
 }
 
 /// Why stored values would not read as they were meant.
@@ -100,33 +103,22 @@ pub(crate) struct ShapeVersions(pub Vec<Vec<Shape>>);
 type Texts = Vec<String>;
 type ShapeFields = (
     Vec<(String, Vec<(Texts, usize)>)>,
-    Vec<(Json, Texts, Vec<(String, Texts)>)>,
-    Vec<(String, String, String, Texts, Texts)>,
+    Vec<(Json, Texts)>,
+    Vec<(Json, String, Option<[u64; 2]>, Texts, Vec<(String, String)>)>,
 );
 
 impl ShapeVersions {
     /// Parses the result of [`text`](Self::text).
     pub fn parse(text: &str) -> Option<ShapeVersions> {
-        let shape = |(nodes, examples, probed): ShapeFields| {
+        let shape = |(nodes, examples, untagged): ShapeFields| {
             let part = |(names, node)| ShapePart { names, node, is_required: false };
             let node = |(kind, parts): (_, Vec<_>)| ShapeNode { kind, parts: parts.into_iter().map(part).collect() };
             let nodes: Vec<_> = nodes.into_iter().map(node).collect();
-            let examples =
-                examples.into_iter().map(|(json, fields, untagged)| ShapeExample { json, fields, untagged }).collect();
-            let probed = probed.into_iter().map(|(field, probe, name, variants, tags)| ProbedEnum {
-                field,
-                probe,
-                name,
-                variants,
-                tags,
-            });
+            let examples = examples.into_iter().map(|(json, fields)| ShapeExample { json, fields }).collect();
+            let to_enum = |(json, at, marks, variants, tags)| UntaggedEnum { json, at, marks, variants, tags };
+            let untagged = untagged.into_iter().map(to_enum).collect();
             let is_closed = nodes.iter().flat_map(|node| &node.parts).all(|part| part.node < nodes.len());
-            (is_closed && !nodes.is_empty()).then_some(Shape {
-                nodes,
-                examples,
-                probed: probed.collect(),
-                opaque: HashSet::new(),
-            })
+            (is_closed && !nodes.is_empty()).then_some(Shape { nodes, examples, untagged, opaque: HashSet::new() })
         };
         let version = |line| serde_json::from_str::<Vec<ShapeFields>>(line).ok()?.into_iter().map(shape).collect();
         text.lines().map(version).collect::<Option<_>>().map(ShapeVersions)
@@ -138,12 +130,9 @@ impl ShapeVersions {
             let parts =
                 |node: &ShapeNode| Vec::from_iter(node.parts.iter().map(|part| (part.names.clone(), part.node)));
             let nodes = Vec::from_iter(shape.nodes.iter().map(|node| (&node.kind, parts(node))));
-            let examples = Vec::from_iter(
-                shape.examples.iter().map(|example| (&example.json, &example.fields, &example.untagged)),
-            );
-            let probed =
-                Vec::from_iter(shape.probed.iter().map(|e| (&e.field, &e.probe, &e.name, &e.variants, &e.tags)));
-            serde_json::json!([nodes, examples, probed])
+            let examples = Vec::from_iter(shape.examples.iter().map(|example| (&example.json, &example.fields)));
+            let untagged = shape.untagged.iter().map(|e| (&e.json, &e.at, &e.marks, &e.variants, &e.tags));
+            serde_json::json!([nodes, examples, Vec::from_iter(untagged)])
         };
         let mut text = String::new();
         for version in self.0.iter().rev() {
@@ -156,17 +145,19 @@ impl ShapeVersions {
         text
     }
 
-    /// Adds the newest version, unless it is known. Returns whether it was added.
+    /// Adds the newest version, or else its `untagged` enums to the same known one. Returns whether anything was added.
     pub fn add(&mut self, version: Vec<Shape>) -> bool {
-        // The values of examples do not count, because a default may be the present time.
-        let is_same = |(a, b): (&Shape, &Shape)| {
-            (&a.nodes, &a.probed) == (&b.nodes, &b.probed)
-                && a.examples.iter().map(ShapeExample::findings).eq(b.examples.iter().map(ShapeExample::findings))
+        let Some(same) = self.0.iter_mut().find(|known| Shape::are_same(known, &version)) else {
+            self.0.push(version);
+            return true;
         };
-        let is_known =
-            self.0.iter().any(|known| known.len() == version.len() && known.iter().zip(&version).all(is_same));
-        self.0.extend((!is_known).then_some(version));
-        !is_known
+        let mut has_grown = false;
+        for (known, mut new) in same.iter_mut().zip(version) {
+            new.untagged.retain(|each| !known.untagged.contains(each));
+            has_grown |= !new.untagged.is_empty();
+            known.untagged.extend(new.untagged);
+        }
+        has_grown
     }
 
     /// Fails unless the values of all versions can be read with the shapes `new`.
@@ -333,24 +324,12 @@ fn converts(from: &str, to: &str, is_json: bool) -> bool {
 }
 
 impl Shape {
-    /// Fails if an enum that was probed in `old` has changed, other than by growing at its end.
-    #[cfg(feature = "serde")]
-    pub fn check_probed(&self, old: &Shape) -> Result<(), ShapeChange> {
-        old.probed.iter().try_for_each(|was| {
-            let check = |now: &ProbedEnum| match was.tags.iter().find(|tag| !now.tags.contains(tag)) {
-                // An untagged variant could take its values.
-                Some(tag) => Err(ShapeChange { field: format!("{}::{tag}", was.field), change: LACKED.into() }),
-                None => check_untagged(&was.variants, &now.variants, &was.field),
-            };
-            let is_replacement = |now: &ProbedEnum| old.probed.iter().all(|known| known.name != now.name);
-            let mut in_place = self.probed.iter().filter(|now| (&now.field, &now.probe) == (&was.field, &was.probe));
-            let moved = self.probed.iter().filter(|now| now.name == was.name);
-            match in_place.find(|now| now.name == was.name || is_replacement(now)) {
-                Some(now) => check(now),
-                // Fields may change their order, and with it their numbers.
-                None => moved.map(check).reduce(Result::or).unwrap_or(Ok(())),
-            }
-        })
+    /// Whether two versions are equal. The values of examples do not count, because a default may be the present time.
+    pub fn are_same(a: &[Shape], b: &[Shape]) -> bool {
+        let is_same = |(a, b): (&Shape, &Shape)| {
+            a.nodes == b.nodes && a.examples.iter().map(|e| &e.fields).eq(b.examples.iter().map(|e| &e.fields))
+        };
+        a.len() == b.len() && a.iter().zip(b).all(is_same)
     }
 
     pub fn without_option(&self, node: usize) -> usize {

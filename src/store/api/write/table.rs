@@ -56,8 +56,7 @@ impl<'t, K: Key, V: Value> WriteTable<'t, K, V> {
     #[doc(hidden)]
     #[cfg(feature = "cli")]
     pub fn add_shapes(&mut self, shapes: &str) -> Result<(), StoreError> {
-        self.access.new_shapes = Some(self.txn.joined_shapes(&self.access.name, shapes)?);
-        Ok(())
+        self.txn.record_shapes(&self.access.name, |types, name, pages| types.joined(name, shapes, pages).map(Some))
     }
 
     pub(in crate::store) fn encoded_key<'k, How>(&self, key: impl AsValue<'k, K, How>) -> Result<Vec<u8>, EncodeError> {

@@ -1,8 +1,8 @@
 //! The part of a table's handle that writes, and does not depend on the table's types. Programs need not compile it.
 
-use super::WriteTxn;
+use super::{ShapeCheck, WriteTxn};
 use crate::store::api::reader::{SharedChanges, TableReader};
-use crate::store::catalog::StoredShapes;
+use crate::store::catalog::TableTypes;
 use crate::store::collections::ranges::{ALL_KEYS, ByteRange};
 use crate::store::error::StoreError;
 use crate::store::transaction::addition::Addition;
@@ -24,16 +24,18 @@ pub(crate) type EncodedEntry = (Vec<u8>, Vec<u8>);
 /// scope.
 pub(crate) struct WriteAccess {
     pub name: String,
-    /// The shapes that the table must record before a value is written.
-    pub new_shapes: Option<StoredShapes>,
+    /// Set if the values contain a serde type, whose shape the table must record with them.
+    pub(super) shape_check: Option<ShapeCheck>,
+    /// The [generation](TableTypes::generation) of the shapes that this handle has last recorded.
+    recorded: Option<u64>,
     shared: Arc<SharedChanges>,
     /// Whether this is the one handle that writes to the table.
     is_writer: bool,
 }
 
 impl WriteAccess {
-    pub fn new(name: &str, new_shapes: Option<StoredShapes>, shared: Arc<SharedChanges>) -> WriteAccess {
-        WriteAccess { name: name.into(), new_shapes, shared, is_writer: false }
+    pub fn new(name: &str, shared: Arc<SharedChanges>) -> WriteAccess {
+        WriteAccess { name: name.into(), shape_check: None, recorded: None, shared, is_writer: false }
     }
 }
 
@@ -77,8 +79,12 @@ impl<'w> TableWriter<'w> {
         change: impl FnOnce(&mut TableChanges, &TableReader) -> Result<R, StoreError>,
     ) -> Result<R, StoreError> {
         self.txn.make_room()?;
-        if let Some(shapes) = self.access.new_shapes.take_if(|_| has_values) {
-            self.txn.record_shapes(&self.access.name, shapes);
+        if let Some(check) = self.access.shape_check.filter(|_| has_values)
+            && let generation = Some(TableTypes::generation())
+            && generation != self.access.recorded
+        {
+            self.txn.record_shapes(&self.access.name, check)?;
+            self.access.recorded = generation;
         }
         let mut changes = self.access.shared.lock();
         let before = changes.bytes();

@@ -3,13 +3,20 @@
 //! The order within lists and maps is ignored, because two equal hash sets may iterate in different orders.
 //! Fingerprints are never stored.
 
+use super::written::{PartStep, PartTrail};
 use super::{LEVELS_MAX, SerdeFormat};
 use serde::ser::{self, Serialize, Serializer};
+use std::any::type_name;
+use std::cell::RefCell;
 use std::hash::{BuildHasher, Hash};
 
-/// The fingerprint of a value, or why the format cannot hold the value.
-pub(super) fn of<T: Serialize>(value: &T, format: SerdeFormat) -> Result<u64, String> {
-    value.serialize(Fingerprinter { format, level: 0 }).map_err(|e| e.0)
+/// The fingerprint of a value, or why the format cannot hold the value. The `trail` is told of each part.
+pub(super) fn of<T: Serialize>(
+    value: &T,
+    format: SerdeFormat,
+    trail: Option<&RefCell<PartTrail<'_>>>,
+) -> Result<u64, String> {
+    value.serialize(Fingerprinter { format, level: 0, trail, of_type: 0, way: 0 }).map_err(|e| e.0)
 }
 
 fn hash(of: impl Hash) -> u64 {
@@ -29,24 +36,29 @@ impl ser::Error for Unstorable {
 type Fingerprint = Result<u64, Unstorable>;
 
 #[derive(Clone, Copy)]
-struct Fingerprinter {
+struct Fingerprinter<'t, 'e> {
     format: SerdeFormat,
     level: u32,
+    trail: Option<&'t RefCell<PartTrail<'e>>>,
+    /// If there is a trail, these identify the type of this part, and the way to it.
+    of_type: u64,
+    way: u64,
 }
 
-impl Fingerprinter {
+impl<'t, 'e> Fingerprinter<'t, 'e> {
     /// Begins hashing a compound value, one nesting level deeper.
-    fn parts(self, kind: impl Hash) -> Result<HashedParts, Unstorable> {
+    fn parts(self, kind: impl Hash, variant: Option<&'static str>) -> Result<HashedParts<'t, 'e>, Unstorable> {
         if self.level == LEVELS_MAX {
             return Err(Unstorable(format!("it has more than {LEVELS_MAX} levels; store its parts in a flat list")));
         }
-        Ok(HashedParts { each: Fingerprinter { level: self.level + 1, ..self }, hash: hash(kind), key: 0 })
+        let (each, kind) = (Fingerprinter { level: self.level + 1, ..self }, hash(kind));
+        Ok(HashedParts { each, kind, tag: 0, variant, hash: kind, len: 0, key: 0, step: None, is_flat: false })
     }
 
+    /// Hashes a value that JSON writes like its contents.
     fn around<T: Serialize + ?Sized>(self, kind: impl Hash, value: &T) -> Fingerprint {
-        let mut parts = self.parts(kind)?;
-        parts.in_order(value)?;
-        Ok(parts.hash)
+        let parts = self.parts(kind, None)?;
+        Ok(hash((parts.hash, value.serialize(parts.each)?)))
     }
 
     fn float(self, number: f64, bits: impl Hash) -> Fingerprint {
@@ -66,23 +78,23 @@ macro_rules! without_parts {
 }
 
 macro_rules! with_parts {
-    ($($method:ident($($argument:ident: $type:ty),*))*) => {$(
-        fn $method(self, $($argument: $type,)* _len: usize) -> Result<HashedParts, Unstorable> {
-            self.parts((stringify!($method), $($argument),*))
+    ($($method:ident($($argument:ident: $type:ty),*) $variant:expr;)*) => {$(
+        fn $method(self, $($argument: $type,)* _len: usize) -> Result<HashedParts<'t, 'e>, Unstorable> {
+            self.parts((stringify!($method), $($argument),*), $variant)
         }
     )*};
 }
 
-impl Serializer for Fingerprinter {
+impl<'t, 'e> Serializer for Fingerprinter<'t, 'e> {
     type Ok = u64;
     type Error = Unstorable;
-    type SerializeSeq = HashedParts;
-    type SerializeMap = HashedParts;
-    type SerializeTuple = HashedParts;
-    type SerializeStruct = HashedParts;
-    type SerializeTupleStruct = HashedParts;
-    type SerializeTupleVariant = HashedParts;
-    type SerializeStructVariant = HashedParts;
+    type SerializeSeq = HashedParts<'t, 'e>;
+    type SerializeMap = HashedParts<'t, 'e>;
+    type SerializeTuple = HashedParts<'t, 'e>;
+    type SerializeStruct = HashedParts<'t, 'e>;
+    type SerializeTupleStruct = HashedParts<'t, 'e>;
+    type SerializeTupleVariant = HashedParts<'t, 'e>;
+    type SerializeStructVariant = HashedParts<'t, 'e>;
 
     without_parts! {
         serialize_i8(n: i8) serialize_i16(n: i16) serialize_i32(n: i32) serialize_i64(n: i64) serialize_i128(n: i128)
@@ -93,11 +105,11 @@ impl Serializer for Fingerprinter {
     }
 
     with_parts! {
-        serialize_tuple()
-        serialize_struct(name: &'static str)
-        serialize_tuple_struct(name: &'static str)
-        serialize_tuple_variant(name: &'static str, index: u32, variant: &'static str)
-        serialize_struct_variant(name: &'static str, index: u32, variant: &'static str)
+        serialize_tuple() None;
+        serialize_struct(name: &'static str) None;
+        serialize_tuple_struct(name: &'static str) None;
+        serialize_tuple_variant(name: &'static str, index: u32, variant: &'static str) Some(variant);
+        serialize_struct_variant(name: &'static str, index: u32, variant: &'static str) Some(variant);
     }
 
     fn serialize_f32(self, number: f32) -> Fingerprint {
@@ -120,21 +132,23 @@ impl Serializer for Fingerprinter {
         self,
         name: &'static str,
         index: u32,
-        _variant: &'static str,
+        variant: &'static str,
         value: &T,
     ) -> Fingerprint {
-        self.around(("variant", name, index), value)
+        let mut parts = self.parts(("variant", name, index), None)?;
+        parts.in_order(|| PartStep::Name(variant.into()), value)?;
+        Ok(parts.hash)
     }
 
-    fn serialize_seq(self, _len: Option<usize>) -> Result<HashedParts, Unstorable> {
-        self.parts("list")
+    fn serialize_seq(self, _len: Option<usize>) -> Result<HashedParts<'t, 'e>, Unstorable> {
+        self.parts("list", None)
     }
 
-    fn serialize_map(self, len: Option<usize>) -> Result<HashedParts, Unstorable> {
+    fn serialize_map(self, len: Option<usize>) -> Result<HashedParts<'t, 'e>, Unstorable> {
         if self.format == SerdeFormat::Postcard && len.is_none() {
             return Err(Unstorable("postcard cannot write `flatten`, or a map of unknown length; use `Json`".into()));
         }
-        self.parts("map")
+        Ok(HashedParts { is_flat: len.is_none(), ..self.parts("map", None)? })
     }
 
     fn is_human_readable(&self) -> bool {
@@ -142,28 +156,77 @@ impl Serializer for Fingerprinter {
     }
 }
 
-struct HashedParts {
-    each: Fingerprinter,
+struct HashedParts<'t, 'e> {
+    each: Fingerprinter<'t, 'e>,
+    kind: u64,
+    /// The fingerprint of the `tag` of an enum, once that has passed.
+    tag: u64,
+    /// JSON puts the parts of a variant under its name.
+    variant: Option<&'static str>,
     hash: u64,
-    /// The fingerprint of the map key whose value comes next.
+    len: usize,
+    /// The fingerprint of the map key whose value comes next, and the step to that value if there is a trail.
     key: u64,
+    step: Option<PartStep>,
+    /// Whether it is a map of unknown length, as `flatten` writes it.
+    is_flat: bool,
 }
 
-impl HashedParts {
-    fn in_order<T: Serialize + ?Sized>(&mut self, part: &T) -> Result<(), Unstorable> {
-        self.hash = hash((self.hash, part.serialize(self.each)?));
+impl HashedParts<'_, '_> {
+    fn in_order<T: Serialize + ?Sized>(&mut self, step: impl FnOnce() -> PartStep, part: &T) -> Result<(), Unstorable> {
+        self.hash = hash((self.hash, self.part(step, Some(self.len), part)?));
         Ok(())
     }
 
-    fn in_any_order<T: Serialize + ?Sized>(&mut self, part: &T) -> Result<(), Unstorable> {
-        self.hash = self.hash.wrapping_add(hash((self.key, part.serialize(self.each)?)));
+    fn in_any_order<T: Serialize + ?Sized>(
+        &mut self,
+        step: impl FnOnce() -> PartStep,
+        part: &T,
+    ) -> Result<(), Unstorable> {
+        self.hash = self.hash.wrapping_add(hash((self.key, self.part(step, None, part)?)));
         Ok(())
+    }
+
+    /// Hashes the next part. `position` is given if it tells the part from the others in its type.
+    fn part<T: Serialize + ?Sized>(
+        &mut self,
+        step: impl FnOnce() -> PartStep,
+        position: Option<usize>,
+        part: &T,
+    ) -> Fingerprint {
+        self.len += 1;
+        let Some(trail) = self.each.trail else { return part.serialize(self.each) };
+        let (of_type, len) = (hash(type_name::<T>()), trail.borrow().path.len());
+        let way = self.enter(&mut trail.borrow_mut(), step(), position, of_type);
+        let fingerprint = part.serialize(Fingerprinter { of_type, way, ..self.each });
+        trail.borrow_mut().path.truncate(len);
+        // Serde passes the `tag` of an enum as a `str`.
+        if let (Ok(tag), "str") = (&fingerprint, type_name::<T>()) {
+            self.tag = *tag;
+        }
+        fingerprint
+    }
+
+    /// Leads the trail to a part, and returns the way to it.
+    fn enter(&mut self, trail: &mut PartTrail<'_>, step: PartStep, position: Option<usize>, of_type: u64) -> u64 {
+        let name = if let PartStep::Name(name) = &step { Some(name) } else { None };
+        let typed = hash((self.each.of_type, self.kind, position, of_type));
+        let field = hash((typed, self.tag, name));
+        let way = hash((self.each.way, field));
+        // The fields before a part tell apart the variants of an `untagged` enum.
+        if name.is_some() {
+            self.each.way = way;
+        }
+        trail.path.extend(self.variant.map(|variant| PartStep::Name(variant.into())));
+        trail.path.push(step);
+        trail.pass([typed, field, way]);
+        way
     }
 }
 
 macro_rules! roles {
     ($($role:ident { $($methods:tt)* })*) => {$(
-        impl ser::$role for HashedParts {
+        impl ser::$role for HashedParts<'_, '_> {
             type Ok = u64;
             type Error = Unstorable;
 
@@ -179,7 +242,8 @@ macro_rules! roles {
 macro_rules! unnamed {
     ($method:ident, $add:ident) => {
         fn $method<T: Serialize + ?Sized>(&mut self, part: &T) -> Result<(), Unstorable> {
-            self.$add(part)
+            let index = self.len;
+            self.$add(|| PartStep::Index(index), part)
         }
     };
 }
@@ -188,7 +252,7 @@ macro_rules! named {
     () => {
         fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, part: &T) -> Result<(), Unstorable> {
             self.hash = hash((self.hash, name));
-            self.in_order(part)
+            self.in_order(|| PartStep::Name(name.into()), part)
         }
 
         fn skip_field(&mut self, name: &'static str) -> Result<(), Unstorable> {
@@ -210,10 +274,14 @@ roles! {
     SerializeStruct { named!(); }
     SerializeStructVariant { named!(); }
     SerializeMap {
-        unnamed!(serialize_value, in_any_order);
+        fn serialize_value<T: Serialize + ?Sized>(&mut self, part: &T) -> Result<(), Unstorable> {
+            let step = self.step.take();
+            self.in_any_order(|| step.unwrap_or(PartStep::Index(0)), part)
+        }
 
         fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Unstorable> {
-            self.key = key.serialize(self.each)?;
+            self.key = key.serialize(Fingerprinter { trail: None, ..self.each })?;
+            self.step = self.each.trail.map(|_| PartStep::of_key(key, self.is_flat));
             Ok(())
         }
     }

@@ -5,9 +5,10 @@
 
 use super::opaque::{OpaqueParts, path_of};
 use super::walker::{AskedType, Guess, PathStep, WalkGoal, Walks, watch};
-use super::{SerdeFormat, fingerprint, probes, untagged};
+use super::{SerdeFormat, fingerprint, untagged, written};
 use crate::store::types::shape::{
-    ANY, FREE, Shape, ShapeChange, ShapeExample, ShapeNode, ShapePart, ShapeVersions, UNTAGGED, untagged_parts,
+    ANY, FREE, Shape, ShapeChange, ShapeExample, ShapeNode, ShapePart, ShapeVersions, UNTAGGED, UntaggedEnum,
+    untagged_parts,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -36,7 +37,7 @@ pub struct SerdeType {
     reread: Reread,
     /// Whether the value that is read from some JSON may have fields that it does not write.
     may_omit_fields: fn(&Json) -> bool,
-    check_untagged: fn(&ShapeExample) -> Result<(), ShapeChange>,
+    check_untagged: fn(&UntaggedEnum) -> Result<bool, ShapeChange>,
     id: TypeId,
 }
 
@@ -58,21 +59,18 @@ impl SerdeType {
     /// Fails unless `types` read the values of all `versions`. Adds their shapes, and returns whether those are new.
     pub(crate) fn admit(types: &[SerdeType], versions: &mut ShapeVersions) -> Result<bool, ShapeChange> {
         let trace = |finds_required| Result::<Vec<_>, _>::from_iter(types.iter().map(|t| (t.trace)(finds_required)));
-        let mut shapes = trace(false)?;
-        let mut with_own = ShapeVersions(versions.0.clone());
-        let is_new = with_own.add(shapes.clone());
-        if with_own.0.len() > 1 {
+        let mut own = trace(false)?;
+        let mut shapes = own.clone();
+        if versions.0.iter().any(|version| !Shape::are_same(version, &shapes)) {
             shapes = trace(true)?;
             versions.check(&mut shapes)?;
             for (each, old) in types.iter().zip(versions.0.last().into_iter().flatten()) {
                 old.examples.iter().try_for_each(|example| each.check(example))?;
             }
-            for (each, old) in versions.0.iter().flat_map(|version| types.iter().zip(version)) {
-                old.examples.iter().try_for_each(each.check_untagged)?;
-            }
-            for (new, old) in versions.0.iter().flat_map(|version| shapes.iter().zip(version)) {
-                new.check_probed(old)?;
-            }
+        }
+        for (n, (each, shape)) in types.iter().zip(&mut own).enumerate() {
+            let recorded = versions.0.iter().filter_map(|version| version.get(n)).flat_map(|old| &old.untagged);
+            shape.untagged = each.unrecorded(recorded, std::mem::take(&mut shape.untagged))?;
         }
         for (n, (each, shape)) in types.iter().zip(shapes).enumerate() {
             if shape.nodes[0].kind == "Json" && !shape.opaque.is_empty() {
@@ -80,12 +78,28 @@ impl SerdeType {
                 OpaqueParts { shape, removed: each.removed(examples), reread: each.reread }.register(each.id);
             }
         }
-        *versions = with_own;
-        Ok(is_new)
+        Ok(versions.add(own))
+    }
+
+    /// Fails if one of the `recorded` enums has changed. Returns those that they lack, of the `traced` and the written ones.
+    fn unrecorded<'e>(
+        &self,
+        recorded: impl Iterator<Item = &'e UntaggedEnum>,
+        traced: Vec<UntaggedEnum>,
+    ) -> Result<Vec<UntaggedEnum>, ShapeChange> {
+        let mut known = Vec::new();
+        for old in recorded {
+            known.extend((self.check_untagged)(old)?.then(|| old.clone()));
+        }
+        let len = known.len();
+        for found in traced.into_iter().chain(written::enums(self.id)) {
+            known.extend((!found.is_among(&known)).then_some(found));
+        }
+        Ok(known.split_off(len))
     }
 
     /// Fails if the type ignores a field of the example, and has or may have a new one next to it.
-    fn check(&self, ShapeExample { json, fields, .. }: &ShapeExample) -> Result<(), ShapeChange> {
+    fn check(&self, ShapeExample { json, fields }: &ShapeExample) -> Result<(), ShapeChange> {
         let Some(now) = (self.reread)(json) else { return Ok(()) };
         for field in fields.iter().filter(|field| is_ignored(self.reread, json, field)) {
             let object = field.rsplit_once('/').map_or("", |(object, _)| object);
@@ -109,6 +123,11 @@ impl SerdeType {
     }
 }
 
+/// Whether JSON of a `T` may have parts that its shape does not show.
+pub(super) fn has_opaque_parts<T: Serialize + DeserializeOwned>() -> bool {
+    !Tracer::<T>::trace(true, false).is_ok_and(|shape| shape.opaque.is_empty())
+}
+
 /// Reads JSON as a `T`, and writes it again.
 fn reread<T: Serialize + DeserializeOwned>(json: &Json) -> Option<Json> {
     catch_unwind(AssertUnwindSafe(|| serde_json::to_value(T::deserialize(json).ok()?).ok())).ok()?
@@ -116,7 +135,7 @@ fn reread<T: Serialize + DeserializeOwned>(json: &Json) -> Option<Json> {
 
 /// Serde does not report a field that is skipped inside `flatten`. Postcard refuses both that and any other skipped field.
 fn may_omit_fields<T: Serialize + DeserializeOwned>(json: &Json) -> bool {
-    T::deserialize(json).is_ok_and(|value| fingerprint::of(&value, SerdeFormat::Postcard).is_err())
+    T::deserialize(json).is_ok_and(|value| fingerprint::of(&value, SerdeFormat::Postcard, None).is_err())
 }
 
 /// Whether a type accepts nonsense in place of the field at the JSON pointer `field`.
@@ -150,22 +169,13 @@ struct Tracer<T> {
     /// The nodes whose parts are not known yet, and a path to each.
     pending: VecDeque<(usize, AskedType, Vec<PathStep>)>,
     parts_left: usize,
-    probes_left: usize,
     of: PhantomData<T>,
 }
 
 impl<T: Serialize + DeserializeOwned> Tracer<T> {
     fn trace(is_json: bool, finds_required: bool) -> Result<Shape, ShapeChange> {
         let (shape, known, pending, of) = Default::default();
-        let mut tracer = Tracer::<T> {
-            walks: Walks::new(is_json),
-            shape,
-            known,
-            pending,
-            parts_left: PARTS_MAX,
-            probes_left: probes::READS_MAX,
-            of,
-        };
+        let mut tracer = Tracer::<T> { walks: Walks::new(is_json), shape, known, pending, parts_left: PARTS_MAX, of };
         let root = ShapePart { names: Vec::new(), node: 1, is_required: false };
         tracer
             .shape
@@ -187,8 +197,7 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
                 tracer.shape.opaque.insert(node);
                 parts = if is_json { tracer.add_examples(node, asked, &path) } else { Vec::new() };
                 if is_json && asked.is_buffered() {
-                    let goal = WalkGoal::Pass(untagged::REJECTED.into());
-                    let expected = watch(|| drop(tracer.walks.walk::<T>(&path, goal))).expected;
+                    let expected = watch(|| tracer.walks.walk::<T>(&path, WalkGoal::Reject).1.is_some()).expected;
                     (tracer.shape.nodes[node].kind, parts) = (UNTAGGED.into(), untagged_parts(&expected, node));
                 }
             } else if asked.kind == "struct" && finds_required {
@@ -299,11 +308,7 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
 
     /// Adds examples of a type that does not list its fields. Returns its variants, if it is an enum with a `tag`.
     fn add_examples(&mut self, node: usize, asked: AskedType, path: &[PathStep]) -> Vec<ShapePart> {
-        let whole = self.add_examples_of_content(path).unwrap_or(path);
-        let field = self.field(whole);
-        self.shape.probed.extend(probes::find(&field, &mut self.probes_left, |input| {
-            drop(self.walks.walk::<T>(whole, WalkGoal::Pass(input)))
-        }));
+        self.add_examples_of_content(path);
         self.add_example(path);
         let first = self.walks.guesses.get_mut().get(asked.visitor).and_then(|guess| guess.fields.first());
         let (tag, variants) = first.map_or(("", &[][..]), |(tag, guess)| (*tag, guess.variants));
@@ -317,8 +322,7 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
     }
 
     /// Adds an example of each variant, if `path` leads to the `content` of an enum, which follows its `tag`.
-    /// Returns the path to that enum.
-    fn add_examples_of_content<'p>(&mut self, path: &'p [PathStep]) -> Option<&'p [PathStep]> {
+    fn add_examples_of_content(&mut self, path: &[PathStep]) -> Option<()> {
         let [above @ .., PathStep { position: 1, .. }] = path else { return None };
         let nodes = &self.shape.nodes;
         let whole = above.iter().try_fold(&nodes[1], |node, step| Some(&nodes[node.parts.get(step.position)?.node]))?;
@@ -332,11 +336,11 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
             self.walks.guesses.get_mut().clone_from(&before);
         }
         self.walks.variant = 0;
-        (variants > 0).then_some(above)
+        Some(())
     }
 
     fn add_example(&mut self, path: &[PathStep]) -> Option<()> {
-        if self.shape.examples.len() >= EXAMPLES_MAX {
+        if self.shape.examples.len() + self.shape.untagged.len() >= EXAMPLES_MAX {
             return None;
         }
         let value = self.walks.walk::<T>(path, WalkGoal::Value).1?;
@@ -356,8 +360,8 @@ impl<T: Serialize + DeserializeOwned> Tracer<T> {
         let mut fields = fields_in(json.pointer(&own)?, &own);
         fields.retain(|field| !is_ignored(reread::<T>, &json, field));
         fields.sort();
-        self.shape.examples.extend(untagged::example::<T>(json.clone(), &own));
-        self.shape.examples.extend((!fields.is_empty()).then_some(ShapeExample { json, fields, untagged: Vec::new() }));
+        self.shape.untagged.extend(untagged::search::<T>(json.clone(), &own));
+        self.shape.examples.extend((!fields.is_empty()).then_some(ShapeExample { json, fields }));
         Some(())
     }
 }

@@ -1,40 +1,43 @@
 //! Finds the `untagged` enums inside a part that serde buffers, where no walk reaches them.
 //!
-//! An example of the type is read with one part replaced by a value that nothing accepts. If several errors are made
-//! about that value, then several variants have tried it, and the errors tell their order.
+//! An example of the type is read with one part replaced by a value that nothing accepts. The variants of an enum at that
+//! place each make an error about that value, which tells their order, and then the enum makes one.
 
 use super::opaque::path_of;
+use super::redact;
 use super::trace::pointer;
-use super::walker::{Guess, TRIES_MAX, WalkEnd, reject, watch};
-use crate::store::types::shape::{ShapeChange, ShapeExample, check_untagged};
+use super::walker::{Guess, SeenErrors, TRIES_MAX, WalkEnd, reject, watch};
+use crate::store::types::shape::{LACKED, ShapeChange, UntaggedEnum, check_untagged};
 use serde::de::value::{MapAccessDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The most parts of one example that are examined. The shallowest come first, which ends a recursive type.
 const PARTS_MAX: usize = 256;
 /// How deeply they may nest.
-pub(super) const LEVELS_MAX: usize = 8;
+const LEVELS_MAX: usize = 8;
 /// Stands in an example for the value that nothing accepts.
-pub(super) const REJECTED: &str = "\0";
-/// Precedes a number that is passed in place of a field's name.
-pub(super) const NUMBERED: char = '#';
+pub(super) const REJECTED: &str = "\0rejected";
 
-/// An example that shows the `untagged` enums at and below the JSON pointer `own`, if there are any.
-pub(super) fn example<T: Serialize + DeserializeOwned>(mut json: Json, own: &str) -> Option<ShapeExample> {
-    let (mut untagged, mut pending) = (Vec::new(), VecDeque::from([(own.to_string(), 0)]));
+/// The enums at and below the JSON pointer `own` of a made-up value.
+pub(super) fn search<T: Serialize + DeserializeOwned>(mut json: Json, own: &str) -> Vec<UntaggedEnum> {
+    let (mut found, mut pending) = (Vec::<(String, UntaggedEnum)>::new(), VecDeque::from([(own.to_string(), 0)]));
     for _ in 0..PARTS_MAX {
         let Some((at, level)) = pending.pop_front() else { break };
-        let expected = variants::<T>(&json, &at);
-        // A recursive enum has been examined above.
-        let is_outer = |outer: &String| at.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/'));
-        if untagged.iter().any(|(outer, known)| is_outer(outer) && *known == expected) {
-            continue;
+        if let Some(example) = examine::<T>(&json, &at) {
+            // A default value may differ from run to run.
+            let new = redact::example::<T>(example, HashSet::new())
+                .unwrap_or_else(|example| describe::<T>(example, at.clone()));
+            // A recursive enum has been examined above.
+            let is_outer = |outer: &String| at.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/'));
+            if found.iter().any(|(outer, known)| is_outer(outer) && known.variants == new.variants) {
+                continue;
+            }
+            found.push((at.clone(), new));
         }
-        untagged.extend((expected.len() > 1).then(|| (at.clone(), expected)));
         if let Some(once) = filled::<T>(&json, &at) {
             // An option may hold a list.
             json = filled::<T>(&once, &at).unwrap_or(once);
@@ -46,21 +49,81 @@ pub(super) fn example<T: Serialize + DeserializeOwned>(mut json: Json, own: &str
         };
         pending.extend(names.iter().map(|name| (pointer(&at, name), level + 1)));
     }
-    (!untagged.is_empty()).then_some(ShapeExample { json, fields: Vec::new(), untagged })
+    found.into_iter().map(|(_, found)| found).collect()
 }
 
-/// Fails if an `untagged` enum of the example has changed in `T`, other than by growing at its end.
-pub(super) fn check<T: DeserializeOwned>(example: &ShapeExample) -> Result<(), ShapeChange> {
-    example.untagged.iter().try_for_each(|(at, old)| match variants::<T>(&example.json, at) {
-        // Without a choice of variants, a value either reads as it was stored or fails to be read.
-        new if new.len() < 2 => Ok(()),
-        new => check_untagged(old, &new, &path_of(at)),
-    })
+/// `json` with the rejected value at `at`, if an enum reads that part. With `flatten`, an enum reads each of its fields.
+pub(super) fn examine<T: DeserializeOwned>(json: &Json, at: &str) -> Option<Json> {
+    let example = with(json, at, REJECTED.into())?;
+    let seen = read_errors::<T>(example.clone());
+    // A later variant may ignore the field, and the enum then makes no error.
+    let outer = at.rsplit_once('/').and_then(|(outer, _)| json.pointer(outer));
+    let is_passed_on = seen.is_accepted && !seen.expected.is_empty() && outer.is_none_or(Json::is_object);
+    (is_passed_on || outermost::<T>(json, at, &seen).is_some()).then_some(example)
 }
 
-/// Tells what each variant of the part at `at` expects.
+/// The enum at `at` in an example.
+pub(super) fn describe<T: DeserializeOwned>(json: Json, at: String) -> UntaggedEnum {
+    UntaggedEnum { variants: variants::<T>(&json, &at), tags: tags::<T>(&json, &at), json, at, marks: None }
+}
+
+/// The message of the last enum that has failed at `at` itself, and not around it.
+fn outermost<'s, T: DeserializeOwned>(json: &Json, at: &str, seen: &'s SeenErrors) -> Option<&'s String> {
+    let mut own = Vec::from_iter(seen.enums.iter().map(|(name, _)| name));
+    let outer = at.rsplit_once('/').filter(|_| !own.is_empty());
+    for (name, _) in outer.map(|(outer, _)| errors::<T>(json, outer, REJECTED.into()).enums).unwrap_or_default() {
+        own.iter().rposition(|other| **other == name).map(|n| own.remove(n));
+    }
+    own.pop()
+}
+
+/// The expectation of each variant that tries the part at `at`. Several variants of an outer enum may have the same enum
+/// there, which counts once.
 fn variants<T: DeserializeOwned>(json: &Json, at: &str) -> Vec<String> {
-    watch(|| drop(read::<T>(json, at, REJECTED.into()))).expected
+    let seen = errors::<T>(json, at, REJECTED.into());
+    let own = outermost::<T>(json, at, &seen).filter(|_| !seen.is_accepted);
+    let (mut tries, mut begin) = (Vec::new(), 0);
+    for (name, end) in &seen.enums {
+        let each = &seen.expected[std::mem::replace(&mut begin, *end)..*end];
+        tries.extend((Some(name) != own || !tries.contains(&each)).then_some(each));
+    }
+    [&tries.concat(), &seen.expected[begin..]].concat()
+}
+
+/// The tagged variants that are tried at `at`, each after the name of its tag. A field that is missed first may be a tag.
+fn tags<T: DeserializeOwned>(json: &Json, at: &str) -> Vec<(String, String)> {
+    let of_tag = |tag: &'static str| tagged::<T>(json, at, tag).map(move |variant| (tag.into(), variant.into()));
+    [""].into_iter().chain(errors::<T>(json, at, json!({})).missing).flat_map(of_tag).collect()
+}
+
+/// An enum lists its variants when it gets an unknown one. An empty `tag` stands for an enum without `tag`.
+fn tagged<T: DeserializeOwned>(json: &Json, at: &str, tag: &str) -> impl Iterator<Item = &'static str> + use<T> {
+    errors::<T>(json, at, if tag.is_empty() { json!("") } else { json!({ tag: "" }) }).variants.into_iter()
+}
+
+/// Fails if the enum has changed in `T`, other than by growing at its end. Returns whether `T` still reads its place.
+pub(super) fn check<T: DeserializeOwned>(old: &UntaggedEnum) -> Result<bool, ShapeChange> {
+    let (field, variants) = (path_of(&old.at), variants::<T>(&old.json, &old.at));
+    // Without a choice of variants, a value either reads as it was stored or fails to be read.
+    if variants.len() < 2 {
+        return Ok(!variants.is_empty());
+    }
+    for of_tag in old.tags.chunk_by(|a, b| a.0 == b.0) {
+        let now = Vec::from_iter(tagged::<T>(&old.json, &old.at, &of_tag[0].0));
+        // An untagged variant could take its values.
+        if let Some((_, lacked)) = of_tag.iter().find(|(_, variant)| !now.contains(&&**variant)) {
+            return Err(ShapeChange { field: format!("{field}::{lacked}"), change: LACKED.into() });
+        }
+    }
+    check_untagged(&old.variants, &variants, &field).map(|()| true)
+}
+
+fn errors<T: DeserializeOwned>(json: &Json, at: &str, other: Json) -> SeenErrors {
+    with(json, at, other).map(read_errors::<T>).unwrap_or_default()
+}
+
+pub(super) fn read_errors<T: DeserializeOwned>(json: Json) -> SeenErrors {
+    watch(|| read::<T>(json).is_ok())
 }
 
 /// The example with a made-up value in the option, list or map at `at`. Any object may hide a map, by `flatten`.
@@ -74,7 +137,7 @@ fn filled<T: Serialize + DeserializeOwned>(json: &Json, at: &str) -> Option<Json
     let (mut guess, mut tried) = (Guess::default(), None);
     for _ in 0..TRIES_MAX {
         let value = Json::deserialize(guess.clone()).ok().filter(|value| tried.as_ref() != Some(value))?;
-        match read::<T>(json, at, around(tried.insert(value).clone())?) {
+        match read::<T>(with(json, at, around(tried.insert(value).clone())?)?) {
             Ok(value) => return catch_unwind(AssertUnwindSafe(|| serde_json::to_value(value).ok())).ok()?,
             Err(end) => guess.improve(end),
         }
@@ -82,15 +145,21 @@ fn filled<T: Serialize + DeserializeOwned>(json: &Json, at: &str) -> Option<Json
     None
 }
 
-/// Reads the example with `other` at `at`.
-fn read<T: DeserializeOwned>(json: &Json, at: &str, other: Json) -> Result<T, WalkEnd> {
+/// The example with `other` at `at`.
+fn with(json: &Json, at: &str, other: Json) -> Option<Json> {
     let mut json = json.clone();
-    *json.pointer_mut(at).ok_or(WalkEnd::Other)? = other;
+    *json.pointer_mut(at)? = other;
+    Some(json)
+}
+
+fn read<T: DeserializeOwned>(mut json: Json) -> Result<T, WalkEnd> {
+    // The order of fields depends on the features of serde_json, but the errors must not.
+    json.sort_all_objects();
     catch_unwind(AssertUnwindSafe(|| T::deserialize(Example(json)))).unwrap_or(Err(WalkEnd::Other))
 }
 
 /// Deserializes like `serde_json::Value`, but with errors that can be watched.
-pub(super) struct Example(pub Json);
+struct Example(Json);
 
 impl IntoDeserializer<'_, WalkEnd> for Example {
     type Deserializer = Example;
@@ -147,9 +216,6 @@ impl<'de> MapAccess<'de> for ExampleFields {
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, WalkEnd> {
         let Some((key, value)) = self.0.next() else { return Ok(None) };
         self.1 = value;
-        if let Some(number) = key.strip_prefix(NUMBERED).and_then(|number| number.parse::<u64>().ok()) {
-            return seed.deserialize(number.into_deserializer()).map(Some);
-        }
         // Only serde_json knows how it turns a key into a number.
         Map::from_iter([(key, Json::Null)]).deserialize_map(FirstKey(seed)).map_err(|_| WalkEnd::Other)
     }

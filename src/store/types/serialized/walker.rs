@@ -1,7 +1,6 @@
 //! A deserializer without input. It leads a type's `Deserialize` along a path to one of its parts, and makes up the
 //! values that it must pass on the way.
 
-use super::untagged::Example;
 use crate::store::types::shape::ANY;
 use serde::de::value::{BytesDeserializer, MapDeserializer, SeqDeserializer};
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer, Visitor};
@@ -16,7 +15,7 @@ pub(super) const TRIES_MAX: usize = 256;
 /// How deeply a made-up value may nest.
 const LEVELS_MAX: u32 = 16;
 /// Texts and lengths of bytes that common types accept: numbers, UUIDs, times, addresses and versions.
-const TEXTS: [&str; 11] = [
+pub(super) const TEXTS: [&str; 11] = [
     "1",
     "00000000-0000-4000-8000-000000000000",
     "2000-01-01T00:00:00Z",
@@ -40,22 +39,22 @@ pub(super) struct SeenErrors {
     pub expected: Vec<String>,
     /// The message of each `untagged` enum that has then failed, and the number of expectations up to there.
     pub enums: Vec<(String, usize)>,
-    /// The number of all other errors. Each variant that fails makes one.
-    pub count: usize,
     pub missing: BTreeSet<&'static str>,
     pub variants: BTreeSet<&'static str>,
+    /// Whether the read has succeeded all the same.
+    pub is_accepted: bool,
 }
 
 thread_local! {
     static SEEN: RefCell<Option<SeenErrors>> = const { RefCell::new(None) };
 }
 
-/// Runs `read`, and returns the errors that it has made.
-pub(super) fn watch(read: impl FnOnce()) -> SeenErrors {
+/// Runs `read`, which returns whether it has succeeded, and returns the errors that it has made.
+pub(super) fn watch(read: impl FnOnce() -> bool) -> SeenErrors {
     // The variable is gone while the thread exits.
     let _ = SEEN.try_with(|seen| seen.replace(Some(SeenErrors::default())));
-    read();
-    SEEN.try_with(RefCell::take).ok().flatten().unwrap_or_default()
+    let is_accepted = read();
+    SeenErrors { is_accepted, ..SEEN.try_with(RefCell::take).ok().flatten().unwrap_or_default() }
 }
 
 fn see(note: impl FnOnce(&mut SeenErrors)) {
@@ -76,13 +75,6 @@ pub(super) enum WalkEnd {
     Other,
 }
 
-impl WalkEnd {
-    fn counted(self) -> WalkEnd {
-        see(|seen| seen.count += 1);
-        self
-    }
-}
-
 impl de::Error for WalkEnd {
     fn custom<T: std::fmt::Display>(why: T) -> WalkEnd {
         see(|seen| seen.enums.extend((!seen.expected.is_empty()).then(|| (why.to_string(), seen.expected.len()))));
@@ -93,29 +85,30 @@ impl de::Error for WalkEnd {
         if matches!(found, de::Unexpected::NewtypeStruct | de::Unexpected::Bytes([0xff])) {
             see(|seen| seen.expected.push(expected.to_string()));
         }
-        WalkEnd::Other.counted()
+        WalkEnd::Other
     }
 
     fn invalid_value(found: de::Unexpected<'_>, expected: &dyn de::Expected) -> WalkEnd {
         WalkEnd::invalid_type(found, expected)
     }
 
+    // The default of these two is `custom`, which would count them as enums.
     fn invalid_length(_: usize, _: &dyn de::Expected) -> WalkEnd {
-        WalkEnd::Other.counted()
+        WalkEnd::Other
     }
 
     fn unknown_field(_: &str, _: Names) -> WalkEnd {
-        WalkEnd::Other.counted()
+        WalkEnd::Other
     }
 
     fn missing_field(name: &'static str) -> WalkEnd {
         see(|seen| seen.missing.extend([name]));
-        WalkEnd::MissingField(name).counted()
+        WalkEnd::MissingField(name)
     }
 
     fn unknown_variant(_: &str, expected: Names) -> WalkEnd {
         see(|seen| seen.variants.extend(expected));
-        WalkEnd::UnknownVariant(expected).counted()
+        WalkEnd::UnknownVariant(expected)
     }
 }
 
@@ -155,8 +148,8 @@ pub(super) enum WalkGoal {
     Fields(Vec<&'static str>),
     /// Goes on, to make up a whole value.
     Value,
-    /// Passes this input.
-    Pass(serde_json::Value),
+    /// Passes the value that nothing accepts.
+    Reject,
 }
 
 /// What a walk has found at the end of its path.
@@ -328,13 +321,6 @@ impl<'w> Walker<'w> {
         Ok(self.path.and_then(<[_]>::first).copied())
     }
 
-    /// The input to pass, if the path ends here.
-    fn input(self) -> Option<Example> {
-        let (Some([]), WalkGoal::Pass(input)) = (self.path, &self.walks.goal) else { return None };
-        self.walks.note(|findings| findings.is_done = true);
-        Some(Example(input.clone()))
-    }
-
     /// The walker for the part at `position`.
     fn part(self, position: usize) -> Walker<'w> {
         match self.path {
@@ -366,10 +352,9 @@ impl<'w> Walker<'w> {
     fn fields<'de, V: Visitor<'de>>(self, id: &'static str, names: Names, visitor: V) -> WalkResult<V::Value> {
         match (self.enter("struct", id, names, names.len())?, &self.walks.goal) {
             // By name a field is reached without values for the fields before it.
-            (Some(PathStep { position, name }), WalkGoal::Ask | WalkGoal::Fields(_) | WalkGoal::Pass(_)) => {
+            (Some(PathStep { position, name }), WalkGoal::Ask | WalkGoal::Fields(_) | WalkGoal::Reject) => {
                 visitor.visit_map(WalkedParts { of: self, positions: position..position + 1, names: vec![name] })
             }
-            (None, _) if let Some(input) = self.input() => input.deserialize_any(visitor),
             (None, WalkGoal::Fields(given)) if self.path.is_some() => {
                 let mut parts = WalkedParts { names: given.clone(), ..self.parts(given.len()) };
                 let result = visitor.visit_map(&mut parts);
@@ -426,10 +411,11 @@ impl<'de> Deserializer<'de> for Walker<'_> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> WalkResult<V::Value> {
         self.enter(ANY, type_name::<V>(), &[], 0)?;
-        match self.input() {
-            Some(input) => input.deserialize_any(visitor),
-            None => self.walks.guess::<V>().deserialize_any(visitor),
+        if let (Some([]), WalkGoal::Reject) = (self.path, &self.walks.goal) {
+            self.walks.note(|findings| findings.is_done = true);
+            return reject(visitor);
         }
+        self.walks.guess::<V>().deserialize_any(visitor)
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> WalkResult<V::Value> {
@@ -465,7 +451,6 @@ impl<'de> Deserializer<'de> for Walker<'_> {
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> WalkResult<V::Value> {
         match self.enter("map", type_name::<V>(), &[], 2)? {
             Some(_) => visitor.visit_map(self.parts(2)),
-            None if let Some(input) = self.input() => input.deserialize_any(visitor),
             None => Guess { choice: 0, variants: &[], ..self.walks.guess::<V>() }.deserialize_any(visitor),
         }
     }

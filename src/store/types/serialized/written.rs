@@ -1,0 +1,195 @@
+//! Finds the `untagged` enums in the values that a program writes.
+//!
+//! Made-up values cannot reach every such enum, but a written value reaches each one that it depends on. The first time
+//! that a process writes some part of a type, it examines that part. An enum that it finds joins the type's shape, which a
+//! table records in the same commit as the value.
+
+use super::opaque::path_of;
+use super::trace::{has_opaque_parts, pointer};
+use super::{SerdeFormat, fingerprint, redact, untagged};
+use crate::store::types::shape::UntaggedEnum;
+use arc_swap::ArcSwapOption;
+use foldhash::fast::FixedState;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value as Json;
+use std::any::TypeId;
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// A part has three marks, which tell it from others ever more finely: its type, also its field, and also the way to it.
+/// Each makes it new only while its type has fewer marks than this, because a recursive type has no end of paths.
+const MARKS_MAX: [usize; 3] = [usize::MAX, 1 << 14, 512];
+/// A longer array or object is taken for a list or map, whose elements the type can do without.
+const FIXED_LEN_MAX: usize = 64;
+
+type PartMarks = HashSet<u64, FixedState>;
+
+/// The parts of one type that were examined, and the enums among them.
+#[derive(Clone, Default)]
+struct WrittenParts {
+    /// None if the type's shape shows all parts.
+    examined: Option<PartMarks>,
+    enums: Vec<UntaggedEnum>,
+}
+
+static TYPES: ArcSwapOption<HashMap<TypeId, Arc<WrittenParts>, FixedState>> = ArcSwapOption::const_empty();
+static GENERATION: AtomicU64 = AtomicU64::new(0);
+
+/// Rises whenever the shape of some type has grown.
+pub(crate) fn generation() -> u64 {
+    GENERATION.load(Ordering::Acquire)
+}
+
+/// The enums that values of the type `id` have shown so far.
+pub(super) fn enums(id: TypeId) -> Vec<UntaggedEnum> {
+    TYPES.load().as_ref().and_then(|types| Some(types.get(&id)?.enums.clone())).unwrap_or_default()
+}
+
+/// Takes the fingerprint of a value that is to be written as JSON, and examines its new parts.
+pub(super) fn fingerprint<T: Serialize + DeserializeOwned + 'static>(value: &T) -> Result<u64, String> {
+    let (id, types) = (TypeId::of::<T>(), TYPES.load());
+    let Some(parts) = types.as_ref().and_then(|types| types.get(&id)) else {
+        let examined = has_opaque_parts::<T>().then(PartMarks::default);
+        update(id, |parts| parts.examined = parts.examined.take().or(examined.clone()));
+        return fingerprint(value);
+    };
+    let Some(examined) = &parts.examined else { return fingerprint::of(value, SerdeFormat::Json, None) };
+    let trail = RefCell::new(PartTrail { examined: Cow::Borrowed(examined), path: Vec::new(), new: Vec::new() });
+    let hash = fingerprint::of(value, SerdeFormat::Json, Some(&trail))?;
+    let PartTrail { examined, new, .. } = trail.into_inner();
+    // The caller refuses a value that JSON cannot hold, and its parts stay new.
+    if let Cow::Owned(examined) = examined
+        && let Ok(Ok(json)) = serde_json::to_vec(value).map(|bytes| serde_json::from_slice::<Json>(&bytes))
+    {
+        // Each new part takes a read of the whole value.
+        let short = shortened(&json, &Vec::from_iter(new.iter().map(|part| &part.path[..])));
+        let json = if untagged::read_errors::<T>(short.clone()).is_accepted { short } else { json };
+        let found = new.iter().filter_map(|part| examine::<T>(&json, part).transpose());
+        publish(id, &examined, &found.collect::<Result<Vec<_>, _>>()?);
+    }
+    Ok(hash)
+}
+
+/// `json` without most of the elements of lists and maps that lie on none of the `paths`.
+fn shortened(json: &Json, paths: &[&[PartStep]]) -> Json {
+    let below = |name: &str| {
+        Vec::from_iter(
+            paths
+                .iter()
+                .filter_map(|path| path.split_first())
+                .filter(|(step, _)| step.text() == name)
+                .map(|(_, rest)| rest),
+        )
+    };
+    match json {
+        Json::Array(elements) => {
+            let is_list = elements.len() > FIXED_LEN_MAX || elements.iter().all(Json::is_object);
+            let needed =
+                paths.iter().filter_map(|path| path.first()?.text().parse::<usize>().ok()).max().map_or(0, |n| n + 1);
+            let kept = elements.iter().take(if is_list { needed } else { FIXED_LEN_MAX }).enumerate();
+            kept.map(|(n, element)| shortened(element, &below(&n.to_string()))).collect()
+        }
+        Json::Object(fields) => {
+            let fields = fields.iter().map(|(name, field)| (name, field, below(name)));
+            let is_map = fields.len() > FIXED_LEN_MAX;
+            let kept = fields.filter(|(.., paths)| !is_map || !paths.is_empty());
+            kept.map(|(name, field, paths)| (name, shortened(field, &paths))).collect()
+        }
+        scalar => scalar.clone(),
+    }
+}
+
+/// The enum at a part, if there is one, with an example that has none of the value's data.
+fn examine<T: DeserializeOwned>(
+    json: &Json,
+    NewPart { path, marks }: &NewPart,
+) -> Result<Option<UntaggedEnum>, String> {
+    let at = path.iter().fold(String::new(), |at, step| pointer(&at, &step.text()));
+    let Some(example) = untagged::examine::<T>(json, &at) else { return Ok(None) };
+    let names =
+        path.iter().filter_map(|step| if let PartStep::Name(name) = step { Some(name.to_string()) } else { None });
+    let found = redact::example::<T>(example, names.collect());
+    found.map(|found| Some(UntaggedEnum { marks: Some(*marks), ..found })).map_err(|_| {
+        format!(
+            "the `untagged` enum at `{}` is read only after a part that rejects all made-up values, so a change of its \
+             variants could not be found; give it a tag, or make it a named field without `flatten`",
+            path_of(&at)
+        )
+    })
+}
+
+/// Another thread skips a part only once the generation covers its enum.
+fn publish(id: TypeId, examined: &PartMarks, found: &[UntaggedEnum]) {
+    if !found.is_empty() {
+        update(id, |parts| {
+            for each in found {
+                parts.enums.extend((!each.is_among(&parts.enums)).then(|| each.clone()));
+            }
+        });
+        GENERATION.fetch_add(1, Ordering::Release);
+    }
+    update(id, |parts| parts.examined.get_or_insert_default().extend(examined));
+}
+
+fn update(id: TypeId, change: impl Fn(&mut WrittenParts)) {
+    TYPES.rcu(|types| {
+        let mut types = types.as_deref().cloned().unwrap_or_default();
+        change(Arc::make_mut(types.entry(id).or_default()));
+        Some(Arc::new(types))
+    });
+}
+
+/// A step from a JSON value to one of its parts.
+#[derive(Clone)]
+pub(super) enum PartStep {
+    /// The name of a field or variant.
+    Name(Cow<'static, str>),
+    /// A key of a map, which is data.
+    Key(String),
+    Index(usize),
+}
+
+impl PartStep {
+    /// The step to the value of a map's key. `flatten` passes the names of fields as keys of the type `str`.
+    pub fn of_key<K: Serialize + ?Sized>(key: &K, is_flat: bool) -> PartStep {
+        let text = match serde_json::to_value(key).unwrap_or_default() {
+            Json::String(text) => text,
+            other => other.to_string(),
+        };
+        if is_flat && std::any::type_name::<K>() == "str" { PartStep::Name(text.into()) } else { PartStep::Key(text) }
+    }
+
+    fn text(&self) -> Cow<'_, str> {
+        match self {
+            PartStep::Name(name) => Cow::Borrowed(name),
+            PartStep::Key(key) => key.into(),
+            PartStep::Index(index) => index.to_string().into(),
+        }
+    }
+}
+
+/// Follows a value's `Serialize`, and collects the paths of the parts that were not examined yet.
+pub(super) struct PartTrail<'e> {
+    examined: Cow<'e, PartMarks>,
+    pub path: Vec<PartStep>,
+    new: Vec<NewPart>,
+}
+
+struct NewPart {
+    path: Vec<PartStep>,
+    marks: [u64; 2],
+}
+
+impl PartTrail<'_> {
+    /// Notes the part at the end of the path. See [`MARKS_MAX`].
+    pub fn pass(&mut self, marks: [u64; 3]) {
+        if marks.iter().zip(MARKS_MAX).any(|(mark, max)| self.examined.len() < max && !self.examined.contains(mark)) {
+            self.examined.to_mut().extend(marks);
+            self.new.push(NewPart { path: self.path.clone(), marks: [marks[1], marks[2]] });
+        }
+    }
+}
