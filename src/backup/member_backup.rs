@@ -6,9 +6,10 @@ use crate::bucket::Bucket;
 use crate::config::backup::Backup;
 use crate::config::options::Options;
 use crate::config::placement::Placement;
-use crate::engine::format::backup_note::BackupNote;
+use crate::engine::format::backup_note::{BackupNote, FormerBucket};
 use crate::engine::member::{Membership, PromotionSteps};
 use crate::engine::remote::calls::Calls;
+use crate::engine::remote::home::Home;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::forks::scheduler::ship_family;
@@ -201,8 +202,19 @@ pub(super) fn ship_up_to(
     shipped
 }
 
+/// Tells the standbys that the backup has ended. Returns the buckets that have not answered.
+fn tell_standbys(azs: &Azs) -> Vec<FormerBucket> {
+    let mut end = BackupNote::default();
+    azs.backup.note.iter().chain(&azs.backup.ended).for_each(|last| end.replace(last));
+    let Some(own) = VolumeDirs::root(azs).superblock().filter(|own| !own.is_standby()) else { return Vec::new() };
+    let departure = departure::Departure { volume: own.geometry.volume, home: Home::of(&azs.paths), next: None };
+    let answers = departure.announce(&end.untold).answers(true);
+    end.untold.retain(|former| answers.iter().all(|(told, _)| told != former));
+    end.untold
+}
+
 /// Permanently disables the backup of a volume and its forks: their writers no longer keep log for it, or wait for it. The
-/// bucket is left unchanged. Returns false if there was none.
+/// bucket keeps the backup, and its standbys refuse a promotion from now on. Returns false if there was no backup.
 ///
 /// # Errors
 /// The volume's directories cannot be changed, or its running writer refuses because it ships the log itself.
@@ -219,11 +231,11 @@ pub fn stop(at: impl Into<Placement>, options: &Options) -> Result<bool, BackupE
             if own.backup.note.is_some() || azs.backup.note.is_some() {
                 tell_writer(&own, None)?;
             }
-            backup_files::remove_note(&own)?;
+            backup_files::remove_note(&own, Vec::new())?;
             Ok(condition_files::clear(&own)?)
         })?;
     }
-    backup_files::remove_note(&azs)?;
+    backup_files::remove_note(&azs, tell_standbys(&azs))?;
     inventory_file::remove(&azs)?;
     condition_files::clear(&azs)?;
     Ok(azs.backup.note.is_some())

@@ -299,6 +299,77 @@ fn a_replaced_primary_is_fenced_when_it_turns_to_another_bucket() {
     ok(&["follow", &at("db"), "--from", &url, "--once"]);
 }
 
+/// Runs `work` while the directory `path` is gone.
+fn while_away<R>(path: &str, work: impl FnOnce() -> R) -> R {
+    let away = format!("{path}.away");
+    std::fs::rename(path, &away).unwrap();
+    let result = work();
+    std::fs::rename(&away, path).unwrap();
+    result
+}
+
+#[test]
+fn a_bucket_that_was_away_when_the_backup_left_is_told_by_a_later_run() {
+    for (is_stopped, is_promoted_first) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (_dir, url, at) = sites();
+        let (db, [second, third]) = (at("db"), ["second", "third"].map(|name| format!("file://{}", at(name))));
+        while_away(&at("bucket"), || {
+            ok(&if is_stopped { vec!["backup", "stop", &db] } else { vec!["backup", "run", &db, &second, "--once"] });
+            ok(&["backup", "run", &db, &third, "--once"]);
+        });
+        ok(&["put", &db, "t", "k", "later"]);
+        if is_promoted_first {
+            ok(&["promote", &at("far")]);
+            refuses(&["backup", "run", &db, &third, "--once"], &["demoted", &url]);
+            for fork in [&[][..], &["--fork", "trial"]] {
+                refuses(&[&["put", &db, "t", "k", "lost"], fork].concat(), &["demoted", &url]);
+            }
+            assert_eq!(value(&[&db]), "later");
+            refuses(&["follow", &db, "--from", &url, "--once"], &["--destroy"]);
+            ok(&["follow", &db, "--from", &url, "--once", "--destroy"]);
+        } else {
+            ok(&["backup", "run", &db, &third, "--once"]);
+            refuses(&["promote", &at("far")], &["has left this bucket"]);
+        }
+    }
+}
+
+#[test]
+fn a_running_program_tells_its_former_bucket_once_that_is_back_or_is_fenced_by_it() {
+    use quorate::backup::{Backup, Bucket, Sites};
+    const TABLE: quorate::Table<&str, &str> = quorate::Table::new("t");
+    for is_promoted in [false, true] {
+        let (_dir, url, at) = sites();
+        let second = format!("file://{}", at("second"));
+        let options = quorate::Options::default().backup(Backup::to(Bucket::url(&second).unwrap()));
+        while_away(&at("bucket"), || ok(&["backup", "run", &at("db"), &second, "--once"]));
+        if is_promoted {
+            ok(&["promote", &at("far")]);
+        }
+        let store = while_away(&at("bucket"), || {
+            let store = quorate::Store::open(at("db"), &options).unwrap();
+            store.insert(TABLE, "k", "later").unwrap().wait().unwrap();
+            until(|| value(&[&second]) == "later");
+            store
+        });
+        if is_promoted {
+            until(|| store.volume().health().condition(quorate::ConditionKind::VolumeFenced).is_some());
+            assert!(store.insert(TABLE, "k", "lost").map_or(true, |commit| commit.wait().is_err()));
+        } else {
+            until(|| Sites::read(&Bucket::url(&url).unwrap()).unwrap().records.iter().any(|site| site.has_left));
+            refuses(&["promote", &at("far")], &["has left this bucket"]);
+            store.close().unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_standby_is_not_promoted_after_a_program_has_stopped_the_backup() {
+    let (_dir, _, at) = sites();
+    assert!(quorate::backup::stop(at("db"), &Default::default()).unwrap());
+    refuses(&["promote", &at("far")], &["has left this bucket"]);
+}
+
 #[test]
 fn discarding_commits_waits_for_a_process_that_holds_the_volume_briefly() {
     use quorate::backup::Bucket;

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 /// The length of the backup note's file. The file is rewritten in place, so that no directory entry changes in the AZ.
 pub const FILE_BYTES: usize = 4096;
+/// The file also has a checksum and two line breaks.
+const TEXT_BYTES_MAX: usize = FILE_BYTES - 10;
 const ERROR_CHARS_MAX: usize = 500;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -45,17 +47,60 @@ pub struct BackupNote {
     /// When a restore test last passed, in seconds since 1970.
     pub proved: u64,
     pub error: Option<StoredCause>,
+    /// The buckets that the volume has left, and whose standbys do not know that yet. The newest is first.
+    pub untold: Vec<FormerBucket>,
+}
+
+/// A bucket that a volume has left, and the last progress of its backup there.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FormerBucket {
+    pub bucket: String,
+    pub term: u64,
+    pub position: Lsn,
+    pub shipped: Lsn,
+}
+
+impl FormerBucket {
+    fn encode(&self) -> String {
+        format!("\n{} {} {} {}", self.term, self.position.0, self.shipped.0, self.bucket)
+    }
+
+    fn decode(line: &str) -> Option<FormerBucket> {
+        let [term, position, shipped, bucket] = line.splitn(4, ' ').collect::<Vec<_>>()[..] else { return None };
+        let lsn = |word: &str| word.parse().ok().filter(|lsn| *lsn < crate::base::lsn::format::NUMBER_LIMIT).map(Lsn);
+        let (term, position, shipped) = (term.parse().ok()?, lsn(position)?, lsn(shipped)?);
+        Some(FormerBucket { bucket: bucket.into(), term, position, shipped })
+    }
 }
 
 impl BackupNote {
     /// The note for a backup that is starting. It continues from `last` if that note is for the same bucket.
     pub fn of(backup: &Backup, last: Option<&BackupNote>) -> BackupNote {
         let bucket = backup.bucket.name().to_string();
-        let last = last.filter(|last| last.bucket == bucket).cloned().unwrap_or_default();
+        let mut next = last.filter(|last| last.bucket == bucket).cloned().unwrap_or_default();
+        next.bucket = bucket;
+        last.into_iter().for_each(|last| next.replace(last));
         let rpo = backup.rpo;
         let hold = backup.hold;
         let late = backup.late;
-        BackupNote { bucket, rpo, hold, late, is_paused: false, is_fenced: false, is_away: false, error: None, ..last }
+        BackupNote { rpo, hold, late, is_paused: false, is_fenced: false, is_away: false, error: None, ..next }
+    }
+
+    /// Takes the place of the note `last`, whose buckets are former ones from now on.
+    pub fn replace(&mut self, last: &BackupNote) {
+        let BackupNote { term, position, shipped, .. } = *last;
+        // A volume that has never owned a bucket has no standbys there.
+        let own = (term > 0 && !last.bucket.is_empty()).then(|| FormerBucket {
+            bucket: last.bucket.clone(),
+            term,
+            position,
+            shipped,
+        });
+        for former in own.into_iter().chain(last.untold.iter().cloned()).chain(std::mem::take(&mut self.untold)) {
+            if former.bucket != self.bucket && self.untold.iter().all(|known| known.bucket != former.bucket) {
+                self.untold.push(former);
+            }
+        }
     }
 
     /// True if the volume is fenced for a switchover that has not yet shipped the whole log.
@@ -71,7 +116,7 @@ impl BackupNote {
         }
     }
 
-    /// Encodes the note as three lines: the numbers, the bucket, and the last error.
+    /// Encodes the note as lines: the numbers, the bucket, the last error, and as many former buckets as the file holds.
     pub fn encode(&self) -> String {
         let flags = [self.late == Late::Hold, self.is_paused, self.is_fenced, self.wants_checkpoint].map(u64::from);
         let rpo = self.rpo.as_millis() as u64;
@@ -86,11 +131,16 @@ impl BackupNote {
         let numbers: Vec<String> = numbers.iter().chain(&flags).chain(optional).map(u64::to_string).collect();
         let error = self.error.as_ref().map(StoredCause::encode).unwrap_or_default();
         let error = error.chars().filter(|c| !c.is_control());
-        format!("{}\n{}\n{}", numbers.join(" "), self.bucket, error.take(ERROR_CHARS_MAX).collect::<String>())
+        let error: String = error.take(ERROR_CHARS_MAX).collect();
+        let mut text = format!("{}\n{}\n{error}", numbers.join(" "), self.bucket);
+        for line in self.untold.iter().map(FormerBucket::encode) {
+            text.extend((text.len() + line.len() <= TEXT_BYTES_MAX).then_some(line));
+        }
+        text
     }
 
     pub fn decode(text: &str) -> Option<BackupNote> {
-        let [numbers, bucket, error] = text.split('\n').collect::<Vec<_>>()[..] else { return None };
+        let [numbers, bucket, error, ref untold @ ..] = text.split('\n').collect::<Vec<_>>()[..] else { return None };
         let numbers: Vec<u64> = numbers.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
         let [term, position, shipped, rpo, hold, written_us, proved, late, paused, fenced, checkpoint, ref rest @ ..] =
             numbers[..]
@@ -119,10 +169,11 @@ impl BackupNote {
             written_us,
             proved,
             error: (!error.is_empty()).then(|| StoredCause::decode(error)),
+            untold: untold.iter().copied().map(FormerBucket::decode).collect::<Option<_>>()?,
         })
     }
 
-    /// Returns the contents of the backup note's file: a checksum line, the three lines of `encode`, and spaces as
+    /// Returns the contents of the backup note's file: a checksum line, the lines of `encode`, and spaces as
     /// padding.
     pub fn to_file(&self) -> Result<Vec<u8>, Undecodable> {
         let text = self.encode();
@@ -154,6 +205,25 @@ mod tests {
         assert_eq!(BackupNote::of_file(&file), Some(note));
         file[9] = b'7';
         assert_eq!(BackupNote::of_file(&file), None);
+    }
+
+    #[test]
+    fn a_note_keeps_the_buckets_that_it_has_left_as_long_as_they_fit() {
+        let mut note = BackupNote::default();
+        let mut move_to = |bucket: &str, term| {
+            let last =
+                std::mem::replace(&mut note, BackupNote { bucket: bucket.into(), term, ..BackupNote::default() });
+            note.replace(&last);
+            note = BackupNote::of_file(&note.to_file().unwrap()).unwrap();
+            Vec::from_iter(note.untold.iter().map(|former| format!("{} {}", former.bucket, former.term)))
+        };
+        let table =
+            [("a b", 1, ""), ("c", 0, "a b 1"), ("d", 2, "a b 1"), ("e", 3, "d 2,a b 1"), ("a b", 4, "e 3,d 2")];
+        for (bucket, term, untold) in table {
+            assert_eq!(move_to(bucket, term).join(","), untold);
+        }
+        let kept = (0..100).map(|n| move_to(&format!("{n:500}"), 5)).last().unwrap();
+        assert!(kept[0].ends_with(" 98 5") && kept.len() < 20);
     }
 
     #[test]

@@ -1,8 +1,14 @@
 //! Tells the standbys of a bucket that their primary has left it. Their promotion could no longer fence that primary.
+//!
+//! A volume often changes its bucket because the former one is away, so that does not stop it. The backup note keeps the
+//! former bucket instead, and each shipper tries it until it has answered. If a standby was promoted there meanwhile, the
+//! volume is fenced then, as it would be had it stayed with that bucket.
 
+use crate::base::backoff::Backoff;
+use crate::base::clock;
 use crate::bucket::Bucket;
 use crate::engine::disk::limits::start_thread;
-use crate::engine::format::backup_note::BackupNote;
+use crate::engine::format::backup_note::FormerBucket;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::home::Home;
 use crate::engine::remote::log;
@@ -11,40 +17,117 @@ use crate::engine::remote::site_table::{self, SiteRecord, Sites};
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::{BackupResult, gate};
 use crate::error::{ErrorKind, OpenError, RemoteError};
-use std::time::Duration;
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// The longest wait for the former bucket.
+/// The longest wait for the former buckets.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// The pauses between the tries of a former bucket.
+const RETRIES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
-/// Makes requests to the bucket with the URL `former`. None if they fail or take too long.
-///
-/// A volume often changes its bucket because the former one is gone, so no failure stops it. To standbys that are not told,
-/// their primary looks like one whose backup is not running.
-fn try_briefly<T: Send + 'static>(
-    former: &str,
-    work: impl FnOnce(Bucket) -> BackupResult<T> + Send + 'static,
-) -> Option<T> {
-    let (former, (reply, answer)) = (Bucket::url(former).ok()?, crossbeam_channel::bounded(1));
-    start_thread("quorate-leave", 1 << 20, Duration::ZERO, move || _ = reply.send(work(former))).ok()?;
-    answer.recv_timeout(ANSWER_MAX).ok()?.ok()
+/// A volume that has left some buckets.
+#[derive(Clone)]
+pub struct Departure {
+    pub volume: Uuid,
+    pub home: Home,
+    /// The bucket to which it ships now, if any.
+    pub next: Option<String>,
 }
 
-/// Calls [`leave`] for the bucket with the URL `former`.
-pub fn announce(former: &str, next: String, volume: Uuid, home: Home) {
-    try_briefly(former, move |former| leave(&former, volume, &home, Some(&next)));
+/// The answer of a former bucket.
+#[derive(Clone, Copy, PartialEq)]
+pub enum FormerState {
+    /// No standby there will be promoted unasked.
+    Told,
+    /// A standby there has replaced the volume.
+    Replaced,
 }
 
-/// Whether a standby of the bucket in the note `former` has replaced the volume. A copy of its files was never the primary.
-pub fn was_replaced(former: &BackupNote, volume: Uuid, home: Home) -> bool {
-    let term = former.term;
-    let ask = move |former| {
-        let calls = Calls(former);
-        let was_copied = |own: Lineage| own.geometry.volume == volume && home.is_copy_of(&own.home);
-        let is_copy = || log::lineage_with_term(&calls, term).is_ok_and(was_copied);
-        Ok(log::newest_lineage(&calls)?.is_some_and(|lineage| gate::is_replaced(&lineage, volume, term)) && !is_copy())
-    };
-    try_briefly(&former.bucket, ask).unwrap_or(false)
+/// Requests to former buckets, each on a thread of its own. They are repeated until this is dropped.
+pub struct FormerRequests {
+    answers: Receiver<(FormerBucket, FormerState)>,
+    /// Is disconnected once each bucket was tried.
+    tried: Receiver<()>,
+    deadline: Instant,
+    _stop: Sender<()>,
+}
+
+impl FormerRequests {
+    /// The answers that have arrived since the last call. With `waits`, the first tries get a moment to end.
+    pub fn answers(&self, waits: bool) -> Vec<(FormerBucket, FormerState)> {
+        if waits {
+            _ = self.tried.recv_timeout(self.deadline.saturating_duration_since(clock::now()));
+        }
+        self.answers.try_iter().collect()
+    }
+}
+
+impl Departure {
+    /// Tells the standbys of the `former` buckets.
+    pub fn announce(&self, former: &[FormerBucket]) -> FormerRequests {
+        self.ask(former, Departure::tell)
+    }
+
+    /// The first of the `former` buckets that shows at once that a standby has replaced the volume. Changes no bucket.
+    pub fn replaced_in(&self, former: &[FormerBucket]) -> Option<FormerBucket> {
+        let answers = self.ask(former, |own, calls, term| Ok(own.state(calls, term)?.0)).answers(true);
+        answers.into_iter().find(|(_, state)| *state == FormerState::Replaced).map(|(former, _)| former)
+    }
+
+    fn ask(
+        &self,
+        former: &[FormerBucket],
+        request: fn(&Departure, &Calls, u64) -> BackupResult<FormerState>,
+    ) -> FormerRequests {
+        let ((reply, answers), (trying, tried)) = (crossbeam_channel::unbounded(), crossbeam_channel::bounded(0));
+        let (_stop, stopped) = crossbeam_channel::bounded::<()>(0);
+        for former in former.iter().cloned() {
+            let (own, reply, stopped, mut trying) =
+                (self.clone(), reply.clone(), stopped.clone(), Some(trying.clone()));
+            let work = move || {
+                let (Ok(bucket), mut pauses) = (Bucket::url(&former.bucket), RETRIES) else { return };
+                loop {
+                    if let Ok(state) = request(&own, &Calls(bucket.clone()), former.term) {
+                        // The caller may have stopped waiting.
+                        _ = reply.send((former, state));
+                        return;
+                    }
+                    drop::<Option<Sender<()>>>(trying.take());
+                    if stopped.recv_timeout(pauses.advance()) != Err(RecvTimeoutError::Timeout) {
+                        return;
+                    }
+                }
+            };
+            // A bucket without an answer stays in the note, whatever the cause, and the next shipper tries it again.
+            drop(start_thread("quorate-leave", 1 << 20, Duration::ZERO, work));
+        }
+        FormerRequests { answers, tried, deadline: clock::now() + ANSWER_MAX, _stop }
+    }
+
+    /// The state of a bucket in which the volume has last owned `term`, once it is told, and its newest lineage.
+    fn state(&self, calls: &Calls, term: u64) -> BackupResult<(FormerState, Lineage)> {
+        // An empty directory may be the mount point of a disk that is away.
+        let lineage = log::newest_lineage(calls)?.ok_or_else(|| RemoteError::NoBackup { bucket: calls.name() })?;
+        // A copy of the volume's files was never the primary.
+        let was_copied = |own: Lineage| own.geometry.volume == self.volume && self.home.is_copy_of(&own.home);
+        let is_replaced = gate::is_replaced(&lineage, self.volume, term)
+            && !log::lineage_with_term(calls, term).is_ok_and(was_copied);
+        Ok((if is_replaced { FormerState::Replaced } else { FormerState::Told }, lineage))
+    }
+
+    fn tell(&self, calls: &Calls, term: u64) -> BackupResult<FormerState> {
+        let (state, lineage) = self.state(calls, term)?;
+        if lineage.geometry.volume != self.volume {
+            return Ok(state);
+        }
+        leave(&calls.0, self.volume, &self.home, self.next.as_deref())?;
+        // A promotion that has missed the mark has claimed a term by now. The next try sees how it has ended.
+        match log::is_newest(calls, lineage.term)? {
+            true => Ok(FormerState::Told),
+            false => Err(site_table::overtaken(calls).into()),
+        }
+    }
 }
 
 /// Forgets the primaries that have left a bucket, which now has one again. A damaged table shows none.
@@ -64,7 +147,7 @@ pub fn leave(bucket: &Bucket, volume: Uuid, home: &Home, next: Option<&str>) -> 
         return Ok(());
     }
     // A standby that follows only now and then has no record, so an empty table does not show that there is none.
-    let has_moved = next.is_some() && lineage.is_some_and(|lineage| lineage.geometry.volume == volume);
+    let has_moved = lineage.is_some_and(|lineage| lineage.geometry.volume == volume);
     change(bucket, |table| {
         // The primary may not have reported yet.
         let has_space = (usize::from(!has_moved)..site_table::SITES_MAX).contains(&table.records.len());

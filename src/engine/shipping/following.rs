@@ -265,7 +265,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         if following.mirror.azs.backup.note.is_some() {
             condition_files::clear(&following.mirror.azs)?;
         }
-        backup_files::remove_note(&following.mirror.azs)?;
+        backup_files::remove_note(&following.mirror.azs, Vec::new())?;
         backup_files::remove_fence(&following.mirror.azs)?;
         Ok(following)
     }

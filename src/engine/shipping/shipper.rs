@@ -5,6 +5,7 @@
 mod asking;
 mod bundler;
 mod fork_list;
+mod former_buckets;
 mod free_space;
 mod lost_objects;
 mod maintenance;
@@ -30,12 +31,11 @@ use crate::engine::remote::home::Home;
 use crate::engine::remote::log_object::{LOG_MAX, LogObjectHeader, Position};
 use crate::engine::remote::objects::{CLOCK_STEPS, MARK, numbered};
 use crate::engine::shipping::cutter::{Cutter, HeaderFields};
-use crate::engine::shipping::departure;
+use crate::engine::shipping::departure::FormerRequests;
 use crate::engine::shipping::error::BackupError;
 use crate::engine::shipping::forks::scheduler::FamilyBackup;
 use crate::engine::shipping::origin::{Origin, ShipperOrder};
 use crate::engine::shipping::{BackupResult, restore_test, wall_seconds};
-use crate::engine::slot::side::backup_files;
 use crate::engine::snapshots::unshipped::next_range;
 use crate::engine::writer::monitor::commit_mode::LineagePlan;
 use crate::error::RemoteError;
@@ -85,6 +85,8 @@ pub struct Shipper<'a> {
     /// Whether the backup's owner, which this volume is to replace, has shown no sign of life.
     is_owner_silent: bool,
     home: Home,
+    /// Tells the buckets in `note.untold`.
+    former_requests: Option<FormerRequests>,
     /// Whether a failure to write the backup note has already been reported.
     has_reported_note_error: bool,
     /// When the shipper last tried to free space in the bucket and found nothing to delete.
@@ -108,7 +110,7 @@ impl<'a> Shipper<'a> {
             calls: Calls(backup.bucket.clone()),
             family,
             forks: Default::default(),
-            note: BackupNote { token: home.token, ..note },
+            note: BackupNote { token: home.token, untold: if is_fork { Vec::new() } else { note.untold }, ..note },
             stage: ShipperStage::Detached,
             pace: UploadPace::new(now, wall_now()),
             maintenance: Default::default(),
@@ -123,6 +125,7 @@ impl<'a> Shipper<'a> {
             // The root volume has decided for its forks.
             is_owner_silent: is_fork && backup.adopt,
             home,
+            former_requests: None,
             has_reported_note_error: false,
             space_sought: None,
             plan: LineagePlan::default(),
@@ -177,6 +180,7 @@ impl<'a> Shipper<'a> {
             None => self.attach()?,
         };
         self.follow_plan()?;
+        self.hear_former_buckets(order == ShipperOrder::Finish)?;
         let end = self.stage.position().unwrap_or(attached).end;
         // If a caller is waiting for the shipper to end, let `finish` collect the results of deletions and restore
         // tests, so that the caller gets their errors.
@@ -499,20 +503,6 @@ impl<'a> Shipper<'a> {
             self.origin.report(Event::BackupFailed);
         }
         self.note.wants_checkpoint = false;
-    }
-
-    /// If a run to another bucket has taken the backup note meanwhile, that bucket now falls behind, and this one goes on.
-    /// No such run is possible with synchronous commit.
-    fn leave_other_bucket(&self) {
-        let (geometry, azs) = (self.origin.reader().geometry(), self.origin.azs());
-        if !self.was_attached || geometry.is_fork || self.lease().is_some() || azs.present() == [None; 3] {
-            return;
-        }
-        if let Some(other) = backup_files::read_note(&azs.paths).filter(|other| other.bucket != self.note.bucket) {
-            departure::announce(&other.bucket, self.calls.name(), geometry.volume, self.home.clone());
-            // The report of this site clears the mark too, so a failure only delays that.
-            drop(departure::come_back(&self.calls.0));
-        }
     }
 
     /// Records an error. Returns `Ok` if the shipper should retry, and otherwise the error.

@@ -349,11 +349,12 @@ impl Standby {
         let decided = Promotion { end, watched, claim_wait: backup.promotion_wait(options.stall_max), vacancy };
         let options = options.backup(backup.clone());
         Volume::check_backup(&options, !is_plain)?;
-        match vacancy.is_none().then(|| Sites::list(&calls)) {
-            Some(Ok(sites)) => sites.check_primary_stays()?,
-            Some(Err(e)) if !e.is_damage() => return Err(e.into()),
-            _ => (),
-        }
+        let check_primary_stays = || match vacancy.is_none().then(|| Sites::list(&calls)) {
+            Some(Ok(sites)) => sites.check_primary_stays(),
+            Some(Err(e)) if !e.is_damage() => Err(e.into()),
+            _ => Ok(()),
+        };
+        check_primary_stays()?;
         let root = VolumeDirs::root(&following.mirror.azs);
         let check = if vacancy.is_some() { LogCheck::Newest } else { LogCheck::Whole };
         let skipped = claim_family(&mut following, decided, |own| {
@@ -365,7 +366,9 @@ impl Standby {
                     fetched => fetched?,
                 }
             }
-            Ok(promotion::check_drops_nothing(&root, &options, check, fetched)?)
+            promotion::check_drops_nothing(&root, &options, check, fetched)?;
+            // The primary may have left during these checks, which can take long.
+            check_primary_stays()
         })?;
         // Keep `owned`, the ownership of the bucket, until the new writer renews the lease itself. Until then `owned`
         // renews the lease, so that no other standby takes over.

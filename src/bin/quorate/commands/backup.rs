@@ -68,7 +68,7 @@ pub enum BackupCommand {
     Run(ShipArguments),
     #[command(flatten)]
     Archive(archive::ArchiveCommand),
-    /// Stop backing up a volume, leaving the bucket unchanged
+    /// Stop backing up a volume; the bucket keeps the backup
     ///
     /// The volume no longer retains log for the backup.
     #[command(after_help = examples(&["quorate backup stop db"]))]
@@ -134,7 +134,7 @@ pub fn run(ctx: &Context, command: BucketCommand) -> Result<(), CliError> {
         BucketCommand::Backup { what: BackupCommand::Archive(command) } => archive::run(ctx, &command),
         BucketCommand::Backup { what: BackupCommand::Stop { volume } } => {
             // A volume that is not there gets the usual error.
-            let health = ctx.open_reader(&volume)?.own_health();
+            ctx.open_reader(&volume)?;
             // Without --destroy the protection has refused settings that cannot be read. `serve` does not start with them.
             if settings::read(ctx, &volume).is_ok_and(|settings| settings.get(Setting::Backup).is_some()) {
                 let name = volume.to_argument();
@@ -145,7 +145,6 @@ pub fn run(ctx: &Context, command: BucketCommand) -> Result<(), CliError> {
                 )));
             }
             let had = backup::stop(volume.0, &ctx.options)?;
-            sites::leave(&health, None);
             ctx.print(json!({ "stopped": had }), if had { "stopped the backup" } else { "the volume has no backup" })
         }
         BucketCommand::Backup { what: BackupCommand::Serve { url } } => {
@@ -246,8 +245,7 @@ pub fn warn_before_shipping(ctx: &Context, volume: &VolumePath, bucket: &Bucket)
     }
     if let Some(other) = health.backup.filter(|_| is_new) {
         warn(format!(
-            "the volume retains log for only one bucket, so the backup in {} may develop a gap, and its \
-             standbys can no longer fence this volume",
+            "the volume retains log for only one bucket, so the backup in {} may develop a gap",
             other.bucket
         ));
     }

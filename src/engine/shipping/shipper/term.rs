@@ -64,14 +64,13 @@ impl Shipper<'_> {
             return Err(RemoteError::Plain { bucket: self.calls.name() }.into());
         }
         let (geometry, files) = (self.origin.reader().geometry(), &self.origin.azs().backup);
-        let former = files.note.as_deref();
-        let is_new_here =
-            !self.was_attached && !geometry.is_fork && former.is_none_or(|it| it.bucket != self.note.bucket);
-        if let Some(former) = former.filter(|_| is_new_here && files.fence.is_none())
-            && departure::was_replaced(former, geometry.volume, self.home.clone())
-        {
-            self.note = former.clone();
-            return Err(RemoteError::Fenced { bucket: former.bucket.clone(), shipped: former.shipped }.into());
+        let is_first = !self.was_attached && !geometry.is_fork;
+        let is_new_here = is_first && files.note.as_ref().is_none_or(|it| it.bucket != self.note.bucket);
+        if is_new_here && files.fence.is_none() {
+            files.ended.iter().for_each(|ended| self.note.replace(ended));
+            if let Some(former) = self.departure().replaced_in(&self.note.untold) {
+                return Err(self.replaced_in(former));
+            }
         }
         let (log, last) = self.resume_point_after_asking()?;
         if log.as_ref().is_some_and(|log| log.head.is_some()) && last.is_none() {
@@ -146,8 +145,9 @@ impl Shipper<'_> {
         }
         self.send_note();
         self.was_attached = true;
-        if let Some(former) = former.filter(|_| is_new_here) {
-            departure::announce(&former.bucket, self.calls.name(), geometry.volume, self.home.clone());
+        if is_first {
+            self.announce_departure();
+            self.hear_former_buckets(is_new_here)?;
         }
         self.origin.expect_verdict(None);
         Ok(self.stage.position().unwrap_or(position))

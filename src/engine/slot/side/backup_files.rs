@@ -2,7 +2,7 @@
 //! yet. The second is the *fence*, which prevents opening the volume for writing once a standby has taken its role.
 //!
 //! A backup that is stopped while an AZ is away leaves a *final note* without a bucket, which outranks the note in the
-//! returning AZ. The final note is the file `backup-ended`.
+//! returning AZ. So does one whose standbys could not be told. The final note is the file `backup-ended`.
 
 use super::dir::{DiskDir, SideAccess, SideDir, SideWriteMode};
 use super::dirs::SideDirs;
@@ -99,6 +99,9 @@ impl SideFile for NoteFile {
 pub(crate) struct BackupFiles {
     pub note: Option<Arc<BackupNote>>,
     pub fence: Option<Arc<BackupNote>>,
+    /// The final note, if the backup was stopped and has left one.
+    #[cfg_attr(not(feature = "backup"), expect(dead_code, reason = "only the next backup reads it"))]
+    pub ended: Option<Arc<BackupNote>>,
     /// True if an AZ has answered but lacks the backup's current note. For a stopped backup, that is its final note.
     lacks_note: bool,
 }
@@ -118,7 +121,8 @@ impl BackupFiles {
         let [note, fence] = NoteFile::both(0);
         let chosen = note.choose(&notes);
         let lacks_note = chosen.as_ref().is_some_and(|chosen| notes.iter().any(|copy| note.is_lacking(copy, chosen)));
-        BackupFiles { note: chosen.filter(|note| !is_end(note)), fence: fence.choose(&fences), lacks_note }
+        let ended = chosen.clone().filter(|note| is_end(note));
+        BackupFiles { note: chosen.filter(|note| !is_end(note)), ended, fence: fence.choose(&fences), lacks_note }
     }
 }
 
@@ -160,18 +164,22 @@ pub(crate) fn renew(
     Ok(())
 }
 
+/// Ends the backup. The next one inherits the `untold` buckets.
 #[cfg(feature = "backup")]
-pub(crate) fn remove_note(azs: &Azs) -> Result<(), OpenError> {
+pub(crate) fn remove_note(
+    azs: &Azs,
+    untold: Vec<crate::engine::format::backup_note::FormerBucket>,
+) -> Result<(), OpenError> {
     let file = NoteFile { is_fence: false, mode: azs.file_mode };
     let dirs = azs.side_dirs();
     let last = with_short_timeout(|| file.read(&dirs));
     // Remove the backup note first. On full disks that frees the space for the final note, which records that the
     // backup was stopped.
-    if dirs.change(|dir| dir.remove_with_staged(NOTE))?.iter().all(Option::is_some) {
+    if dirs.change(|dir| dir.remove_with_staged(NOTE))?.iter().all(Option::is_some) && untold.is_empty() {
         dirs.change(|dir| dir.remove(NOTE_ENDED))?;
     } else if let Some(last) = last.filter(|last| !is_end(last)) {
         let written_us = last.written_us.max(micros_of(wall_now()));
-        file.write(&dirs, Arc::new(BackupNote { term: u64::MAX, written_us, ..BackupNote::default() }))?;
+        file.write(&dirs, Arc::new(BackupNote { term: u64::MAX, written_us, untold, ..BackupNote::default() }))?;
     }
     Ok(())
 }
