@@ -276,6 +276,26 @@ fn an_untagged_enum_that_no_made_up_value_reaches_is_found_in_the_written_ones()
 }
 
 #[test]
+fn a_variant_may_widen_unless_it_would_take_the_values_of_a_later_one() {
+    types! {
+        #[serde(untagged)] enum Three<A, B, C> { A(A), B(B), C(C) }
+        #[serde(tag = "t")] enum Tagged<T> { Only { id: T } }
+    }
+    for (refused, sample) in [
+        (reread::<Three<f64, (), String>, Three<Option<f64>, (), String>>("null"), "such as null"),
+        (reread::<Three<u8, u64, String>, Three<u32, u64, String>>("300"), "such as 256"),
+        (reread::<Three<u32, i64, String>, Three<i32, i64, String>>("-1"), "such as"),
+        (
+            reread::<Tagged<Three<u8, bool, ()>>, Tagged<Three<u8, Option<bool>, ()>>>(r#"{"t":"Only","id":null}"#),
+            "`value.id::unit`",
+        ),
+    ] {
+        assert!(refused.as_ref().is_err_and(|e| e.contains(sample)), "{sample}: {refused:?}");
+    }
+    assert_eq!(reread::<Three<u32, f64, String>, Three<u64, f64, Option<String>>>("7").as_deref(), Ok("7"));
+}
+
+#[test]
 fn a_flattened_untagged_enum_may_only_grow_at_its_end() {
     types! {
         #[serde(untagged)] enum Outcome { Done { result: u8 }, Failed { error: String }, Empty {} }
@@ -345,7 +365,11 @@ fn a_value_is_refused_if_only_its_own_data_lead_to_an_untagged_enum() {
         type Error = &'static str;
 
         fn try_from(text: String) -> Result<Known, &'static str> {
-            if ["2.0", "a public key"].contains(&&*text) { Ok(Known(text)) } else { Err("it is unknown") }
+            if ["2.0", "a public key"].contains(&&*text) || text.starts_with("cus_") {
+                Ok(Known(text))
+            } else {
+                Err("it is unknown")
+            }
         }
     }
     types! {
@@ -366,6 +390,8 @@ fn a_value_is_refused_if_only_its_own_data_lead_to_an_untagged_enum() {
         .wait()
         .unwrap();
     store.insert(Table::<u8, Json<(Known, u8)>>::new("plain"), 1, (key(), 7)).unwrap().wait().unwrap();
+    let customer = vec![(Known("cus_Lovelace1815".into()), Id::Number(7))];
+    store.insert(Table::<u8, Json<Vec<(Known, Id)>>>::new("prefixed"), 1, customer).unwrap().wait().unwrap();
     store.insert(table::<Json<(Known, Id)>>(), 1, (Known("2.0".into()), Id::Number(7))).unwrap().wait().unwrap();
 }
 

@@ -63,6 +63,8 @@ pub(crate) struct UntaggedEnum {
     pub marks: Option<[u64; 2]>,
     /// The expectation of each variant that tries that place.
     pub variants: Vec<String>,
+    /// For each of some sample values, the position of the variant that reads it.
+    pub takers: Vec<Option<usize>>,
     /// The tagged variants that are tried there too, each after the name of its tag.
     pub tags: Vec<(String, String)>,
 }
@@ -75,7 +77,10 @@ impl UntaggedEnum {
         let mark = |of: &UntaggedEnum| of.marks.map(|marks| marks[usize::from(known.len() < 256)]);
         let is_same_place =
             |other: &UntaggedEnum| self.json == other.json || mark(self).is_some() && mark(self) == mark(other);
-        known.iter().any(|other| (&self.variants, &self.tags) == (&other.variants, &other.tags) && is_same_place(other))
+        known.iter().any(|other| {
+            (&self.variants, &self.takers, &self.tags) == (&other.variants, &other.takers, &other.tags)
+                && is_same_place(other)
+        })
     }
 }
 
@@ -101,11 +106,8 @@ impl ShapeChange {
 pub(crate) struct ShapeVersions(pub Vec<Vec<Shape>>);
 
 type Texts = Vec<String>;
-type ShapeFields = (
-    Vec<(String, Vec<(Texts, usize)>)>,
-    Vec<(Json, Texts)>,
-    Vec<(Json, String, Option<[u64; 2]>, Texts, Vec<(String, String)>)>,
-);
+type EnumFields = (Json, String, Option<[u64; 2]>, Texts, Vec<Option<usize>>, Vec<(String, String)>);
+type ShapeFields = (Vec<(String, Vec<(Texts, usize)>)>, Vec<(Json, Texts)>, Vec<EnumFields>);
 
 impl ShapeVersions {
     /// Parses the result of [`text`](Self::text).
@@ -115,7 +117,8 @@ impl ShapeVersions {
             let node = |(kind, parts): (_, Vec<_>)| ShapeNode { kind, parts: parts.into_iter().map(part).collect() };
             let nodes: Vec<_> = nodes.into_iter().map(node).collect();
             let examples = examples.into_iter().map(|(json, fields)| ShapeExample { json, fields }).collect();
-            let to_enum = |(json, at, marks, variants, tags)| UntaggedEnum { json, at, marks, variants, tags };
+            let to_enum =
+                |(json, at, marks, variants, takers, tags)| UntaggedEnum { json, at, marks, variants, takers, tags };
             let untagged = untagged.into_iter().map(to_enum).collect();
             let is_closed = nodes.iter().flat_map(|node| &node.parts).all(|part| part.node < nodes.len());
             (is_closed && !nodes.is_empty()).then_some(Shape { nodes, examples, untagged, opaque: HashSet::new() })
@@ -131,7 +134,7 @@ impl ShapeVersions {
                 |node: &ShapeNode| Vec::from_iter(node.parts.iter().map(|part| (part.names.clone(), part.node)));
             let nodes = Vec::from_iter(shape.nodes.iter().map(|node| (&node.kind, parts(node))));
             let examples = Vec::from_iter(shape.examples.iter().map(|example| (&example.json, &example.fields)));
-            let untagged = shape.untagged.iter().map(|e| (&e.json, &e.at, &e.marks, &e.variants, &e.tags));
+            let untagged = shape.untagged.iter().map(|e| (&e.json, &e.at, &e.marks, &e.variants, &e.takers, &e.tags));
             serde_json::json!([nodes, examples, Vec::from_iter(untagged)])
         };
         let mut text = String::new();

@@ -219,7 +219,7 @@ impl HashedParts<'_, '_> {
         }
         trail.path.extend(self.variant.map(|variant| PartStep::Name(variant.into())));
         trail.path.push(step);
-        trail.pass([typed, field, way]);
+        trail.pass(typed, field, way);
         way
     }
 }

@@ -29,6 +29,17 @@ pub(super) fn example<T: DeserializeOwned>(example: Json, names: HashSet<String>
     Ok(untagged::describe::<T>(redaction.json, at.ok_or(example)?))
 }
 
+/// The text with the same letter for all letters and the same digit for all digits, after its first `kept` bytes.
+fn masked(text: &str, kept: usize) -> String {
+    let mask = |c: char| match c {
+        _ if c.is_numeric() => '1',
+        _ if c.is_uppercase() => 'A',
+        _ if c.is_ascii() && !c.is_alphabetic() => c,
+        _ => 'a',
+    };
+    text[..kept].chars().chain(text[kept..].chars().map(mask)).collect()
+}
+
 struct Redaction {
     /// The errors for the whole example.
     wanted: SeenErrors,
@@ -68,12 +79,15 @@ impl Redaction {
     fn part(&mut self, at: &str) {
         self.remove(at, 0..self.len(at));
         match self.json.pointer(at).cloned().unwrap_or_default() {
-            Json::Null | Json::Bool(_) => (),
+            Json::Null => (),
+            Json::Bool(_) => self.bytes_kept += usize::from(!self.try_change(at, |part| *part = json!(true))),
             Json::String(text) if text == REJECTED => self.at = Some(at.into()),
             Json::String(text) => drop(self.replace(at, text, |part, _, new| *part = new.into())),
             Json::Number(number) => {
-                let is_replaced = self.try_change(at, |part| *part = json!(1));
-                self.bytes_kept += if is_replaced { 0 } else { number.to_string().len() };
+                let text = number.to_string();
+                let made_up = ["1".into(), masked(&text, 0)].map(|text| text.parse().unwrap_or_default());
+                let is_replaced = made_up.into_iter().any(|new| self.try_change(at, |part| *part = new));
+                self.bytes_kept += if is_replaced { 0 } else { text.len() };
             }
             Json::Array(elements) => (0..elements.len()).for_each(|n| self.part(&format!("{at}/{n}"))),
             Json::Object(fields) => {
@@ -104,16 +118,14 @@ impl Redaction {
 
     /// Replaces a string or key by `put`, and returns the text that is there now.
     fn replace(&mut self, at: &str, text: String, put: fn(&mut Json, &str, &str)) -> String {
-        let mask = |c: char| match c {
-            _ if c.is_numeric() => '1',
-            _ if c.is_uppercase() => 'A',
-            _ if c.is_ascii() && !c.is_alphabetic() => c,
-            _ => 'a',
-        };
-        let masked = (text.len() <= MASK_BYTES_MAX).then(|| text.chars().map(mask).collect());
-        for new in TEXTS.into_iter().map(String::from).chain(masked) {
+        let made_up = TEXTS.into_iter().chain(["https://example.com/"]).map(|new| (new.to_string(), 0));
+        // A type may insist on a prefix.
+        let prefixes =
+            (0..=CONSTANT_BYTES_MAX).filter(|len| text.is_char_boundary(*len) && text.len() <= MASK_BYTES_MAX);
+        for (new, kept) in made_up.chain(prefixes.map(|len| (masked(&text, len), len))) {
             // A failed try may show that the text is a name.
             if !self.names.contains(&text) && self.try_change(at, |part| put(part, &text, &new)) {
+                self.bytes_kept += kept;
                 return new;
             }
         }

@@ -64,7 +64,23 @@ pub(super) fn examine<T: DeserializeOwned>(json: &Json, at: &str) -> Option<Json
 
 /// The enum at `at` in an example.
 pub(super) fn describe<T: DeserializeOwned>(json: Json, at: String) -> UntaggedEnum {
-    UntaggedEnum { variants: variants::<T>(&json, &at), tags: tags::<T>(&json, &at), json, at, marks: None }
+    let variants = variants::<T>(&json, &at);
+    let takers = samples().map(|sample| taker::<T>(&json, &at, &variants, sample)).collect();
+    UntaggedEnum { tags: tags::<T>(&json, &at), json, at, marks: None, variants, takers }
+}
+
+/// Values that pass to an earlier variant if that becomes an `Option`, or a wider number.
+fn samples() -> impl Iterator<Item = Json> {
+    let integers = [1_i64 << 7, 1 << 8, 1 << 15, 1 << 16, 1 << 31, 1 << 32, -1, -1 << 8, -1 << 16, -1 << 32];
+    [Json::Null, json!(0.5)].into_iter().chain(integers.map(Json::from))
+}
+
+/// The first of the `variants` that accepts `sample`, if it could have written that.
+fn taker<T: DeserializeOwned>(json: &Json, at: &str, variants: &[String], sample: Json) -> Option<usize> {
+    let is_integer = sample.is_i64();
+    let mut failed = errors::<T>(json, at, sample).of_others.into_iter();
+    let taker = variants.iter().position(|expected| !failed.any(|other| other == *expected))?;
+    (!is_integer || !["f32", "f64"].contains(&&*variants[taker])).then_some(taker)
 }
 
 /// The message of the last enum that has failed at `at` itself, and not around it.
@@ -115,10 +131,25 @@ pub(super) fn check<T: DeserializeOwned>(old: &UntaggedEnum) -> Result<bool, Sha
             return Err(ShapeChange { field: format!("{field}::{lacked}"), change: LACKED.into() });
         }
     }
-    check_untagged(&old.variants, &variants, &field).map(|()| true)
+    check_untagged(&old.variants, &variants, &field)?;
+    for (sample, &was) in samples().zip(&old.takers) {
+        if let Some((was, now)) =
+            was.zip(taker::<T>(&old.json, &old.at, &variants, sample.clone())).filter(|(was, now)| was != now)
+        {
+            let change = format!(
+                "would lose values such as {sample} to the variant that expects {}: use that variant's former type",
+                variants[now]
+            );
+            return Err(ShapeChange {
+                field: format!("{field}::{}", old.variants.get(was).map_or("", String::as_str)),
+                change,
+            });
+        }
+    }
+    Ok(true)
 }
 
-fn errors<T: DeserializeOwned>(json: &Json, at: &str, other: Json) -> SeenErrors {
+pub(super) fn errors<T: DeserializeOwned>(json: &Json, at: &str, other: Json) -> SeenErrors {
     with(json, at, other).map(read_errors::<T>).unwrap_or_default()
 }
 
@@ -178,7 +209,13 @@ impl<'de> Deserializer<'de> for Example {
             Json::String(text) => visitor.visit_string(text),
             Json::Array(elements) => visitor.visit_seq(SeqDeserializer::new(elements.into_iter().map(Example))),
             Json::Object(fields) => visitor.visit_map(ExampleFields(fields.into_iter(), Json::Null)),
-            scalar => scalar.deserialize_any(visitor).map_err(|_| WalkEnd::Other),
+            Json::Null => visitor.visit_unit(),
+            Json::Bool(value) => visitor.visit_bool(value),
+            Json::Number(number) => match (number.as_u64(), number.as_i64()) {
+                (Some(number), _) => visitor.visit_u64(number),
+                (_, Some(number)) => visitor.visit_i64(number),
+                _ => visitor.visit_f64(number.as_f64().ok_or(WalkEnd::Other)?),
+            },
         }
     }
 

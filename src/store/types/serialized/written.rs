@@ -20,9 +20,10 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A part has three marks, which tell it from others ever more finely: its type, also its field, and also the way to it.
-/// Each makes it new only while its type has fewer marks than this, because a recursive type has no end of paths.
-const MARKS_MAX: [usize; 3] = [usize::MAX, 1 << 14, 512];
+/// The most marks up to which each new field is examined, and not only each new type. A map may pass for a struct.
+const MARKS_MAX: usize = 1 << 16;
+/// The most ways to one field that are examined, because a recursive type has no end of them.
+const WAYS_MAX: u64 = 3;
 /// A longer array or object is taken for a list or map, whose elements the type can do without.
 const FIXED_LEN_MAX: usize = 64;
 
@@ -65,39 +66,28 @@ pub(super) fn fingerprint<T: Serialize + DeserializeOwned + 'static>(value: &T) 
     if let Cow::Owned(examined) = examined
         && let Ok(Ok(json)) = serde_json::to_vec(value).map(|bytes| serde_json::from_slice::<Json>(&bytes))
     {
-        // Each new part takes a read of the whole value.
-        let short = shortened(&json, &Vec::from_iter(new.iter().map(|part| &part.path[..])));
-        let json = if untagged::read_errors::<T>(short.clone()).is_accepted { short } else { json };
         let found = new.iter().filter_map(|part| examine::<T>(&json, part).transpose());
         publish(id, &examined, &found.collect::<Result<Vec<_>, _>>()?);
     }
     Ok(hash)
 }
 
-/// `json` without most of the elements of lists and maps that lie on none of the `paths`.
-fn shortened(json: &Json, paths: &[&[PartStep]]) -> Json {
-    let below = |name: &str| {
-        Vec::from_iter(
-            paths
-                .iter()
-                .filter_map(|path| path.split_first())
-                .filter(|(step, _)| step.text() == name)
-                .map(|(_, rest)| rest),
-        )
-    };
+/// `json` without the elements of lists and maps that `path` does not need. Up to `fixed_len` elements or fields may be
+/// those of a tuple or struct, and stay.
+fn shortened(json: &Json, path: &[PartStep], fixed_len: usize) -> Json {
+    let step = path.first().map(PartStep::text);
+    let part =
+        |name: &str, json| shortened(json, if step.as_deref() == Some(name) { &path[1..] } else { &[] }, fixed_len);
     match json {
         Json::Array(elements) => {
-            let is_list = elements.len() > FIXED_LEN_MAX || elements.iter().all(Json::is_object);
-            let needed =
-                paths.iter().filter_map(|path| path.first()?.text().parse::<usize>().ok()).max().map_or(0, |n| n + 1);
-            let kept = elements.iter().take(if is_list { needed } else { FIXED_LEN_MAX }).enumerate();
-            kept.map(|(n, element)| shortened(element, &below(&n.to_string()))).collect()
+            let is_list = elements.len() > fixed_len || elements.iter().all(Json::is_object);
+            let needed = if let Some(PartStep::Index(index)) = path.first() { index + 1 } else { 0 };
+            let kept = elements.iter().take(if is_list { needed } else { fixed_len }).enumerate();
+            kept.map(|(n, element)| part(&n.to_string(), element)).collect()
         }
         Json::Object(fields) => {
-            let fields = fields.iter().map(|(name, field)| (name, field, below(name)));
-            let is_map = fields.len() > FIXED_LEN_MAX;
-            let kept = fields.filter(|(.., paths)| !is_map || !paths.is_empty());
-            kept.map(|(name, field, paths)| (name, shortened(field, &paths))).collect()
+            let kept = fields.iter().filter(|(name, _)| fields.len() <= fixed_len || step.as_deref() == Some(name));
+            kept.map(|(name, field)| (name, part(name, field))).collect()
         }
         scalar => scalar.clone(),
     }
@@ -109,7 +99,15 @@ fn examine<T: DeserializeOwned>(
     NewPart { path, marks }: &NewPart,
 ) -> Result<Option<UntaggedEnum>, String> {
     let at = path.iter().fold(String::new(), |at, step| pointer(&at, &step.text()));
-    let Some(example) = untagged::examine::<T>(json, &at) else { return Ok(None) };
+    // Each step reads the whole example. A short one serves if the same variants try the part.
+    let tries = |json: &Json| untagged::errors::<T>(json, &at, untagged::REJECTED.into());
+    let seen = tries(json);
+    if seen.enums.is_empty() && !seen.is_accepted {
+        return Ok(None);
+    }
+    let mut short = [0, FIXED_LEN_MAX].into_iter().map(|fixed_len| shortened(json, path, fixed_len));
+    let short = short.find(|short| tries(short).is_like(&seen));
+    let Some(example) = untagged::examine::<T>(short.as_ref().unwrap_or(json), &at) else { return Ok(None) };
     let names =
         path.iter().filter_map(|step| if let PartStep::Name(name) = step { Some(name.to_string()) } else { None });
     let found = redact::example::<T>(example, names.collect());
@@ -185,11 +183,14 @@ struct NewPart {
 }
 
 impl PartTrail<'_> {
-    /// Notes the part at the end of the path. See [`MARKS_MAX`].
-    pub fn pass(&mut self, marks: [u64; 3]) {
-        if marks.iter().zip(MARKS_MAX).any(|(mark, max)| self.examined.len() < max && !self.examined.contains(mark)) {
-            self.examined.to_mut().extend(marks);
-            self.new.push(NewPart { path: self.path.clone(), marks: [marks[1], marks[2]] });
+    /// Notes the part at the end of the path. Its marks tell it from others by its type, its field, and the way to that.
+    pub fn pass(&mut self, typed: u64, field: u64, way: u64) {
+        let is_new = |mark: &u64| !self.examined.contains(mark);
+        // Each way that is examined takes one of these marks.
+        let turn = (0..WAYS_MAX).rev().map(|n| field ^ n).take_while(is_new).last();
+        if is_new(&typed) || turn.is_some() && is_new(&way) && self.examined.len() < MARKS_MAX {
+            self.examined.to_mut().extend([typed, way].into_iter().chain(turn));
+            self.new.push(NewPart { path: self.path.clone(), marks: [field, way] });
         }
     }
 }
