@@ -2,6 +2,7 @@
 
 use crate::base::clock;
 use crate::base::lsn::Lsn;
+use crate::base::time::{micros_of, wall_now};
 use crate::bucket::Bucket;
 use crate::config::backup::Backup;
 use crate::config::options::Options;
@@ -10,13 +11,15 @@ use crate::engine::format::backup_note::{BackupNote, FormerBucket};
 use crate::engine::member::{Membership, PromotionSteps};
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::home::Home;
+use crate::engine::shipping::BackupResult;
+use crate::engine::shipping::departure::{self, Departure, FormerState};
 use crate::engine::shipping::error::BackupError;
+use crate::engine::shipping::forks::former_writer;
 use crate::engine::shipping::forks::place::VolumeDirs;
 use crate::engine::shipping::forks::scheduler::ship_family;
 use crate::engine::shipping::origin::ReportedVolume;
 use crate::engine::shipping::origin::{JoinedOrigin, MEMBER_CACHE, Origin, ShipperOrder, tell_writer};
 use crate::engine::shipping::site_reporter::{FindingsFile, SiteReporter};
-use crate::engine::shipping::{BackupResult, departure};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files::Armed;
 use crate::engine::slot::side::{backup_files, condition_files, inventory_file};
@@ -202,22 +205,34 @@ pub(super) fn ship_up_to(
     shipped
 }
 
-/// Tells the standbys that the backup has ended. Returns the buckets that have not answered.
-fn tell_standbys(azs: &Azs) -> Vec<FormerBucket> {
+/// Tells the standbys that the backup has ended, and returns the buckets that have not answered. If a standby has replaced
+/// the volume, fences it instead.
+fn tell_standbys(azs: &Azs, options: &Options) -> BackupResult<Vec<FormerBucket>> {
     let mut end = BackupNote::default();
     azs.backup.note.iter().chain(&azs.backup.ended).for_each(|last| end.replace(last));
-    let Some(own) = VolumeDirs::root(azs).superblock().filter(|own| !own.is_standby()) else { return Vec::new() };
-    let departure = departure::Departure { volume: own.geometry.volume, home: Home::of(&azs.paths), next: None };
-    let answers = departure.announce(&end.untold).answers(true);
-    end.untold.retain(|former| answers.iter().all(|(told, _)| told != former));
-    end.untold
+    let root = VolumeDirs::root(azs);
+    let Some(own) = root.superblock().filter(|own| !own.is_standby()) else { return Ok(Vec::new()) };
+    let departure = Departure { geometry: own.geometry, home: Home::of(&azs.paths), next: None };
+    for (former, state) in departure.announce(&end.untold).answers(true) {
+        end.untold.retain(|other| *other != former);
+        if state == FormerState::Replaced && azs.backup.fence.is_none() {
+            let bucket = Bucket::url(&former.bucket)?;
+            let fence = BackupNote { is_fenced: true, written_us: micros_of(wall_now()), ..former.note() };
+            former_writer::fence_all(&root, &bucket, options)?;
+            backup_files::write(azs, &fence)?;
+            tell_writer(azs, Some(&fence))?;
+            return Err(fence.fenced().into());
+        }
+    }
+    Ok(end.untold)
 }
 
 /// Permanently disables the backup of a volume and its forks: their writers no longer keep log for it, or wait for it. The
 /// bucket keeps the backup, and its standbys refuse a promotion from now on. Returns false if there was no backup.
 ///
 /// # Errors
-/// The volume's directories cannot be changed, or its running writer refuses because it ships the log itself.
+/// The volume's directories cannot be changed, or its running writer refuses because it ships the log itself. Or a
+/// standby has replaced the volume, which is then fenced.
 pub fn stop(at: impl Into<Placement>, options: &Options) -> Result<bool, BackupError> {
     let at = at.into();
     let azs = azs_of(&at, options)?;
@@ -225,6 +240,7 @@ pub fn stop(at: impl Into<Placement>, options: &Options) -> Result<bool, BackupE
     if azs.backup.note.is_some() {
         tell_writer(&azs, None)?;
     }
+    let untold = tell_standbys(&azs, options)?;
     for (_, fork) in VolumeDirs::root(&azs).forks_in_backup()? {
         fork.named(|| {
             let own = fork.azs(options)?;
@@ -235,7 +251,7 @@ pub fn stop(at: impl Into<Placement>, options: &Options) -> Result<bool, BackupE
             Ok(condition_files::clear(&own)?)
         })?;
     }
-    backup_files::remove_note(&azs, tell_standbys(&azs))?;
+    backup_files::remove_note(&azs, untold)?;
     inventory_file::remove(&azs)?;
     condition_files::clear(&azs)?;
     Ok(azs.backup.note.is_some())

@@ -320,7 +320,11 @@ fn a_bucket_that_was_away_when_the_backup_left_is_told_by_a_later_run() {
         ok(&["put", &db, "t", "k", "later"]);
         if is_promoted_first {
             ok(&["promote", &at("far")]);
-            refuses(&["backup", "run", &db, &third, "--once"], &["demoted", &url]);
+            assert!(has_condition(&db, "volume_fenced"));
+            refuses(
+                &if is_stopped { vec!["backup", "stop", &db] } else { vec!["backup", "run", &db, &third, "--once"] },
+                &["demoted", &url],
+            );
             for fork in [&[][..], &["--fork", "trial"]] {
                 refuses(&[&["put", &db, "t", "k", "lost"], fork].concat(), &["demoted", &url]);
             }
@@ -330,6 +334,58 @@ fn a_bucket_that_was_away_when_the_backup_left_is_told_by_a_later_run() {
         } else {
             ok(&["backup", "run", &db, &third, "--once"]);
             refuses(&["promote", &at("far")], &["has left this bucket"]);
+        }
+    }
+}
+
+fn has_condition(volume: &str, name: &str) -> bool {
+    let health = quorate::Volume::open_read_only(volume, &Default::default()).unwrap().health();
+    health.conditions.iter().any(|condition| condition.name == name)
+}
+
+#[test]
+fn nothing_else_at_its_place_passes_for_a_former_bucket() {
+    let (_dir, url, at) = sites();
+    let (db, second) = (at("db"), format!("file://{}", at("second")));
+    while_away(&at("bucket"), || {
+        std::fs::create_dir(at("bucket")).unwrap();
+        ok(&["backup", "run", &db, &second, "--once"]);
+        refuses(&["backup", "run", &db, &url, "--once"], &["--anew"]);
+        ok(&["create", &at("other")]);
+        ok(&["put", &at("other"), "t", "k", "other"]);
+        ok(&["backup", "run", &at("other"), &url, "--once"]);
+        ok(&["follow", &at("next"), "--from", &url, "--once"]);
+        ok(&["promote", &at("next")]);
+        ok(&["backup", "run", &db, &second, "--once"]);
+        ok(&["put", &db, "t", "k", "later"]);
+        std::fs::remove_dir_all(at("bucket")).unwrap();
+    });
+    ok(&["backup", "run", &db, &second, "--once"]);
+    refuses(&["promote", &at("far")], &["has left this bucket"]);
+}
+
+#[test]
+fn a_successor_tells_the_former_bucket_of_its_predecessor_or_is_fenced_by_it() {
+    for is_promoted_first in [false, true] {
+        let (_dir, url, at) = sites();
+        let (near, second) = (at("near"), format!("file://{}", at("second")));
+        while_away(&at("bucket"), || {
+            ok(&["backup", "run", &at("db"), &second, "--once"]);
+            ok(&["follow", &near, "--from", &second, "--once"]);
+            ok(&["promote", &near]);
+        });
+        let run = ["backup", "run", &near, &second, "--once"];
+        if is_promoted_first {
+            ok(&["promote", &at("far")]);
+            refuses(&run, &["demoted", &url]);
+        } else {
+            ok(&run);
+            refuses(&["promote", &at("far")], &["has left this bucket"]);
+            // A standby that was told, and is promoted all the same, fences nobody.
+            let primary = super::json(&ok(&["info", &at("db"), "--json"]))["volume"].clone();
+            ok(&["forget", &at("far"), "--site", primary.as_str().unwrap()]);
+            ok(&["promote", &at("far")]);
+            ok(&run);
         }
     }
 }

@@ -61,11 +61,19 @@ pub struct FormerBucket {
 }
 
 impl FormerBucket {
-    fn encode(&self) -> String {
+    /// The note of the backup there.
+    #[cfg(feature = "backup")]
+    pub fn note(self) -> BackupNote {
+        let FormerBucket { bucket, term, position, shipped } = self;
+        BackupNote { bucket, term, position, shipped, ..BackupNote::default() }
+    }
+
+    /// A line break and a line.
+    pub fn encode(&self) -> String {
         format!("\n{} {} {} {}", self.term, self.position.0, self.shipped.0, self.bucket)
     }
 
-    fn decode(line: &str) -> Option<FormerBucket> {
+    pub fn decode(line: &str) -> Option<FormerBucket> {
         let [term, position, shipped, bucket] = line.splitn(4, ' ').collect::<Vec<_>>()[..] else { return None };
         let lsn = |word: &str| word.parse().ok().filter(|lsn| *lsn < crate::base::lsn::format::NUMBER_LIMIT).map(Lsn);
         let (term, position, shipped) = (term.parse().ok()?, lsn(position)?, lsn(shipped)?);
@@ -96,10 +104,19 @@ impl BackupNote {
             position,
             shipped,
         });
-        for former in own.into_iter().chain(last.untold.iter().cloned()).chain(std::mem::take(&mut self.untold)) {
-            if former.bucket != self.bucket && self.untold.iter().all(|known| known.bucket != former.bucket) {
-                self.untold.push(former);
+        let older = std::mem::take(&mut self.untold);
+        for former in own.into_iter().chain(last.untold.iter().cloned()).chain(older) {
+            // A volume that returns to a bucket before it has answered must find its backup there.
+            if former.bucket == self.bucket && self.term == 0 {
+                (self.term, self.position, self.shipped) = (former.term, former.position, former.shipped);
             }
+            self.add_untold(former);
+        }
+    }
+
+    pub fn add_untold(&mut self, former: FormerBucket) {
+        if former.bucket != self.bucket && self.untold.iter().all(|known| known.bucket != former.bucket) {
+            self.untold.push(former);
         }
     }
 

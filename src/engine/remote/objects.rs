@@ -6,6 +6,7 @@
 
 use crate::base::lsn::{Lsn, format};
 use crate::config::backup::lease_of;
+use crate::engine::format::backup_note::FormerBucket;
 use crate::engine::format::superblock::{Geometry, is_valid_geometry};
 use crate::engine::remote::fork_list::{self, ListedFork};
 use crate::engine::remote::home::Home;
@@ -258,6 +259,8 @@ pub struct Lineage {
     /// The longest time between two fence checks of any continuous backup that has used the bucket, in whole seconds.
     /// Zero if there were only one-time backups.
     pub check_period: Duration,
+    /// The owner's former buckets whose standbys were not told yet. A successor takes that task over.
+    pub untold: Vec<FormerBucket>,
     /// The format version in which the lineage is stored.
     pub format: u32,
 }
@@ -311,7 +314,9 @@ impl Lineage {
         fork_list::encode(&self.forks, &mut out);
         put_numbers(&mut out, &[self.lease.map_or(0, |lease| lease.as_millis() as u64)]);
         self.home.encode(&mut out);
-        put_numbers(&mut out, &[self.check_period.as_secs()]);
+        let untold: String = self.untold.iter().map(FormerBucket::encode).collect();
+        put_numbers(&mut out, &[self.check_period.as_secs(), untold.len() as u64]);
+        out.extend(untold.bytes());
         put_numbers(&mut out, self.keep.as_slice());
         let bytes = framed_as(format::VERSION, Lineage::MAGIC, &out);
         Undecodable::unless(Lineage::decode(&bytes).is_ok(), "the lineage of a backup")?;
@@ -345,7 +350,9 @@ impl Lineage {
             return None;
         }
         let home = if version >= WITH_HOME { Home::decode(&mut rest)? } else { Home::default() };
-        let [check_period] = if version >= WITH_HOME { take_numbers(&mut rest)? } else { [0] };
+        let [check_period, len] = if version >= WITH_HOME { take_numbers(&mut rest)? } else { [0, 0] };
+        let untold = str::from_utf8(rest.split_off(..usize::try_from(len).ok()?)?).ok()?;
+        let untold = untold.split('\n').skip(1).map(FormerBucket::decode).collect::<Option<_>>()?;
         let keep = if rest.is_empty() { None } else { Some(take_numbers::<1>(&mut rest)?[0]) };
         let is_ordered = spans.is_sorted_by(|a, b| a.term < b.term && a.to <= b.from)
             && spans.iter().all(|span| span.from < span.to && span.term < term);
@@ -363,6 +370,7 @@ impl Lineage {
             lease,
             home,
             check_period: Duration::from_secs(check_period),
+            untold,
             format: version,
         };
         (is_ordered && rest.is_empty() && is_valid_geometry(&geometry)).then_some(lineage)
@@ -390,6 +398,7 @@ mod tests {
                 lease: None,
                 home: Home::default(),
                 check_period: Duration::ZERO,
+                untold: Vec::new(),
                 format: format::VERSION,
                 term: 2,
                 geometry,

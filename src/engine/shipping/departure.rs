@@ -1,7 +1,7 @@
 //! Tells the standbys of a bucket that their primary has left it. Their promotion could no longer fence that primary.
 //!
 //! A volume often changes its bucket because the former one is away, so that does not stop it. The backup note keeps the
-//! former bucket instead, and each shipper tries it until it has answered. If a standby was promoted there meanwhile, the
+//! former bucket instead, and so does the new bucket's lineage, for a successor. Each shipper tries it until it has answered. If a standby was promoted there meanwhile, the
 //! volume is fenced then, as it would be had it stayed with that bucket.
 
 use crate::base::backoff::Backoff;
@@ -9,6 +9,7 @@ use crate::base::clock;
 use crate::bucket::Bucket;
 use crate::engine::disk::limits::start_thread;
 use crate::engine::format::backup_note::FormerBucket;
+use crate::engine::format::superblock::Geometry;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::home::Home;
 use crate::engine::remote::log;
@@ -29,7 +30,7 @@ const RETRIES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_sec
 /// A volume that has left some buckets.
 #[derive(Clone)]
 pub struct Departure {
-    pub volume: Uuid,
+    pub geometry: Geometry,
     pub home: Home,
     /// The bucket to which it ships now, if any.
     pub next: Option<String>,
@@ -107,21 +108,27 @@ impl Departure {
 
     /// The state of a bucket in which the volume has last owned `term`, once it is told, and its newest lineage.
     fn state(&self, calls: &Calls, term: u64) -> BackupResult<(FormerState, Lineage)> {
-        // An empty directory may be the mount point of a disk that is away.
-        let lineage = log::newest_lineage(calls)?.ok_or_else(|| RemoteError::NoBackup { bucket: calls.name() })?;
+        // The directory may be the mount point of a disk that is away. Another backup or an older copy may stand in for it too.
+        let is_own = |lineage: &Lineage| lineage.geometry.log == self.geometry.log && lineage.term >= term;
+        let lineage =
+            log::newest_lineage(calls)?.filter(is_own).ok_or_else(|| RemoteError::NoBackup { bucket: calls.name() })?;
         // A copy of the volume's files was never the primary.
-        let was_copied = |own: Lineage| own.geometry.volume == self.volume && self.home.is_copy_of(&own.home);
-        let is_replaced = gate::is_replaced(&lineage, self.volume, term)
+        let was_copied = |own: Lineage| own.geometry.volume == self.geometry.volume && self.home.is_copy_of(&own.home);
+        let is_replaced = gate::is_replaced(&lineage, self.geometry.volume, term)
             && !log::lineage_with_term(calls, term).is_ok_and(was_copied);
         Ok((if is_replaced { FormerState::Replaced } else { FormerState::Told }, lineage))
     }
 
     fn tell(&self, calls: &Calls, term: u64) -> BackupResult<FormerState> {
         let (state, lineage) = self.state(calls, term)?;
-        if lineage.geometry.volume != self.volume {
-            return Ok(state);
-        }
-        leave(&calls.0, self.volume, &self.home, self.next.as_deref())?;
+        let owner = lineage.geometry.volume;
+        let home = match lineage.term {
+            _ if owner == self.geometry.volume => &self.home,
+            // The owner is the volume's predecessor.
+            newest if newest == term => &lineage.home,
+            _ => return Ok(state),
+        };
+        leave(&calls.0, owner, home, self.next.as_deref())?;
         // A promotion that has missed the mark has claimed a term by now. The next try sees how it has ended.
         match log::is_newest(calls, lineage.term)? {
             true => Ok(FormerState::Told),

@@ -25,7 +25,7 @@ use crate::base::lsn::Lsn;
 use crate::base::time::{NEVER, micros_of, wall_now};
 use crate::config::backup::Backup;
 use crate::engine::checkpoint::freed::bytes_in;
-use crate::engine::format::backup_note::BackupNote;
+use crate::engine::format::backup_note::{BackupNote, FormerBucket};
 use crate::engine::remote::calls::{Calls, jittered};
 use crate::engine::remote::home::Home;
 use crate::engine::remote::log_object::{LOG_MAX, LogObjectHeader, Position};
@@ -87,6 +87,8 @@ pub struct Shipper<'a> {
     home: Home,
     /// Tells the buckets in `note.untold`.
     former_requests: Option<FormerRequests>,
+    /// The same list in the newest lineage, if there is one.
+    listed_untold: Option<Vec<FormerBucket>>,
     /// Whether a failure to write the backup note has already been reported.
     has_reported_note_error: bool,
     /// When the shipper last tried to free space in the bucket and found nothing to delete.
@@ -126,6 +128,7 @@ impl<'a> Shipper<'a> {
             is_owner_silent: is_fork && backup.adopt,
             home,
             former_requests: None,
+            listed_untold: None,
             has_reported_note_error: false,
             space_sought: None,
             plan: LineagePlan::default(),
@@ -181,6 +184,7 @@ impl<'a> Shipper<'a> {
         };
         self.follow_plan()?;
         self.hear_former_buckets(order == ShipperOrder::Finish)?;
+        self.list_former_buckets()?;
         let end = self.stage.position().unwrap_or(attached).end;
         // If a caller is waiting for the shipper to end, let `finish` collect the results of deletions and restore
         // tests, so that the caller gets their errors.

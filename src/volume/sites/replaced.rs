@@ -58,7 +58,10 @@ impl Reader {
         let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
         let Some(azs) = self.inner.azs() else { return Ok(None) };
         let is_closed_primary = health.holder.is_none() && !is_standby && azs.backup.fence.is_none();
-        if health.backup.is_none() || !is_closed_primary || condition_files::is_backup_running(azs) {
+        if health.backup.is_none() && azs.backup.ended.is_none()
+            || !is_closed_primary
+            || condition_files::is_backup_running(azs)
+        {
             return Ok(None);
         }
         if self.is_fork() {
@@ -66,18 +69,26 @@ impl Reader {
             // its parent does.
             return Ok(health_of_parent(azs, uses_network)?.condition(ConditionKind::VolumeFenced).cloned());
         }
-        let Some(note) = azs.backup.note.as_ref().filter(|note| note.term > 0) else { return Ok(None) };
-        let bucket = &note.bucket;
         let own = self.inner.view().reads().pages.reader.geometry();
-        let is_admitted = |lineage: &Lineage| {
-            gate::admit(bucket.clone(), &Applicant::reader(own), Some(&FoundBackup::of(lineage))).is_ok()
+        let check = |bucket: &String, term| {
+            let is_admitted = |lineage: &Lineage| {
+                gate::admit(bucket.clone(), &Applicant::reader(own), Some(&FoundBackup::of(lineage))).is_ok()
+            };
+            let lineage = newest_lineage(bucket, uses_network)?.filter(is_admitted);
+            let lineage = lineage.ok_or_else(|| format!("{bucket} has no backup of this volume"))?;
+            let cause = format!(
+                "a standby of {bucket} was promoted, so any commits that this volume still accepts will be lost"
+            );
+            Ok(gate::is_replaced(&lineage, own.volume, term)
+                .then(|| Condition::new(ConditionKind::VolumeFenced, cause)))
         };
-        let lineage = newest_lineage(bucket, uses_network)?.filter(is_admitted);
-        let lineage = lineage.ok_or_else(|| format!("{bucket} has no backup of this volume"))?;
-        let is_replaced = gate::is_replaced(&lineage, own.volume, note.term);
-        let cause =
-            format!("a standby of {bucket} was promoted, so any commits that this volume still accepts will be lost");
-        Ok(is_replaced.then(|| Condition::new(ConditionKind::VolumeFenced, cause)))
+        let mut untold = azs.backup.note.iter().chain(&azs.backup.ended).flat_map(|note| &note.untold);
+        // A former bucket is often gone for good.
+        let in_former = untold.find_map(|former| check(&former.bucket, former.term).ok().flatten());
+        match azs.backup.note.as_ref().filter(|note| note.term > 0 && in_former.is_none()) {
+            Some(note) => check(&note.bucket, note.term),
+            None => Ok(in_former),
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use crate::engine::slot::side::backup_files;
 
 impl Shipper<'_> {
     pub(super) fn departure(&self) -> Departure {
-        Departure { volume: self.origin.reader().volume(), home: self.home.clone(), next: Some(self.calls.name()) }
+        Departure { geometry: self.origin.reader().geometry(), home: self.home.clone(), next: Some(self.calls.name()) }
     }
 
     pub(super) fn announce_departure(&mut self) {
@@ -27,6 +27,27 @@ impl Shipper<'_> {
             self.send_note();
         }
         Ok(())
+    }
+
+    /// Takes over the former buckets in the lineage, which the volume's predecessor may have left.
+    pub(super) fn inherit_former_buckets(&mut self, listed: &[FormerBucket]) {
+        // The contents of a bucket must not make this machine log in to another one.
+        let ssh_host = |url: &str| Some(url.strip_prefix("ssh://")?.split('/').next()?.to_string());
+        for former in listed.iter().filter(|_| !self.was_attached) {
+            if ssh_host(&former.bucket).is_none_or(|host| Some(host) == ssh_host(&self.note.bucket)) {
+                self.note.add_untold(former.clone());
+            }
+        }
+        self.listed_untold = Some(listed.to_vec());
+    }
+
+    /// Takes a new term if the lineage lists other former buckets than the note.
+    pub(super) fn list_former_buckets(&mut self) -> BackupResult<()> {
+        let untold = &self.note.untold;
+        let is_same =
+            |listed: &Vec<_>| listed.len() == untold.len() && listed.iter().all(|former| untold.contains(former));
+        let is_uploading = self.stage.term().is_some_and(|term| term.pending.is_some() || term.unconfirmed.is_some());
+        if self.listed_untold.as_ref().is_none_or(is_same) || is_uploading { Ok(()) } else { self.take_term() }
     }
 
     /// Returns the error that fences the volume. The fence names the former bucket, where the new primary is.

@@ -45,6 +45,7 @@ pub fn first_lineage(geometry: Geometry, home: Home) -> Lineage {
         lease: None,
         home,
         check_period: Duration::ZERO,
+        untold: Vec::new(),
         format: crate::base::lsn::format::VERSION,
     }
 }
@@ -112,6 +113,7 @@ impl Shipper<'_> {
         };
         let must_take = log.as_ref().is_some_and(|log| !is_own || log.end() != position.end || is_changed(log));
         if let Some(log) = &log {
+            self.inherit_former_buckets(&log.lineage.untold);
             self.forks.listed.clone_from(&log.lineage.forks);
             self.forks.keep = self.retention_secs(&log.lineage);
         }
@@ -266,6 +268,7 @@ impl Shipper<'_> {
         let mut needed = None;
         lineage.lease = self.next_lease(&lineage);
         lineage.check_period = self.next_check_period(&lineage);
+        lineage.untold.clone_from(&self.note.untold);
         let is_due = self.is_time_to_prune(&lineage);
         lineage.keep = self.backup.keep.map(|keep| keep.as_secs()).or(lineage.keep);
         if is_due && let Some(log) = &log {
@@ -292,6 +295,7 @@ impl Shipper<'_> {
             let refusal = term.owner.remove_old_lineages().err();
             self.deleted(refusal);
         }
+        self.listed_untold = Some(lineage.untold.clone());
         self.note.term = lineage.term;
         self.note.is_paused = false;
         self.backup.anew = false;
