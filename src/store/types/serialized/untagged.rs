@@ -78,8 +78,8 @@ fn samples() -> impl Iterator<Item = Json> {
 /// The first of the `variants` that accepts `sample`, if it could have written that.
 fn taker<T: DeserializeOwned>(json: &Json, at: &str, variants: &[String], sample: Json) -> Option<usize> {
     let is_integer = sample.is_i64();
-    let mut failed = errors::<T>(json, at, sample).of_others.into_iter();
-    let taker = variants.iter().position(|expected| !failed.any(|other| other == *expected))?;
+    let mut failed = errors::<T>(json, at, sample.clone()).scalars.into_iter().filter(|(found, _)| *found == sample);
+    let taker = variants.iter().position(|expected| !failed.any(|(_, other)| other == *expected))?;
     (!is_integer || !["f32", "f64"].contains(&&*variants[taker])).then_some(taker)
 }
 
@@ -149,7 +149,7 @@ pub(super) fn check<T: DeserializeOwned>(old: &UntaggedEnum) -> Result<bool, Sha
     Ok(true)
 }
 
-pub(super) fn errors<T: DeserializeOwned>(json: &Json, at: &str, other: Json) -> SeenErrors {
+fn errors<T: DeserializeOwned>(json: &Json, at: &str, other: Json) -> SeenErrors {
     with(json, at, other).map(read_errors::<T>).unwrap_or_default()
 }
 
@@ -183,7 +183,7 @@ fn with(json: &Json, at: &str, other: Json) -> Option<Json> {
     Some(json)
 }
 
-fn read<T: DeserializeOwned>(mut json: Json) -> Result<T, WalkEnd> {
+pub(super) fn read<T: DeserializeOwned>(mut json: Json) -> Result<T, WalkEnd> {
     // The order of fields depends on the features of serde_json, but the errors must not.
     json.sort_all_objects();
     catch_unwind(AssertUnwindSafe(|| T::deserialize(Example(json)))).unwrap_or(Err(WalkEnd::Other))

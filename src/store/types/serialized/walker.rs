@@ -4,6 +4,7 @@
 use crate::store::types::shape::ANY;
 use serde::de::value::{BytesDeserializer, MapDeserializer, SeqDeserializer};
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer, Visitor};
+use serde_json::Value as Json;
 use std::any::type_name;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
@@ -37,21 +38,14 @@ pub(super) type Names = &'static [&'static str];
 pub(super) struct SeenErrors {
     /// The expectation of each type that was offered the value of [`reject`].
     pub expected: Vec<String>,
-    /// The expectation of each type that has rejected any other value.
-    pub of_others: Vec<String>,
+    /// Each null or number that a type has rejected, and the type's expectation.
+    pub scalars: Vec<(Json, String)>,
     /// The message of each `untagged` enum that has then failed, and the number of expectations up to there.
     pub enums: Vec<(String, usize)>,
     pub missing: BTreeSet<&'static str>,
     pub variants: BTreeSet<&'static str>,
     /// Whether the read has succeeded all the same.
     pub is_accepted: bool,
-}
-
-impl SeenErrors {
-    /// Whether the same variants of the same enums have failed.
-    pub fn is_like(&self, other: &SeenErrors) -> bool {
-        (&self.expected, &self.enums, self.is_accepted) == (&other.expected, &other.enums, other.is_accepted)
-    }
 }
 
 thread_local! {
@@ -91,8 +85,17 @@ impl de::Error for WalkEnd {
     }
 
     fn invalid_type(found: de::Unexpected<'_>, expected: &dyn de::Expected) -> WalkEnd {
-        let is_rejected = matches!(found, de::Unexpected::NewtypeStruct | de::Unexpected::Bytes([0xff]));
-        see(|seen| if is_rejected { &mut seen.expected } else { &mut seen.of_others }.push(expected.to_string()));
+        let scalar = |value: Json| see(|seen| seen.scalars.push((value, expected.to_string())));
+        match found {
+            de::Unexpected::NewtypeStruct | de::Unexpected::Bytes([0xff]) => {
+                see(|seen| seen.expected.push(expected.to_string()))
+            }
+            de::Unexpected::Unit => scalar(Json::Null),
+            de::Unexpected::Unsigned(number) => scalar(number.into()),
+            de::Unexpected::Signed(number) => scalar(number.into()),
+            de::Unexpected::Float(number) => scalar(number.into()),
+            _ => (),
+        }
         WalkEnd::Other
     }
 

@@ -59,9 +59,7 @@ pub(super) fn fingerprint<T: Serialize + DeserializeOwned + 'static>(value: &T) 
         return fingerprint(value);
     };
     let Some(examined) = &parts.examined else { return fingerprint::of(value, SerdeFormat::Json, None) };
-    let trail = RefCell::new(PartTrail { examined: Cow::Borrowed(examined), path: Vec::new(), new: Vec::new() });
-    let hash = fingerprint::of(value, SerdeFormat::Json, Some(&trail))?;
-    let PartTrail { examined, new, .. } = trail.into_inner();
+    let (hash, PartTrail { examined, new, .. }) = PartTrail::follow(value, examined)?;
     // The caller refuses a value that JSON cannot hold, and its parts stay new.
     if let Cow::Owned(examined) = examined
         && let Ok(Ok(json)) = serde_json::to_vec(value).map(|bytes| serde_json::from_slice::<Json>(&bytes))
@@ -94,19 +92,18 @@ fn shortened(json: &Json, path: &[PartStep], fixed_len: usize) -> Json {
 }
 
 /// The enum at a part, if there is one, with an example that has none of the value's data.
-fn examine<T: DeserializeOwned>(
+fn examine<T: Serialize + DeserializeOwned>(
     json: &Json,
     NewPart { path, marks }: &NewPart,
 ) -> Result<Option<UntaggedEnum>, String> {
     let at = path.iter().fold(String::new(), |at, step| pointer(&at, &step.text()));
-    // Each step reads the whole example. A short one serves if the same variants try the part.
-    let tries = |json: &Json| untagged::errors::<T>(json, &at, untagged::REJECTED.into());
-    let seen = tries(json);
-    if seen.enums.is_empty() && !seen.is_accepted {
-        return Ok(None);
-    }
-    let mut short = [0, FIXED_LEN_MAX].into_iter().map(|fixed_len| shortened(json, path, fixed_len));
-    let short = short.find(|short| tries(short).is_like(&seen));
+    // Each step reads the whole example. A short one serves, unless it has passed to a variant without this field.
+    let has_field = |short: &Json| {
+        let none = PartMarks::default();
+        let followed = untagged::read::<T>(short.clone()).ok().and_then(|value| PartTrail::follow(&value, &none).ok());
+        followed.is_some_and(|(_, trail)| trail.examined.contains(&marks[0]))
+    };
+    let short = [0, FIXED_LEN_MAX].into_iter().map(|fixed_len| shortened(json, path, fixed_len)).find(has_field);
     let Some(example) = untagged::examine::<T>(short.as_ref().unwrap_or(json), &at) else { return Ok(None) };
     let names =
         path.iter().filter_map(|step| if let PartStep::Name(name) = step { Some(name.to_string()) } else { None });
@@ -182,7 +179,13 @@ struct NewPart {
     marks: [u64; 2],
 }
 
-impl PartTrail<'_> {
+impl<'e> PartTrail<'e> {
+    /// Returns the value's fingerprint too.
+    fn follow<T: Serialize>(value: &T, examined: &'e PartMarks) -> Result<(u64, PartTrail<'e>), String> {
+        let trail = RefCell::new(PartTrail { examined: Cow::Borrowed(examined), path: Vec::new(), new: Vec::new() });
+        Ok((fingerprint::of(value, SerdeFormat::Json, Some(&trail))?, trail.into_inner()))
+    }
+
     /// Notes the part at the end of the path. Its marks tell it from others by its type, its field, and the way to that.
     pub fn pass(&mut self, typed: u64, field: u64, way: u64) {
         let is_new = |mark: &u64| !self.examined.contains(mark);
