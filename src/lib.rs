@@ -126,8 +126,8 @@ pub use crate::{
     health::roles::RoleChange,
     health::verification::{Difference, DifferenceKind, LogKind, LogRecord, Verification},
     health::{
-        Away, AzHealth, BackupHealth, ColdHealth, Debt, FaultCounts, FormSpace, Gap, Health, HistoryHealth, Holder,
-        KeyUse, Limit, RepairHealth, Rescue, Sealing, SlotHealth, Space, SpaceUsage, Upstream,
+        Away, AzHealth, BackupHealth, ColdHealth, Debt, DiskHealth, FaultCounts, FormSpace, Gap, Health, HistoryHealth,
+        Holder, KeyUse, Limit, RepairHealth, Rescue, Sealing, SlotHealth, Space, SpaceUsage, Upstream,
     },
     store::api::counter::Countable,
     store::api::file::{FileInfo, ReadFile},

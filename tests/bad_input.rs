@@ -256,7 +256,7 @@ fn invalid_placements() {
     };
     let twice = |wrong: &dyn Fn(Vec<&PathBuf>)| {
         wrong(none.to_vec());
-        wrong(vec![&a, &b]);
+        wrong(vec![&a, &a]);
         wrong(vec![&a, &b, &c, &d]);
         wrong(vec![&a, &b, &a]);
         let link = dir.path().join("link");

@@ -76,6 +76,7 @@ mod takeover;
 mod tasks;
 mod temporary;
 mod tidy;
+mod two_disks;
 mod unmerged;
 mod views;
 mod volume;

@@ -56,7 +56,7 @@ fn three_directories_that_are_named_wrongly_get_no_new_store() {
         assert!(said(&list).contains("as an array"), "{list:?}");
         assert!(Store::join_or_create(&list, &Options::default()).is_err() && !list.exists());
     }
-    assert!(said(&three[1]).contains("the second of a volume's three directories"));
+    assert!(said(&three[1]).contains("the second of a volume's directories"));
     // Commas in a directory that exists are part of its name.
     fs::create_dir(top.path().join("x,y,z")).unwrap();
     fill(top.path().join("x,y,z/store"), &Options::default());
@@ -106,7 +106,7 @@ fn a_wrong_place_is_refused_and_nothing_is_made() {
     for (at, expected) in table {
         assert_eq!(Volume::open_or_create(at, &options).unwrap_err().to_string(), expected.to_string());
     }
-    for count in [0, 2, 6] {
+    for count in [0, 4, 6] {
         let wrong = Volume::open_or_create(Placement::new((0..count).map(|n| at(&n.to_string()))), &options);
         assert!(matches!(wrong, Err(OpenError::Placement(_))), "{wrong:?}");
     }

@@ -149,7 +149,8 @@ fn an_az_is_wiped_a_segment_cut_and_bytes_flipped_under_load() {
 fn a_disk_in_trouble(kind: &str, mib: u64) {
     let dir = common::dir();
     let disk = Mount::of(dir.path(), "disk", mib, kind);
-    let azs = [dir.path().join("a"), disk.path.join("az"), dir.path().join("c")];
+    let third = Mount::new(dir.path(), "third", 1000);
+    let azs = [dir.path().join("a"), disk.path.join("az"), third.path.join("c")];
     azs.iter().for_each(|az| fs::create_dir(az).unwrap());
     let at = Placement::from(azs);
     let volume = Volume::create(at.clone(), &options().checkpoint_bytes(4 << 20)).unwrap();

@@ -96,6 +96,11 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations: {summary: "A disk keeps failing. quorate info names it. Replace it."}
+      - alert: QuorateLayoutUnsafe
+        expr: quorate_condition{name="layout_unsafe"} == 1
+        for: 0m
+        labels: {severity: warning}
+        annotations: {summary: "One disk holds too many copies to be lost. Give each directory a disk of its own."}
       - alert: QuorateSlotUnavailable
         expr: quorate_condition{name="slot_unavailable"} == 1
         for: 5m

@@ -231,7 +231,7 @@ impl Archive {
             }
             // Remove the directory for forks, which may exist without any fork. If it has other files, the creation
             // fails.
-            for az in &azs.paths {
+            for az in azs.paths.iter() {
                 drop(std::fs::remove_dir(az.join(FORKS)));
             }
         }

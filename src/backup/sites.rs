@@ -131,7 +131,10 @@ impl Sites {
     /// must have ended.
     #[doc(hidden)]
     pub fn leave(bucket: &Bucket, own: &Health, next: Option<&str>) -> Result<(), BackupError> {
-        let home = Home::of(&[0, 1, 2].map(|az| own.azs.get(az).map(|az| az.path.clone()).unwrap_or_default()));
+        let home = match &own.azs[..] {
+            [] => Home::default(),
+            azs => Home::of(&azs.iter().map(|az| az.path.clone()).collect()),
+        };
         departure::leave(bucket, own.volume, &home, next)
     }
 }

@@ -117,9 +117,16 @@ impl Slot {
     /// All six slots, in order.
     pub const ALL: [Slot; SLOTS] = [Slot(0), Slot(1), Slot(2), Slot(3), Slot(4), Slot(5)];
 
-    /// The index of the directory (AZ) that holds the slot, from 0 to 2.
+    /// The index of the directory (AZ) that holds the slot if there are three, from 0 to 2.
     pub fn az(self) -> usize {
         usize::from(self.0 / 2)
+    }
+
+    /// The index of the slot's directory among `count` of them. Without a third directory, the first also holds slot 4,
+    /// and the second slot 5.
+    #[doc(hidden)]
+    pub fn az_among(self, count: usize) -> usize {
+        if count == 2 && self.az() == 2 { self.index() % 2 } else { self.az() }
     }
 
     pub(crate) fn index(self) -> usize {

@@ -467,11 +467,11 @@ impl ReadOnlyVolume {
         let survey = &self.recovered.survey;
         let ReaderSlots::Real { azs, .. } = &self.slots else { return Err(ReplaceError::Simulated) };
         let slot = Slot(u8::try_from(az.saturating_mul(2)).unwrap_or(u8::MAX));
-        if !Slot::ALL.contains(&slot) {
+        if az >= azs.paths.len() {
             return Err(ReplaceError::NoSuchSlot(slot));
         }
         let Some(replacement) = azs.az_replacement(az, directory, survey.geometry.volume)? else { return Ok(None) };
-        let live: SlotSet = survey.ours().iter().filter(|slot| slot.az() != az).collect();
+        let live = survey.ours().minus(azs.paths.slots_in(az));
         if live.len() < WRITE_QUORUM {
             return Err(ReplaceError::TooFew { slot, live: live.iter().collect() });
         }

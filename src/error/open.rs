@@ -39,7 +39,8 @@ pub enum OpenError {
     /// An option is out of its range.
     #[error("{0}")]
     Options(String),
-    /// The placement is neither one directory nor three different ones.
+    /// The placement is not one to three different directories, is not that of this volume, or would put more than three
+    /// copies on one of several disks.
     #[error("{0}")]
     Placement(String),
     /// A directory does not exist.
@@ -72,7 +73,7 @@ pub enum OpenError {
     #[error(
         "the history that would continue may not include the state of these forks: {}; save each with `quorate clone \
          VOLUME TARGET --fork NAME --rescue`, and remove it with `quorate fork VOLUME NAME --remove`; if that cannot \
-         open the volume, delete `forks/NAME` in its three directories",
+         open the volume, delete `forks/NAME` in each of its directories",
         .0.join(", ")
     )]
     ForksAtRisk(Vec<String>),

@@ -76,7 +76,7 @@ pub enum ReplaceError {
         /// The volume's block size.
         block: u32,
     },
-    /// A directory can replace one of the volume's three only if it contains both slots.
+    /// A directory can replace one of the volume's only if it contains all its slots.
     #[error("{path}: does not hold slot {slot} of this volume; move the slot there first", path = path.printable())]
     NotThere {
         /// The slot.

@@ -28,6 +28,10 @@ pub(crate) struct Facts {
     pub has_blank: bool,
     pub full: Vec<Slot>,
     pub faults: [FaultCounts; SLOTS],
+    /// The number of the volume's directories, or 0 if it has none.
+    pub az_count: usize,
+    /// Describes a disk that holds too many slots.
+    pub weak_layout: Option<String>,
     /// A slot that can be used has a gap.
     pub has_gaps: bool,
     pub repair: RepairHealth,
@@ -77,6 +81,7 @@ impl Facts {
             full: health.slots.iter().filter(|slot| slot.full).map(|slot| slot.slot).collect(),
             faults: std::array::from_fn(|slot| health.slots[slot].faults),
             has_gaps: health.slots.iter().any(|slot| slot.fault.is_none() && !slot.gaps.is_empty()),
+            az_count: health.azs.len(),
             repair: health.repair,
             cold: health.cold.clone(),
             is_held: health.holder.is_some(),
@@ -177,12 +182,15 @@ impl Facts {
                 joined(self.full.iter().map(|slot| format!("slot {slot}: no space is left"))),
             );
         }
+        if let Some(cause) = &self.weak_layout {
+            holds(ConditionKind::LayoutUnsafe, cause.clone());
+        }
         // Only a writer keeps and clears the record.
         let has_no_writer = self.is_fenced || self.upstream.as_ref().is_some_and(|upstream| upstream.follows);
         let failing =
             Slot::ALL.into_iter().zip(self.faults).filter(|(_, faults)| faults.is_failing() && !has_no_writer);
         let failing = joined(failing.map(|(slot, faults)| {
-            let directory = ["first", "second", "third"][slot.az()];
+            let directory = ["first", "second", "third"][slot.az_among(self.az_count)];
             format!("slot {slot} in the {directory} directory has failed on {} occasions ({faults})", faults.incidents)
         }));
         if !failing.is_empty() {
@@ -425,6 +433,7 @@ mod tests {
             (|f| f.log_bytes = (86, 100), "log_near_limit"),
             (|f| f.is_cut_short = true, "history_cut_short"),
             (|f| f.faults[2].incidents = 3, "disk_failing"),
+            (|f| f.weak_layout = Some("one disk".into()), "layout_unsafe"),
             (|f| f.limits = vec![Limit::Files], "limit_reached"),
             (|f| (f.backup, f.is_held) = (backup(10, None), true), ""),
             (|f| f.backup = backup(9, None), ""),

@@ -5,6 +5,7 @@ mod cold;
 pub(crate) mod commit_times;
 pub(crate) mod condition;
 pub(crate) mod condition_list;
+pub(crate) mod disks;
 pub(crate) mod event;
 pub(crate) mod facts;
 mod faults;
@@ -20,6 +21,7 @@ pub(crate) mod verification;
 
 pub use backup::{BackupHealth, Upstream};
 pub use cold::{ColdHealth, FormSpace, SpaceUsage};
+pub use disks::DiskHealth;
 pub use faults::FaultCounts;
 pub use keys::{KeyUse, Sealing};
 
@@ -66,12 +68,20 @@ pub struct SlotHealth {
     pub faults: FaultCounts,
 }
 
+impl SlotHealth {
+    pub(crate) fn is_whole(&self) -> bool {
+        self.away.is_none() && self.fault.is_none() && self.gaps.is_empty()
+    }
+}
+
 /// One AZ's directory and its file system.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct AzHealth {
     /// Its directory.
     pub path: PathBuf,
+    /// The slots that belong in it: two, or three if the volume has two directories.
+    pub slots: Vec<Slot>,
     /// The directory exists.
     pub present: bool,
     /// The file system's name.
@@ -183,8 +193,10 @@ pub struct Health {
     pub conditions: Vec<Condition>,
     /// The six slots.
     pub slots: Vec<SlotHealth>,
-    /// The three directories (AZs).
+    /// The two or three directories (AZs).
     pub azs: Vec<AzHealth>,
+    /// The disks on which the slots were last seen, and which of them the volume can lose.
+    pub disks: Vec<DiskHealth>,
     /// Pairs of directories on one device. They fail together, so they are one failure domain.
     pub shared_devices: Vec<(usize, usize)>,
     /// The process that has the volume open for writing, according to the locks in the directories.
@@ -291,6 +303,7 @@ impl Health {
             conditions: vec![Condition::new(ConditionKind::VolumeUnreadable, &why)],
             slots: Slot::ALL.map(slot).to_vec(),
             azs: Vec::new(),
+            disks: Vec::new(),
             shared_devices: Vec::new(),
             holder: None,
             volume,
@@ -345,7 +358,7 @@ impl Health {
 
     /// The number of slots that are available and have no known gap.
     pub fn whole(&self) -> usize {
-        self.slots.iter().filter(|s| s.away.is_none() && s.fault.is_none() && s.gaps.is_empty()).count()
+        self.slots.iter().filter(|slot| slot.is_whole()).count()
     }
 }
 

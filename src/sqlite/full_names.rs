@@ -22,7 +22,7 @@ const MARK: &str = "quorate:";
 /// A forked child goes on with them, so they have no lock.
 static VOLUMES: ArcSwapOption<Vec<Vec<PathBuf>>> = ArcSwapOption::const_empty();
 
-/// The volume of a URI, or else of the environment: one directory, or three with commas between them. With `fork`
+/// The volume of a URI, or else of the environment: one directory, or several with commas between them. With `fork`
 /// they are those of its named fork.
 pub(super) fn directories(volume: Option<&CStr>, fork: Option<&CStr>) -> Result<Vec<PathBuf>, SqliteError> {
     let volume = volume.map(|volume| OsStr::from_bytes(volume.to_bytes()).to_owned());

@@ -109,7 +109,7 @@ impl TurnFiles {
     pub fn open(paths: &[PathBuf]) -> TurnFiles {
         let az = |i: usize| match paths {
             [one] => Some(one.join(format!("az-{i}"))),
-            three => three.get(i).cloned(),
+            several => several.get(i).cloned(),
         };
         let held =
             HeldTurnFiles { files: Default::default(), renewed: clock::now(), were_displaced: false, is_closed: false };

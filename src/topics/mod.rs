@@ -112,8 +112,8 @@ pub mod monitoring {
     pub use crate::health::roles::RoleChange;
     pub use crate::health::verification::{Difference, DifferenceKind, LogKind, LogRecord, Verification};
     pub use crate::health::{
-        Away, AzHealth, BackupHealth, ColdHealth, Debt, FaultCounts, FormSpace, Gap, Health, HistoryHealth, Holder,
-        Limit, RepairHealth, Rescue, SlotHealth, Space, SpaceUsage, Upstream,
+        Away, AzHealth, BackupHealth, ColdHealth, Debt, DiskHealth, FaultCounts, FormSpace, Gap, Health, HistoryHealth,
+        Holder, Limit, RepairHealth, Rescue, SlotHealth, Space, SpaceUsage, Upstream,
     };
 }
 

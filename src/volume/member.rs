@@ -414,7 +414,7 @@ impl Member {
     /// The epoch and the [name](Volume::writer_name) of the writer in another process, and the directories with its
     /// control sockets.
     #[cfg(feature = "sqlite")]
-    pub(crate) fn other_writer(&self) -> Option<(u64, String, [std::path::PathBuf; 3])> {
+    pub(crate) fn other_writer(&self) -> Option<(u64, String, crate::config::placement::AzPaths)> {
         let Err(NotHere::Elsewhere { epoch, .. }) = self.inner().writer() else { return None };
         let volume = self.inner().follower.reads.pages.reader.volume();
         Some((epoch, format!("{volume} {epoch}"), self.inner().azs.paths.clone()))

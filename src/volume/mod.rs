@@ -101,7 +101,7 @@ impl std::fmt::Debug for Volume {
 
 impl Volume {
     /// Creates a volume in empty directories, and opens it for writing. A single directory is created if only its parent
-    /// exists. Three directories must exist, because a missing one may belong to a disk that is not mounted.
+    /// exists. Several directories must exist, because a missing one may belong to a disk that is not mounted.
     ///
     /// # Errors
     /// An option is out of range, a directory is missing or not empty, its file system is refused, or a disk is full.

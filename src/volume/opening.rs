@@ -3,6 +3,7 @@
 use crate::config::options::Options;
 use crate::config::placement::Placement;
 use crate::engine::slot::new_place;
+use crate::engine::slot::placement;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::engine::writer::lifecycle::open::if_missing::open_or_create;
 use crate::error::OpenError;
@@ -19,8 +20,8 @@ impl Volume {
     /// | empty directories; `lost+found`, `.DS_Store` and the like do not count | what [`create`](Volume::create) does |
     /// | a creation that a kill or a full disk interrupted | finishes it, or starts over |
     /// | no directory at the only path | durably creates the directory and the volume. The parent directory must exist |
-    /// | no directory at one of three paths | [`OpenError::Missing`] |
-    /// | a missing path such as `a,b,c`, or only one of a volume's three directories | [`OpenError::Placement`] |
+    /// | no directory at one of several paths | [`OpenError::Missing`] |
+    /// | a missing path such as `a,b,c`, or only one of a volume's directories | [`OpenError::Placement`] |
     /// | other files | [`OpenError::NotEmpty`] |
     /// | the lock file of a killed writer, but nothing in the slots | [`OpenError::Quorum`] |
     /// | nothing, at or below a mount point whose disk is not mounted | [`OpenError::NotMounted`] |
@@ -37,7 +38,7 @@ impl Volume {
     /// another working directory.
     ///
     /// A path that does not exist without its disk is safe however the disk is mounted: `/disk/app/store`, if `app` is on the
-    /// disk, or each of three paths below its mount point. If a new volume must never be created, call `open`.
+    /// disk, or each of several paths below its mount point. If a new volume must never be created, call `open`.
     ///
     /// # Errors
     /// The errors above, and those of `open` and `create`.
@@ -80,7 +81,7 @@ impl Volume {
     }
 
     /// Calls `make`, which creates a volume at `at`, for the `quorate` command. A single missing directory is created
-    /// first, and removed again if `make` fails and leaves it empty. Three directories must already exist, because a
+    /// first, and removed again if `make` fails and leaves it empty. Several directories must already exist, because a
     /// missing one may belong to a disk that is not mounted.
     ///
     /// # Errors
@@ -91,6 +92,15 @@ impl Volume {
         make: impl FnOnce() -> Result<R, E>,
     ) -> Result<R, E> {
         new_place::in_new_directory(at, make)
+    }
+
+    /// Checks the disks below directories to which the `quorate` command is about to move a volume.
+    ///
+    /// # Errors
+    /// Those with which a creation refuses disks.
+    #[doc(hidden)]
+    pub fn check_disks(at: &Placement, options: &Options) -> Result<(), OpenError> {
+        placement::check_disks(at, options.allow_volatile, options.allow_remote)
     }
 
     /// The options with which the volume was opened.

@@ -127,8 +127,8 @@ impl Reader {
         self.inner.replace(slot, directory.as_ref())
     }
 
-    /// Moves one of the volume's three directories, or AZs (0 to 2), to `directory`, even while a process has the
-    /// volume open for writing. Both slots of the AZ must already be in `directory`, as `slot-<s>`: move them there
+    /// Moves one of the volume's directories, or AZs (0 to 2), to `directory`, even while a process has the
+    /// volume open for writing. The slots of the AZ must already be in `directory`, as `slot-<s>`: move them there
     /// first with [`replace`](Reader::replace), and those of each named fork to `forks/NAME/slot-<s>`. The AZ's old
     /// path becomes a link to `directory`, so the volume can be opened under its old name and under its new one.
     ///

@@ -28,8 +28,7 @@ use {
 pub(super) fn renew(volume: &OpenVolume) -> Result<(), HistoryError> {
     let (Some(azs), Some(ring)) = (volume.azs(), volume.writer.key_store().ring()) else { return Ok(()) };
     // A volume in one directory has its secrets beside the AZs.
-    let single = azs.paths[0].parent().filter(|above| azs.paths[1..].iter().all(|az| az.parent() == Some(above)));
-    let single = single.filter(|_| azs.paths[0].ends_with("az-0"));
+    let single = azs.paths.single();
     let paths: Vec<PathBuf> = azs.present().into_iter().flatten().cloned().chain(single.map(Into::into)).collect();
     let dirs = SideDirs::of_any(&paths).waiting_as_usual();
     let settings = renew_settings(volume, azs, &ring);

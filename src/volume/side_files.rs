@@ -120,7 +120,7 @@ pub fn fill(reader: &Reader) -> Result<(), OpenError> {
     let health = reader.inner.health();
     let Some(azs) = reader.inner.azs() else { return Ok(()) };
     let own = own_slots(&health);
-    Ok(new_disks::fill(&azs.slots(), own, own, health.volume, azs.file_mode)?)
+    Ok(new_disks::fill(&azs.paths, own, own, health.volume, azs.file_mode)?)
 }
 
 /// Copies the side files to the live slots that lack them, in a volume that is open for writing.
@@ -129,7 +129,7 @@ pub(super) fn fill_live_slots(volume: &OpenVolume) {
     let live = volume.writer.replicator().quorum().live();
     // Ignore a failure to copy the side files: a condition reports the missing settings, and a scrub or the next open
     // tries again.
-    drop(new_disks::fill(&azs.slots(), live, live, volume.writer.geometry.volume, azs.file_mode));
+    drop(new_disks::fill(&azs.paths, live, live, volume.writer.geometry.volume, azs.file_mode));
     // A scrub or the next open tries again, and a change of the keys reports the failure.
     drop(super::secrets::renew(volume));
     volume.copy_fork_list_if_needed();

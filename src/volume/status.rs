@@ -72,8 +72,9 @@ impl super::Volume {
 pub(super) fn add_to(health: &mut Health) {
     let Some(holder) = health.holder else { return };
     let is_standby = health.upstream.as_ref().is_some_and(|upstream| upstream.follows);
-    let has_slot = |az: &usize| health.slots.iter().any(|slot| slot.slot.az() == *az && slot.fault.is_none());
-    let azs: Vec<&Path> = (0..health.azs.len()).filter(has_slot).map(|az| &*health.azs[az].path).collect();
+    let with_slot =
+        health.azs.iter().filter(|az| az.slots.iter().any(|slot| health.slots[slot.index()].fault.is_none()));
+    let azs: Vec<&Path> = with_slot.map(|az| &*az.path).collect();
     let mut own = std::mem::take(&mut health.conditions);
     let mut answer = ask(holder, &azs);
     // If the standby's process has not answered, ask it again using the newest epoch, because after a failed promotion

@@ -717,7 +717,8 @@ fn a_failed_log_write_does_not_count_as_a_copy() {
     for io_uring in [true, false] {
         let dir = common::dir();
         let disk = Mount::of(dir.path(), "disk", 64, "ext2");
-        let azs = [dir.path().join("a"), disk.path.join("b"), dir.path().join("c")];
+        let third = Mount::new(dir.path(), "third", 400);
+        let azs = [dir.path().join("a"), disk.path.join("b"), third.path.join("c")];
         azs.iter().for_each(|az| std::fs::create_dir(az).unwrap());
         let volume = Volume::create(Placement::new(&azs), &options().io_uring(io_uring)).unwrap();
         put(&volume, PageId::ROOT, 1).unwrap().wait().unwrap();

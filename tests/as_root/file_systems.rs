@@ -130,9 +130,9 @@ fn space_is_reclaimed_on_ext2() {
 fn without_holes_whole_protection_groups_are_removed() {
     let dir = common::dir();
     let disk = Mount::ramfs(dir.path(), "ramfs");
-    let azs = common::make_azs(dir.path());
-    let at = Placement::new([disk.path.join("az"), azs[1].clone(), azs[2].clone()]);
-    std::fs::create_dir(disk.path.join("az")).unwrap();
+    let third = Mount::new(dir.path(), "third", 1 << 10);
+    let at = Placement::new([&disk.path, dir.path(), &third.path].map(|disk| disk.join("az")));
+    at.paths().iter().for_each(|az| std::fs::create_dir(az).unwrap());
     space_is_reclaimed(&at, "ramfs beside others", |slot| slot > 1);
     #[cfg(feature = "cli")]
     {
@@ -257,7 +257,8 @@ fn subvolumes_share_a_disk() {
         assert!(common::run("btrfs", &["subvolume", "create", az.to_str().unwrap()]));
     }
     std::fs::create_dir(&azs[2]).unwrap();
-    let volume = Volume::create(Placement::new(&azs), &options()).unwrap();
+    assert!(matches!(Volume::create(Placement::new(&azs), &options()), Err(quorate::OpenError::Placement(_))));
+    let volume = Volume::create([&azs[0], &azs[1]], &options()).unwrap();
     assert_eq!(volume.health().shared_devices, [(0, 1)]);
     volume.close().unwrap();
 }
@@ -269,8 +270,9 @@ fn partitions_share_a_disk() {
     let parts = Mount::partitions(dir.path(), 2, 64);
     let azs = [parts[0].path.join("a"), dir.path().join("b"), parts[1].path.join("c")];
     azs.iter().for_each(|az| std::fs::create_dir(az).unwrap());
-    let volume = Volume::create(Placement::new(&azs), &options()).unwrap();
-    assert_eq!(volume.health().shared_devices, [(0, 2)]);
+    assert!(matches!(Volume::create(Placement::new(&azs), &options()), Err(quorate::OpenError::Placement(_))));
+    let volume = Volume::create([&azs[0], &azs[2]], &options()).unwrap();
+    assert_eq!(volume.health().shared_devices, [(0, 1)]);
     volume.close().unwrap();
 }
 
@@ -287,6 +289,7 @@ fn overlays_do_not_count_as_separate_disks() {
     let volume = Volume::create(Placement::new(overlays.iter().map(|overlay| &overlay.path)), &options()).unwrap();
     assert_eq!(volume.health().shared_devices, [(0, 1), (0, 2), (1, 2)]);
     assert!(volume.health().azs.iter().all(|az| az.is_disk_unknown));
+    assert!(matches!(&volume.health().disks[..], [disk] if disk.name.is_none() && !disk.can_be_lost()));
     volume.close().unwrap();
 }
 

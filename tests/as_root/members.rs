@@ -8,9 +8,9 @@ use crate::members::processes::Group;
 fn an_heir_takes_over_beside_a_frozen_az() {
     let dir = common::dir();
     let mut disk = Mount::new(dir.path(), "disk", 2000);
-    let mut azs = common::make_azs(dir.path());
-    azs[1] = disk.path.join("az");
-    std::fs::create_dir(&azs[1]).unwrap();
+    let third = Mount::new(dir.path(), "third", 2000);
+    let azs = [dir.path(), &disk.path, &third.path].map(|disk| disk.join("az"));
+    azs.iter().for_each(|az| std::fs::create_dir(az).unwrap());
     let mut group = Group::new(azs);
     for _ in common::rounds(3, 20) {
         group.await_all();

@@ -115,9 +115,9 @@ fn a_command_that_has_ended_frees_the_disk() {
 fn a_disk_that_hangs_does_not_hang_a_close() {
     let dir = common::dir();
     let mut disk = Mount::new(dir.path(), "disk", 400);
-    let mut azs = common::make_azs(dir.path());
-    azs[1] = disk.path.join("az");
-    std::fs::create_dir(&azs[1]).unwrap();
+    let third = Mount::new(dir.path(), "third", 400);
+    let azs = [dir.path(), &disk.path, &third.path].map(|disk| disk.join("az"));
+    azs.iter().for_each(|az| std::fs::create_dir(az).unwrap());
     let volume = Volume::create(quorate::Placement::new(azs), &Options::default()).unwrap();
     disk.freeze();
     common::patch(&volume, PageId::ROOT, 0, b"beside a frozen disk");

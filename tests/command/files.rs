@@ -102,7 +102,7 @@ fn bad_usage_is_reported_in_one_line() {
         (&["create", v, "--page-size", "16K"], 2, &["16K", "KiB"]),
         (&["create", v, "--page-size", "12KiB"], 2, &["power of two"]),
         (&["create", v, "--pg-size", "1MiB"], 2, &["64MiB"]),
-        (&["create", "a,b"], 2, &["three"]),
+        (&["create", "a,b,c,d"], 2, &["three"]),
         (&["create", "a,b,c,d"], 2, &["three"]),
         (&["create", v], 1, &["not empty"]),
         (&["create", &format!("{missing}/v")], 1, &["missing", "create it"]),

@@ -112,7 +112,7 @@ fn production_insists_on_three_disks_and_a_window() {
     let dir = common::dir();
     let azs = common::make_azs(dir.path());
     let three = azs.each_ref().map(|az| text(az)).join(",");
-    fails(&["create", text(&azs[0]), "--template", "production"], 2, &["three disks"]);
+    fails(&["create", text(&azs[0]), "--template", "production"], 2, &["two or three disks"]);
     fails(&["create", &three, "--template", "production", "--window", "off"], 2, &["history window"]);
     fails(&["create", &three, "--template", "production"], 1, &["one device", "it was not created"]);
     assert!(azs.iter().all(|az| fs::read_dir(az).unwrap().next().is_none()));

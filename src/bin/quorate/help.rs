@@ -23,7 +23,7 @@ const WIDTH: usize = 80;
 
 const FIRST_STEPS: &[&str] =
     &["quorate demo", "quorate create db", "quorate import db report.pdf", "quorate info db", "quorate help create"];
-const VOLUME: &str = "VOLUME is one directory, or three separated by commas, ideally on three disks.";
+const VOLUME: &str = "VOLUME is one directory, or two or three on separate disks, joined by commas.";
 const EXIT_STATUS: &str = "0 on success, 2 if the command line is invalid, 3 if only part of the work was done, 141 if a \
      pipe was closed while data was being written, 1 on any other failure. \
      `info --check` and `run` have their own statuses.";

@@ -105,7 +105,7 @@ fn usage_error(e: &clap::Error) -> CliError {
             "unrecognized subcommand 'status'; `quorate info` shows the state of a volume".into()
         }
         "quorate create" if is_extra_word => {
-            format!("{message}; write three directories with commas and no spaces: a,b,c")
+            format!("{message}; write the directories with commas and no spaces: a,b,c")
         }
         _ => message.to_string(),
     };

@@ -15,12 +15,14 @@ mod tests;
 use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::format;
+use crate::base::lsn::{Slot, SlotSet};
 use crate::engine::disk::buffers::{CHUNK, in_huge_pages, with_buffer, zeros};
 use crate::engine::disk::file::directory::Above;
 use crate::engine::disk::file::open_files::OpenFiles;
 use crate::engine::disk::limits::ProcessLimits;
 use crate::engine::disk::mount::mount_of;
 use crate::engine::disk::owner::Owner;
+use crate::engine::disk::slot_disks::SlotDisks;
 use crate::engine::disk::timed_dir::READ_MAX;
 use crate::engine::disk::{ALLOCATION_STEP_MIN, SlotDir, SlotSite};
 use crate::engine::format::file_name::FileName;
@@ -63,6 +65,10 @@ pub struct FileDir {
     /// A lock shared by the volume's slots, so that they take turns punching. An append needs four slots that are not
     /// blocked.
     pub punching: Arc<Mutex<()>>,
+    /// The slots whose names may appear beside this one's.
+    pub neighbors: SlotSet,
+    /// The slot, and where to record its disks.
+    pub disks: Option<(Slot, Arc<SlotDisks>)>,
     /// The mode of new files.
     pub mode: AtomicU32,
     /// The volume's owner.
@@ -121,6 +127,8 @@ impl FileDir {
             waits_for_descriptors: AtomicBool::new(false),
             descriptor_timed_out_at: Mutex::default(),
             punching: Arc::default(),
+            neighbors: SlotSet::ALL,
+            disks: None,
             mode: AtomicU32::new(0o600),
             owner: OnceLock::new(),
             shares_flushes: AtomicBool::new(false),

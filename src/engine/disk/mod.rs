@@ -25,6 +25,7 @@ pub(crate) mod owning_process;
 pub(crate) mod process_wide;
 pub(crate) mod scratch_file;
 pub(crate) mod short_timeout;
+pub(crate) mod slot_disks;
 pub(crate) mod thread_pool;
 pub(crate) mod timed_dir;
 pub(crate) mod unnamed_files;

@@ -49,13 +49,13 @@ impl Directories {
         let events = self.events.clone();
         let az_locks = self.az_locks.clone();
         let paths = m.azs.paths.clone();
-        let slots = m.azs.slots();
-        let is_ours = |az: usize| m.follower.claimable.iter().any(|slot| slot.az() == az);
-        let free = [0, 1, 2].map(|az| (is_ours(az) && !az_locks[az].is_locked()).then_some(&m.azs.paths[az]));
+        let is_ours = |az: usize| m.follower.claimable.iter().any(|slot| m.azs.paths.az_of(slot) == az);
+        let free = [0, 1, 2].map(|az| (is_ours(az) && !az_locks[az].is_locked()).then(|| &m.azs.paths[az]));
         let in_az = move |az: &Path| {
             let i = paths.iter().position(|path| path == az)?;
             let _lock = az_locks[i].lock();
-            let of_slots = slots[2 * i..2 * i + 2].iter().map(|slot| (slot.as_path(), Interest::Entries));
+            let slots = Vec::from_iter(paths.slots_in(i).iter().map(|slot| paths.slot(slot)));
+            let of_slots = slots.iter().map(|slot| (slot.as_path(), Interest::Entries));
             for (path, interest) in [(az, Interest::EntriesAndWrites)].into_iter().chain(of_slots) {
                 // If a directory is missing now, a later check starts watching it for changes.
                 if let Some(events) = &events {
@@ -91,5 +91,5 @@ pub(super) fn check_writable(azs: &Azs) -> Result<(), OpenError> {
         allowed.map_err(|e| OpenError::Io { path: az.into(), source: e.into() })
     };
     let (answers, _) = with_short_timeout(|| each_az(azs.present(), check));
-    answers.into_iter().flatten().filter(Result::is_err).nth(1).unwrap_or(Ok(()))
+    answers.into_iter().flatten().filter(Result::is_err).nth(azs.paths.len() - 2).unwrap_or(Ok(()))
 }

@@ -6,6 +6,7 @@
 //! | the next ones | *marks*: a byte for each id above, which is 1 once the fork has freed that page |
 //! | all higher ones | allocated by the fork |
 
+use crate::base::lsn::SlotSet;
 use crate::base::lsn::{Lsn, PageId};
 use crate::base::page::Page;
 use crate::engine::page::views::{ReadPoint, Reads};
@@ -45,15 +46,15 @@ impl ForkBase {
     }
 
     /// Closes the files that this state and its ancestors have open in an AZ whose disk has failed, or uses the AZ again.
-    pub fn set_failed(&self, az: usize, has_failed: bool) {
+    pub fn set_failed(&self, az: usize, slots: SlotSet, has_failed: bool) {
         let reads = self.state.reads();
         let Some(locks) = self.hold.downcast_ref::<DirectoryLocks>() else { return };
         locks.set_failed(az, has_failed);
-        for dir in reads.pages.reader.source.dirs[2 * az..][..2].iter().flatten() {
+        for dir in slots.iter().filter_map(|slot| reads.pages.reader.source.dirs[slot.index()].as_ref()) {
             dir.set_failed(has_failed);
         }
         if let Some(base) = reads.base() {
-            base.set_failed(az, has_failed);
+            base.set_failed(az, slots, has_failed);
         }
     }
 

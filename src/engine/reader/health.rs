@@ -10,7 +10,7 @@ use crate::engine::quorum::epochs::{EpochEntry, extent_count};
 use crate::engine::reader::ReadOnlyVolume;
 use crate::engine::recovery::open::RecoveredState;
 use crate::engine::slot::disk_usage::{self, SlotUsage};
-use crate::engine::slot::placement::az_health;
+use crate::engine::slot::placement::{az_health, disk_health};
 use crate::engine::slot::reserve::REMOVALS_FREE_SPACE_MIN;
 use crate::engine::slot::side::condition_files;
 use crate::engine::slot::{fork_backup, lock_files};
@@ -124,6 +124,7 @@ impl ReadOnlyVolume {
             caught_up: None,
             slots: slots.to_vec(),
             azs: real.map(|(_, azs)| az_health(azs)).unwrap_or_default(),
+            disks: real.map(|(_, azs)| disk_health(azs, &slots)).unwrap_or_default(),
             shared_devices: real.map(|(_, azs)| azs.shared_devices()).unwrap_or_default(),
             // Check only AZs with this volume's slots. A lock in another volume's AZ is irrelevant, and a hung AZ would
             // block the call.
@@ -187,6 +188,7 @@ impl ReadOnlyVolume {
             is_held: health.holder.is_some()
                 || is_fork_of_standby && azs.as_ref().is_some_and(fork_backup::is_parent_held),
             has_blank: r.survey.faults().0.iter().any(|(_, fault)| matches!(fault, SlotFault::Blank)),
+            weak_layout: azs.as_ref().and_then(|azs| azs.weakness()),
             ..Facts::on_slots(&health)
         };
         let has_bucket = health.backup.is_some() || health.upstream.is_some();

@@ -38,7 +38,7 @@ pub(crate) fn base_of(
     let elsewhere =
         || refuse("it is not in its parent's directories; move it back, and open it through the parent".into());
     let parent = fork_places::parent_of(&azs.paths).ok_or_else(elsewhere)?;
-    let present = std::array::from_fn(|az| azs.probes[az].as_ref().map(|_| &parent[az]));
+    let present = [0, 1, 2].map(|az| azs.probes[az].as_ref().map(|_| &parent[az]));
     // `opening_lock` keeps the fork from being removed while this open marks it as in use. If the fork was removed
     // earlier, this open finds no state pinned for it. A later removal finds the fork in use.
     let opening_lock = DirectoryLocks::of_opening(present)?;

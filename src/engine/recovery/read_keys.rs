@@ -2,7 +2,7 @@
 
 use crate::config::keys::Keys;
 use crate::config::options::Options;
-use crate::config::placement::Placement;
+use crate::config::placement::{AzPaths, Placement};
 use crate::engine::disk::SlotDirs;
 use crate::engine::recovery::recover::named_manifests;
 use crate::engine::recovery::rescue::newest_decision;
@@ -14,7 +14,6 @@ use crate::engine::slot::fork_places::parent_of;
 use crate::engine::slot::placement::{Azs, with_path};
 use crate::engine::slot::workers::start;
 use crate::error::OpenError;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The maximum number of attempts to read the keys. A writer may free the manifest after the superblocks were read.
@@ -27,7 +26,7 @@ pub fn list_at(at: &Placement) -> Result<Option<KeyList>, OpenError> {
 
 /// The keys of the root of the fork in these AZs. The root is the nearest ancestor that is not a fork. Without `keys`,
 /// the root's keys are listed but not unlocked.
-pub fn of_root(fork: &[PathBuf; 3], keys: Option<&Keys>) -> Result<Arc<KeyStore>, OpenError> {
+pub fn of_root(fork: &AzPaths, keys: Option<&Keys>) -> Result<Arc<KeyStore>, OpenError> {
     for parent in std::iter::successors(parent_of(fork), parent_of).map(Placement::from) {
         let found = survey(&parent, keys)?;
         if !found.0.geometry.is_fork {

@@ -3,6 +3,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::{Lsn, SLOTS, Slot, SlotSet, format};
+use crate::config::placement::AzPaths;
 use crate::engine::disk::{Fleet, SlotDirs, SlotSite, fault_of};
 use crate::engine::format::superblock::{ColdSetting, CommitSetting, DiskRecord, Geometry, Superblock};
 use crate::engine::page::log_reader::LogReader;
@@ -40,7 +41,7 @@ pub struct Survey {
     /// The epochs that a copy of the volume has overwritten. Their files are ignored (I100).
     pub overwritten: Option<RangeInclusive<u64>>,
     /// The AZs, if the volume is a named fork.
-    pub fork_azs: Option<[PathBuf; 3]>,
+    pub fork_azs: Option<AzPaths>,
     pub key_store: Arc<KeyStore>,
     pub fallback: Option<Arc<BucketFallback>>,
 }

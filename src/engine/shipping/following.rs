@@ -213,7 +213,7 @@ impl<F: VolumeAccess> Following<Mirror<F>> {
         let read = |azs: &Azs| LocalVolume::read(azs, &*start(azs, &options)?);
         // Ignore the remains of an earlier fork with this name, which a disk may still hold if it has become read-only.
         let is_remainder = |local: &LocalVolume| {
-            let is_present = |slot: Slot| found.as_ref().is_some_and(|azs| azs.probes[slot.az()].is_some());
+            let is_present = |slot: Slot| found.as_ref().is_some_and(|azs| azs.probe_of(slot).is_some());
             fork.is_some() && local.geometry.log != log.lineage.geometry.log && !local.slots.iter().any(is_present)
         };
         let local = match &found {

@@ -4,8 +4,9 @@
 use crate::base::clock;
 use crate::base::lsn::{Slot, format};
 use crate::base::printable::{PrintablePath, printable};
+use crate::config::placement::AzPaths;
 use crate::engine::remote::home::Home;
-use crate::engine::slot::placement::{each_az, in_time, slot_path};
+use crate::engine::slot::placement::{each_az, in_time};
 use crate::engine::slot::side::backup_files;
 use crate::engine::slot::side::dir::{HAS_BIRTH_TIME, identity};
 use std::io::ErrorKind;
@@ -31,7 +32,7 @@ pub enum Kinship {
 
 impl Home {
     /// The home of the volume with these AZs. It is unknown for a temporary volume, which has none.
-    pub fn of(paths: &[PathBuf; 3]) -> Home {
+    pub fn of(paths: &AzPaths) -> Home {
         if paths[0].as_os_str().is_empty() {
             return Home::default();
         }
@@ -126,7 +127,7 @@ impl Home {
 }
 
 /// The device and the identity of each AZ's first slot. Zeros for one that is missing or does not answer.
-fn first_slots(paths: &[PathBuf; 3]) -> [(u64, u64); 3] {
+fn first_slots(paths: &AzPaths) -> [(u64, u64); 3] {
     let found = each_az(first_slot_paths(paths).each_ref().map(Some), |slot| slot.metadata().ok()).0;
     found.map(|meta| meta.flatten().map_or((0, 0), |meta| (device(&meta), identity(&meta))))
 }
@@ -159,8 +160,8 @@ impl SlotSearch {
     }
 }
 
-fn first_slot_paths(paths: &[PathBuf; 3]) -> [PathBuf; 3] {
-    [0, 2, 4].map(|slot| slot_path(paths, Slot(slot)))
+fn first_slot_paths(paths: &AzPaths) -> [PathBuf; 3] {
+    [0, 2, 4].map(|slot| paths.slot(Slot(slot)))
 }
 
 fn device(meta: &std::fs::Metadata) -> u64 {
@@ -192,12 +193,12 @@ mod tests {
     fn a_copy_counts_as_moved_only_if_the_original_has_left_a_mounted_disk_of_this_machine() {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let make = |name: &str| {
-            let paths = ["a", "b", "c"].map(|az| dir.path().join(name).join(az));
+            let paths = AzPaths::from_iter(["a", "b", "c"].map(|az| dir.path().join(name).join(az)));
             first_slot_paths(&paths).iter().for_each(|slot| std::fs::create_dir_all(slot).unwrap());
             Home::of(&paths)
         };
         let [recorded, own] = ["old", "new"].map(make);
-        for az in &recorded.paths {
+        for az in recorded.paths.iter() {
             assert_eq!(own.kinship(&recorded), Copy, "{az:?} is still there");
             std::fs::remove_dir_all(az).unwrap();
         }
@@ -215,10 +216,10 @@ mod tests {
 
     #[test]
     fn only_evidence_makes_a_volume_the_owner() {
-        let paths = ["a", "b", "c"].map(PathBuf::from);
+        let paths = AzPaths::from_iter(["a", "b", "c"].map(PathBuf::from));
         let recorded = Home { host: "here".into(), paths, inodes: [1, 3, 0], devices: [7, 8, 0], boot: 1, token: 1 };
         let like = || recorded.clone();
-        let elsewhere = ["d", "e", "f"].map(PathBuf::from);
+        let elsewhere = AzPaths::from_iter(["d", "e", "f"].map(PathBuf::from));
         for (story, own, expected) in [
             ("a rename, in another container", Home { host: "there".into(), paths: elsewhere, ..like() }, Itself),
             ("two new disks", Home { inodes: [5, 3, 9], devices: [1, 8, 1], token: 5, ..like() }, Itself),

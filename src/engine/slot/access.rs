@@ -1,9 +1,9 @@
 //! The access of one process to a volume: its slots, and the keys, bucket and branch with which it reads them.
 
+use crate::config::placement::AzPaths;
 use crate::engine::disk::Fleet;
 use crate::engine::remote::fallback::BucketFallback;
 use crate::engine::seal::key_store::KeyStore;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The six slots, together with this process's encryption keys, bucket and chosen branch. An open needs all of these
@@ -20,7 +20,7 @@ pub(crate) trait VolumeAccess: Fleet {
     }
 
     /// The directories of the AZs, from which a fork finds its root's keys. None on simulated disks.
-    fn az_paths(&self) -> Option<[PathBuf; 3]> {
+    fn az_paths(&self) -> Option<AzPaths> {
         None
     }
 

@@ -27,14 +27,14 @@ impl AzFiles {
         AzFiles { epoch, file_mode, locks, server: Mutex::new(None), failed: Mutex::new(SlotSet::NONE) }
     }
 
-    /// Records whether a slot has failed to rejoin. Returns whether both slots of its AZ had failed before, and whether
-    /// both have now.
-    pub fn set_failed(&self, slot: Slot, has_failed: bool) -> (bool, bool) {
+    /// Records whether a slot has failed to rejoin. Returns whether all slots of its AZ, `of_az`, had failed before,
+    /// and whether all have now.
+    pub fn set_failed(&self, slot: Slot, of_az: SlotSet, has_failed: bool) -> (bool, bool) {
         let mut failed = self.failed.lock();
-        let both = |failed: SlotSet| failed.iter().filter(|other| other.az() == slot.az()).count() == 2;
-        let before = both(*failed);
+        let all = |failed: SlotSet| failed.and(of_az) == of_az;
+        let before = all(*failed);
         *failed = if has_failed { failed.with(slot) } else { failed.without(slot) };
-        (before, both(*failed))
+        (before, all(*failed))
     }
 
     /// Closes the writer's files in an AZ whose slots have failed, so that its disk can be unmounted. `stop_keeping` is
@@ -50,17 +50,18 @@ impl AzFiles {
         }
     }
 
-    /// Gives a slot that has rejoined, and its AZ, the files that they lack. `had_failed` is true of both slots.
+    /// Gives a slot that has rejoined, and its AZ, the files that they lack. `had_failed` is true of the whole AZ.
     pub fn rejoined(&self, azs: &Azs, slot: Slot, volume: Uuid, had_failed: bool) {
-        self.renew(azs, &azs.paths[slot.az()], had_failed);
+        self.renew(azs, &azs.paths[azs.paths.az_of(slot)], had_failed);
         let locked = self.locks.lock().azs();
-        let sources = Slot::ALL.into_iter().filter(|slot| locked.contains(&azs.paths[slot.az()])).collect();
+        let sources =
+            Slot::ALL.into_iter().filter(|slot| locked.contains(&azs.paths[azs.paths.az_of(*slot)])).collect();
         // Ignore a failure: a condition reports the missing settings, and a scrub or the next open tries again.
-        drop(new_disks::fill(&azs.slots(), sources, SlotSet::NONE.with(slot), volume, self.file_mode));
+        drop(new_disks::fill(&azs.paths, sources, SlotSet::NONE.with(slot), volume, self.file_mode));
     }
 
     /// Recreates the writer's files in an AZ whose directory was replaced. Otherwise no process could find the writer
-    /// once all three AZs were replaced.
+    /// once all AZs were replaced.
     fn renew(&self, azs: &Azs, az: &Path, had_failed: bool) {
         WriterLocks::renew(&self.locks, az, self.file_mode);
         let all = self.locks.lock().azs();

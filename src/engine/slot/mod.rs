@@ -4,7 +4,7 @@
 //!
 //! | files | |
 //! |---|---|
-//! | `placement`, `new_place`, `left_over`, `lock_files`, `lock_holder`, `az_files`, `replace`, `reflink` | directories: finding, clearing, locking, replacing and cloning them |
+//! | `placement`, `layout`, `new_place`, `left_over`, `lock_files`, `lock_holder`, `az_files`, `replace`, `reflink` | directories: finding, clearing, locking, replacing and cloning them |
 //! | `writer_disk`, `real`, `uring`, `submit_queue`, `shared_flush`, `workers`, `in_memory` | log writes and jobs |
 //! | `job` | the jobs; `rejoin`, `tail_merge`, `punch` and `frames` (repair) do the longer ones |
 //! | `cold` | fragments in place of copies: the jobs for a stripe, and their order |
@@ -25,6 +25,7 @@ pub(crate) mod forks;
 pub(crate) mod frames;
 pub(crate) mod in_memory;
 pub(crate) mod job;
+mod layout;
 pub(crate) mod left_over;
 pub(crate) mod lock_files;
 pub(crate) mod lock_holder;

@@ -1,7 +1,7 @@
 //! Decides whether a volume may be created where none could be opened, and makes a missing directory for it.
 
 use crate::base::clock;
-use crate::base::lsn::{Slot, SlotSet};
+use crate::base::lsn::SlotSet;
 use crate::config::placement::Placement;
 use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::limits::PAUSE;
@@ -12,7 +12,7 @@ use crate::engine::format::file_name::FileName;
 use crate::engine::slot::left_over::{self, LeftOver};
 use crate::engine::slot::lock_files::lock_files;
 use crate::engine::slot::lock_holder::LockText;
-use crate::engine::slot::placement::{az_paths, each_az, in_time, io_at, slot_path};
+use crate::engine::slot::placement::{az_paths, each_az, in_time, io_at};
 use crate::error::OpenError;
 use crate::os;
 use std::fs::{self, File, TryLockError};
@@ -58,7 +58,7 @@ fn decide(contents: SlotContents, unmounted: Option<MountPoint>) -> PlaceVerdict
 /// Examines a location to decide whether a volume may be created there. Changes nothing.
 pub(crate) fn judge(at: &Placement) -> Result<PlaceVerdict, OpenError> {
     let azs = az_paths(at)?;
-    let slots = Slot::ALL.map(|slot| slot_path(&azs, slot));
+    let slots = azs.slots();
     let is_of_writer = |(_, lock): (u64, PathBuf)| {
         let text = File::open(lock).and_then(|lock| io::read_to_string(lock.take(4096)));
         text.ok().and_then(|text| LockText::decode(&text)).is_some_and(|text| text.quiet)
@@ -94,7 +94,7 @@ impl From<MountPoint> for OpenError {
 
 /// Whether the directories of all AZs respond before a timeout. An error counts as a response.
 pub(crate) fn answers(at: &Placement) -> Result<bool, OpenError> {
-    let (_, silent) = each_az(az_paths(at)?.each_ref().map(Some), |az| drop(fs::read_dir(az).map(Iterator::count)));
+    let (_, silent) = each_az(az_paths(at)?.all(), |az| drop(fs::read_dir(az).map(Iterator::count)));
     Ok(silent == SlotSet::NONE)
 }
 

@@ -1,9 +1,9 @@
-//! The directories of a volume: finds or makes its three AZs and their slots, and checks the file systems below them.
+//! The directories of a volume: finds or makes its AZs and their slots, and checks the file systems below them.
 //!
 //! The files in a slot's directory, and the lock files in an AZ's, are left to other modules.
 
 use crate::base::lsn::{SLOTS, Slot, SlotSet, format};
-use crate::config::placement::Placement;
+use crate::config::placement::{AzPaths, Placement};
 use crate::engine::disk::ANSWER_MAX;
 use crate::engine::disk::block_size::StorageStack;
 use crate::engine::disk::disk_threads::{on_disk, on_disks};
@@ -11,14 +11,18 @@ use crate::engine::disk::file::sync_dir;
 use crate::engine::disk::file_system;
 use crate::engine::disk::owner::{self, Owner};
 use crate::engine::disk::short_timeout::AnswerDeadline;
+use crate::engine::disk::slot_disks::SlotDisks;
 use crate::engine::format::file_name::{HAS_FORK, is_system_entry};
 use crate::engine::format::superblock;
+use crate::engine::slot::fork_places::parent_of;
+use crate::engine::slot::layout::{self, SlotNames};
 use crate::engine::slot::left_over;
 use crate::engine::slot::side::backup_files::BackupFiles;
 use crate::engine::slot::side::dirs::SideDirs;
 use crate::engine::slot::side::successor::SuccessorCheck;
 use crate::error::OpenError;
-use crate::health::AzHealth;
+use crate::health::disks::DiskLayout;
+use crate::health::{AzHealth, DiskHealth, SlotHealth};
 use crate::os::{self, DirectIo};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
@@ -30,12 +34,16 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The three AZs of a volume, checked.
+/// The two or three AZs of a volume, checked.
 #[derive(Clone, Debug)]
 pub(crate) struct Azs {
-    pub paths: [PathBuf; 3],
+    pub paths: AzPaths,
+    /// The volume was given as one directory.
+    pub is_single: bool,
     /// The properties of each AZ's file system; `None` for an AZ that is missing or did not answer.
     pub probes: [Option<Probe>; 3],
+    /// The disks below the slots, as far as their directories have been opened.
+    pub disks: Arc<SlotDisks>,
     /// Slots whose AZ did not answer in time. The rest of the open does not wait for them again.
     pub silent: SlotSet,
     /// The volume's options for file systems. They are kept to check a directory that later replaces a slot's.
@@ -93,30 +101,21 @@ impl Azs {
         clone: bool,
     ) -> Result<Azs, OpenError> {
         let paths = az_paths(placement)?;
-        let slots = Slot::ALL.map(|slot| slot_path(&paths, slot));
+        let slots = paths.slots();
         // A new volume needs all disks, so a hung one is refused before any is changed.
-        let real = paths.each_ref().map(|az| in_time(az, |az| Ok(fs::canonicalize(az).ok())));
-        let real = real.into_iter().collect::<Result<Vec<_>, _>>()?;
-        check_different(paths.each_ref(), [0, 1, 2].map(|az| real[az].as_ref()))?;
+        let real = paths.iter().map(|az| in_time(az, |az| Ok(fs::canonicalize(az).ok())));
+        check_different(&paths, &real.collect::<Result<Vec<_>, _>>()?)?;
         let left_over = left_over::may_be_cleared(&slots, clone);
         for path in placement.paths() {
             let left_over = if left_over { slots.to_vec() } else { Vec::new() };
             in_time(path, move |path| must_be_empty(path, &left_over))?;
         }
-        for path in placement.paths() {
-            let found = in_time(path, move |path| probe(path, allow_volatile, allow_remote))?;
-            // Superblocks are written in units of `superblock::PLACE`, so direct I/O must not need a larger alignment.
-            if found.direct.is_some_and(|block| block as usize > superblock::PLACE) {
-                let path = path.clone();
-                let kind = found.file_system;
-                let why = "its disk requires blocks larger than 16 KiB; choose a disk with smaller logical blocks";
-                return Err(OpenError::FileSystem { path, kind, why });
-            }
-        }
+        check_disks(placement, allow_volatile, allow_remote)?;
         let first = &placement.paths()[0];
         let owner = Owner::of_new_volume(placement.paths()).map_err(io_at(first))?;
         for (az, path) in paths.iter().enumerate() {
-            in_time(path, move |path| make_dir(path, owner).and_then(|()| make_slots(path, az, owner)))?;
+            let slots = paths.slots_in(az);
+            in_time(path, move |path| make_dir(path, owner).and_then(|()| make_slots(path, slots, owner)))?;
         }
         if placement.is_single() {
             in_time(first, |path| sync_dir(path).map_err(io_at(path)))?;
@@ -147,7 +146,8 @@ impl Azs {
         let owners = present().map(owner_of).collect::<Result<Vec<_>, _>>()?;
         let owner = Owner::most_common(&owners).unwrap_or(self.owner);
         for az in present() {
-            in_time(&self.paths[az], move |path| make_slots(path, az, owner))?;
+            let slots = self.paths.slots_in(az);
+            in_time(&self.paths[az], move |path| make_slots(path, slots, owner))?;
         }
         Ok(Azs { file_mode, owner, ..self })
     }
@@ -162,17 +162,12 @@ impl Azs {
         let check = move |path: &Path| {
             must_be_directory(path)?;
             let probe = probe(path, allow_volatile, allow_remote)?;
-            Ok((
-                fs::canonicalize(path).ok(),
-                probe,
-                superblock_mode(path),
-                Owner::of_slots_in(path),
-                BackupFiles::load(path),
-            ))
+            Ok((SlotNames::of(path), probe, superblock_mode(path), Owner::of_slots_in(path), BackupFiles::load(path)))
         };
-        let (answers, silent) = each_az(paths.each_ref().map(Some), check);
-        let real = answers.each_ref().map(|answer| answer.as_ref()?.as_ref().ok()?.0.as_ref());
-        check_different(paths.each_ref(), real)?;
+        let (answers, silent) = each_az(paths.all(), check);
+        let names = answers.each_ref().map(|answer| Some(&answer.as_ref()?.as_ref().ok()?.0));
+        check_different(&paths, &names.map(|names| names?.real.as_ref()))?;
+        layout::check_count(&paths, names)?;
         let mut refused = None;
         let mut modes = Vec::new();
         let mut notes = Vec::new();
@@ -205,14 +200,30 @@ impl Azs {
         let file_mode = 0o600 | modes.into_iter().reduce(|a, b| a & b).unwrap_or(0) & 0o044;
         let owner = Owner::most_common(&owners).unwrap_or_else(Owner::this_process);
         let backup = BackupFiles::of_all(notes);
-        Ok(Azs { paths, probes, silent, allow_volatile, allow_remote, file_mode, owner, backup, writer: None })
+        let of_devices = probes.iter().flatten().map(|probe: &Probe| (probe.device, probe.disks.clone()));
+        let disks = Arc::new(SlotDisks::new(of_devices.collect()));
+        Ok(Azs {
+            paths,
+            is_single: placement.is_single(),
+            probes,
+            disks,
+            silent,
+            allow_volatile,
+            allow_remote,
+            file_mode,
+            owner,
+            backup,
+            writer: None,
+        })
     }
 
     /// The AZs of a temporary volume: none is present.
     pub fn none() -> Azs {
         Azs {
             paths: Default::default(),
+            is_single: false,
             probes: Default::default(),
+            disks: Arc::default(),
             silent: SlotSet::NONE,
             allow_volatile: false,
             allow_remote: false,
@@ -232,7 +243,7 @@ impl Azs {
         if !placement.is_single() {
             return Ok(());
         }
-        for az in &self.paths {
+        for az in self.paths.iter() {
             // If an earlier process was killed while it created a volume here, its lock file and control socket can
             // still exist. Remove them.
             let left =
@@ -249,7 +260,7 @@ impl Azs {
     pub fn only(&self, slots: SlotSet) -> Azs {
         let mut azs = self.clone();
         for (az, probe) in azs.probes.iter_mut().enumerate() {
-            if !slots.iter().any(|slot| slot.az() == az) {
+            if slots.and(self.paths.slots_in(az)) == SlotSet::NONE {
                 *probe = None;
             }
         }
@@ -258,16 +269,21 @@ impl Azs {
 
     /// The path of a slot's directory.
     pub fn slot(&self, slot: Slot) -> PathBuf {
-        slot_path(&self.paths, slot)
+        self.paths.slot(slot)
     }
 
     pub fn slots(&self) -> [PathBuf; SLOTS] {
-        Slot::ALL.map(|s| self.slot(s))
+        self.paths.slots()
     }
 
     /// The paths of the AZs that were found.
-    pub fn present(&self) -> [Option<&PathBuf>; 3] {
-        std::array::from_fn(|az| self.probes[az].as_ref().map(|_| &self.paths[az]))
+    pub fn present(&self) -> Vec<Option<&PathBuf>> {
+        self.paths.iter().zip(&self.probes).map(|(path, probe)| probe.as_ref().map(|_| path)).collect()
+    }
+
+    /// The file system below a slot's AZ, if that was found.
+    pub fn probe_of(&self, slot: Slot) -> Option<&Probe> {
+        self.probes[self.paths.az_of(slot)].as_ref()
     }
 
     /// The directories for side files: the AZs that were found.
@@ -284,7 +300,7 @@ impl Azs {
     /// the previous one.
     pub fn new_block(&self, wants_small: bool) -> u32 {
         let allows = |probe: &Option<Probe>| probe.as_ref().is_some_and(|probe| probe.no_small_blocks.is_none());
-        if wants_small && self.probes.iter().all(allows) {
+        if wants_small && self.probes[..self.paths.len()].iter().all(allows) {
             return format::SMALL_BLOCK as u32;
         }
         self.probes.iter().flatten().map(|probe| probe.write_unit).fold(self.block(), u32::max)
@@ -293,6 +309,13 @@ impl Azs {
     /// Whether the volume uses the page cache, because an AZ is on a volatile file system.
     pub fn buffered(&self) -> bool {
         self.probes.iter().flatten().any(|p| p.direct.is_none())
+    }
+
+    /// Describes a disk whose loss the volume would not survive, although it was given several directories.
+    pub fn weakness(&self) -> Option<String> {
+        // A fork is always given as several directories, so the names of its root's AZs decide.
+        let mut parents = std::iter::successors(parent_of(&self.paths), parent_of);
+        self.disks.layout().weakness().filter(|_| !self.is_single && !parents.any(|paths| paths.single().is_some()))
     }
 
     /// Pairs of AZs that have a disk in common. They fail together, so they are one failure domain. Disks that are not
@@ -304,17 +327,41 @@ impl Azs {
     }
 }
 
+/// Checks the disks below the directories that are to hold a volume. Changes nothing.
+pub(crate) fn check_disks(placement: &Placement, allow_volatile: bool, allow_remote: bool) -> Result<(), OpenError> {
+    let mut disks = Vec::new();
+    for path in placement.paths() {
+        let found = in_time(path, move |path| probe(path, allow_volatile, allow_remote))?;
+        // Superblocks are written in units of `superblock::PLACE`, so direct I/O must not need a larger alignment.
+        if found.direct.is_some_and(|block| block as usize > superblock::PLACE) {
+            let path = path.clone();
+            let kind = found.file_system;
+            let why = "its disk requires blocks larger than 16 KiB; choose a disk with smaller logical blocks";
+            return Err(OpenError::FileSystem { path, kind, why });
+        }
+        disks.push(found.disks);
+    }
+    let layout = DiskLayout(Slot::ALL.map(|slot| disks.get(slot.az_among(disks.len())).cloned()));
+    match layout.weakness() {
+        None => Ok(()),
+        Some(weakness) => Err(OpenError::Placement(format!(
+            "{weakness}: check that all disks are mounted, and specify only one directory on each disk"
+        ))),
+    }
+}
+
 /// Calls `call` on the AZs' directories side by side, and waits for at most
 /// [`ANSWER_MAX`]. Also returns the slots of the AZs that did not answer by then.
-pub(crate) fn each_az<T: Send + 'static>(
-    azs: [Option<&PathBuf>; 3],
+pub(crate) fn each_az<'a, T: Send + 'static>(
+    azs: impl AsRef<[Option<&'a PathBuf>]>,
     call: impl Fn(&Path) -> T + Send + Sync + 'static,
 ) -> ([Option<T>; 3], SlotSet) {
-    let paths = azs.map(|az| az.cloned().unwrap_or_default());
-    let mut answers = on_disks(&azs, AnswerDeadline::new(2), move |az| call(&paths[az]), |_| true);
-    let silent =
-        Slot::ALL.into_iter().filter(|slot| azs[slot.az()].is_some() && answers[slot.az()].is_none()).collect();
-    (std::array::from_fn(|az| answers[az].take()), silent)
+    let azs = azs.as_ref();
+    let paths = Vec::from_iter(azs.iter().map(|az| az.cloned().unwrap_or_default()));
+    let mut answers = on_disks(azs, AnswerDeadline::new(2), move |az| call(&paths[az]), |_| true);
+    let is_silent = |az: usize| azs[az].is_some() && answers[az].is_none();
+    let silent = Slot::ALL.into_iter().filter(|slot| is_silent(slot.az_among(azs.len()))).collect();
+    (std::array::from_fn(|az| answers.get_mut(az)?.take()), silent)
 }
 
 /// Calls `call` on a directory, and waits for at most [`ANSWER_MAX`].
@@ -380,33 +427,26 @@ fn direct_io_below(path: &Path) -> io::Result<DirectIo> {
     }
 }
 
-/// The AZs' paths: the three that were given, or three below the single one. They are absolute, because the process may
-/// change its working directory while the volume is open.
-pub(crate) fn az_paths(placement: &Placement) -> Result<[PathBuf; 3], OpenError> {
-    let absolute = |path: &PathBuf| std::path::absolute(path).map_err(io_at(path));
-    let paths = placement.paths().iter().map(absolute).collect::<Result<Vec<_>, _>>()?;
-    match &paths[..] {
-        [one] => Ok(["az-0", "az-1", "az-2"].map(|az| one.join(az))),
-        [a, b, c] => {
-            check_different([a, b, c], [Some(a), Some(b), Some(c)])?;
-            Ok([a.clone(), b.clone(), c.clone()])
-        }
-        other => Err(OpenError::Placement(format!(
-            "{} directories were given: specify one to try out a volume, or three, ideally on separate disks",
-            other.len()
-        ))),
+/// The AZs' paths: the two or three that were given, or three below the single one. They are absolute, because the
+/// process may change its working directory while the volume is open.
+pub(crate) fn az_paths(placement: &Placement) -> Result<AzPaths, OpenError> {
+    let count = placement.paths().len();
+    if !(1..=3).contains(&count) {
+        return Err(OpenError::Placement(format!(
+            "{count} directories were given: specify one to try out a volume, or two or three on separate disks"
+        )));
     }
+    let absolute = |path: &PathBuf| std::path::absolute(path).map_err(io_at(path));
+    let paths = Placement::new(placement.paths().iter().map(absolute).collect::<Result<Vec<_>, _>>()?).azs();
+    check_different(&paths, &paths.all())?;
+    Ok(paths)
 }
 
 /// Refuses AZs of which two are the same. `real` has their resolved paths, as far as they are known.
-fn check_different(azs: [&PathBuf; 3], real: [Option<&PathBuf>; 3]) -> Result<(), OpenError> {
+fn check_different<P: PartialEq>(azs: &AzPaths, real: &[Option<P>]) -> Result<(), OpenError> {
     let is_repeated = |az: &usize| real[*az].is_some() && real[az + 1..].contains(&real[*az]);
-    let Some(path) = (0..3).find(is_repeated).map(|az| azs[az].display()) else { return Ok(()) };
-    Err(OpenError::Placement(format!("{path} is given twice: specify three different directories")))
-}
-
-pub(crate) fn slot_path(azs: &[PathBuf; 3], slot: Slot) -> PathBuf {
-    azs[slot.az()].join(format!("slot-{slot}"))
+    let Some(path) = (0..azs.len()).find(is_repeated).map(|az| azs[az].display()) else { return Ok(()) };
+    Err(OpenError::Placement(format!("{path} is given twice: specify different directories")))
 }
 
 fn must_be_directory(path: &Path) -> Result<(), OpenError> {
@@ -445,9 +485,9 @@ fn is_left_over(entry: &fs::DirEntry, left_over: &[PathBuf]) -> bool {
     }
 }
 
-/// Durably makes the directories of the two slots in the AZ with the number `az`.
-fn make_slots(path: &Path, az: usize, owner: Owner) -> Result<(), OpenError> {
-    for slot in Slot::ALL.into_iter().filter(|slot| slot.az() == az) {
+/// Durably makes the directories of an AZ's slots.
+fn make_slots(path: &Path, slots: SlotSet, owner: Owner) -> Result<(), OpenError> {
+    for slot in slots.iter() {
         make_dir(&path.join(format!("slot-{slot}")), owner)?;
     }
     sync_dir(path).map_err(io_at(path))
@@ -482,8 +522,9 @@ pub(crate) fn io_at(path: &Path) -> impl FnOnce(io::Error) -> OpenError + '_ {
 
 /// The AZs as [`Health`](crate::Health) reports them.
 pub(crate) fn az_health(azs: &Azs) -> Vec<AzHealth> {
-    let health = |(path, probe): (&PathBuf, &Option<Probe>)| AzHealth {
-        path: path.clone(),
+    let health = |(az, probe): (usize, &Option<Probe>)| AzHealth {
+        path: azs.paths[az].clone(),
+        slots: azs.paths.slots_in(az).iter().collect(),
         present: probe.is_some(),
         file_system: probe.as_ref().map_or("", |p| p.file_system),
         is_disk_unknown: probe.as_ref().is_some_and(|p| p.disks.is_empty()),
@@ -492,15 +533,17 @@ pub(crate) fn az_health(azs: &Azs) -> Vec<AzHealth> {
         small_sectors: probe.as_ref().is_some_and(|p| p.no_small_blocks.is_none()),
         no_small_blocks: probe.as_ref().and_then(|p| p.no_small_blocks),
     };
-    azs.paths.iter().zip(&azs.probes).map(health).collect()
+    (0..azs.paths.len()).zip(&azs.probes).map(health).collect()
+}
+
+/// The disks as [`Health`](crate::Health) reports them.
+pub(crate) fn disk_health(azs: &Azs, slots: &[SlotHealth]) -> Vec<DiskHealth> {
+    azs.disks.layout().disks(|slot| slots[slot.index()].is_whole())
 }
 
 /// Makes an error about the whole volume name the directory that the user gave, and not an AZ that was derived from it.
 pub(crate) fn with_path(e: OpenError, azs: &Azs) -> OpenError {
-    let path = || match azs.paths[0].parent() {
-        Some(single) if azs.paths[0].ends_with("az-0") => single.to_path_buf(),
-        _ => azs.paths[0].clone(),
-    };
+    let path = || azs.paths.single().unwrap_or(&azs.paths[0]).to_path_buf();
     match e {
         OpenError::NoVolume(_) => OpenError::NoVolume(path()),
         OpenError::UnfinishedClone(_) => OpenError::UnfinishedClone(path()),

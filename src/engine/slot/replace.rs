@@ -58,7 +58,7 @@ impl Azs {
             return Err(ReplaceError::NoSuchSlot(slot));
         }
         let place = self.slot(slot);
-        let az = &self.paths[slot.az()];
+        let az = &self.paths[self.paths.az_of(slot)];
         if ask(az, |az| az.is_dir().then_some(())).is_none() {
             return Err(ReplaceError::NoAz { slot, az: az.clone() });
         }
@@ -74,7 +74,7 @@ impl Azs {
             }
         }
         // If another volume's disk is mounted as this AZ, it must not be changed.
-        let slots = Slot::ALL.into_iter().filter(|s| s.az() == slot.az());
+        let slots = self.paths.slots_in(self.paths.az_of(slot)).iter();
         if let Some(other) = slots.filter_map(|s| ask(&self.slot(s), volume_in)).find(|id| *id != volume) {
             return Err(ReplaceError::Foreign { az: az.clone(), volume: other });
         }
@@ -96,7 +96,7 @@ impl Azs {
         Ok(Replacement { target, place, volume, file_mode: self.file_mode, owner: self.owner_at(az) })
     }
 
-    /// Checks whether `directory` can take the place of an AZ's directory: both of its slots must lie there. Changes
+    /// Checks whether `directory` can take the place of an AZ's directory: all of its slots must lie there. Changes
     /// nothing. None if it is the AZ's directory already.
     pub fn az_replacement(
         &self,
@@ -104,13 +104,13 @@ impl Azs {
         directory: &Path,
         volume: Uuid,
     ) -> Result<Option<Replacement>, ReplaceError> {
-        let slots = Slot::ALL.into_iter().filter(|slot| slot.az() == az);
+        let slots = self.paths.slots_in(az);
         let place = self.paths[az].clone();
         let target = absolute(directory)?;
-        if fs::canonicalize(&place).is_ok_and(|old| old != target) && !fork_places::are_moved(&place, &target, az) {
+        if fs::canonicalize(&place).is_ok_and(|old| old != target) && !fork_places::are_moved(&place, &target, slots) {
             return Err(ReplaceError::HasForks(place));
         }
-        for slot in slots {
+        for slot in slots.iter() {
             let path = target.join(format!("slot-{slot}"));
             match volume_in(&path) {
                 Some(found) if found == volume => (),

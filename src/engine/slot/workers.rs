@@ -8,6 +8,7 @@ use crate::base::clock;
 use crate::base::locks::Mutex;
 use crate::base::lsn::{EpochNumber, SLOTS, Slot, SlotSet};
 use crate::config::options::Options;
+use crate::config::placement::AzPaths;
 use crate::engine::disk::boxed_answer::BoxedAnswer;
 use crate::engine::disk::disk_threads::on_disks;
 use crate::engine::disk::file::FileDir;
@@ -54,7 +55,7 @@ pub struct Workers {
     owning_process: OwningProcess,
     /// See [`Options::branch`].
     branch: Option<u64>,
-    az_paths: Option<[PathBuf; 3]>,
+    az_paths: Option<AzPaths>,
     pub key_store: Arc<KeyStore>,
     pub fallback: Arc<BucketFallback>,
 }
@@ -93,7 +94,9 @@ impl Workers {
         for slot in Slot::ALL {
             let mut dir = FileDir::new(azs.slot(slot), azs.block() as usize, azs.buffered(), limits.clone());
             dir.punching = punching.clone();
-            let file_system = azs.probes[slot.az()].as_ref().map(|probe| probe.device);
+            dir.neighbors = azs.paths.neighbors(slot);
+            dir.disks = Some((slot, azs.disks.clone()));
+            let file_system = azs.probe_of(slot).map(|probe| probe.device);
             let tasks = TaskQueue::new(slot, file_system, limits.clone())?;
             let dir = Arc::new(dir);
             let timed = Arc::new(TimedDir::new(azs.slot(slot), dir.clone()));
@@ -349,7 +352,7 @@ impl VolumeAccess for Workers {
         Some(self.key_store.clone())
     }
 
-    fn az_paths(&self) -> Option<[PathBuf; 3]> {
+    fn az_paths(&self) -> Option<AzPaths> {
         self.az_paths.clone()
     }
 

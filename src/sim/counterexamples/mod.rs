@@ -253,6 +253,7 @@ counterexamples! {
     C175 overwritten::a_writer_stops_when_no_slot_has_its_log [AckAfterLoss "S1"]
     C176 overwritten::a_copy_wins_over_log_in_other_segments [LastSegmentIgnored "S"]
     C177 overwritten::one_newer_slot_undoes_a_copy_in_another_segment [LowestSegmentCounts "S1"]
+    C178 opening::one_of_two_disks_keeps_every_commit []
 }
 
 #[test]

@@ -141,7 +141,7 @@ pub fn a_reset_keeps_a_directory_that_was_rebuilt() -> Passed {
     family.open("a")?;
     let fork = family.open_fork.take().ok_or("script: there is no fork")?.fork;
     family.mount();
-    let [_, _, own] = family.tree().paths("a");
+    let own = family.tree().paths("a")[2].clone();
     family.make_dir(&own);
     fork.make_stand_ins(&family.files, 2, &own).map_err(broken("script"))?;
     family.files.make_file(&own.join("slot-4"), "commits").map_err(broken("script"))?;
@@ -191,8 +191,9 @@ pub fn a_name_in_another_case_changes_no_fork() -> Passed {
 pub fn directories_are_deleted_only_if_no_pin_names_them() -> Passed {
     let mut family = with_fork(1, FamilyLayout::default())?;
     let rename = |family: &SimFamily, from, to| {
-        let mut both = family.tree().paths(from).into_iter().zip(family.tree().paths(to));
-        both.try_for_each(|(from, to)| family.files.rename(&from, &to)).map_err(broken("N1: the fork is gone"))
+        let [from, to] = [from, to].map(|name| family.tree().paths(name));
+        let mut both = from.iter().zip(to.iter());
+        both.try_for_each(|(from, to)| family.files.rename(from, to)).map_err(broken("N1: the fork is gone"))
     };
     rename(&family, "a", "b")?;
     let removed = ForkChange { parent: &family, tree: family.tree(), name: "b" }.remove();

@@ -275,3 +275,36 @@ pub fn a_refused_open_takes_its_claims_back() -> Passed {
     }
     testbed.open("ABCDEF").map(drop)
 }
+
+/// The slots lie on two disks. x is acknowledged on any four, the power fails, and one disk never comes back. The other
+/// shows x and takes no commit alone. With an empty disk beside it, the power fails at each of the opener's calls in turn.
+pub fn one_of_two_disks_keeps_every_commit() -> Passed {
+    for (kept, lost) in [("ABE", "CDF"), ("CDF", "ABE")] {
+        for copy in ["A", "B", "C", "D", "E", "F"].into_iter().filter(|copy| kept.contains(copy)) {
+            for at in 0.. {
+                let testbed = Testbed::new();
+                let w = testbed.create()?;
+                let x = w.append(&[(1, 1)])?;
+                w.land_on(&format!("{lost}{copy}"))?;
+                ensure(w.acknowledged(x), "script: x is not acknowledged")?;
+                w.kill();
+                testbed.power_cut();
+                testbed.read_only(kept)?;
+                let alone = testbed.open_with(kept, |_| CallFate::Proceed)?;
+                ensure(matches!(alone, Opening::Refused(_)), "S6: one disk has gone on alone")?;
+                testbed.blank(lost);
+                let made = AtomicU64::new(0);
+                let dies = move |_| {
+                    if made.fetch_add(1, Ordering::Relaxed) == at { CallFate::DieDuring } else { CallFate::Proceed }
+                };
+                if !matches!(testbed.open_with("ABCDEF", dies)?, Opening::Died) {
+                    break;
+                }
+                testbed.power_cut();
+                let broken = |e: String| format!("{e} (x was on {copy}, and the opener died at call {at})");
+                testbed.open("ABCDEF").map_err(broken)?.kill();
+            }
+        }
+    }
+    Ok(())
+}

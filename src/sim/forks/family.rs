@@ -2,7 +2,7 @@
 
 use crate::base::lsn::{PageId, Slot, SlotSet};
 use crate::config::options::Window;
-use crate::config::placement::FORKS;
+use crate::config::placement::{AzPaths, FORKS};
 use crate::engine::format::file_name::FileName;
 use crate::engine::format::superblock::PLACE;
 use crate::engine::page::fork_base::ForkBase;
@@ -64,11 +64,13 @@ pub enum ChangeOutcome {
 pub struct FamilyLayout {
     pub ignores_case: bool,
     pub has_moved_slot: bool,
+    pub has_two_azs: bool,
 }
 
 pub struct SimFork {
     pub volume: SimVolume,
     superblock: Arc<[u8]>,
+    parent_azs: AzPaths,
     /// The AZ whose disk was replaced or away since the fork was last opened.
     lost_az: Cell<Option<usize>>,
 }
@@ -82,7 +84,7 @@ pub struct OpenFork {
 pub struct SimFamily {
     pub power: Arc<Power>,
     pub files: SimFiles,
-    pub azs: [PathBuf; 3],
+    pub azs: AzPaths,
     pub random: Random,
     pub parent: SimVolume,
     pub writer: Option<SimWriter>,
@@ -99,10 +101,6 @@ pub struct SimFamily {
     has_lost_links: bool,
 }
 
-fn slots_of(az: usize) -> SlotSet {
-    Slot::ALL.into_iter().filter(|slot| slot.az() == az).collect()
-}
-
 fn slot_in(az: &Path, slot: Slot) -> PathBuf {
     az.join(format!("slot-{slot}"))
 }
@@ -113,20 +111,20 @@ pub fn broken<E: Display>(what: &str) -> impl FnOnce(E) -> String {
 }
 
 impl SimFork {
-    pub fn new(volume: SimVolume) -> SimFork {
+    pub fn new(volume: SimVolume, parent_azs: AzPaths) -> SimFork {
         let superblock = volume.world().lock().files[0][&FileName::Epoch(1)].read(0, 2 * PLACE).unwrap().into();
-        SimFork { volume, superblock, lost_az: Cell::new(None) }
+        SimFork { volume, superblock, parent_azs, lost_az: Cell::new(None) }
     }
 
     /// Takes the fork's copies in one AZ. Its next writer that reaches the AZ makes them again.
     pub fn lose(&self, az: usize) {
-        self.volume.lose(slots_of(az));
+        self.volume.lose(self.parent_azs.slots_in(az));
         self.lost_az.set(Some(az));
     }
 
-    /// Makes the stand-ins of the two slots of the AZ with the number `az`, in the directory `own`.
+    /// Makes the stand-ins of the slots of the AZ with the number `az`, in the directory `own`.
     pub fn make_stand_ins(&self, files: &SimFiles, az: usize, own: &Path) -> io::Result<()> {
-        let slots: Vec<PathBuf> = slots_of(az).iter().map(|slot| slot_in(own, slot)).collect();
+        let slots: Vec<PathBuf> = self.parent_azs.slots_in(az).iter().map(|slot| slot_in(own, slot)).collect();
         slots.iter().filter(|slot| files.kind(slot).is_err()).try_for_each(|slot| files.make_dir(slot, own))?;
         files.sync_dir(own)?;
         for slot in slots {
@@ -140,9 +138,9 @@ impl SimFork {
     }
 
     /// The slots whose stand-ins are whole in these AZs.
-    fn slots_at(&self, files: &SimFiles, azs: &[PathBuf; 3]) -> SlotSet {
+    fn slots_at(&self, files: &SimFiles, azs: &AzPaths) -> SlotSet {
         let is_whole = |slot: &Slot| {
-            let path = slot_in(&azs[slot.az()], *slot);
+            let path = azs.slot(*slot);
             let is_own = matches!(identity::of_slot(files, &path), Ok(Some(found)) if found.log == self.volume.id);
             is_own && STAND_IN.iter().all(|name| files.kind(&path.join(name.to_string())).is_ok())
         };
@@ -161,7 +159,11 @@ impl SimFamily {
         let mut family = SimFamily {
             files: SimFiles::new(power.clone(), layout.ignores_case),
             power,
-            azs: ["/az-0", "/az-1", "/az-2"].map(PathBuf::from),
+            azs: ["/az-0", "/az-1", "/az-2"]
+                .into_iter()
+                .take(3 - usize::from(layout.has_two_azs))
+                .map(PathBuf::from)
+                .collect(),
             random,
             parent,
             writer: Some(SimWriter::new(handle, process)),
@@ -173,12 +175,12 @@ impl SimFamily {
             away: None,
             has_lost_links: false,
         };
-        (0..3).for_each(|az| family.make_az(az));
+        (0..family.azs.len()).for_each(|az| family.make_az(az));
         if layout.has_moved_slot {
-            let slot = slot_in(&family.azs[2], Slot(4));
+            let slot = family.azs.slot(Slot(4));
             family.files.rename(&slot, SPARE.as_ref()).unwrap();
             family.files.make_link(SPARE.as_ref(), &slot, &slot).unwrap();
-            family.files.sync_dir(&family.azs[2]).unwrap();
+            family.files.sync_dir(slot.parent().unwrap()).unwrap();
         }
         family.write_parent(None)?;
         Ok(family)
@@ -192,19 +194,19 @@ impl SimFamily {
 
     fn make_az(&self, az: usize) {
         self.make_dir(&self.azs[az]);
-        slots_of(az).iter().for_each(|slot| self.make_dir(&slot_in(&self.azs[az], slot)));
+        self.azs.slots_in(az).iter().for_each(|slot| self.make_dir(&slot_in(&self.azs[az], slot)));
     }
 
     pub fn tree(&self) -> ForkTree<'_> {
         ForkTree {
             files: &self.files,
             azs: &self.azs,
-            present: self.azs.each_ref().map(|az| self.files.kind(az).is_ok()),
+            present: [0, 1, 2].map(|az| self.azs.get(az).is_some_and(|az| self.files.kind(az).is_ok())),
         }
     }
 
     fn in_reach(&self) -> SlotSet {
-        SlotSet::ALL.minus(self.away.map_or(SlotSet::NONE, slots_of))
+        SlotSet::ALL.minus(self.away.map_or(SlotSet::NONE, |az| self.azs.slots_in(az)))
     }
 
     fn volumes(&self) -> impl Iterator<Item = &SimVolume> {
@@ -458,8 +460,8 @@ impl SimFamily {
         self.open_fork = None;
         self.files.remove_tree(&self.azs[az]).unwrap();
         self.make_az(az);
-        self.has_lost_links |= az == 2;
-        self.parent.lose(slots_of(az));
+        self.has_lost_links |= az == self.azs.az_of(Slot(4));
+        self.parent.lose(self.azs.slots_in(az));
         self.forks.values().for_each(|fork| fork.lose(az));
         self.open_parent().map(drop)
     }

@@ -1,6 +1,7 @@
 //! A simulated family as the parent and the new fork that the steps of a change ask for.
 
 use crate::config::options::Window;
+use crate::config::placement::AzPaths;
 use crate::engine::checkpoint::fork_pin::ForkPin;
 use crate::engine::slot::forks::procedures::{ForkParent, NewFork};
 use crate::engine::slot::placement::io_at;
@@ -9,7 +10,6 @@ use crate::error::{ForkError, HistoryError};
 use crate::sim::forks::family::{SimFamily, SimFork};
 use crate::sim::forks::volume::{PageFills, SimVolume, SimWriter};
 use crate::volume::history::Point;
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use uuid::Uuid;
@@ -75,7 +75,7 @@ impl NewFork for SimBuilder<'_> {
 
     /// It takes the steps of `OpenVolume::create_fork`. A crash among them is one between two files of the stand-ins, because
     /// nobody reads more than the superblocks of a fork without a pin.
-    fn build(&mut self, azs: &[PathBuf; 3], present: [bool; 3]) -> Result<Uuid, ForkError> {
+    fn build(&mut self, azs: &AzPaths, present: [bool; 3]) -> Result<Uuid, ForkError> {
         let mut volume = SimVolume::new(self.seed, Arc::default(), self.pages.clone());
         let (handle, _process) = volume.create(true)?;
         if self.window != Window::default() {
@@ -84,7 +84,7 @@ impl NewFork for SimBuilder<'_> {
         handle.append_first_state()?;
         handle.close(handle.writer.options.stall_max)?;
         volume.power = self.family.power.clone();
-        let fork = self.built.insert(Rc::new(SimFork::new(volume)));
+        let fork = self.built.insert(Rc::new(SimFork::new(volume, self.family.azs.clone())));
         for (az, own) in azs.iter().enumerate() {
             match present[az] {
                 true => fork.make_stand_ins(&self.family.files, az, own).map_err(io_at(own))?,

@@ -129,7 +129,7 @@ struct Tally {
 }
 
 fn take_step(family: &mut SimFamily, step: Step, name: &str, crash: Option<Crash>, tally: &mut Tally) -> Passed {
-    let az = family.random.below(3);
+    let az = family.random.below(family.azs.len());
     let coin = family.random.one_in(2);
     match step {
         Step::Change(change) => {
@@ -171,7 +171,8 @@ fn take_step(family: &mut SimFamily, step: Step, name: &str, crash: Option<Crash
                 family.random.pick(&[FamilyChange::Create, FamilyChange::Reset, FamilyChange::Remove]).unwrap();
             family.change(change, name, crash)?;
             match step {
-                Step::Mount => family.unmount(az, coin),
+                // Nothing can be written while one of two disks is away.
+                Step::Mount if family.azs.len() == 3 => family.unmount(az, coin),
                 _ => family.lose_disk(az)?,
             }
         }
@@ -181,7 +182,8 @@ fn take_step(family: &mut SimFamily, step: Step, name: &str, crash: Option<Crash
 }
 
 fn run(seed: u64) -> Passed<Tally> {
-    let layout = FamilyLayout { ignores_case: seed % 2 == 1, has_moved_slot: seed % 3 == 1 };
+    let layout =
+        FamilyLayout { ignores_case: seed % 2 == 1, has_moved_slot: seed % 3 == 1, has_two_azs: seed % 5 == 4 };
     let mut family = SimFamily::new(seed, layout)?;
     let mut tally = Tally::default();
     let steps: Vec<Step> = WEIGHTS.iter().flat_map(|(step, weight)| vec![*step; *weight]).collect();

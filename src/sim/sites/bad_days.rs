@@ -165,7 +165,7 @@ fn a_copy_is_started_while_the_primary_is_closed(day: &mut BadDay) {
 
 /// Makes `machine` look to the bucket like a copy of the owner's disks on other devices.
 fn make_twin(day: &BadDay, machine: &SiteMachine) {
-    let home = Home::of(&[0, 1, 2].map(|az| machine.path().join(format!("az-{az}"))));
+    let home = Home::of(&crate::Placement::new([machine.path()]).azs());
     day.store.with_objects(|objects| {
         let (_, newest) = objects.iter_mut().find(|(name, _)| name.starts_with(LINEAGES)).unwrap();
         let mut lineage = Lineage::decode(newest).unwrap();

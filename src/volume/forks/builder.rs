@@ -1,7 +1,7 @@
 //! Builds the volume of a named fork on real disks, for a creation or a reset.
 
 use crate::config::options::Options;
-use crate::config::placement::Placement;
+use crate::config::placement::{AzPaths, Placement};
 use crate::engine::checkpoint::fork_pin::{ForkPin, is_left_out};
 use crate::engine::reader::open_without_parent;
 use crate::engine::seal::keyring::Keyring;
@@ -14,7 +14,6 @@ use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{ForkError, KeyError, OpenError};
 use crate::volume::forks::parent::ParentHandle;
 use crate::volume::history::Point;
-use std::path::PathBuf;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -76,7 +75,7 @@ impl NewFork for ForkBuilder<'_> {
         }
     }
 
-    fn build(&mut self, azs: &[PathBuf; 3], present: [bool; 3]) -> Result<Uuid, ForkError> {
+    fn build(&mut self, azs: &AzPaths, present: [bool; 3]) -> Result<Uuid, ForkError> {
         let created = OpenVolume::create_fork(&Placement::from(azs.clone()), present, &self.options, self.no_backup);
         let fork = self.check_keys(created)?;
         fork.copy_fork_list_if_needed();

@@ -380,7 +380,7 @@ impl ForkRepair {
     fn open(&self, fork: &Placement) -> Result<Option<Volume>, OpenError> {
         let azs = Azs::open(fork, self.options.allow_volatile, self.options.allow_remote)?;
         let Some(parent) = fork_places::parent_of(&azs.paths) else { return Ok(None) };
-        let present = std::array::from_fn(|az| azs.present()[az].map(|_| &parent[az]));
+        let present = [0, 1, 2].map(|az| azs.probes[az].as_ref().map(|_| &parent[az]));
         let _locks = DirectoryLocks::of_opening(present)?;
         if fork_swap::pending(fork).is_some() || !self.may_work() {
             return Ok(None);

@@ -136,11 +136,7 @@ fn share_to(volume: &Volume, at: Option<Point>, to: Placement) -> Result<Lsn, Re
     // to make it create files with root's rights.
     let me = rustix::process::geteuid().as_raw();
     let is_of_other = move |az: &std::path::Path| az.metadata().is_ok_and(|az| az.uid() != me);
-    if volume
-        .handle
-        .azs()
-        .is_some_and(|azs| each_az(azs.paths.each_ref().map(Some), is_of_other).0.contains(&Some(true)))
-    {
+    if volume.handle.azs().is_some_and(|azs| each_az(azs.paths.all(), is_of_other).0.contains(&Some(true))) {
         return Ok(Lsn::NONE);
     }
     let view = match at {

@@ -449,7 +449,7 @@ mod tests {
         assert!(matches!(asks(8), Err(AskError::NoDoor { .. })));
         let now = SystemTime::now();
         for time in [now - Duration::from_secs(60), now + Duration::from_secs(60)] {
-            for az in &azs.paths {
+            for az in azs.paths.iter() {
                 File::options().write(true).open(az.join("lock-7")).unwrap().set_modified(time).unwrap();
             }
             assert!(matches!(asks(7), Err(AskError::NoDoor { .. })));

@@ -52,7 +52,8 @@ pub(super) fn perform(volume: &Volume, hold: Duration) -> Result<(), Reason> {
 pub(crate) fn ask(azs: &Azs, timeout: Duration) -> Result<(), String> {
     let (holder, silent) = with_short_timeout(|| lock_files::holder(azs));
     let Some(holder) = holder.filter(|holder| !is_stopped(holder.pid)) else { return Ok(()) };
-    let answering = azs.present().into_iter().enumerate().filter(|(az, _)| silent.iter().all(|slot| slot.az() != *az));
+    let answering =
+        azs.present().into_iter().enumerate().filter(|(az, _)| silent.iter().all(|slot| azs.paths.az_of(slot) != *az));
     for az in answering.filter_map(|(_, path)| path) {
         match control::ask::<()>(az, holder.epoch, &Request::StopServer { hold: HOLD }, timeout) {
             Ok(Err(refusal)) if refusal.kind == ErrorKind::Retry => return Err(refusal.message),

@@ -18,7 +18,7 @@ use std::time::Duration;
 /// A choice of the window and the settings.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum VolumeTemplate {
-    /// Requires three disks, and enables a 1d history window, 2+4 erasure coding and deletion protection
+    /// Requires separate disks, and enables a 1d history window, 2+4 erasure coding and deletion protection
     Production,
     /// Accepts any disks, sets a 1h history window, and lets `serve` sleep after 5m without connections
     Dev,
@@ -40,7 +40,7 @@ impl VolumeTemplate {
     }
 }
 
-/// Create a volume in one or three directories
+/// Create a volume in one, two or three directories
 ///
 /// The directories must be empty. A single directory is created if it does not exist.
 #[derive(clap::Args)]
@@ -106,7 +106,7 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     let is_production = template == Some(VolumeTemplate::Production);
     if is_production && path.0.is_single() {
         return Err(CliError::usage(
-            "a production volume needs three directories on three disks: separate them with commas, as in \
+            "a production volume needs two or three disks, with a directory on each: separate them with commas, as in \
              /disk-a/db,/disk-b/db,/disk-c/db",
         ));
     }
@@ -129,7 +129,9 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     if let Some(shared) = render::shared_device(&health).filter(|_| is_production) {
         // Only an open volume tells which disks lie below its directories.
         remove()?;
-        return Err(CliError::new(format!("{shared}: a production volume needs three disks, so it was not created")));
+        return Err(CliError::new(format!(
+            "{shared}: a production volume needs separate disks, so it was not created"
+        )));
     }
     if let Err(e) = chosen {
         remove()?;
@@ -139,7 +141,7 @@ pub fn run(ctx: &Context, arguments: &CreateArguments) -> Result<(), CliError> {
     if path.0.is_single() {
         warn(
             "all six copies are in one directory, so a single disk failure would lose them all: for redundancy, use \
-             three directories on three disks",
+             two or three directories on separate disks",
         );
     } else if let Some(shared) = render::shared_device(&health) {
         warn(format!("{shared}: put them on different disks"));

@@ -116,13 +116,18 @@ fn facts(reader: &Reader, health: &Health) -> Value {
         json!({ "path": az.path.display().to_string(), "present": az.present, "file_system": az.file_system,
             "direct_io": az.direct_io, "volatile": az.volatile, "link": link_target(&az.path) })
     });
+    let disks = health.disks.iter().map(|disk| {
+        json!({ "name": disk.name, "slots": disk.slots.iter().map(|s| s.0).collect::<Vec<_>>(),
+            "copies_elsewhere": disk.copies_elsewhere, "can_be_lost": disk.can_be_lost() })
+    });
     json!({
         "volume": health.volume.to_string(), "epoch": health.epoch,
         "writer": health.holder.map(|h| json!({ "pid": h.pid, "epoch": h.epoch })), "settled": reader.settled().0,
         "vdl": health.vdl.0, "vcl": health.vcl.0, "manifest": health.manifest.0, "redo": health.redo.0,
         "page_size": health.page_size, "block_size": health.block_size, "pg_size": health.pg_size,
         "repair": repair_facts(health), "slots": slots.collect::<Vec<_>>(), "azs": azs.collect::<Vec<_>>(),
-        "shared_devices": health.shared_devices, "space": space_chart::facts(health),
+        "disks": disks.collect::<Vec<_>>(), "shared_devices": health.shared_devices,
+        "space": space_chart::facts(health),
         "rescue": health.rescue.as_ref().map(|r| json!({
             "slots": r.slots.iter().map(|s| s.0).collect::<Vec<_>>(), "acknowledged": r.acknowledged.0 })),
         "sealing": keys::of_volume(reader).as_ref().map(keys::facts),

@@ -1,8 +1,8 @@
-//! Explains why a volume was not found where the command line says: one of its three directories was named, or all
+//! Explains why a volume was not found where the command line says: one of its directories was named, or all
 //! three in the wrong order. The explanation contains the right command.
 
 use crate::cli_error::CliError;
-use crate::input::volume_path::{VolumePath, is_directory};
+use crate::input::volume_path::{VolumePath, is_directory, link_target};
 use quorate::{OpenError, Placement, SlotFault};
 use std::ffi::OsStr;
 use std::io;
@@ -54,8 +54,9 @@ fn not_found(path: &VolumePath, e: &OpenError) -> Option<String> {
         OpenError::NoVolume(at) => Some(format!("{}: contains no volume; check the path, {create}", at.display())),
         OpenError::Quorum { slots, .. } if !path.0.is_single() => {
             let missing = slots.0.iter().filter(|(_, fault)| matches!(fault, SlotFault::Missing));
-            let directories = missing.filter_map(|(slot, _)| path.0.paths().get(usize::from(slot.0 / 2)));
+            let directories = missing.filter_map(|(slot, _)| path.0.paths().get(slot.az_among(path.0.paths().len())));
             let mut names: Vec<String> = directories.map(|directory| format!("{directory:?}")).collect();
+            names.sort();
             names.dedup();
             (!names.is_empty()).then(|| format!("{e}; check {}", names.join(" and ")))
         }
@@ -89,29 +90,36 @@ fn az_in(directory: &Path) -> Option<usize> {
     (0..3).find(|az| [2 * az, 2 * az + 1].iter().any(|slot| is_directory(&directory.join(format!("slot-{slot}")))))
 }
 
+/// Whether a slot's directory lies at this path, and not a link to it.
+fn is_slot_itself(path: &Path) -> bool {
+    link_target(path).is_none() && is_directory(path)
+}
+
 fn rightly_named(path: &VolumePath) -> Option<String> {
     match path.0.paths() {
         [one] => {
             let az = az_in(one)?;
             let which = ["first", "second", "third"][az];
-            let what = format!("{}: is the {which} of a volume's three directories", one.display());
-            let command = match others(one, az) {
+            let is_of_two = az < 2 && is_slot_itself(&one.join(format!("slot-{}", 4 + az)));
+            let (count, number, every) = if is_of_two { (2, "two", "both") } else { (3, "three", "all three") };
+            let what = format!("{}: is the {which} of a volume's {number} directories", one.display());
+            let command = match others(one, az, count) {
                 Some(all) => command(path, &VolumePath(Placement::new(all)).to_argument()),
                 None => {
                     let mut all = ["FIRST".to_string(), "SECOND".into(), "THIRD".into()];
                     all[az] = one.display().to_string();
-                    command(path, all.join(",").as_ref())
+                    command(path, all[..count].join(",").as_ref())
                 }
             };
-            Some(format!("{what}; specify all three: {command}"))
+            Some(format!("{what}; specify {every}: {command}"))
         }
-        three => {
-            let mut right = vec![None; 3];
-            for directory in three {
-                right[az_in(directory)?] = Some(directory.clone());
+        several => {
+            let mut right = vec![None; several.len()];
+            for directory in several {
+                *right.get_mut(az_in(directory)?)? = Some(directory.clone());
             }
             let right: Vec<PathBuf> = right.into_iter().collect::<Option<_>>()?;
-            if right == three {
+            if right == several {
                 return None;
             }
             // With `--fork` the command line names a parent.
@@ -120,7 +128,7 @@ fn rightly_named(path: &VolumePath) -> Option<String> {
             let above = |(path, right): &(VolumePath, VolumePath)| parent(path).zip(parent(right));
             let named = std::iter::successors(Some(both.clone()), above).find(|(path, _)| is_named(path));
             let (path, right) = named.unwrap_or(both);
-            Some(format!("the three directories are in the wrong order: {}", command(&path, &right.to_argument())))
+            Some(format!("the directories are in the wrong order: {}", command(&path, &right.to_argument())))
         }
     }
 }
@@ -135,9 +143,9 @@ fn names(argument: &OsStr, path: &VolumePath) -> bool {
     VolumePath::parse(argument).is_ok_and(|volume| volume == *path)
 }
 
-/// The volume's three directories, found beside the one that was named (`/data/a`, `/data/b`) or in the same place on
+/// The volume's `count` directories, found beside the one that was named (`/data/a`, `/data/b`) or in the same place on
 /// other disks (`/disk-a/vol`, `/disk-b/vol`). None unless exactly one directory holds each of the others.
-fn others(one: &Path, own: usize) -> Option<Vec<PathBuf>> {
+fn others(one: &Path, own: usize, count: usize) -> Option<Vec<PathBuf>> {
     let one = std::path::absolute(one).ok()?;
     let (parent, name) = (one.parent()?, one.file_name()?);
     let list = |directory: &Path| {
@@ -155,7 +163,7 @@ fn others(one: &Path, own: usize) -> Option<Vec<PathBuf>> {
         }
     }
     all[own] = vec![one];
-    all.into_iter().map(|mut found| if found.len() == 1 { found.pop() } else { None }).collect()
+    all.into_iter().take(count).map(|mut found| if found.len() == 1 { found.pop() } else { None }).collect()
 }
 
 /// The present command line with another volume.

@@ -1,4 +1,4 @@
-//! The argument VOLUME: the one or three directories in which a volume lies.
+//! The argument VOLUME: the one, two or three directories in which a volume lies.
 
 use clap::builder::{OsStringValueParser, TypedValueParser, ValueParser, ValueParserFactory};
 use quorate::{Placement, ask_disk};
@@ -27,26 +27,26 @@ impl VolumePath {
     }
 
     /// Commas separate directories. `\,` is a comma in a name. A directory that exists under the whole text is meant by
-    /// it, unless the text also names three directories.
+    /// it, unless the text also names two or three directories.
     pub fn parse(text: &OsStr) -> Result<VolumePath, String> {
         let (paths, whole) = (split(text), VolumePath(Placement::new([text])));
         if paths.len() > 1 && whole.url().is_some() {
             return Ok(whole);
         }
-        let hint = "specify one directory, or three separated by commas, ideally on three disks";
+        let hint = "specify one directory, or two or three separated by commas, each on its own disk";
         // The whole text leads through the disk of the first directory.
         let whole_path = PathBuf::from(text);
         let is_whole_directory = || ask_disk(&paths[0], move |_| whole_path.is_dir()) == Some(true);
-        if paths.len() > 1 && is_whole_directory() && !(paths.len() == 3 && paths.iter().all(|path| is_directory(path)))
+        if paths.len() > 1 && is_whole_directory() && !(paths.len() <= 3 && paths.iter().all(|path| is_directory(path)))
         {
             return Ok(whole);
         }
         if paths.iter().any(|path| path.as_os_str().is_empty()) {
             return Err(format!("a directory name is missing: {hint}"));
         }
-        if !matches!(paths.len(), 1 | 3) {
+        if paths.len() > 3 {
             return Err(format!(
-                "a volume has one or three directories, not {}: {hint}; write \\, for a comma in a name",
+                "a volume has at most three directories, not {}: {hint}; write \\, for a comma in a name",
                 paths.len()
             ));
         }
@@ -72,14 +72,7 @@ impl VolumePath {
 
     /// The directories of the six slots, whether or not they exist.
     pub fn slots(&self) -> [PathBuf; 6] {
-        let paths = self.0.paths();
-        std::array::from_fn(|slot| {
-            let az = match paths {
-                [one] => one.join(format!("az-{}", slot / 2)),
-                three => three.get(slot / 2).cloned().unwrap_or_default(),
-            };
-            az.join(format!("slot-{slot}"))
-        })
+        self.0.slots()
     }
 }
 
@@ -130,12 +123,12 @@ mod tests {
         assert_eq!(paths(b"/Doe\\, Jane"), expected(&[b"/Doe, Jane"]));
         assert_eq!(paths(b"a\\,1,b\\,2,caf\xe9"), expected(&[b"a,1", b"b,2", b"caf\xe9"]));
         assert_eq!(paths(b"a\\b"), expected(&[b"a\\b"]));
-        assert!(paths(b"/nowhere/a,b").is_err() && paths(b"a,,b").is_err() && paths(b"").is_err());
+        assert!(paths(b"/nowhere/a,b,c,d").is_err() && paths(b"a,,b").is_err() && paths(b"").is_err());
     }
 
     #[test]
     fn a_volume_is_named_by_its_own_argument() {
-        for text in ["/a", "/a,/b,/c", "/nowhere/x\\,y", "a\\,1,b\\,2,c"] {
+        for text in ["/a", "/a,/b", "/a,/b,/c", "/nowhere/x\\,y", "a\\,1,b\\,2,c"] {
             let volume = VolumePath::parse(text.as_ref()).expect("a volume");
             assert_eq!(volume.to_argument(), text);
         }

@@ -2,7 +2,8 @@
 
 use crate::context::{note, warn};
 use crate::input::volume_path::VolumePath;
-use quorate::{Away, Health, SlotHealth, Volume, ask_disk};
+use crate::output::render;
+use quorate::{Away, Health, Slot, SlotHealth, Volume, ask_disk};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Once;
@@ -10,21 +11,25 @@ use std::sync::Once;
 /// The AZs that have no directory of a slot, without those whose disk does not answer.
 pub fn azs_without_slots(path: &VolumePath) -> Vec<usize> {
     let slots = path.slots();
+    let count = if path.0.is_single() { 3 } else { path.0.paths().len() };
     let is_bare = |az: &usize| {
-        let own = slots[2 * az..][..2].to_vec();
+        let own = Slot::ALL.into_iter().filter(|slot| slot.az_among(count) == *az);
+        let own = Vec::from_iter(own.map(|slot| slots[usize::from(slot.0)].clone()));
         let has_none = move |_: &Path| own.iter().all(|slot| slot.symlink_metadata().is_err());
         slots[2 * az].parent().and_then(|directory| ask_disk(directory, has_none)) == Some(true)
     };
-    (0..3).filter(is_bare).collect()
+    (0..count).filter(is_bare).collect()
 }
 
 /// Names each of these AZs in which the open has made slots.
 pub fn note_new_slots(azs: &[usize], volume: &Volume) {
     for &az in azs {
         let health = volume.own_health();
-        if health.slots[2 * az..][..2].iter().any(|slot| matches!(slot.away, None | Some(Away::Behind))) {
+        let slots = render::slots_in(&health, &health.azs[az]);
+        if slots.iter().any(|slot| matches!(slot.away, None | Some(Away::Behind))) {
             let directory = health.azs[az].path.display();
-            note(format!("{directory} had no copy of the volume: rebuilding two copies there"));
+            let count = if slots.len() == 2 { "two" } else { "three" };
+            note(format!("{directory} had no copy of the volume: rebuilding {count} copies there"));
         }
     }
 }
@@ -43,9 +48,9 @@ pub fn warn_of_missing(health: &Health) {
     }
 }
 
-/// Warns if a new volume's directories are not on three disks.
+/// Warns if a new volume's directories are not on separate disks.
 pub fn warn_of_shared_disk(health: &Health) {
-    super::render::shared_device(health).into_iter().for_each(warn);
+    render::shared_device(health).into_iter().for_each(warn);
 }
 
 /// Whether the bucket is a directory on a file system that also holds copies of the volume.

@@ -74,6 +74,11 @@ pub fn count(number: impl Display, noun: &str) -> String {
     format!("{number} {noun}{plural}")
 }
 
+/// The slots that belong in one of a volume's directories.
+pub fn slots_in(health: &quorate::Health, az: &quorate::AzHealth) -> Vec<quorate::SlotHealth> {
+    health.slots.iter().filter(|slot| az.slots.contains(&slot.slot)).cloned().collect()
+}
+
 /// Names all directories that share a disk. None if there are none.
 pub fn shared_device(health: &quorate::Health) -> Option<String> {
     let is_unknown = health.shared_devices.iter().any(|(az, _)| health.azs[*az].is_disk_unknown);

@@ -10,6 +10,7 @@ use crate::os;
 use rustix::fs::{AtFlags, Mode, OFlags};
 use rustix::io::Errno;
 use std::ffi::OsStr;
+use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -38,7 +39,11 @@ impl FileDir {
 
     /// Stores `dir` as the slot's open directory, unless another thread has already stored one.
     fn hold(&self, dir: OwnedFd) -> io::Result<Arc<OwnedFd>> {
-        let dir = Arc::new(dir);
+        let dir = File::from(dir);
+        if let Some((slot, disks)) = &self.disks {
+            disks.record(*slot, &self.path, &dir);
+        }
+        let dir = Arc::new(OwnedFd::from(dir));
         let mut held = self.held.lock();
         self.check_not_closed()?;
         Ok(if self.has_failed.load(Ordering::SeqCst) { &dir } else { held.get_or_insert_with(|| dir.clone()) }.clone())
@@ -220,7 +225,7 @@ impl FileDir {
                 let message = format!("{}: replacing the slot was interrupted; run it again", path.display());
                 return Err(io::Error::new(io::ErrorKind::InvalidData, message));
             }
-            let same_az = slot(&path).is_some_and(|s| Some(s / 2) == slot(&self.path).map(|s| s / 2));
+            let same_az = self.neighbors.iter().any(|neighbor| Some(neighbor.0) == slot(&path));
             let is_expected =
                 same_az || name == FORKS || is_system_entry(name) || is_beside_slots(name) && !path.is_dir();
             if !is_expected {

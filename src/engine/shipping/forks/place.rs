@@ -2,7 +2,7 @@
 
 use crate::base::lsn::Slot;
 use crate::config::options::Options;
-use crate::config::placement::{FORKS, Placement};
+use crate::config::placement::{AzPaths, Placement};
 use crate::engine::checkpoint::fork_pin::is_left_out;
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::file_name::FileName;
@@ -23,7 +23,7 @@ use uuid::Uuid;
 pub struct VolumeDirs {
     /// `NAME` or `PARENT/NAME`. Empty for the volume from which the forks were listed.
     pub name: String,
-    paths: [PathBuf; 3],
+    paths: AzPaths,
 }
 
 /// The files in an AZ's slots. Slots that cannot be listed are skipped.
@@ -42,14 +42,14 @@ impl VolumeDirs {
         VolumeDirs::at(azs.paths.clone())
     }
 
-    pub fn at(paths: [PathBuf; 3]) -> VolumeDirs {
+    pub fn at(paths: AzPaths) -> VolumeDirs {
         VolumeDirs { name: String::new(), paths }
     }
 
     pub fn fork(&self, name: &str) -> VolumeDirs {
         VolumeDirs {
             name: if self.name.is_empty() { name.into() } else { format!("{}/{name}", self.name) },
-            paths: self.paths.each_ref().map(|az| az.join(FORKS).join(name)),
+            paths: self.paths.of_fork(name),
         }
     }
 
@@ -71,7 +71,7 @@ impl VolumeDirs {
         self.is_fork().then(|| VolumeDirs::at(self.parent_paths()))
     }
 
-    fn parent_paths(&self) -> [PathBuf; 3] {
+    fn parent_paths(&self) -> AzPaths {
         fork_places::parent_of(&self.paths).unwrap_or_else(|| self.paths.clone())
     }
 
@@ -85,7 +85,7 @@ impl VolumeDirs {
     }
 
     fn ask<T: Send + 'static>(&self, call: fn(&Path) -> Option<T>) -> Vec<T> {
-        let (answers, _) = with_short_timeout(|| each_az(self.paths.each_ref().map(Some), call));
+        let (answers, _) = with_short_timeout(|| each_az(self.paths.all(), call));
         answers.into_iter().flatten().flatten().collect()
     }
 
@@ -118,7 +118,7 @@ impl VolumeDirs {
     /// directories.
     pub fn hold(&self, id: Uuid) -> Result<Option<DirectoryLocks>, OpenError> {
         let parent = self.parent_paths();
-        let (readable, _) = with_short_timeout(|| each_az(parent.each_ref().map(Some), |az| fs::read_dir(az).is_ok()));
+        let (readable, _) = with_short_timeout(|| each_az(parent.all(), |az| fs::read_dir(az).is_ok()));
         let turn = DirectoryLocks::of_opening([0, 1, 2].map(|az| (readable[az] == Some(true)).then(|| &parent[az])))?;
         let is_here = match self.superblock() {
             Some(own) if own.geometry.log == id => true,
@@ -214,8 +214,7 @@ impl VolumeDirs {
         let tree = ForkTree::of(&parent);
         let name = self.own_name();
         tree.check_name(name)?;
-        let is_blank =
-            left_over::may_be_cleared(&Slot::ALL.map(|slot| self.paths[slot.az()].join(format!("slot-{slot}"))), true);
+        let is_blank = left_over::may_be_cleared(&self.paths.slots(), true);
         if self.exists()? && (!is_blank || !self.forks()?.is_empty()) {
             let why = "its directories contain files that cannot be read; check their permissions, or delete them \
                 with `quorate fork --remove`";

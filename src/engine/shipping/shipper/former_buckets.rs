@@ -64,7 +64,7 @@ impl Shipper<'_> {
     /// No such run is possible with synchronous commit.
     pub(super) fn leave_other_bucket(&mut self) {
         let (geometry, azs) = (self.origin.reader().geometry(), self.origin.azs());
-        let is_alone = geometry.is_fork || self.lease().is_some() || azs.present() == [None; 3];
+        let is_alone = geometry.is_fork || self.lease().is_some() || azs.present().iter().all(Option::is_none);
         if !self.was_attached || self.note.is_fenced || is_alone {
             return;
         }

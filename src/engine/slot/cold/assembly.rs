@@ -322,7 +322,11 @@ impl StripeAssembly {
     /// Assembles the stripe from full copies, without fragments. A stripe is erasure coded for the first time only if
     /// each of its groups is identical in two AZs (K1).
     fn of_copies(&mut self, may_encode: bool) -> io::Result<SolvedStripe> {
-        let in_two_azs = |slots: SlotSet| slots.iter().map(Slot::az).min() < slots.iter().map(Slot::az).max();
+        // This holds for both numbers of AZs, because a move can change the number while the volume is open.
+        let in_two_azs = |slots: SlotSet| {
+            let azs = |count: usize| slots.iter().map(move |slot| slot.az_among(count));
+            [2, 3].into_iter().all(|count| azs(count).min() < azs(count).max())
+        };
         let is_agreed = self.groups.values().all(|(_, holders)| in_two_azs(*holders));
         let input = match self.copied.take() {
             Some(copied) => copied,

@@ -1,11 +1,12 @@
 //! Finds and makes the directories of a volume's named forks, which lie at `<az>/forks/NAME`.
 
 use crate::base::bugs::seeded_bug;
-use crate::config::placement::{FORKS, is_fork_name};
+use crate::config::placement::{AzPaths, FORKS, is_fork_name};
 use crate::engine::disk::disk_threads::hangs;
 use crate::engine::quorum::READ_QUORUM;
 use crate::engine::slot::forks::files::{ForkFiles, slots_in};
 use crate::engine::slot::forks::{identity, links};
+use crate::engine::slot::layout;
 use crate::engine::slot::placement::{Azs, io_at};
 use crate::error::OpenError;
 use std::collections::BTreeSet;
@@ -21,31 +22,35 @@ pub(super) const OLD: &str = ".old-";
 /// name is a leftover, whether the name stays free or has a newer fork in the other two.
 pub(super) const REMOVED: &str = ".removed-";
 
-/// The three AZ directories of a volume, which contain the directories of its forks.
+/// The AZ directories of a volume, which contain the directories of its forks.
 #[derive(Clone, Copy)]
 pub(crate) struct ForkTree<'a> {
     pub files: &'a dyn ForkFiles,
-    pub azs: &'a [PathBuf; 3],
+    pub azs: &'a AzPaths,
     /// Whether each AZ is present: false for one that is missing, or did not answer.
     pub present: [bool; 3],
 }
 
 impl<'a> ForkTree<'a> {
     pub fn of(parent: &'a Azs) -> ForkTree<'a> {
-        let present = parent.present().map(|az| az.is_some_and(|az| !hangs(az)));
+        let present = [0, 1, 2].map(|az| parent.probes[az].is_some() && !hangs(&parent.paths[az]));
         ForkTree { files: &parent.paths, azs: &parent.paths, present }
     }
 
     /// The AZs whose disks are mounted, in which a new fork is built. Fails unless there are two.
     pub fn mounted(self) -> Result<ForkTree<'a>, OpenError> {
         let present = [0, 1, 2].map(|az| self.present[az] && has_slots(self.files, &self.azs[az]));
-        let away = Vec::from_iter((0..3).filter(|az| !present[*az]).map(|az| self.azs[az].display()));
-        let [first, second, ..] = &away[..] else {
-            return Ok(ForkTree { present, ..self });
+        let away = Vec::from_iter((0..self.azs.len()).filter(|az| !present[*az]).map(|az| self.azs[az].display()));
+        let lack = match &away[..] {
+            [first, second, ..] => format!("{first} and {second} are"),
+            [one] if self.azs.len() == 2 => format!("{one} is"),
+            _ => {
+                layout::check_not_moved(self.files, self.azs)?;
+                return Ok(ForkTree { present, ..self });
+            }
         };
         Err(OpenError::Placement(format!(
-            "{first} and {second} are unavailable or empty, and a new fork needs two of the three disks; mount a disk, \
-             or repair the volume"
+            "{lack} unavailable or empty, and a new fork needs two disks; mount a disk, or repair the volume"
         )))
     }
 
@@ -61,8 +66,8 @@ impl<'a> ForkTree<'a> {
     }
 
     /// The path `<az>/forks/<entry>` in each AZ.
-    pub fn paths(self, entry: &str) -> [PathBuf; 3] {
-        self.azs.each_ref().map(|az| az.join(FORKS).join(entry))
+    pub fn paths(self, entry: &str) -> AzPaths {
+        self.azs.of_fork(entry)
     }
 
     /// Whether `<az>/forks` has an entry with exactly this name.
@@ -99,7 +104,7 @@ impl<'a> ForkTree<'a> {
     /// Makes the directories `entry` for a new fork `name`, with links for the slots that belong on other disks. An AZ
     /// that is away may hold an earlier fork of that name, so the others then get the mark of its removal (I96).
     pub fn make(self, entry: &str, name: &str) -> Result<(), OpenError> {
-        if self.present == [true; 3] {
+        if self.in_reach().count() == self.azs.len() {
             self.unmark(name)?;
         } else {
             seeded_bug!(EarlierForkUnmarked: return self.make_in_reach(entry, name));

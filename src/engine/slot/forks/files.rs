@@ -2,6 +2,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Slot;
+use crate::config::placement::AzPaths;
 use crate::engine::disk::ANSWER_MAX;
 use crate::engine::disk::disk_threads::on_disk;
 use crate::engine::disk::file::sync_dir;
@@ -100,7 +101,7 @@ pub(crate) fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> 
 
 /// Makes a call on `path` through the threads of the AZ that it lies in. A slot on another disk has its own threads.
 fn timed<T: Send + 'static>(
-    azs: &[PathBuf; 3],
+    azs: &AzPaths,
     path: &Path,
     call: impl FnOnce(PathBuf) -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
@@ -109,7 +110,7 @@ fn timed<T: Send + 'static>(
 }
 
 /// The real disks of a volume's AZs. No call blocks for long.
-impl ForkFiles for [PathBuf; 3] {
+impl ForkFiles for AzPaths {
     fn names(&self, directory: &Path) -> io::Result<Vec<String>> {
         timed(self, directory, |directory| names_in(&directory))
     }

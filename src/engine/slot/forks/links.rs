@@ -5,13 +5,13 @@
 //! the old slot, and its files move up afterward.
 
 use crate::base::lsn::Slot;
-use crate::config::placement::FORKS;
+use crate::config::placement::{AzPaths, FORKS};
 use crate::engine::format::file_name::FileName;
 use crate::engine::slot::forks::directories::{ForkTree, make_in};
 use crate::engine::slot::forks::files::{ForkFiles, slots_in, unless_missing};
 use crate::engine::slot::forks::identity;
 use crate::engine::slot::forks::removal::delete_slot;
-use crate::engine::slot::placement::{io_at, slot_path};
+use crate::engine::slot::placement::io_at;
 use crate::error::OpenError;
 use std::path::{Path, PathBuf};
 
@@ -22,20 +22,20 @@ const NAMES_MAX: usize = 100;
 
 /// In the empty AZ directories `own` of the fork `name`, creates symbolic links for the slots that belong on other
 /// disks. Each link is created before its target, so that removing the fork finds all its files.
-pub(super) fn make(tree: ForkTree<'_>, name: &str, own: &[PathBuf; 3]) -> Result<(), OpenError> {
+pub(super) fn make(tree: ForkTree<'_>, name: &str, own: &AzPaths) -> Result<(), OpenError> {
     let files = tree.files;
     let former = tree.paths(name);
     let moved_to = |slot: PathBuf| files.link_target(&slot);
-    for slot in Slot::ALL.into_iter().filter(|slot| tree.present[slot.az()]) {
-        let link = slot_path(own, slot);
-        let link_to = |target: &Path| files.make_link(target, &link, &own[slot.az()]).map_err(io_at(&link));
-        if let Some(outer) = moved_to(slot_path(&former, slot)) {
+    for slot in Slot::ALL.into_iter().filter(|slot| tree.present[own.az_of(*slot)]) {
+        let link = own.slot(slot);
+        let link_to = |target: &Path| files.make_link(target, &link, &own[own.az_of(slot)]).map_err(io_at(&link));
+        if let Some(outer) = moved_to(former.slot(slot)) {
             let target = outer.join(INNER);
             link_to(&target)?;
             unless_missing(delete_slot(files, &target)).map_err(io_at(&target))?;
             files.make_dir(&target, &outer).map_err(io_at(&target))?;
             files.sync_dir(&outer).map_err(io_at(&target))?;
-        } else if let Some(of_parent) = moved_to(slot_path(tree.azs, slot)) {
+        } else if let Some(of_parent) = moved_to(tree.azs.slot(slot)) {
             let target = free_place(files, &of_parent.join(FORKS), name)?;
             link_to(&target)?;
             make_in(files, &of_parent, &target)?;

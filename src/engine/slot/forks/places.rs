@@ -5,8 +5,8 @@
 
 use crate::base::clock;
 use crate::base::locks::Mutex;
-use crate::base::lsn::Slot;
-use crate::config::placement::{FORKS, Placement};
+use crate::base::lsn::{Slot, SlotSet};
+use crate::config::placement::{AzPaths, FORKS, Placement};
 use crate::engine::disk::disk_threads::{clean_up, no_answer};
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::disk::work_end::FILES_CLOSED_MAX;
@@ -15,7 +15,7 @@ use crate::engine::slot::forks::directories::{self, ForkTree, REMOVED, forks_amo
 use crate::engine::slot::forks::files::{ForkFiles, names_in, slots_in};
 use crate::engine::slot::forks::removal;
 use crate::engine::slot::lock_files;
-use crate::engine::slot::placement::{Azs, az_paths, each_az, in_time, io_at, slot_path};
+use crate::engine::slot::placement::{Azs, az_paths, each_az, in_time, io_at};
 use crate::error::OpenError;
 use crate::os::lock::NumberLock;
 use std::collections::BTreeSet;
@@ -48,7 +48,7 @@ fn number_of(id: Uuid) -> i64 {
 
 /// Locks on a volume's AZ directories. Two of them are enough to exclude another process.
 pub(crate) struct DirectoryLocks {
-    azs: [PathBuf; 3],
+    azs: Vec<PathBuf>,
     directories: [Option<File>; 3],
     /// The number of the fork that is in use, and its locks.
     uses: (i64, Mutex<[Option<NumberLock>; 3]>),
@@ -56,8 +56,8 @@ pub(crate) struct DirectoryLocks {
 }
 
 impl DirectoryLocks {
-    fn none(parent: [Option<&PathBuf>; 3], number: i64) -> DirectoryLocks {
-        let azs = parent.map(|az| az.cloned().unwrap_or_default());
+    fn none(parent: &[Option<&PathBuf>], number: i64) -> DirectoryLocks {
+        let azs = parent.iter().map(|az| az.cloned().unwrap_or_default()).collect();
         DirectoryLocks {
             azs,
             directories: Default::default(),
@@ -67,7 +67,8 @@ impl DirectoryLocks {
     }
 
     /// Takes locks in the parent's AZs that show other processes that the fork `id` is in use.
-    pub fn of_fork(parent: [Option<&PathBuf>; 3], id: Uuid) -> Result<DirectoryLocks, OpenError> {
+    pub fn of_fork<'a>(parent: impl AsRef<[Option<&'a PathBuf>]>, id: Uuid) -> Result<DirectoryLocks, OpenError> {
+        let parent = parent.as_ref();
         let lock = move |az: &Path| NumberLock::take(az, number_of(id)).map_err(io_at(az));
         let mut locks = DirectoryLocks::none(parent, number_of(id));
         let mut failure = None;
@@ -75,7 +76,7 @@ impl DirectoryLocks {
         // Accept a lock in just one AZ, because a rescue must work with a single AZ. With only one AZ available, no
         // writer can run.
         if locks.uses.1.get_mut().iter().all(Option::is_none) {
-            let first = parent.into_iter().flatten().next().cloned().unwrap_or_default();
+            let first = parent.iter().find_map(|az| az.cloned()).unwrap_or_default();
             return Err(failure.unwrap_or(OpenError::Missing(first)));
         }
         Ok(locks)
@@ -96,23 +97,23 @@ impl DirectoryLocks {
     /// Takes the exclusive lock for changing the volume's named forks. Waits until no other process changes or opens
     /// one.
     pub fn of_change(parent: &Azs) -> Result<DirectoryLocks, OpenError> {
-        DirectoryLocks::lock_each(parent.present(), File::try_lock, LOCK_TIMEOUT)
+        DirectoryLocks::lock_each(&parent.present(), File::try_lock, LOCK_TIMEOUT)
     }
 
     /// Takes the exclusive lock for changing the volume's named forks, and fails at once if another process holds a
     /// conflicting lock.
     pub fn of_change_at_once(parent: &Azs) -> Result<DirectoryLocks, OpenError> {
-        DirectoryLocks::lock_each(parent.present(), File::try_lock, Duration::ZERO)
+        DirectoryLocks::lock_each(&parent.present(), File::try_lock, Duration::ZERO)
     }
 
     /// Takes the shared lock for opening a fork. Waits until no process creates, resets or removes a fork of the
     /// volume.
-    pub fn of_opening(parent: [Option<&PathBuf>; 3]) -> Result<DirectoryLocks, OpenError> {
-        DirectoryLocks::lock_each(parent, File::try_lock_shared, LOCK_TIMEOUT)
+    pub fn of_opening<'a>(parent: impl AsRef<[Option<&'a PathBuf>]>) -> Result<DirectoryLocks, OpenError> {
+        DirectoryLocks::lock_each(parent.as_ref(), File::try_lock_shared, LOCK_TIMEOUT)
     }
 
     fn lock_each(
-        parent: [Option<&PathBuf>; 3],
+        parent: &[Option<&PathBuf>],
         try_lock: fn(&File) -> Result<(), TryLockError>,
         timeout: Duration,
     ) -> Result<DirectoryLocks, OpenError> {
@@ -129,7 +130,7 @@ impl DirectoryLocks {
         let begun = clock::now();
         let mut deadline = begun + timeout;
         loop {
-            let lacking = [0, 1, 2].map(|az| parent[az].filter(|_| locks.directories[az].is_none()));
+            let lacking = [0, 1, 2].map(|az| parent.get(az)?.filter(|_| locks.directories[az].is_none()));
             let mut failures = Vec::new();
             for (az, answer) in each_az(lacking, lock).0.into_iter().enumerate() {
                 match answer.or_else(|| Some(Err(io_at(lacking[az]?)(no_answer())))) {
@@ -176,9 +177,8 @@ impl Drop for DirectoryLocks {
 
 /// Waits until no process is changing the forks of the volume in these AZs, and fails after `timeout`. No fork can be
 /// opened during a change.
-pub(crate) fn wait_for_change(parent: &[PathBuf; 3], timeout: Duration) -> Result<(), OpenError> {
-    match with_short_timeout(|| DirectoryLocks::lock_each(parent.each_ref().map(Some), File::try_lock_shared, timeout))
-    {
+pub(crate) fn wait_for_change(parent: &AzPaths, timeout: Duration) -> Result<(), OpenError> {
+    match with_short_timeout(|| DirectoryLocks::lock_each(&parent.all(), File::try_lock_shared, timeout)) {
         Err(e) if is_busy(&e) => Err(e),
         // A failing disk is ignored here, and reported by the open that follows.
         _ => Ok(()),
@@ -197,7 +197,7 @@ pub(crate) fn unused(parent: &Azs, ids: Vec<Uuid>) -> Vec<Uuid> {
     }
     let asked = ids.clone();
     let check = move |az: &Path| NumberLock::are_free(az, asked.iter().copied().map(number_of));
-    let answers = with_short_timeout(|| each_az(parent.paths.each_ref().map(Some), check)).0;
+    let answers = with_short_timeout(|| each_az(parent.paths.all(), check)).0;
     let answers: Vec<Vec<bool>> = answers.into_iter().flatten().flatten().collect();
     let is_free = |i: usize| answers.len() >= AZS_NEEDED && answers.iter().all(|free| free[i]);
     ids.into_iter().enumerate().filter(|(i, _)| is_free(*i)).map(|(_, id)| id).collect()
@@ -210,14 +210,14 @@ pub(crate) fn has_writer(parent: &Azs, name: &str) -> bool {
 }
 
 /// The parent's AZs, derived from the paths of a fork's AZs. `None` if those are not inside a directory of forks.
-pub(crate) fn parent_of(fork: &[PathBuf; 3]) -> Option<[PathBuf; 3]> {
+pub(crate) fn parent_of(fork: &AzPaths) -> Option<AzPaths> {
     let above = |az: &PathBuf| Some(az.parent().filter(|forks| forks.ends_with(FORKS))?.parent()?.to_path_buf());
-    Some([above(&fork[0])?, above(&fork[1])?, above(&fork[2])?])
+    fork.iter().map(above).collect()
 }
 
 /// Durably creates a fork's directory in one AZ of its parent.
 pub(crate) fn make_in(parent: &Path, own: &Path) -> Result<(), OpenError> {
-    directories::make_in(&[(); 3].map(|()| parent.to_path_buf()), parent, own)
+    directories::make_in(&AzPaths::from_iter([parent.into()]), parent, own)
 }
 
 /// Creates the directory that a fork lacks in one AZ of its parent, because that disk was replaced or was away when the
@@ -227,17 +227,17 @@ pub(crate) fn make_missing(fork: &Placement, allow_volatile: bool, allow_remote:
     let Some(parent) = parent_of(&own) else { return };
     let is_marked =
         |own: &Path| own.with_file_name(format!("{REMOVED}{}", own.file_name().unwrap_or_default().display())).exists();
-    // Failures are ignored here. The fork then reports the AZ's two slots as missing.
-    if each_az(own.each_ref().map(Some), is_marked).0.contains(&Some(true)) {
+    // Failures are ignored here. The fork then reports the AZ's slots as missing.
+    if each_az(own.all(), is_marked).0.contains(&Some(true)) {
         let _ = Azs::open(&parent.clone().into(), allow_volatile, allow_remote).and_then(|azs| removal::finish(&azs));
     }
-    let (exists, _) = each_az(own.each_ref().map(Some), Path::is_dir);
+    let (exists, _) = each_az(own.all(), Path::is_dir);
     let Some(az) = exists.iter().position(|exists| *exists == Some(false)) else { return };
     // Create the fork's directory only in an AZ that has a slot of the parent. Any other AZ could be a mount point
     // whose disk is not mounted.
     let files: &dyn ForkFiles = &parent;
-    let has_slots = Slot::ALL.iter().any(|slot| slot.az() == az && files.is_dir(&slot_path(&parent, *slot)));
-    if has_slots && exists.iter().filter(|exists| **exists == Some(true)).count() == AZS_NEEDED {
+    let has_slots = parent.slots_in(az).iter().any(|slot| files.is_dir(&parent.slot(slot)));
+    if has_slots && exists.iter().filter(|exists| **exists == Some(true)).count() == own.len() - 1 {
         let _ = make_in(&parent[az], &own[az]);
     }
 }
@@ -267,8 +267,8 @@ fn entries(az: &Path) -> io::Result<BTreeSet<String>> {
 }
 
 /// Checks that the forks are still reachable if the AZ directory `new` replaces `old`. For each fork, including forks
-/// of forks, the same relative paths below `new` must lead to the fork's two slots.
-pub(crate) fn are_moved(old: &Path, new: &Path, az: usize) -> bool {
+/// of forks, the same relative paths below `new` must lead to the fork's `slots`.
+pub(crate) fn are_moved(old: &Path, new: &Path, slots: SlotSet) -> bool {
     // Ignore errors, so that a failed disk can be replaced. If the old disk cannot list a fork, that fork's copies on
     // it are already lost.
     forks_among(&[entries(old).unwrap_or_default()]).iter().all(|name| {
@@ -277,7 +277,7 @@ pub(crate) fn are_moved(old: &Path, new: &Path, az: usize) -> bool {
             let [old, new] = [&old, &new].map(|own| fs::canonicalize(own.join(format!("slot-{slot}"))).ok());
             old.is_some() && old == new
         };
-        Slot::ALL.into_iter().filter(|slot| slot.az() == az).all(is_moved) && are_moved(&old, &new, az)
+        slots.iter().all(is_moved) && are_moved(&old, &new, slots)
     })
 }
 
@@ -287,8 +287,8 @@ pub(crate) fn names(parent: &Azs) -> Result<BTreeSet<String>, OpenError> {
 }
 
 /// Lists the named forks as `names` does, for a volume that is not open. One failing or hung disk is tolerated.
-pub(crate) fn names_at(parent: &[PathBuf; 3]) -> Result<BTreeSet<String>, OpenError> {
-    let answers = with_short_timeout(|| each_az(parent.each_ref().map(Some), entries)).0;
+pub(crate) fn names_at(parent: &AzPaths) -> Result<BTreeSet<String>, OpenError> {
+    let answers = with_short_timeout(|| each_az(parent.all(), entries)).0;
     let mut listings = Vec::new();
     let mut has_failed = false;
     for (az, answer) in parent.iter().zip(answers) {

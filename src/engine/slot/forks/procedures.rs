@@ -9,11 +9,11 @@
 //! The caller keeps other processes from changing or opening the parent's forks meanwhile.
 
 use crate::base::bugs::seeded_bug;
+use crate::config::placement::AzPaths;
 use crate::engine::slot::forks::directories::ForkTree;
 use crate::engine::slot::forks::identity;
 use crate::engine::slot::forks::swap::ForkSwap;
 use crate::error::{ErrorKind, ForkError, OpenError, RemoteError};
-use std::path::PathBuf;
 use uuid::Uuid;
 
 /// The operations on a parent volume that creating, resetting or removing one of its forks needs.
@@ -43,7 +43,7 @@ pub(crate) trait NewFork {
     fn inherit(&mut self, old: Uuid) -> Result<(), ForkError>;
 
     /// Durably creates the fork's volume in those of these empty AZs that are `present`, and returns its identity.
-    fn build(&mut self, azs: &[PathBuf; 3], present: [bool; 3]) -> Result<Uuid, ForkError>;
+    fn build(&mut self, azs: &AzPaths, present: [bool; 3]) -> Result<Uuid, ForkError>;
 
     /// Makes the parent write a checkpoint that pins the state on which the fork is based. That checkpoint also unpins
     /// any state kept for an earlier fork of the same name.

@@ -8,7 +8,7 @@
 
 use crate::base::bugs::seeded_bug;
 use crate::base::lsn::Slot;
-use crate::config::placement::{FORKS, Placement, is_fork_name};
+use crate::config::placement::{AzPaths, FORKS, Placement, is_fork_name};
 use crate::engine::format::file_name::{FileName, SECRETS};
 use crate::engine::format::settings::SettingsRecord;
 use crate::engine::format::superblock::Geometry;
@@ -18,7 +18,7 @@ use crate::engine::slot::forks::files::{ForkFiles, slots_in, unless_missing};
 use crate::engine::slot::forks::places::parent_of;
 use crate::engine::slot::forks::removal::{delete_directories, sync_above};
 use crate::engine::slot::forks::{identity, links};
-use crate::engine::slot::placement::{az_paths, each_az, in_time, io_at, slot_path};
+use crate::engine::slot::placement::{az_paths, each_az, in_time, io_at};
 use crate::engine::slot::side::dir::DiskDir;
 use crate::engine::slot::side::dirs::SideDirs;
 use crate::engine::slot::side::secret_files::SecretFile;
@@ -43,7 +43,7 @@ pub(crate) fn pending(at: &Placement) -> Option<(Placement, String)> {
     let name = own[0].file_name()?.to_str().filter(|name| is_fork_name(name))?;
     let entries = [NEW, OLD].map(|prefix| format!("{prefix}{name}"));
     let has_one = move |az: &Path| entries.iter().any(|entry| az.join(FORKS).join(entry).exists());
-    let (answers, _) = each_az(parent.each_ref().map(Some), has_one);
+    let (answers, _) = each_az(parent.all(), has_one);
     answers.contains(&Some(true)).then(|| (parent.into(), name.into()))
 }
 
@@ -67,7 +67,7 @@ impl ForkSwap<'_> {
         format!("{prefix}{}", self.name)
     }
 
-    fn all(self, prefix: &str) -> [PathBuf; 3] {
+    fn all(self, prefix: &str) -> AzPaths {
         self.tree.paths(&self.entry(prefix))
     }
 
@@ -80,7 +80,7 @@ impl ForkSwap<'_> {
     }
 
     /// Makes the directories in which a reset builds the new fork.
-    pub(super) fn make_new(self) -> Result<[PathBuf; 3], OpenError> {
+    pub(super) fn make_new(self) -> Result<AzPaths, OpenError> {
         self.tree.make(&self.entry(NEW), self.name)?;
         Ok(self.all(NEW))
     }
@@ -123,15 +123,11 @@ impl ForkSwap<'_> {
     /// The directories in which a reader finds the fork. Once a reset of the fork has taken effect, these are the new
     /// fork's directories, even if only some have been renamed. `is_held` tells whether the parent keeps a state for
     /// the fork with a given ID.
-    pub fn place_to_read(self, is_held: impl FnOnce(Uuid) -> bool) -> Result<[PathBuf; 3], OpenError> {
-        let mut place = self.all(CURRENT);
-        if self.has_begun()? || self.new_identity()?.is_some_and(is_held) {
-            let waiting = self.waiting()?;
-            for (az, new) in self.all(NEW).into_iter().enumerate().filter(|(_, new)| waiting.contains(new)) {
-                place[az] = new;
-            }
-        }
-        Ok(place)
+    pub fn place_to_read(self, is_held: impl FnOnce(Uuid) -> bool) -> Result<AzPaths, OpenError> {
+        let is_reset = self.has_begun()? || self.new_identity()?.is_some_and(is_held);
+        let waiting = if is_reset { self.waiting()? } else { Vec::new() };
+        let place = |(current, new): (&PathBuf, &PathBuf)| if waiting.contains(new) { new } else { current }.clone();
+        Ok(self.all(CURRENT).iter().zip(self.all(NEW).iter()).map(place).collect())
     }
 
     /// The ID of the new fork that a reset has built. `None` once all of the new fork's directories have been renamed
@@ -164,9 +160,10 @@ impl ForkSwap<'_> {
     pub(super) fn check_disks(self) -> Result<(), ForkError> {
         let files = self.tree.files;
         let old = self.volume_in(CURRENT)?;
-        let slots = Slot::ALL.map(|slot| slot_path(&self.all(CURRENT), slot));
-        let in_reach = slots.iter().enumerate().filter(|(slot, _)| self.tree.present[slot / 2]);
-        let moved = in_reach.filter_map(|(_, slot)| Some(slot.parent()?.join(files.read_link(slot).ok()?)));
+        let own = self.all(CURRENT);
+        let in_reach =
+            Slot::ALL.into_iter().filter(|slot| self.tree.present[own.az_of(*slot)]).map(|slot| own.slot(slot));
+        let moved = in_reach.filter_map(|slot| Some(slot.parent()?.join(files.read_link(&slot).ok()?)));
         let is_own = |slot: &Path| identity::of_slot(files, slot).is_ok_and(|found| found.is_none() || found == old);
         let mut away = moved.filter(|slot| !files.is_dir(slot) || !is_own(slot));
         match away.next() {
@@ -185,7 +182,7 @@ impl ForkSwap<'_> {
         rekey: impl Fn(&str, String) -> String + Clone + Send + Sync + 'static,
     ) -> Result<(), OpenError> {
         let old = self.volume_in(CURRENT)?.map(|old| old.volume);
-        let slots = |prefix| SideDirs::of_slots(Slot::ALL.map(|slot| slot_path(&self.all(prefix), slot)));
+        let slots = |prefix| SideDirs::of_slots(self.all(prefix).slots());
         let file = SettingsFile { volume: None, mode };
         let copies = file.copies(&slots(CURRENT));
         // Accept even a single copy of the settings, because a reset must also work for a fork that has lost most of
@@ -215,7 +212,7 @@ impl ForkSwap<'_> {
     /// Puts the new fork in the place of the old one, in the AZs that are in reach. It may be repeated after a crash.
     pub fn finish(self) -> Result<(), OpenError> {
         let waiting = self.waiting()?;
-        for (az, _) in self.tree.azs.iter().zip(self.all(NEW)).filter(|(_, new)| waiting.contains(new)) {
+        for (az, _) in self.tree.azs.iter().zip(self.all(NEW).iter()).filter(|(_, new)| waiting.contains(new)) {
             self.rename_in(az)?;
         }
         self.delete_old()

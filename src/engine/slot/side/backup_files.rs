@@ -10,6 +10,7 @@ use super::successor::SuccessorCheck;
 use super::{SideCopy, SideFile, in_half};
 #[cfg(feature = "backup")]
 use crate::base::time::{micros_of, wall_now};
+use crate::config::placement::AzPaths;
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::backup_note::{BackupNote, FILE_BYTES};
 use crate::engine::format::file_name::{FENCE, NOTE, NOTE_ENDED};
@@ -127,8 +128,8 @@ impl BackupFiles {
 }
 
 /// Reads the current backup note from the AZs.
-pub(crate) fn read_note(azs: &[PathBuf; 3]) -> Option<Arc<BackupNote>> {
-    let dirs = SideDirs::of_azs(azs.each_ref().map(Some));
+pub(crate) fn read_note(azs: &AzPaths) -> Option<Arc<BackupNote>> {
+    let dirs = SideDirs::of_azs(azs.all());
     with_short_timeout(|| NoteFile { is_fence: false, mode: 0 }.read(&dirs)).filter(|note| !is_end(note))
 }
 
@@ -140,7 +141,7 @@ pub(crate) fn write(azs: &Azs, note: &BackupNote) -> Result<(), OpenError> {
 }
 
 /// Copies the backup note to the AZs that have none, because their disks are new. Otherwise the volume would forget its
-/// backup once all three disks were replaced between two backup runs.
+/// backup once all disks were replaced between two backup runs.
 pub(crate) fn spread(azs: &Azs) -> Result<(), OpenError> {
     if azs.backup.lacks_note {
         NoteFile { is_fence: false, mode: azs.file_mode }.fill(&azs.side_dirs(), &azs.side_dirs())?;

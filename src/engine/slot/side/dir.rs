@@ -326,7 +326,7 @@ mod tests {
         let file = az.path().join("condition");
         let mut slots = SlotDirs::default();
         slots[0] = Some(Arc::new(FileDir::new(az.path().join("slot-0"), 4096, true, Default::default())));
-        let azs = [az.path().into(), PathBuf::new(), PathBuf::new()];
+        let azs = [az.path().into(), PathBuf::new(), PathBuf::new()].into_iter().collect();
         let check = SuccessorCheck::new(uuid::Uuid::nil(), EpochHistory::first(Lsn(4096)), azs, &slots);
         let dir = DiskDir::open(az.path()).unwrap().of_writer(Some(Arc::new(check)));
         std::fs::write(&file, "own").unwrap();

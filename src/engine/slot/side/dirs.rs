@@ -66,9 +66,9 @@ impl SideDirs {
         }
     }
 
-    /// The set of the three AZ directories. A change of a side file must succeed in two.
-    pub fn of_azs(azs: [Option<&PathBuf>; 3]) -> SideDirs {
-        SideDirs::new(azs.map(Option::<&PathBuf>::cloned), 2, Waiting::Usual)
+    /// The set of the AZ directories. A change of a side file must succeed in two.
+    pub fn of_azs<'a>(azs: impl IntoIterator<Item = Option<&'a PathBuf>>) -> SideDirs {
+        SideDirs::new(azs.into_iter().map(Option::<&PathBuf>::cloned), 2, Waiting::Usual)
     }
 
     /// The set of the six slot directories. A change of a side file must succeed in four.

@@ -11,28 +11,21 @@ use super::left_out_files::LeftOutFiles;
 use super::secret_files::SecretFile;
 use super::settings_file::SettingsFile;
 use crate::base::lsn::SlotSet;
+use crate::config::placement::AzPaths;
 use crate::engine::disk::short_timeout::with_short_timeout;
 use crate::engine::format::file_name::{SETTINGS, TLS_KEYS};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use uuid::Uuid;
 
 /// Copies the settings to the slots in `own`. Copies the other side files, except backup notes, to the AZs of those
 /// slots. The caller must know that the slots in `own` and the AZs of `sources` belong to this volume. Writes nothing
 /// if no file is missing.
-pub(crate) fn fill(
-    slots: &[PathBuf; 6],
-    sources: SlotSet,
-    own: SlotSet,
-    volume: Uuid,
-    mode: u32,
-) -> Result<(), SideError> {
-    let paths = [0, 2, 4].map(|slot| slots[slot].parent().map(PathBuf::from).unwrap_or_default());
-    let azs_of =
-        |set: SlotSet| SideDirs::of_azs(paths.each_ref().map(Some)).only(|az| set.iter().any(|slot| slot.az() == az));
+pub(crate) fn fill(paths: &AzPaths, sources: SlotSet, own: SlotSet, volume: Uuid, mode: u32) -> Result<(), SideError> {
+    let azs_of = |set: SlotSet| SideDirs::of_azs(paths.all()).only(|az| set.iter().any(|slot| paths.az_of(slot) == az));
     let from = azs_of(sources);
     let to = azs_of(own).needing(1);
-    let slots = SideDirs::of_slots(slots.clone());
+    let slots = SideDirs::of_slots(paths.slots());
     let settings = SettingsFile { volume: Some(volume), mode };
     let copies = with_short_timeout(|| settings.copies(&slots));
     let breaks = with_short_timeout(|| BreakFiles { volume, mode }.fill(&from, &to));

@@ -2,11 +2,12 @@
 //! writer may already have changed that file.
 
 use crate::base::lsn::{SLOTS, Slot};
+use crate::config::placement::AzPaths;
 use crate::engine::disk::{SlotDir, SlotDirs};
 use crate::engine::quorum::epochs::EpochHistory;
 use crate::engine::slot::superblock_io::{claim_of, highest_claim};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Weak};
 use uuid::Uuid;
 
@@ -16,12 +17,12 @@ use uuid::Uuid;
 pub(crate) struct SuccessorCheck {
     volume: Uuid,
     history: EpochHistory,
-    azs: [PathBuf; 3],
+    azs: AzPaths,
     slots: [Option<Weak<dyn SlotDir>>; SLOTS],
 }
 
 impl SuccessorCheck {
-    pub fn new(volume: Uuid, history: EpochHistory, azs: [PathBuf; 3], slots: &SlotDirs) -> SuccessorCheck {
+    pub fn new(volume: Uuid, history: EpochHistory, azs: AzPaths, slots: &SlotDirs) -> SuccessorCheck {
         SuccessorCheck { volume, history, azs, slots: slots.each_ref().map(|dir| dir.as_ref().map(Arc::downgrade)) }
     }
 
@@ -31,7 +32,7 @@ impl SuccessorCheck {
         let mut has_own_claim = false;
         let mut has_higher_claim = false;
         let mut has_successor = false;
-        let in_az = Slot::ALL.into_iter().filter(|slot| self.azs[slot.az()] == az);
+        let in_az = Slot::ALL.into_iter().filter(|slot| self.azs[self.azs.az_of(*slot)] == az);
         for dir in in_az.filter_map(|slot| self.slots[slot.index()].as_ref()) {
             let dir = dir.upgrade().ok_or_else(|| io::Error::other("the volume is closed"))?;
             match highest_claim(&*dir) {
@@ -51,7 +52,7 @@ impl SuccessorCheck {
         }
         // A higher claim on a diverged slot may still come from a newer writer: the slot looks diverged if that writer
         // has dropped our epoch from its history (I64). So ignore such a claim only if our own claim is still the
-        // highest on the AZ's other slot.
+        // highest on another slot of the AZ.
         if has_successor || has_higher_claim && !has_own_claim {
             return Err(io::Error::other("another writer has taken over the volume"));
         }

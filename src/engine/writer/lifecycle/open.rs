@@ -134,8 +134,8 @@ impl OpenVolume {
         if let Some((_, known)) = mode.heir {
             // A failover uses short timeouts, so an AZ that did not answer may just be slow. For such an AZ, use what
             // the failover candidate found in its directory earlier.
-            for slot in azs.silent.iter() {
-                azs.probes[slot.az()].clone_from(&known.probes[slot.az()]);
+            for az in azs.silent.iter().map(|slot| known.paths.az_of(slot)) {
+                azs.probes[az].clone_from(&known.probes[az]);
             }
         } else {
             read_keys::check_root(&azs, options)?;
@@ -272,7 +272,7 @@ impl OpenVolume {
             return slots.step_by(2).filter_map(|files| Some(files.directory()?.into())).collect();
         };
         let live = self.writer.replication.live_slots();
-        let with_slot = (0..3).filter(|az| live.iter().any(|slot| slot.az() == *az));
+        let with_slot = (0..3).filter(|az| live.iter().any(|slot| azs.paths.az_of(slot) == *az));
         with_slot.map(|az| azs.paths[az].clone()).collect()
     }
 
@@ -349,7 +349,7 @@ impl OpenVolume {
         // Skip an AZ that has no lock file. It may be a mount point whose disk is not mounted, and nothing must be
         // created there.
         let azs = real.az_files.locks.lock().azs();
-        let azs = real.azs.present().map(|az| az.filter(|az| azs.contains(az)));
+        let azs = Vec::from_iter(real.azs.present().into_iter().map(|az| az.filter(|az| azs.contains(az))));
         let (sockets, _) = each_az(azs, move |az| control_socket::listen(az, epoch, mode));
         let sockets: Vec<_> = sockets.into_iter().flatten().flatten().collect();
         if !sockets.is_empty() {

@@ -225,6 +225,10 @@ impl ConditionWatch {
     fn update(&self, checks: &mut ConditionChecks, surroundings: &Surroundings) {
         let now = self.core.clock.now();
         let (mut facts, stalled_at) = self.facts();
+        if let Some(azs) = &surroundings.azs {
+            facts.az_count = azs.paths.len();
+            facts.weak_layout = azs.weakness();
+        }
         let members = surroundings.member_server.members(self.core.tickets.vdl());
         facts.members_stuck = members.iter().filter_map(|member| Some((member.pid, member.stuck.clone()?))).collect();
         facts.members_silent = surroundings.member_server.silent(now);

@@ -196,7 +196,7 @@ pub fn view(ctx: &Context, url: &str, at: Option<&str>) -> Result<View, CliError
 pub struct RestoreArguments {
     #[arg(help = URL)]
     url: String,
-    /// Where to create the volume: one directory, or three separated by commas, ideally on three disks
+    /// Where to create the volume: one directory, or two or three on separate disks, joined by commas
     target: VolumePath,
     /// The state to restore: a snapshot name, an LSN, or a time (see `backtrack --help`) [default: the latest]
     #[arg(long, value_name = "RESTORE_POINT")]

@@ -34,7 +34,7 @@ pub fn measure(health: &Health) -> Option<u64> {
 
 /// The slot with the least room decides, because the volume is to stay whole.
 fn data_bytes(azs: &[AzSpace], cold: Cold, log_bytes_max: u64) -> u64 {
-    let slots_on = |device: u64| 2 * azs.iter().filter(|az| az.device == device).count() as u64;
+    let slots_on = |device: u64| (6 / azs.len() * azs.iter().filter(|az| az.device == device).count()) as u64;
     let space = azs.iter().map(|az| az.free / slots_on(az.device)).min().unwrap_or(0);
     let coded = space.saturating_sub(SPARE_WITH_FRAGMENTS).saturating_mul(Cold::Off.cost() / cold.cost());
     // The reserve for fragments grows with the log, by half of it.
@@ -63,5 +63,7 @@ mod tests {
             let azs = disks.map(|(device, gib): (u64, u64)| AzSpace { device, free: gib << 30 });
             assert_eq!(data_bytes(&azs, cold, 3000 << 30).div_ceil(1 << 30), gib, "{disks:?} {cold}");
         }
+        let two = [1, 2].map(|device| AzSpace { device, free: 900 << 30 });
+        assert_eq!(data_bytes(&two, Cold::Off, 3000 << 30).div_ceil(1 << 30), 200);
     }
 }

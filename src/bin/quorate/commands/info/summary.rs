@@ -5,7 +5,7 @@ use crate::cli_error::CliError;
 use crate::commands::{forks, history, keys};
 use crate::context::Context;
 use crate::output::render;
-use quorate::{AzHealth, BackupHealth, FaultCounts, Health, Reader, Severity, SlotHealth};
+use quorate::{AzHealth, BackupHealth, DiskHealth, FaultCounts, Health, Reader, Severity, SlotHealth};
 
 pub fn print(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), CliError> {
     let line = |label: &str, text: String| print_labelled(ctx, label, text);
@@ -18,7 +18,8 @@ pub fn print(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), CliE
         line("rescue", format!("reading only slot {}; the other copies may have newer changes", slots.join(" and ")))?;
     }
     print_bucket(ctx, health)?;
-    for (az, slots) in health.azs.iter().zip(health.slots.chunks(2)) {
+    for az in &health.azs {
+        let slots = &render::slots_in(health, az);
         line("directory", directory(az, slots))?;
         for slot in slots {
             let target = link_target(&slot.path).map(|target| format!(" (in {target})"));
@@ -26,6 +27,9 @@ pub fn print(ctx: &Context, reader: &Reader, health: &Health) -> Result<(), CliE
                 line("", format!("slot {}{}: {}", slot.slot, target.unwrap_or_default(), render_slot_state(slot)))?;
             }
         }
+    }
+    for disk in health.disks.iter().filter(|_| health.disks.len() > 1) {
+        line("disk", render_disk(disk))?;
     }
     health.repair.scrubbed.map_or(Ok(()), |time| line("last scrub", render::local(time)))?;
     line("disk usage", format!("{} in total", render::bytes(health.device_bytes)))?;
@@ -46,6 +50,17 @@ fn status(worst: Option<Severity>, complete: usize, shared_disks: Option<&str>) 
     let copies = if complete < 6 { format!("; {complete} of 6 copies are complete") } else { String::new() };
     let disks = shared_disks.map_or(String::new(), |shared| format!(". Note that {shared}"));
     format!("{}: {answer}{copies}{disks}", check::word(worst))
+}
+
+fn render_disk(disk: &DiskHealth) -> String {
+    let copies = format!("{} of 6 copies", disk.slots.len());
+    let Some(name) = &disk.name else { return format!("unknown: {copies}, which may share a disk with any others") };
+    let outcome = match disk.copies_elsewhere {
+        4.. => "can be lost, and commits go on",
+        3 => "can be lost, but commits then wait for a new disk",
+        _ => "must not be lost",
+    };
+    format!("{name}: {copies}; {outcome}")
 }
 
 fn is_standby(health: &Health) -> bool {
@@ -92,7 +107,7 @@ fn backup(backup: &BackupHealth) -> String {
 fn directory(az: &AzHealth, slots: &[SlotHealth]) -> String {
     let target = link_target(&az.path).map_or(String::new(), |target| format!(" (in {target})"));
     let complete = slots.iter().filter(|slot| is_complete(slot)).count();
-    let state = if az.present { format!("{complete} of 2 copies complete") } else { "missing".into() };
+    let state = if az.present { format!("{complete} of {} copies complete", slots.len()) } else { "missing".into() };
     let volatile = if az.volatile { "; this file system does not survive a reboot" } else { "" };
     let faults: FaultCounts = slots.iter().map(|slot| slot.faults).sum();
     let faults = if faults == FaultCounts::default() { String::new() } else { format!("; {faults}") };

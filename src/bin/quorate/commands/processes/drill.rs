@@ -42,6 +42,9 @@ pub struct DrillArguments {
 }
 
 pub fn run(ctx: &Context, arguments: &DrillArguments) -> Result<(), CliError> {
+    if arguments.az.is_some() && arguments.volume.0.paths().len() == 2 {
+        return Err(CliError::usage("commits need both of two directories, so only a single copy can be disabled"));
+    }
     let (writer, mut meter) = (super::writer(ctx, &arguments.volume)?, Meter::new(ctx, &arguments.volume));
     let first = meter.read_first()?;
     std::thread::sleep(SECOND);

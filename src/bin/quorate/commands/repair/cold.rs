@@ -148,7 +148,8 @@ fn wait(ctx: &Context, writer: &AnyWriter, timeout: Duration) -> Result<Health, 
 }
 
 pub fn warn_of_risk(health: &Health) {
-    if health.cold.wanted == Cold::ThreePlusThree && health.backup.is_none() && health.shared_devices.is_empty() {
+    let has_three_disks = health.azs.len() == 3 && health.shared_devices.is_empty();
+    if health.cold.wanted == Cold::ThreePlusThree && health.backup.is_none() && has_three_disks {
         warn("with 3+3, the data does not survive the loss of two disks: keep a backup, or choose 2+4");
     }
 }

@@ -140,6 +140,9 @@ pub fn run(ctx: &Context, arguments: &TortureArguments) -> Result<(), CliError> 
     if !ctx.key_files.is_empty() {
         return Err(CliError::usage("the test generates its own keys: omit --key, and unset QUORATE_KEY_FILE"));
     }
+    if arguments.under.0.paths().len() == 2 {
+        return Err(CliError::usage("the test makes volumes in three directories: specify one directory, or three"));
+    }
     let first_seed = arguments.seed.map_or_else(|| getrandom::u32().map(u64::from), Ok).map_err(CliError::new)?;
     let (repertoire, untried) = repertoire(arguments)?;
     let parents = arguments.under.0.paths().iter().map(|path| path.canonicalize().map_err(at_path(path)));

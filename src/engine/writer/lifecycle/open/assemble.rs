@@ -132,17 +132,19 @@ impl OpenVolume {
         let volume = writer.geometry.volume;
         let reads = Arc::downgrade(&writer.reads);
         let rejoined = move |slot: Slot, is_ready: bool| {
-            let (had_failed, has_failed) = files.set_failed(slot, !is_ready);
+            let az = places.paths.az_of(slot);
+            let of_az = places.paths.slots_in(az);
+            let (had_failed, has_failed) = files.set_failed(slot, of_az, !is_ready);
             if had_failed != has_failed
                 && let Some(base) = reads.upgrade().and_then(|reads| reads.base())
             {
-                base.set_failed(slot.az(), has_failed);
+                base.set_failed(az, of_az, has_failed);
             }
             if is_ready {
                 files.rejoined(&places, slot, volume, had_failed);
                 watch_again(slot);
             } else if has_failed {
-                files.give_up(&places.paths[slot.az()], |file| stop_keeping.iter().for_each(|stop| stop(file)));
+                files.give_up(&places.paths[az], |file| stop_keeping.iter().for_each(|stop| stop(file)));
             }
         };
         let _ = workers.rejoined.set(Box::new(rejoined));

@@ -164,7 +164,7 @@ impl OpenVolume {
 
 /// The directories of a new fork, with their slots and locks. The lock of the parent's forks keeps other processes away.
 fn fork_directories(at: &Placement, present: [bool; 3], options: &Options) -> Result<(Azs, WriterLocks), OpenError> {
-    let slots: SlotSet = Slot::ALL.into_iter().filter(|slot| present[slot.az()]).collect();
+    let slots: SlotSet = Slot::ALL.into_iter().filter(|slot| present[slot.az_among(at.paths().len())]).collect();
     let mut azs = Azs::open(at, options.allow_volatile, options.allow_remote)?.only(slots);
     // An AZ that is left out may hold an earlier fork, of which nothing must be used.
     azs.backup = Default::default();

@@ -3,7 +3,7 @@
 use crate::base::lsn::{Lsn, Slot};
 use crate::engine::disk::file::IoMeter;
 use crate::engine::slot::disk_usage::{self, SlotUsage};
-use crate::engine::slot::placement::az_health;
+use crate::engine::slot::placement::{az_health, disk_health};
 use crate::engine::snapshots::report;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::health::{DURABILITY, Health, Holder, SlotHealth};
@@ -53,6 +53,7 @@ impl OpenVolume {
             commits: writer.commit_timer.times(),
             slots: slots.to_vec(),
             azs: self.real.as_ref().map(|real| az_health(&real.azs)).unwrap_or_default(),
+            disks: self.azs().map(|azs| disk_health(azs, &slots)).unwrap_or_default(),
             shared_devices: self.real.as_ref().map(|real| real.azs.shared_devices()).unwrap_or_default(),
             holder: (!writer.tickets.is_over()).then(|| Holder {
                 pid: std::process::id(),

@@ -4,14 +4,14 @@ use crate::base::lsn::{PageId, Slot};
 use crate::base::printable::PrintablePath;
 use crate::config::backup::Backup;
 use crate::config::options::Options;
-use crate::config::placement::Placement;
+use crate::config::placement::{AzPaths, Placement};
 use crate::engine::reader;
 use crate::engine::slot::new_place::{self, CreationTurn, PlaceVerdict};
 use crate::engine::slot::placement::{az_paths, io_at};
 use crate::engine::writer::lifecycle::locking::OpenMode;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{KeyError, OpenError, ReadError, SlotFault, SlotFaults};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Calls `open`. If that fails because there is no volume, this creates one where possible and passes it to `created`.
 /// `backup` is the backup that a new volume will get.
@@ -36,7 +36,7 @@ pub(crate) fn open_or_create<T>(
                 for path in at.paths() {
                     new_place::sync_name(path).map_err(io_at(path))?;
                 }
-                created(OpenVolume::create_for(at, options, backup).map_err(|error| explain_one_of_three(at, error))?)
+                created(OpenVolume::create_for(at, options, backup).map_err(|error| explain_one_of_several(at, error))?)
             }
             // Another process may have created the volume meanwhile.
             PlaceVerdict::Open => match open() {
@@ -89,22 +89,22 @@ fn check_is_no_list(path: &Path) -> Result<(), OpenError> {
     )))
 }
 
-/// Improves the "not empty" error if the caller has passed only one of a volume's three directories.
-fn explain_one_of_three(at: &Placement, error: OpenError) -> OpenError {
+/// Improves the "not empty" error if the caller has passed only one of a volume's directories.
+fn explain_one_of_several(at: &Placement, error: OpenError) -> OpenError {
     let ([only], OpenError::NotEmpty(_)) = (at.paths(), &error) else { return error };
     let Some(slot) = Slot::ALL.into_iter().find(|slot| only.join(format!("slot-{slot}")).is_dir()) else {
         return error;
     };
     let which = ["first", "second", "third"][slot.az()];
     OpenError::Placement(format!(
-        "{}: is the {which} of a volume's three directories; pass all three as an array, in their original order",
+        "{}: is the {which} of a volume's directories; pass all of them as an array, in their original order",
         only.printable()
     ))
 }
 
 /// The error for directories that once held a volume, but whose slots have all lost their files.
-fn was_here(at: &Placement, azs: &[PathBuf; 3]) -> OpenError {
-    let exists = |slot: Slot| azs[slot.az()].join(format!("slot-{slot}")).is_dir();
+fn was_here(at: &Placement, azs: &AzPaths) -> OpenError {
+    let exists = |slot: Slot| azs.slot(slot).is_dir();
     let fault = |slot| if exists(slot) { SlotFault::Blank } else { SlotFault::Missing };
     let slots = SlotFaults(Slot::ALL.map(|slot| (slot, fault(slot))).into());
     let paths: Vec<String> = at.paths().iter().map(|path| path.printable().to_string()).collect();
@@ -138,6 +138,7 @@ mod tests {
     use crate::engine::slot::workers::start;
     use crate::engine::writer::lifecycle::open::{new_directories, new_id};
     use std::fs;
+    use std::path::PathBuf;
 
     /// The slots of a creation that was killed when the first `written` had their superblocks.
     fn cut_short(at: &Placement, written: usize) -> [PathBuf; 6] {
