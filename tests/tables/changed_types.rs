@@ -416,6 +416,7 @@ fn a_value_does_not_pass_to_a_fallback_variant_or_lose_a_field_that_has_moved() 
 }
 
 #[test]
+#[cfg(all(target_os = "linux", not(quorate_posix)))]
 fn a_store_with_a_serde_type_works_on_a_small_stack() {
     types! {
         #[serde(untagged)] enum Id { Number(u8), Text(String) }

@@ -93,6 +93,19 @@ fn of_group(read: &dyn Fn(&Path) -> Option<String>, directory: &Path) -> Option<
     limits.filter_map(|text| text.trim().parse().ok()).min()
 }
 
+/// The size of this thread's stack, if the system tells it.
+pub fn stack_size() -> Option<usize> {
+    let (mut attributes, mut size) = (std::mem::MaybeUninit::uninit(), 0);
+    // SAFETY: the attributes are used only after the first call has initialized them, and are destroyed once.
+    unsafe {
+        (libc::pthread_getattr_np(libc::pthread_self(), attributes.as_mut_ptr()) == 0).then(|| {
+            libc::pthread_attr_getstacksize(attributes.as_ptr(), &raw mut size);
+            libc::pthread_attr_destroy(attributes.as_mut_ptr());
+            size
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

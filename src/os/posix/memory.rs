@@ -19,3 +19,8 @@ pub fn exclude_from_core_dumps(_: &MmapMut) {}
 pub fn wipe_in_forked_children(_: &mut MmapMut) -> bool {
     false
 }
+
+/// POSIX does not tell the size of a running thread's stack.
+pub fn stack_size() -> Option<usize> {
+    None
+}
