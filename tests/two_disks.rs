@@ -131,6 +131,26 @@ fn halves_that_were_both_continued_are_not_mixed() {
 }
 
 #[test]
+fn a_disk_that_returns_does_not_hide_a_fork_that_was_reset_meanwhile() {
+    let dir = common::dir();
+    let (azs, old) = (create(dir.path()), dir.path().join("old"));
+    let fork = Placement::new(&azs).fork("trial").unwrap();
+    let volume = Volume::open(azs.clone(), &options()).unwrap();
+    volume.create_fork("trial", None).unwrap();
+    volume.close().unwrap();
+    fs::rename(&azs[1], &old).unwrap();
+    fs::create_dir(&azs[1]).unwrap();
+    go_on(azs.clone(), 1, 2);
+    let volume = Volume::open(azs.clone(), &options()).unwrap();
+    volume.reset_fork("trial", None).unwrap();
+    volume.close().unwrap();
+    go_on(fork.clone(), 2, 3);
+    fs::remove_dir_all(&azs[1]).unwrap();
+    fs::rename(&old, &azs[1]).unwrap();
+    assert_eq!(first_byte(fork), 3);
+}
+
+#[test]
 fn a_fork_survives_the_loss_of_either_directory() {
     let dir = common::dir();
     let azs = create(dir.path());

@@ -175,16 +175,22 @@ fn an_open_volume_moves_to_two_directories_and_then_to_three() {
             let commit = |number: &u32| common::patch(&volume, page, 0, &number.to_le_bytes());
             let stop = &stop;
             let committing = scope.spawn(move || (1..).inspect(commit).find(|_| stop.load(Ordering::Relaxed)));
-            ok(&["move", name, &argument(new)]);
+            let printed = ok(&["move", name, &argument(new)]);
+            assert!(printed.contains("forks/trial/slot-4.replaced-*"), "{printed}");
             stop.store(true, Ordering::Relaxed);
             committing.join().unwrap().unwrap()
         });
         assert!(matches!(Volume::open(Placement::new(new), &Options::default()), Err(OpenError::Locked { .. })));
         refuses(&["fork", name, "late"], &["has moved to", &argument(new)]);
         ok(&["fork", &argument(new), "late"]);
-        // Under its old name the program cannot reach that fork, and must not build slots for it.
+        ok(&["put", &argument(new), "t", "k", "late", "--fork", "late"]);
+        // Under its old name the program and its backup reach that fork, and must not build other slots for it.
         volume.scrub();
-        assert!(volume.open_fork("late", &Options::default()).is_err());
+        volume.open_fork("late", &Options::default()).unwrap().close().unwrap();
+        let url = format!("file://{}/bucket-{}", dir.path().display(), new.len());
+        ok(&["backup", "run", name, &url, "--once"]);
+        assert_eq!(ok(&["get", &url, "t", "k", "--fork", "late"]).trim(), "late");
+        ok(&["backup", "stop", name]);
         ok(&["fork", &argument(new), "late", "--remove"]);
         fork.close().unwrap();
         volume.close().unwrap();

@@ -115,7 +115,11 @@ impl Survey {
         };
         // Two volumes have three slots each: only the user can tell which one is meant.
         let is_tied = all.iter().any(|g| g.volume != ours.volume && count(g.volume) == count(ours.volume));
-        if is_tied && count(ours.volume) >= READ_QUORUM {
+        // The exception is a fork that was reset while one of two disks was away. Its identities rise with time, and the
+        // open fails unless the parent keeps a state for the chosen one.
+        let has_one_name = |azs: AzPaths| azs.iter().all(|az| az.file_name() == azs[0].file_name());
+        let was_reset = || all.iter().all(|g| g.is_fork) && fleet.az_paths().is_some_and(has_one_name);
+        if is_tied && count(ours.volume) >= READ_QUORUM && !was_reset() {
             for status in &mut statuses {
                 if let SlotStatus::Ours(files) = &*status
                     && let Some(newest) = files.newest()

@@ -5,6 +5,7 @@
 
 use crate::base::lsn::{SLOTS, Slot};
 use crate::config::placement::AzPaths;
+use crate::engine::slot::fork_places;
 use crate::engine::slot::forks::files::ForkFiles;
 use crate::error::OpenError;
 use std::fs;
@@ -81,20 +82,31 @@ pub(super) fn check_count(azs: &AzPaths, names: [Option<&SlotNames>; 3]) -> Resu
     }
 }
 
-/// Refuses paths that reach the volume through the links of a move that has changed the number of its AZs. A fork that
-/// was built under them could not be opened under the volume's new paths.
-pub(super) fn check_not_moved(files: &dyn ForkFiles, azs: &AzPaths) -> Result<(), OpenError> {
+/// The new paths, if these reach the volume through the links of a move that has changed the number of its AZs.
+fn after_move(files: &dyn ForkFiles, azs: &AzPaths) -> Option<AzPaths> {
     let moved_to = |slot: Slot| {
         let target = files.read_link(&azs.slot(slot)).ok()?;
         target.parent().filter(|_| target.ends_with(format!("slot-{slot}"))).map(PathBuf::from)
     };
-    let [Some(four), Some(five)] = MOVABLE.map(moved_to) else { return Ok(()) };
+    let [Some(four), Some(five)] = MOVABLE.map(moved_to) else { return None };
     let is_az = |az: usize, path: &Path| files.resolve(&azs[az]).is_ok_and(|real| real == path);
-    let new = match &azs[..] {
-        [first, second] if four == five => vec![first, second, &four],
-        [_, _, _] if is_az(0, &four) && is_az(1, &five) => vec![&four, &five],
-        _ => return Ok(()),
-    };
+    match &azs[..] {
+        [first, second] if four == five => Some(AzPaths::from_iter([first.clone(), second.clone(), four])),
+        [_, _, _] if is_az(0, &four) && is_az(1, &five) => Some(AzPaths::from_iter([four, five])),
+        _ => None,
+    }
+}
+
+/// The paths of a fork whose parent, or an earlier ancestor, is named by its paths from before such a move.
+pub(super) fn fork_after_move(fork: &AzPaths) -> Option<AzPaths> {
+    let parent = fork_places::parent_of(fork)?;
+    let moved = after_move(&parent, &parent).or_else(|| fork_after_move(&parent))?;
+    Some(moved.of_fork(fork[0].file_name()?.to_str()?))
+}
+
+/// Refuses paths from before such a move. A fork that was built under them could not be opened under the new ones.
+pub(super) fn check_not_moved(files: &dyn ForkFiles, azs: &AzPaths) -> Result<(), OpenError> {
+    let Some(new) = after_move(files, azs) else { return Ok(()) };
     let new = Vec::from_iter(new.iter().map(|az| az.display().to_string())).join(",");
     Err(OpenError::Placement(format!(
         "the volume has moved to {new}: reopen it there, also in a running program, before you create or reset a fork"

@@ -154,6 +154,19 @@ impl Azs {
 
     /// Finds the directories of an existing volume. A missing AZ is left out.
     pub fn open(placement: &Placement, allow_volatile: bool, allow_remote: bool) -> Result<Azs, OpenError> {
+        let mut opened = Azs::open_at(placement, allow_volatile, allow_remote);
+        // A fork that is newer than a move lies only in the new layout. A volume can move twice: to two AZs, and to three.
+        let mut paths = az_paths(placement)?;
+        for _ in 0..2 {
+            let Err(OpenError::Placement(_)) = opened else { break };
+            let Some(moved) = layout::fork_after_move(&paths) else { break };
+            opened = Azs::open_at(&moved.clone().into(), allow_volatile, allow_remote);
+            paths = moved;
+        }
+        opened
+    }
+
+    fn open_at(placement: &Placement, allow_volatile: bool, allow_remote: bool) -> Result<Azs, OpenError> {
         let paths = az_paths(placement)?;
         if placement.is_single() {
             in_time(&placement.paths()[0], must_be_directory)?;

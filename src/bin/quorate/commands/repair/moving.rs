@@ -87,6 +87,10 @@ pub fn run(ctx: &Context, arguments: &MoveArguments) -> Result<(), CliError> {
         [single] => format!("{single}/*.replaced-* {single}/az-2/*.replaced-*"),
         _ => Vec::from_iter(old.iter().map(|old| format!("{old}/*.replaced-*"))).join(" "),
     };
+    // Those of forks lie beside their slots, unless the whole AZ was replaced.
+    let of_forks = family::forks(&ctx.options, path)?.into_iter().flat_map(|(_, fork)| fork.slots()[4..].to_vec());
+    let of_forks = of_forks.filter(|_| old.len() == 2 || count == 2).filter(|slot| slot.is_symlink());
+    let copies = of_forks.fold(copies, |all, slot| format!("{all} {}.replaced-*", quoted(slot.as_os_str())));
     let mut lines = vec![
         format!("the volume is now in {}: use this path from now on", quoted(&name)),
         format!("to delete the old copies: rm -r {copies}"),
