@@ -60,7 +60,11 @@ def backup_run(call, name):
     else:
         earlier_times = note_times(call)
         call.start("backup", call.path, url(name), bucket=name, is_ready=lambda _: is_shipping(call, name, earlier_times))
+    followed = call.family.peer
     take_over(call, name).copy_from(call.family)
+    # A standby with a backup of its own still follows its primary's bucket.
+    if call.family.role == "standby":
+        call.family.peer = followed
 
 
 def note_times(call):
