@@ -48,10 +48,12 @@ fn an_idle_volume_sleeps() {
         }
         volume
     };
+    // The relocated data of this program grow with each test that is added.
+    let before = common::resident_private() >> 10;
     let volume = create("io_uring", true);
-    let kib = common::resident_private() >> 10;
-    println!("{kib} KiB resident, without the program's code");
-    assert!(kib < 4 << 10, "{kib} KiB resident");
+    let kib = (common::resident_private() >> 10).saturating_sub(before);
+    println!("{kib} KiB resident, beside the program's {before} KiB");
+    assert!(kib < 2 << 10, "{kib} KiB resident");
     let volumes = [volume, create("threads", false)];
     // Enough log that the pause zeroes space ahead of it.
     for volume in &volumes {
