@@ -259,7 +259,8 @@ mod as_root {
         let dir = common::dir();
         let disks = disks(dir.path());
         let [a, b, _] = common::make_azs(&disks[0].path);
-        let refused = Volume::create([&a, &b, &disks[1].path], &options()).unwrap_err();
+        let memory = Mount::ramfs(dir.path(), "memory");
+        let refused = Volume::create([&a, &b, &memory.path], &options().allow_volatile(true)).unwrap_err();
         assert!(
             matches!(&refused, OpenError::Placement(why) if why.contains("slots 0, 1, 2, 3 all depend")),
             "{refused}"
@@ -274,6 +275,18 @@ mod as_root {
         until(|| is_reported(volume.health()) && can_be_lost(&volume.health()) == [false, true]);
         volume.close().unwrap();
         assert!(is_reported(Volume::open_read_only(at, &options()).unwrap().health()));
+    }
+
+    #[test]
+    #[ignore = "needs root: mounts file systems"]
+    fn a_trial_with_loop_devices_on_one_drive_is_created_and_reported() {
+        let dir = common::dir();
+        let outer = Mount::new(dir.path(), "outer", 256);
+        let inner = Mount::new(&outer.path, "inner", 128);
+        let [a, b, _] = common::make_azs(dir.path());
+        let volume = Volume::create([&a, &b, &inner.path], &options()).unwrap();
+        until(|| volume.health().condition(ConditionKind::LayoutUnsafe).is_some());
+        volume.close().unwrap();
     }
 
     #[test]

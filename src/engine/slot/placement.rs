@@ -355,12 +355,29 @@ pub(crate) fn check_disks(placement: &Placement, allow_volatile: bool, allow_rem
         disks.push(found.disks);
     }
     let layout = DiskLayout(Slot::ALL.map(|slot| disks.get(slot.az_among(disks.len())).cloned()));
-    match layout.weakness() {
-        None => Ok(()),
-        Some(weakness) => Err(OpenError::Placement(format!(
+    let Some(weakness) = layout.weakness() else { return Ok(()) };
+    // A trial with loop devices lies on one drive, too.
+    let mut drives = BTreeSet::new();
+    for (path, disks) in placement.paths().iter().zip(disks) {
+        drives.insert(in_time(path, |_| Ok(drives_below(disks)))?);
+    }
+    match drives.len() {
+        1 => Ok(()),
+        _ => Err(OpenError::Placement(format!(
             "{weakness}: check that all disks are mounted, and specify only one directory on each disk"
         ))),
     }
+}
+
+/// Replaces each loop device by the disks that hold its image.
+fn drives_below(disks: BTreeSet<PathBuf>) -> BTreeSet<PathBuf> {
+    /// In a container an image's path may name another file, and lead in a circle.
+    const DEPTH_MAX: usize = 4;
+    let below = |disk: PathBuf| {
+        let of_image = os::file_system::disks_of_image(&disk);
+        if of_image.is_empty() { [disk].into() } else { of_image }
+    };
+    (0..DEPTH_MAX).fold(disks, |disks, _| disks.into_iter().flat_map(below).collect())
 }
 
 /// Calls `call` on the AZs' directories side by side, and waits for at most

@@ -143,6 +143,12 @@ pub fn disks(at: impl AsFd) -> rustix::io::Result<BTreeSet<PathBuf>> {
     Ok(bottom.map(|entry| block_devices::drive_of(&entry.path).to_path_buf()).collect())
 }
 
+/// The [`disks`] that hold the image of a loop device. Empty for another disk, or if the image cannot be found.
+pub fn disks_of_image(disk: &Path) -> BTreeSet<PathBuf> {
+    let image = setting(disk, "loop/backing_file").and_then(|image| fs::File::open(image).ok());
+    image.and_then(|image| disks(image).ok()).unwrap_or_default()
+}
+
 /// The pool of the dataset that the mount table lists for a device.
 fn zfs_pool<'a>(mounts: &'a str, device: &str) -> Option<&'a str> {
     let mount = mounts.lines().find(|mount| mount.split(' ').nth(2) == Some(device))?;

@@ -45,6 +45,10 @@ pub fn disks(at: impl AsFd) -> rustix::io::Result<BTreeSet<PathBuf>> {
     Ok([format!("device {}", rustix::fs::fstat(at)?.st_dev).into()].into())
 }
 
+pub fn disks_of_image(_: &Path) -> BTreeSet<PathBuf> {
+    BTreeSet::new()
+}
+
 pub fn btrfs_quota_left(_: impl AsFd, _enough: u64) -> rustix::io::Result<Option<u64>> {
     Ok(None)
 }
