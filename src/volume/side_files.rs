@@ -34,7 +34,7 @@ use std::time::SystemTime;
 use uuid::Uuid;
 
 #[cfg(feature = "cli")]
-pub use crate::engine::format::file_name::{PASSWORD, SETTINGS, TLS_KEYS, TOKEN_KEY, is_system_entry};
+pub use crate::engine::format::file_name::{MOVE_UNFINISHED, PASSWORD, SETTINGS, TLS_KEYS, TOKEN_KEY, is_system_entry};
 #[cfg(feature = "cli")]
 pub use crate::engine::format::settings::SettingValues;
 #[cfg(feature = "cli")]

@@ -80,11 +80,35 @@ fn a_move_that_was_killed_goes_on() {
         until(|| steps() > case as usize * 5 % 9 || moving.has_ended());
         moving.kill();
         assert_eq!(ok(&["export", text(&trial), "a", "-"]), fs::read_to_string(file!()).unwrap());
+        // A repair under the new name would build the remaining slots a second time.
+        if !trial.join("az-2/slot-5").is_symlink() && !trial.join("az-2").is_symlink() {
+            refuses(&["repair", &argument(&azs)], &["has not finished", "run `quorate move` again"]);
+        }
         moved(&trial, &azs);
         fs::remove_dir_all(&trial).unwrap();
         assert!(ok(&["verify", &argument(&azs)]).starts_with("OK"));
         fs::remove_dir_all(at).unwrap();
     }
+}
+
+#[test]
+fn the_new_directories_of_a_move_open_once_the_old_one_is_given_up() {
+    let dir = common::dir();
+    let (trial, azs) = (dir.path().join("trial"), common::make_azs(dir.path()));
+    with_fork(text(&trial));
+    moved(&trial, &azs);
+    fs::remove_dir_all(&trial).unwrap();
+    // The last directory is as a move leaves it that has filled only the others.
+    fs::remove_dir_all(&azs[2]).unwrap();
+    fs::create_dir(&azs[2]).unwrap();
+    let (new, mark) = (argument(&azs), azs[2].join("move-unfinished"));
+    fs::write(&mark, "").unwrap();
+    refuses(&["repair", &new], &["has not finished", "delete the files named move-unfinished"]);
+    refuses(&["put", &new, "t", "k", "v", "--fork", "trial"], &["has not finished"]);
+    assert_eq!(fs::read_dir(&azs[2]).unwrap().count(), 1);
+    fs::remove_file(mark).unwrap();
+    ok(&["repair", &new]);
+    check_family(&new);
 }
 
 #[test]
@@ -309,8 +333,9 @@ mod as_root {
             let trial = azs[3].join("trial");
             let mut old = text(&trial).to_string();
             with_fork(&old);
-            let unsafe_layout = [azs[0].clone(), azs[1].clone(), azs[0].join("lost+found")];
-            refuses(&["move", &old, &argument(&unsafe_layout)], &["slots 0, 1, 4, 5 all depend on the disk"]);
+            let memory = Mount::ramfs(dir.path(), "memory");
+            let unsafe_layout = argument(&[azs[0].clone(), memory.path.clone(), azs[0].join("lost+found")]);
+            refuses(&["move", &old, &unsafe_layout, "--allow-volatile"], &["slots 0, 1, 4, 5 all depend on the disk"]);
             for (new, slots) in [(&azs[..2], [2, 4, 5, 0, 1, 3]), (&azs[..3], [5, 4, 5, 4, 5, 4])] {
                 let mut moving = command(&["move", &old, &argument(new)]);
                 let mut moving = Child::spawn(moving.stdout(Stdio::null()).stderr(Stdio::null()));

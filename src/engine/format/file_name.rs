@@ -24,6 +24,8 @@ pub const BREAK: &str = "break-";
 pub const LEFT_OUT: &str = "left-out-";
 /// The name prefix of a file that records that the volume has a certain named fork.
 pub const HAS_FORK: &str = "has-fork-";
+/// The file in a directory that is to become an AZ, until a move has brought all of its slots there.
+pub const MOVE_UNFINISHED: &str = "move-unfinished";
 /// The secrets that `serve` keeps in an AZ. Their names end in `.new` while they are written.
 pub const SECRETS: [&str; 3] = [PASSWORD, TOKEN_KEY, TLS_KEYS];
 /// The file with the password that `serve` has generated.
@@ -37,7 +39,8 @@ pub const SETTINGS: &str = "settings";
 
 /// Whether the volume itself puts a file of this name beside the slots of an AZ.
 pub fn is_beside_slots(name: &str) -> bool {
-    [NOTE, NOTE_ENDED, INVENTORY, FENCE].contains(&name.trim_end_matches(".new").trim_end_matches(".old"))
+    [NOTE, NOTE_ENDED, INVENTORY, FENCE, MOVE_UNFINISHED]
+        .contains(&name.trim_end_matches(".new").trim_end_matches(".old"))
         || name.starts_with("lock-")
         || name.starts_with(CONDITION)
         || name.starts_with(BREAK)

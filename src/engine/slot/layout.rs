@@ -2,9 +2,11 @@
 //!
 //! Both layouts keep slots 0 to 3 in the same places. If a volume were opened with the wrong number of directories,
 //! slots 4 and 5 would look blank and be built a second time, and two quorums of the eight copies need not overlap (I104).
+//! The same would happen in the new directories of an unfinished move.
 
 use crate::base::lsn::{SLOTS, Slot};
 use crate::config::placement::AzPaths;
+use crate::engine::format::file_name::MOVE_UNFINISHED;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::forks::files::ForkFiles;
 use crate::error::OpenError;
@@ -26,6 +28,7 @@ pub(super) struct SlotNames {
     /// The AZ's path without links.
     pub real: Option<PathBuf>,
     slots: [SlotName; SLOTS],
+    is_move_unfinished: bool,
 }
 
 impl SlotNames {
@@ -36,7 +39,8 @@ impl SlotNames {
             Err(e) if e.kind() == std::io::ErrorKind::InvalidInput => SlotName::Directory,
             Err(_) => SlotName::Absent,
         };
-        SlotNames { real: fs::canonicalize(az).ok(), slots: Slot::ALL.map(name) }
+        let is_move_unfinished = az.join(MOVE_UNFINISHED).exists();
+        SlotNames { real: fs::canonicalize(az).ok(), slots: Slot::ALL.map(name), is_move_unfinished }
     }
 
     fn has(&self, slot: Slot) -> bool {
@@ -44,9 +48,16 @@ impl SlotNames {
     }
 }
 
-/// Refuses two directories of a volume that has three, and a third one beside those of a volume that has two. `names` is
-/// `None` for an AZ that was not found.
+/// Refuses two directories of a volume that has three, a third one beside those of a volume that has two, and those of an
+/// unfinished move. `names` is `None` for an AZ that was not found.
 pub(super) fn check_count(azs: &AzPaths, names: [Option<&SlotNames>; 3]) -> Result<(), OpenError> {
+    if let Some(az) = names.iter().position(|names| names.is_some_and(|names| names.is_move_unfinished)) {
+        return Err(OpenError::Placement(format!(
+            "the move to {} has not finished: use the volume's old path, and run `quorate move` again. If the old \
+             directory is lost, delete the files named {MOVE_UNFINISHED} in the new ones",
+            azs[az].display()
+        )));
+    }
     // A directory in the wrong position shows nothing about the layout.
     let in_position = |az: usize| names[az].filter(|names| Slot::ALL.iter().any(|s| s.az() == az && names.has(*s)));
     let among_two = |slot: Slot| Some(&in_position(slot.az_among(2))?.slots[slot.index()]);

@@ -3,7 +3,8 @@
 //!
 //! Each slot in turn gets an empty directory in its new AZ, and is filled from the other five. Once all slots of an AZ
 //! lie there, the AZ's old path becomes a link to it. So the volume opens after a crash at any moment, under its old
-//! name, and the same command goes on. The slots of named forks go to `forks/NAME` in the new AZ before it takes over.
+//! name, and the same command goes on. Until a new directory is filled, a file there prevents an open under the new name.
+//! The slots of named forks go to `forks/NAME` in the new AZ before it takes over.
 //!
 //! The layouts with two and three AZs differ only in slots 4 and 5. Between them, the old name keeps a link for each.
 
@@ -17,7 +18,7 @@ use crate::input::misnamed::quoted;
 use crate::input::volume_path::{VolumePath, real_path};
 use crate::output::progress::wait_until_repaired;
 use crate::output::render;
-use quorate::side_files::{self, PASSWORD, TLS_KEYS, TOKEN_KEY, is_system_entry};
+use quorate::side_files::{self, MOVE_UNFINISHED, PASSWORD, TLS_KEYS, TOKEN_KEY, is_system_entry};
 use quorate::{Placement, Slot, Volume};
 use serde_json::json;
 use std::fs;
@@ -127,7 +128,9 @@ fn check(old: &[PathBuf], directory: &Path, is_kept: bool) -> Result<PathBuf, Cl
                 .any(|start| name.starts_with(start))
                 || [PASSWORD, TOKEN_KEY, TLS_KEYS].contains(&name.trim_end_matches(".new"))
         });
-        if !["backup", "fenced", "forks"].iter().any(|known| name == *known) && !is_of_volume && !is_system_entry(&name)
+        if !["backup", "fenced", "forks", MOVE_UNFINISHED].iter().any(|known| name == *known)
+            && !is_of_volume
+            && !is_system_entry(&name)
         {
             return Err(CliError::new(format!("{} is not empty; specify an empty directory", directory.display())));
         }
@@ -182,6 +185,11 @@ fn is_interrupted(place: &Path) -> bool {
 fn move_azs(ctx: &Context, path: &VolumePath, new: &[PathBuf], writer: &AnyWriter) -> Result<(), CliError> {
     wait_until_whole(ctx, path, writer)?;
     with_each_fork(ctx, path, |ctx, _, fork, writer| wait_until_whole(ctx, fork, writer))?;
+    for (az, directory) in new.iter().enumerate().filter(|_| path.0.is_single()) {
+        if !is_same(&path.0.paths()[0].join(format!("az-{az}")), directory) {
+            mark_unfinished(directory, true)?;
+        }
+    }
     let move_slot = |slot: Slot| {
         let directory = &new[slot.az_among(new.len())];
         move_slot(ctx, path, slot, directory, writer)?;
@@ -199,6 +207,7 @@ fn move_azs(ctx: &Context, path: &VolumePath, new: &[PathBuf], writer: &AnyWrite
     }
     for (az, directory) in new.iter().enumerate().filter(|_| path.0.is_single()) {
         Slot::ALL.into_iter().filter(|slot| slot.az() == az).try_for_each(move_slot)?;
+        mark_unfinished(directory, false)?;
         ctx.open_reader(path)?.replace_az(az, directory)?;
         wait_until_whole(ctx, path, writer)?;
         with_each_fork(ctx, path, |ctx, _, fork, writer| {
@@ -210,6 +219,18 @@ fn move_azs(ctx: &Context, path: &VolumePath, new: &[PathBuf], writer: &AnyWrite
         })?;
     }
     Ok(())
+}
+
+/// Durably makes or removes the file that keeps a new directory from being opened as an AZ.
+fn mark_unfinished(directory: &Path, is_unfinished: bool) -> Result<(), CliError> {
+    let mark = directory.join(MOVE_UNFINISHED);
+    match (is_unfinished, mark.symlink_metadata().is_ok()) {
+        (true, false) => fs::File::create_new(&mark).map(drop),
+        (false, true) => fs::remove_file(&mark),
+        _ => Ok(()),
+    }
+    .and_then(|()| fs::File::open(directory)?.sync_all())
+    .map_err(at_path(&mark))
 }
 
 /// Runs `work` with the name, the directories and the writer of each fork, until it fails.
