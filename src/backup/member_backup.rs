@@ -23,6 +23,7 @@ use crate::engine::shipping::site_reporter::{FindingsFile, SiteReporter};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files::Armed;
 use crate::engine::slot::side::{backup_files, condition_files, inventory_file};
+use crate::engine::writer::lifecycle::open::existing_backup::{check_can_tell, check_may_leave};
 use crate::error::{ErrorKind, NO_BACKUP_OF_FORK, OpenError, RemoteError};
 use crate::health::condition::ConditionKind;
 use crate::health::stored_cause::StoredCause;
@@ -186,6 +187,9 @@ pub(super) fn ship_up_to(
     let options = Options { tier: None, backup: None, ..options.clone() }.cache_bytes(MEMBER_CACHE);
     let member = Membership::join(at.clone(), &options, PromotionSteps::PLAIN)?;
     let shipped = azs_of(&at, &options).and_then(|azs| {
+        if let Some(last) = azs.backup.note.as_deref() {
+            check_may_leave(last, backup, member.follower.reads.pages.reader.geometry().log)?;
+        }
         let note = BackupNote::of(backup, azs.backup.note.as_deref());
         let is_superseded = || member.follower.is_synchronous() && !options.sees_unshipped;
         let order = || {
@@ -212,11 +216,12 @@ fn tell_standbys(azs: &Azs, options: &Options) -> BackupResult<Vec<FormerBucket>
     azs.backup.note.iter().chain(&azs.backup.ended).for_each(|last| end.replace(last));
     let root = VolumeDirs::root(azs);
     let Some(own) = root.superblock().filter(|own| !own.is_standby()) else { return Ok(Vec::new()) };
-    let departure = Departure { geometry: own.geometry, home: Home::of(&azs.paths), next: None };
+    let own_store = options.backup.as_ref().map(|backup| backup.bucket.clone());
+    let departure = Departure { geometry: own.geometry, home: Home::of(&azs.paths), next: None, own_store };
     for (former, state) in departure.announce(&end.untold).answers(true) {
         end.untold.retain(|other| *other != former);
         if state == FormerState::Replaced && azs.backup.fence.is_none() {
-            let bucket = Bucket::url(&former.bucket)?;
+            let bucket = departure.open(&former)?;
             let fence = BackupNote { is_fenced: true, written_us: micros_of(wall_now()), ..former.note() };
             former_writer::fence_all(&root, &bucket, options)?;
             backup_files::write(azs, &fence)?;
@@ -232,12 +237,13 @@ fn tell_standbys(azs: &Azs, options: &Options) -> BackupResult<Vec<FormerBucket>
 ///
 /// # Errors
 /// The volume's directories cannot be changed, or its running writer refuses because it ships the log itself. Or a
-/// standby has replaced the volume, which is then fenced.
+/// standby has replaced the volume, which is then fenced. Or the bucket has no URL, and is not the one in `options`.
 pub fn stop(at: impl Into<Placement>, options: &Options) -> Result<bool, BackupError> {
     let at = at.into();
     let azs = azs_of(&at, options)?;
     check_asynchronous(&azs)?;
-    if azs.backup.note.is_some() {
+    if let Some(last) = azs.backup.note.as_deref() {
+        check_can_tell(last, options.backup.as_ref())?;
         tell_writer(&azs, None)?;
     }
     let untold = tell_standbys(&azs, options)?;

@@ -68,6 +68,16 @@ impl Bucket {
     /// # Errors
     /// [`RemoteError::Url`]. The message never includes a URL that may hold a secret.
     pub fn url(url: &str) -> Result<Bucket, RemoteError> {
+        Bucket::from_url(url, false)
+    }
+
+    /// Whether a bucket's name is a URL of a kind that [`Bucket::url`] knows.
+    pub(crate) fn is_url(name: &str) -> bool {
+        name.split_once("://").is_some_and(|(scheme, _)| ["file", "ssh", "s3", "gs", "az"].contains(&scheme))
+    }
+
+    /// With `known_hosts_only`, `ssh` refuses a host whose key the account lacks, whatever its configuration says.
+    pub(crate) fn from_url(url: &str, known_hosts_only: bool) -> Result<Bucket, RemoteError> {
         let refuse = |why: &str| Err(RemoteError::Url(why.into()));
         let Some((scheme, rest)) = url.split_once("://") else {
             return refuse("a bucket must be specified as a URL, such as s3://bucket/prefix or file:///path");
@@ -81,7 +91,7 @@ impl Bucket {
             "file" => {
                 return refuse("a directory must be specified by its absolute path, with three slashes: file:///path");
             }
-            "ssh" => Arc::new(ssh::store(host, path)?),
+            "ssh" => Arc::new(ssh::store(host, path, known_hosts_only)?),
             _ if host.is_empty() || host.contains(['@', ':']) || rest.contains(['?', '#']) => {
                 return refuse(
                     "a bucket URL may contain only a name and a prefix; pass credentials in the environment",

@@ -30,7 +30,7 @@ struct SshSession {
 }
 
 /// The store of `ssh://login/path`.
-pub(super) fn store(login: &str, path: &str) -> Result<StreamStore, RemoteError> {
+pub(super) fn store(login: &str, path: &str, known_hosts_only: bool) -> Result<StreamStore, RemoteError> {
     let (host, port) = login.rsplit_once(':').map_or((login, None), |(host, port)| (host, Some(port)));
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "@._-".contains(c);
     let is_host = host.starts_with(|c: char| c.is_ascii_alphanumeric()) && host.chars().all(is_plain);
@@ -38,6 +38,9 @@ pub(super) fn store(login: &str, path: &str) -> Result<StreamStore, RemoteError>
         return Err(RemoteError::Url("use ssh://[user@]host[:port]/path, without a password".into()));
     }
     let mut arguments = vec!["-o".to_string(), "BatchMode=yes".into()];
+    if known_hosts_only {
+        arguments.extend(["-o".into(), "StrictHostKeyChecking=yes".into()]);
+    }
     arguments.extend(port.into_iter().flat_map(|port| ["-p".into(), port.into()]));
     // The other machine's shell reads the command.
     arguments.extend([host.into(), format!("quorate backup serve 'file:///{}'", path.replace('\'', "%27"))]);

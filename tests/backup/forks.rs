@@ -242,7 +242,7 @@ fn a_late_or_failing_fork_shows_in_its_parent_and_stops_a_switch_and_a_follow() 
 
     site.writer("db").create_fork("new", None).unwrap();
     until(|| site.conditions_of_forks("db") == [ConditionKind::BackupLate]);
-    quorate::backup::stop(site.dir("db"), &site.options()).unwrap();
+    quorate::backup::stop(site.dir("db"), &site.options().backup(site.backup())).unwrap();
     assert!(["db/trial", "db/new"].iter().all(|path| site.writer(path).own_health().backup.is_none()));
 }
 

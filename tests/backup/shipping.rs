@@ -198,7 +198,7 @@ fn log_is_kept_for_a_backup_that_does_not_run_and_beyond_the_limit_a_gap_is_told
     check_filled(&archive.view(Some(first.into())).unwrap(), 9, 0);
     check_filled(&archive.view(None).unwrap(), 9, 7);
     assert!(archive.status().unwrap().unbroken_from > last.min(lost) && archive.verify(true).is_ok());
-    assert!(quorate::backup::stop(site.dir("a"), &site.options()).unwrap());
+    assert!(quorate::backup::stop(site.dir("a"), &site.options().backup(site.backup())).unwrap());
     assert!(site.open("a", None).health().backup.is_none());
 }
 

@@ -427,6 +427,71 @@ fn a_standby_is_not_promoted_after_a_program_has_stopped_the_backup() {
 }
 
 #[test]
+#[cfg(feature = "sim")]
+fn a_bucket_without_a_url_is_left_only_once_its_standbys_are_told() {
+    use quorate::backup::{Backup, Bucket};
+    use quorate::{Options, Volume};
+    for is_gone in [false, true] {
+        let dir = common::dir();
+        let [db, far, bucket] = ["db", "far", "bucket"].map(|name| dir.path().join(name));
+        let store = quorate::sim::SimulatedStore::new(1);
+        let with = |backup: Backup| Options::default().backup(backup.plain(true));
+        let own = |name| with(Backup::to(Bucket::new(name, store.clone())));
+        ok(&["create", text(&db)]);
+        ok(&["put", text(&db), "t", "k", "shipped"]);
+        for name in ["first name", "second name"] {
+            Volume::open(&db, &own(name)).unwrap().close().unwrap();
+        }
+        fs::create_dir(&far).unwrap();
+        let standby = Volume::follow(&far, store.bucket(), &Options::default()).unwrap();
+
+        let next = Backup::to(Bucket::directory(&bucket).unwrap());
+        let refusal = Volume::open(&db, &with(next.clone())).unwrap_err().to_string();
+        assert!(refusal.contains("\"second name\", which has no URL"), "{refusal}");
+        refuses(&["backup", "run", text(&db), &format!("file://{}", text(&bucket)), "--once"], &["has no URL"]);
+        refuses(&["backup", "stop", text(&db)], &["has no URL"]);
+        if !is_gone {
+            assert!(quorate::backup::stop(&db, &own("second name")).unwrap());
+            let refusal = standby.promote(None).unwrap_err().to_string();
+            assert!(refusal.contains("has left this bucket"), "{refusal}");
+        }
+        Volume::open(&db, &with(next.clone().anew(is_gone))).unwrap().close().unwrap();
+        Volume::open(&db, &with(next)).unwrap().close().unwrap();
+        assert_eq!(value(&[&format!("file://{}", text(&bucket))]), "shipped");
+    }
+}
+
+#[test]
+fn a_successor_tells_an_inherited_bucket_only_on_a_host_whose_key_it_has() {
+    let (_dir, _, at) = sites();
+    let programs = Path::new(env!("CARGO_BIN_EXE_quorate")).parent().unwrap();
+    let script = format!(
+        "#!/bin/bash\necho \"$*\" >>\"$0.calls\"\n[ -e \"$0.away\" ] && exit 255\nPATH={}:$PATH exec sh -c \"${{@: -1}}\"",
+        text(programs)
+    );
+    assert!(common::run("sh", &["-c", "printf %s \"$0\" >\"$1\"; chmod +x \"$1\"", &script, &at("ssh")]));
+    let ship = |volume: &str, url: &str| {
+        let mut run = command(&["backup", "run", &at(volume), url, "--once", "--plain"]);
+        assert!(run.env("QUORATE_SSH", at("ssh")).output().unwrap().status.success());
+        let calls = fs::read_to_string(at("ssh.calls")).unwrap();
+        fs::write(at("ssh.calls"), "").unwrap();
+        calls
+    };
+    let [first, second] = ["first", "second"].map(|name| format!("file://{}", at(name)));
+    ship("db", &format!("ssh://127.0.0.1{}", at("first")));
+    ok(&["follow", &at("behind"), "--from", &first, "--once"]);
+    fs::write(at("ssh.away"), "").unwrap();
+    let calls = ship("db", &second);
+    assert!(!calls.is_empty() && !calls.contains("StrictHostKeyChecking"), "{calls}");
+    ok(&["follow", &at("near"), "--from", &second, "--once"]);
+    ok(&["promote", &at("near")]);
+    fs::remove_file(at("ssh.away")).unwrap();
+    let calls = ship("near", &second);
+    assert!(calls.lines().all(|call| call.contains("-o StrictHostKeyChecking=yes")), "{calls}");
+    refuses(&["promote", &at("behind")], &["has left this bucket"]);
+}
+
+#[test]
 fn discarding_commits_waits_for_a_process_that_holds_the_volume_briefly() {
     use quorate::backup::Bucket;
     let (_dir, url, at) = sites();

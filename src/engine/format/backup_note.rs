@@ -58,26 +58,37 @@ pub struct FormerBucket {
     pub term: u64,
     pub position: Lsn,
     pub shipped: Lsn,
+    /// The volume has never used this bucket itself, and knows of it only from a lineage.
+    pub is_inherited: bool,
 }
 
 impl FormerBucket {
+    /// The contents of a bucket must not make this machine log in to a stranger's.
+    #[cfg(feature = "backup")]
+    pub fn open(&self) -> Result<crate::bucket::Bucket, RemoteError> {
+        crate::bucket::Bucket::from_url(&self.bucket, self.is_inherited)
+    }
+
     /// The note of the backup there.
     #[cfg(feature = "backup")]
     pub fn note(self) -> BackupNote {
-        let FormerBucket { bucket, term, position, shipped } = self;
+        let FormerBucket { bucket, term, position, shipped, .. } = self;
         BackupNote { bucket, term, position, shipped, ..BackupNote::default() }
     }
 
     /// A line break and a line.
     pub fn encode(&self) -> String {
-        format!("\n{} {} {} {}", self.term, self.position.0, self.shipped.0, self.bucket)
+        let FormerBucket { bucket, term, position, shipped, is_inherited } = self;
+        format!("\n{term} {} {} {is_inherited} {bucket}", position.0, shipped.0)
     }
 
     pub fn decode(line: &str) -> Option<FormerBucket> {
-        let [term, position, shipped, bucket] = line.splitn(4, ' ').collect::<Vec<_>>()[..] else { return None };
+        let [term, position, shipped, is_inherited, bucket] = line.splitn(5, ' ').collect::<Vec<_>>()[..] else {
+            return None;
+        };
         let lsn = |word: &str| word.parse().ok().filter(|lsn| *lsn < crate::base::lsn::format::NUMBER_LIMIT).map(Lsn);
         let (term, position, shipped) = (term.parse().ok()?, lsn(position)?, lsn(shipped)?);
-        Some(FormerBucket { bucket: bucket.into(), term, position, shipped })
+        Some(FormerBucket { bucket: bucket.into(), term, position, shipped, is_inherited: is_inherited.parse().ok()? })
     }
 }
 
@@ -103,6 +114,7 @@ impl BackupNote {
             term,
             position,
             shipped,
+            is_inherited: false,
         });
         let older = std::mem::take(&mut self.untold);
         for former in own.into_iter().chain(last.untold.iter().cloned()).chain(older) {

@@ -1,8 +1,9 @@
 //! Tells the standbys of a bucket that their primary has left it. Their promotion could no longer fence that primary.
 //!
 //! A volume often changes its bucket because the former one is away, so that does not stop it. The backup note keeps the
-//! former bucket instead, and so does the new bucket's lineage, for a successor. Each shipper tries it until it has answered. If a standby was promoted there meanwhile, the
-//! volume is fenced then, as it would be had it stayed with that bucket.
+//! former bucket instead, and so does the new bucket's lineage, for a successor. Each shipper tries it until it has
+//! answered. If a standby was promoted there meanwhile, the volume is fenced then, as it would be had it stayed with that
+//! bucket.
 
 use crate::base::backoff::Backoff;
 use crate::base::clock;
@@ -34,6 +35,8 @@ pub struct Departure {
     pub home: Home,
     /// The bucket to which it ships now, if any.
     pub next: Option<String>,
+    /// A former bucket that the program has passed, because it may have no URL.
+    pub own_store: Option<Bucket>,
 }
 
 /// The answer of a former bucket.
@@ -76,6 +79,10 @@ impl Departure {
         answers.into_iter().find(|(_, state)| *state == FormerState::Replaced).map(|(former, _)| former)
     }
 
+    pub fn open(&self, former: &FormerBucket) -> Result<Bucket, RemoteError> {
+        self.own_store.clone().filter(|own| own.name() == former.bucket).map_or_else(|| former.open(), Ok)
+    }
+
     fn ask(
         &self,
         former: &[FormerBucket],
@@ -87,7 +94,7 @@ impl Departure {
             let (own, reply, stopped, mut trying) =
                 (self.clone(), reply.clone(), stopped.clone(), Some(trying.clone()));
             let work = move || {
-                let (Ok(bucket), mut pauses) = (Bucket::url(&former.bucket), RETRIES) else { return };
+                let (Ok(bucket), mut pauses) = (own.open(&former), RETRIES) else { return };
                 loop {
                     if let Ok(state) = request(&own, &Calls(bucket.clone()), former.term) {
                         // The caller may have stopped waiting.

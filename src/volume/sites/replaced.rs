@@ -70,11 +70,11 @@ impl Reader {
             return Ok(health_of_parent(azs, uses_network)?.condition(ConditionKind::VolumeFenced).cloned());
         }
         let own = self.inner.view().reads().pages.reader.geometry();
-        let check = |bucket: &String, term| {
+        let check = |bucket: &String, term, is_inherited| {
             let is_admitted = |lineage: &Lineage| {
                 gate::admit(bucket.clone(), &Applicant::reader(own), Some(&FoundBackup::of(lineage))).is_ok()
             };
-            let lineage = newest_lineage(bucket, uses_network)?.filter(is_admitted);
+            let lineage = newest_lineage(bucket, is_inherited, uses_network)?.filter(is_admitted);
             let lineage = lineage.ok_or_else(|| format!("{bucket} has no backup of this volume"))?;
             let cause = format!(
                 "a standby of {bucket} was promoted, so any commits that this volume still accepts will be lost"
@@ -84,9 +84,10 @@ impl Reader {
         };
         let mut untold = azs.backup.note.iter().chain(&azs.backup.ended).flat_map(|note| &note.untold);
         // A former bucket is often gone for good.
-        let in_former = untold.find_map(|former| check(&former.bucket, former.term).ok().flatten());
+        let in_former =
+            untold.find_map(|former| check(&former.bucket, former.term, former.is_inherited).ok().flatten());
         match azs.backup.note.as_ref().filter(|note| note.term > 0 && in_former.is_none()) {
-            Some(note) => check(&note.bucket, note.term),
+            Some(note) => check(&note.bucket, note.term, false),
             None => Ok(in_former),
         }
     }
@@ -100,7 +101,7 @@ fn health_of_parent(azs: &Azs, uses_network: bool) -> Result<Health, String> {
     Ok(health)
 }
 
-fn newest_lineage(url: &str, uses_network: bool) -> Result<Option<Lineage>, String> {
+fn newest_lineage(url: &str, is_inherited: bool, uses_network: bool) -> Result<Option<Lineage>, String> {
     let is_directory = url.starts_with("file://");
     let late = || format!("{url} has not answered in time");
     let counted = Arc::clone(&THREADS);
@@ -109,7 +110,7 @@ fn newest_lineage(url: &str, uses_network: bool) -> Result<Option<Lineage>, Stri
     } else if Arc::strong_count(&counted) > THREADS_MAX + 1 {
         return Err(late());
     }
-    let calls = Calls(Bucket::url(url).map_err(|e| e.to_string())?);
+    let calls = Calls(Bucket::from_url(url, is_inherited).map_err(|e| e.to_string())?);
     let (sender, answer) = crossbeam_channel::bounded(1);
     let ask = move || {
         // Ignore a failure to send the result, which only means that the caller has stopped waiting for it.

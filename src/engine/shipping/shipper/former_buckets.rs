@@ -10,7 +10,8 @@ use crate::engine::slot::side::backup_files;
 
 impl Shipper<'_> {
     pub(super) fn departure(&self) -> Departure {
-        Departure { geometry: self.origin.reader().geometry(), home: self.home.clone(), next: Some(self.calls.name()) }
+        let (geometry, home) = (self.origin.reader().geometry(), self.home.clone());
+        Departure { geometry, home, next: Some(self.calls.name()), own_store: None }
     }
 
     pub(super) fn announce_departure(&mut self) {
@@ -31,12 +32,8 @@ impl Shipper<'_> {
 
     /// Takes over the former buckets in the lineage, which the volume's predecessor may have left.
     pub(super) fn inherit_former_buckets(&mut self, listed: &[FormerBucket]) {
-        // The contents of a bucket must not make this machine log in to another one.
-        let ssh_host = |url: &str| Some(url.strip_prefix("ssh://")?.split('/').next()?.to_string());
         for former in listed.iter().filter(|_| !self.was_attached) {
-            if ssh_host(&former.bucket).is_none_or(|host| Some(host) == ssh_host(&self.note.bucket)) {
-                self.note.add_untold(former.clone());
-            }
+            self.note.add_untold(FormerBucket { is_inherited: true, ..former.clone() });
         }
         self.listed_untold = Some(listed.to_vec());
     }
@@ -53,7 +50,7 @@ impl Shipper<'_> {
     /// Returns the error that fences the volume. The fence names the former bucket, where the new primary is.
     pub(super) fn replaced_in(
         &mut self,
-        FormerBucket { bucket, term, position, shipped }: FormerBucket,
+        FormerBucket { bucket, term, position, shipped, .. }: FormerBucket,
     ) -> BackupError {
         self.stage = ShipperStage::Detached;
         self.note = BackupNote { bucket, term, position, shipped, untold: Vec::new(), ..self.note.clone() };

@@ -1,4 +1,6 @@
-//! Refuses to open an empty volume if its bucket holds a backup. Otherwise, after a program's disks were replaced, the
+//! The checks before a volume starts to use a bucket.
+//!
+//! An empty volume is refused if the bucket holds a backup. Otherwise, after a program's disks were replaced, the
 //! program would serve no data, and would acknowledge commits that the bucket refuses.
 
 use crate::base::lsn::PageId;
@@ -6,8 +8,10 @@ use crate::base::printable::PrintablePath;
 use crate::bucket::Bucket;
 use crate::config::backup::Backup;
 use crate::engine::disk::mount_table;
+use crate::engine::format::backup_note::BackupNote;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log;
+use crate::engine::remote::objects::Lineage;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{ErrorKind, OpenError, RemoteError};
 use std::path::Path;
@@ -32,6 +36,33 @@ pub(crate) fn check_none(backup: Option<&Backup>, own_log: Option<Uuid>) -> Resu
     }
 }
 
+/// Fails if the caller cannot reach the bucket of the note `last`. Its standbys would never learn that the volume has
+/// left, so one of them could be promoted beside it.
+pub(crate) fn check_can_tell(last: &BackupNote, given: Option<&Backup>) -> Result<(), OpenError> {
+    let is_reachable = Bucket::is_url(&last.bucket) || given.is_some_and(|given| given.bucket.name() == last.bucket);
+    if is_reachable || last.term == 0 || last.is_fenced {
+        return Ok(());
+    }
+    let why = format!(
+        "the volume's backup is \"{}\", which has no URL, so its standbys cannot be told that the volume leaves it: call \
+         `backup::stop` with that backup in the options. If that store is gone, start another backup with `Backup::anew`",
+        last.bucket
+    );
+    Err(OpenError::of_kind(ErrorKind::Invalid, why))
+}
+
+/// Fails if the backup `next` would replace one whose standbys cannot be told.
+pub(crate) fn check_may_leave(last: &BackupNote, next: &Backup, own_log: Uuid) -> Result<(), OpenError> {
+    let Err(refusal) = check_can_tell(last, Some(next)) else { return Ok(()) };
+    // A program may give the same store another name.
+    let is_own = |lineage: Lineage| lineage.geometry.log == own_log && lineage.term >= last.term;
+    if next.anew || log::newest_lineage(&Calls(next.bucket.clone()))?.is_some_and(is_own) {
+        Ok(())
+    } else {
+        Err(refusal)
+    }
+}
+
 /// Fails if the bucket is a directory on a missing disk. Such a bucket lists no objects, and so would look empty.
 fn check_reachable(bucket: &Bucket) -> Result<(), RemoteError> {
     let Some(directory) = bucket.local_path() else { return Ok(()) };
@@ -51,17 +82,18 @@ fn check_reachable(bucket: &Bucket) -> Result<(), RemoteError> {
 }
 
 impl OpenVolume {
-    /// Fails if the volume is empty, has never had a backup, and its bucket may hold another log's backup.
-    /// Such a volume is usually created by the `quorate` command before a program first opens it.
+    /// Fails if the volume cannot leave its bucket for the one in its options. Also fails if it is empty, has never had
+    /// a backup, and that bucket may hold another log's backup. Such a volume is usually created by the `quorate`
+    /// command before a program first opens it.
     pub(crate) fn check_first_use(&self) -> Result<(), OpenError> {
         let writer = &self.writer;
-        let had_backup = self.azs().is_some_and(|azs| azs.backup.note.is_some());
-        if writer.options.backup.is_none() || had_backup {
-            return Ok(());
+        let Some(backup) = &writer.options.backup else { return Ok(()) };
+        if let Some(last) = self.azs().and_then(|azs| azs.backup.note.as_deref()) {
+            return check_may_leave(last, backup, writer.geometry.log);
         }
         // Treat an unreadable page 0 as empty, because the read error does not prove that the volume has data.
         let has_root = || writer.read_newest(PageId::ROOT).is_ok_and(|root| root.iter().any(|byte| *byte != 0));
         let is_empty = writer.appender.next_page() <= 1 && !has_root();
-        if is_empty { check_none(writer.options.backup.as_ref(), Some(writer.geometry.log)) } else { Ok(()) }
+        if is_empty { check_none(Some(backup), Some(writer.geometry.log)) } else { Ok(()) }
     }
 }
