@@ -251,13 +251,16 @@ fn a_claim_survives_a_power_cut_on_ext2() {
 fn subvolumes_share_a_disk() {
     let dir = common::dir();
     let disk = Mount::of(dir.path(), "btrfs", 256, "btrfs");
-    let other = Mount::new(dir.path(), "other", 64);
+    let other = Mount::ramfs(dir.path(), "other");
     let azs = [disk.path.join("a"), disk.path.join("b"), other.path.join("c")];
     for az in &azs[..2] {
         assert!(common::run("btrfs", &["subvolume", "create", az.to_str().unwrap()]));
     }
     std::fs::create_dir(&azs[2]).unwrap();
-    assert!(matches!(Volume::create(Placement::new(&azs), &options()), Err(quorate::OpenError::Placement(_))));
+    assert!(matches!(
+        Volume::create(Placement::new(&azs), &options().allow_volatile(true)),
+        Err(quorate::OpenError::Placement(_))
+    ));
     let volume = Volume::create([&azs[0], &azs[1]], &options()).unwrap();
     assert_eq!(volume.health().shared_devices, [(0, 1)]);
     volume.close().unwrap();
@@ -268,9 +271,13 @@ fn subvolumes_share_a_disk() {
 fn partitions_share_a_disk() {
     let dir = common::dir();
     let parts = Mount::partitions(dir.path(), 2, 64);
-    let azs = [parts[0].path.join("a"), dir.path().join("b"), parts[1].path.join("c")];
+    let other = Mount::ramfs(dir.path(), "other");
+    let azs = [parts[0].path.join("a"), other.path.join("b"), parts[1].path.join("c")];
     azs.iter().for_each(|az| std::fs::create_dir(az).unwrap());
-    assert!(matches!(Volume::create(Placement::new(&azs), &options()), Err(quorate::OpenError::Placement(_))));
+    assert!(matches!(
+        Volume::create(Placement::new(&azs), &options().allow_volatile(true)),
+        Err(quorate::OpenError::Placement(_))
+    ));
     let volume = Volume::create([&azs[0], &azs[2]], &options()).unwrap();
     assert_eq!(volume.health().shared_devices, [(0, 1)]);
     volume.close().unwrap();
