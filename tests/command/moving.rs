@@ -103,9 +103,11 @@ fn the_new_directories_of_a_move_open_once_the_old_one_is_given_up() {
     fs::create_dir(&azs[2]).unwrap();
     let (new, mark) = (argument(&azs), azs[2].join("move-unfinished"));
     fs::write(&mark, "").unwrap();
+    let of_fork = azs[2].join("forks/trial");
+    fs::create_dir_all(&of_fork).unwrap();
     refuses(&["repair", &new], &["has not finished", "delete the files named move-unfinished"]);
     refuses(&["put", &new, "t", "k", "v", "--fork", "trial"], &["has not finished"]);
-    assert_eq!(fs::read_dir(&azs[2]).unwrap().count(), 1);
+    assert_eq!([&azs[2], &of_fork].map(|az| fs::read_dir(az).unwrap().count()), [2, 0]);
     fs::remove_file(mark).unwrap();
     ok(&["repair", &new]);
     check_family(&new);

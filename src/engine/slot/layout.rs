@@ -5,7 +5,7 @@
 //! The same would happen in the new directories of an unfinished move.
 
 use crate::base::lsn::{SLOTS, Slot};
-use crate::config::placement::AzPaths;
+use crate::config::placement::{AzPaths, FORKS};
 use crate::engine::format::file_name::MOVE_UNFINISHED;
 use crate::engine::slot::fork_places;
 use crate::engine::slot::forks::files::ForkFiles;
@@ -28,7 +28,6 @@ pub(super) struct SlotNames {
     /// The AZ's path without links.
     pub real: Option<PathBuf>,
     slots: [SlotName; SLOTS],
-    is_move_unfinished: bool,
 }
 
 impl SlotNames {
@@ -39,8 +38,7 @@ impl SlotNames {
             Err(e) if e.kind() == std::io::ErrorKind::InvalidInput => SlotName::Directory,
             Err(_) => SlotName::Absent,
         };
-        let is_move_unfinished = az.join(MOVE_UNFINISHED).exists();
-        SlotNames { real: fs::canonicalize(az).ok(), slots: Slot::ALL.map(name), is_move_unfinished }
+        SlotNames { real: fs::canonicalize(az).ok(), slots: Slot::ALL.map(name) }
     }
 
     fn has(&self, slot: Slot) -> bool {
@@ -48,16 +46,20 @@ impl SlotNames {
     }
 }
 
-/// Refuses two directories of a volume that has three, a third one beside those of a volume that has two, and those of an
-/// unfinished move. `names` is `None` for an AZ that was not found.
+/// Refuses an AZ that a move has not finished filling, and those of its forks, even if they do not exist yet.
+pub(super) fn check_move_finished(az: &Path) -> Result<(), OpenError> {
+    let mut family = std::iter::successors(Some(az), |az| az.parent().filter(|above| above.ends_with(FORKS))?.parent());
+    let Some(unfinished) = family.find(|az| az.join(MOVE_UNFINISHED).exists()) else { return Ok(()) };
+    Err(OpenError::Placement(format!(
+        "the move to {} has not finished: use the volume's old path, and run `quorate move` again. If the old directory is \
+         lost, delete the files named {MOVE_UNFINISHED} in the new ones",
+        unfinished.display()
+    )))
+}
+
+/// Refuses two directories of a volume that has three, and a third one beside those of a volume that has two. `names` is
+/// `None` for an AZ that was not found.
 pub(super) fn check_count(azs: &AzPaths, names: [Option<&SlotNames>; 3]) -> Result<(), OpenError> {
-    if let Some(az) = names.iter().position(|names| names.is_some_and(|names| names.is_move_unfinished)) {
-        return Err(OpenError::Placement(format!(
-            "the move to {} has not finished: use the volume's old path, and run `quorate move` again. If the old \
-             directory is lost, delete the files named {MOVE_UNFINISHED} in the new ones",
-            azs[az].display()
-        )));
-    }
     // A directory in the wrong position shows nothing about the layout.
     let in_position = |az: usize| names[az].filter(|names| Slot::ALL.iter().any(|s| s.az() == az && names.has(*s)));
     let among_two = |slot: Slot| Some(&in_position(slot.az_among(2))?.slots[slot.index()]);

@@ -173,6 +173,7 @@ impl Azs {
         }
         let mut probes = [const { None }; 3];
         let check = move |path: &Path| {
+            layout::check_move_finished(path)?;
             must_be_directory(path)?;
             let probe = probe(path, allow_volatile, allow_remote)?;
             Ok((SlotNames::of(path), probe, superblock_mode(path), Owner::of_slots_in(path), BackupFiles::load(path)))
