@@ -23,7 +23,7 @@ use crate::engine::shipping::site_reporter::{FindingsFile, SiteReporter};
 use crate::engine::slot::placement::Azs;
 use crate::engine::slot::side::condition_files::Armed;
 use crate::engine::slot::side::{backup_files, condition_files, inventory_file};
-use crate::engine::writer::lifecycle::open::existing_backup::{check_can_tell, check_may_leave};
+use crate::engine::writer::lifecycle::open::existing_backup::{check_may_leave, check_may_leave_untold};
 use crate::error::{ErrorKind, NO_BACKUP_OF_FORK, OpenError, RemoteError};
 use crate::health::condition::ConditionKind;
 use crate::health::stored_cause::StoredCause;
@@ -188,7 +188,7 @@ pub(super) fn ship_up_to(
     let member = Membership::join(at.clone(), &options, PromotionSteps::PLAIN)?;
     let shipped = azs_of(&at, &options).and_then(|azs| {
         if let Some(last) = azs.backup.note.as_deref() {
-            check_may_leave(last, backup, member.follower.reads.pages.reader.geometry().log)?;
+            check_may_leave(last, Some(backup))?;
         }
         let note = BackupNote::of(backup, azs.backup.note.as_deref());
         let is_superseded = || member.follower.is_synchronous() && !options.sees_unshipped;
@@ -237,16 +237,24 @@ fn tell_standbys(azs: &Azs, options: &Options) -> BackupResult<Vec<FormerBucket>
 ///
 /// # Errors
 /// The volume's directories cannot be changed, or its running writer refuses because it ships the log itself. Or a
-/// standby has replaced the volume, which is then fenced. Or the bucket has no URL, and is not the one in `options`.
+/// standby has replaced the volume, which is then fenced. Or the bucket has no URL, and is not the one in `options` or
+/// does not answer; [`Backup::anew`] there stops the backup all the same.
 pub fn stop(at: impl Into<Placement>, options: &Options) -> Result<bool, BackupError> {
     let at = at.into();
     let azs = azs_of(&at, options)?;
     check_asynchronous(&azs)?;
     if let Some(last) = azs.backup.note.as_deref() {
-        check_can_tell(last, options.backup.as_ref())?;
+        check_may_leave(last, options.backup.as_ref())?;
         tell_writer(&azs, None)?;
     }
     let untold = tell_standbys(&azs, options)?;
+    if let Some(last) = azs.backup.note.as_deref()
+        && untold.iter().any(|former| former.bucket == last.bucket)
+        && let Err(refusal) = check_may_leave_untold(last, options.backup.as_ref())
+    {
+        tell_writer(&azs, Some(last))?;
+        return Err(refusal.into());
+    }
     for (_, fork) in VolumeDirs::root(&azs).forks_in_backup()? {
         fork.named(|| {
             let own = fork.azs(options)?;

@@ -136,7 +136,7 @@ impl Bucket {
     }
 
     /// Wraps your own object store. Errors and [`Health`](crate::Health) refer to it by `name`, which is truncated to 200
-    /// characters.
+    /// characters. A volume knows its bucket by that name, so [stop](crate::backup::stop) the backup before you change it.
     pub fn new(name: &str, store: impl ObjectStore + 'static) -> Bucket {
         let name: String = name.chars().filter(|c| !c.is_control()).take(200).collect();
         Bucket { store: Arc::new(store), name: name.into(), is_url: false, root: None }

@@ -151,6 +151,9 @@ fn a_bucket_that_cannot_be_read_refuses_a_creation_but_no_open() {
     let link = site.root.path().join("link");
     std::os::unix::fs::symlink("disk/bucket", &link).unwrap();
     for bucket in [denied, without_disk, Bucket::directory(link).unwrap()] {
+        if bucket.name() != site.store.bucket().name() {
+            quorate::backup::stop(site.dir("old"), &site.options().backup(site.backup())).unwrap();
+        }
         let options = site.options().stall_max(SECOND).backup(Backup::to(bucket).plain(true));
         for start in STARTS {
             let error = start(site.dir("new"), &options).unwrap_err();

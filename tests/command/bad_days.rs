@@ -439,9 +439,10 @@ fn a_bucket_without_a_url_is_left_only_once_its_standbys_are_told() {
         let own = |name| with(Backup::to(Bucket::new(name, store.clone())));
         ok(&["create", text(&db)]);
         ok(&["put", text(&db), "t", "k", "shipped"]);
-        for name in ["first name", "second name"] {
-            Volume::open(&db, &own(name)).unwrap().close().unwrap();
-        }
+        Volume::open(&db, &own("first name")).unwrap().close().unwrap();
+        assert!(Volume::open(&db, &own("second name")).is_err());
+        assert!(quorate::backup::stop(&db, &own("first name")).unwrap());
+        Volume::open(&db, &own("second name")).unwrap().close().unwrap();
         fs::create_dir(&far).unwrap();
         let standby = Volume::follow(&far, store.bucket(), &Options::default()).unwrap();
 
@@ -450,6 +451,9 @@ fn a_bucket_without_a_url_is_left_only_once_its_standbys_are_told() {
         assert!(refusal.contains("\"second name\", which has no URL"), "{refusal}");
         refuses(&["backup", "run", text(&db), &format!("file://{}", text(&bucket)), "--once"], &["has no URL"]);
         refuses(&["backup", "stop", text(&db)], &["has no URL"]);
+        let empty = with(Backup::to(Bucket::new("second name", quorate::sim::SimulatedStore::new(2))));
+        let refusal = quorate::backup::stop(&db, &empty).unwrap_err().to_string();
+        assert!(refusal.contains("while its store answers"), "{refusal}");
         if !is_gone {
             assert!(quorate::backup::stop(&db, &own("second name")).unwrap());
             let refusal = standby.promote(None).unwrap_err().to_string();
@@ -459,6 +463,16 @@ fn a_bucket_without_a_url_is_left_only_once_its_standbys_are_told() {
         Volume::open(&db, &with(next)).unwrap().close().unwrap();
         assert_eq!(value(&[&format!("file://{}", text(&bucket))]), "shipped");
     }
+}
+
+#[test]
+fn a_primary_that_reaches_its_bucket_by_another_path_has_not_left_it() {
+    let (_dir, _, at) = sites();
+    std::os::unix::fs::symlink(at("bucket"), at("link")).unwrap();
+    ok(&["put", &at("db"), "t", "k", "later"]);
+    ok(&["backup", "run", &at("db"), &format!("file://{}", at("link")), "--once"]);
+    ok(&["promote", &at("far")]);
+    assert_eq!(value(&[&at("far")]), "later");
 }
 
 #[test]

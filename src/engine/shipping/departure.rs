@@ -189,7 +189,7 @@ impl Sites {
         let Some(left) = self.records.iter().find(|record| record.is_primary && record.has_left) else { return Ok(()) };
         let why = format!(
             "the primary {} has left this bucket ({}), so this standby lacks its later commits and could not fence it: to \
-             promote it anyway, first run `quorate forget VOLUME --site {}`",
+             promote it anyway, first run `quorate forget VOLUME --site {}`, or call `Sites::forget`",
             left.name,
             left.error.as_deref().unwrap_or_default(),
             left.volume

@@ -24,6 +24,9 @@ impl Shipper<'_> {
             if state == FormerState::Replaced {
                 return Err(self.replaced_in(former));
             }
+            // The former bucket may be the present one under another name. The report of this site clears the mark too, so
+            // a failure only delays that.
+            drop(departure::come_back(&self.calls.0));
             self.note.untold.retain(|other| other.bucket != former.bucket);
             self.send_note();
         }

@@ -11,7 +11,6 @@ use crate::engine::disk::mount_table;
 use crate::engine::format::backup_note::BackupNote;
 use crate::engine::remote::calls::Calls;
 use crate::engine::remote::log;
-use crate::engine::remote::objects::Lineage;
 use crate::engine::writer::lifecycle::open::OpenVolume;
 use crate::error::{ErrorKind, OpenError, RemoteError};
 use std::path::Path;
@@ -36,31 +35,24 @@ pub(crate) fn check_none(backup: Option<&Backup>, own_log: Option<Uuid>) -> Resu
     }
 }
 
-/// Fails if the caller cannot reach the bucket of the note `last`. Its standbys would never learn that the volume has
+/// Fails if the volume's bucket has no URL and is not the `given` one. Its standbys would never learn that the volume has
 /// left, so one of them could be promoted beside it.
-pub(crate) fn check_can_tell(last: &BackupNote, given: Option<&Backup>) -> Result<(), OpenError> {
-    let is_reachable = Bucket::is_url(&last.bucket) || given.is_some_and(|given| given.bucket.name() == last.bucket);
-    if is_reachable || last.term == 0 || last.is_fenced {
+pub(crate) fn check_may_leave(last: &BackupNote, given: Option<&Backup>) -> Result<(), OpenError> {
+    let is_same = given.is_some_and(|given| given.bucket.name() == last.bucket);
+    if is_same { Ok(()) } else { check_may_leave_untold(last, given) }
+}
+
+/// Fails if no later backup could tell the standbys of the volume's bucket, unless the caller gives that bucket up.
+pub(crate) fn check_may_leave_untold(last: &BackupNote, given: Option<&Backup>) -> Result<(), OpenError> {
+    if Bucket::is_url(&last.bucket) || last.term == 0 || last.is_fenced || given.is_some_and(|given| given.anew) {
         return Ok(());
     }
     let why = format!(
-        "the volume's backup is \"{}\", which has no URL, so its standbys cannot be told that the volume leaves it: call \
-         `backup::stop` with that backup in the options. If that store is gone, start another backup with `Backup::anew`",
+        "the volume's backup is \"{}\", which has no URL, and its standbys have not been told that the volume leaves it: call \
+         `backup::stop` with that backup in the options, while its store answers. If it is gone, set `Backup::anew`",
         last.bucket
     );
     Err(OpenError::of_kind(ErrorKind::Invalid, why))
-}
-
-/// Fails if the backup `next` would replace one whose standbys cannot be told.
-pub(crate) fn check_may_leave(last: &BackupNote, next: &Backup, own_log: Uuid) -> Result<(), OpenError> {
-    let Err(refusal) = check_can_tell(last, Some(next)) else { return Ok(()) };
-    // A program may give the same store another name.
-    let is_own = |lineage: Lineage| lineage.geometry.log == own_log && lineage.term >= last.term;
-    if next.anew || log::newest_lineage(&Calls(next.bucket.clone()))?.is_some_and(is_own) {
-        Ok(())
-    } else {
-        Err(refusal)
-    }
 }
 
 /// Fails if the bucket is a directory on a missing disk. Such a bucket lists no objects, and so would look empty.
@@ -89,7 +81,7 @@ impl OpenVolume {
         let writer = &self.writer;
         let Some(backup) = &writer.options.backup else { return Ok(()) };
         if let Some(last) = self.azs().and_then(|azs| azs.backup.note.as_deref()) {
-            return check_may_leave(last, backup, writer.geometry.log);
+            return check_may_leave(last, Some(backup));
         }
         // Treat an unreadable page 0 as empty, because the read error does not prove that the volume has data.
         let has_root = || writer.read_newest(PageId::ROOT).is_ok_and(|root| root.iter().any(|byte| *byte != 0));
